@@ -1,7 +1,8 @@
 //! Clients that block on keys. A request is tried first, and blocks its client if there is nothing for it.
 //!
-//! The client that writes a key serves the requests that are blocked on it, before anybody else can lock the key. A
-//! request that also needs keys which the writer has not locked is told to retry by itself.
+//! The client that writes a key serves the requests that are blocked on it, before anybody else can lock the key. It
+//! locks their other keys, such as the target of BLMOVE, but cannot wait for them: if another worker holds one, the
+//! request is told to retry by itself.
 
 use super::member::{LeaseGuard, Member};
 use super::{Node, following};
@@ -230,7 +231,8 @@ pub(super) fn serve<'r>(
                 }
             };
             let (found, args) = (&all()[usize::from(waiter.command)], waiter.request.args());
-            if !found.row.keys.positions(args).all(|at| keyspace.holds_key(args.at(at))) {
+            // On a node of a cluster, all keys of a blocked request are in one slot, so the fence has admitted them.
+            if !found.row.keys.positions(args).all(|at| keyspace.try_include(args.at(at))) {
                 // The requests behind it are served after its retry.
                 waiter.ticket.call();
                 break;
@@ -431,17 +433,39 @@ mod tests {
         serve(server, &mut session, &mut keyspace, [(found, args.args())].into_iter());
     }
 
-    /// BLMOVE retries by itself if its target is in another shard. An element that was pushed right afterwards was left
-    /// to it once more, so the next client waited although there was an element.
-    #[test]
-    fn a_request_that_was_served_leaves_the_next_element_to_others() {
+    /// Returns a node, its store, and a key that is in another shard than `list`.
+    fn node() -> (Arc<Server>, Arc<Store>, [u8; 4]) {
         let store = Arc::new(Store::new(0, Policy::NoEviction));
         let server = Server::new(Role::Node, Config::default(), Some(store.clone()), 1, entries());
         let is_apart =
             |key: &[u8; 4]| !store.lock_keys(0, 0, std::iter::once(&b"list"[..])).holds_key(key);
         let target = (0u32..).map(u32::to_be_bytes).find(is_apart).unwrap();
+        (server, store, target)
+    }
+
+    /// Otherwise, a request that comes right after the push would take the element.
+    #[test]
+    fn the_writer_serves_a_request_whose_target_is_in_another_shard() {
+        let (server, store, target) = node();
+        let moving = block(&server, &[b"BLMOVE", b"list", &target, b"LEFT", b"LEFT", b"0"]);
+        let next = block(&server, &[b"BLPOP", &target, b"0"]);
+        push(&server, b"list");
+        assert!(!moving.ticket.is_waiting() && !next.ticket.is_waiting());
+        let mut keyspace = store.lock_all(0, 0);
+        assert!(!keyspace.contains(b"list") && !keyspace.contains(&target));
+    }
+
+    /// BLMOVE retries by itself if another worker has locked its target. An element that was pushed right afterwards was
+    /// left to it once more, so the next client waited although there was an element.
+    #[test]
+    fn a_request_that_was_served_leaves_the_next_element_to_others() {
+        let (server, store, target) = node();
         let first = block(&server, &[b"BLMOVE", b"list", &target, b"LEFT", b"LEFT", b"0"]);
         let second = block(&server, &[b"BLPOP", b"list", b"0"]);
+        let push = |server, key| {
+            let _of_another_worker = store.lock_keys(0, 0, std::iter::once(&target[..]));
+            push(server, key);
+        };
         push(&server, b"list");
         assert!(first.ticket.is_waiting() && second.ticket.is_waiting());
         first.try_again();

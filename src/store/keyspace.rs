@@ -102,7 +102,7 @@ pub struct Keyspace<'a> {
 }
 
 impl<'a> Keyspace<'a> {
-    /// Creates a keyspace without locked shards. `several` must be given if more than one will be added.
+    /// Creates a keyspace without locked shards. `several` must be given if it will wait for more than one.
     #[inline]
     pub(super) fn new(
         store: Option<&'a Store>,

@@ -5,7 +5,7 @@ use crate::store::{ALL, Busy, indexes, shard_index};
 use parking_lot::{RwLockReadGuard, RwLockWriteGuard};
 
 /// The right to lock several shards. It prevents deadlocks: requests that lock all necessary shards at once do so in
-/// index order, and a script, which may need further shards later, is the only one to hold several.
+/// index order, and a script, which may need further shards later, is the only one to wait while it holds any.
 pub(in crate::store) enum Several<'a> {
     /// For requests that lock their shards at once.
     Together(#[allow(dead_code, reason = "held, not read")] RwLockReadGuard<'a, ()>),
@@ -124,6 +124,20 @@ impl<'a> Keyspace<'a> {
     /// Locks all shards, for a script.
     pub fn include_all(&mut self) {
         self.lock_more(ALL);
+    }
+
+    /// Locks the shard of a key, unless somebody else has. Returns whether the key is locked now. Any request may do
+    /// this, in any order: it does not wait, so it cannot cause a deadlock.
+    pub fn try_include(&mut self, key: &[u8]) -> bool {
+        let Some(store) = self.store else { return false };
+        let hash = store.hash(key);
+        let index = shard_index(hash);
+        if !self.holds(hash)
+            && let Some(shard) = store.shards[index].try_lock()
+        {
+            self.add(index, store.follow(shard));
+        }
+        self.holds(hash)
     }
 
     #[cold]
