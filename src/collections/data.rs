@@ -10,6 +10,8 @@ pub struct Due {
     pub at: u64,
     /// Bytes of removed elements that it frees, at least.
     pub garbage: usize,
+    /// Whether it is the expiry of an element.
+    pub is_expiry: bool,
 }
 
 /// A reference to a collection.
@@ -98,9 +100,11 @@ impl<'a> Collection<'a> {
     /// Returns the upkeep that it needs next: when the first of its elements expires, or at once if removed ones are to
     /// be freed.
     pub fn next_upkeep(&self) -> Option<Due> {
-        let at_once = |garbage| Due { at: 0, garbage };
+        let at_once = |garbage| Due { at: 0, garbage, is_expiry: false };
         match self {
-            Collection::Hash(hash) => hash.next_expiry().map(|at| Due { at, garbage: 0 }),
+            Collection::Hash(hash) => {
+                hash.next_expiry().map(|at| Due { at, garbage: 0, is_expiry: true })
+            }
             Collection::Zset(zset) => zset.is_untidy().then(|| at_once(zset.garbage_bytes())),
             Collection::Stream(stream) => {
                 stream.is_untidy().then(|| at_once(stream.garbage_bytes()))

@@ -356,7 +356,8 @@ fn keyspace_section(keyspace: &Keyspace<'_>, out: &mut String) -> Written {
     for (db, stats) in shown.iter().enumerate().filter(|(_, stats)| stats.keys > 0) {
         let mean = stats.expires_at_sum.checked_div(u128::from(stats.expires)).unwrap_or(0) as u64;
         let ttl = if stats.expires == 0 { 0 } else { mean.saturating_sub(keyspace.now) };
-        writeln!(out, "db{db}:keys={},expires={},avg_ttl={ttl}\r", stats.keys, stats.expires)?;
+        write!(out, "db{db}:keys={},expires={},avg_ttl={ttl}", stats.keys, stats.expires)?;
+        writeln!(out, ",subexpiry={}\r", keyspace.expiring_hashes(db as u8).min(stats.keys))?;
     }
     Ok(())
 }

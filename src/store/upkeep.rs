@@ -23,6 +23,8 @@ pub(super) struct Upkeep {
     by_time: BTreeSet<(u64, Key)>,
     name_bytes: usize,
     garbage: usize,
+    /// The number of collections with elements that expire, by tag.
+    expiring: [u32; TAGS],
 }
 
 impl Upkeep {
@@ -46,12 +48,14 @@ impl Upkeep {
             self.by_time.remove(&(due.at, key.clone()));
             self.name_bytes -= name.key.len();
             self.garbage -= due.garbage;
+            self.expiring[usize::from(name.tag)] -= u32::from(due.is_expiry);
         }
         if let Some(due) = next {
             self.by_time.insert((due.at, key.clone()));
             self.by_name.insert(key, due);
             self.name_bytes += name.key.len();
             self.garbage += due.garbage;
+            self.expiring[usize::from(name.tag)] += u32::from(due.is_expiry);
         }
     }
 
@@ -70,6 +74,11 @@ impl Upkeep {
     #[inline]
     pub(super) fn garbage(&self) -> usize {
         self.garbage
+    }
+
+    /// Returns the number of collections with this tag that have elements which expire.
+    pub(super) fn expiring(&self, tag: u8) -> u64 {
+        self.expiring[usize::from(tag)].into()
     }
 
     /// Returns all such collections, with the memory of their removed elements.
@@ -94,14 +103,14 @@ mod tests {
 
     #[test]
     fn each_collection_has_one_time() {
-        let due = |at, garbage| Some(Due { at, garbage });
+        let due = |at, garbage| Some(Due { at, garbage, is_expiry: garbage < 100 });
         let name = |tag| Name { hash: 1000, tag, key: b"a" };
         let mut times = Upkeep::default();
         assert!(times.is_empty() && times.due(u64::MAX).is_none());
         times.set(name(0), due(30, 7));
         times.set(name(1), due(20, 100));
         times.set(name(0), due(10, 5));
-        assert_eq!(times.garbage(), 105);
+        assert_eq!((times.garbage(), times.expiring(0), times.expiring(1)), (105, 1, 0));
         assert_eq!(times.due(9), None);
         assert_eq!(times.due(10), Some((0, b"a"[..].into())));
         assert_eq!(times.bytes(), 2 * (ENTRY_BYTES + 1));

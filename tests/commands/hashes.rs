@@ -4,7 +4,7 @@ use super::{Cx, NOT_FLOAT, NOT_INT, SYNTAX, Value, WRONG_TYPE, array, bulk, bulk
 use std::time::Duration;
 
 cases!(run_shared: fields, numbers, random_fields, scans, encodings, large_hashes, fields_expire, fields_expire_errors,
-    values_with_times, fields_that_nobody_reads_expire);
+    values_with_times, fields_that_nobody_reads_expire, hashes_with_times_are_counted);
 
 fn fields(cx: &mut Cx) {
     cx.int("HSET {p}a one 1 two 2", 2);
@@ -153,6 +153,32 @@ fn fields_expire(cx: &mut Cx) {
     cx.int("HINCRBY {p}b two 1", 3);
     cx.expect("HPTTL {p}b FIELDS 1 one", numbers_of(&[-1]));
     cx.expect("HTTL {p}b FIELDS 1 two", numbers_of(&[100]));
+}
+
+fn hashes_with_times_are_counted(cx: &mut Cx) {
+    if oracle() {
+        return;
+    }
+    let own = cx.fresh(&[]);
+    let mut conn = own.server().conn();
+    for (line, db, count) in [
+        ("HSET a one 1 two 2", 0, 0),
+        ("HEXPIRE a 100 FIELDS 2 one two", 0, 1),
+        ("HSETEX b EX 100 FIELDS 1 one 1", 0, 2),
+        ("HSETEX c EX 100 FIELDS 1 one 1", 0, 3),
+        ("HPERSIST a FIELDS 1 one", 0, 3),
+        ("HPERSIST a FIELDS 1 two", 0, 2),
+        ("SET b text", 0, 1),
+        ("SWAPDB 0 1", 1, 1),
+        ("SWAPDB 0 1", 0, 1),
+        ("DEL c", 0, 0),
+    ] {
+        conn.cmd(line);
+        let info = conn.cmd("INFO keyspace").text();
+        let found = info.lines().find(|line| line.starts_with(&format!("db{db}:")));
+        let is_right = found.is_some_and(|line| line.ends_with(&format!(",subexpiry={count}")));
+        cx.check(is_right, line, &info);
+    }
 }
 
 fn fields_expire_errors(cx: &mut Cx) {

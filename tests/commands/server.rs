@@ -56,7 +56,7 @@ fn info(cx: &mut Cx) {
         let got = field(&text, name);
         cx.check(got.as_ref().is_some_and(|text| !text.is_empty()), name, got);
     }
-    // The format is `db0:keys=1,expires=0,avg_ttl=0`.
+    // The format is `db0:keys=1,expires=0,avg_ttl=0`; Redis 7.4 adds `subexpiry`.
     let db = field(&text, "db0").unwrap_or_default();
     let names: Vec<&str> = db.split(',').filter_map(|part| Some(part.split_once('=')?.0)).collect();
     cx.check(names.starts_with(&["keys", "expires", "avg_ttl"]), "db0", db);

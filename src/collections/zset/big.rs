@@ -97,11 +97,6 @@ impl BigZset {
         allocated(size_of::<Self>()) + live + self.removed.heap_bytes()
     }
 
-    #[doc(hidden)]
-    pub fn parts(&self) -> (usize, usize) {
-        (self.tree.heap_bytes(), self.index.heap_bytes())
-    }
-
     /// Frees a part, in 0.1 ms at most. Returns whether there is more. The set is unusable afterwards.
     pub fn free_slice(&mut self) -> bool {
         self.index.free_slice() || self.tree.free_slice() || self.removed.free_slice()

@@ -94,7 +94,7 @@ pub(super) fn merge(
 
 fn node_line(fields: &Fields) -> String {
     let get = |name: &str| fields.get(name).cloned().unwrap_or_else(|| "0".to_owned());
-    let keys: u64 = keyspaces(fields).map(|db| db.1).sum();
+    let keys: u64 = keyspaces(fields).map(|(_, [keys, ..])| keys).sum();
     let has_lease = fields.get("larder_cluster_serving").is_none_or(|serving| serving != "0");
     let state = if has_lease { "up" } else { "no-lease" };
     format!(
@@ -112,14 +112,13 @@ fn node_line(fields: &Fields) -> String {
     )
 }
 
-/// Returns the number of each database, its number of keys, the number of keys with an expiry time, and their average
-/// TTL.
-fn keyspaces(fields: &Fields) -> impl Iterator<Item = (u8, u64, u64, u64)> + '_ {
+/// Returns the number of each database with its `keys`, `expires`, `avg_ttl` and `subexpiry`. A missing one is 0.
+fn keyspaces(fields: &Fields) -> impl Iterator<Item = (u8, [u64; 4])> + '_ {
     (0..crate::store::DATABASES as u8).filter_map(|db| {
         let line = fields.get(&format!("db{db}"))?;
         let mut values = line.split(',').map(|item| item.split_once('=').map_or("0", |(_, v)| v));
-        let mut next = || values.next().and_then(|value| value.parse::<u64>().ok()).unwrap_or(0);
-        Some((db, next(), next(), next()))
+        let next = |_| values.next().and_then(|value| value.parse().ok()).unwrap_or(0);
+        Some((db, std::array::from_fn(next)))
     })
 }
 
@@ -217,17 +216,19 @@ fn common(nodes: &[(&String, Fields)], name: &str) -> String {
 }
 
 fn keyspace_lines(nodes: &[(&String, Fields)]) -> String {
-    let mut sums = [(0u64, 0u64, 0u128); crate::store::DATABASES];
-    for (db, keys, expires, avg_ttl) in nodes.iter().flat_map(|(_, fields)| keyspaces(fields)) {
+    let mut sums = [(0u64, 0u64, 0u128, 0u64); crate::store::DATABASES];
+    let all = nodes.iter().flat_map(|(_, fields)| keyspaces(fields));
+    for (db, [keys, expires, avg_ttl, subexpiry]) in all {
         let sum = &mut sums[usize::from(db)];
         sum.0 += keys;
         sum.1 += expires;
         sum.2 += u128::from(avg_ttl) * u128::from(expires);
+        sum.3 += subexpiry;
     }
     let lines = sums.iter().enumerate().filter(|(_, sum)| sum.0 > 0);
-    let lines = lines.map(|(db, (keys, expires, ttl))| {
+    let lines = lines.map(|(db, (keys, expires, ttl, subexpiry))| {
         let mean = ttl.checked_div(u128::from(*expires)).unwrap_or(0);
-        format!("db{db}:keys={keys},expires={expires},avg_ttl={mean}\r\n")
+        format!("db{db}:keys={keys},expires={expires},avg_ttl={mean},subexpiry={subexpiry}\r\n")
     });
     lines.collect()
 }
@@ -267,7 +268,7 @@ mod tests {
         );
         let two = node(
             "process_id:5\r\nlarder_cluster_serving:0\r\nused_memory:2048\r\nused_memory_rss:4096\r\nmaxmemory_policy:noeviction\r\n\
-             keyspace_hits:4\r\ndb0:keys=5,expires=3,avg_ttl=200\r\n",
+             keyspace_hits:4\r\ndb0:keys=5,expires=3,avg_ttl=200,subexpiry=2\r\n",
         );
         let all: Vec<String> = ["h:1", "h:2", "h:3", "h:4"].map(String::from).to_vec();
         let addrs = [&all[..2], &all[3..]].concat();
@@ -287,8 +288,8 @@ mod tests {
             "maxmemory_policy:mixed",
             "keyspace_hits:7",
             "total_commands_processed:9",
-            "db0:keys=7,expires=4,avg_ttl=175",
-            "db3:keys=1,expires=0,avg_ttl=0",
+            "db0:keys=7,expires=4,avg_ttl=175,subexpiry=2",
+            "db3:keys=1,expires=0,avg_ttl=0,subexpiry=0",
             "node2:addr=h:3,state=down",
             "node3:addr=h:4,state=up",
         ] {

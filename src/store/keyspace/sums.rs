@@ -68,6 +68,14 @@ impl Keyspace<'_> {
         sum
     }
 
+    /// Returns the number of hashes in a database that have fields which expire. Hidden ones count until they are
+    /// removed.
+    pub fn expiring_hashes(&self, db: u8) -> u64 {
+        let mut sum = 0;
+        self.each(|_, shard| sum += shard.upkeep.expiring(shard.tags.of(db)));
+        sum
+    }
+
     /// Returns the number of keys in some hash slots, of all databases. On a store that is not by slot, returns the
     /// number of all keys.
     pub fn keys_of(&self, slots: &SlotSet) -> u64 {
