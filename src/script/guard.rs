@@ -3,9 +3,9 @@
 //! Lua 5.1 has no read-only tables. So scripts get an empty proxy for each, whose metatable reads fields from the real
 //! table and rejects new ones. Functions that bypass metatables are wrapped to recognize these proxies.
 
-use super::api;
 use super::run::current;
 use super::stack::{Ended, Function, GLOBALS, Kind, Stack, upvalue};
+use super::{api, loading};
 use std::ffi::c_int;
 
 /// The error for an attempt to change a shared table.
@@ -14,7 +14,7 @@ const READ_ONLY: &[u8] = b"Attempt to modify a readonly table";
 static REAL: u8 = 0;
 
 /// Globals of Lua that scripts get unchanged.
-const KEPT: [&str; 17] = [
+const KEPT: [&str; 16] = [
     "_VERSION",
     "assert",
     "bit",
@@ -31,7 +31,6 @@ const KEPT: [&str; 17] = [
     "tonumber",
     "tostring",
     "type",
-    "xpcall",
 ];
 /// Functions that change the table in their first argument, which must not be a shared one.
 const CHANGING: [&str; 2] = ["rawset", "setmetatable"];
@@ -66,9 +65,12 @@ pub(super) fn protect(lua: Stack, for_functions: bool) -> i32 {
             lua.raw_set_field(globals, name);
         }
     }
-    for (name, wrapper) in
-        [("collectgarbage", collect as Function), ("getmetatable", metatable), ("unpack", unpack)]
-    {
+    for (name, wrapper) in [
+        ("collectgarbage", collect as Function),
+        ("getmetatable", metatable),
+        ("unpack", unpack),
+        ("xpcall", handled_call),
+    ] {
         wrap(GLOBALS, name, wrapper);
         lua.raw_set_field(globals, name);
     }
@@ -311,6 +313,25 @@ extern "C-unwind" fn protected_call(lua: Stack) -> c_int {
     lua.push_boolean(ended == Ended::Well);
     lua.insert(1);
     lua.top()
+}
+
+/// `xpcall`. The error that kills a script is raised by the hook, and Lua would run the handler with hooks disabled, so
+/// nothing could interrupt it. Handlers that are written in Lua are therefore skipped for this error.
+extern "C-unwind" fn handled_call(lua: Stack) -> c_int {
+    extern "C-unwind" fn handle(lua: Stack) -> c_int {
+        lua.set_top(1);
+        if !current().map_or_else(loading::is_overdue, |run| run.is_killed) {
+            lua.push_value(upvalue(1));
+            lua.insert(1);
+            lua.call(1, 1);
+        }
+        1
+    }
+    if lua.is_lua_function(2) {
+        lua.set_top(2);
+        lua.push_function(handle, 1);
+    }
+    lua.delegate(upvalue(1))
 }
 
 /// Pushes an error handler, which may call [`explain`].

@@ -71,7 +71,7 @@ fn reserve(lua: Stack, text: &mut Vec<u8>, count: usize) {
         let (length, max) = (text.len().saturating_add(count), TEXT_MAX.get());
         if length > max {
             lua.set_top(0);
-            lua.push_bytes(b"not enough memory");
+            lua.push_bytes(b"not enough memory: the text is larger than script-memory-max allows");
             lua.raise();
         }
         text.reserve_exact(length.max(text.capacity() * 2).min(max) - text.len());

@@ -74,7 +74,7 @@ fn memory_that_is_lacking_is_an_error() {
         "return cmsgpack.unpack('\\221\\255\\255\\255\\255' .. ('\\145\\1'):rep(300000))",
     ] {
         let error = run(&lua, script);
-        assert_eq!(error.trim_start_matches("memory error: "), "not enough memory", "{script}");
+        assert!(error.contains("not enough memory"), "{script}: {error}");
         lua.gc_collect().unwrap();
         assert_eq!(run(&lua, "return cjson.encode(cjson.decode('[1,\"\\\\n\"]'))"), "[1,\"\\n\"]");
     }

@@ -58,6 +58,12 @@ impl Stack {
         unreachable!("an error was raised")
     }
 
+    /// Returns whether a value is a function that is written in Lua.
+    pub(in crate::script) fn is_lua_function(self, at: i32) -> bool {
+        // SAFETY: as above.
+        unsafe { ffi::lua_isfunction(self.0, at) != 0 && ffi::lua_iscfunction(self.0, at) == 0 }
+    }
+
     /// Calls the instruction hook, if there is enough stack space for it.
     pub(in crate::script) fn call_hook(self) {
         // SAFETY: as above; the hook gets a description of the call site, which may be empty.
