@@ -619,3 +619,206 @@ return redis.error_reply('- a')
 --< - a\r\n
 return redis.error_reply('--a b')
 --< --a b\r\n
+return cjson.encode({})
+--< $2\r\n{}\r\n
+return cjson.encode(cjson.decode('[]'))
+--< $2\r\n{}\r\n
+return cjson.encode(cjson.decode('{"a":[]}'))
+--< $8\r\n{"a":{}}\r\n
+return cjson.encode({[1]=1,[4]=4})
+--< $15\r\n[1,null,null,4]\r\n
+return cjson.encode({[1]=1,[10]=2})
+--< $45\r\n[1,null,null,null,null,null,null,null,null,2]\r\n
+return cjson.encode({[1]=1,[11]=2})
+--< -ERR user_script:1: Cannot serialise table: excessively sparse array script: 6a250d29f5c39a440ad04feec5b081ebfbc2a1fe, on @user_script:1.\r\n
+local t={} for i=1,9 do t[i]=i end t[19]=1 return cjson.encode(t)
+--< $66\r\n[1,2,3,4,5,6,7,8,9,null,null,null,null,null,null,null,null,null,1]\r\n
+local t={} for i=1,5 do t[i]=i end t[30]=1 return cjson.encode(t)
+--< -ERR user_script:1: Cannot serialise table: excessively sparse array script: 888e410805eb1365159501a1b5736001e60f0fd2, on @user_script:1.\r\n
+return cjson.encode({[0]='z'})
+--< $9\r\n{"0":"z"}\r\n
+return cjson.encode({[1.5]='z'})
+--< $11\r\n{"1.5":"z"}\r\n
+return cjson.encode({[-1]='z'})
+--< $10\r\n{"-1":"z"}\r\n
+return cjson.encode({1,2,x=3})
+--< $19\r\n{"1":1,"2":2,"x":3}\r\n
+return cjson.encode({[true]=1})
+--< -ERR user_script:1: Cannot serialise boolean: table key must be a number or string script: 376a640005c8509c694166527ca834359bf69aa8, on @user_script:1.\r\n
+return {cjson.encode(0.1),cjson.encode(1/3),cjson.encode(100000000000000),cjson.encode(999999999999999),cjson.encode(1e15),cjson.encode(123456789012345678),cjson.encode(-0),cjson.encode(1e-7),cjson.encode(3.0),cjson.encode(0.1+0.2),cjson.encode(1e300)}
+--< *11\r\n$3\r\n0.1\r\n$16\r\n0.33333333333333\r\n$5\r\n1e+14\r\n$5\r\n1e+15\r\n$5\r\n1e+15\r\n$19\r\n1.2345678901235e+17\r\n$2\r\n-0\r\n$5\r\n1e-07\r\n$1\r\n3\r\n$3\r\n0.3\r\n$6\r\n1e+300\r\n
+cjson.encode_number_precision(17) local r={cjson.encode(0.1),cjson.encode(2^53)} cjson.encode_number_precision(14) return r
+--< -ERR user_script:1: bad argument #1 to 'encode_number_precision' (expected integer between 1 and 14) script: 1076b92bc2fcc94a67872fc684819c9036e38b85, on @user_script:1.\r\n
+return cjson.encode({[123456789012345678]='a'})
+--< $27\r\n{"1.2345678901235e+17":"a"}\r\n
+return cjson.encode(0/0)
+--< -ERR user_script:1: Cannot serialise number: must not be NaN or Inf script: d3f8d4e745d6587b04e9dd216e0d4631f0a306d9, on @user_script:1.\r\n
+return cjson.encode({a=1/0})
+--< -ERR user_script:1: Cannot serialise number: must not be NaN or Inf script: 2efc67e1f8dee1887495094ce194e6d00f6aa9b9, on @user_script:1.\r\n
+local r={} for _,s in ipairs({'[nan]','[Infinity]','[-inf]','[0x1F]','[01]','[+1]','[.5]','[1.]','[1e5]'}) do local ok,v=pcall(cjson.decode,s) r[#r+1]=s..' '..tostring(ok and tostring(v[1]) or v) end return r
+--< *9\r\n$9\r\n[nan] nan\r\n$14\r\n[Infinity] inf\r\n$11\r\n[-inf] -inf\r\n$9\r\n[0x1F] 31\r\n$6\r\n[01] 1\r\n$6\r\n[+1] 1\r\n$58\r\n[.5] Expected value but found invalid token at character 2\r\n$6\r\n[1.] 1\r\n$12\r\n[1e5] 100000\r\n
+local v=cjson.decode('[12345678901234567890,9007199254740993,1.0,1e2]') return {tostring(v[1]),tostring(v[2]),tostring(v[3]),tostring(v[4]), v[1], v[2]}
+--< *6\r\n$19\r\n1.2345678901235e+19\r\n$18\r\n9.007199254741e+15\r\n$1\r\n1\r\n$3\r\n100\r\n:-9223372036854775808\r\n:9007199254740992\r\n
+local v=cjson.decode('{"a":null,"b":[1,null,3]}') return {tostring(v.a),type(v.a),tostring(v.a==cjson.null),tostring(v.a==nil),#v.b,cjson.encode(v.b),tostring(cjson.null and 1 or 2)}
+--< *7\r\n$15\r\nuserdata: (nil)\r\n$8\r\nuserdata\r\n$4\r\ntrue\r\n$5\r\nfalse\r\n:3\r\n$10\r\n[1,null,3]\r\n$1\r\n1\r\n
+return cjson.null
+--2< $-1\r\n
+--3< _\r\n
+return cjson.encode(nil)
+--< $4\r\nnull\r\n
+return cjson.encode()
+--< -ERR user_script:1: bad argument #1 to 'encode' (expected 1 argument) script: fc593ea31f478c7ed65c77495cc63edeb9153530, on @user_script:1.\r\n
+return cjson.encode(1,2)
+--< -ERR user_script:1: bad argument #1 to 'encode' (expected 1 argument) script: 9796fc0f4acc8ba1f9133e705bfd4aa24561765a, on @user_script:1.\r\n
+return cjson.encode({a=print or function() end})
+--< -ERR user_script:1: Script attempted to access nonexistent global variable 'print' script: 3e87196c0b636953574e8b0b77a4b6113e4f6d0c, on @user_script:1.\r\n
+return cjson.encode(function() end)
+--< -ERR user_script:1: Cannot serialise function: type not supported script: c6600573aa08cdf0af5da6e0ef682db69a3acc00, on @user_script:1.\r\n
+return cjson.encode('/\\"\b\f\n\r\t\0\1\127')
+--< $36\r\n"\\/\\\\\\"\\b\\f\\n\\r\\t\\u0000\\u0001\\u007f"\r\n
+return cjson.encode('\255\254')
+--< $4\r\n"\xff\xfe"\r\n
+return cjson.encode('\195\169')
+--< $4\r\n"\xc3\xa9"\r\n
+return cjson.decode('"\255"')
+--< $1\r\n\xff\r\n
+return cjson.decode('"\\ud83d\\ude00"')
+--< $4\r\n\xf0\x9f\x98\x80\r\n
+return cjson.decode('"\\ud83d"')
+--< -ERR user_script:1: Expected value but found invalid unicode escape code at character 2 script: a6c52b6928b77ab585254f4aad3a29c682736f38, on @user_script:1.\r\n
+return #cjson.decode('"\\u0000x"')
+--< :2\r\n
+local t={} for i=1,999 do t={t} end return #cjson.encode(t)
+--< :2000\r\n
+local t={} for i=1,1000 do t={t} end return #cjson.encode(t)
+--< -ERR user_script:1: Cannot serialise, excessive nesting (1001) script: ee4f9b316c65e6f6ecc640301e56f42c0ea43608, on @user_script:1.\r\n
+return type(cjson.decode(string.rep('[',1000)..string.rep(']',1000)))
+--< $5\r\ntable\r\n
+return type(cjson.decode(string.rep('[',1001)..string.rep(']',1001)))
+--< -ERR user_script:1: Found too many nested data structures (1001) at character 1001 script: d405e01b9f1ab45d4ff08374f16f390e47a202b8, on @user_script:1.\r\n
+local r={} for _,s in ipairs({'','{','[1,]','{"a" 1}','{a:1}','tru','[1 2]','"a','1 2','{"a":1}x','["\t"]', '\'a\''}) do local ok,e=pcall(cjson.decode,s) r[#r+1]=s..' => '..tostring(ok)..' '..tostring(e) end return r
+--< *12\r\n$55\r\n => false Expected value but found T_END at character 1\r\n$68\r\n{ => false Expected object key string but found T_END at character 2\r\n$63\r\n[1,] => false Expected value but found T_ARR_END at character 4\r\n$65\r\n{"a" 1} => false Expected colon but found T_NUMBER at character 6\r\n$80\r\n{a:1} => false Expected object key string but found invalid token at character 2\r\n$66\r\ntru => false Expected value but found invalid token at character 1\r\n$76\r\n[1 2] => false Expected comma or array end but found T_NUMBER at character 4\r\n$76\r\n"a => false Expected value but found unexpected end of string at character 3\r\n$63\r\n1 2 => false Expected the end but found T_NUMBER at character 3\r\n$73\r\n{"a":1}x => false Expected the end but found invalid token at character 8\r\n$35\r\n["\x09"] => true table: 0x\r\n$66\r\n'a' => false Expected value but found invalid token at character 1\r\n
+local r={} for _,s in ipairs({'\202\63\128\0\0','\207\255\255\255\255\255\255\255\255','\211\255\255\255\255\255\255\255\254','\196\1x','\199\1\5x'}) do local ok,v=pcall(cmsgpack.unpack,s) r[#r+1]=tostring(v) end return r
+--< *5\r\n$1\r\n1\r\n$2\r\n-1\r\n$2\r\n-2\r\n$25\r\nBad data format in input.\r\n$25\r\nBad data format in input.\r\n
+return cjson.decode('{bad')
+--< -ERR user_script:1: Expected object key string but found invalid token at character 2 script: 30ef5270b6812bc00d57c0e3376f7ab6f31d9da0, on @user_script:1.\r\n
+return cjson.decode('{"a":1,"a":2}').a
+--< :2\r\n
+local v=cjson.decode('{"1":"x"}') return {tostring(v[1]),tostring(v['1']),cjson.encode(v)}
+--< *3\r\n$3\r\nnil\r\n$1\r\nx\r\n$9\r\n{"1":"x"}\r\n
+local r={} for k,v in pairs(cjson) do r[#r+1]=k..'='..type(v) end table.sort(r) return table.concat(r,' ')
+--< $293\r\n_NAME=string _VERSION=string decode=function decode_invalid_numbers=function decode_max_depth=function encode=function encode_invalid_numbers=function encode_keep_buffer=function encode_max_depth=function encode_number_precision=function encode_sparse_array=function new=function null=userdata\r\n
+return {cjson._NAME,cjson._VERSION}
+--< *2\r\n$5\r\ncjson\r\n$5\r\n2.1.0\r\n
+local n=cjson.new() n.encode_invalid_numbers(true) return {n.encode(0/0),n.encode(1/0), tostring(pcall(cjson.encode,0/0))}
+--< *3\r\n$3\r\nnan\r\n$3\r\ninf\r\n$5\r\nfalse\r\n
+return {tostring(cjson.encode_sparse_array()), select('#',cjson.encode_sparse_array())}
+--< *2\r\n$5\r\nfalse\r\n:3\r\n
+return {cjson.encode_max_depth(),cjson.decode_max_depth(),cjson.encode_number_precision(),tostring(cjson.encode_keep_buffer()),tostring(cjson.encode_invalid_numbers()),tostring(cjson.decode_invalid_numbers())}
+--< *6\r\n:1000\r\n:1000\r\n:14\r\n$4\r\ntrue\r\n$5\r\nfalse\r\n$4\r\ntrue\r\n
+cjson.decode_array_with_array_mt(true) local r=cjson.encode(cjson.decode('[]')) cjson.decode_array_with_array_mt(false) return r
+--< -ERR user_script:1: attempt to call field 'decode_array_with_array_mt' (a nil value) script: 9534aeabe54ef784a1f7fa10002d2ea2e4815f26, on @user_script:1.\r\n
+return cjson.encode({a=cjson.null,[1]=cjson.null})
+--< $19\r\n{"a":null,"1":null}\r\n
+return {cjson.encode('a'),cjson.encode(5),cjson.encode(true),cjson.encode(cjson.null)}
+--< *4\r\n$3\r\n"a"\r\n$1\r\n5\r\n$4\r\ntrue\r\n$4\r\nnull\r\n
+local function h(s) return (s:gsub('.',function(c) return string.format('%02x',c:byte()) end)) end local r={} for _,v in ipairs({0,127,128,255,256,65535,65536,4294967295,4294967296,-1,-32,-33,-128,-129,-32768,-32769,-2147483648,-2147483649,2^53,2^62}) do r[#r+1]=h(cmsgpack.pack(v)) end return r
+--< *20\r\n$2\r\n00\r\n$2\r\n7f\r\n$4\r\ncc80\r\n$4\r\nccff\r\n$6\r\ncd0100\r\n$6\r\ncdffff\r\n$10\r\nce00010000\r\n$10\r\nceffffffff\r\n$18\r\ncf0000000100000000\r\n$2\r\nff\r\n$2\r\ne0\r\n$4\r\nd0df\r\n$4\r\nd080\r\n$6\r\nd1ff7f\r\n$6\r\nd18000\r\n$10\r\nd2ffff7fff\r\n$10\r\nd280000000\r\n$18\r\nd3ffffffff7fffffff\r\n$18\r\ncf0020000000000000\r\n$18\r\ncf4000000000000000\r\n
+local function h(s) return (s:gsub('.',function(c) return string.format('%02x',c:byte()) end)) end return {h(cmsgpack.pack(1.5)),h(cmsgpack.pack(0.1)),h(cmsgpack.pack(1/0)),h(cmsgpack.pack(0/0)),h(cmsgpack.pack(-0)),h(cmsgpack.pack(2^63)),h(cmsgpack.pack(2^64)),h(cmsgpack.pack(-2^63)),h(cmsgpack.pack(1e300)),h(cmsgpack.pack(16777217.5))}
+--< *10\r\n$10\r\nca3fc00000\r\n$18\r\ncb3fb999999999999a\r\n$10\r\nca7f800000\r\n$18\r\ncbfff8000000000000\r\n$2\r\n00\r\n$10\r\nca5f000000\r\n$10\r\nca5f800000\r\n$18\r\nd38000000000000000\r\n$18\r\ncb7e37e43c8800759c\r\n$18\r\ncb4170000018000000\r\n
+local function h(s) return (s:gsub('.',function(c) return string.format('%02x',c:byte()) end)) end local s=cmsgpack.pack(1,'a',nil,true,{1,2}) return {h(s), select('#',cmsgpack.unpack(s))}
+--< *2\r\n$16\r\n01a161c0c3920102\r\n:5\r\n
+local function h(s) return (s:gsub('.',function(c) return string.format('%02x',c:byte()) end)) end return {h(cmsgpack.pack({})),h(cmsgpack.pack({1,2,3})),h(cmsgpack.pack({a=1})),h(cmsgpack.pack({[1]=1,[3]=3})),h(cmsgpack.pack({[0]=1})),h(cmsgpack.pack({1,nil,3})),h(cmsgpack.pack({1,2,x=1}))}
+--< *7\r\n$2\r\n90\r\n$8\r\n93010203\r\n$8\r\n81a16101\r\n$10\r\n8201010303\r\n$6\r\n810001\r\n$10\r\n8201010303\r\n$16\r\n8301010202a17801\r\n
+local function h(s) return (s:gsub('.',function(c) return string.format('%02x',c:byte()) end)) end return {h(cmsgpack.pack('a')),h(cmsgpack.pack('')),h(cmsgpack.pack(string.rep('x',32))):sub(1,8),h(cmsgpack.pack(string.rep('x',31))):sub(1,4),h(cmsgpack.pack(string.rep('x',256))):sub(1,8),h(cmsgpack.pack(string.rep('x',65536))):sub(1,12),h(cmsgpack.pack('\255'))}
+--< *7\r\n$4\r\na161\r\n$2\r\na0\r\n$8\r\nd9207878\r\n$4\r\nbf78\r\n$8\r\nda010078\r\n$12\r\ndb0001000078\r\n$4\r\na1ff\r\n
+local function h(s) return (s:gsub('.',function(c) return string.format('%02x',c:byte()) end)) end return {h(cmsgpack.pack(function() end)),h(cmsgpack.pack(cjson.null)), h(cmsgpack.pack(nil))}
+--< *3\r\n$2\r\nc0\r\n$2\r\nc0\r\n$2\r\nc0\r\n
+return cmsgpack.pack()
+--< -ERR user_script:1: bad argument #0 to 'pack' (MessagePack pack needs input.) script: 6bc235afa55de88253e203cc5fe5844792e25209, on @user_script:1.\r\n
+local function h(s) return (s:gsub('.',function(c) return string.format('%02x',c:byte()) end)) end local function n(d) local t={} for i=2,d do t={t} end return t end local r={} for _,d in ipairs({15,16,17,18,20}) do r[#r+1]=d..':'..h(cmsgpack.pack(n(d))) end return r
+--< *5\r\n$33\r\n15:919191919191919191919191919190\r\n$35\r\n16:91919191919191919191919191919190\r\n$37\r\n17:91919191919191919191919191919191c0\r\n$37\r\n18:91919191919191919191919191919191c0\r\n$37\r\n20:91919191919191919191919191919191c0\r\n
+local function h(s) return (s:gsub('.',function(c) return string.format('%02x',c:byte()) end)) end local a,b,c,d=cmsgpack.unpack('\202\63\128\0\0\207\255\255\255\255\255\255\255\255\211\255\255\255\255\255\255\255\255\196\1x') return {tostring(a),tostring(b),tostring(c),tostring(d)}
+--< -ERR user_script:1: Bad data format in input. script: c885d9e892b5dd83fbd0bf71b6508a11b475a317, on @user_script:1.\r\n
+local r={} for _,s in ipairs({'','\193','\146\1','\162a','\212\1\2'}) do local p={pcall(cmsgpack.unpack,s)} r[#r+1]=#p..' '..tostring(p[1])..' '..tostring(p[2]) end return r
+--< *5\r\n$10\r\n1 true nil\r\n$33\r\n2 false Bad data format in input.\r\n$31\r\n2 false Missing bytes in input.\r\n$31\r\n2 false Missing bytes in input.\r\n$33\r\n2 false Bad data format in input.\r\n
+return cmsgpack.unpack(1)
+--< :49\r\n
+local s=cmsgpack.pack(1,2,3) local o,v=cmsgpack.unpack_one(s) local o2,v2,v3=cmsgpack.unpack_limit(s,2,o) local e=cmsgpack.unpack_one(s,2) return {o,v,o2,v2,v3,e}
+--< *6\r\n:1\r\n:1\r\n:-1\r\n:2\r\n:3\r\n:-1\r\n
+return cmsgpack.unpack_one('a',5)
+--< -ERR user_script:1: Start offset 5 greater than input length 1. script: 75fc06842afaef86c582dcc05a4fb3dc37219dac, on @user_script:1.\r\n
+local t=cmsgpack.unpack('\147\1\192\3') return {#t,tostring(t[2]),tostring(t[3])}
+--< *3\r\n:1\r\n$3\r\nnil\r\n$1\r\n3\r\n
+local r={} for k,v in pairs(cmsgpack) do r[#r+1]=k..'='..tostring(type(v)=='function' and 'fn' or v) end table.sort(r) return r
+--< *8\r\n$51\r\n_COPYRIGHT=Copyright (C) 2012, Salvatore Sanfilippo\r\n$49\r\n_DESCRIPTION=MessagePack C implementation for Lua\r\n$14\r\n_NAME=cmsgpack\r\n$27\r\n_VERSION=lua-cmsgpack 0.4.0\r\n$7\r\npack=fn\r\n$9\r\nunpack=fn\r\n$15\r\nunpack_limit=fn\r\n$13\r\nunpack_one=fn\r\n
+local function h(s) return (s:gsub('.',function(c) return string.format('%02x',c:byte()) end)) end return {h(struct.pack('>I2',258)),h(struct.pack('<I2',258)),h(struct.pack('I4',1)),h(struct.pack('b',-1)),h(struct.pack('B',300)),h(struct.pack('>h',-2)),h(struct.pack('l',1)),h(struct.pack('i',1)),h(struct.pack('>d',1.5)),h(struct.pack('>f',1.5)),h(struct.pack('T',1)),h(struct.pack('L',2^53))}
+--< *12\r\n$4\r\n0102\r\n$4\r\n0201\r\n$8\r\n01000000\r\n$2\r\nff\r\n$2\r\n2c\r\n$4\r\nfffe\r\n$16\r\n0100000000000000\r\n$8\r\n01000000\r\n$16\r\n3ff8000000000000\r\n$8\r\n3fc00000\r\n$16\r\n0100000000000000\r\n$16\r\n0000000000002000\r\n
+local function h(s) return (s:gsub('.',function(c) return string.format('%02x',c:byte()) end)) end return {h(struct.pack('bi',1,2)),h(struct.pack('!bi',1,2)),h(struct.pack('!4bd',1,2)),h(struct.pack('!8bd',1,2)),h(struct.pack('!2bi',1,2)),h(struct.pack('bxxb',1,2)),struct.size('!bi'),struct.size('bi'),struct.size('!8bd')}
+--< *9\r\n$10\r\n0102000000\r\n$16\r\n0100000002000000\r\n$24\r\n010000000000000000000040\r\n$32\r\n01000000000000000000000000000040\r\n$12\r\n010002000000\r\n$8\r\n01000002\r\n:8\r\n:5\r\n:16\r\n
+local function h(s) return (s:gsub('.',function(c) return string.format('%02x',c:byte()) end)) end return {h(struct.pack('s','ab')),h(struct.pack('c0','ab')),h(struct.pack('c1','ab')),h(struct.pack('Bc0',2,'ab')),struct.unpack('Bc0','\3abcd')}
+--< *6\r\n$6\r\n616200\r\n$4\r\n6162\r\n$2\r\n61\r\n$6\r\n026162\r\n$3\r\nabc\r\n:5\r\n
+return struct.pack('c5','ab')
+--< -ERR user_script:1: bad argument #3 to 'pack' (string too short) script: b916690fc9a740092944345811c3302adec3cc65, on @user_script:1.\r\n
+return {struct.unpack('<I2I2','\1\0\2\0')}
+--< *3\r\n:1\r\n:2\r\n:5\r\n
+return {struct.unpack('<I2','\1\0\2\0',3)}
+--< *2\r\n:2\r\n:5\r\n
+local function e(...) local p={pcall(...)} return tostring(p[2]) end return {e(struct.unpack,'I4','ab'),e(struct.pack,'z',1),e(struct.pack,'I33',1),e(struct.pack,'!3i',1),e(struct.size,'s'),e(struct.size,'c0'),e(struct.unpack,'s','ab'),e(struct.unpack,'c0','ab'),e(struct.pack,'I4'),e(struct.unpack,'I4','abcd',0),e(struct.unpack,'I4','abcd',10), e(struct.pack,'I2147483648',1)}
+--< *12\r\n$46\r\nbad argument #2 to '?' (data string too short)\r\n$50\r\nbad argument #1 to '?' (invalid format option 'z')\r\n$43\r\nintegral size 33 is larger than limit of 32\r\n$31\r\nalignment 3 is not a power of 2\r\n$53\r\nbad argument #1 to '?' (option 's' has no fixed size)\r\n$54\r\nbad argument #1 to '?' (option 'c0' has no fixed size)\r\n$25\r\nunfinished string in data\r\n$33\r\nformat 'c0' needs a previous size\r\n$49\r\nbad argument #2 to '?' (number expected, got nil)\r\n$52\r\nbad argument #3 to '?' (offset must be 1 or greater)\r\n$46\r\nbad argument #2 to '?' (data string too short)\r\n$22\r\nintegral size overflow\r\n
+local function h(s) return (s:gsub('.',function(c) return string.format('%02x',c:byte()) end)) end return {h(struct.pack('>I8',2^53+0)),h(struct.pack('>i8',-1)),tostring(struct.unpack('>i8',string.rep('\255',8))),tostring(struct.unpack('>I8',string.rep('\255',8))),tostring(struct.unpack('>I3','\1\2\3')),tostring(struct.unpack('>i3','\255\255\255')), h(struct.pack('>I16',1)), h(struct.pack('>I4',-1)), h(struct.pack('>I2',3.7)), h(struct.pack('>I4',1e20))}
+--< *10\r\n$16\r\n0020000000000000\r\n$16\r\nffffffffffffffff\r\n$2\r\n-1\r\n$18\r\n1.844674407371e+19\r\n$5\r\n66051\r\n$2\r\n-1\r\n$32\r\n00000000000000000000000000000001\r\n$8\r\nffffffff\r\n$4\r\n0003\r\n$8\r\n00000000\r\n
+return {bit.tobit(0xffffffff),bit.tobit(4294967296),bit.tobit(2^31),bit.tobit(2^33+5),bit.tobit(-1),bit.tobit(1.5),bit.tobit(2.5),bit.tobit(-1.5),bit.tobit(0.5),bit.tobit(2^52),bit.tobit(2^53+2),bit.tobit(1e15),bit.tobit(1e17),bit.tobit(1e300)}
+--< *14\r\n:-1\r\n:0\r\n:-2147483648\r\n:5\r\n:-1\r\n:2\r\n:2\r\n:-2\r\n:0\r\n:0\r\n:1\r\n:-1530494976\r\n:-2049400832\r\n:-2013235812\r\n
+return {bit.tobit(0/0),bit.tobit(1/0)}
+--< *2\r\n:0\r\n:0\r\n
+return {bit.band(-1,0xff),bit.bor(1,2,4,8),bit.bxor(0xffffffff,1),bit.bnot(0),bit.lshift(1,31),bit.lshift(1,32),bit.lshift(1,33),bit.rshift(-1,1),bit.rshift(-256,8),bit.arshift(-256,8),bit.rol(0x12345678,12),bit.ror(0x12345678,12),bit.bswap(0x12345678),bit.lshift(1,-1)}
+--< *14\r\n:255\r\n:15\r\n:-2\r\n:-1\r\n:-2147483648\r\n:1\r\n:2\r\n:2147483647\r\n:16777215\r\n:-1\r\n:1164411171\r\n:1736516421\r\n:2018915346\r\n:-2147483648\r\n
+return {bit.tohex(1),bit.tohex(-1),bit.tohex(255,4),bit.tohex(255,-4),bit.tohex(255,0),bit.tohex(0xabcdef12,-8),bit.tohex(1,20)}
+--< *7\r\n$8\r\n00000001\r\n$8\r\nffffffff\r\n$4\r\n00ff\r\n$4\r\n00FF\r\n$0\r\n\r\n$8\r\nABCDEF12\r\n$8\r\n00000001\r\n
+local function e(...) local p={pcall(...)} return tostring(p[2]) end return {e(bit.band),e(bit.band,'x'),e(bit.band,'15',3),e(bit.bnot),e(bit.band,{}),e(bit.lshift,1)}
+--< *6\r\n$54\r\nbad argument #1 to '?' (number expected, got no value)\r\n$52\r\nbad argument #1 to '?' (number expected, got string)\r\n$1\r\n3\r\n$54\r\nbad argument #1 to '?' (number expected, got no value)\r\n$51\r\nbad argument #1 to '?' (number expected, got table)\r\n$54\r\nbad argument #2 to '?' (number expected, got no value)\r\n
+return redis.call('subscribe','{t}a')
+--< -ERR This Redis command is not allowed from script script: 9abce6fd7cd2000b4e2a6354571f1a179e4c446c, on @user_script:1.\r\n
+redis.setresp(3) redis.call('del','{t}h','{t}s','{t}z') redis.call('hset','{t}h','a','1') redis.call('sadd','{t}s','m') redis.call('zadd','{t}z',1.5,'m') local t=redis.call('hgetall','{t}h') local r={} for k,v in pairs(t) do r[#r+1]=k..':'..type(v) end return {r,t}
+--2< *2\r\n*1\r\n$9\r\nmap:table\r\n*2\r\n$1\r\na\r\n$1\r\n1\r\n
+--3< *2\r\n*1\r\n$9\r\nmap:table\r\n%1\r\n$1\r\na\r\n$1\r\n1\r\n
+redis.setresp(3) redis.call('del','{t}h','{t}s','{t}z') redis.call('hset','{t}h','a','1') redis.call('sadd','{t}s','m') redis.call('zadd','{t}z',1.5,'m') return redis.call('hgetall','{t}h')
+--2< *2\r\n$1\r\na\r\n$1\r\n1\r\n
+--3< %1\r\n$1\r\na\r\n$1\r\n1\r\n
+redis.setresp(3) redis.call('del','{t}h','{t}s','{t}z') redis.call('hset','{t}h','a','1') redis.call('sadd','{t}s','m') redis.call('zadd','{t}z',1.5,'m') local t=redis.call('smembers','{t}s') return {cjson.encode(t),t}
+--2< *2\r\n$18\r\n{"set":{"m":true}}\r\n*1\r\n$1\r\nm\r\n
+--3< *2\r\n$18\r\n{"set":{"m":true}}\r\n~1\r\n$1\r\nm\r\n
+redis.setresp(3) redis.call('del','{t}h','{t}s','{t}z') redis.call('hset','{t}h','a','1') redis.call('sadd','{t}s','m') redis.call('zadd','{t}z',1.5,'m') return redis.call('smembers','{t}s')
+--2< *1\r\n$1\r\nm\r\n
+--3< ~1\r\n$1\r\nm\r\n
+redis.setresp(3) redis.call('del','{t}h','{t}s','{t}z') redis.call('hset','{t}h','a','1') redis.call('sadd','{t}s','m') redis.call('zadd','{t}z',1.5,'m') local t=redis.call('zscore','{t}z','m') return {type(t),cjson.encode(t),t}
+--2< *3\r\n$5\r\ntable\r\n$14\r\n{"double":1.5}\r\n$3\r\n1.5\r\n
+--3< *3\r\n$5\r\ntable\r\n$14\r\n{"double":1.5}\r\n,1.5\r\n
+redis.setresp(3) redis.call('del','{t}h','{t}s','{t}z') redis.call('hset','{t}h','a','1') redis.call('sadd','{t}s','m') redis.call('zadd','{t}z',1.5,'m') return redis.call('zscore','{t}z','m')
+--2< $3\r\n1.5\r\n
+--3< ,1.5\r\n
+redis.setresp(3) local t=redis.call('mget','{t}nokey','{t}nokey2') return {#t,type(t[1])}
+--< *2\r\n:0\r\n$3\r\nnil\r\n
+cjson.encode_sparse_array(true) return 1
+--< :1\r\n
+return cjson.encode({[1]=1,[1000]=2})
+--< $16\r\n{"1":1,"1000":2}\r\n
+cjson.encode_sparse_array(false,2,10) return 1
+--< :1\r\n
+return {bit.tobit(1.5),bit.tobit(2.5),bit.tobit(2^51),bit.tobit(2^52+1),bit.tobit(2^53+2),bit.tobit(-2^31-1),bit.band('0x10',-1)}
+--< *7\r\n:2\r\n:2\r\n:0\r\n:0\r\n:1\r\n:2147483647\r\n:16\r\n
+local r={} for _,v in ipairs({0.5,0.1,16777216.5,3.4e38,2^63,2^64,1e19,-2^63,1e18}) do local s=cmsgpack.pack(v) r[#r+1]=string.format('%02x',s:byte(1))..':'..#s end return r
+--< *9\r\n$4\r\nca:5\r\n$4\r\ncb:9\r\n$4\r\ncb:9\r\n$4\r\ncb:9\r\n$4\r\nca:5\r\n$4\r\nca:5\r\n$4\r\ncb:9\r\n$4\r\nd3:9\r\n$4\r\ncf:9\r\n
+return {struct.unpack('>I2 I2','\0\1\0\2')}
+--< *3\r\n:1\r\n:2\r\n:5\r\n
+return {struct.unpack('=I2','\1\0')}
+--< -ERR user_script:1: bad argument #1 to 'unpack' (invalid format option '=') script: 6db066bb98cc84e9c21735301fa4ef31e7a87613, on @user_script:1.\r\n
+return {#struct.pack('i','12'),struct.pack('s',5)}
+--< *2\r\n:4\r\n$2\r\n5\x00\r\n
+cjson.encode_max_depth(5) return 1
+--< :1\r\n
+return cjson.encode_max_depth()
+--< :5\r\n
+cjson.encode_max_depth(1000) return 1
+--< :1\r\n
