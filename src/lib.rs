@@ -108,6 +108,8 @@
 //!   machine has idle CPU, half of its busy connections move to another worker; they return when fewer workers suffice.
 //!   A connection moves once it has no pending replies: its socket, session and unexecuted input go to the other worker
 //!   (`server/connection/moving.rs`).
+//! - **A busy worker with many connections polls for input at most every 150 µs** (`server/moderation.rs`). Sleeping
+//!   after every few requests, and being woken for the next, costs more CPU time than executing them.
 //! - **A command is one row**: name, arity, keys, flags, route, lock, handler, syntax, summary. Node, coordinator,
 //!   COMMAND, the client's help and the list in `docs/commands.md` are derived from it. Nothing else compares command
 //!   names.

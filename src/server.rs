@@ -12,6 +12,7 @@ mod handle;
 mod heartbeats;
 mod input;
 mod listener;
+mod moderation;
 mod pending;
 mod replies;
 mod threads;

@@ -50,6 +50,8 @@ pub struct WorkerStats {
     pub net_in: AtomicU64,
     /// Bytes written to clients.
     pub net_out: AtomicU64,
+    /// Times that the worker has slept before it polled for input: see `poll-interval-us`.
+    pub delayed_polls: AtomicU64,
     commands: AtomicU64,
     /// Whether the latency of each command is recorded.
     tracking: AtomicBool,
@@ -65,6 +67,7 @@ impl WorkerStats {
         WorkerStats {
             net_in: AtomicU64::new(0),
             net_out: AtomicU64::new(0),
+            delayed_polls: AtomicU64::new(0),
             commands: AtomicU64::new(0),
             tracking: AtomicBool::new(true),
             by_command: (0..commands).map(|_| CommandStats::default()).collect(),
@@ -120,7 +123,7 @@ impl WorkerStats {
     }
 
     fn reset(&self) {
-        for counter in [&self.net_in, &self.net_out, &self.commands] {
+        for counter in [&self.net_in, &self.net_out, &self.delayed_polls, &self.commands] {
             counter.store(0, Relaxed);
         }
         for stats in &self.by_command {
@@ -189,6 +192,11 @@ impl Stats {
     /// Sets whether the latency of each command is recorded (`latency-tracking`).
     pub fn set_tracking(&self, on: bool) {
         self.workers.iter().for_each(|worker| worker.tracking.store(on, Relaxed));
+    }
+
+    /// Returns how often workers have slept before they polled for input.
+    pub fn delayed_polls(&self) -> u64 {
+        self.workers.iter().map(|worker| worker.delayed_polls.load(Relaxed)).sum()
     }
 
     /// Returns the number of executed commands, and the bytes read and written.

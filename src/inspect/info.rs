@@ -374,6 +374,7 @@ fn larder_section(server: &Server, out: &mut String) -> Written {
     }
     writeln!(out, "workers:{}\r\nworkers_in_use:{}\r", server.workers, server.workers_in_use())?;
     writeln!(out, "connections_moved:{}\r", server.moved_connections())?;
+    writeln!(out, "delayed_polls:{}\r", server.stats.delayed_polls())?;
     writeln!(out, "latency_p50_us:{:.1}\r", latency.percentile_us(50.0))?;
     writeln!(out, "latency_p99_us:{:.1}\r", latency.percentile_us(99.0))
 }

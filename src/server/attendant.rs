@@ -25,8 +25,11 @@ use std::time::{Duration, Instant};
 const PAUSE: Duration = Duration::from_millis(5);
 /// After a check the script runs for this many times as long.
 const SHARE: u32 = 10;
-/// Maximum number of bytes of a client's requests that one check looks at.
+/// Number of new bytes of a client's requests that one check looks at, unless it is within a long one.
 const LOOK_BYTES: usize = 16 * 1024;
+/// Longest request that gets a reply; a longer one waits for the end of the script. Those on the link that all clients
+/// of a coordinator need, for fast commands, are shorter.
+const LONG_BYTES_MAX: usize = 2 << 20;
 /// After this many bytes of replies, the rest of a client's requests wait for the next check: each may be much shorter
 /// than its reply.
 const TOLD_BYTES: usize = 64 * 1024;
@@ -161,16 +164,16 @@ impl Visitor {
             // The client must read its replies first.
             return Ok(());
         }
-        // A request that is longer than this waits for the end of the script, mostly in the socket.
-        let mut buffer = [0; LOOK_BYTES];
-        let room = LOOK_BYTES.saturating_sub(self.input.len());
+        let (held, room) = (self.input.len(), room(self.input.len(), self.session.authenticated));
         if room > 0 {
-            match self.stream.read(&mut buffer[..room]) {
+            self.input.resize(held + room, 0);
+            let read = self.stream.read(&mut self.input[held..]);
+            self.input.truncate(held + *read.as_ref().unwrap_or(&0));
+            match read {
                 // Otherwise, requests are left that arrived before the end.
-                Ok(0) if self.input.is_empty() => return Err(ErrorKind::UnexpectedEof.into()),
-                Ok(read) => self.input.extend_from_slice(&buffer[..read]),
-                Err(error) if error.kind() == ErrorKind::WouldBlock => {}
-                Err(error) => return Err(error),
+                Ok(0) if held == 0 => return Err(ErrorKind::UnexpectedEof.into()),
+                Err(error) if error.kind() != ErrorKind::WouldBlock => return Err(error),
+                _ => {}
             }
         }
         let mut decoder = Decoder::default();
@@ -204,8 +207,23 @@ impl Visitor {
             at += decoded.length;
         }
         self.input.drain(..at);
+        hold(server, &self.session.client, &mut self.input, held);
         self.output.write_to(|slices| self.stream.write(slices))?;
         if self.session.closing { Err(ErrorKind::ConnectionAborted.into()) } else { Ok(()) }
+    }
+}
+
+/// Returns how many more bytes to look at, after `held` that have been read but not answered.
+fn room(held: usize, authenticated: bool) -> usize {
+    let most = if authenticated { LONG_BYTES_MAX } else { LOOK_BYTES };
+    held.max(LOOK_BYTES).min(most.saturating_sub(held))
+}
+
+/// Charges a client for the input that is kept until the next check, instead of the `held` bytes before.
+fn hold(server: &Server, client: &Client, input: &mut Vec<u8>, held: usize) {
+    input.shrink_to_fit();
+    if held.max(input.len()) > LOOK_BYTES && client.note_held(input.len() as u64) {
+        server.evict_clients();
     }
 }
 
@@ -292,22 +310,51 @@ pub(super) fn has_input(client: &Client) -> bool {
 /// Replies to the requests of a client whose own worker is blocked, or whose connection locks the socket in its turns.
 pub(super) fn tell(server: &Server, client: &Arc<Client>, is_busy: bool) -> io::Result<()> {
     let Some(_socket) = client.standing.try_lock_socket() else { return Ok(()) };
+    if client.is_killed() {
+        // It may have been evicted for this memory, which its blocked worker cannot free.
+        drop(client.standing.take_begun());
+    }
     let Some(neighbour) = Neighbour::new(client.descriptor()).filter(|_| client.is_idle()) else {
         return Ok(());
     };
-    let mut buffer = [0; LOOK_BYTES];
-    let mut held = 0;
-    if let Some(begun) = &*client.standing.begun() {
-        held = begun.len();
-        buffer[..held].copy_from_slice(begun);
+    let begun = client.standing.take_begun();
+    let (was_left, mut input) = (begun.is_some(), begun.unwrap_or_default());
+    let (held, is_known) = (input.len(), client.standing.is_logged_in());
+    input.resize(held + room(held, is_known), 0);
+    // Requests that must wait stay in the socket. If that has failed, its connection will notice.
+    let seen = held + neighbour.peek(&mut input[held..]).unwrap_or(0);
+    let (answered, mut output) = answer_all(server, client, &input[..seen], is_busy);
+    // The rest of a long request may not fit into the socket before its beginning is read.
+    let is_long = is_busy && answered == 0 && seen >= LOOK_BYTES;
+    let end = if is_long { seen } else { answered.max(held) };
+    let received = neighbour.receive(&mut input[held..end]);
+    input.truncate(held + *received.as_ref().unwrap_or(&0));
+    input.drain(..answered.min(input.len()));
+    if was_left || !input.is_empty() {
+        hold(server, client, &mut input, held);
+        client.standing.leave_begun(input);
+        client.wake();
     }
-    let seen = held + neighbour.peek(&mut buffer[held..])?;
+    received?;
+    let replies = output.take();
+    let sent = neighbour.send(&replies)?;
+    leave_unsent(client, &replies[sent..]);
+    Ok(())
+}
+
+/// Answers the leading requests that need not wait. Returns their length, and the replies.
+fn answer_all(
+    server: &Server,
+    client: &Arc<Client>,
+    requests: &[u8],
+    is_busy: bool,
+) -> (usize, Output) {
     let (mut at, mut output, mut decoder) = (0, Output::default(), Decoder::default());
     let (is_known, is_link) = (client.standing.is_logged_in(), client.standing.is_coordinator());
     while output.len() < TOLD_BYTES
-        && let Ok(Some(decoded)) = decoder.decode(&buffer[at..seen], limits(server, is_known))
+        && let Ok(Some(decoded)) = decoder.decode(&requests[at..], limits(server, is_known))
     {
-        let args = decoder.args(&buffer[at..seen], &decoded);
+        let args = decoder.args(&requests[at..], &decoded);
         if !args.is_empty() {
             let mut session = Session::new(client.clone(), server);
             if is_link {
@@ -316,7 +363,7 @@ pub(super) fn tell(server: &Server, client: &Arc<Client>, is_busy: bool) -> io::
             session.authenticated = is_known;
             session.set_proto(client.proto());
             if is_transaction(args) {
-                let rest = &buffer[at..seen];
+                let rest = &requests[at..];
                 let refuses = is_link && is_busy;
                 let refused = refuses.then(|| refuse_whole(server, &session, rest, &mut output));
                 let Some(length) = refused.flatten() else { break };
@@ -346,17 +393,7 @@ pub(super) fn tell(server: &Server, client: &Arc<Client>, is_busy: bool) -> io::
         }
         at += decoded.length;
     }
-    if at > 0
-        && let Some(begun) = &mut *client.standing.begun()
-    {
-        // Its connection has read this part already.
-        begun.drain(..at.min(held));
-    }
-    neighbour.receive(&mut buffer[..at.saturating_sub(held)])?;
-    let replies = output.take();
-    let sent = neighbour.send(&replies)?;
-    leave_unsent(client, &replies[sent..]);
-    Ok(())
+    (at, output)
 }
 
 /// Leaves the rest of the replies to the client's connection, which sends them before the replies to later requests.

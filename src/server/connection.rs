@@ -51,8 +51,6 @@ pub(super) struct Connection<S> {
     replies: Rc<RefCell<Replies>>,
     input: Input,
     decoder: Decoder,
-    /// The number of bytes of input that it has left with its client: see `leave_begun`.
-    left: usize,
     /// The row of the last request that was decoded.
     likely: Likely,
     /// The buffer may contain complete requests that could not be executed for lack of room for their replies.
@@ -87,6 +85,8 @@ pub(super) struct Connection<S> {
     moves_to: Option<usize>,
     /// When it was last spared after the `timeout`, because its client waited for a reply, in Unix milliseconds.
     spared_ms: u64,
+    /// When it last executed requests.
+    executed_at: Timestamp,
 }
 
 impl<S: Service> Connection<S> {
@@ -118,7 +118,6 @@ impl<S: Service> Connection<S> {
             quiet: rest.is_empty(),
             input: Input::with(rest),
             decoder: Decoder::default(),
-            left: 0,
             likely: Likely::default(),
             starved: false,
             input_ended: false,
@@ -135,6 +134,7 @@ impl<S: Service> Connection<S> {
             pending: None,
             moves_to: None,
             spared_ms: 0,
+            executed_at: Timestamp::START,
         }
     }
 
@@ -480,20 +480,10 @@ impl<S: Service> Connection<S> {
         self.session.client.standing.reserve(self.session.reply_mode != ReplyMode::On);
         batch.clear();
         *worker.batch.borrow_mut() = batch;
-        let Progress { consumed, last, now, .. } = progress;
-        self.input.consume(consumed);
-        if consumed > 0 {
-            let queued = self.session.queue.as_ref().map_or(-1, |q| q.commands.len() as i32);
-            let mut replies = self.replies.borrow_mut();
-            replies.end_batch();
-            replies.starved = self.starved;
-            drop(replies);
-            let command = last.unwrap_or(u16::MAX);
-            // Only empty or invalid requests leave the time unset.
-            let now = if now == 0 { worker.server.wall.ms(Timestamp::now()) } else { now };
-            let watched = self.session.watching.as_ref().map_or(0, |watching| watching.keys.len());
-            self.session.client.note(now, command, queued, watched);
+        self.input.consume(progress.consumed);
+        if progress.consumed > 0 {
+            self.note_executed(&progress);
         }
-        consumed > 0
+        progress.consumed > 0
     }
 }

@@ -8,7 +8,8 @@ use super::connection::Worker;
 use super::handle::{LoopbackConnector, WorkerHandle};
 use super::timers::{self, sleep, timeout};
 use super::upkeep::{tend, upkeep};
-use super::{Listeners, Server, Service, heartbeats};
+use super::{Listeners, Server, Service, heartbeats, moderation};
+use crate::stats::add;
 use anyhow::{Context, Result};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -75,8 +76,15 @@ where
         let thread = std::thread::Builder::new().name(format!("worker-{index}"));
         let thread = thread.stack_size(STACK_BYTES).spawn(move || {
             // A runtime for thread-local tasks must be created on its thread.
-            let runtime =
-                Builder::new_current_thread().enable_io().build_local(LocalOptions::default());
+            let stats = server.stats.worker(index).clone();
+            let runtime = Builder::new_current_thread()
+                .enable_io()
+                .on_thread_park(move || {
+                    if moderation::before_poll() {
+                        add(&stats.delayed_polls, 1);
+                    }
+                })
+                .build_local(LocalOptions::default());
             let runtime = match runtime {
                 Ok(runtime) => runtime,
                 // If the receiver is gone, another worker has failed before.
@@ -85,6 +93,7 @@ where
             drop(failed);
             handles[index].thread.store(rustix::thread::gettid().as_raw_pid(), Relaxed);
             crate::store::name_worker(index);
+            moderation::start();
             runtime.block_on(async move {
                 let handle = handles[index].clone();
                 let worker = Worker::new(server, index, handles.clone(), make(index));

@@ -327,7 +327,7 @@ impl Client {
         let is_bound = self.ticket().is_some() || self.is_monitor() || self.is_subscriber();
         let is_at_work = self.standing.is_at_work() || self.queued.load(Relaxed) >= 0;
         let (query, output) = self.buffers();
-        let has_input = query > 0 && self.standing.begun().is_none();
+        let has_input = query > 0 && !self.standing.has_begun();
         !has_input && output == 0 && !is_bound && !is_at_work && !self.is_killed()
     }
 

@@ -1,7 +1,8 @@
 //! Data about a connection for the attendant, which may have to reply in its place (`server/attendant.rs`).
 
 use parking_lot::{Mutex, MutexGuard};
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 
 /// The permissions of a client, and whether its connection is busy.
 #[derive(Default)]
@@ -11,7 +12,8 @@ pub(crate) struct Standing {
     at_work: AtomicBool,
     reserved: AtomicBool,
     socket: Mutex<()>,
-    begun: Mutex<Option<Vec<u8>>>,
+    has_begun: AtomicBool,
+    begun: Mutex<Vec<u8>>,
 }
 
 impl Standing {
@@ -26,10 +28,26 @@ impl Standing {
         self.socket.try_lock()
     }
 
-    /// Locks the beginning of a request whose rest has not arrived. Between two turns, the connection leaves it here if
-    /// this is all of its input.
-    pub(crate) fn begun(&self) -> MutexGuard<'_, Option<Vec<u8>>> {
-        self.begun.lock()
+    /// Leaves all input that was read from the socket but not executed, for whoever reads next. Between two turns, the
+    /// connection does so with the beginning of a short request, and the attendant with that of a long one.
+    pub(crate) fn leave_begun(&self, input: Vec<u8>) {
+        *self.begun.lock() = input;
+        self.has_begun.store(true, Release);
+    }
+
+    /// Returns whether input was left.
+    #[inline]
+    pub(crate) fn has_begun(&self) -> bool {
+        self.has_begun.load(Acquire)
+    }
+
+    /// Takes the input that was left. It is empty if its requests have been answered.
+    #[inline]
+    pub(crate) fn take_begun(&self) -> Option<Vec<u8>> {
+        self.has_begun().then(|| {
+            self.has_begun.store(false, Relaxed);
+            std::mem::take(&mut *self.begun.lock())
+        })
     }
 
     /// Sets whether it is logged in.

@@ -60,6 +60,58 @@ fn links_to_a_busy_node_are_served() {
     check_killed(runs);
 }
 
+/// Previously, a request of more than 16 KB waited for the end of the script, and so did all behind it on its link.
+#[test]
+fn long_requests_get_the_error_too() {
+    let node = Server::node(&["--workers", "1", "--busy-reply-threshold", "50"]);
+    let coordinator = Server::coordinator(&[&node], &["--workers", "1"]);
+    let (mut direct, mut proxied) = (node.conn(), coordinator.conn());
+    assert_eq!(proxied.cmd("SET k 0"), ok());
+    let runs = begin(node.conn(), &mut direct);
+    let mut newcomer = node.conn();
+    for bytes in [17_000, 100_000, 900_000] {
+        let set = request(&[b"SET", b"k", &vec![b'x'; bytes]]);
+        for conn in [&mut direct, &mut proxied, &mut newcomer] {
+            conn.send_raw(&[&set[..], &request(&[b"GET", b"k"])].concat());
+            assert!(is_busy(&conn.read()) && is_busy(&conn.read()), "{bytes} bytes");
+        }
+        proxied.send_raw(&[request(&[b"MULTI"]), set, request(&[b"EXEC"])].concat());
+        assert_eq!((proxied.read(), proxied.read().text()), (ok(), "QUEUED".to_owned()));
+        assert!(proxied.read().text().starts_with("EXECABORT "), "{bytes} bytes");
+    }
+    assert_eq!(direct.cmd("SCRIPT KILL"), ok());
+    check_killed(runs);
+    assert_eq!(proxied.cmd("GET k").text(), "0");
+}
+
+/// What was read of it during the script must not be lost.
+#[test]
+fn a_long_request_is_executed_if_the_script_ends_before_it() {
+    let node = Server::node(&["--workers", "1", "--busy-reply-threshold", "50"]);
+    let [mut other, mut partial, mut complete] = [(); 3].map(|()| node.conn());
+    for conn in [&mut partial, &mut complete] {
+        assert_eq!(conn.cmd("PING").text(), "PONG");
+    }
+    let runs = begin(node.conn(), &mut other);
+    let value: String = (0..10_000).map(|number| format!("{number:05}")).collect();
+    let set = |key: &[u8]| request(&[b"SET", key, value.as_bytes()]);
+    let first = set(b"partial");
+    partial.send_raw(&first[..40_000]);
+    // A transaction waits as a whole.
+    complete.send_raw(&[request(&[b"MULTI"]), set(b"complete"), request(&[b"EXEC"])].concat());
+    // Each reply takes a check of all clients.
+    (0..10).for_each(|_| assert!(is_busy(&other.cmd("GET k"))));
+    assert_eq!(other.cmd("SCRIPT KILL"), ok());
+    check_killed(runs);
+    partial.send_raw(&first[40_000..]);
+    assert_eq!(partial.read(), ok());
+    assert_eq!((complete.read(), complete.read().text()), (ok(), "QUEUED".to_owned()));
+    assert_eq!(complete.read(), Value::Array(vec![ok()]));
+    for key in ["partial", "complete"] {
+        assert_eq!(other.cmd(&format!("GET {key}")).text(), value);
+    }
+}
+
 #[test]
 fn a_busy_redis_server_is_not_down() {
     let redis = Server::redis(&["--busy-reply-threshold", "50"]);

@@ -114,11 +114,21 @@ fn a_long_request_of_a_new_client_waits_for_the_end_of_a_script() {
     let (runs, mut conn) = (begin(&server, ENDLESS), server.conn());
     conn.send("GET k");
     assert!(is_busy(&conn.read()));
-    conn.send_raw(&request(&[b"SET", b"k", &[b'x'; 100_000]]));
+    conn.send_raw(&request(&[b"SET", b"k", &[b'x'; 2_100_000]]));
     std::thread::sleep(Duration::from_millis(200));
     end(&server, runs);
     assert_eq!(conn.read(), ok());
-    assert_eq!(conn.cmd("STRLEN k"), Value::Int(100_000));
+    assert_eq!(conn.cmd("STRLEN k"), Value::Int(2_100_000));
+}
+
+/// Lua runs the handler of this error with hooks disabled, so a slow one kept the node from serving anybody.
+#[test]
+fn a_killed_script_does_not_run_its_error_handler() {
+    let server = single(&[]);
+    let script = "xpcall(function() while true do end end, function() redis.call('time') end)";
+    end(&server, begin(&server, script));
+    let stats = server.conn().cmd("INFO commandstats").text();
+    assert!(stats.contains("cmdstat_eval:") && !stats.contains("cmdstat_time:"), "{stats}");
 }
 
 /// Previously, a client got no reply if the script started before the worker had received its connection.

@@ -3,7 +3,9 @@
 use super::Connection;
 use super::worker::Worker;
 use crate::command::{Found, flag};
+use crate::config::Id;
 use crate::resp::{Decoded, ProtocolError};
+use crate::server::moderation;
 use crate::stats::Timestamp;
 
 /// Longest request of a constant-time command that shares a clock reading with others of its kind: a longer one may
@@ -65,6 +67,23 @@ pub(super) enum BatchEnd {
 }
 
 impl<S> Connection<S> {
+    /// Records that the requests of a turn have been executed.
+    #[inline]
+    pub(super) fn note_executed(&mut self, &Progress { last, now, end, .. }: &Progress) {
+        let (server, session) = (&self.worker.server, &self.session);
+        let mut replies = self.replies.borrow_mut();
+        replies.end_batch();
+        replies.starved = self.starved;
+        drop(replies);
+        // Only empty or invalid requests leave the time unset.
+        let now = if now == 0 { server.wall.ms(Timestamp::now()) } else { now };
+        let queued = session.queue.as_ref().map_or(-1, |queue| queue.commands.len() as i32);
+        let watched = session.watching.as_ref().map_or(0, |watching| watching.keys.len());
+        session.client.note(now, last.unwrap_or(u16::MAX), queued, watched);
+        let most_us = || server.config.number(Id::PollIntervalUs);
+        moderation::note_turn(std::mem::replace(&mut self.executed_at, end), end, most_us);
+    }
+
     /// Records the requests of one command executed since the last clock reading, if any, and returns the average
     /// duration in nanoseconds. The end of one command is the start of the next. `failed` is the outcome of the last
     /// one. If they took long together, SLOWLOG gets the last one.

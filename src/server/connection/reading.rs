@@ -238,22 +238,18 @@ impl<S: Service> Connection<S> {
             return;
         }
         if let Some(begun) = self.input.take_short(BEGUN_BYTES_MAX) {
-            self.left = begun.len();
-            *self.session.client.standing.begun() = Some(begun);
+            self.session.client.standing.leave_begun(begun);
         }
     }
 
-    /// Takes back what [`Connection::leave_begun`] has left, before a turn.
+    /// Takes the input that [`Connection::leave_begun`] or the attendant has left, before a turn.
     #[inline]
     pub(super) fn take_begun(&mut self) {
-        let left = std::mem::take(&mut self.left);
-        if left > 0 {
-            let begun = self.session.client.standing.begun().take().unwrap_or_default();
-            if begun.len() < left {
-                // The request was answered.
-                self.decoder.rewind();
-            }
+        if let Some(begun) = self.session.client.standing.take_begun() {
+            // The attendant may have answered requests, and read further ones.
+            self.decoder.rewind();
             self.input = Input::with(begun);
+            (self.quiet, self.is_counted, self.held) = (false, true, usize::MAX);
         }
     }
 
