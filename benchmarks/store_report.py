@@ -8,6 +8,7 @@ from pathlib import Path
 from servers import BenchError
 from store import SIMULATED
 
+BEGIN, END = "<!-- store -->", "<!-- /store -->"
 NODE, REDIS, BARE = "larder node", "redis-server", "bare server"
 TITLES = {
     "memory": "Memory overhead of an item beside its key and value, bytes",
@@ -123,10 +124,11 @@ def micro_table(text):
     return "\n".join(head + body)
 
 
-def page(figures, folder):
+def page(figures, date, folder):
     """Returns the part for docs/performance.md."""
     pictures = "\n".join(f"![{TITLES[name]}]({folder}/{PICTURES[name]}.svg)" for name in TITLES if loads(figures, name))
-    return "\n\n".join(["The store of a node beside redis-server:", table(figures, TITLES), BUSY, uncounted(figures), pictures])
+    intro = f"The store of a node beside redis-server, measured on [{date}]({folder}/summary.md):"
+    return "\n\n".join([intro, table(figures, TITLES), BUSY, uncounted(figures), pictures])
 
 
 def write(folder, bench, micro):
