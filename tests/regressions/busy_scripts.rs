@@ -125,7 +125,8 @@ fn a_long_request_of_a_new_client_waits_for_the_end_of_a_script() {
 #[test]
 fn a_killed_script_does_not_run_its_error_handler() {
     let server = single(&[]);
-    let script = "xpcall(function() while true do end end, function() redis.call('time') end)";
+    let script =
+        "xpcall(function() while true do end end, function() redis.call('time') end)\nreturn 1";
     end(&server, begin(&server, script));
     let stats = server.conn().cmd("INFO commandstats").text();
     assert!(stats.contains("cmdstat_eval:") && !stats.contains("cmdstat_time:"), "{stats}");
