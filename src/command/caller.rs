@@ -8,6 +8,7 @@ use crate::resp::{Args, Error, Output, Proto, Reply};
 use crate::script::{Details, Flags, Host};
 use crate::spec::{Spec, flag};
 use crate::stats::{Timestamp, WorkerStats};
+use crate::store::Ahead;
 use std::collections::HashSet;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -118,6 +119,10 @@ impl<'c, 'a, 's> Caller<'c, 'a, 's> {
         }
         let first = if keys > 0 { Some(args.at(3)) } else { None };
         let first = first.and_then(|key| Some((key, cx.keyspace.hash(key)?)));
+        if let Some((_, hash)) = first {
+            // For a single request, only the bucket has been prefetched. The entry arrives while Lua starts.
+            cx.keyspace.prefetch(hash, Ahead::Entry);
+        }
         cx.server.scripts.running.begin(function.is_some());
         let worker = cx.session.client.assignment.worker();
         let before = (cx.session.db(), std::mem::replace(&mut cx.session.in_exec, true));
