@@ -21,7 +21,7 @@ import load
 from load import Load, Side, redis_benchmark
 from servers import HOST, BenchError, Fleet
 
-FULL_ROUNDS, FULL_REQUESTS = 25, 20_000
+FULL_ROUNDS, FULL_REQUESTS = 13, 50_000
 FIXED_ROUNDS, FIXED_SECONDS = 7, 1
 PERCENTS = (25, 50, 75)
 SETTINGS = ((), ("--poll-interval-us", "0"))

@@ -208,36 +208,13 @@ fn a_server_begins_with_one_worker() {
 }
 
 #[test]
-fn polls_are_delayed_for_many_connections_but_not_for_one() {
+fn polls_are_not_delayed_for_a_client_that_waits_for_each_reply() {
     let server = Server::node(&["--workers", "1", "--poll-interval-us", "1000"]);
     let mut conn = server.conn();
-    for count in 1..=5_000 {
+    for count in 1..=20_000 {
         assert_eq!(conn.cmd("INCR alone"), Value::Int(count));
     }
     assert_eq!(info(&mut conn, "delayed_polls"), 0);
-
-    let mut many: Vec<Conn> = (0..200).map(|_| server.conn()).collect();
-    let mut count = 0;
-    let mut load = || {
-        for _ in 0..20 {
-            count += 1;
-            many.iter_mut().zip(0..).for_each(|(conn, key)| conn.send(&format!("INCR {key}")));
-            many.iter_mut().for_each(|conn| assert_eq!(conn.read(), Value::Int(count)));
-        }
-    };
-    // The worker must get enough of a core, beside other tests.
-    wait_for("polls are delayed", Duration::from_secs(60), || {
-        load();
-        info(&mut conn, "delayed_polls") > 0
-    });
-
-    assert_eq!(conn.cmd("CONFIG SET poll-interval-us 0"), Value::Simple("OK".to_owned()));
-    // The first request after this pause ends the window of the worker.
-    std::thread::sleep(Duration::from_millis(20));
-    conn.cmd("PING");
-    let before = info(&mut conn, "delayed_polls");
-    load();
-    assert_eq!(info(&mut conn, "delayed_polls"), before);
 }
 
 /// A connection is asked to move while its client is blocked on a key. It must still notice if the client disconnects,

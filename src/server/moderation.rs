@@ -10,7 +10,8 @@
 //! - the interval is a small part of the time between two requests of a connection, for nearly all requests: a client
 //!   that sends one request after another as fast as it can is not slowed down;
 //! - an interval collects several requests;
-//! - the worker uses a good part of a core, so that there is something to save.
+//! - the worker is close to saturation, where requests already wait for each other. At half of its highest rate, the
+//!   delay would triple their latency.
 //!
 //! A saturated worker never sleeps, since its requests take longer than the interval.
 
@@ -29,8 +30,12 @@ const HASTY_PART: u64 = 8;
 const DELAYED_WEIGHT: u64 = 4;
 /// Minimum number of turns in an interval. So it takes at least a dozen active connections.
 const TURNS_MIN: u64 = 3;
-/// The worker must use at least this fraction of a core.
-const BUSY_PART: u64 = 3;
+/// Moderation begins when the worker uses this percentage of a core. That lowers its load, so it ends only below the
+/// second one.
+const BEGIN_PERCENT: u64 = 67;
+const END_PERCENT: u64 = 50;
+/// The weight of a window in the moving average of the load is this fraction.
+const AVERAGE_PART: u64 = 4;
 /// A shorter sleep would cost more than it saves.
 const SLEEP_NS_MIN: u64 = 15_000;
 /// The estimate of the gap rises in steps of this fraction of it.
@@ -103,6 +108,8 @@ struct Moderator {
     turns: Cell<u64>,
     /// CPU time of the thread when it began, if that was read.
     cpu_ns: Cell<Option<u64>>,
+    /// Moving average of its CPU time, in thousandths of a core.
+    load: Cell<u64>,
     /// Estimate of a low quantile of the time between two turns of a connection.
     gap_ns: Cell<u64>,
     /// Minimum time between two polls; 0 while they are not moderated.
@@ -117,6 +124,7 @@ impl Moderator {
             window: Cell::new(Timestamp::START),
             turns: Cell::new(0),
             cpu_ns: Cell::new(None),
+            load: Cell::new(0),
             gap_ns: Cell::new(GAP_NS_MIN),
             interval_ns: Cell::new(0),
             polled: Cell::new(Timestamp::START),
@@ -145,9 +153,13 @@ impl Moderator {
         let interval_ns = most_ns.min(self.gap_ns.get() / GAP_PART);
         let collects = self.turns.take() * interval_ns / window_ns >= TURNS_MIN;
         let before = self.cpu_ns.replace(collects.then(cpu_ns));
-        let spent_ns = before.zip(self.cpu_ns.get()).map_or(0, |(before, now)| now - before);
-        let is_busy = spent_ns >= window_ns / BUSY_PART;
-        self.interval_ns.set(if is_busy { interval_ns } else { 0 });
+        let load = before.zip(self.cpu_ns.get()).map_or(0, |(before, now)| {
+            let latest = (now - before) * 1000 / window_ns;
+            (self.load.get() * (AVERAGE_PART - 1) + latest) / AVERAGE_PART
+        });
+        self.load.set(load);
+        let percent = if self.interval_ns.get() == 0 { BEGIN_PERCENT } else { END_PERCENT };
+        self.interval_ns.set(if load >= percent * 10 { interval_ns } else { 0 });
     }
 
     /// Returns how long to sleep if the last poll began `since_ns` ago.
@@ -193,32 +205,55 @@ mod tests {
 
     #[test]
     fn the_interval_is_a_small_part_of_the_gap_between_requests() {
-        assert_eq!(Worker::new().serve(&[(1000, 10_000)], 60), 150);
-        assert_eq!(Worker::new().serve(&[(50, 800)], 60), 150);
-        let interval = Worker::new().serve(&[(50, 400)], 60);
+        assert_eq!(Worker::new().serve(&[(1000, 10_000)], 75), 150);
+        assert_eq!(Worker::new().serve(&[(50, 800)], 75), 150);
+        let interval = Worker::new().serve(&[(50, 400)], 75);
         assert!((95..=100).contains(&interval), "{interval}");
     }
 
     #[test]
     fn polls_are_not_delayed_if_that_saves_little_or_slows_clients_down() {
         for (groups, percent, why) in [
-            (&[(1, 20)][..], 60, "one client waits for each reply"),
-            (&[(8, 100)], 60, "few do"),
-            (&[(1000, 20_000), (1, 50)], 60, "one of many does"),
-            (&[(1000, 100_000)], 60, "an interval would collect too few requests"),
-            (&[(50, 800)], 20, "the worker has little to do"),
+            (&[(1, 20)][..], 75, "one client waits for each reply"),
+            (&[(8, 100)], 75, "few do"),
+            (&[(1000, 20_000), (1, 50)], 75, "one of many does"),
+            (&[(1000, 100_000)], 75, "an interval would collect too few requests"),
+            (&[(50, 800)], 45, "the worker has time to spare"),
         ] {
             let mut worker = Worker::new();
             assert_eq!(worker.serve(groups, percent), 0, "{why}");
-            assert_eq!(worker.serve(&[(50, 800)], 60), 150);
+            assert_eq!(worker.serve(&[(50, 800)], 75), 150);
             assert_eq!(worker.serve(groups, percent), 0, "{why}, after another load");
         }
     }
 
     #[test]
+    fn moderation_does_not_end_because_it_has_lowered_the_load() {
+        let mut worker = Worker::new();
+        let intervals = [60, 70, 60, 45, 60].map(|percent| worker.serve(&[(50, 800)], percent));
+        assert_eq!(intervals, [0, 150, 150, 0, 0]);
+    }
+
+    #[test]
+    fn a_thread_sleeps_until_its_load_is_over() {
+        let sleeps = |window: Timestamp| {
+            MODERATOR.with(|moderator| {
+                moderator.window.set(window);
+                moderator.polled.set(Timestamp::now());
+                moderator.interval_ns.set(WINDOW_NS);
+            });
+            let began = Timestamp::now();
+            before_poll() && began.elapsed() >= Duration::from_nanos(WINDOW_NS / 2)
+        };
+        // The thread may be interrupted for longer than the interval.
+        assert!((0..100).any(|_| sleeps(Timestamp::now())));
+        assert!(!sleeps(Timestamp::START));
+    }
+
+    #[test]
     fn a_worker_sleeps_only_for_what_its_requests_leave_of_the_interval() {
         let mut worker = Worker::new();
-        worker.serve(&[(50, 800)], 60);
+        worker.serve(&[(50, 800)], 75);
         let rests = [0, 100_000, 140_000, 900_000].map(|since_ns| worker.0.rest_ns(since_ns));
         assert_eq!(rests, [150_000, 50_000, 0, 0]);
     }
