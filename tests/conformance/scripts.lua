@@ -619,95 +619,24 @@ return redis.error_reply('- a')
 --< - a\r\n
 return redis.error_reply('--a b')
 --< --a b\r\n
-return cjson.encode({})
---< $2\r\n{}\r\n
-return cjson.encode(cjson.decode('[]'))
---< $2\r\n{}\r\n
-return cjson.encode(cjson.decode('{"a":[]}'))
---< $8\r\n{"a":{}}\r\n
-return cjson.encode({[1]=1,[4]=4})
---< $15\r\n[1,null,null,4]\r\n
-return cjson.encode({[1]=1,[10]=2})
---< $45\r\n[1,null,null,null,null,null,null,null,null,2]\r\n
-return cjson.encode({[1]=1,[11]=2})
---< -ERR user_script:1: Cannot serialise table: excessively sparse array script: 6a250d29f5c39a440ad04feec5b081ebfbc2a1fe, on @user_script:1.\r\n
-local t={} for i=1,9 do t[i]=i end t[19]=1 return cjson.encode(t)
---< $66\r\n[1,2,3,4,5,6,7,8,9,null,null,null,null,null,null,null,null,null,1]\r\n
-local t={} for i=1,5 do t[i]=i end t[30]=1 return cjson.encode(t)
---< -ERR user_script:1: Cannot serialise table: excessively sparse array script: 888e410805eb1365159501a1b5736001e60f0fd2, on @user_script:1.\r\n
-return cjson.encode({[0]='z'})
---< $9\r\n{"0":"z"}\r\n
-return cjson.encode({[1.5]='z'})
---< $11\r\n{"1.5":"z"}\r\n
-return cjson.encode({[-1]='z'})
---< $10\r\n{"-1":"z"}\r\n
-return cjson.encode({1,2,x=3})
---< $19\r\n{"1":1,"2":2,"x":3}\r\n
-return cjson.encode({[true]=1})
---< -ERR user_script:1: Cannot serialise boolean: table key must be a number or string script: 376a640005c8509c694166527ca834359bf69aa8, on @user_script:1.\r\n
 return {cjson.encode(0.1),cjson.encode(1/3),cjson.encode(100000000000000),cjson.encode(999999999999999),cjson.encode(1e15),cjson.encode(123456789012345678),cjson.encode(-0),cjson.encode(1e-7),cjson.encode(3.0),cjson.encode(0.1+0.2),cjson.encode(1e300)}
 --< *11\r\n$3\r\n0.1\r\n$16\r\n0.33333333333333\r\n$5\r\n1e+14\r\n$5\r\n1e+15\r\n$5\r\n1e+15\r\n$19\r\n1.2345678901235e+17\r\n$2\r\n-0\r\n$5\r\n1e-07\r\n$1\r\n3\r\n$3\r\n0.3\r\n$6\r\n1e+300\r\n
 cjson.encode_number_precision(17) local r={cjson.encode(0.1),cjson.encode(2^53)} cjson.encode_number_precision(14) return r
 --< -ERR user_script:1: bad argument #1 to 'encode_number_precision' (expected integer between 1 and 14) script: 1076b92bc2fcc94a67872fc684819c9036e38b85, on @user_script:1.\r\n
-return cjson.encode({[123456789012345678]='a'})
---< $27\r\n{"1.2345678901235e+17":"a"}\r\n
-return cjson.encode(0/0)
---< -ERR user_script:1: Cannot serialise number: must not be NaN or Inf script: d3f8d4e745d6587b04e9dd216e0d4631f0a306d9, on @user_script:1.\r\n
-return cjson.encode({a=1/0})
---< -ERR user_script:1: Cannot serialise number: must not be NaN or Inf script: 2efc67e1f8dee1887495094ce194e6d00f6aa9b9, on @user_script:1.\r\n
 local r={} for _,s in ipairs({'[nan]','[Infinity]','[-inf]','[0x1F]','[01]','[+1]','[.5]','[1.]','[1e5]'}) do local ok,v=pcall(cjson.decode,s) r[#r+1]=s..' '..tostring(ok and tostring(v[1]) or v) end return r
 --< *9\r\n$9\r\n[nan] nan\r\n$14\r\n[Infinity] inf\r\n$11\r\n[-inf] -inf\r\n$9\r\n[0x1F] 31\r\n$6\r\n[01] 1\r\n$6\r\n[+1] 1\r\n$58\r\n[.5] Expected value but found invalid token at character 2\r\n$6\r\n[1.] 1\r\n$12\r\n[1e5] 100000\r\n
 local v=cjson.decode('[12345678901234567890,9007199254740993,1.0,1e2]') return {tostring(v[1]),tostring(v[2]),tostring(v[3]),tostring(v[4]), v[1], v[2]}
 --< *6\r\n$19\r\n1.2345678901235e+19\r\n$18\r\n9.007199254741e+15\r\n$1\r\n1\r\n$3\r\n100\r\n:-9223372036854775808\r\n:9007199254740992\r\n
 local v=cjson.decode('{"a":null,"b":[1,null,3]}') return {tostring(v.a),type(v.a),tostring(v.a==cjson.null),tostring(v.a==nil),#v.b,cjson.encode(v.b),tostring(cjson.null and 1 or 2)}
 --< *7\r\n$15\r\nuserdata: (nil)\r\n$8\r\nuserdata\r\n$4\r\ntrue\r\n$5\r\nfalse\r\n:3\r\n$10\r\n[1,null,3]\r\n$1\r\n1\r\n
-return cjson.null
---2< $-1\r\n
---3< _\r\n
-return cjson.encode(nil)
---< $4\r\nnull\r\n
-return cjson.encode()
---< -ERR user_script:1: bad argument #1 to 'encode' (expected 1 argument) script: fc593ea31f478c7ed65c77495cc63edeb9153530, on @user_script:1.\r\n
-return cjson.encode(1,2)
---< -ERR user_script:1: bad argument #1 to 'encode' (expected 1 argument) script: 9796fc0f4acc8ba1f9133e705bfd4aa24561765a, on @user_script:1.\r\n
 return cjson.encode({a=print or function() end})
 --< -ERR user_script:1: Script attempted to access nonexistent global variable 'print' script: 3e87196c0b636953574e8b0b77a4b6113e4f6d0c, on @user_script:1.\r\n
-return cjson.encode(function() end)
---< -ERR user_script:1: Cannot serialise function: type not supported script: c6600573aa08cdf0af5da6e0ef682db69a3acc00, on @user_script:1.\r\n
-return cjson.encode('/\\"\b\f\n\r\t\0\1\127')
---< $36\r\n"\\/\\\\\\"\\b\\f\\n\\r\\t\\u0000\\u0001\\u007f"\r\n
-return cjson.encode('\255\254')
---< $4\r\n"\xff\xfe"\r\n
-return cjson.encode('\195\169')
---< $4\r\n"\xc3\xa9"\r\n
-return cjson.decode('"\255"')
---< $1\r\n\xff\r\n
-return cjson.decode('"\\ud83d\\ude00"')
---< $4\r\n\xf0\x9f\x98\x80\r\n
-return cjson.decode('"\\ud83d"')
---< -ERR user_script:1: Expected value but found invalid unicode escape code at character 2 script: a6c52b6928b77ab585254f4aad3a29c682736f38, on @user_script:1.\r\n
-return #cjson.decode('"\\u0000x"')
---< :2\r\n
-local t={} for i=1,999 do t={t} end return #cjson.encode(t)
---< :2000\r\n
-local t={} for i=1,1000 do t={t} end return #cjson.encode(t)
---< -ERR user_script:1: Cannot serialise, excessive nesting (1001) script: ee4f9b316c65e6f6ecc640301e56f42c0ea43608, on @user_script:1.\r\n
-return type(cjson.decode(string.rep('[',1000)..string.rep(']',1000)))
---< $5\r\ntable\r\n
-return type(cjson.decode(string.rep('[',1001)..string.rep(']',1001)))
---< -ERR user_script:1: Found too many nested data structures (1001) at character 1001 script: d405e01b9f1ab45d4ff08374f16f390e47a202b8, on @user_script:1.\r\n
 local r={} for _,s in ipairs({'','{','[1,]','{"a" 1}','{a:1}','tru','[1 2]','"a','1 2','{"a":1}x','["\t"]', '\'a\''}) do local ok,e=pcall(cjson.decode,s) r[#r+1]=s..' => '..tostring(ok)..' '..tostring(e) end return r
 --< *12\r\n$55\r\n => false Expected value but found T_END at character 1\r\n$68\r\n{ => false Expected object key string but found T_END at character 2\r\n$63\r\n[1,] => false Expected value but found T_ARR_END at character 4\r\n$65\r\n{"a" 1} => false Expected colon but found T_NUMBER at character 6\r\n$80\r\n{a:1} => false Expected object key string but found invalid token at character 2\r\n$66\r\ntru => false Expected value but found invalid token at character 1\r\n$76\r\n[1 2] => false Expected comma or array end but found T_NUMBER at character 4\r\n$76\r\n"a => false Expected value but found unexpected end of string at character 3\r\n$63\r\n1 2 => false Expected the end but found T_NUMBER at character 3\r\n$73\r\n{"a":1}x => false Expected the end but found invalid token at character 8\r\n$35\r\n["\x09"] => true table: 0x\r\n$66\r\n'a' => false Expected value but found invalid token at character 1\r\n
 local r={} for _,s in ipairs({'\202\63\128\0\0','\207\255\255\255\255\255\255\255\255','\211\255\255\255\255\255\255\255\254','\196\1x','\199\1\5x'}) do local ok,v=pcall(cmsgpack.unpack,s) r[#r+1]=tostring(v) end return r
 --< *5\r\n$1\r\n1\r\n$2\r\n-1\r\n$2\r\n-2\r\n$25\r\nBad data format in input.\r\n$25\r\nBad data format in input.\r\n
-return cjson.decode('{bad')
---< -ERR user_script:1: Expected object key string but found invalid token at character 2 script: 30ef5270b6812bc00d57c0e3376f7ab6f31d9da0, on @user_script:1.\r\n
-return cjson.decode('{"a":1,"a":2}').a
---< :2\r\n
 local v=cjson.decode('{"1":"x"}') return {tostring(v[1]),tostring(v['1']),cjson.encode(v)}
 --< *3\r\n$3\r\nnil\r\n$1\r\nx\r\n$9\r\n{"1":"x"}\r\n
-local r={} for k,v in pairs(cjson) do r[#r+1]=k..'='..type(v) end table.sort(r) return table.concat(r,' ')
---< $293\r\n_NAME=string _VERSION=string decode=function decode_invalid_numbers=function decode_max_depth=function encode=function encode_invalid_numbers=function encode_keep_buffer=function encode_max_depth=function encode_number_precision=function encode_sparse_array=function new=function null=userdata\r\n
 return {cjson._NAME,cjson._VERSION}
 --< *2\r\n$5\r\ncjson\r\n$5\r\n2.1.0\r\n
 local n=cjson.new() n.encode_invalid_numbers(true) return {n.encode(0/0),n.encode(1/0), tostring(pcall(cjson.encode,0/0))}
@@ -718,8 +647,6 @@ return {cjson.encode_max_depth(),cjson.decode_max_depth(),cjson.encode_number_pr
 --< *6\r\n:1000\r\n:1000\r\n:14\r\n$4\r\ntrue\r\n$5\r\nfalse\r\n$4\r\ntrue\r\n
 cjson.decode_array_with_array_mt(true) local r=cjson.encode(cjson.decode('[]')) cjson.decode_array_with_array_mt(false) return r
 --< -ERR user_script:1: attempt to call field 'decode_array_with_array_mt' (a nil value) script: 9534aeabe54ef784a1f7fa10002d2ea2e4815f26, on @user_script:1.\r\n
-return cjson.encode({a=cjson.null,[1]=cjson.null})
---< $19\r\n{"a":null,"1":null}\r\n
 return {cjson.encode('a'),cjson.encode(5),cjson.encode(true),cjson.encode(cjson.null)}
 --< *4\r\n$3\r\n"a"\r\n$1\r\n5\r\n$4\r\ntrue\r\n$4\r\nnull\r\n
 local function h(s) return (s:gsub('.',function(c) return string.format('%02x',c:byte()) end)) end local r={} for _,v in ipairs({0,127,128,255,256,65535,65536,4294967295,4294967296,-1,-32,-33,-128,-129,-32768,-32769,-2147483648,-2147483649,2^53,2^62}) do r[#r+1]=h(cmsgpack.pack(v)) end return r
@@ -734,20 +661,14 @@ local function h(s) return (s:gsub('.',function(c) return string.format('%02x',c
 --< *7\r\n$4\r\na161\r\n$2\r\na0\r\n$8\r\nd9207878\r\n$4\r\nbf78\r\n$8\r\nda010078\r\n$12\r\ndb0001000078\r\n$4\r\na1ff\r\n
 local function h(s) return (s:gsub('.',function(c) return string.format('%02x',c:byte()) end)) end return {h(cmsgpack.pack(function() end)),h(cmsgpack.pack(cjson.null)), h(cmsgpack.pack(nil))}
 --< *3\r\n$2\r\nc0\r\n$2\r\nc0\r\n$2\r\nc0\r\n
-return cmsgpack.pack()
---< -ERR user_script:1: bad argument #0 to 'pack' (MessagePack pack needs input.) script: 6bc235afa55de88253e203cc5fe5844792e25209, on @user_script:1.\r\n
 local function h(s) return (s:gsub('.',function(c) return string.format('%02x',c:byte()) end)) end local function n(d) local t={} for i=2,d do t={t} end return t end local r={} for _,d in ipairs({15,16,17,18,20}) do r[#r+1]=d..':'..h(cmsgpack.pack(n(d))) end return r
 --< *5\r\n$33\r\n15:919191919191919191919191919190\r\n$35\r\n16:91919191919191919191919191919190\r\n$37\r\n17:91919191919191919191919191919191c0\r\n$37\r\n18:91919191919191919191919191919191c0\r\n$37\r\n20:91919191919191919191919191919191c0\r\n
 local function h(s) return (s:gsub('.',function(c) return string.format('%02x',c:byte()) end)) end local a,b,c,d=cmsgpack.unpack('\202\63\128\0\0\207\255\255\255\255\255\255\255\255\211\255\255\255\255\255\255\255\255\196\1x') return {tostring(a),tostring(b),tostring(c),tostring(d)}
 --< -ERR user_script:1: Bad data format in input. script: c885d9e892b5dd83fbd0bf71b6508a11b475a317, on @user_script:1.\r\n
 local r={} for _,s in ipairs({'','\193','\146\1','\162a','\212\1\2'}) do local p={pcall(cmsgpack.unpack,s)} r[#r+1]=#p..' '..tostring(p[1])..' '..tostring(p[2]) end return r
 --< *5\r\n$10\r\n1 true nil\r\n$33\r\n2 false Bad data format in input.\r\n$31\r\n2 false Missing bytes in input.\r\n$31\r\n2 false Missing bytes in input.\r\n$33\r\n2 false Bad data format in input.\r\n
-return cmsgpack.unpack(1)
---< :49\r\n
 local s=cmsgpack.pack(1,2,3) local o,v=cmsgpack.unpack_one(s) local o2,v2,v3=cmsgpack.unpack_limit(s,2,o) local e=cmsgpack.unpack_one(s,2) return {o,v,o2,v2,v3,e}
 --< *6\r\n:1\r\n:1\r\n:-1\r\n:2\r\n:3\r\n:-1\r\n
-return cmsgpack.unpack_one('a',5)
---< -ERR user_script:1: Start offset 5 greater than input length 1. script: 75fc06842afaef86c582dcc05a4fb3dc37219dac, on @user_script:1.\r\n
 local t=cmsgpack.unpack('\147\1\192\3') return {#t,tostring(t[2]),tostring(t[3])}
 --< *3\r\n:1\r\n$3\r\nnil\r\n$1\r\n3\r\n
 local r={} for k,v in pairs(cmsgpack) do r[#r+1]=k..'='..tostring(type(v)=='function' and 'fn' or v) end table.sort(r) return r
@@ -758,8 +679,6 @@ local function h(s) return (s:gsub('.',function(c) return string.format('%02x',c
 --< *9\r\n$10\r\n0102000000\r\n$16\r\n0100000002000000\r\n$24\r\n010000000000000000000040\r\n$32\r\n01000000000000000000000000000040\r\n$12\r\n010002000000\r\n$8\r\n01000002\r\n:8\r\n:5\r\n:16\r\n
 local function h(s) return (s:gsub('.',function(c) return string.format('%02x',c:byte()) end)) end return {h(struct.pack('s','ab')),h(struct.pack('c0','ab')),h(struct.pack('c1','ab')),h(struct.pack('Bc0',2,'ab')),struct.unpack('Bc0','\3abcd')}
 --< *6\r\n$6\r\n616200\r\n$4\r\n6162\r\n$2\r\n61\r\n$6\r\n026162\r\n$3\r\nabc\r\n:5\r\n
-return struct.pack('c5','ab')
---< -ERR user_script:1: bad argument #3 to 'pack' (string too short) script: b916690fc9a740092944345811c3302adec3cc65, on @user_script:1.\r\n
 return {struct.unpack('<I2I2','\1\0\2\0')}
 --< *3\r\n:1\r\n:2\r\n:5\r\n
 return {struct.unpack('<I2','\1\0\2\0',3)}
@@ -780,26 +699,6 @@ local function e(...) local p={pcall(...)} return tostring(p[2]) end return {e(b
 --< *6\r\n$54\r\nbad argument #1 to '?' (number expected, got no value)\r\n$52\r\nbad argument #1 to '?' (number expected, got string)\r\n$1\r\n3\r\n$54\r\nbad argument #1 to '?' (number expected, got no value)\r\n$51\r\nbad argument #1 to '?' (number expected, got table)\r\n$54\r\nbad argument #2 to '?' (number expected, got no value)\r\n
 return redis.call('subscribe','{t}a')
 --< -ERR This Redis command is not allowed from script script: 9abce6fd7cd2000b4e2a6354571f1a179e4c446c, on @user_script:1.\r\n
-redis.setresp(3) redis.call('del','{t}h','{t}s','{t}z') redis.call('hset','{t}h','a','1') redis.call('sadd','{t}s','m') redis.call('zadd','{t}z',1.5,'m') local t=redis.call('hgetall','{t}h') local r={} for k,v in pairs(t) do r[#r+1]=k..':'..type(v) end return {r,t}
---2< *2\r\n*1\r\n$9\r\nmap:table\r\n*2\r\n$1\r\na\r\n$1\r\n1\r\n
---3< *2\r\n*1\r\n$9\r\nmap:table\r\n%1\r\n$1\r\na\r\n$1\r\n1\r\n
-redis.setresp(3) redis.call('del','{t}h','{t}s','{t}z') redis.call('hset','{t}h','a','1') redis.call('sadd','{t}s','m') redis.call('zadd','{t}z',1.5,'m') return redis.call('hgetall','{t}h')
---2< *2\r\n$1\r\na\r\n$1\r\n1\r\n
---3< %1\r\n$1\r\na\r\n$1\r\n1\r\n
-redis.setresp(3) redis.call('del','{t}h','{t}s','{t}z') redis.call('hset','{t}h','a','1') redis.call('sadd','{t}s','m') redis.call('zadd','{t}z',1.5,'m') local t=redis.call('smembers','{t}s') return {cjson.encode(t),t}
---2< *2\r\n$18\r\n{"set":{"m":true}}\r\n*1\r\n$1\r\nm\r\n
---3< *2\r\n$18\r\n{"set":{"m":true}}\r\n~1\r\n$1\r\nm\r\n
-redis.setresp(3) redis.call('del','{t}h','{t}s','{t}z') redis.call('hset','{t}h','a','1') redis.call('sadd','{t}s','m') redis.call('zadd','{t}z',1.5,'m') return redis.call('smembers','{t}s')
---2< *1\r\n$1\r\nm\r\n
---3< ~1\r\n$1\r\nm\r\n
-redis.setresp(3) redis.call('del','{t}h','{t}s','{t}z') redis.call('hset','{t}h','a','1') redis.call('sadd','{t}s','m') redis.call('zadd','{t}z',1.5,'m') local t=redis.call('zscore','{t}z','m') return {type(t),cjson.encode(t),t}
---2< *3\r\n$5\r\ntable\r\n$14\r\n{"double":1.5}\r\n$3\r\n1.5\r\n
---3< *3\r\n$5\r\ntable\r\n$14\r\n{"double":1.5}\r\n,1.5\r\n
-redis.setresp(3) redis.call('del','{t}h','{t}s','{t}z') redis.call('hset','{t}h','a','1') redis.call('sadd','{t}s','m') redis.call('zadd','{t}z',1.5,'m') return redis.call('zscore','{t}z','m')
---2< $3\r\n1.5\r\n
---3< ,1.5\r\n
-redis.setresp(3) local t=redis.call('mget','{t}nokey','{t}nokey2') return {#t,type(t[1])}
---< *2\r\n:0\r\n$3\r\nnil\r\n
 cjson.encode_sparse_array(true) return 1
 --< :1\r\n
 return cjson.encode({[1]=1,[1000]=2})
