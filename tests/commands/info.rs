@@ -65,6 +65,8 @@ fn fields_of_redis_server() {
             if is_number(value) && name != "redis_build_id" {
                 assert!(is_number(own), "{name}:{own} is no number; theirs is {value}");
             }
+            // This came with Redis 7.4.
+            let [value, own] = [value, own].map(|text| text.trim_end_matches(",subexpiry=0"));
             assert_eq!(
                 value.matches('=').count(),
                 own.matches('=').count(),
