@@ -17,6 +17,7 @@ pub mod hash;
 pub mod hyperloglog;
 pub mod list;
 pub mod pack;
+pub(crate) mod prefetch;
 pub mod set;
 pub mod stream;
 pub mod tree;

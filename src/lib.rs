@@ -237,9 +237,9 @@
 //!
 //! ## `unsafe`
 //!
-//! Only in small modules: `store/pool.rs` maps memory, `store/prefetch.rs` prefetches, `store/reclaim.rs` returns free
-//! memory to the system, `script/stack.rs` is the C interface of Lua, and `script/run.rs` finds the caller's data from
-//! its callbacks. `tests/memcheck` runs them under AddressSanitizer and valgrind.
+//! Only in small modules: `store/pool.rs` maps memory, `collections/prefetch.rs` prefetches, `store/reclaim.rs` returns
+//! free memory to the system, `script/stack.rs` is the C interface of Lua, and `script/run.rs` finds the caller's data
+//! from its callbacks. `tests/memcheck` runs them under AddressSanitizer and valgrind.
 //!
 //! # Invariants
 //!

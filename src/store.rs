@@ -28,7 +28,6 @@ mod meta;
 mod order;
 mod policy;
 mod pool;
-mod prefetch;
 mod reaper;
 mod reclaim;
 mod shard;

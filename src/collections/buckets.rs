@@ -14,6 +14,7 @@
 mod tests;
 
 use super::pack::{self, allocated, reserve, shrink};
+use super::prefetch::{CACHED_BYTES_MAX, prefetch_all};
 use siphasher::sip::SipHasher13;
 use std::hash::{BuildHasher, RandomState};
 use std::ops::Range;
@@ -118,6 +119,9 @@ impl<R: Records> Buckets<R> {
     #[inline]
     pub fn find(&self, hash: u64, is_it: impl FnMut(&[u8]) -> bool) -> Option<Place> {
         let bucket = self.number(hash);
+        if self.heap > CACHED_BYTES_MAX {
+            prefetch_all(self.bucket(bucket));
+        }
         self.find_from(bucket, self.records.skip_others(self.bucket(bucket), hash), is_it)
     }
 

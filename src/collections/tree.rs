@@ -13,6 +13,7 @@ mod node;
 #[cfg(test)]
 mod tests;
 
+use super::prefetch::CACHED_BYTES_MAX;
 use std::cmp::Ordering;
 use std::ops::Range;
 
@@ -216,7 +217,11 @@ impl<L: Layout> Tree<L> {
             });
             let at = after.saturating_sub(1);
             *slot = at as u8;
-            match children.get(at).map(|child| &child.below) {
+            let below = children.get(at).map(|child| &child.below);
+            if self.heap > CACHED_BYTES_MAX {
+                below.inspect(|below| below.prefetch());
+            }
+            match below {
                 Some(Below::Node(below)) => children = below,
                 Some(Below::Page(bytes)) => {
                     (position.index, position.offset) = L::skip_lower(bytes, key);

@@ -9,7 +9,7 @@ mod room;
 
 use super::classes::{CELL_BYTES, CELL_BYTES_MAX, CLASS_OF, CLASSES, UNIT, per_run};
 use super::pool::{Pool, RUN_BYTES, Run};
-use super::prefetch::prefetch;
+use crate::collections::prefetch::prefetch;
 use std::sync::Arc;
 
 /// The null handle; zeroed memory holds only these.

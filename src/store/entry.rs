@@ -21,8 +21,8 @@ use super::meta::{
     WHEEL_NEXT, word,
 };
 use super::pool::Pool;
-use super::prefetch::prefetch;
 use super::value::{Form, Str, Value};
+use crate::collections::prefetch::prefetch;
 use crate::collections::{Collection, Kind, Object, pack::PACKED_MAX};
 use bytes::Bytes;
 use smallvec::SmallVec;
@@ -174,7 +174,7 @@ impl Entries {
     }
 
     /// Returns the value if it is a string; a fast path of [`Entries::value`].
-    #[inline]
+    #[inline(always)]
     pub(super) fn string(&self, handle: u32) -> Result<Str<'_>, Error> {
         let cell = self.arena.cell(handle);
         let meta = Meta::of(cell);

@@ -29,7 +29,7 @@ pub(super) use groups::{position_of, slot_at};
 
 use super::arena::NONE;
 use super::pool::{Pool, RUN_BYTES, Run};
-use super::prefetch::prefetch;
+use crate::collections::prefetch::prefetch;
 use bucket::{
     BUCKET_BYTES, Bucket, SLOTS, handle_at, handles, likely, matches, next, set, set_next, tag,
     tag_at,

@@ -8,6 +8,7 @@ use std::ops::Range;
 
 use super::Layout;
 use crate::collections::pack;
+use crate::collections::prefetch::prefetch_all;
 
 /// The children of a node, without spare capacity.
 pub(super) type Children<K> = Box<[Child<K>]>;
@@ -26,6 +27,17 @@ pub(super) struct Child<K> {
 pub(super) enum Below<K> {
     Page(Vec<u8>),
     Node(Children<K>),
+}
+
+impl<K> Below<K> {
+    /// Fetches all of it at once. A search would wait for one cache line after another.
+    #[inline]
+    pub(super) fn prefetch(&self) {
+        match self {
+            Below::Page(bytes) => prefetch_all(bytes),
+            Below::Node(children) => prefetch_all(children),
+        }
+    }
 }
 
 impl<K: Copy> Child<K> {
