@@ -169,7 +169,7 @@
 //!   without visiting others. Those of slots that it has lost are hidden from KEYS, SCAN and DBSIZE until they are
 //!   removed (`store/hidden.rs`). If one slot has most of the writes, it gets the memory of idle ones
 //!   (`store/tails.rs`).
-//! - **Shards record which clients have read a key** (CLIENT TRACKING), by the hash of the key: this takes 15 to
+//! - **Shards record which clients have read a key** (CLIENT TRACKING), by the hash of the key: this takes 18 to
 //!   24 bytes per key and client, which count towards the memory limit (`store/tracked.rs`).
 //!
 //! ## Coordinator

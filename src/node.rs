@@ -11,7 +11,7 @@ mod walk;
 
 use crate::command::{Context, Found, Group, Lock, Outlook, REPEATED_BYTES_MAX, flag, queued};
 use crate::coordinator::Controls;
-use crate::resp::{Args, Error};
+use crate::resp::{Args, Error, Reply};
 use crate::server::{Call, Outcome, Queue, Server, Service, Session, Usage};
 use crate::state::Watching;
 use crate::stats::{Event, Timestamp};
@@ -28,6 +28,9 @@ use tokio::sync::Semaphore;
 const NOT_EXECUTED: Error = Error::new(
     "ERR not executed, because the replies to the previous commands take more than 1 GB",
 );
+
+/// A request: its row, its arguments, and its routing key.
+type Request<'a> = (Found, &'a Args<'a>, u64);
 
 /// The service of a node. Each worker has one, and all share the store.
 pub struct Node {
@@ -84,15 +87,19 @@ impl Node {
     }
 
     /// Switches to a request if the batch has locked the shards that it needs. Returns whether it has.
-    #[inline]
+    #[inline(always)]
     fn turn_to(
         held: &mut Keyspace<'_>,
-        (found, args, route_key): (Found, Args<'_>, u64),
+        (found, args, route_key): Request<'_>,
         db: u8,
         now: u64,
     ) -> bool {
         if found.is_of_key && held.holds(route_key) {
             held.turn_to(db, now, args.at(1), route_key);
+            return true;
+        }
+        if matches!(found.row.lock, Lock::None | Lock::Queue) {
+            held.turn_to_none(db, now);
             return true;
         }
         let is_good = Self::is_script(found) && held.turn_to_script(db, now, route_key);
@@ -110,17 +117,13 @@ impl Node {
     fn lock_instead<'a>(
         &'a self,
         held: &mut Keyspace<'a>,
-        (found, args, route_key): (Found, Args<'_>, u64),
+        (found, args, route_key): Request<'_>,
         db: u8,
         now: u64,
     ) -> Result<(), Error> {
-        if matches!(found.row.lock, Lock::None | Lock::Queue) {
-            held.turn_to_none(db, now);
-            return Ok(());
-        }
         held.release();
         if !found.is_of_key {
-            *held = self.lock(found, args, route_key, db, now)?;
+            *held = self.lock(found, *args, route_key, db, now)?;
             return Ok(());
         }
         let locked = held.lock(Wanted::of_key(route_key));
@@ -138,7 +141,7 @@ impl Node {
     fn make_room<'a>(
         &'a self,
         held: &mut Keyspace<'a>,
-        request: (Found, Args<'_>, u64),
+        request: Request<'_>,
         db: u8,
         now: u64,
     ) -> Result<(), Error> {
@@ -231,6 +234,34 @@ fn write_sizes(
     sizes
 }
 
+/// Runs the handler of a request whose shards are locked, and serves or notifies the clients that it concerns.
+#[inline(always)]
+fn run(call: &mut Call<'_>, keyspace: &mut Keyspace<'_>, found: Found, args: Args<'_>) -> Outcome {
+    let (server, session) = (call.server, &mut *call.session);
+    let mut replies = call.replies.borrow_mut();
+    let reply = &mut Reply::new(replies.writer(), session.proto());
+    keyspace.is_quiet = session.is_quiet;
+    following::begin(session, keyspace);
+    let result = (found.row.run.handler)(&mut Context { server, session, keyspace }, args, reply);
+    if !server.waiters.is_empty() && !session.is_import {
+        blocking::serve(server, session, keyspace, [(found, args)].into_iter());
+    } else if !session.written.is_empty() {
+        // Those who were waiting when the script wrote have left.
+        session.written.clear();
+    }
+    if session.caching.is_some() {
+        session.note_read(keyspace, &found.row.spec, args);
+    }
+    following::finish(server, keyspace);
+    drop(replies);
+    let Err(error) = result else { return Outcome::Done { failed: false } };
+    // A handler that runs out of memory has changed nothing, so the request counts as refused. A script may have
+    // changed something.
+    let is_refused = error == Error::OOM && found.row.run.runs.is_none();
+    let outcome = call.refuse(error);
+    if is_refused { Outcome::Refused } else { outcome }
+}
+
 impl Service for Node {
     const USAGE: Usage = Usage::Keep;
 
@@ -271,6 +302,7 @@ impl Service for Node {
         held
     }
 
+    #[inline(never)]
     fn execute<'a>(
         &'a self,
         Held { keyspace, is_shared, pass }: &mut Held<'a>,
@@ -305,44 +337,24 @@ impl Service for Node {
             keyspace.release();
             return self.execute_or_wait(call, found, args, route_key);
         }
-        let (request, db) = ((found, args, route_key), call.session.db());
+        let (request, db) = ((found, &args, route_key), call.session.db());
         let is_held = Self::turn_to(keyspace, request, db, now);
         if !is_held && let Err(error) = self.lock_instead(keyspace, request, db, now) {
             return call.turn_away(error);
         }
-        let mut refused = false;
-        let outcome = call.answer(|session, reply| {
-            if found.row.has(flag::DENYOOM) {
-                let room = || self.make_room(keyspace, request, db, now);
-                server.timed(Event::EvictionCycle, room).inspect_err(|_| refused = true)?;
-            }
-            keyspace.is_quiet = session.is_quiet;
-            let is_followed = self.store.events.is_followed();
-            if is_followed {
-                keyspace.set_writer(session.client.id);
-            }
-            let mut context = Context { server, session, keyspace };
-            let result = (found.row.run.handler)(&mut context, args, reply);
-            let Context { session, keyspace, .. } = context;
-            if !server.waiters.is_empty() && !session.is_import {
-                blocking::serve(server, session, keyspace, [(found, args)].into_iter());
-            } else if !session.written.is_empty() {
-                // Those who were waiting when the script wrote have left.
-                session.written.clear();
-            }
-            if is_followed {
-                session.note_read(keyspace, &found.row.spec, args);
-                following::finish(server, keyspace);
-            }
-            // A handler that runs out of memory has changed nothing, so the request counts as refused. A script may
-            // have changed something.
-            let runs = found.row.run.runs.is_some();
-            result.inspect_err(|error| refused = *error == Error::OOM && !runs)
-        });
+        let room = || self.make_room(keyspace, request, db, now);
+        let outcome = if found.row.has(flag::DENYOOM)
+            && let Err(error) = server.timed(Event::EvictionCycle, room)
+        {
+            call.refuse(error);
+            Outcome::Refused
+        } else {
+            run(call, keyspace, found, args)
+        };
         if *is_shared || !is_held {
             keyspace.release();
         }
-        if refused { Outcome::Refused } else { outcome }
+        outcome
     }
 
     fn execute_queue<'a>(
@@ -396,10 +408,8 @@ impl Service for Node {
         call.answer(|session, reply| {
             let first = reply.out.len();
             reply.array(queue.commands.len());
-            let mut is_followed = self.store.events.is_followed();
-            if is_followed {
-                keyspace.set_writer(session.client.id);
-            }
+            // One of the commands may be CLIENT TRACKING.
+            keyspace.set_writer(session.client.id);
             let mut context = Context { server, session, keyspace: &mut keyspace };
             let mut start = Timestamp::now();
             for (found, args) in queued(&queue) {
@@ -412,11 +422,6 @@ impl Service for Node {
                     stats.rejected(found.id);
                     continue;
                 }
-                // The previous command may have been the first CLIENT TRACKING.
-                if !is_followed && self.store.events.is_followed() {
-                    is_followed = true;
-                    context.keyspace.set_writer(context.session.client.id);
-                }
                 context.keyspace.db = context.session.db();
                 context.keyspace.is_quiet = context.session.is_quiet;
                 // The transaction was admitted as a whole, so none of its commands is refused any more, even if its
@@ -428,9 +433,7 @@ impl Service for Node {
                     server.timed(Event::EvictionCycle, room).ok();
                 }
                 let result = (found.row.run.handler)(&mut context, args, reply);
-                if is_followed {
-                    context.session.note_read(context.keyspace, &found.row.spec, args);
-                }
+                context.session.note_read(context.keyspace, &found.row.spec, args);
                 if let Err(error) = &result {
                     reply.error(error);
                     if !std::mem::take(&mut context.session.error_counted) {
@@ -450,9 +453,7 @@ impl Service for Node {
             } else {
                 session.written.clear();
             }
-            if is_followed {
-                following::finish(server, keyspace);
-            }
+            following::finish(server, keyspace);
             Ok(())
         })
     }

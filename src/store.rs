@@ -50,6 +50,7 @@ pub use budget::Budget;
 pub use census::Census;
 pub use effect::Effect;
 pub use error::Error;
+pub(crate) use events::Interest;
 pub use events::{Classes, Events, Listener};
 pub use keyspace::{Access, Expiry, Keyspace, Met, RandomKey, View, Visitor, Wanted};
 pub(crate) use large::allocated;

@@ -98,26 +98,20 @@ impl Node {
         };
         if found.row.has(flag::DENYOOM)
             && let Err(error) =
-                self.make_room(&mut keyspace, (found, args, route_key), db, call.now)
+                self.make_room(&mut keyspace, (found, &args, route_key), db, call.now)
         {
             return call.turn_away(error);
         }
         let request = (found, args, proto);
-        let is_followed = self.store.events.is_followed();
-        if is_followed {
-            keyspace.set_writer(call.session.client.id);
-        }
+        following::begin(call.session, &mut keyspace);
         let attempted = attempt(server, call.session, &mut keyspace, request);
         if let Ok(Some(_)) = attempted {
             serve(server, call.session, &mut keyspace, [(found, args)].into_iter());
         }
-        let mut reader = None;
-        if is_followed {
-            call.session.note_read(&mut keyspace, &found.row.spec, args);
-            let caching = call.session.caching.as_ref();
-            reader = caching.and_then(|caching| caching.reader(&found.row.spec));
-            following::finish(server, &mut keyspace);
-        }
+        call.session.note_read(&mut keyspace, &found.row.spec, args);
+        let caching = call.session.caching.as_ref();
+        let reader = caching.and_then(|caching| caching.reader(&found.row.spec));
+        following::finish(server, &mut keyspace);
         let reply = match attempted {
             Ok(Some(mut reply)) => {
                 drop(keyspace);

@@ -2,7 +2,7 @@
 //! read. Also records the changes for transfers of slots, and makes clients retry whose consumer group is lost.
 
 use crate::command::glob_matches;
-use crate::server::Server;
+use crate::server::{Server, Session};
 use crate::state::{Changes, Channels, Need, Tracking, Waiter, Waiters};
 use crate::store::{Keyspace, Listener};
 use std::sync::Arc;
@@ -78,7 +78,16 @@ pub(super) fn tell_clients(server: &Server) {
     }
 }
 
-/// Ends a command or a transaction whose changes are followed, and sends the notifications.
+/// Begins a command of a client, or its transaction.
+#[inline]
+pub(super) fn begin(session: &Session, keyspace: &mut Keyspace<'_>) {
+    if session.caching.is_some() {
+        keyspace.set_writer(session.client.id);
+    }
+}
+
+/// Ends it, and sends the notifications.
+#[inline]
 pub(super) fn finish(server: &Server, keyspace: &mut Keyspace<'_>) {
     keyspace.set_writer(0);
     server.tracking.tell_changes();

@@ -223,7 +223,7 @@ impl<S: Service> Connection<S> {
     }
 
     /// Returns whether another request may be executed.
-    #[inline]
+    #[inline(always)]
     pub(super) fn has_room(&self) -> bool {
         let most = || self.worker.server.config.number(Id::PipelineMax) as usize;
         self.replies.borrow().has_room(most)

@@ -1,7 +1,7 @@
 //! Keys that change while their slots are copied to another node.
 
 use crate::cluster::{SlotSet, slot_of};
-use crate::store::Events;
+use crate::store::{Events, Interest};
 use std::collections::{BTreeMap, HashSet};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -47,7 +47,7 @@ impl Changes {
     fn switch(&self, followers: &BTreeMap<u64, (SlotSet, Changed)>) {
         self.is_followed.store(!followers.is_empty(), Relaxed);
         if let Some(events) = &self.events {
-            events.copy(!followers.is_empty());
+            events.want(Interest::Copies, !followers.is_empty());
         }
     }
 

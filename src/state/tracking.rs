@@ -4,7 +4,7 @@
 use super::client::{BROADCAST, BROKEN, Client, TRACKS};
 use crate::resp::{Output, Proto, Reply};
 use crate::spec::{Group, Spec, flag};
-use crate::store::Events;
+use crate::store::{Events, Interest};
 use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
@@ -214,10 +214,11 @@ impl Tracking {
     }
 
     fn count(&self, followers: &Followers) {
-        if let Some(events) = &self.events {
-            events.follow(!followers.all.is_empty());
-        }
         self.broadcasts.store(followers.broadcasts.len(), Relaxed);
+        if let Some(events) = &self.events {
+            events.want(Interest::Reads, !followers.all.is_empty());
+            events.want(Interest::Prefixes, !followers.broadcasts.is_empty());
+        }
     }
 
     /// Returns the number of clients, and the number of distinct prefixes.

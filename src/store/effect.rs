@@ -77,7 +77,7 @@ mod tests {
         };
         keyspace.update(b"stream", add).unwrap();
         store.events.tell_by(told.clone());
-        store.events.copy(true);
+        store.events.want(crate::store::Interest::Copies, true);
         let changes = keyspace.stats().changes;
         for (effect, expected) in
             [(Effect::None, ""), (Effect::State, "state"), (Effect::Value, "value")]

@@ -6,7 +6,7 @@ use crate::slot::slot_of;
 use std::fmt;
 use std::ops::BitOr;
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU8, AtomicU32, AtomicUsize, Ordering::Relaxed};
 
 /// Classes of events, and the kinds of channels to which they are published.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
@@ -118,8 +118,8 @@ pub trait Listener: Send + Sync {
     /// Publishes a message to a channel.
     fn publish(&self, channel: &[u8], message: &[u8]);
 
-    /// Notifies a client that a key which it has read has changed. `writer` is the client that changed the key, or 0 if
-    /// none did. Returns whether to notify the reader of the next change as well.
+    /// Notifies a client that a key which it has read has changed. `writer` is the client that changed the key, if it
+    /// tracks keys; otherwise 0. Returns whether to notify the reader of the next change as well.
     fn invalidate(&self, reader: u32, key: &[u8], writer: u64) -> bool;
 
     /// Returns whether a client still tracks the keys that it has read.
@@ -128,7 +128,7 @@ pub trait Listener: Send + Sync {
     /// Notifies a client that keys which it has read may have changed, without naming them.
     fn invalidate_all(&self, reader: u32);
 
-    /// Reports a changed key. Called only while clients track keys, or while keys are copied to another node.
+    /// Reports a changed key. Called only while clients track prefixes, or while keys are copied to another node.
     fn changed(&self, db: Option<u8>, key: &[u8], writer: u64);
 
     /// Reports a change of a stream's state that does not affect its entries: see
@@ -145,16 +145,25 @@ pub trait Listener: Send + Sync {
     fn replaced(&self, db: Option<u8>);
 }
 
+/// A reason to follow changes of keys.
+#[derive(Clone, Copy)]
+pub(crate) enum Interest {
+    /// Clients track keys.
+    Reads = 1,
+    /// Some of them track all keys with certain prefixes (`BCAST`).
+    Prefixes = 2,
+    /// Keys are copied to another node.
+    Copies = 4,
+}
+
 /// The enabled events, and the listener that receives them.
 #[derive(Default)]
 pub struct Events {
     wanted: AtomicU32,
-    /// Whether any client tracks keys.
-    follows: AtomicBool,
+    /// The current [`Interest`]s, as a bit set.
+    interests: AtomicU8,
     /// How many clients have stopped tracking keys.
     gone: AtomicUsize,
-    /// Whether keys are copied to another node.
-    copies: AtomicBool,
     /// Slots that the node does not own.
     pub(super) hidden: Hidden,
     /// The number of tracked keys, the number of their readers, and the maximum number of tracked keys; 0 means no
@@ -176,15 +185,18 @@ impl Events {
         self.tracked_max.store(usize::try_from(tracked_max).unwrap_or(0), Relaxed);
     }
 
-    /// Sets whether any client tracks keys.
-    pub(crate) fn follow(&self, follows: bool) {
-        self.follows.store(follows, Relaxed);
+    /// Sets whether anybody has an interest.
+    pub(crate) fn want(&self, interest: Interest, is_wanted: bool) {
+        if is_wanted {
+            self.interests.fetch_or(interest as u8, Relaxed);
+        } else {
+            self.interests.fetch_and(!(interest as u8), Relaxed);
+        }
     }
 
-    /// Returns whether any client tracks keys.
-    #[inline]
-    pub(crate) fn is_followed(&self) -> bool {
-        self.follows.load(Relaxed)
+    /// Returns whether anybody has an interest.
+    pub(super) fn has(&self, interest: Interest) -> bool {
+        self.interests.load(Relaxed) & interest as u8 != 0
     }
 
     /// Notes that a client has stopped tracking keys.
@@ -197,15 +209,15 @@ impl Events {
         self.gone.load(Relaxed)
     }
 
-    /// Sets whether keys are copied to another node, which then needs every change.
-    pub(crate) fn copy(&self, copies: bool) {
-        self.copies.store(copies, Relaxed);
+    /// Returns whether the listener must be notified of the change of a key that nobody has read.
+    #[inline]
+    pub(super) fn wants_each_change(&self) -> bool {
+        self.interests.load(Relaxed) & (Interest::Prefixes as u8 | Interest::Copies as u8) != 0
     }
 
-    /// Returns whether the listener must be notified of changes.
-    #[inline]
-    pub(super) fn wants_changes(&self) -> bool {
-        self.is_followed() || self.copies.load(Relaxed)
+    /// Returns whether the listener must be notified of any changes.
+    fn wants_changes(&self) -> bool {
+        self.interests.load(Relaxed) != 0
     }
 
     /// Returns the number of tracked keys, and the number of their readers.

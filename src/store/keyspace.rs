@@ -97,7 +97,7 @@ pub struct Keyspace<'a> {
     pub now: u64,
     /// Reads do not count as use.
     pub is_quiet: bool,
-    /// The client whose commands change the keys, or 0. Set while any client tracks keys.
+    /// The client whose commands change the keys, if it tracks keys; otherwise 0.
     writer: u64,
 }
 
@@ -152,11 +152,14 @@ impl<'a> Keyspace<'a> {
     }
 
     /// Unlocks all shards, then frees what takes long.
-    #[inline]
+    #[inline(always)]
     pub fn release(&mut self) {
-        if self.locked == 0 && self.several.is_none() && self.garbage.is_empty() {
-            return;
+        if self.locked != 0 || self.several.is_some() || !self.garbage.is_empty() {
+            self.unlock();
         }
+    }
+
+    fn unlock(&mut self) {
         let mut garbage = std::mem::take(&mut self.garbage);
         for index in indexes(std::mem::take(&mut self.locked)) {
             if let Some(mut shard) = self.guards[index].take() {

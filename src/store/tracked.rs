@@ -1,8 +1,11 @@
 //! Which clients have read which keys, and are notified when these change (CLIENT TRACKING): an open-addressing table
-//! with 12 bytes for each key and reader. It stores only hashes of keys, as the code that changes a key knows its name.
+//! with 14 bytes for each key and reader. It stores only hashes of keys, as the code that changes a key knows its name.
 //!
 //! The slots of a key are neighbours, which every search in that place must pass. So the readers of a key with many are
 //! in a set of their own, and the key has a single slot.
+//!
+//! Every write asks whether its key is tracked, and most keys are not. A filter of two bytes a slot says so for 19 of
+//! 20 such keys, without a search.
 
 use smallvec::SmallVec;
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,6 +29,8 @@ const ABSENT_BYTES: usize = 56;
 #[derive(Default)]
 pub(super) struct Tracked {
     slots: Vec<Slot>,
+    /// For each slot, the [`mark`]s of the keys whose home it is.
+    filter: Vec<u16>,
     used: usize,
     /// The readers of keys with many, by the hash of the key, and their number.
     crowds: BTreeMap<u64, BTreeSet<u32>>,
@@ -46,6 +51,11 @@ fn whole([low, high, _]: Slot) -> u64 {
     u64::from(high) << 32 | u64::from(low)
 }
 
+/// Returns the bit of a key in the filter. The home slot depends on other bits of the hash.
+fn mark(half: u32) -> u16 {
+    1 << (half % u16::BITS)
+}
+
 impl Tracked {
     /// Returns the number of tracked keys.
     pub(super) fn keys(&self) -> usize {
@@ -59,7 +69,7 @@ impl Tracked {
 
     /// Returns the memory that it takes, in bytes.
     pub(super) fn bytes(&self) -> usize {
-        self.slots.capacity() * size_of::<Slot>()
+        self.slots.len() * (size_of::<Slot>() + size_of::<u16>())
             + self.crowds.len() * CROWD_BYTES
             + self.crowded * CROWD_READER_BYTES
             + self.absent.len() * ABSENT_BYTES
@@ -91,10 +101,16 @@ impl Tracked {
         }
     }
 
-    /// Returns whether a key with this half of a hash may have readers.
+    /// Returns whether a key with this half of a hash may have readers, by the filter.
     #[inline]
     pub(super) fn may_have(&self, half: u32) -> bool {
-        self.used > 0 && self.places(half).any(|at| self.slots[at][0] == half)
+        self.filter.get(self.home(half)).is_some_and(|marks| marks & mark(half) != 0)
+    }
+
+    /// Returns whether a key with this half of a hash has readers.
+    #[inline]
+    pub(super) fn has(&self, half: u32) -> bool {
+        self.may_have(half) && self.places(half).any(|at| self.slots[at][0] == half)
     }
 
     /// Calls `tell` for each reader of a key, and removes the readers for which it returns false.
@@ -153,7 +169,7 @@ impl Tracked {
 
     /// Releases memory if most slots are free.
     pub(super) fn shrink(&mut self) {
-        let len = if self.used == 0 { 0 } else { SLOTS_MIN.max(2 * self.used) };
+        let len = if self.used == 0 { 0 } else { SLOTS_MIN.max(self.used * 5 / 3) };
         if self.slots.len() > 2 * len {
             self.resize(len);
         }
@@ -216,8 +232,9 @@ impl Tracked {
     }
 
     /// Returns the home slot of a hash; entries go to the first free slot from there on.
+    #[inline]
     fn home(&self, half: u32) -> usize {
-        ((u64::from(half) * self.slots.len() as u64) >> 32) as usize
+        ((u64::from(half) * self.filter.len() as u64) >> 32) as usize
     }
 
     /// Returns the slots in use from the home of a hash up to the next free one.
@@ -230,9 +247,9 @@ impl Tracked {
 
     /// Adds a slot.
     fn list(&mut self, hash: u64, reader: u32) {
-        // The load factor is at most 0.8, and 0.57 after growing.
+        // The load factor is at most 0.8, and 0.6 after growing.
         if 5 * (self.used + 1) > 4 * self.slots.len() {
-            self.resize((self.slots.len() * 7 / 5).max(SLOTS_MIN));
+            self.resize((self.slots.len() * 4 / 3).max(SLOTS_MIN));
         }
         let [low, high] = halves(hash);
         self.put([low, high, reader]);
@@ -244,11 +261,13 @@ impl Tracked {
         let mut all = (home..self.slots.len()).chain(0..home);
         if let Some(at) = all.find(|&at| self.slots[at][2] == 0) {
             self.slots[at] = slot;
+            self.filter[home] |= mark(slot[0]);
         }
     }
 
     fn resize(&mut self, len: usize) {
         self.next = (0, 0);
+        self.filter = vec![0; len];
         let old = std::mem::replace(&mut self.slots, vec![Slot::default(); len]);
         old.into_iter().filter(|slot| slot[2] != 0).for_each(|slot| self.put(slot));
     }
@@ -278,6 +297,11 @@ impl Tracked {
             }
         }
         self.slots[free] = Slot::default();
+        // Other keys may have the same mark.
+        let home = self.home(low);
+        let halves = self.places(low).map(|at| self.slots[at][0]);
+        let marks = halves.filter(|&half| self.home(half) == home).map(mark);
+        self.filter[home] = marks.fold(0, |marks, mark| marks | mark);
     }
 }
 
@@ -294,7 +318,8 @@ mod tests {
         let mut most = 0;
         for step in 0..50_000u32 {
             // Few low halves, so that many keys have the same.
-            let hash = u64::from(random.u32(..20) << 27) | u64::from(random.u32(..20)) << 32;
+            let hash = u64::from(random.u32(..20) << 27 | random.u32(..2))
+                | u64::from(random.u32(..20)) << 32;
             let its = (hash, 0)..=(hash, 99);
             if step % 5000 == 4999 {
                 // Every other time, all have gone.
@@ -309,8 +334,8 @@ mod tests {
             } else {
                 let is_kept = |reader| reader % 8 == 4 || (reader > 10 && hash >> 32 == 0);
                 let mut told = Vec::new();
-                let count = model.range(its.clone()).count();
-                assert!(tracked.may_have(hash as u32) || count == 0);
+                let has_half = model.iter().any(|(other, _)| *other as u32 == hash as u32);
+                assert_eq!(tracked.has(hash as u32), has_half);
                 tracked.tell(hash, |reader| {
                     told.push(reader);
                     is_kept(reader)
@@ -354,6 +379,22 @@ mod tests {
             false
         });
         assert_eq!((told, tracked.readers(), tracked.keys()), (100_000, 0, 0));
+    }
+
+    #[test]
+    fn the_filter_rejects_most_keys_without_readers() {
+        let (mut tracked, mut random) = (Tracked::default(), fastrand::Rng::with_seed(7));
+        let hashes: Vec<u64> = (0..40_000).map(|_| random.u64(..)).collect();
+        hashes.iter().for_each(|&hash| tracked.add(hash, 1, None));
+        let passed = |tracked: &Tracked, hashes: &[u64]| {
+            hashes.iter().filter(|&&hash| tracked.may_have(hash as u32)).count()
+        };
+        let others: Vec<u64> = (0..20_000).map(|_| random.u64(..)).collect();
+        assert!(passed(&tracked, &others) < others.len() / 19);
+        let (gone, kept) = hashes.split_at(20_000);
+        gone.iter().for_each(|&hash| tracked.tell(hash, |_| false));
+        assert!(passed(&tracked, gone) < gone.len() / 19);
+        assert_eq!(passed(&tracked, kept), kept.len());
     }
 
     #[test]

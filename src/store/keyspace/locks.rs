@@ -96,6 +96,7 @@ impl<'a> Keyspace<'a> {
     }
 
     /// Switches to a request that needs no shard.
+    #[inline]
     pub fn turn_to_none(&mut self, db: u8, now: u64) {
         self.release();
         (self.db, self.now) = (db, now);

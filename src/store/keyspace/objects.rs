@@ -63,7 +63,8 @@ impl Keyspace<'_> {
         shard.followers.watched.add(tag, key, watch);
     }
 
-    /// Sets the client whose commands change the keys, or 0.
+    /// Sets the client whose commands change the keys, or 0. Only a client that tracks keys needs to be known: it may
+    /// not want to be notified of its own changes.
     pub fn set_writer(&mut self, client: u64) {
         self.writer = client;
     }

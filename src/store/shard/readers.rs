@@ -3,7 +3,7 @@
 
 use super::super::Budget;
 use super::super::effect::Effect;
-use super::super::events::{Events, Listener};
+use super::super::events::{Events, Interest, Listener};
 use super::super::tags::Name;
 use super::super::tags::Tags;
 use super::super::tracked::Tracked;
@@ -27,8 +27,8 @@ pub(in crate::store) struct Followers {
     /// The number of clients that had stopped tracking when the last complete search for them began, and when the
     /// current one did.
     searched: [usize; 2],
-    /// The client whose command changes the shard, set by the [`Keyspace`](crate::store::Keyspace) that has locked it; 0
-    /// is the server itself.
+    /// The client whose command changes the shard, if it tracks keys; otherwise 0. Set by the
+    /// [`Keyspace`](crate::store::Keyspace) that has locked the shard.
     pub(in crate::store) writer: u64,
 }
 
@@ -39,21 +39,33 @@ impl Followers {
         if !self.watched.is_empty() {
             self.watched.touch(tag, key);
         }
-        if parts.events.wants_changes() {
-            self.invalidate(parts, hash, tags.db(tag), key);
+        if self.tracked.may_have(hash as u32) {
+            self.invalidate(parts, hash, key);
+        }
+        if parts.events.wants_each_change() {
+            self.report(parts, tags, tag, key);
         }
     }
 
+    /// Notifies the clients that have read a key.
     #[inline(never)]
-    fn invalidate(&mut self, parts: &Parts, hash: u64, db: Option<u8>, key: &[u8]) {
-        let Some(listener) = parts.events.listener() else { return };
-        let writer = self.writer;
-        if self.tracked.may_have(hash as u32) {
+    fn invalidate(&mut self, parts: &Parts, hash: u64, key: &[u8]) {
+        if self.tracked.has(hash as u32)
+            && let Some(listener) = parts.events.listener()
+        {
+            let writer = self.writer;
             self.change(parts, |tracked| {
                 tracked.tell(hash, |reader| listener.invalidate(reader, key, writer));
             });
         }
-        listener.changed(db, key, writer);
+    }
+
+    /// Reports a change to those that need it even if they have not read the key.
+    #[inline(never)]
+    fn report(&self, parts: &Parts, tags: &Tags, tag: u8, key: &[u8]) {
+        if let Some(listener) = parts.events.listener() {
+            listener.changed(tags.db(tag), key, self.writer);
+        }
     }
 
     /// Changes the tracked keys, and updates the totals.
@@ -76,7 +88,7 @@ impl Shard {
         match effect {
             Effect::None => return,
             Effect::State => {
-                if self.parts.events.wants_changes()
+                if self.parts.events.wants_each_change()
                     && let Some(listener) = self.parts.events.listener()
                     && let Some(db) = self.tags.db(name.tag)
                 {
@@ -122,7 +134,7 @@ impl Shard {
     /// had changed. Returns whether there are still too many.
     pub(in crate::store) fn tidy_readers(&mut self, budget: &Budget) -> bool {
         let events = self.parts.events.clone();
-        if !events.is_followed() {
+        if !events.has(Interest::Reads) {
             if self.followers.tracked.readers() > 0 {
                 self.followers.change(&self.parts, |tracked| *tracked = Tracked::default());
             }
@@ -214,7 +226,7 @@ mod tests {
     fn tracked_keys_take_memory_until_their_readers_have_gone() {
         let (store, are_there) = (Store::new(0, Policy::NoEviction), Arc::new(true.into()));
         store.events.tell_by(Clients(Arc::clone(&are_there)));
-        store.events.follow(true);
+        store.events.want(Interest::Reads, true);
         let before = store.budget.used();
         for reader in 1..=20 {
             let mut keyspace = store.lock_all(0, 0);
