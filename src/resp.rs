@@ -11,8 +11,8 @@ pub use args::{Args, ArgsBuf};
 pub use decode::{Decoded, Decoder, Expected, Limits, ProtocolError};
 pub use frame::{BadReply, Framer};
 pub use output::Output;
-pub(crate) use reply::is_nothing;
 pub use reply::{Error, Proto, Reply};
+pub(crate) use reply::{is_nothing, put_bulk, put_header};
 
 /// The version of Redis reported to clients and scripts. redis-py permits client-side caching, which uses CLIENT
 /// TRACKING, only from 7.4 on.

@@ -1,7 +1,7 @@
 //! The arguments of one request: slices of the read buffer, or owned if they must outlive it.
 
-use super::Output;
-use bytes::{BufMut, Bytes, BytesMut};
+use super::{Output, put_bulk, put_header};
+use bytes::{Bytes, BytesMut};
 
 /// The arguments of a request, command name first, as slices of the buffer they were read into.
 #[derive(Clone, Copy)]
@@ -115,17 +115,10 @@ impl<'a> Args<'a> {
     /// read into its own buffer.
     pub fn forward_some(&self, places: &[usize], out: &mut Output) {
         let own = self.own.filter(|_| self.raw);
-        let mut digits = itoa::Buffer::new();
-        let mut header = |out: &mut Output, marker: u8, count: usize| {
-            let buffer = out.buffer();
-            buffer.put_u8(marker);
-            buffer.extend_from_slice(digits.format(count).as_bytes());
-            buffer.extend_from_slice(b"\r\n");
-        };
-        header(out, b'*', places.len());
+        put_header(out.buffer(), b'*', places.len());
         for &at in places {
             let arg = self.at(at);
-            header(out, b'$', arg.len());
+            put_header(out.buffer(), b'$', arg.len());
             match own {
                 Some(own) => out.extend_part(own, arg),
                 None => out.extend(arg),
@@ -151,17 +144,8 @@ impl<'a> Args<'a> {
 
 /// Appends a request to `out` as a RESP array of bulk strings.
 pub(crate) fn encode<'a>(out: &mut BytesMut, args: impl ExactSizeIterator<Item = &'a [u8]>) {
-    let mut digits = itoa::Buffer::new();
-    out.put_u8(b'*');
-    out.extend_from_slice(digits.format(args.len()).as_bytes());
-    out.extend_from_slice(b"\r\n");
-    for arg in args {
-        out.put_u8(b'$');
-        out.extend_from_slice(digits.format(arg.len()).as_bytes());
-        out.extend_from_slice(b"\r\n");
-        out.extend_from_slice(arg);
-        out.extend_from_slice(b"\r\n");
-    }
+    put_header(out, b'*', args.len());
+    args.for_each(|arg| put_bulk(out, arg));
 }
 
 /// Arguments that own their bytes.

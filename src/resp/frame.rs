@@ -72,6 +72,17 @@ fn string_end(buf: &[u8], pos: usize) -> usize {
 /// Returns the number of children of the value at `pos`, and the start of the next value.
 fn value(buf: &[u8], pos: usize) -> Result<Option<(u64, usize)>, BadReply> {
     let rest = buf.get(pos..).unwrap_or_default();
+    // Fast path: most values are strings whose length has one or two digits.
+    let short = match *rest {
+        [b'$', a @ b'0'..=b'9', b'\r', b'\n', ..] => Some(6 + usize::from(a - b'0')),
+        [b'$', a @ b'1'..=b'9', b @ b'0'..=b'9', b'\r', b'\n', ..] => {
+            Some(7 + usize::from((a - b'0') * 10 + (b - b'0')))
+        }
+        _ => None,
+    };
+    if let Some(length) = short {
+        return Ok((rest.len() >= length).then_some((0, pos + length)));
+    }
     let Some(newline) = rest.iter().position(|&b| b == b'\n') else { return Ok(None) };
     if newline < 2 || rest[newline - 1] != b'\r' {
         return Err(BadReply);
@@ -99,11 +110,13 @@ fn value(buf: &[u8], pos: usize) -> Result<Option<(u64, usize)>, BadReply> {
 mod tests {
     use super::*;
 
-    const REPLIES: [&[u8]; 16] = [
+    const REPLIES: [&[u8]; 18] = [
         b"+OK\r\n",
         b"-ERR no\r\n",
         b":12\r\n",
         b"$3\r\nabc\r\n",
+        b"$0\r\n\r\n",
+        b"$12\r\n0123456789\r\n\r\n",
         b"$-1\r\n",
         b"*-1\r\n",
         b"*0\r\n",

@@ -2,8 +2,11 @@
 
 use super::Output;
 use crate::collections::double;
-use bytes::{BufMut, Bytes};
+use bytes::{BufMut, Bytes, BytesMut};
 use std::borrow::Cow;
+
+/// Maximum length of the header and the line end of a bulk string.
+const FRAME_BYTES_MAX: usize = 16;
 
 /// The protocol version a client speaks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -274,21 +277,40 @@ impl<'a> Reply<'a> {
     /// Writes the header of an aggregate or of a bulk string.
     #[inline(always)]
     pub fn header(&mut self, marker: u8, len: usize) {
-        // Fast path: nearly all lengths have one or two digits.
-        if len < 10 {
-            return self.out.extend(&[marker, b'0' + len as u8, b'\r', b'\n']);
-        }
-        if len < 100 {
-            let (tens, ones) = (b'0' + (len / 10) as u8, b'0' + (len % 10) as u8);
-            return self.out.extend(&[marker, tens, ones, b'\r', b'\n']);
-        }
-        self.line(marker, itoa::Buffer::new().format(len).as_bytes());
+        put_header(self.out.buffer(), marker, len);
     }
 
     fn line(&mut self, marker: u8, text: &[u8]) {
-        let out = self.out.buffer();
-        out.put_u8(marker);
-        out.extend_from_slice(text);
-        out.extend_from_slice(b"\r\n");
+        put_line(self.out.buffer(), marker, text);
     }
+}
+
+/// Appends the header of an aggregate or of a bulk string.
+#[inline(always)]
+pub(crate) fn put_header(out: &mut BytesMut, marker: u8, len: usize) {
+    // Fast path: nearly all lengths have one or two digits.
+    if len < 10 {
+        return out.extend_from_slice(&[marker, b'0' + len as u8, b'\r', b'\n']);
+    }
+    if len < 100 {
+        let (tens, ones) = (b'0' + (len / 10) as u8, b'0' + (len % 10) as u8);
+        return out.extend_from_slice(&[marker, tens, ones, b'\r', b'\n']);
+    }
+    put_line(out, marker, itoa::Buffer::new().format(len).as_bytes());
+}
+
+/// Appends a bulk string.
+#[inline]
+pub(crate) fn put_bulk(out: &mut BytesMut, bytes: &[u8]) {
+    // Otherwise, the line end might make the buffer grow again, and copy a long string.
+    out.reserve(bytes.len() + FRAME_BYTES_MAX);
+    put_header(out, b'$', bytes.len());
+    out.extend_from_slice(bytes);
+    out.extend_from_slice(b"\r\n");
+}
+
+fn put_line(out: &mut BytesMut, marker: u8, text: &[u8]) {
+    out.extend_from_slice(&[marker]);
+    out.extend_from_slice(text);
+    out.extend_from_slice(b"\r\n");
 }
