@@ -129,7 +129,7 @@ impl Coordinator {
         found.row.route == Route::OneSlot && found.row.keys.is_one()
     }
 
-    /// Forwards a request whose keys are in one slot, and its reply, without changes.
+    /// Forwards a request whose keys or channel are in one slot, and its reply, without changes.
     fn forward(
         &self,
         call: &mut Call<'_>,
@@ -154,6 +154,9 @@ impl Coordinator {
         let mut since = call.started;
         let slot = if Self::has_one_key(found) {
             route_key as u16
+        } else if found.row.route == Route::Channel {
+            since = Self::first_try(call);
+            slot_of(args.at(1))
         } else {
             since = Self::first_try(call);
             match plan::one_slot(found, args) {
@@ -353,7 +356,7 @@ impl Coordinator {
         if found.row.route == Route::Unsubscribe {
             return self.tell_nodes(call, found, args);
         }
-        if found.row.route == Route::OneSlot {
+        if matches!(found.row.route, Route::OneSlot | Route::Channel) {
             return self.forward(call, found, args, route_key);
         }
         if let Route::Coordinators(merge) = found.row.route {

@@ -352,6 +352,7 @@ impl Spec {
                 !self.has(flag::VALUE) && !options.any(|at| args.is(at, "GET"))
             }
             Route::Split(merge) => matches!(merge, Merge::Sum | Merge::AllOk),
+            Route::Channel => true,
             _ => false,
         }
     }

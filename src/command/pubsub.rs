@@ -138,8 +138,7 @@ pub(super) fn spublish(
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    let parts = [args.at(1), args.at(2)];
-    reply.int(cx.server.channels.deliver(Topic::Shard, args.at(1), &parts) as i64);
+    reply.int(cx.server.channels.publish_to_shard(args.at(1), args.at(2)) as i64);
     Ok(())
 }
 

@@ -108,13 +108,6 @@ pub(super) fn header(out: &mut BytesMut, marker: u8, count: i64) {
     out.extend_from_slice(b"\r\n");
 }
 
-/// Writes a bulk string.
-pub(super) fn bulk(out: &mut BytesMut, bytes: &[u8]) {
-    header(out, b'$', bytes.len() as i64);
-    out.extend_from_slice(bytes);
-    out.extend_from_slice(b"\r\n");
-}
-
 /// Writes the header of a map.
 pub(super) fn map(out: &mut BytesMut, proto: Proto, pairs: usize) {
     match proto {

@@ -19,7 +19,7 @@ use super::gather::Sink;
 use super::handshake::{connect_control, exchange};
 use super::link::Class;
 use super::plan::Part;
-use super::reply::{elements, is_busy, text};
+use super::reply::{is_busy, text};
 use super::router::{Router, Way};
 use super::routes::Routes;
 use crate::cluster::{Owner, slot_of};
@@ -28,7 +28,7 @@ use crate::server::{Server, sleep_until};
 use crate::state::{Message, Subscription, Topic, Unconfirmed, is_of_events};
 use crate::stats::Timestamp;
 use anyhow::{Result, anyhow, bail};
-use bytes::BytesMut;
+use bytes::{Buf, BytesMut};
 use std::cell::{Cell, RefCell};
 use std::collections::{HashMap, VecDeque};
 use std::ops::Range;
@@ -387,30 +387,29 @@ impl Line {
 
     /// Handles what has arrived. The worker must not be busy for long, since it also sends heartbeats to the nodes.
     async fn take_in(&self, framer: &mut Framer, buf: &mut BytesMut) -> Result<()> {
-        while let Some(length) = framer.frame(buf).map_err(|_| anyhow!("no RESP"))? {
-            let reply = buf.split_to(length);
-            match self.deliver(&reply) {
+        let mut rest = &buf[..];
+        while let Some(length) = framer.frame(rest).map_err(|_| anyhow!("no RESP"))? {
+            let reply;
+            (reply, rest) = rest.split_at(length);
+            match self.deliver(reply) {
                 Some(count) => self.delivered.set(self.delivered.get() + count),
-                None => self.note_reply(&reply),
+                None => self.note_reply(reply),
             }
             if self.delivered.get() >= DELIVERED_PER_TURN {
                 self.delivered.set(0);
                 tokio::task::yield_now().await;
             }
         }
+        let taken = buf.len() - rest.len();
+        buf.advance(taken);
         Ok(())
     }
 
     /// Delivers a message to the subscribers, and returns their number. Returns `None` if it is a reply.
     fn deliver(&self, message: &[u8]) -> Option<u64> {
-        if !message.starts_with(b">") {
-            return None;
-        }
-        let parts: Vec<&[u8]> =
-            elements(message)?.into_iter().filter_map(|range| text(&message[range])).collect();
-        let (kind, parts) = parts.split_first()?;
-        let topic = Topic::ALL.into_iter().find(|topic| topic.message().as_bytes() == *kind)?;
-        Some(self.server.relayed.deliver(topic, parts.first()?, parts))
+        let split = |topic: Topic| Some((topic, message.strip_prefix(topic.head(Proto::Resp3))?));
+        let (topic, body) = Topic::ALL.into_iter().find_map(split)?;
+        Some(self.server.relayed.forward(topic, text(body)?, body))
     }
 
     /// Handles the reply to the oldest request.

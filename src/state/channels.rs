@@ -3,13 +3,16 @@
 use super::Client;
 use super::outbox::Outbox;
 use super::topic::{Subscription, Topic};
-use crate::resp::{Proto, encode};
+use crate::resp::put_bulk;
 use bytes::BytesMut;
-use smallvec::SmallVec;
-use std::cell::OnceCell;
+use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+/// A table with room for no more names than this is searched without hashing.
+const FEW_NAMES: usize = 7;
+/// The buffer for messages is freed after one that is longer, in bytes.
+const BUFFER_KEPT: usize = 64 * 1024;
 /// Memory of a subscription in addition to its name: its entries at the client and in the table of the server.
 const NAME_MEMORY: usize = 200;
 
@@ -55,55 +58,74 @@ impl Subscribers {
         }
         self.first.is_some() || !self.others.is_empty()
     }
+
+    /// Sends a message to all. `body` is what follows [`Topic::head`]. Returns the number of receivers.
+    fn send(&self, topic: Topic, body: &[u8]) -> u64 {
+        let send = |Subscriber { client, audience }: &Subscriber| {
+            client.push(topic.head(client.proto()), body);
+            *audience
+        };
+        let first = self.first.as_ref().map_or(0, send);
+        if self.others.is_empty() {
+            first
+        } else {
+            first + self.others.values().map(send).sum::<u64>()
+        }
+    }
 }
 
 type ByName = HashMap<Vec<u8>, Subscribers>;
 
+/// Returns the subscribers of a name. Many applications have only a few channels, and hashing the name would take a
+/// tenth of the instructions of a PUBLISH.
+#[inline]
+fn find<'a>(all: &'a ByName, name: &[u8]) -> Option<&'a Subscribers> {
+    if all.capacity() > FEW_NAMES {
+        return all.get(name);
+    }
+    all.iter().find_map(|(other, subscribers)| (other == name).then_some(subscribers))
+}
+
 /// The subscriptions of all clients of a server.
 pub struct Channels {
-    subscribers: [Mutex<ByName>; 3],
+    table: Mutex<Table>,
     /// Whether nodes publish the messages.
     has_nodes: bool,
     /// What these nodes have to be told.
     pub(crate) outbox: Outbox,
 }
 
-/// Space for the length of a part of a message, and for its line breaks.
-const PART_BYTES: usize = 32;
-
-/// A message. It is encoded for each protocol version that a receiver uses.
-struct Message<'a> {
-    topic: Topic,
-    parts: &'a [&'a [u8]],
-    encoded: [OnceCell<BytesMut>; 2],
+/// What the lock of [`Channels`] protects.
+#[derive(Default)]
+struct Table {
+    /// By topic.
+    subscribers: [ByName; 3],
+    encoder: Encoder,
 }
 
-impl<'a> Message<'a> {
-    fn new(topic: Topic, parts: &'a [&'a [u8]]) -> Self {
-        Message { topic, parts, encoded: Default::default() }
+impl Table {
+    /// Sends a message to the subscribers of exactly this channel. Returns their number.
+    #[inline]
+    fn publish(&mut self, topic: Topic, channel: &[u8], message: &[u8]) -> u64 {
+        let subscribers = find(&self.subscribers[topic as usize], channel);
+        subscribers
+            .map_or(0, |subscribers| self.encoder.send(subscribers, topic, [channel, message]))
     }
+}
 
-    fn encoded(&self, proto: Proto) -> &[u8] {
-        self.encoded[usize::from(proto == Proto::Resp3)].get_or_init(|| {
-            let kind = self.topic.message().as_bytes();
-            let all: SmallVec<[&[u8]; 4]> =
-                std::iter::once(kind).chain(self.parts.iter().copied()).collect();
-            let bytes = all.iter().map(|part| part.len() + PART_BYTES).sum::<usize>();
-            let mut message = BytesMut::with_capacity(bytes + PART_BYTES);
-            encode(&mut message, all.iter().copied());
-            if proto == Proto::Resp3 {
-                message[0] = b'>';
-            }
-            message
-        })
-    }
+/// Encodes a message once for all its subscribers, in a buffer that is reused.
+#[derive(Default)]
+struct Encoder(BytesMut);
 
-    /// Sends it. Returns the number of receivers.
-    fn send(&self, subscribers: &Subscribers) -> u64 {
-        let mut count = 0;
-        for Subscriber { client, audience } in subscribers.iter() {
-            client.push(self.encoded(client.proto()), b"");
-            count += audience;
+impl Encoder {
+    /// Sends a message with these elements after its head. Returns the number of receivers.
+    #[inline]
+    fn send<const N: usize>(&mut self, to: &Subscribers, topic: Topic, parts: [&[u8]; N]) -> u64 {
+        self.0.clear();
+        parts.into_iter().for_each(|part| put_bulk(&mut self.0, part));
+        let count = to.send(topic, &self.0);
+        if self.0.capacity() > BUFFER_KEPT {
+            self.0 = BytesMut::new();
         }
         count
     }
@@ -112,7 +134,7 @@ impl<'a> Message<'a> {
 impl Channels {
     /// Creates the subscriptions of a server. `has_nodes` says whether nodes publish the messages.
     pub fn new(has_nodes: bool) -> Self {
-        Channels { subscribers: Default::default(), has_nodes, outbox: Outbox::default() }
+        Channels { table: Mutex::default(), has_nodes, outbox: Outbox::default() }
     }
 
     /// Records that the nodes may have to know of another number of subscribers.
@@ -122,8 +144,8 @@ impl Channels {
         }
     }
 
-    fn of(&self, topic: Topic) -> MutexGuard<'_, ByName> {
-        self.subscribers[topic as usize].lock().unwrap_or_else(PoisonError::into_inner)
+    fn of(&self, topic: Topic) -> MappedMutexGuard<'_, ByName> {
+        MutexGuard::map(self.table.lock(), |table| &mut table.subscribers[topic as usize])
     }
 
     /// Adds a subscription, which the client must not have yet, unless it is about to end.
@@ -182,20 +204,26 @@ impl Channels {
         message: &[u8],
         matches: impl Fn(&[u8], &[u8]) -> bool,
     ) -> u64 {
-        let mut count = self.deliver(Topic::Channel, channel, &[channel, message]);
-        for (pattern, subscribers) in self.of(Topic::Pattern).iter() {
+        let table = &mut *self.table.lock();
+        let mut count = table.publish(Topic::Channel, channel, message);
+        for (pattern, subscribers) in &table.subscribers[Topic::Pattern as usize] {
             if matches(pattern, channel) {
-                let parts = [pattern, channel, message];
-                count += Message::new(Topic::Pattern, &parts).send(subscribers);
+                count +=
+                    table.encoder.send(subscribers, Topic::Pattern, [pattern, channel, message]);
             }
         }
         count
     }
 
-    /// Sends a message to the subscribers of exactly this name. Returns their number.
-    pub fn deliver(&self, topic: Topic, name: &[u8], parts: &[&[u8]]) -> u64 {
-        let all = self.of(topic);
-        all.get(name).map_or(0, |subscribers| Message::new(topic, parts).send(subscribers))
+    /// Publishes a message to the subscribers of a shard channel. Returns their number.
+    pub fn publish_to_shard(&self, channel: &[u8], message: &[u8]) -> u64 {
+        self.table.lock().publish(Topic::Shard, channel, message)
+    }
+
+    /// Passes on a node's message to the subscribers of exactly this name. `body` is what follows [`Topic::head`].
+    /// Returns their number.
+    pub fn forward(&self, topic: Topic, name: &[u8], body: &[u8]) -> u64 {
+        find(&self.of(topic), name).map_or(0, |subscribers| subscribers.send(topic, body))
     }
 
     /// Returns the number of subscribers.
@@ -302,7 +330,7 @@ impl Subscriptions {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::resp::Output;
+    use crate::resp::{Output, Proto};
     use crate::state::Clients;
 
     #[test]
@@ -326,11 +354,26 @@ mod tests {
         assert_eq!(taken(&one), "*3\r\n$7\r\nmessage\r\n$4\r\nnews\r\n$2\r\nhi\r\n");
         let message = ">4\r\n$8\r\npmessage\r\n$2\r\nn*\r\n$4\r\nnews\r\n$2\r\nhi\r\n";
         assert_eq!(taken(&other), message);
+        assert_eq!(channels.publish_to_shard(b"news", &[b'x'; BUFFER_KEPT]), 1);
+        assert!(taken(&other).starts_with(b">3\r\n$8\r\nsmessage\r\n$4\r\nnews\r\n$65536\r\nxxx"));
+        assert_eq!(channels.table.lock().encoder.0.capacity(), 0);
         channels.remove(Topic::Channel, b"news", one.id);
         assert_eq!(
             (channels.count(Topic::Channel, b"news"), channels.names(Topic::Channel)),
             (0, vec![])
         );
+    }
+
+    #[test]
+    fn channels_are_found_among_few_and_among_many() {
+        let channels = Channels::new(false);
+        let client = Clients::default().register(String::new(), String::new(), 0);
+        for last in 0..4 * FEW_NAMES as u8 {
+            channels.add(Topic::Channel, &[last], &client);
+            for name in 0..=last + 1 {
+                assert_eq!(channels.publish(&[name], b"hi", |_, _| false), u64::from(name <= last));
+            }
+        }
     }
 
     #[test]

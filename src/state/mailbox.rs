@@ -14,10 +14,11 @@ pub(super) struct Mailbox(Mutex<BytesMut>);
 
 impl Mailbox {
     /// Adds bytes, unless `limit` or more are already unsent, including the `owed` bytes of the connection. Returns the
-    /// number of unsent bytes.
+    /// number of unsent bytes, and whether the mailbox was empty.
     ///
     /// # Errors
     /// The number of unsent bytes, if there are too many. Then nothing is added.
+    #[inline]
     pub(super) fn push(
         &self,
         head: &[u8],
@@ -25,19 +26,20 @@ impl Mailbox {
         owed: u64,
         limit: u64,
         share: &Share,
-    ) -> Result<u64, u64> {
+    ) -> Result<(u64, bool), u64> {
         let mut bytes = self.lock();
         let owed = owed + bytes.len() as u64;
         if owed >= limit {
             return Err(owed);
         }
-        if bytes.is_empty() {
+        let was_empty = bytes.is_empty();
+        if was_empty {
             bytes.reserve((head.len() + rest.len()).max(FIRST_BYTES));
         }
         bytes.extend_from_slice(head);
         bytes.extend_from_slice(rest);
         share.note_pushed(bytes.len() as u64);
-        Ok(owed + (head.len() + rest.len()) as u64)
+        Ok((owed + (head.len() + rest.len()) as u64, was_empty))
     }
 
     /// Takes all bytes.

@@ -1,6 +1,7 @@
 //! What clients can subscribe to.
 
 use super::tracking::INVALIDATIONS;
+use crate::resp::Proto;
 
 /// The kind of a subscription.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -22,9 +23,18 @@ impl Topic {
         ["channel", "pattern", "shard"][self as usize]
     }
 
-    /// Returns the first element of messages.
-    pub fn message(self) -> &'static str {
-        ["message", "pmessage", "smessage"][self as usize]
+    /// Returns the beginning of a message, up to its first element. The other elements are the pattern, if there is
+    /// one, the channel and the text.
+    #[inline]
+    pub fn head(self, proto: Proto) -> &'static [u8] {
+        match (self, proto) {
+            (Topic::Channel, Proto::Resp2) => b"*3\r\n$7\r\nmessage\r\n",
+            (Topic::Channel, Proto::Resp3) => b">3\r\n$7\r\nmessage\r\n",
+            (Topic::Pattern, Proto::Resp2) => b"*4\r\n$8\r\npmessage\r\n",
+            (Topic::Pattern, Proto::Resp3) => b">4\r\n$8\r\npmessage\r\n",
+            (Topic::Shard, Proto::Resp2) => b"*3\r\n$8\r\nsmessage\r\n",
+            (Topic::Shard, Proto::Resp3) => b">3\r\n$8\r\nsmessage\r\n",
+        }
     }
 }
 

@@ -1,8 +1,8 @@
 //! Merges the replies of nodes to LATENCY.
 
 use crate::command::no_samples;
-use crate::coordinator::reply::{bulk, elements, encode_error, header, int, text};
-use crate::resp::{Output, Proto, Reply};
+use crate::coordinator::reply::{elements, encode_error, header, int, text};
+use crate::resp::{Output, Proto, Reply, put_bulk};
 use crate::stats::{Sample, Series};
 use bytes::{Bytes, BytesMut};
 
@@ -33,7 +33,7 @@ pub(super) fn merge(
             header(out, b'*', events.len() as i64);
             for (node, event) in events {
                 header(out, b'*', 4);
-                bulk(out, &[event.name.as_slice(), b"@", node.as_bytes()].concat());
+                put_bulk(out, &[event.name.as_slice(), b"@", node.as_bytes()].concat());
                 for number in [event.last.unix_s, event.last.ms, event.max_ms] {
                     header(out, b':', number as i64);
                 }

@@ -3,8 +3,8 @@
 use crate::cluster::NODES_MAX;
 use crate::command::Merge;
 use crate::config::{self, Scope};
-use crate::coordinator::reply::{NodeReply, bulk, elements, first_line, header, int, map, text};
-use crate::resp::{Output, Proto, Reply, parse_int};
+use crate::coordinator::reply::{NodeReply, elements, first_line, header, int, map, text};
+use crate::resp::{Output, Proto, Reply, parse_int, put_bulk};
 use bytes::{Bytes, BytesMut};
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -242,7 +242,7 @@ pub(super) fn cursor(
         }
     };
     header(out, b'*', 2);
-    bulk(out, next.to_string().as_bytes());
+    put_bulk(out, next.to_string().as_bytes());
     out.extend_from_slice(&reply[keys.clone()]);
     Some(())
 }
@@ -290,7 +290,7 @@ pub(super) fn slowlog(
         header(out, b':', us);
         out.extend_from_slice(args);
         out.extend_from_slice(addr);
-        bulk(out, &[name, b"@", node.as_bytes()].concat());
+        put_bulk(out, &[name, b"@", node.as_bytes()].concat());
     }
     Some(())
 }
@@ -332,8 +332,8 @@ pub(super) fn config_get(
     }
     map(out, proto, pairs.len());
     for (name, value) in &pairs {
-        bulk(out, name);
-        bulk(out, value);
+        put_bulk(out, name);
+        put_bulk(out, value);
     }
     Some(())
 }

@@ -78,9 +78,13 @@ impl Client {
         }
         let (owed, limit) = (self.owed(), self.pushed_max());
         match self.mailbox.push(head, rest, owed, limit, &self.share) {
-            Ok(owed) => {
-                self.wake();
-                owed
+            Ok((unsent, was_empty)) => {
+                // Otherwise the connection has been woken for earlier data, and will take all of it. One whose client
+                // does not read must check the soft limit.
+                if was_empty || owed > 0 {
+                    self.wake();
+                }
+                unsent
             }
             Err(owed) => {
                 self.close_for_pushed(owed, limit);
@@ -134,6 +138,9 @@ mod tests {
     use super::super::NO_COMMAND;
     use super::*;
     use crate::state::Clients;
+    use std::sync::Arc;
+    use std::sync::atomic::AtomicU64;
+    use std::task::Wake;
 
     #[test]
     fn what_is_pushed_is_bounded_and_seen() {
@@ -166,6 +173,29 @@ mod tests {
         soft.note_owed(1, [limit; 2], 1);
         soft.check_owed([limit; 2], 1002);
         assert!(soft.is_killed());
+    }
+
+    #[test]
+    fn a_connection_is_woken_once_unless_its_client_does_not_read() {
+        struct Wakes(AtomicU64);
+        impl Wake for Wakes {
+            fn wake(self: Arc<Self>) {
+                self.0.fetch_add(1, Relaxed);
+            }
+        }
+        let client = Clients::default().register(String::new(), String::new(), 0);
+        let wakes = Arc::new(Wakes(AtomicU64::new(0)));
+        client.set_waker(&wakes.clone().into());
+        client.note_subscriptions([1, 0, 0]);
+        let push = || {
+            client.push(b"+", b"x");
+            wakes.0.swap(0, Relaxed)
+        };
+        assert_eq!([push(), push()], [1, 0]);
+        client.take_pushed(&mut Output::default());
+        assert_eq!([push(), push()], [1, 0]);
+        client.note_buffers(0, 5, 0);
+        assert_eq!(push(), 1);
     }
 
     #[test]
