@@ -33,7 +33,7 @@ pub(super) fn stats(
 }
 
 /// `LARDER AWAIT number db type key`: requests the message `+READY number` as soon as the key has elements, for a
-/// client that is blocked at a coordinator.
+/// client that is blocked at a coordinator. Numbers increase; with an earlier one, the client keeps its turn.
 pub(super) fn await_key(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,

@@ -16,14 +16,13 @@ use super::watch::{POLL, Watched};
 use crate::cluster::slot_of;
 use crate::command::{Found, Group, Waits};
 use crate::resp::{Args, ArgsBuf, Error, Output, Proto, Reply, is_nothing};
-use crate::server::{Call, Client, Outcome, sleep, sleep_until};
+use crate::server::{Call, Client, Outcome, sleep};
 use crate::state::{Ended, Ticket};
 use crate::stats::Timestamp;
 use bytes::{Bytes, BytesMut};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Instant;
-use tokio::sync::Notify;
 
 const UNBLOCKED: Error = Error::new("UNBLOCKED client unblocked via CLIENT UNBLOCK");
 
@@ -122,7 +121,6 @@ impl Waiting {
     }
 
     async fn reply(&mut self) -> Bytes {
-        let told = Rc::new(Notify::new());
         // Must be kept while the request waits. Empty at the first attempt, because most requests succeed at once and
         // need no notification.
         let mut watched: Vec<Option<Watched>> = Vec::new();
@@ -137,25 +135,14 @@ impl Waiting {
             if let Some(reply) = reply {
                 return reply;
             }
-            let mut before = std::mem::take(&mut watched).into_iter();
-            watched = self
-                .requests
-                .iter()
-                .map(|(key, _)| {
-                    let before = before.next().flatten();
-                    let watch = self.router.watch(slot_of(key))?;
-                    let add = || watch.add((self.db, self.found.row.group.kind(), key), &told);
-                    Some(before.filter(|before| before.is_waiting(&watch)).unwrap_or_else(add))
-                })
-                .collect();
+            watched = self.watch(watched);
             let left = self.ends_at.map(|end| end.saturating_duration_since(Instant::now()));
             // The slot of a key has no owner at the moment.
-            let retries_at = watched.iter().any(Option::is_none).then(|| Instant::now() + POLL);
+            let polls = watched.iter().any(Option::is_none);
             let ended = tokio::select! {
                 ended = self.ticket.wait(left, async |time| sleep(time).await) => ended,
-                () = told.notified() => continue,
                 () = self.router.table_changed() => continue,
-                () = sleep_until(retries_at) => continue,
+                () = async { Box::pin(sleep(POLL)).await }, if polls => continue,
             };
             match ended {
                 Ended::TryAgain => {}
@@ -166,6 +153,18 @@ impl Waiting {
                 ended => return nothing(self.caller.proto(), &ended),
             }
         }
+    }
+
+    /// Asks the nodes for a notification about each key, unless one in `before` is still to come. It calls the ticket.
+    fn watch(&self, before: Vec<Option<Watched>>) -> Vec<Option<Watched>> {
+        let mut before = before.into_iter();
+        let watch = |(key, _): &(Vec<u8>, ArgsBuf)| {
+            let before = before.next().flatten();
+            let watch = self.router.watch(slot_of(key))?;
+            let add = || watch.add((self.db, self.found.row.group.kind(), key), &self.ticket);
+            Some(before.filter(|before| before.renew(&watch)).unwrap_or_else(add))
+        };
+        self.requests.iter().map(watch).collect()
     }
 
     /// Tries the keys in order. `watched` is empty at the first attempt. Returns the reply, if there is one. A value of
@@ -189,15 +188,20 @@ impl Waiting {
             let notice = watched.get(number).and_then(Option::as_ref).filter(|one| one.is_ready());
             let mut encoded = BytesMut::new();
             ArgsBuf::build(&[b"MULTI"]).args().encode_into(&mut encoded);
+            // Only then may -WRONGTYPE be about another key. TYPE counts as a hit or miss.
+            let asks_type = has_waited && self.found.row.keys.positions(request.args()).count() > 1;
+            if asks_type {
+                ArgsBuf::build(&[b"TYPE", key]).args().encode_into(&mut encoded);
+            }
             request.args().encode_into(&mut encoded);
-            ArgsBuf::build(&[b"TYPE", key]).args().encode_into(&mut encoded);
             ArgsBuf::build(&[b"EXEC"]).args().encode_into(&mut encoded);
             let mut part = Part::new(node, self.db, encoded);
-            part.preamble = 3;
+            part.preamble = if asks_type { 3 } else { 2 };
             let reply = self.router.ask(&self.caller, self.class, vec![part], Join::Whole).await;
             // If the transaction was refused, the reply is an error instead of an array.
             let (element, kind) = match elements(&reply).as_deref() {
-                Some([element, kind]) => (reply.slice(element.clone()), text(&reply[kind.clone()])),
+                Some([element]) => (reply.slice(element.clone()), None),
+                Some([kind, element]) => (reply.slice(element.clone()), text(&reply[kind.clone()])),
                 _ => (own_error(reply), None),
             };
             let has_come = kind == Some(self.found.row.group.kind().name().as_bytes());

@@ -155,7 +155,7 @@ impl Coordinator {
     ) -> Outcome {
         let has_keys = matches!(found.row.route, Route::OneSlot | Route::Split(_) | Route::Combine);
         let writes = found.row.has(flag::WRITE);
-        // Blocking on a key polls its type, which must not count as a read.
+        // Blocking on a key may ask for its type, which must not count as a read.
         let waits = writes && found.row.run.wait.is_some();
         let own = (has_keys && !waits).then(|| self.own_for(call, writes)).flatten();
         let is_local =

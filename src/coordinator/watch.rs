@@ -11,6 +11,7 @@ use crate::collections::Kind;
 use crate::net::Stream;
 use crate::resp::{ArgsBuf, parse_int};
 use crate::server::{sleep, sleep_until};
+use crate::state::Ticket;
 use anyhow::{Result, anyhow};
 use bytes::BytesMut;
 use std::cell::{Cell, RefCell};
@@ -31,7 +32,7 @@ type Keys = BTreeMap<(Kind, Vec<u8>), Vec<u64>>;
 
 /// A blocked client.
 struct Waiter {
-    client: Rc<Notify>,
+    ticket: Arc<Ticket>,
     /// Whether it has been notified of an element.
     is_ready: bool,
     db: u8,
@@ -78,9 +79,19 @@ impl Watched {
         self.state() == Some(true)
     }
 
-    /// Returns whether the notification is still to come, and from this node.
-    pub(super) fn is_waiting(&self, watch: &Rc<Watch>) -> bool {
-        Rc::ptr_eq(&self.watch, watch) && self.state() == Some(false)
+    /// Returns whether a notification is to come from this node. If the client has found no element after the last one,
+    /// requests another one by the same number, so that the client keeps its turn.
+    pub(super) fn renew(&self, watch: &Rc<Watch>) -> bool {
+        if !Rc::ptr_eq(&self.watch, watch) {
+            return false;
+        }
+        if self.is_ready() && self.is_used.take() {
+            let mut waiting = watch.waiting.borrow_mut();
+            waiting.entry(self.number).and_modify(|waiter| waiter.is_ready = false);
+            drop(waiting);
+            watch.request(self.number);
+        }
+        self.state() == Some(false)
     }
 
     /// Records that the client has popped an element after the notification, or has found none.
@@ -128,25 +139,30 @@ impl Watch {
         self.changed.notify_one();
     }
 
-    /// Notifies a client when there may be an element in a key, and when the connection breaks.
+    /// Calls the ticket of a client when there may be an element in a key, and when the connection breaks.
     pub(super) fn add(
         self: &Rc<Self>,
         (db, kind, key): (u8, Kind, &[u8]),
-        client: &Rc<Notify>,
+        ticket: &Arc<Ticket>,
     ) -> Watched {
         let number = self.last.get() + 1;
         self.last.set(number);
-        let (client, key) = (client.clone(), key.to_vec());
-        let waiter = Waiter { client, is_ready: false, db, kind, key };
+        let (ticket, key) = (ticket.clone(), key.to_vec());
+        let waiter = Waiter { ticket, is_ready: false, db, kind, key };
         self.waiting.borrow_mut().insert(number, waiter);
         if !self.is_running.replace(true) {
             tokio::task::spawn_local(self.clone().run());
         }
+        self.request(number);
+        Watched { watch: self.clone(), number, is_used: Cell::new(false) }
+    }
+
+    /// Requests a notification, or has the key polled.
+    fn request(&self, number: u64) {
         if self.is_able.get() {
             self.register(number);
         }
         self.changed.notify_one();
-        Watched { watch: self.clone(), number, is_used: Cell::new(false) }
     }
 
     /// Requests a notification, if the client is still waiting.
@@ -189,7 +205,7 @@ impl Watch {
             self.repeats_at.set(None);
             self.is_able.set(true);
             let waiting = std::mem::take(&mut *self.waiting.borrow_mut());
-            waiting.values().for_each(|waiter| waiter.client.notify_one());
+            waiting.values().for_each(|waiter| waiter.ticket.call());
             sleep(PAUSE).await;
         }
         self.is_running.set(false);
@@ -247,7 +263,7 @@ impl Watch {
     fn wake(&self, number: u64) {
         if let Some(waiter) = self.waiting.borrow_mut().get_mut(&number) {
             waiter.is_ready = true;
-            waiter.client.notify_one();
+            waiter.ticket.call();
         }
     }
 

@@ -54,7 +54,8 @@ pub struct Replies {
     recent: usize,
     /// Replies are being discarded (`CLIENT REPLY OFF`).
     pub muted: bool,
-    void: Output,
+    /// Where they are written. In a box, since few connections need it.
+    void: Option<Box<Output>>,
     /// Wakes the connection's task, which runs on the same worker.
     waker: Option<Waker>,
     /// For each incomplete batch, the number of the slot after its last one.
@@ -105,7 +106,7 @@ impl Replies {
             parts_noted: 0,
             recent,
             muted: false,
-            void: Output::default(),
+            void: None,
             waker: None,
             batches: VecDeque::new(),
             awaited: Rc::default(),
@@ -195,8 +196,9 @@ impl Replies {
 
     fn other_writer(&mut self) -> &mut Output {
         if self.muted {
-            self.void = Output::default();
-            return &mut self.void;
+            let void = self.void.get_or_insert_default();
+            void.clear();
+            return void;
         }
         if !matches!(self.places.back(), Some(Place::Filled(_))) {
             let output = self.coalescer.take_spare();

@@ -66,7 +66,8 @@ pub struct Client {
     pub(crate) standing: Standing,
     /// Since when its output exceeds the soft limit, in Unix milliseconds; 0 if it does not.
     owed_since_ms: AtomicU64,
-    text: Mutex<Text>,
+    /// In a box, since many connections have no names.
+    text: Mutex<Option<Box<Text>>>,
     /// Pushed data.
     mailbox: Mailbox,
     /// The size of the pushed data that the connection has taken since all of its output was sent, in bytes.
@@ -74,13 +75,15 @@ pub struct Client {
     /// The ticket of the request that it is blocked on.
     ticket: Mutex<Option<Arc<Ticket>>>,
     waits: AtomicBool,
+    /// Of a coordinator: the highest number of the notices that it has requested.
+    last_notice: AtomicU64,
     /// Whether its next request waits for the end of CLIENT PAUSE.
     postponed: AtomicBool,
     /// Its share of the memory of all clients.
     pub(crate) share: Share,
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Text {
     name: String,
     lib_name: String,
@@ -123,6 +126,7 @@ impl Client {
             taken: AtomicU64::new(0),
             ticket: Mutex::default(),
             waits: AtomicBool::new(false),
+            last_notice: AtomicU64::new(0),
             postponed: AtomicBool::new(false),
             share,
         }
@@ -213,6 +217,11 @@ impl Client {
     /// value that it has got changes again, it must not be told before it gets the value.
     pub(crate) fn note_served(&self) {
         self.waits.store(false, Relaxed);
+    }
+
+    /// Records that this coordinator has requested a notice. It numbers them from 1. Returns whether the number is new.
+    pub(super) fn note_notice(&self, number: u64) -> bool {
+        self.last_notice.fetch_max(number, Relaxed) < number
     }
 
     /// Returns whether it is blocked on a key.
@@ -389,17 +398,18 @@ impl Client {
 
     /// Sets the connection's name. An empty one removes it.
     pub fn set_name(&self, name: String) {
-        self.text().name = name;
+        self.text().get_or_insert_default().name = name;
     }
 
     /// Returns the connection's name, empty if it has none.
     pub fn name(&self) -> String {
-        self.text().name.clone()
+        self.text().as_ref().map(|text| text.name.clone()).unwrap_or_default()
     }
 
     /// Sets the name or the version of the client library.
     pub fn set_library(&self, is_name: bool, value: String) {
         let mut text = self.text();
+        let text = text.get_or_insert_default();
         *(if is_name { &mut text.lib_name } else { &mut text.lib_ver }) = value;
     }
 
@@ -456,7 +466,7 @@ impl Client {
         *self.watch.lock().unwrap_or_else(PoisonError::into_inner) = Arc::downgrade(watch);
     }
 
-    fn text(&self) -> std::sync::MutexGuard<'_, Text> {
+    fn text(&self) -> MutexGuard<'_, Option<Box<Text>>> {
         self.text.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -16,6 +16,9 @@ const PATIENCE: Duration = Duration::from_millis(100);
 /// The number of clients that an element is offered to doubles each time nobody takes it, up to this many times.
 const DOUBLINGS_MAX: u32 = 20;
 
+/// The [`Place::turn`] of a client that has not had one.
+const NEWCOMER: u64 = u64::MAX;
+
 /// A client that is blocked on a key.
 #[derive(Clone)]
 pub enum Waiter {
@@ -76,22 +79,26 @@ pub struct Place {
     pub db: u8,
     /// What the client waits for.
     pub need: Need,
+    /// The number of a notice that is requested again, or [`NEWCOMER`]. Its client has had its turn, but somebody else
+    /// has taken the element, so it goes before those that have not.
+    turn: u64,
     arrival: u64,
 }
 
 impl Place {
-    fn with_arrival(&self, arrival: u64) -> Self {
-        Place { arrival, ..self.clone() }
+    /// Returns the first (0) or the last (`u64::MAX`) place with the same database and need.
+    fn at_end(&self, end: u64) -> Self {
+        Place { turn: end, arrival: end, ..self.clone() }
     }
 
     /// Returns the place behind all waiters with the same database and need.
     pub fn behind_its_like(&self) -> Self {
-        self.with_arrival(u64::MAX)
+        self.at_end(u64::MAX)
     }
 
     /// Returns the places in a queue of all waiters with the same database and need.
     fn its_like(&self, queue: u64) -> Range<PlaceIn> {
-        (queue, Some(self.with_arrival(0)))..(queue, Some(self.behind_its_like()))
+        (queue, Some(self.at_end(0)))..(queue, Some(self.behind_its_like()))
     }
 }
 
@@ -165,16 +172,20 @@ impl Waiters {
         self.count.load(Relaxed) == 0
     }
 
-    /// Adds a waiter for a key, after the others. The caller must hold the lock of the key's shard, so that no write is
-    /// missed.
+    /// Adds a waiter for a key, after the others, unless it is a notice that is requested again. The caller must hold
+    /// the lock of the key's shard, so that no write is missed.
     pub fn add(&self, key: &[u8], db: u8, need: Need, waiter: Waiter) -> Place {
+        let mut turn = NEWCOMER;
         if let Waiter::Notice(notice) = &waiter {
             // A number stands for one notice.
             self.remove_notice(notice.client.id, notice.number);
+            if !notice.client.note_notice(notice.number) {
+                turn = notice.number;
+            }
         }
         let mut queues = self.queues();
         queues.arrivals += 1;
-        let place = Place { db, need, arrival: queues.arrivals };
+        let place = Place { db, need, turn, arrival: queues.arrivals };
         if let Waiter::Notice(notice) = &waiter {
             queues.notices.insert((notice.client.id, notice.number), (key.to_vec(), place.clone()));
         }

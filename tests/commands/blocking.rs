@@ -4,7 +4,7 @@ use super::{Cx, Role, SYNTAX, Value, WRONG_TYPE, array, bulk, bulks, cases, orac
 use crate::util::{Conn, wait_for};
 use std::time::{Duration, Instant};
 
-cases!(run_shared: there_already, are_counted, many_keys, served_in_order, served_apart, timeouts, moves, moves_in_order, first_of_several, several_nodes, nothing_is_lost, sorted_sets, unblocked, clients_that_leave,
+cases!(run_shared: there_already, are_counted, many_keys, served_in_order, keep_their_turn, count_no_misses, served_apart, timeouts, moves, moves_in_order, first_of_several, several_nodes, nothing_is_lost, sorted_sets, unblocked, clients_that_leave,
     streams, groups_of_streams, within_a_transaction, errors, waiting_is_no_latency);
 
 /// Sends a blocking request on its own connection, and waits until the server reports the client as blocked.
@@ -91,6 +91,29 @@ fn served_in_order(cx: &mut Cx) {
     let got = conns[2].read();
     cx.check(got == bulks(&[&key, "3"]), "BLPOP", got);
     cx.int("EXISTS {t}a", 0);
+}
+
+/// A client stays the first if an element is gone again before it can be served.
+fn keep_their_turn(cx: &mut Cx) {
+    let key = cx.key("{t}a");
+    let mut conns: Vec<Conn> = (0..2).map(|_| begin(cx, "BLPOP {t}a 0")).collect();
+    // Through a coordinator, the pop is usually faster than the blocked client.
+    let requests = cx.key("RPUSH {t}a 1\r\nLPOP {t}a\r\n");
+    cx.conn.send_raw(requests.as_bytes());
+    let is_stolen = [cx.conn.read(), cx.conn.read()][1] == bulk("1");
+    std::thread::sleep(Duration::from_millis(300));
+    cx.int("RPUSH {t}a 2", 1);
+    let got = conns[0].try_read(Duration::from_secs(10));
+    cx.check(got == Some(bulks(&[&key, if is_stolen { "2" } else { "1" }])), "BLPOP", got);
+}
+
+/// Pops do not change the hit ratio.
+fn count_no_misses(cx: &mut Cx) {
+    let own = cx.fresh(&[]);
+    let mut conn = own.server().conn();
+    conn.cmd("BLPOP a 0.01");
+    let info = conn.cmd("INFO stats").text();
+    cx.check(info.contains("keyspace_misses:0\r"), "BLPOP", info);
 }
 
 /// Clients that wait for the same key in other databases, or for other types, get nothing and do not delay others.

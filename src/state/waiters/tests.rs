@@ -106,6 +106,18 @@ impl Coordinators {
 }
 
 #[test]
+fn clients_that_have_found_no_element_keep_their_turn() {
+    let all = Coordinators::new(1);
+    (1..=4).for_each(|number| all.add(0, number));
+    for (stolen, again) in [(2, &[2, 1][..]), (1, &[1])] {
+        all.change(stolen);
+        all.change(-stolen);
+        again.iter().for_each(|&number| all.add(0, number));
+        assert_eq!(all.waiting(), [1, 2, 3, 4]);
+    }
+}
+
+#[test]
 fn an_element_is_offered_to_one_coordinator() {
     let all = Coordinators::new(2);
     (1..=9).for_each(|number| all.add(number as usize % 2, number));
