@@ -91,6 +91,7 @@ impl Reading {
         let first = self.attempt().await;
         // As in Redis, the time for which the client is blocked does not count as latency.
         let tried = Timestamp::now();
+        let has_waited = first.is_none();
         let reply = match first {
             Some(reply) => reply,
             None => {
@@ -103,9 +104,10 @@ impl Reading {
             }
         };
         self.caller.answer(&reply, tried);
-        // The nodes do not know that a client which tracks keys has read these.
-        if self.router.tracker().is_some_and(|tracker| !tracker.broadcasts) {
-            self.router.forget_all();
+        // On connections of its own, the nodes do not know that a client which tracks keys has read these.
+        if let Some(tracker) = self.router.tracker().filter(|one| has_waited && !one.broadcasts) {
+            let keys: Vec<&[u8]> = self.requests.iter().map(|(key, _)| &key[..]).collect();
+            tracker.tell(&keys);
         }
     }
 

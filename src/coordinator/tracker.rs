@@ -67,10 +67,15 @@ impl Tracker {
             Some(keys) => {
                 let keys: Vec<&[u8]> =
                     keys.into_iter().filter_map(|range| text(&list[range])).collect();
-                self.follower.borrow().tell(Some(&keys));
+                self.tell(&keys);
             }
             None => self.tell_all(),
         }
+    }
+
+    /// Notifies the client that these keys may have changed.
+    pub(super) fn tell(&self, keys: &[&[u8]]) {
+        self.follower.borrow().tell(Some(keys));
     }
 
     /// Notifies the client that any key may have changed. Does so only once if each node reports a flush.

@@ -81,11 +81,17 @@ fn changes(cx: &mut Cx) {
 
 /// A blocked XREAD reads its stream again when it is served. The change after that is reported after the reply.
 fn blocked_reads(cx: &mut Cx) {
-    if cx.role == Role::Coordinator {
-        // It tells its client to drop the whole cache.
-        return;
-    }
     let mut conn = tracking(cx, "");
+    cx.get("XADD {t}full 1-1 f 1");
+    conn.cmd(&cx.key("XREAD BLOCK 0 STREAMS {t}full 0"));
+    told_nothing(cx, &mut conn, "XREAD BLOCK that does not wait");
+    cx.get("XADD {t}full 2-1 f 1");
+    told(cx, &mut conn, "XADD", &["{t}full"]);
+    if cx.role == Role::Coordinator {
+        // The read is not tracked if it waits, so the stream is invalidated at once, but no other key.
+        conn.cmd(&cx.key("XREAD BLOCK 10 STREAMS {t}s 0"));
+        return told(cx, &mut conn, "XREAD BLOCK", &["{t}s"]);
+    }
     conn.send(&cx.key("XREAD BLOCK 0 STREAMS {t}s $"));
     wait_for("it waits", Duration::from_secs(10), || {
         cx.get("INFO clients").text().contains("blocked_clients:1\r")
