@@ -27,7 +27,7 @@ pub(crate) use listener::bind_tcp;
 pub(crate) use pending::{Pending, PendingLimits, Place};
 pub use replies::{PartReply, Replies};
 pub use threads::{Running, start};
-pub(crate) use timers::{sleep, sleep_until, timeout};
+pub(crate) use timers::{sleep, sleep_to_multiple, sleep_until, timeout};
 
 pub(crate) use crate::config::canonical;
 pub(crate) use crate::state::DENIED;

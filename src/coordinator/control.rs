@@ -16,7 +16,7 @@ use super::settings::Settings;
 use crate::cluster::NodeId;
 use crate::config::Id;
 use crate::resp::{Error, Proto};
-use crate::server::{Server, sleep};
+use crate::server::{Server, sleep, sleep_to_multiple};
 use anyhow::{Context, Result, anyhow, bail};
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -347,7 +347,12 @@ impl Control {
                 // Any answer shows that the node is up.
                 _ => {}
             }
-            sleep(if self.is_up() { patience / QUESTIONS } else { BUSY_PAUSE }).await;
+            if self.is_up() {
+                // So an idle coordinator wakes up once for the heartbeats to all nodes.
+                sleep_to_multiple(patience / QUESTIONS).await;
+            } else {
+                sleep(BUSY_PAUSE).await;
+            }
         }
         Ok(())
     }

@@ -27,8 +27,9 @@ use std::time::{Duration, Instant};
 
 /// The key in the DHT that coordinators provide.
 const COORDINATORS: &[u8] = b"/larder/coordinators";
-/// Interval between announcements in the DHT.
-const PROVIDE_EVERY: Duration = Duration::from_secs(3);
+/// Interval between announcements in the DHT: after members have connected or disconnected, and otherwise.
+const PROVIDE_SOON: Duration = Duration::from_secs(3);
+const PROVIDE_EVERY: Duration = Duration::from_secs(10);
 /// A coordinator that has been silent for this long is disconnected, as the connection may be dead.
 const MUTE: Duration = Duration::from_secs(3);
 /// Limits for incoming connections that have not proved the cluster's key yet.
@@ -69,7 +70,9 @@ pub(super) struct Network {
     pending: Pending,
     /// When evicted connections were last counted.
     counted: Instant,
+    /// When it was last announced, and the interval until the next announcement.
     provided: Option<Instant>,
+    provide_after: Duration,
     /// When [`ALONE`] is over. `None` if that does not matter any more.
     alone_at: Option<Instant>,
     /// Whether members have connected or disconnected.
@@ -123,6 +126,7 @@ impl Network {
             pending,
             counted: Instant::now(),
             provided: None,
+            provide_after: PROVIDE_SOON,
             alone_at: (is_joining || kind == Kind::Node).then(|| Instant::now() + ALONE),
             is_changed: false,
             looked: Instant::now(),
@@ -196,11 +200,11 @@ impl Network {
 
     /// Announces this coordinator in the DHT if that is due.
     fn provide(&mut self) {
-        let is_due = self.provided.is_none_or(|last| last.elapsed() >= PROVIDE_EVERY);
+        let is_due = self.provided.is_none_or(|last| last.elapsed() >= self.provide_after);
         if !self.kind.coordinates() || !is_due || self.contacts.is_empty() {
             return;
         }
-        self.provided = Some(Instant::now());
+        (self.provided, self.provide_after) = (Some(Instant::now()), PROVIDE_EVERY);
         // This fails only if the store is full.
         if let Err(error) = self.swarm.behaviour_mut().kad.start_providing(key()) {
             tracing::warn!(%error, "cannot tell others that this is a coordinator");
@@ -270,7 +274,7 @@ impl Network {
                     dialled: Vec::new(),
                     protocol: None,
                 };
-                self.is_changed = true;
+                (self.is_changed, self.provide_after) = (true, PROVIDE_SOON);
                 self.looked_up.remove(&peer_id);
                 let contact = self.contacts.entry(node_id(&peer_id)).or_insert(new);
                 if let Some(addr) = remote {
@@ -284,7 +288,7 @@ impl Network {
             SwarmEvent::ConnectionClosed { peer_id, num_established: 0, .. } => {
                 let id = node_id(&peer_id);
                 self.contacts.remove(&id);
-                self.is_changed = true;
+                (self.is_changed, self.provide_after) = (true, PROVIDE_SOON);
                 self.discovery.lost(&peer_id);
                 Some(Event::Closed(id))
             }

@@ -83,7 +83,12 @@ pub(super) fn swarm(
         .map_err(|error| anyhow!("{error}"))?
         .with_behaviour(|pair| behaviour(pair, kind))
         .map_err(|error| anyhow!("{error}"))?
-        .with_swarm_config(|config| config.with_idle_connection_timeout(IDLE))
+        .with_swarm_config(|config| {
+            // Each request has a stream of its own. If there is only one version of its protocol to choose from, this
+            // sends the request with the name: waiting for a confirmation would double the number of round trips.
+            let config = config.with_substream_upgrade_protocol_override(upgrade::Version::V1Lazy);
+            config.with_idle_connection_timeout(IDLE)
+        })
         .with_connection_timeout(CONNECT_TIMEOUT)
         .build();
     // Otherwise, Kademlia waits until it learns an address at which others can reach this member.

@@ -55,16 +55,25 @@ pub(crate) fn timeout<F: Future>(duration: Duration, future: F) -> Timeout<F> {
     make(|| tokio::time::timeout(duration, future))
 }
 
-/// Creates an interval whose first tick is now and whose others are at multiples of the period since a common start. So
-/// threads wake up once for several intervals, also for those of other servers in this process. Ticks that were missed
-/// are skipped.
-pub(super) fn interval(period: Duration) -> Interval {
+/// Returns the last multiple of a period since a common start. If timers end at such times, threads wake up once for
+/// several of them, also for those of other servers in this process.
+fn last_multiple(period: Duration) -> Instant {
     static START: LazyLock<Instant> = LazyLock::new(Instant::now);
     let start = *START;
     let now = Instant::now();
     let over = (now - start).as_nanos() % period.as_nanos();
-    let last = now - Duration::from_nanos(over as u64);
-    let mut interval = make(|| interval_at(last.into(), period));
+    now - Duration::from_nanos(over as u64)
+}
+
+/// Waits until the next multiple of a period: see [`last_multiple`].
+pub(crate) fn sleep_to_multiple(period: Duration) -> Sleep {
+    make(|| tokio::time::sleep_until((last_multiple(period) + period).into()))
+}
+
+/// Creates an interval whose first tick is now and whose others are at multiples of the period. Ticks that were missed
+/// are skipped.
+pub(super) fn interval(period: Duration) -> Interval {
+    let mut interval = make(|| interval_at(last_multiple(period).into(), period));
     interval.set_missed_tick_behavior(MissedTickBehavior::Skip);
     interval
 }
@@ -88,7 +97,8 @@ mod tests {
         sleep(Duration::from_millis(3)).await;
         let mut other = interval(period * 2);
         other.tick().await;
-        for next in [one.tick().await, other.tick().await] {
+        let woken = sleep_to_multiple(period).deadline();
+        for next in [one.tick().await, other.tick().await, woken] {
             assert!(next > first);
             assert_eq!((next - first).as_nanos() % period.as_nanos(), 0);
         }
