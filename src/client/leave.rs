@@ -41,7 +41,9 @@ impl Departure {
         }
         if self.lost > 0 {
             let slots = human::thousands(self.lost.into());
-            losses.push(format!("{slots} slots have moved without their keys."));
+            losses.push(format!(
+                "{slots} slots have moved without their keys, or with only some of them."
+            ));
         }
         losses
     }

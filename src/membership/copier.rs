@@ -41,6 +41,8 @@ struct Aim {
     addr: String,
     slots: SlotSet,
     failures: Failures,
+    /// The node is not a member any more.
+    is_lost: bool,
 }
 
 /// The failed transfers to a node.
@@ -128,7 +130,7 @@ pub(super) struct Copier {
     /// For the transfers: slots stay if there is no memory for their keys.
     must_fit: Arc<AtomicBool>,
     steps: Arc<AtomicU64>,
-    /// The number of slots that have moved without their keys.
+    /// The number of slots that have moved without their keys, or with only some of them.
     lost: Arc<AtomicU32>,
     news: Arc<Notify>,
 }
@@ -172,6 +174,7 @@ impl Copier {
                 addr,
                 slots: SlotSet::default(),
                 failures: failures(),
+                is_lost: false,
             });
             aim.slots.insert(slots.clone());
         }
@@ -347,6 +350,13 @@ impl Copier {
         self.aims.iter().filter(|(_, aim)| !aim.slots.is_empty()).filter_map(reason).min()
     }
 
+    /// Gives up next owners that the newest table has removed. A handover would wait for them until its timeouts, and
+    /// so would all other slots that move to or from this node.
+    pub(super) fn give_up_lost(&mut self, table: &Table) {
+        self.transfers.retain(|running| table.number(running.to).is_some());
+        self.aims.iter_mut().for_each(|(&to, aim)| aim.is_lost = table.number(to).is_none());
+    }
+
     /// Hands slots over to their next owners. No request for the slots may be in flight. Must be called again while it
     /// returns true.
     pub(super) fn hand_over(&mut self, taken: &Taken, now_ms: u64) -> bool {
@@ -357,8 +367,10 @@ impl Copier {
             for running in &mut self.transfers {
                 // It may have begun with more slots, which others copy by now.
                 let own = among(taken, &running.slots);
-                let is_complete = !own.is_empty() && running.progress.borrow().is_complete;
-                if is_complete && running.taken.try_send(own).is_ok() {
+                let Progress { is_complete, percent, .. } = *running.progress.borrow();
+                // If time is short, a part of the keys is better than none.
+                let has_keys = is_complete || self.hurries && percent > 0;
+                if has_keys && !own.is_empty() && running.taken.try_send(own).is_ok() {
                     running.told += 1;
                     rest = rest.without(&running.slots);
                 }
@@ -374,7 +386,9 @@ impl Copier {
         let mut cold = slots.clone();
         for running in &mut self.transfers {
             if running.told > 0 && !running.is_handing_over() {
-                cold = cold.without(&running.slots);
+                if !running.progress.borrow().is_partial {
+                    cold = cold.without(&running.slots);
+                }
                 running.slots = running.slots.without(&slots);
             }
         }
@@ -403,7 +417,7 @@ impl Copier {
     /// Copies the keys of slots that a table has taken, but that no transfer can hand over: theirs has failed after it
     /// had reported them as ready. Nobody serves the slots meanwhile.
     fn copy_late(&mut self, taken: &Taken, rest: &SlotSet) {
-        let aims = self.aims.iter().filter(|(_, aim)| !self.gives_up(aim));
+        let aims = self.aims.iter().filter(|(_, aim)| !self.gives_up(aim) && !aim.is_lost);
         let late = aims.map(|(&to, aim)| (to, aim.addr.clone(), aim.slots.and(rest)));
         let late: Vec<_> = late.filter(|(_, _, slots)| !slots.is_empty()).collect();
         for (to, addr, slots) in late {

@@ -7,6 +7,7 @@ use super::disk::DataDir;
 use super::duplicate::Duplicate;
 use super::network::Network;
 use super::removal::remove_keys;
+use super::room::capacity;
 use super::service::{Lapse, tell_clients, tell_service, tell_spoken, warn_of_default};
 use super::steps::{Step, prolong};
 use super::wire::{Answer, Origin, Request};
@@ -347,8 +348,12 @@ impl Driver {
                     break;
                 }
                 Step::Copy(moves) => self.copier.aim(moves, self.lease.table()),
-                Step::HandOver(taken) if self.copier.hand_over(taken, now) => break,
-                Step::HandOver(_) => {}
+                Step::HandOver(taken) => {
+                    self.copier.give_up_lost(self.lease.table());
+                    if self.copier.hand_over(taken, now) {
+                        break;
+                    }
+                }
                 Step::Settle(epoch, runs) => {
                     for (run, taken) in runs {
                         self.closing.add(&self.local.imports.close(run.clone(), *taken));
@@ -480,11 +485,6 @@ impl Driver {
         }
         self.local.adopt(table, self.server.addr().as_ref().map(reachable));
     }
-}
-
-/// Returns the memory that a node offers. A node without a limit offers as much as one with 1 GB.
-fn capacity(maxmemory: u64) -> u64 {
-    if maxmemory == 0 { 1 << 30 } else { maxmemory }
 }
 
 /// Waits until a thread has ended. Returns its result, or `None` if it panicked.

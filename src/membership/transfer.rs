@@ -8,10 +8,11 @@
 use super::hot::{HotValues, Key, LARGE};
 use super::target::{NO_ROOM, Put, REPLY_MAX, Target, now_ms};
 use crate::cluster::{ClusterHandle, Epoch, NodeId, SlotSet, slot_of};
+use crate::config::Id;
 use crate::coordinator::{Member, connect_member};
 use crate::server::Server;
 use crate::state::{Changed, Following, KEYS_MAX};
-use crate::store::{DATABASES, Place, Store};
+use crate::store::{Classes, DATABASES, Place, Store};
 use anyhow::{Result, anyhow, bail, ensure};
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -67,6 +68,8 @@ pub(super) fn among(taken: &Taken, slots: &SlotSet) -> Taken {
 pub(super) struct Progress {
     /// The next owner has all keys, except for the last changes.
     pub(super) is_complete: bool,
+    /// Slots were taken before the walk had ended, so the next owner lacks some of their keys.
+    pub(super) is_partial: bool,
     /// Sending the last changes will not take long, and there is memory for all keys that must fit.
     pub(super) is_ready: bool,
     /// Slots with values that are too large to be sent.
@@ -193,6 +196,7 @@ impl Transfer {
             return self.hand_over_nothing().await;
         }
         target.check_room(&self.store, &self.slots).await?;
+        self.pass_on_events(&mut target).await?;
         // This must happen before the first key is read.
         let changes = self.server.changes.follow(self.slots.clone());
         self.walk(&changes, &mut target).await?;
@@ -290,6 +294,20 @@ impl Transfer {
         }
     }
 
+    /// Enables this node's keyspace notifications at the next owner, unless that has some of its own. Applications
+    /// enable them once, by CONFIG SET, and their subscribers would miss the events of nodes that have started since.
+    async fn pass_on_events(&self, target: &mut Target) -> Result<()> {
+        const NAME: &str = "notify-keyspace-events";
+        let own = Classes::from_bits(self.server.config.number(Id::NotifyKeyspaceEvents));
+        if own != Classes::default()
+            && target.ask(&["CONFIG", "GET", NAME], REPLY_MAX).await?.ends_with("$0")
+        {
+            let reply = target.ask(&["CONFIG", "SET", NAME, &own.to_string()], REPLY_MAX).await?;
+            ensure!(reply == "+OK", "it replied {reply}");
+        }
+        Ok(())
+    }
+
     /// Hands slots over without their keys, to a next owner that cannot receive copies.
     async fn hand_over_nothing(&mut self) -> Result<()> {
         self.tell(|progress| (progress.is_complete, progress.is_ready) = (true, true));
@@ -299,7 +317,8 @@ impl Transfer {
         Ok(())
     }
 
-    /// Sends all keys.
+    /// Sends all keys. Ends early if a table takes slots, as the time of a leaving node is over: the next owner then
+    /// keeps the keys that it has got. Their changes are followed, so none of them is stale.
     async fn walk(&mut self, changes: &Following, target: &mut Target) -> Result<()> {
         let (mut seen, mut changes_max) = (0, CHANGES_MAX);
         let slots = self.slots.clone();
@@ -308,6 +327,16 @@ impl Transfer {
         for db in 0..DATABASES as u8 {
             let mut place = Place::default();
             while counts[usize::from(db)].keys > 0 && !place.is_end() {
+                if !self.taken.is_empty() {
+                    let percent = self.progress.borrow().percent;
+                    tracing::warn!(
+                        to = self.addr,
+                        percent,
+                        "the time is over: only a part of the keys is copied"
+                    );
+                    self.tell(|progress| progress.is_partial = true);
+                    return Ok(());
+                }
                 self.copy_next(db, &slots, &mut place, &mut seen, target).await?;
                 target.give_way(&self.server.stats).await?;
                 ensure!(!target.lacks_room(), NO_ROOM);

@@ -276,3 +276,19 @@ fn subscribers_stay_while_the_authority_is_away() {
     let is_late = began.elapsed() >= Duration::from_secs(5);
     assert!(is_late || (reply == Value::Int(1) && listener.hears("back")), "{reply:?}");
 }
+
+#[test]
+fn a_node_that_joins_publishes_the_keyspace_notifications_that_were_enabled_before() {
+    let mut cluster = Cluster::start(1);
+    let mut conn = cluster.conn();
+    assert_eq!(conn.cmd("CONFIG SET notify-keyspace-events E$"), ok());
+    cluster.add_node();
+    cluster.wait_settled(2);
+    assert_eq!(conn.cmd("CONFIG GET notify-keyspace-events").items()[1].text(), "$E");
+    let channel = ["__keyevent@0__:set".to_owned()];
+    let mut subscriber = subscribed(&cluster.authority().server, "SUBSCRIBE", &channel);
+    for key in (0..20).map(|number| format!("key:{number}")) {
+        assert_eq!(conn.cmd(&format!("SET {key} 1")), ok());
+        assert_eq!(subscriber.read().items()[2].text(), key);
+    }
+}

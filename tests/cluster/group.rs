@@ -403,3 +403,18 @@ fn addresses_of_voters_are_whole_in_a_pipe() {
     let row: Vec<&str> = page.lines().last().unwrap().split_whitespace().collect();
     assert_eq!(row, ["abababab", long.as_str(), "leader", "up", "0"], "{page}");
 }
+
+#[test]
+fn no_key_is_lost_while_the_whole_group_is_away() {
+    let mut cluster = Cluster::start_with(2, 2);
+    wait_voters(&cluster, 3, None);
+    let keys = cluster.owned_keys("key", 20);
+    cluster.coordinators.iter_mut().for_each(|coordinator| coordinator.server.kill());
+    let mut direct = cluster.nodes[0].server.conn();
+    wait_for("the lease ends", AGREE, || {
+        direct.cmd(&format!("GET {}", keys[0][0])).text() != keys[0][0]
+    });
+    cluster.coordinators.iter_mut().for_each(Member::restart);
+    cluster.wait_settled(2);
+    assert_eq!(cluster.conn().cmd("DBSIZE"), Value::Int(2000));
+}

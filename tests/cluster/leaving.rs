@@ -4,6 +4,7 @@ use super::group::wait_voters;
 use super::harness::{AGREE, Cluster, Home, cluster_command, cluster_status, is_settled, overview};
 use super::moving::LEAVE;
 use crate::util::{Server, Value, larder, wait_for};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 #[test]
@@ -178,5 +179,50 @@ fn a_node_that_leaves_copies_keys_no_longer_than_its_drain_timeout() {
     // Without the flag, it would copy for 10 s.
     let limits = Duration::from_secs(1)..Duration::from_secs(10);
     assert!(limits.contains(&took) && log.contains("at_most_s=1"), "{took:?}\n{log}");
+    assert!(log.contains("slots have moved to other nodes without their keys"), "{log}");
+}
+
+/// Keeps a server busy with short scripts until `is_over` is set.
+fn slow_down(server: &Server, is_over: &AtomicBool) {
+    let script = "local function now() local t = redis.call('TIME') return t[1] * 1e6 + t[2] end \
+                  local stop = now() + 50000 while now() < stop do end";
+    let mut conn = server.conn();
+    let began = Instant::now();
+    while !is_over.load(Relaxed) && began.elapsed() < AGREE {
+        conn.args(&[b"EVAL", script.as_bytes(), b"0"]);
+    }
+}
+
+#[test]
+fn keys_that_were_copied_before_the_drain_timeout_are_kept() {
+    const KEYS: i64 = 80_000;
+    let home = Home::new();
+    let authority = home.coordinator(&[], &[]);
+    let join = [authority.control.as_str()];
+    let nodes =
+        vec![home.node(&join, &["--drain-timeout", "2"]), home.node(&join, &["--workers", "1"])];
+    let mut cluster = Cluster { coordinators: vec![authority], nodes, home };
+    cluster.wait_settled(2);
+    let mut conn = cluster.conn();
+    for first in (0..KEYS).step_by(1000) {
+        let add = |number| format!("SADD key:{number} {number}\r\n");
+        conn.send_raw((first..first + 1000).map(add).collect::<String>().as_bytes());
+        (0..1000).for_each(|_| assert_eq!(conn.read(), Value::Int(1)));
+    }
+    let own = cluster.nodes[1].server.conn().cmd("DBSIZE").int();
+    let is_over = AtomicBool::new(false);
+    std::thread::scope(|scope| {
+        // With several clients, the next script is always waiting.
+        for _ in 0..3 {
+            scope.spawn(|| slow_down(&cluster.nodes[1].server, &is_over));
+        }
+        cluster.nodes[0].server.signal("TERM");
+        cluster.nodes[0].wait_logged(&["only a part of the keys is copied"]);
+        is_over.store(true, Relaxed);
+    });
+    assert!(cluster.nodes[0].server.wait_exit(AGREE).success());
+    cluster.wait_settled(1);
+    let (kept, log) = (conn.cmd("DBSIZE").int(), cluster.nodes[0].server.last_words());
+    assert!(own < kept && kept < KEYS, "{kept} keys, {own} before\n{log}");
     assert!(log.contains("slots have moved to other nodes without their keys"), "{log}");
 }

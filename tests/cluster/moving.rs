@@ -5,7 +5,7 @@ use super::gate::{Cut, Gate};
 use super::harness::{AGREE, Cluster, cluster_command, is_settled, overview};
 use super::history;
 use super::load::{Done, Load, Target};
-use crate::util::{Conn, Value, free_port, request, wait_for};
+use crate::util::{Conn, Value, free_port, ok, request, wait_for};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -330,4 +330,19 @@ fn leaving_wants_a_name_that_is_clear() {
     // The node may leave on its own request.
     assert_eq!(one.server.conn().cmd(&format!("LARDER LEAVE {}", one.id)).text(), "OK");
     cluster.wait_settled(1);
+}
+
+#[test]
+fn watched_keys_count_as_changed_when_slots_move() {
+    let mut cluster = Cluster::start(1);
+    let mut conns = [cluster.conn(), cluster.nodes[0].server.conn()];
+    conns.iter_mut().for_each(|conn| assert_eq!(conn.cmd("WATCH key"), ok()));
+    cluster.add_node();
+    cluster.wait_settled(2);
+    for conn in &mut conns {
+        assert_eq!(conn.cmd("MULTI"), ok());
+        conn.cmd("PING");
+        conn.send("EXEC");
+        assert_eq!(conn.read_raw(), b"*-1\r\n");
+    }
 }

@@ -90,6 +90,32 @@ async fn the_last_changes_are_waited_for_while_they_are_under_way() {
     assert!(copier.transfers.is_empty());
 }
 
+#[tokio::test(flavor = "current_thread")]
+async fn a_handover_does_not_wait_for_a_node_that_is_no_member_any_more() {
+    let (mut copier, mut table) = (copier(), Table::default());
+    table.admit(Member { id: OTHER, address: "h:2".to_owned(), capacity: 1 });
+    copier.aim(&[Move { slots: 0..20, to: OTHER }], &table);
+    let (_asked, told) = run(&mut copier);
+    told.send_modify(|progress| progress.is_complete = true);
+    copier.give_up_lost(&table);
+    assert!(copier.hand_over(&vec![(0..9, 7)], 0));
+    copier.give_up_lost(&Table::default());
+    assert!(!copier.hand_over(&vec![(0..9, 7)], 1));
+    assert!(!copier.hand_over(&vec![(9..20, 8)], 2), "no other transfer is started");
+}
+
+#[tokio::test(flavor = "current_thread")]
+async fn a_part_of_the_keys_is_handed_over_if_time_is_short() {
+    for (hurries, percent, is_told) in [(true, 40, true), (true, 0, false), (false, 40, false)] {
+        let mut copier = copier();
+        let (mut asked, told) = run(&mut copier);
+        told.send_modify(|progress| progress.percent = percent);
+        copier.hurry(hurries);
+        assert_eq!(copier.hand_over(&vec![(0..9, 7)], 0), is_told);
+        assert_eq!(asked.try_recv().is_ok(), is_told);
+    }
+}
+
 /// Returns the port of a node that does not reply, and its address.
 async fn next_owner() -> (TcpListener, String) {
     let port = TcpListener::bind("127.0.0.1:0").await.unwrap();
