@@ -32,8 +32,7 @@ from servers import HOST, BenchError, Fleet, free_ports, request, tool
 LIMIT_SECONDS = 300
 TURN = 20_000  # Number of requests in a turn of the clients.
 QUIET_SECONDS = 3  # How long clients are measured before the node joins.
-PACED_SECONDS = 1  # How long those at a fixed rate are measured while slots move.
-WARM_UP_SECONDS = 0.3  # They also run for this long before.
+WARM_UP_SECONDS = 1  # Those at a fixed rate also run for this long before.
 WRITES = 60_000  # Number of writes per second into moving slots.
 BATCH = 200  # Number of these writes that are sent together.
 SLOTS = 16384
@@ -53,31 +52,42 @@ def get(port, items, count):
     return row
 
 
-class Half(threading.Thread):
-    """Clients that send half as many requests as the cluster can serve."""
+class Half:
+    """Clients that send half as many requests as the cluster can serve. They do not pause between the measurements."""
 
     def __init__(self, program, port, items):
-        super().__init__()
         rate = float(get(port, items, 10 * TURN)["rps"]) / 2
-        self.argv = [program, "paced", f"{HOST}:{port}", "--rate", rate, "--keys", items, "--value-bytes", 32, "--seconds"]
-        self.quiet, self.moving = json.loads(run_tool(*self.argv, QUIET_SECONDS)), None
-        # Clients do not begin at the moment when slots move, so others send as many requests until then.
-        argv = [str(word) for word in (*self.argv, LIMIT_SECONDS)]
-        self.others = subprocess.Popen(argv, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+        argv = [program, "paced", f"{HOST}:{port}", "--rate", rate, "--keys", items, "--value-bytes", 32, "--laps"]
+        argv = [str(word) for word in (*argv, "--seconds", LIMIT_SECONDS)]
+        self.process = subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+        self.began = time.monotonic()
+        time.sleep(WARM_UP_SECONDS)
+        self.lap()
+        time.sleep(QUIET_SECONDS)
+        self.quiet = self.lap()
 
-    def run(self):
-        """Sends requests while slots move."""
-        self.others.kill()
-        self.others.wait()
-        self.moving = json.loads(run_tool(*self.argv, PACED_SECONDS))
+    def lap(self):
+        """Returns the figures since the last call."""
+        if self.process.poll() is None:
+            print(file=self.process.stdin, flush=True)
+        began, self.began = self.began, time.monotonic()
+        if not (line := self.process.stdout.readline()):
+            raise BenchError("a request has failed")
+        found = json.loads(line)
+        return {**found, "rate": found["count"] / (self.began - began)}
 
-    def end(self, seconds):
+    def start(self):
+        """Begins to measure while slots move."""
+        self.lap()
+
+    def end(self):
         """Returns the throughput and p99 as multiples of those before, and the longest wait in milliseconds."""
-        self.join()
-        if self.moving is None or seconds < PACED_SECONDS + WARM_UP_SECONDS:
-            raise BenchError(f"clients were not measured while slots moved for {seconds:.1f} s: try more items")
-        rates = self.moving["count"] / PACED_SECONDS, self.quiet["count"] / QUIET_SECONDS
-        return rates[0] / rates[1], self.moving["p99_ms"] / self.quiet["p99_ms"], self.moving["max_ms"]
+        moving = self.lap()
+        self.process.kill()
+        self.process.wait()
+        if moving["misses"]:
+            raise BenchError(f"{moving['misses']} keys were missing while slots moved")
+        return moving["rate"] / self.quiet["rate"], moving["p99_ms"] / self.quiet["p99_ms"], moving["max_ms"]
 
 
 class Full(threading.Thread):
@@ -93,7 +103,7 @@ class Full(threading.Thread):
         while not self.is_over:
             self.moving.append(get(self.port, self.items, TURN))
 
-    def end(self, _):
+    def end(self):
         """Returns the same as [`Half.end`]."""
         self.is_over = True
         self.join()
@@ -191,7 +201,7 @@ def join(fleet, program, items, value_bytes, load=None):
         if clients:
             clients.start()
         settled = cluster.wait(cluster.is_settled, "slots to move")
-        cells = clients.end(settled - known) if clients else None
+        cells = clients.end() if clients else None
         # The previous owners are still removing the keys.
         end = time.monotonic() + 60
         while (after := cluster.front.dbsize()) != before and time.monotonic() < end:
@@ -252,7 +262,7 @@ def main():
     rows = {"idle": (items, 32), "large": (items // 10, 1000), "half": (items, 32, Half), "full": (items, 32, Full)}
     others = {
         "writes": lambda fleet: write(fleet, program, items // 4),
-        "reshard": lambda fleet: f"redis-cli --cluster reshard: {reshard(fleet, items // 20):,.0f} keys a second.",
+        "reshard": lambda fleet: f"redis-cli --cluster reshard: {reshard(fleet, items):,.0f} keys a second.",
     }
     chosen = sys.argv[4:] or [*rows, *others]
     if unknown := set(chosen) - {*rows, *others}:

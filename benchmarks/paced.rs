@@ -3,10 +3,12 @@
 
 use anyhow::{Result, bail};
 use clap::Args;
+use parking_lot::Mutex;
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::io::ErrorKind;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::net::TcpStream;
 
@@ -22,6 +24,9 @@ pub(crate) struct Paced {
     /// Duration in seconds.
     #[arg(long, default_value_t = 3.0)]
     seconds: f64,
+    /// Prints the figures so far for each line of the standard input, and begins to count anew.
+    #[arg(long)]
+    laps: bool,
     /// Number of connections, used in turn.
     #[arg(long, default_value_t = 50)]
     connections: usize,
@@ -39,27 +44,51 @@ struct Connection {
     due: RefCell<VecDeque<Instant>>,
 }
 
-impl Paced {
-    /// Sends the requests, and prints percentiles as JSON.
-    pub(crate) fn run(&self) -> Result<()> {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build()?;
-        let local = tokio::task::LocalSet::new();
-        let mut waits = local.block_on(&runtime, self.send())?;
-        waits.sort_unstable();
-        let at = |part: f64| super::percentile_ms(&waits, part);
+/// What has been measured.
+#[derive(Default)]
+struct Lap {
+    /// Latencies in nanoseconds.
+    waits: Vec<u64>,
+    misses: u64,
+}
+
+impl Lap {
+    /// Prints percentiles as JSON.
+    fn print(mut self) {
+        self.waits.sort_unstable();
+        let at = |part: f64| super::percentile_ms(&self.waits, part);
         println!(
-            "{{\"count\": {}, \"p50_ms\": {:.4}, \"p99_ms\": {:.4}, \"p999_ms\": {:.4}, \"max_ms\": {:.4}}}",
-            waits.len(),
+            "{{\"count\": {}, \"misses\": {}, \"p50_ms\": {:.4}, \"p99_ms\": {:.4}, \"p999_ms\": {:.4}, \"max_ms\": {:.4}}}",
+            self.waits.len(),
+            self.misses,
             at(0.5),
             at(0.99),
             at(0.999),
             at(1.0)
         );
+    }
+}
+
+impl Paced {
+    /// Sends the requests, and prints percentiles as JSON.
+    pub(crate) fn run(&self) -> Result<()> {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build()?;
+        let local = tokio::task::LocalSet::new();
+        let lap = Arc::<Mutex<Lap>>::default();
+        let end = |lap: &Mutex<Lap>| {
+            let ended = std::mem::take(&mut *lap.lock());
+            ended.print();
+        };
+        if self.laps {
+            let lap = lap.clone();
+            std::thread::spawn(move || std::io::stdin().lines().for_each(|_| end(&lap)));
+        }
+        local.block_on(&runtime, self.send(&lap))?;
+        end(&lap);
         Ok(())
     }
 
-    async fn send(&self) -> Result<Vec<u64>> {
-        let waits = Rc::new(RefCell::new(Vec::new()));
+    async fn send(&self, lap: &Arc<Mutex<Lap>>) -> Result<()> {
         let (failed, measured) = (Rc::new(Cell::new(false)), Instant::now() + WARM_UP);
         let mut connections = Vec::new();
         for _ in 0..self.connections {
@@ -67,9 +96,9 @@ impl Paced {
             stream.set_nodelay(true)?;
             let connection = Rc::new(Connection { stream, due: RefCell::default() });
             connections.push(connection.clone());
-            let (waits, failed) = (waits.clone(), failed.clone());
+            let (lap, failed) = (lap.clone(), failed.clone());
             tokio::task::spawn_local(async move {
-                if receive(connection, &waits, measured).await.is_err() {
+                if receive(connection, &lap, measured).await.is_err() {
                     failed.set(true);
                 }
             });
@@ -116,17 +145,12 @@ impl Paced {
             }
             tokio::task::yield_now().await;
         }
-        let waits = std::mem::take(&mut *waits.borrow_mut());
-        Ok(waits)
+        Ok(())
     }
 }
 
 /// Reads the replies of a connection. Records the latencies of requests that were due after `measured`.
-async fn receive(
-    connection: Rc<Connection>,
-    waits: &RefCell<Vec<u64>>,
-    measured: Instant,
-) -> Result<()> {
+async fn receive(connection: Rc<Connection>, lap: &Mutex<Lap>, measured: Instant) -> Result<()> {
     let (mut buffer, mut kept) = (vec![0; 1 << 16], 0);
     loop {
         connection.stream.readable().await?;
@@ -141,11 +165,14 @@ async fn receive(
             if buffer[consumed] == b'-' {
                 bail!("{}", String::from_utf8_lossy(&buffer[consumed..consumed + length]));
             }
+            let is_miss = buffer[consumed..].starts_with(b"$-1");
             consumed += length;
             if let Some(due) = connection.due.borrow_mut().pop_front()
                 && due >= measured
             {
-                waits.borrow_mut().push(due.elapsed().as_nanos() as u64);
+                let mut lap = lap.lock();
+                lap.waits.push(due.elapsed().as_nanos() as u64);
+                lap.misses += u64::from(is_miss);
             }
         }
         buffer.copy_within(consumed..kept, 0);
