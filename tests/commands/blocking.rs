@@ -97,6 +97,8 @@ fn served_in_order(cx: &mut Cx) {
 fn keep_their_turn(cx: &mut Cx) {
     let key = cx.key("{t}a");
     let mut conns: Vec<Conn> = (0..2).map(|_| begin(cx, "BLPOP {t}a 0")).collect();
+    // A coordinator shows its clients as blocked before their nodes know.
+    std::thread::sleep(Duration::from_millis(300));
     // Through a coordinator, the pop is usually faster than the blocked client.
     let requests = cx.key("RPUSH {t}a 1\r\nLPOP {t}a\r\n");
     cx.conn.send_raw(requests.as_bytes());
