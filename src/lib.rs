@@ -114,8 +114,8 @@
 //!   COMMAND, the client's help and the list in `docs/commands.md` are derived from it. Nothing else compares command
 //!   names.
 //! - **Requests are decoded in batches**, and the data for their lookups is prefetched step by step for the whole
-//!   batch, so that cache misses overlap. If all connections are on one worker, a node also locks the shards of a batch
-//!   together.
+//!   batch, so that cache misses overlap. That includes the elements of a large collection (`node/prefetch.rs`). If all
+//!   connections are on one worker, a node also locks the shards of a batch together.
 //! - **Short requests of one command that arrive together are timed together**, each at the mean: reading the clock for
 //!   each of them would take a tenth of their user time. If they are slow together, the last one represents them in
 //!   SLOWLOG. With a `slowlog-log-slower-than` below a millisecond, or with a `latency-monitor-threshold`, each is

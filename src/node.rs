@@ -4,6 +4,7 @@
 mod blocking;
 mod following;
 mod member;
+mod prefetch;
 mod relay;
 #[cfg(test)]
 mod tests;
@@ -15,7 +16,7 @@ use crate::resp::{Args, Error, Reply};
 use crate::server::{Call, Outcome, Queue, Server, Service, Session, Usage};
 use crate::state::Watching;
 use crate::stats::{Event, Timestamp};
-use crate::store::{self, Ahead, Busy, Keyspace, Policy, Store, Wanted};
+use crate::store::{self, Busy, Keyspace, Policy, Store, Wanted};
 use member::{LeaseGuard, Member};
 use relay::Relay;
 use smallvec::SmallVec;
@@ -187,30 +188,6 @@ impl Node {
     }
 }
 
-/// Prefetches what the requests for these keys will read, step by step, so that their cache misses overlap. A single
-/// one has nothing to overlap with after the first step.
-#[inline]
-fn prefetch(
-    keys: impl Iterator<Item = u64> + Clone,
-    is_single: bool,
-    prefetch: impl Fn(u64, Ahead) -> bool,
-) {
-    for key in keys.clone() {
-        prefetch(key, Ahead::Bucket);
-    }
-    if is_single {
-        return;
-    }
-    // A bit for each key that may be in an overflow bucket.
-    let mut over = 0u64;
-    for (number, key) in keys.clone().enumerate() {
-        over |= u64::from(prefetch(key, Ahead::Entry)) << number;
-    }
-    for (_, key) in keys.enumerate().filter(|(number, _)| over >> number & 1 == 1) {
-        prefetch(key, Ahead::Overflow);
-    }
-}
-
 /// Estimates how many bytes each command of a transaction will write at most: the size of its arguments, and how much a
 /// value may grow beyond that. Leaves out commands that need no memory.
 fn write_sizes(
@@ -295,11 +272,20 @@ impl Service for Node {
         let is_next = move |&key: &u64| std::mem::replace(&mut last, key) != key && key != 0;
         let keys = batch.map(|(_, route_key)| route_key).filter(is_next);
         if locks {
-            prefetch(keys, is_single, |key, what| held.keyspace.prefetch(key, what));
+            prefetch::keys(keys, is_single, |key, what| held.keyspace.prefetch(key, what));
         } else {
-            prefetch(keys, is_single, |key, what| self.store.prefetch(key, what));
+            prefetch::keys(keys, is_single, |key, what| self.store.prefetch(key, what));
         }
         held
+    }
+
+    fn prefetch_elements<'r>(
+        &self,
+        held: &Held<'_>,
+        (found, route_key): (Found, u64),
+        requests: impl Iterator<Item = Args<'r>>,
+    ) {
+        prefetch::elements(&held.keyspace, found, route_key, requests);
     }
 
     #[inline(never)]

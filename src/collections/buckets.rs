@@ -14,8 +14,9 @@
 mod tests;
 
 use super::pack::{self, allocated, reserve, shrink};
-use super::prefetch::{CACHED_BYTES_MAX, prefetch_all};
+use super::prefetch::{CACHED_BYTES_MAX, prefetch, prefetch_all};
 use siphasher::sip::SipHasher13;
+use smallvec::SmallVec;
 use std::hash::{BuildHasher, RandomState};
 use std::ops::Range;
 use std::sync::LazyLock;
@@ -123,6 +124,19 @@ impl<R: Records> Buckets<R> {
             prefetch_all(self.bucket(bucket));
         }
         self.find_from(bucket, self.records.skip_others(self.bucket(bucket), hash), is_it)
+    }
+
+    /// Prefetches the buckets of these hashes, step by step, if the table is large. Otherwise they are not computed.
+    pub fn prefetch(&self, hashes: impl Iterator<Item = u64>) {
+        // Below that, the caches save more than computing each hash twice would.
+        if self.heap <= 4 * CACHED_BYTES_MAX {
+            return;
+        }
+        let numbers = hashes.map(|hash| self.number(hash));
+        let buckets = numbers.map(|number| &self.segments[number / SEGMENT][number % SEGMENT]);
+        let buckets: SmallVec<[&Vec<u8>; 16]> =
+            buckets.inspect(|bucket| prefetch(*bucket)).collect();
+        buckets.into_iter().for_each(|bucket| prefetch_all(bucket));
     }
 
     /// Finds a record in a bucket.

@@ -30,6 +30,16 @@ pub enum Collection<'a> {
 }
 
 impl<'a> Collection<'a> {
+    /// Prefetches what lookups of these members or fields will read, if it is large.
+    pub fn prefetch<'e>(self, elements: impl Iterator<Item = &'e [u8]>) {
+        match self {
+            Collection::Set(SetRef::Big(set)) => set.prefetch(elements),
+            Collection::Hash(HashRef::Big(hash)) => hash.prefetch(elements),
+            Collection::Zset(ZsetRef::Big { set, .. }) => set.prefetch(elements),
+            _ => {}
+        }
+    }
+
     /// Returns a packed collection of this type.
     pub fn of_packed(kind: Kind, flags: u8, bytes: &'a [u8]) -> Self {
         match kind {

@@ -236,6 +236,11 @@ impl<'a> SetRef<'a> {
 }
 
 impl BigSet {
+    /// Prefetches what lookups of these members will read.
+    pub(super) fn prefetch<'a>(&self, members: impl Iterator<Item = &'a [u8]>) {
+        self.members.prefetch(members.map(|member| self.hash(member)));
+    }
+
     /// Returns the number of bytes that the set has from the allocator.
     pub fn heap_bytes(&self) -> usize {
         allocated(size_of::<Self>()) + self.members.heap_bytes()

@@ -274,6 +274,7 @@ impl<S: Service> Connection<S> {
         let worker = self.worker.clone();
         let known = batch.iter().filter_map(|request| Some((request.found?, request.route_key)));
         let mut held = worker.service.hold(known);
+        self.prefetch_elements(&held, batch);
         if progress.end == Timestamp::START {
             // The clock is read while memory is fetched.
             progress.end = Timestamp::now();

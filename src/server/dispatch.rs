@@ -55,6 +55,15 @@ pub trait Service: 'static {
     /// are at most 64 requests.
     fn hold(&self, batch: impl Iterator<Item = (Found, u64)> + Clone) -> Self::Held<'_>;
 
+    /// Prefetches more for requests of a batch that have the same command and routing key.
+    fn prefetch_elements<'r>(
+        &self,
+        _held: &Self::Held<'_>,
+        _common: (Found, u64),
+        _requests: impl Iterator<Item = Args<'r>>,
+    ) {
+    }
+
     /// Executes a request.
     fn execute<'a>(
         &'a self,

@@ -2,7 +2,7 @@
 
 use super::{Cx, NOT_INT, SYNTAX, Value, WRONG_TYPE, array, bulks, cases, oracle};
 
-cases!(run_shared: members, moves, random_members, scans, algebra, stored_algebra, cardinality, encodings, large_sets);
+cases!(run_shared: members, moves, random_members, scans, algebra, stored_algebra, cardinality, encodings, large_sets, pipelines_on_a_large_set);
 
 fn members(cx: &mut Cx) {
     cx.int("SADD {p}a 1 2 3 2", 3);
@@ -203,4 +203,19 @@ fn large_sets(cx: &mut Cx) {
     let count = cx.get("SPOP {t}c 2998").items().len();
     cx.check(count == 2998, "SPOP of many", count);
     cx.int("SCARD {t}c", 1);
+}
+
+/// A node prefetches for requests on one key if it has some megabytes, also for those that name no member.
+fn pipelines_on_a_large_set(cx: &mut Cx) {
+    let member = |number: usize| format!("{number:0>500}");
+    for first in (0..12_000).step_by(100) {
+        let members: Vec<String> = (first..first + 100).map(member).collect();
+        cx.int(&format!("SADD {{p}}a {}", members.join(" ")), 100);
+    }
+    let asked = |number| format!("SISMEMBER {{p}}a {}\r\n", member(number));
+    let requests = (11_990..12_010).map(asked).collect::<String>() + &"SCARD {p}a\r\n".repeat(40);
+    cx.conn.send_raw(cx.key(&requests).as_bytes());
+    let got: Vec<i64> = (0..60).map(|_| cx.conn.read().int()).collect();
+    cx.check(got == [&[1; 10][..], &[0; 10], &[12_000; 40]].concat(), "SISMEMBER", got);
+    cx.int("DEL {p}a", 1);
 }

@@ -101,6 +101,11 @@ impl BigHash {
         true
     }
 
+    /// Prefetches what lookups of these fields will read.
+    pub(in crate::collections) fn prefetch<'a>(&self, fields: impl Iterator<Item = &'a [u8]>) {
+        self.fields.prefetch(fields.map(|field| self.fields.records().seed.hash(field)));
+    }
+
     #[inline]
     fn find(&self, field: &[u8]) -> Option<Place> {
         self.find_hashed(self.fields.records().seed.hash(field), field)

@@ -107,6 +107,11 @@ impl BigZset {
         search(&self.tree, member, score)
     }
 
+    /// Prefetches what lookups of these members will read first.
+    pub(in crate::collections) fn prefetch<'a>(&self, members: impl Iterator<Item = &'a [u8]>) {
+        self.index.prefetch(members);
+    }
+
     /// Finds a member.
     pub(super) fn find(&self, member: &[u8]) -> Option<Found> {
         if !self.removed.is_empty()

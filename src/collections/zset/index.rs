@@ -165,6 +165,11 @@ impl Index {
         Some((place, found))
     }
 
+    /// Prefetches what lookups of these members will read.
+    pub(super) fn prefetch<'a>(&self, members: impl Iterator<Item = &'a [u8]>) {
+        self.0.prefetch(members.map(|member| self.hash(member).into()));
+    }
+
     /// Finds a record that contains the member itself.
     pub(super) fn find_named(&self, member: &[u8]) -> Option<(Place, f64)> {
         let place = self.0.find(

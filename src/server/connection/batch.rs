@@ -5,6 +5,7 @@ use super::worker::Worker;
 use crate::command::{Found, flag};
 use crate::config::Id;
 use crate::resp::{Decoded, ProtocolError};
+use crate::server::dispatch::Service;
 use crate::server::moderation;
 use crate::stats::Timestamp;
 
@@ -66,7 +67,23 @@ pub(super) enum BatchEnd {
     Error(ProtocolError),
 }
 
-impl<S> Connection<S> {
+impl<S: Service> Connection<S> {
+    /// Lets the service prefetch for the first request of a batch and those like it, if the second has the same key.
+    #[inline]
+    pub(super) fn prefetch_elements(&self, held: &S::Held<'_>, batch: &[Request]) {
+        if let [Request { found: Some(found), route_key, .. }, second, ..] = batch
+            && second.route_key == *route_key
+        {
+            let is_same = |other: &&Request| {
+                other.route_key == *route_key && other.found.is_some_and(|its| its.id == found.id)
+            };
+            let args =
+                |request: &Request| self.decoder.args(&self.input[request.at..], &request.decoded);
+            let requests = batch.iter().filter(is_same).map(args);
+            self.worker.service.prefetch_elements(held, (found, *route_key), requests);
+        }
+    }
+
     /// Records that the requests of a turn have been executed.
     #[inline]
     pub(super) fn note_executed(&mut self, &Progress { last, now, end, .. }: &Progress) {

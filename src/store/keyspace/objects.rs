@@ -63,6 +63,22 @@ impl Keyspace<'_> {
         shard.followers.watched.add(tag, key, watch);
     }
 
+    /// Prefetches what lookups of elements will read, if the key with this hash is likely to be a large collection.
+    /// Does nothing if somebody else has locked its shard.
+    pub fn prefetch_elements<'e>(&self, hash: u64, elements: impl Iterator<Item = &'e [u8]>) {
+        let index = shard_index(hash);
+        let own = self.guards[index].as_deref();
+        let locked =
+            self.store.filter(|_| own.is_none()).and_then(|store| store.shards[index].try_lock());
+        if let Some(shard) = own.or(locked.as_deref())
+            && let Some(handle) =
+                shard.index.likely(hash).or_else(|| shard.index.likely_in_overflow(hash))
+            && let Value::Collection(collection) = shard.entries.value(handle)
+        {
+            collection.prefetch(elements);
+        }
+    }
+
     /// Sets the client whose commands change the keys, or 0. Only a client that tracks keys needs to be known: it may
     /// not want to be notified of its own changes.
     pub fn set_writer(&mut self, client: u64) {

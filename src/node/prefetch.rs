@@ -1,0 +1,47 @@
+//! Prefetches the memory that the requests of a batch will read.
+
+use crate::command::{Found, Group};
+use crate::resp::Args;
+use crate::store::{Ahead, Keyspace};
+
+/// Prefetches what the requests for these keys will read, step by step, so that their cache misses overlap. A single
+/// one has nothing to overlap with after the first step.
+#[inline]
+pub(super) fn keys(
+    keys: impl Iterator<Item = u64> + Clone,
+    is_single: bool,
+    prefetch: impl Fn(u64, Ahead) -> bool,
+) {
+    for key in keys.clone() {
+        prefetch(key, Ahead::Bucket);
+    }
+    if is_single {
+        return;
+    }
+    // A bit for each key that may be in an overflow bucket.
+    let mut over = 0u64;
+    for (number, key) in keys.clone().enumerate() {
+        over |= u64::from(prefetch(key, Ahead::Entry)) << number;
+    }
+    for (_, key) in keys.enumerate().filter(|(number, _)| over >> number & 1 == 1) {
+        prefetch(key, Ahead::Overflow);
+    }
+}
+
+/// Does the same for the members or fields that requests for one key name, one for each request. Measured with a
+/// million members and 16 requests: without it, a third of the CPU time of SISMEMBER goes to cache misses.
+#[inline]
+pub(super) fn elements<'r>(
+    keyspace: &Keyspace<'_>,
+    found: Found,
+    hash: u64,
+    requests: impl Iterator<Item = Args<'r>>,
+) {
+    let group = found.row.group;
+    if found.is_of_key && matches!(group, Group::Hash | Group::Set | Group::SortedSet) {
+        // Values follow their fields, and members their scores. A wrong guess only costs time.
+        let is_last = group != Group::Hash;
+        let element = |args: Args<'r>| args.get(if is_last { (args.len() - 1).max(2) } else { 2 });
+        keyspace.prefetch_elements(hash, requests.filter_map(element));
+    }
+}
