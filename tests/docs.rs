@@ -124,8 +124,8 @@ fn configuration() -> String {
          ```\n\
          larder client 127.0.0.1:6379 config set maxmemory 1gb\n\
          ```\n\n\
-         A coordinator passes the parameters of nodes on to all nodes. CONFIG SET does not write to a file: to keep \
-         a value after a restart, set the flag or variable, too.\n",
+         A coordinator passes the parameters of nodes on to all nodes that there are. CONFIG SET does not write to a \
+         file: to keep a value after a restart, and for nodes that join later, set the flag or variable, too.\n",
     );
     let can_change = |param: &Param| !matches!(param.access, Access::Fixed | Access::Protected);
     text.push_str("\n## Take effect\n\n");

@@ -65,9 +65,9 @@ fn a_refused_registration_is_repeated() {
             _ => format!("+OK\r\n+READY {number}\r\n"),
         },
         ["LARDER", ..] => "-ERR unknown command 'LARDER'\r\n".to_owned(),
-        ["BLPOP" | "TYPE", ..] => "+QUEUED\r\n".to_owned(),
-        ["EXEC"] if tries.load(SeqCst) < 2 => "*2\r\n*-1\r\n+none\r\n".to_owned(),
-        ["EXEC"] => "*2\r\n*2\r\n$5\r\nqueue\r\n$1\r\na\r\n+list\r\n".to_owned(),
+        ["BLPOP", ..] => "+QUEUED\r\n".to_owned(),
+        ["EXEC"] if tries.load(SeqCst) < 2 => "*1\r\n*-1\r\n".to_owned(),
+        ["EXEC"] => "*1\r\n*2\r\n$5\r\nqueue\r\n$1\r\na\r\n".to_owned(),
         _ => "+OK\r\n".to_owned(),
     });
     let coordinator = Server::spawn(&["coordinator", "127.0.0.1:0", &node]);
