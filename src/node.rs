@@ -181,7 +181,7 @@ impl Node {
             Lock::All => self.store.request_all(db, now),
             Lock::Keys => {
                 let positions = found.row.keys.positions(args);
-                self.store.request_keys(db, now, positions.map(|at| args.at(at)))
+                prefetch::lock_keys(&self.store, positions.map(|at| args.at(at)), db, now)
             }
         };
         locked.map_err(|Busy| self.server.scripts.running.busy())

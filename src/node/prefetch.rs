@@ -2,7 +2,11 @@
 
 use crate::command::{Found, Group};
 use crate::resp::Args;
-use crate::store::{Ahead, Keyspace};
+use crate::store::{Ahead, Busy, Keyspace, Store, Wanted};
+use smallvec::SmallVec;
+
+/// Maximum number of keys that [`keys`] takes.
+const KEYS_MAX: usize = u64::BITS as usize;
 
 /// Prefetches what the requests for these keys will read, step by step, so that their cache misses overlap. A single
 /// one has nothing to overlap with after the first step.
@@ -28,7 +32,29 @@ pub(super) fn keys(
     }
 }
 
-/// Does the same for the members or fields that requests for one key name, one for each request. Measured with a
+/// Locks the shards of a request with several keys, and prefetches for the first ones.
+///
+/// # Errors
+/// A script that has run for too long holds the locks.
+pub(super) fn lock_keys<'a, 'k>(
+    store: &'a Store,
+    names: impl Iterator<Item = &'k [u8]>,
+    db: u8,
+    now: u64,
+) -> Result<Keyspace<'a>, Busy> {
+    let (mut wanted, mut first) = (Wanted::default(), SmallVec::<[u64; KEYS_MAX]>::new());
+    for hash in names.map(|name| store.hash(name)) {
+        wanted.add_key(hash);
+        if first.len() < KEYS_MAX {
+            first.push(hash);
+        }
+    }
+    let keyspace = store.request(wanted, db, now)?;
+    keys(first.iter().copied(), first.len() == 1, |hash, what| keyspace.prefetch(hash, what));
+    Ok(keyspace)
+}
+
+/// Prefetches for the members or fields that requests for one key name, one for each request. Measured with a
 /// million members and 16 requests: without it, a third of the CPU time of SISMEMBER goes to cache misses.
 #[inline]
 pub(super) fn elements<'r>(
