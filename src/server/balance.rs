@@ -7,6 +7,10 @@
 //!
 //! Scripts run one after another. Several workers would take turns, and spend more time on waiting than they save. So a
 //! load that consists mostly of scripts stays on one worker.
+//!
+//! The same holds for requests that need the same shards: those for one hot key, or for many keys each. That shows only
+//! when several workers try it. If they wait for each other's locks, one is dropped, and the next attempt is made later.
+//! Measured with MGET of ten keys: two workers served 0.7 times as many requests as one, for twice the CPU time each.
 
 use super::Server;
 use super::handle::WorkerHandle;
@@ -31,6 +35,11 @@ const EASY_ROUNDS: u32 = 20;
 const SERIAL: f64 = 0.5;
 /// A worker is dropped if scripts, and waiting for others, are this fraction of the load.
 const SERIAL_TOGETHER: f64 = 0.8;
+/// A worker is dropped if the workers wait for locks for this fraction of their time, in [`HOT_ROUNDS`] consecutive
+/// rounds.
+const CONTENDED: f64 = 0.3;
+/// Number of rounds for which no further worker is used after that.
+const BACKOFF_ROUNDS: u32 = 50;
 /// A connection is busy if it has sent something in the last milliseconds.
 const BUSY_MS: u64 = 250;
 
@@ -42,6 +51,8 @@ struct Load {
     idle: Option<f64>,
     /// The part of `busy`, in cores, that went to scripts, which may have waited for others.
     scripts: f64,
+    /// The time for which requests have waited for locks, in cores.
+    waited: f64,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -63,11 +74,21 @@ enum Decision {
 struct Policy {
     hot_rounds: u32,
     easy_rounds: u32,
+    contended_rounds: u32,
+    /// Remaining rounds without a further worker.
+    backoff: u32,
 }
 
 impl Policy {
     fn decide(&mut self, load: &Load, most: usize) -> Decision {
-        let Load { busy, idle, scripts } = load;
+        let Load { busy, idle, scripts, waited } = load;
+        self.backoff = self.backoff.saturating_sub(1);
+        let is_contended = busy.len() > 1 && *waited > CONTENDED * busy.len() as f64;
+        self.contended_rounds = if is_contended { self.contended_rounds + 1 } else { 0 };
+        if self.contended_rounds >= HOT_ROUNDS {
+            *self = Policy { backoff: BACKOFF_ROUNDS, ..Policy::default() };
+            return drop_last(busy);
+        }
         let serial = scripts / busy.iter().sum::<f64>().max(f64::MIN_POSITIVE);
         let by_load = |one: &&(usize, f64), other: &&(usize, f64)| one.1.total_cmp(&other.1);
         let numbered: Vec<(usize, f64)> = busy.iter().copied().enumerate().collect();
@@ -87,7 +108,10 @@ impl Policy {
         }
         let decision = if from != to && least_busy < TAKES_MORE {
             Decision::Spread { from, to }
-        } else if busy.len() < most && idle.is_some_and(|idle| idle >= IDLE_MIN) {
+        } else if self.backoff == 0
+            && busy.len() < most
+            && idle.is_some_and(|idle| idle >= IDLE_MIN)
+        {
             Decision::Spread { from, to: busy.len() }
         } else {
             return Decision::Stay;
@@ -105,9 +129,19 @@ impl Policy {
             return Decision::Stay;
         }
         self.easy_rounds = 0;
-        let least = (0..left).min_by(|&one, &other| busy[one].total_cmp(&busy[other]));
-        least.map_or(Decision::Stay, |to| Decision::Gather { to })
+        drop_last(busy)
     }
+
+    /// Notes a round in which the only worker was not saturated.
+    fn rest(&mut self) {
+        *self = Policy { backoff: self.backoff.saturating_sub(1), ..Policy::default() };
+    }
+}
+
+/// Decides to move the connections of the last worker to the one with the least load.
+fn drop_last(busy: &[f64]) -> Decision {
+    let least = (0..busy.len() - 1).min_by(|&one, &other| busy[one].total_cmp(&busy[other]));
+    least.map_or(Decision::Stay, |to| Decision::Gather { to })
 }
 
 /// Balances the workers of a server.
@@ -118,8 +152,9 @@ pub(super) struct Balancer {
     /// CPU time of the process, and of each worker, at that time, in nanoseconds.
     process_ns: u64,
     workers_ns: Vec<u64>,
-    /// Nanoseconds that scripts have taken.
+    /// Nanoseconds that scripts have taken, and that requests have waited for locks.
     scripts_ns: u64,
+    waited_ns: u64,
     /// Idle and total time of the machine's cores, in hundredths of a second.
     machine: Option<(u64, u64)>,
 }
@@ -130,6 +165,7 @@ impl Balancer {
         Balancer {
             workers_ns: vec![0; handles.len()],
             scripts_ns: 0,
+            waited_ns: 0,
             handles,
             policy: Policy::default(),
             looked: Instant::now(),
@@ -150,15 +186,17 @@ impl Balancer {
         let process_ns = spent.tv_sec as u64 * 1_000_000_000 + spent.tv_nsec as u64;
         let process = (process_ns - self.process_ns) as f64 / ns;
         self.process_ns = process_ns;
+        let waited_ns = server.store.as_ref().map_or(0, |store| store.waits.waited_ns());
+        let waited = (waited_ns - std::mem::replace(&mut self.waited_ns, waited_ns)) as f64 / ns;
         let in_use = server.workers_in_use();
         if in_use == 1 && process < HOT {
             // No worker can be saturated, so nothing needs to be measured.
-            self.policy = Policy::default();
+            self.policy.rest();
             (self.machine, self.workers_ns[0]) = (None, 0);
             return;
         }
         let busy = (0..in_use).map(|worker| self.busy(worker, ns)).collect();
-        let load = Load { busy, idle: self.idle(), scripts: self.scripts(server, ns) };
+        let load = Load { busy, idle: self.idle(), scripts: self.scripts(server, ns), waited };
         match self.policy.decide(&load, workers) {
             Decision::Stay => {}
             Decision::Spread { from, to } => spread(server, from, to),
@@ -240,7 +278,7 @@ mod tests {
     use crate::state::Role;
 
     fn load(busy: &[f64], idle: f64) -> Load {
-        Load { busy: busy.to_vec(), idle: Some(idle), scripts: 0.0 }
+        Load { busy: busy.to_vec(), idle: Some(idle), scripts: 0.0, waited: 0.0 }
     }
 
     /// Returns the decisions for a constant load over several rounds.
@@ -307,6 +345,19 @@ mod tests {
         assert_eq!((decide(&[1.0], 0.6), decide(&[1.0], 0.4)), (None, spread));
         assert_eq!(decide(&[0.8, 1.0], 1.7), Some(Decision::Gather { to: 0 }));
         assert_eq!(decide(&[0.8, 1.0], 1.2), None, "others have much to do");
+    }
+
+    #[test]
+    fn workers_that_wait_for_each_other_gather_and_try_again_later() {
+        use Decision::{Gather, Spread, Stay};
+        let mut policy = Policy::default();
+        let mut wait = |waited| policy.decide(&Load { waited, ..load(&[0.7, 0.7], 1.0) }, 4);
+        let decisions = [0.2, 0.2, 9.0, 0.2, 0.8, 0.8].map(&mut wait);
+        assert_eq!(decisions, [Stay, Stay, Stay, Stay, Stay, Gather { to: 0 }]);
+        // A pause of the load does not end the backoff.
+        policy.rest();
+        let next = |_: &u32| policy.decide(&load(&[1.0], 1.0), 4) == Spread { from: 0, to: 1 };
+        assert_eq!((2..99).find(next), Some(BACKOFF_ROUNDS));
     }
 
     #[test]

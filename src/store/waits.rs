@@ -2,8 +2,9 @@
 //! workers that wait for it (`server/attendant.rs`), and after some time, requests no longer wait.
 
 use std::cell::Cell;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
-use std::time::Duration;
+use std::sync::atomic::Ordering::{Relaxed, SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::time::{Duration, Instant};
 
 /// Shards are normally not locked for longer than this.
 const MOMENT: Duration = Duration::from_millis(1);
@@ -38,6 +39,8 @@ pub struct Waits {
     requests: AtomicU64,
     /// Workers that wait as long as necessary.
     others: AtomicU64,
+    /// How long requests have waited in total, in nanoseconds.
+    waited_ns: AtomicU64,
 }
 
 impl Waits {
@@ -64,6 +67,18 @@ impl Waits {
         &self,
         lock: impl Fn(Duration) -> Option<G>,
     ) -> Result<G, Busy> {
+        let began = Instant::now();
+        let locked = self.wait_unless_busy(lock);
+        self.waited_ns.fetch_add(began.elapsed().as_nanos() as u64, Relaxed);
+        locked
+    }
+
+    /// Returns how long requests have waited for locks in total, in nanoseconds.
+    pub fn waited_ns(&self) -> u64 {
+        self.waited_ns.load(Relaxed)
+    }
+
+    fn wait_unless_busy<G>(&self, lock: impl Fn(Duration) -> Option<G>) -> Result<G, Busy> {
         if self.is_busy.load(SeqCst) {
             return Err(Busy);
         }
@@ -110,7 +125,6 @@ mod tests {
     use super::*;
     use parking_lot::Mutex;
     use std::thread;
-    use std::time::Instant;
 
     fn wait_until(what: impl Fn() -> bool) {
         let start = Instant::now();
@@ -147,6 +161,7 @@ mod tests {
             other.join().unwrap();
             assert!(request.join().unwrap());
         });
+        assert!(waits.waited_ns() >= 2 * MOMENT.as_nanos() as u64);
         assert!((0..64).all(|worker| !waits.blocks(worker)));
     }
 }
