@@ -21,7 +21,7 @@ pub(super) struct Request {
     pub(super) decoded: Decoded,
     /// Its command, if it is valid.
     pub(super) found: Option<Found>,
-    /// Its routing key: see [`Service::route_key`](crate::server::dispatch::Service::route_key).
+    /// Its routing key: see [`Service::route_key`].
     pub(super) route_key: u64,
 }
 
