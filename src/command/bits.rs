@@ -108,8 +108,11 @@ pub(super) fn bitcount(
     Ok(())
 }
 
+/// Counts the bits that are set, by words: by bytes it takes several times as long.
 fn ones(bytes: &[u8]) -> i64 {
-    bytes.iter().map(|byte| i64::from(byte.count_ones())).sum()
+    let (words, rest) = bytes.as_chunks();
+    let of_words = words.iter().map(|&word| i64::from(u64::from_ne_bytes(word).count_ones()));
+    of_words.sum::<i64>() + rest.iter().map(|byte| i64::from(byte.count_ones())).sum::<i64>()
 }
 
 pub(super) fn bitpos(
