@@ -137,11 +137,11 @@ fn an_element_is_offered_to_one_coordinator() {
     // A client that arrives later is not offered elements that others are about to pop.
     all.add(0, 10);
     assert_eq!(all.waiting(), [7, 8, 9, 10]);
-    // A notice with the same number replaces the older one.
+    // A notice with the same number replaces the older one, and keeps its turn.
     all.add(1, 7);
-    assert_eq!(all.waiting(), [8, 9, 10, 7]);
+    assert_eq!(all.waiting(), [7, 8, 9, 10]);
     all.waiters.remove_client(all.clients[0].id);
-    assert_eq!(all.waiting(), [9, 7]);
+    assert_eq!(all.waiting(), [7, 9]);
     all.change(2);
     assert!(all.waiters.is_empty() && all.waiters.keys().is_empty());
     // There is nobody left to whom the remaining elements could be offered.
