@@ -356,11 +356,13 @@ impl Store {
         more
     }
 
-    /// Notes how old the next key to evict from a shard is, for [`Tails`].
+    /// Notes what [`Tails`] compares a shard by.
     #[inline]
     fn note_tail(&self, index: usize, shard: &Shard, now: u64) {
         if self.hasher.is_by_slot() {
-            self.tails.note(index, shard.next_idle_s(now), now);
+            self.tails.note_idle(index, shard.next_idle_s(now), now);
+        } else {
+            self.tails.note_keys(index, shard.entry_count());
         }
     }
 

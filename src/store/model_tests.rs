@@ -140,7 +140,7 @@ fn the_least_recently_used_key_goes_first() {
 }
 
 /// A batch locks the shards of all its keys. A write still evicts the oldest key of its own shard; if that is not
-/// enough, the other shards share the evictions evenly.
+/// enough, the other shards share the evictions evenly. No shard grows at the cost of others meanwhile.
 #[test]
 fn requests_that_share_their_locks_evict_where_they_write() {
     let store = Store::new(0, Policy::AllkeysLru);
@@ -172,8 +172,7 @@ fn requests_that_share_their_locks_evict_where_they_write() {
     assert!(at_home * 2 > evicted, "{at_home} of {evicted} at home");
     let kept: Vec<usize> = (0..SHARDS).map(|index| store.lock(index).check().0.len()).collect();
     let mean = kept.iter().sum::<usize>() / SHARDS;
-    // The keys' hashes are random: now and then a shard has just under half of the mean.
-    assert!(kept.iter().all(|&keys| keys > mean / 3 && keys < 3 * mean), "{kept:?}");
+    assert!(kept.iter().all(|&keys| keys.abs_diff(mean) < mean / 4), "{kept:?}");
 }
 
 /// Many keys of a few sizes that keep changing: sparse runs are emptied meanwhile.

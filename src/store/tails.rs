@@ -1,32 +1,53 @@
-//! Which shard evicts. Each shard has an eviction order of its own, and a write evicts from its own shard first. That
-//! is enough while keys are spread evenly. On a store by slot they may not be: one slot can have most of the writes,
-//! and would only get the memory of its own shard. So a write first compares that shard with a random other one, and
-//! evicts where the next key has not been used for clearly longer. In a test, a busy slot got all of the memory with LRU,
-//! and with S3-FIFO between half and all of it.
+//! Which shard evicts. Each shard has an eviction order of its own, and a write evicts from its own shard. Left at that,
+//! some shards would keep their keys much longer than others. So a write first compares its shard with a random other
+//! one, and evicts there if that one clearly has older keys.
+//!
+//! - On a store by slot, one slot can have most of the writes, and would only get the memory of its own shard. Shards
+//!   are compared by the last use of their next key to evict. In a test, a busy slot got all of the memory with LRU, and
+//!   with S3-FIFO between half and all of it.
+//! - Otherwise all shards get the same share of the writes. But what a write evicts is not the size of what it adds,
+//!   and the differences add up, as in a random walk. Shards are compared by their numbers of keys.
 
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
-/// When the next key to evict was last used, by shard, in seconds since 1970.
-pub(super) struct Tails<const SHARDS: usize>([AtomicU32; SHARDS]);
+/// What shards are compared by, as last noted: it is read without their locks.
+pub(super) struct Tails<const SHARDS: usize> {
+    /// When the next key to evict was last used, in seconds since 1970.
+    used_at: [AtomicU32; SHARDS],
+    keys: [AtomicU32; SHARDS],
+}
 
 impl<const SHARDS: usize> Default for Tails<SHARDS> {
     fn default() -> Self {
-        Tails([const { AtomicU32::new(u32::MAX) }; SHARDS])
+        Tails {
+            used_at: [const { AtomicU32::new(u32::MAX) }; SHARDS],
+            keys: [const { AtomicU32::new(0) }; SHARDS],
+        }
     }
 }
 
 impl<const SHARDS: usize> Tails<SHARDS> {
     /// Notes for how long the next key to evict from a shard has not been used; `None` if there is none.
-    pub(super) fn note(&self, shard: usize, idle_s: Option<u64>, now: u64) {
+    pub(super) fn note_idle(&self, shard: usize, idle_s: Option<u64>, now: u64) {
         let used_at = idle_s.map_or(u32::MAX, |idle_s| (now / 1000).saturating_sub(idle_s) as u32);
-        self.0[shard].store(used_at, Relaxed);
+        self.used_at[shard].store(used_at, Relaxed);
     }
 
     /// Returns whether the next key of another shard has been idle for longer, by a quarter and a few seconds.
     pub(super) fn is_older(&self, other: usize, than: usize, now: u64) -> bool {
         let idle_s =
-            |shard: usize| ((now / 1000) as u32).saturating_sub(self.0[shard].load(Relaxed));
+            |shard: usize| ((now / 1000) as u32).saturating_sub(self.used_at[shard].load(Relaxed));
         let idle_here_s = idle_s(than);
         idle_s(other) > idle_here_s + idle_here_s / 4 + 2
+    }
+
+    /// Notes the number of keys of a shard.
+    pub(super) fn note_keys(&self, shard: usize, keys: usize) {
+        self.keys[shard].store(u32::try_from(keys).unwrap_or(u32::MAX), Relaxed);
+    }
+
+    /// Returns whether a shard has more than `than` keys, by an eighth and a few.
+    pub(super) fn has_more(&self, shard: usize, than: usize) -> bool {
+        self.keys[shard].load(Relaxed) as usize > than + than / 8 + 8
     }
 }

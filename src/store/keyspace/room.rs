@@ -1,7 +1,7 @@
 //! Makes room for writes: evicts down to the memory limit, or refuses.
 
 use super::Keyspace;
-use crate::store::{ALL, Budget, Error, Policy, SHARDS, Shard, Store, needed, shard_index};
+use crate::store::{ALL, Budget, Error, Policy, SHARDS, Shard, needed, shard_index};
 use std::time::Duration;
 
 /// Minimum number of keys that a write evicts if it has to evict at all.
@@ -152,12 +152,17 @@ impl Keyspace<'_> {
         freed
     }
 
-    /// Returns a random shard, as a bit set, if its next key to evict is older than that of the only shard in `home`.
+    /// Returns a random shard, as a bit set, if it has older keys than the only shard in `home`. See `tails.rs`.
     fn older_than(&self, home: u32) -> u32 {
-        let by_slot = |store: &&Store| store.hasher.is_by_slot() && home.is_power_of_two();
-        let Some(store) = self.store.filter(by_slot) else { return 0 };
+        let Some(store) = self.store.filter(|_| home.is_power_of_two()) else { return 0 };
         let (other, here) = (fastrand::usize(..SHARDS), home.trailing_zeros() as usize);
-        u32::from(store.tails.is_older(other, here, self.now)) << other
+        let is_older = if store.hasher.is_by_slot() {
+            store.tails.is_older(other, here, self.now)
+        } else {
+            let keys = self.guards[here].as_ref().map(|shard| shard.entry_count());
+            keys.is_some_and(|keys| store.tails.has_more(other, keys))
+        };
+        u32::from(is_older) << other
     }
 
     /// Returns the shards that the current request uses; others may be locked for the rest of a batch.

@@ -21,6 +21,11 @@ impl Shard {
         self.entries.bytes() + self.index.bytes() + self.bookkeeping()
     }
 
+    /// Returns the number of entries, including those that have expired or were flushed.
+    pub(in crate::store) fn entry_count(&self) -> usize {
+        self.index.len()
+    }
+
     /// Returns the number of keys in some hash slots, of all databases. `number` is that of the shard. On a store that
     /// is not by slot, returns the number of all keys.
     pub(in crate::store) fn keys_of(&self, number: usize, slots: &SlotSet) -> usize {
