@@ -185,17 +185,12 @@ fn decimal(text: &[u8]) -> Option<(Extended, bool)> {
         value.multiply_by_ten_to(power);
         return Some((round(false, &value, 0, false), false));
     }
-    let mut divisor = Big::from(1);
-    divisor.multiply_by_ten_to(-power);
-    // The quotient gets at least two bits more than a mantissa.
-    let shift = divisor.len() as i64 - value.len() as i64 + MANTISSA + 2;
-    if shift > 0 {
-        value.shift_left(shift as usize);
-    } else {
-        divisor.shift_left((-shift) as usize);
-    }
-    let (quotient, more) = value.divide(&divisor, MANTISSA as usize + 3);
-    Some((round(false, &quotient, -shift, more), false))
+    // The quotient gets at least two bits more than a mantissa. A digit has a little less than 3.322 bits.
+    let divisor_len = -power * 3322 / 1000 + 1;
+    let shift = (divisor_len - value.len() as i64 + MANTISSA + 2).max(0);
+    value.shift_left(shift as usize);
+    let more = value.divide_by_ten_to(-power);
+    Some((round(false, &value, -shift, more), false))
 }
 
 /// A natural number of any size: the lowest word first, without leading zeros.
@@ -313,43 +308,27 @@ impl Big {
         self.0.len().cmp(&other.0.len()).then_with(|| ours.cmp(theirs))
     }
 
-    /// Returns the quotient, of at most `bits` bits, and whether there is a remainder.
-    fn divide(mut self, divisor: &Big, bits: usize) -> (Big, bool) {
-        let (mut quotient, mut step) = (Big::default(), divisor.clone());
-        step.shift_left(bits);
-        for _ in 0..=bits {
-            quotient.shift_left(1);
-            if self.compare(&step) != Ordering::Less {
-                self.subtract(&step);
-                quotient.add(&Big(vec![1]));
-            }
-            step.halve();
-        }
-        let remains = !self.is_zero();
-        (quotient, remains)
-    }
-
-    /// Divides an even number by two.
-    fn halve(&mut self) {
-        let mut carry = 0;
+    /// Divides by `divisor`, rounding down. Returns the remainder.
+    fn divide(&mut self, divisor: u32) -> u32 {
+        let (divisor, mut rest) = (u64::from(divisor), 0);
         for word in self.0.iter_mut().rev() {
-            let next = *word << 31;
-            (*word, carry) = (*word >> 1 | carry, next);
+            let wide = rest << 32 | u64::from(*word);
+            (*word, rest) = ((wide / divisor) as u32, wide % divisor);
         }
         self.trim();
+        rest as u32
+    }
+
+    /// Divides by a power of ten, rounding down. Returns whether there is a remainder.
+    fn divide_by_ten_to(&mut self, power: i64) -> bool {
+        let rest = self.divide(10u32.pow((power % 9) as u32));
+        (0..power / 9).fold(rest, |rest, _| rest | self.divide(1_000_000_000)) != 0
     }
 
     fn decimal(&mut self) -> String {
-        const GROUP: u64 = 1_000_000_000;
         let mut groups = Vec::new();
         while !self.is_zero() {
-            let mut rest = 0;
-            for word in self.0.iter_mut().rev() {
-                let wide = rest << 32 | u64::from(*word);
-                (*word, rest) = ((wide / GROUP) as u32, wide % GROUP);
-            }
-            self.trim();
-            groups.push(rest);
+            groups.push(self.divide(1_000_000_000));
         }
         let mut text = groups.pop().map_or(String::new(), |first| first.to_string());
         groups.iter().rev().for_each(|group| text += &format!("{group:09}"));
