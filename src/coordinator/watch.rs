@@ -69,29 +69,33 @@ pub(super) struct Watched {
 }
 
 impl Watched {
-    /// Returns whether the client has been notified; `None` if the connection has broken since.
-    fn state(&self) -> Option<bool> {
-        self.watch.waiting.borrow().get(&self.number).map(|waiter| waiter.is_ready)
-    }
-
     /// Returns whether the client has been notified. If so, the node expects it to pop an element.
     pub(super) fn is_ready(&self) -> bool {
-        self.state() == Some(true)
+        self.watch.waiting.borrow().get(&self.number).is_some_and(|waiter| waiter.is_ready)
     }
 
-    /// Returns whether a notification is to come from this node. If the client has found no element after the last one,
-    /// requests another one by the same number, so that the client keeps its turn.
+    /// Returns whether a notification is to come from this node. If the client has had one, requests another one by the
+    /// same number, so that the client keeps its turn.
     pub(super) fn renew(&self, watch: &Rc<Watch>) -> bool {
         if !Rc::ptr_eq(&self.watch, watch) {
             return false;
         }
-        if self.is_ready() && self.is_used.take() {
-            let mut waiting = watch.waiting.borrow_mut();
-            waiting.entry(self.number).and_modify(|waiter| waiter.is_ready = false);
+        let mut waiting = watch.waiting.borrow_mut();
+        let Some(waiter) = waiting.get_mut(&self.number) else { return false };
+        if std::mem::take(&mut waiter.is_ready) {
+            self.forgo_unless_used(&waiter.key);
             drop(waiting);
             watch.request(self.number);
         }
-        self.state() == Some(false)
+        true
+    }
+
+    /// Tells the node that the client will not pop after its notification, unless it has: then others are notified.
+    fn forgo_unless_used(&self, key: &[u8]) {
+        if !self.is_used.take() && self.watch.is_able.get() {
+            let number = self.number.to_string();
+            self.watch.send(None, &[b"LARDER", b"FORGO", number.as_bytes(), key]);
+        }
     }
 
     /// Records that the client has popped an element after the notification, or has found none.
@@ -104,12 +108,8 @@ impl Drop for Watched {
     fn drop(&mut self) {
         let watch = &self.watch;
         // If the entry is missing, the connection has broken.
-        if let Some(Waiter { key, .. }) = watch.waiting.borrow_mut().remove(&self.number)
-            && !self.is_used.get()
-            && watch.is_able.get()
-        {
-            let number = self.number.to_string();
-            watch.send(None, &[b"LARDER", b"FORGO", number.as_bytes(), &key]);
+        if let Some(Waiter { key, .. }) = watch.waiting.borrow_mut().remove(&self.number) {
+            self.forgo_unless_used(&key);
         }
         // The connection may not be needed any more.
         watch.changed.notify_one();

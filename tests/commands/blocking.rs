@@ -93,20 +93,33 @@ fn served_in_order(cx: &mut Cx) {
     cx.int("EXISTS {t}a", 0);
 }
 
-/// A client stays the first if an element is gone again before it can be served.
+/// A client stays the first if an element is gone again before it can be served, also if it is notified of one key while
+/// it tries another. These are races, so there are many rounds.
 fn keep_their_turn(cx: &mut Cx) {
-    let key = cx.key("{t}a");
-    let mut conns: Vec<Conn> = (0..2).map(|_| begin(cx, "BLPOP {t}a 0")).collect();
     // A coordinator shows its clients as blocked before their nodes know.
-    std::thread::sleep(Duration::from_millis(300));
-    // Through a coordinator, the pop is usually faster than the blocked client.
-    let requests = cx.key("RPUSH {t}a 1\r\nLPOP {t}a\r\n");
-    cx.conn.send_raw(requests.as_bytes());
-    let is_stolen = [cx.conn.read(), cx.conn.read()][1] == bulk("1");
-    std::thread::sleep(Duration::from_millis(300));
-    cx.int("RPUSH {t}a 2", 1);
-    let got = conns[0].try_read(Duration::from_secs(10));
-    cx.check(got == Some(bulks(&[&key, if is_stolen { "2" } else { "1" }])), "BLPOP", got);
+    let pause = || std::thread::sleep(Duration::from_millis(150));
+    // On a server that is otherwise idle, both clients have the same worker.
+    let own = cx.fresh(&[]);
+    let mut conn = own.server().conn();
+    for round in 0..12 {
+        let [a, b] = ["a", "b"].map(|name| format!("{{t}}{name}{round}"));
+        let mut waiting = [own.server().conn(), own.server().conn()];
+        for one in &mut waiting {
+            one.send(&format!("BLPOP {a} {b} 0"));
+            pause();
+        }
+        // Through a coordinator, the pop is usually faster than the blocked client.
+        let mut steals = |key| {
+            conn.send_raw(format!("RPUSH {key} 1\r\nLPOP {key}\r\n").as_bytes());
+            [conn.read(), conn.read()][1] == bulk("1")
+        };
+        if steals(&a) && steals(&b) {
+            pause();
+            conn.cmd(&format!("RPUSH {b} 2"));
+            let got = waiting[0].try_read(Duration::from_secs(10));
+            cx.check(got == Some(bulks(&[&b, "2"])), "BLPOP", got);
+        }
+    }
 }
 
 /// Pops do not change the hit ratio.
