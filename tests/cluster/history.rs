@@ -8,8 +8,8 @@ use std::time::Instant;
 /// Nanoseconds since an arbitrary moment, see [`now`].
 pub type Time = u64;
 
-/// How late a deletion may take effect to which there was no reply. No fault of the tests lasts nearly as long, and the
-/// server drops a request whose client has left.
+/// How late a deletion may take effect to which there was no reply. No member is frozen for nearly as long, a
+/// coordinator drops a request whose client has left, and a client of the nodes resets its connection when it gives up.
 const LATE: Time = 10_000_000_000;
 
 /// Returns the current time on the clock that all records of this process use.

@@ -241,7 +241,10 @@ impl Client {
                 }
                 None => {
                     self.done.errors.push(format!("{line} at {addr}: no reply"));
-                    self.conn = None;
+                    // A node may be behind a partition, and would get the request whenever that ends.
+                    if let (Some((_, conn)), Target::Nodes(_)) = (self.conn.take(), &self.target) {
+                        conn.abort();
+                    }
                     return Reply::None;
                 }
             }

@@ -65,6 +65,13 @@ impl Conn {
         finished.unwrap();
     }
 
+    /// Resets the connection. After a normal close, the system would go on retransmitting what has not arrived.
+    pub fn abort(self) {
+        if let Stream::Tcp(stream) = &self.stream {
+            socket2::SockRef::from(stream).set_linger(Some(Duration::ZERO)).unwrap();
+        }
+    }
+
     /// Sends bytes unchanged. It is no error if the server has already closed the connection: its previous replies can
     /// still be read.
     pub fn send_raw(&mut self, bytes: &[u8]) {
