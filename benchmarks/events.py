@@ -1,5 +1,5 @@
-"""Events in a cluster over time: throughput and hit ratio of cache-aside clients while a node joins, one leaves, one is
-killed, and the leading coordinator is killed."""
+"""Events in a cluster over time: throughput and hit ratio of cache-aside clients while a node joins, one leaves, the
+leading coordinator is killed, and a node is killed."""
 
 import sys
 import time
@@ -18,8 +18,8 @@ COORDINATORS = 3
 KEYS, VALUE_BYTES = 300_000, 100
 PAUSE = 4  # Seconds between events.
 PROBED = 16  # Slots of a killed node that are also probed: few enough to cause no noticeable load.
-NAMES = {"join": "a node joins", "leave": "a node leaves", "crash": "a node is killed", "lead": "the leader is killed"}
-TITLE = "Throughput and hit ratio while nodes join, leave and are killed, and the leading coordinator is killed"
+NAMES = {"join": "a node joins", "leave": "a node leaves", "lead": "the leader is killed", "crash": "a node is killed"}
+TITLE = "Throughput and hit ratio while nodes join and leave, the leading coordinator is killed, and a node is killed"
 
 
 @dataclass
@@ -77,8 +77,8 @@ class Story(Trial):
         self.over("lead", began, at)
 
     def run(self):
-        """Runs all events."""
-        for event in (self.join, self.leave, self.crash, self.lead):
+        """Runs all events. The crash is last: its misses go on for long, and would be put down to the next event."""
+        for event in (self.join, self.leave, self.lead, self.crash):
             event()
 
 
