@@ -118,6 +118,10 @@ fn keep_their_turn(cx: &mut Cx) {
             conn.cmd(&format!("RPUSH {b} 2"));
             let got = waiting[0].try_read(Duration::from_secs(10));
             cx.check(got == Some(bulks(&[&b, "2"])), "BLPOP", got);
+        } else if cx.role == Role::Node {
+            // A node serves its blocked client before the next request.
+            let got = waiting[0].read();
+            cx.check(got == bulks(&[&a, "1"]), "BLPOP", got);
         }
     }
 }
