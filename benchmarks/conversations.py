@@ -95,14 +95,19 @@ class Conversations:
                     yield ratios(f"{words[0]} by {workers:,}, LPUSH by 50: {what}", rounds, unit)
 
     def blocked(self, fleet):
-        """Measures the memory and the CPU time for 10,000 clients that wait for one list, and each for its own."""
-        for lists, what in ((1, "one list"), (self.waiting, "a list each")):
+        """Measures the memory and the CPU time for 10,000 clients that wait for the same keys, or each for its own."""
+        for line, what in (
+            ("BLPOP nothing 0", "one list"),
+            ("BLPOP nothing:{0} 0", "a list each"),
+            ("BRPOP nothing:a nothing:b nothing:c nothing:d 0", "four lists"),
+            ("XREAD BLOCK 0 STREAMS nothing:{0} $", "a stream each"),
+        ):
             memory, cpu = [], []
             for side in start(fleet):
                 before = rss(side)
                 socks = connect(side.front.port, self.waiting, ("PING",), b"+PONG\r\n")
                 for number, sock in enumerate(socks):
-                    sock.sendall(request("BLPOP", f"nothing:{number % lists}", "0"))
+                    sock.sendall(request(*line.format(number).split()))
                 time.sleep(2)
                 memory.append(f"{(rss(side) - before) / self.waiting:,.0f} bytes")
                 began, used = time.monotonic(), side.cpu()
@@ -110,8 +115,9 @@ class Conversations:
                 cpu.append(f"{(side.cpu() - used) / (time.monotonic() - began) * 100:.1f} %")
                 for sock in socks:
                     sock.close()
-            yield [f"BLPOP of {self.waiting:,} clients, {what}: memory for each", *memory]
-            yield [f"BLPOP of {self.waiting:,} clients, {what}: CPU, of a core", *cpu]
+            name = f"{line.split()[0]} of {self.waiting:,} clients, {what}"
+            yield [f"{name}: memory for each", *memory]
+            yield [f"{name}: CPU, of a core", *cpu]
 
     def tracking(self, fleet):
         """Measures the memory for a key that a client tracks, among a million of them."""

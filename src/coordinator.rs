@@ -29,13 +29,13 @@ mod lookups;
 mod merge;
 mod peers;
 mod plan;
+mod polling;
 mod queue;
 mod reply;
 mod router;
 mod routes;
 mod scripts;
 mod settings;
-mod streams;
 mod subscribing;
 mod subscriptions;
 #[cfg(test)]

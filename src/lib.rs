@@ -194,8 +194,10 @@
 //!   replies turn out to be small (`server/replies.rs`): there must be memory for every reply that was requested.
 //! - **Clients with CLIENT TRACKING have links of their own** (`coordinator/tracking.rs`), so that an invalidation
 //!   cannot overtake the reply that it is about.
-//! - **WATCH and blocked reads of streams use a connection that no other client has** (`coordinator/lane.rs`): a node
-//!   ties watched keys to a connection, and a blocked one executes nothing else.
+//! - **WATCH uses a connection that no other client has** (`coordinator/lane.rs`): a node ties watched keys to a
+//!   connection.
+//! - **Blocked clients take no connection to a node** (`coordinator/blocking.rs`): the node notifies the coordinator when
+//!   a key has something for one of them, and its request is tried again.
 //! - **A coordinator subscribes once for all its clients** (`coordinator/subscriptions.rs`): to a channel at the node
 //!   of its slot, and to a pattern at every node. The nodes of a cluster do the same for clients that are connected to
 //!   them directly (`node/relay.rs`).

@@ -3,6 +3,7 @@
 
 mod assignment;
 mod attend;
+mod awaited;
 mod changes;
 mod channels;
 mod claims;
@@ -25,6 +26,7 @@ mod waiters;
 mod watching;
 
 pub(crate) use attend::Attend;
+pub use awaited::Awaited;
 pub use changes::Changes;
 pub(crate) use changes::{Changed, Following, KEYS_MAX};
 pub use channels::{Channels, Subscriptions};

@@ -3,11 +3,12 @@
 use super::connection::WRONGPASS;
 use super::options::{db, int};
 use super::row::Context;
+use super::streams::stream_id;
 use crate::cluster::{Challenge, Epoch, NodeId, Order, Overview, Secret, Versions};
 use crate::collections::Kind;
 use crate::report::{Form, Report};
 use crate::resp::{Args, Error, Reply};
-use crate::state::{Need, Notice, Role, Waiter};
+use crate::state::{Awaited, Need, Notice, Role, Waiter};
 
 const NOT_INTRODUCED: Error = Error::new(
     "ERR this is for coordinators that have introduced themselves by LARDER CHALLENGE and LARDER PROVE",
@@ -32,8 +33,9 @@ pub(super) fn stats(
     Ok(())
 }
 
-/// `LARDER AWAIT number db type key`: requests the message `+READY number` as soon as the key has elements, for a
-/// client that is blocked at a coordinator. Numbers increase; with an earlier one, the client keeps its turn.
+/// `LARDER AWAIT number db <list key | zset key | entry key id | group key name>`: requests the message `+READY number` as
+/// soon as the key has something for a client that is blocked at a coordinator ([`Awaited`]). Numbers increase; with an
+/// earlier one, the client keeps its turn.
 pub(super) fn await_key(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
@@ -43,17 +45,19 @@ pub(super) fn await_key(
     check_coordinator(cx)?;
     let Some(store) = cx.keyspace.store() else { return Err(NO_NODE) };
     let (number, db, key) = (int(args.at(2))? as u64, db(args.at(3))?, args.at(5));
-    let kind = match args.at(4) {
-        b"list" => Kind::List,
-        b"zset" => Kind::Zset,
+    let awaited = match (args.at(4), args.len()) {
+        (b"list", 6) => Awaited::Elements(Kind::List),
+        (b"zset", 6) => Awaited::Elements(Kind::Zset),
+        (b"entry", 7) => Awaited::Entry(stream_id(args.at(6))?),
+        (b"group", 7) => Awaited::Group(args.at(6).into()),
         _ => return Err(Error::SYNTAX),
     };
     let notice = Notice { client: cx.session.client.clone(), number };
     // The shard stays locked until the notice is registered, so that no write is missed.
     let mut keyspace = store.lock_keys(db, cx.keyspace.now, std::iter::once(key));
-    let waiters = &cx.server.waiters;
-    let place = waiters.add(key, db, Need::Notice(kind), Waiter::Notice(notice));
-    waiters.offer(key, &place, keyspace.elements(key, kind));
+    let (waiters, clients) = (&cx.server.waiters, awaited.clients(&mut keyspace, key));
+    let place = waiters.add(key, db, Need::Notice(awaited), Waiter::Notice(notice));
+    waiters.offer(key, &place, clients);
     reply.ok();
     Ok(())
 }

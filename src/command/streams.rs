@@ -4,8 +4,9 @@ pub(super) mod groups;
 mod ids;
 pub(super) mod info;
 pub(super) mod read;
-pub(crate) use read::{group_name, settle};
 mod trimming;
+
+pub(crate) use read::{awaited, group_name, settle, stream_id};
 
 use super::options::{int, key};
 use super::row::Context;

@@ -2,8 +2,10 @@
 //!
 //! The keys are tried in order, one node at a time, so that an element is taken from only one of them. If all are
 //! empty, the nodes notify the coordinator when there may be an element (`coordinator/watch.rs`), and the keys are
-//! tried again. Each request is wrapped in a transaction, where the command does not block. Those for streams wait in
-//! another way (`coordinator/streams.rs`).
+//! tried again. Each request is wrapped in a transaction, where the command does not block. Streams are read all at
+//! once (`coordinator/blocking/streams.rs`).
+
+mod streams;
 
 use super::Coordinator;
 use super::gather::Caller;
@@ -14,10 +16,10 @@ use super::reply::{elements, encode_error, is_busy, text};
 use super::router::Router;
 use super::watch::{POLL, Watched};
 use crate::cluster::slot_of;
-use crate::command::{Found, Group, Waits};
+use crate::command::{Found, Group, Waits, awaited};
 use crate::resp::{Args, ArgsBuf, Error, Output, Proto, Reply, is_nothing};
 use crate::server::{Call, Client, Outcome, sleep};
-use crate::state::{Ended, Ticket};
+use crate::state::{Awaited, Ended, Ticket};
 use crate::stats::Timestamp;
 use bytes::{Bytes, BytesMut};
 use std::rc::Rc;
@@ -43,9 +45,6 @@ impl Coordinator {
         if !Self::is_in_turn(call, class) {
             return Some(Outcome::Wait);
         }
-        if found.row.group == Group::Stream {
-            return Some(self.read_or_wait(call, (found, class), args, waits));
-        }
         let Waits { timeout, requests } = waits;
         if let Some(error) =
             requests.iter().find_map(|(_, request)| one_slot(found, request.args()).err())
@@ -54,7 +53,9 @@ impl Coordinator {
         }
         let ticket = Arc::<Ticket>::default();
         let held = args.payload_len() + Waits::KEY_BYTES * requests.len();
-        call.server.block(&call.session.client, &ticket);
+        if found.row.group != Group::Stream {
+            call.server.block(&call.session.client, &ticket);
+        }
         let mut waiting = Waiting {
             router: self.router.clone(),
             found,
@@ -86,7 +87,7 @@ fn own_error(reply: Bytes) -> Bytes {
 }
 
 /// Returns the reply to a client that stops waiting without a result, after a timeout or CLIENT UNBLOCK.
-pub(super) fn nothing(proto: Proto, ended: &Ended) -> Bytes {
+fn nothing(proto: Proto, ended: &Ended) -> Bytes {
     let mut output = Output::default();
     let reply = &mut Reply::new(&mut output, proto);
     match ended {
@@ -116,8 +117,26 @@ struct Waiting {
 impl Waiting {
     async fn finish(&mut self) {
         let reply = self.reply().await;
+        let has_waited = self.client.is_waiting();
         self.client.wait_with(None);
         self.caller.answer(&reply, self.tried);
+        if has_waited && self.is_of_streams() {
+            self.invalidate_streams();
+        }
+    }
+
+    fn is_of_streams(&self) -> bool {
+        self.found.row.group == Group::Stream
+    }
+
+    /// Returns whether the client does not wait any more, so that nothing must be taken for it.
+    fn is_over(&self) -> bool {
+        !self.ticket.is_waiting() || self.client.is_killed()
+    }
+
+    /// Returns the node of a key.
+    fn node(&self, key: &[u8]) -> Result<usize, Stop> {
+        self.router.place(&self.router.routes(), slot_of(key))
     }
 
     async fn reply(&mut self) -> Bytes {
@@ -130,14 +149,24 @@ impl Waiting {
                 self.caller.started = Timestamp::now();
             }
             // In a box, since it takes no memory while the client is blocked.
-            let reply = Box::pin(self.attempt(&watched)).await;
+            let reply = if self.is_of_streams() {
+                Box::pin(self.read(&watched)).await
+            } else {
+                Box::pin(self.pop(&watched)).await
+            };
             self.tried = Timestamp::now();
             if let Some(reply) = reply {
                 return reply;
             }
+            if watched.is_empty() && self.is_of_streams() {
+                // Only now: whoever sees that the client is blocked expects it to get all entries that are added later.
+                self.router.server().block(&self.client, &self.ticket);
+                // Its connection continues to read, to notice when the client disconnects.
+                self.client.wake();
+            }
             watched = self.watch(watched);
             let left = self.ends_at.map(|end| end.saturating_duration_since(Instant::now()));
-            // The slot of a key has no owner at the moment.
+            // The slot of a key has no owner at the moment, or the last id of a stream is not known yet.
             let polls = watched.iter().any(Option::is_none);
             let ended = tokio::select! {
                 ended = self.ticket.wait(left, async |time| sleep(time).await) => ended,
@@ -158,11 +187,16 @@ impl Waiting {
     /// Asks the nodes for a notification about each key, unless one in `before` is still to come. It calls the ticket.
     fn watch(&self, before: Vec<Option<Watched>>) -> Vec<Option<Watched>> {
         let mut before = before.into_iter();
-        let watch = |(key, _): &(Vec<u8>, ArgsBuf)| {
+        let watch = |(key, request): &(Vec<u8>, ArgsBuf)| {
             let before = before.next().flatten();
             let watch = self.router.watch(slot_of(key))?;
-            let add = || watch.add((self.db, self.found.row.group.kind(), key), &self.ticket);
-            Some(before.filter(|before| before.renew(&watch)).unwrap_or_else(add))
+            before.filter(|before| before.renew(&watch)).or_else(|| {
+                let awaited = match self.found.row.group {
+                    Group::Stream => awaited(request.args())?,
+                    group => Awaited::Elements(group.kind()),
+                };
+                Some(watch.add((self.db, awaited, key), &self.ticket))
+            })
         };
         self.requests.iter().map(watch).collect()
     }
@@ -170,20 +204,17 @@ impl Waiting {
     /// Tries the keys in order. `watched` is empty at the first attempt. Returns the reply, if there is one. A value of
     /// another type is an error at the first attempt. Later, it is ignored, because the client does not wait for such a
     /// value, unless it is the target of BLMOVE. A node that is busy with a script is not an error later either.
-    async fn attempt(&self, watched: &[Option<Watched>]) -> Option<Bytes> {
+    async fn pop(&self, watched: &[Option<Watched>]) -> Option<Bytes> {
         let has_waited = !watched.is_empty();
         for (number, (key, request)) in self.requests.iter().enumerate() {
-            if !self.ticket.is_waiting() || self.client.is_killed() {
+            if self.is_over() {
                 return None;
             }
-            let node = {
-                let routes = self.router.routes();
-                match self.router.place(&routes, slot_of(key)) {
-                    Ok(node) => node,
-                    // The slot has no owner at the moment. The next table will name one.
-                    Err(Stop::Wait) => continue,
-                    Err(Stop::Fail(error)) => return Some(encode_error(&error)),
-                }
+            let node = match self.node(key) {
+                Ok(node) => node,
+                // The slot has no owner at the moment. The next table will name one.
+                Err(Stop::Wait) => continue,
+                Err(Stop::Fail(error)) => return Some(encode_error(&error)),
             };
             let notice = watched.get(number).and_then(Option::as_ref).filter(|one| one.is_ready());
             let mut encoded = BytesMut::new();

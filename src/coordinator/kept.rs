@@ -4,7 +4,6 @@ use super::reply::NodeReply;
 use crate::resp::Proto;
 use bytes::BytesMut;
 use std::cell::RefCell;
-use std::sync::{Arc, OnceLock};
 use tokio::sync::{mpsc, oneshot};
 
 /// Capacity of the channel to a connection. Its client sends one request at a time.
@@ -16,8 +15,6 @@ pub(super) struct Asked {
     /// The number of replies.
     pub(super) count: usize,
     pub(super) answer: oneshot::Sender<NodeReply>,
-    /// Gets the connection's id at the node when the requests are sent.
-    pub(super) id: Arc<OnceLock<i64>>,
 }
 
 /// Creates the channel to a connection.

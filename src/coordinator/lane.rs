@@ -1,6 +1,5 @@
 //! A client's own connections to nodes. A node ties watched keys (WATCH) to a connection, so the EXEC that depends on
-//! them must use the same one. A request that waits for entries of streams blocks its connection
-//! (`coordinator/streams.rs`).
+//! them must use the same one.
 //!
 //! An EXEC is first sent to the nodes of the watched keys, one after another, and to the others only if no watched key
 //! has changed (`coordinator/exec.rs`). If there are several such nodes, all are asked for changes before. If the slot
@@ -15,9 +14,8 @@ use super::control::Control;
 use super::gather::{Gather, Sink};
 use super::handshake::{Opening, connect, within};
 use super::kept::{Asked, Kept, channel};
-use super::reply::{MAY_HAVE_RUN, NodeReply, int};
+use super::reply::{MAY_HAVE_RUN, NodeReply};
 use super::router::Router;
-use super::settings::Settings;
 use crate::cluster::Epoch;
 use crate::net::Stream;
 use crate::resp::{ArgsBuf, Error, Framer, Proto};
@@ -27,8 +25,8 @@ use anyhow::{Result, anyhow, bail};
 use bytes::{Bytes, BytesMut};
 use std::cell::Cell;
 use std::rc::{Rc, Weak};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::{mpsc, oneshot};
@@ -51,8 +49,6 @@ pub(super) struct Lane {
     /// The node's index in the table.
     pub(super) node: usize,
     asked: mpsc::Sender<Asked>,
-    /// The connection's id at the node. Not set before requests are sent, or if the node does not return it.
-    pub(super) id: Arc<OnceLock<i64>>,
     /// The protocol version of the last request.
     proto: Cell<Proto>,
 }
@@ -69,7 +65,7 @@ impl Lane {
             tokio::task::spawn_local(line.run());
             asked
         });
-        Lane { node, asked, id: Arc::default(), proto: Cell::new(proto) }
+        Lane { node, asked, proto: Cell::new(proto) }
     }
 
     /// Sends requests for a database, which get `count` replies. The result is the first error, or else the last reply.
@@ -88,9 +84,9 @@ impl Lane {
         ArgsBuf::build(&[b"SELECT", db.to_string().as_bytes()]).args().encode_into(&mut out);
         out.extend_from_slice(requests);
         let (answer, receiver) = oneshot::channel();
-        let (count, id) = (count + 1 + usize::from(turns), self.id.clone());
+        let count = count + 1 + usize::from(turns);
         // If this fails, the connection is closed, and the receiver gets an error.
-        self.asked.try_send(Asked { requests: out, count, answer, id }).ok();
+        self.asked.try_send(Asked { requests: out, count, answer }).ok();
         receiver
     }
 }
@@ -148,16 +144,10 @@ impl Line {
             tracking: None,
         };
         let mut epoch = router.routes().table().epoch();
-        let connecting = async {
-            let (mut stream, backend) = connect(&opening, control.up(), || epoch).await?;
-            let mut who = BytesMut::new();
-            ArgsBuf::build(&[b"CLIENT", b"ID"]).args().encode_into(&mut who);
-            let id = int(&exchange(&mut stream, &who, 1, u64::MAX).await?);
-            anyhow::Ok((stream, backend, id))
-        };
+        let connecting = connect(&opening, control.up(), || epoch);
         let connected = within(control.connect_max(), connecting).await;
         let connected = connected.unwrap_or_else(|| Err(anyhow!("does not answer")));
-        let (mut stream, backend, own_id) = match connected {
+        let (mut stream, backend) = match connected {
             Ok(connected) => connected,
             Err(error) => {
                 tracing::debug!(node = control.addr, "cannot connect for a client: {error:#}");
@@ -167,7 +157,6 @@ impl Line {
                 return true;
             }
         };
-        let is_member = matches!(*control.settings, Settings::Members { .. });
         let (mut has_client, mut next) = (true, None);
         loop {
             let current = router.routes().table().epoch();
@@ -194,10 +183,10 @@ impl Line {
                 _ = control.given_up(backend.term) => return has_client,
                 () = sleep(KEPT_FOR), if !has_client => return false,
             };
-            let Some(Asked { requests, count, mut answer, id }) = asked else {
+            let Some(Asked { requests, count, mut answer }) = asked else {
                 let is_clean = has_client
                     && tokio::select! {
-                        is_clean = clean(&mut stream, proto, epoch, is_member) => is_clean,
+                        is_clean = clean(&mut stream, proto) => is_clean,
                         _ = control.given_up(backend.term) => false,
                     };
                 let kept = self.kept.upgrade().filter(|_| is_clean);
@@ -208,15 +197,12 @@ impl Line {
             has_client = true;
             if router.routes().table().epoch() != epoch {
                 // It was routed by a table that the node does not know yet.
-                next = Some(Asked { requests, count, answer, id });
+                next = Some(Asked { requests, count, answer });
                 continue;
             }
             if answer.is_closed() {
                 // The client has disconnected, so the node must not pop or deliver anything for it.
                 continue;
-            }
-            if let Some(own_id) = own_id {
-                id.get_or_init(|| own_id);
             }
             let reply_max = match control.server.config.clients_limit() {
                 0 => u64::MAX,
@@ -244,13 +230,12 @@ impl Line {
 /// Prepares a connection for the next client. Returns whether the node has done so.
 ///
 /// It forgets the keys that the last client has watched, and uses the protocol version that this client may have
-/// changed. After a request that has waited, a member expects the epoch again.
-async fn clean(stream: &mut Stream, proto: Proto, epoch: Epoch, is_member: bool) -> bool {
-    let mut request = if is_member { announcement(epoch) } else { BytesMut::new() };
+/// changed.
+async fn clean(stream: &mut Stream, proto: Proto) -> bool {
+    let mut request = BytesMut::new();
     hello(proto).args().encode_into(&mut request);
     ArgsBuf::build(&[b"UNWATCH"]).args().encode_into(&mut request);
-    let count = 2 + usize::from(is_member);
-    exchange(stream, &request, count, u64::MAX).await.is_ok_and(|reply| reply == "+OK\r\n")
+    exchange(stream, &request, 2, u64::MAX).await.is_ok_and(|reply| reply == "+OK\r\n")
 }
 
 /// Returns the request that changes the protocol version.

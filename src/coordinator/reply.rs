@@ -101,6 +101,13 @@ pub(super) fn int(reply: &[u8]) -> Option<i64> {
     }
 }
 
+/// Returns the id of the first of some entries of a stream, or `0` if there is none; `None` if the reply is an error.
+pub(super) fn first_id(reply: &[u8]) -> Option<&[u8]> {
+    let Some(entry) = elements(reply)?.first().cloned() else { return Some(b"0") };
+    let entry = &reply[entry];
+    text(&entry[elements(entry)?.first()?.clone()])
+}
+
 /// Writes the header of an aggregate or of a bulk string.
 pub(super) fn header(out: &mut BytesMut, marker: u8, count: i64) {
     out.put_u8(marker);

@@ -1,17 +1,17 @@
-//! Notifies a worker's blocked clients when a key may have an element for them. Uses one connection per node, which is
+//! Notifies a worker's blocked clients when a key may have something for them. Uses one connection per node, which is
 //! opened when the first client blocks on a key there.
 //!
-//! A Larder node sends the notifications. A redis-server cannot, so it is asked at intervals how many elements each key
-//! has, once for all clients that wait for it.
+//! A Larder node sends the notifications. A redis-server cannot, so it is asked at intervals (`coordinator/polling.rs`),
+//! once for all clients that wait for the same.
 
 use super::control::Control;
 use super::handshake::connect_control;
+use super::polling;
 use super::reply::Replies;
-use crate::collections::Kind;
 use crate::net::Stream;
 use crate::resp::{ArgsBuf, parse_int};
 use crate::server::{sleep, sleep_until};
-use crate::state::Ticket;
+use crate::state::{Awaited, Ticket};
 use anyhow::{Result, anyhow};
 use bytes::BytesMut;
 use std::cell::{Cell, RefCell};
@@ -24,11 +24,11 @@ use tokio::sync::Notify;
 
 /// Pause before reconnecting to a node, or repeating a request that it has refused.
 const PAUSE: Duration = Duration::from_millis(20);
-/// Interval at which a redis-server is asked for the elements of keys.
+/// Interval at which a redis-server is asked about keys.
 pub(super) const POLL: Duration = Duration::from_millis(50);
 
 /// Keys that clients wait for, each with the numbers of their requests.
-type Keys = BTreeMap<(Kind, Vec<u8>), Vec<u64>>;
+type Keys = BTreeMap<(Awaited, Vec<u8>), Vec<u64>>;
 
 /// A blocked client.
 struct Waiter {
@@ -36,7 +36,7 @@ struct Waiter {
     /// Whether it has been notified of an element.
     is_ready: bool,
     db: u8,
-    kind: Kind,
+    awaited: Awaited,
     key: Vec<u8>,
 }
 
@@ -142,13 +142,13 @@ impl Watch {
     /// Calls the ticket of a client when there may be an element in a key, and when the connection breaks.
     pub(super) fn add(
         self: &Rc<Self>,
-        (db, kind, key): (u8, Kind, &[u8]),
+        (db, awaited, key): (u8, Awaited, &[u8]),
         ticket: &Arc<Ticket>,
     ) -> Watched {
         let number = self.last.get() + 1;
         self.last.set(number);
         let (ticket, key) = (ticket.clone(), key.to_vec());
-        let waiter = Waiter { ticket, is_ready: false, db, kind, key };
+        let waiter = Waiter { ticket, is_ready: false, db, awaited, key };
         self.waiting.borrow_mut().insert(number, waiter);
         if !self.is_running.replace(true) {
             tokio::task::spawn_local(self.clone().run());
@@ -168,10 +168,17 @@ impl Watch {
     /// Requests a notification, if the client is still waiting.
     fn register(&self, number: u64) {
         let waiting = self.waiting.borrow();
-        let Some(Waiter { db, kind, key, .. }) = waiting.get(&number) else { return };
+        let Some(Waiter { db, awaited, key, .. }) = waiting.get(&number) else { return };
         let (text, db) = (number.to_string(), db.to_string());
-        let (text, db, kind) = (text.as_bytes(), db.as_bytes(), kind.name().as_bytes());
-        self.send(Some(number), &[b"LARDER", b"AWAIT", text, db, kind, key]);
+        let send = |what: &[&[u8]]| {
+            let first: &[&[u8]] = &[b"LARDER", b"AWAIT", text.as_bytes(), db.as_bytes()];
+            self.send(Some(number), &[first, what].concat());
+        };
+        match awaited {
+            Awaited::Elements(kind) => send(&[kind.name().as_bytes(), key]),
+            Awaited::Entry(id) => send(&[b"entry", key, id.to_string().as_bytes()]),
+            Awaited::Group(name) => send(&[b"group", key, name]),
+        }
     }
 
     fn send(&self, number: Option<u64>, words: &[&[u8]]) {
@@ -199,16 +206,21 @@ impl Watch {
             }
             // The clients try their keys again, and register again if necessary. The next connection may reach another
             // server, which may support notifications.
-            self.out.borrow_mut().clear();
-            self.sent.borrow_mut().clear();
-            self.refused.borrow_mut().clear();
-            self.repeats_at.set(None);
+            self.forget_requests();
             self.is_able.set(true);
             let waiting = std::mem::take(&mut *self.waiting.borrow_mut());
             waiting.values().for_each(|waiter| waiter.ticket.call());
             sleep(PAUSE).await;
         }
         self.is_running.set(false);
+    }
+
+    /// Forgets the requests of a connection that has ended.
+    fn forget_requests(&self) {
+        self.out.borrow_mut().clear();
+        self.sent.borrow_mut().clear();
+        self.refused.borrow_mut().clear();
+        self.repeats_at.set(None);
     }
 
     async fn flush(&self, stream: &mut Stream) -> Result<()> {
@@ -233,7 +245,9 @@ impl Watch {
                 }
             }
             if !self.is_able.get() {
-                return self.poll(stream, replies).await;
+                // Notifications that the server has accepted must not get between the replies.
+                drop(stream);
+                return self.poll().await;
             }
         }
         Ok(())
@@ -248,7 +262,8 @@ impl Watch {
             return;
         }
         let number = self.sent.borrow_mut().pop_front().flatten();
-        if reply.starts_with(b"-ERR unknown") {
+        // A node of an earlier build has no notifications for streams.
+        if reply.starts_with(b"-ERR unknown") || reply.starts_with(b"-ERR wrong number") {
             self.is_able.set(false);
         } else if reply.starts_with(b"-")
             && let Some(number) = number
@@ -267,38 +282,34 @@ impl Watch {
         }
     }
 
-    /// Asks a server that does not support notifications for the number of elements of each key, at intervals. Wakes as
-    /// many clients as there are elements, those first that have waited longest.
-    async fn poll(&self, mut stream: Stream, mut replies: Replies) -> Result<()> {
-        self.flush(&mut stream).await?;
-        let unknown = self.sent.take().len();
-        replies.next(&mut stream, unknown).await?;
+    /// Asks a server that does not support notifications about each key, at intervals. Wakes as many clients as it has
+    /// something for, those first that have waited longest.
+    async fn poll(&self) -> Result<()> {
+        self.forget_requests();
+        let mut stream = connect_control(self.control.node(), &self.control.settings).await?;
+        let mut replies = Replies::default();
         while !self.is_over() {
             let databases = self.keys();
             if databases.is_empty() {
                 self.changed.notified().await;
                 continue;
             }
-            let mut requests = BytesMut::new();
+            let (mut requests, mut counts) = (BytesMut::new(), VecDeque::new());
             for (db, keys) in &databases {
                 let db = db.to_string();
                 ArgsBuf::build(&[b"SELECT", db.as_bytes()]).args().encode_into(&mut requests);
-                for (kind, key) in keys.keys() {
-                    let count: &[u8] = if *kind == Kind::Zset { b"ZCARD" } else { b"LLEN" };
-                    ArgsBuf::build(&[count, key]).args().encode_into(&mut requests);
+                for (awaited, key) in keys.keys() {
+                    counts.push_back(polling::ask(awaited, key, &mut requests));
                 }
             }
             stream.write_all(&requests).await?;
             for keys in databases.values() {
                 replies.next(&mut stream, 1).await?;
-                for numbers in keys.values() {
-                    let reply = replies.next(&mut stream, 1).await?.swap_remove(0);
-                    // A value of another type, or a busy server, is an error.
-                    let count = reply
-                        .strip_prefix(b":")
-                        .and_then(|count| parse_int(count.trim_ascii_end()));
-                    let count = count.map_or(0, |count| count.max(0) as usize);
-                    numbers.iter().take(count).for_each(|number| self.wake(*number));
+                for (((awaited, _), numbers), count) in keys.iter().zip(counts.drain(..keys.len()))
+                {
+                    let clients =
+                        polling::clients(awaited, &replies.next(&mut stream, count).await?);
+                    numbers.iter().take(clients).for_each(|number| self.wake(*number));
                 }
             }
             sleep(POLL).await;
@@ -312,7 +323,7 @@ impl Watch {
         let waiting = self.waiting.borrow();
         for (number, waiter) in waiting.iter().filter(|(_, waiter)| !waiter.is_ready) {
             let keys = databases.entry(waiter.db).or_default();
-            keys.entry((waiter.kind, waiter.key.clone())).or_default().push(*number);
+            keys.entry((waiter.awaited.clone(), waiter.key.clone())).or_default().push(*number);
         }
         databases
     }

@@ -205,8 +205,9 @@ pub(super) fn serve<'r>(
         let mut last = None;
         while let Some((place, waiter)) = server.waiters.next(&key, last.as_ref()) {
             keyspace.db = place.db;
-            let elements = match place.need {
-                Need::Elements(kind) | Need::Notice(kind) => keyspace.elements(&key, kind),
+            let elements = match &place.need {
+                Need::Elements(kind) => keyspace.elements(&key, *kind),
+                Need::Notice(awaited) => awaited.clients(keyspace, &key),
                 Need::Group(_) => usize::MAX,
             };
             let waiter = match waiter {

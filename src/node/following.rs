@@ -3,7 +3,7 @@
 
 use crate::command::glob_matches;
 use crate::server::{Server, Session};
-use crate::state::{Changes, Channels, Need, Tracking, Waiter, Waiters};
+use crate::state::{Awaited, Changes, Channels, Need, Tracking, Waiter, Waiters};
 use crate::store::{Keyspace, Listener};
 use std::sync::Arc;
 
@@ -50,6 +50,9 @@ impl Listener for Teller {
         }
         let mut last = None;
         while let Some((place, waiter)) = self.waiters.next(key, last.as_ref()) {
+            if place.db == db && matches!(place.need, Need::Notice(Awaited::Group(_))) {
+                self.waiters.offer(key, &place, usize::MAX);
+            }
             let is_lost = place.db == db && matches!(place.need, Need::Group(_));
             if let Waiter::Request(request) = &waiter
                 && is_lost

@@ -165,7 +165,7 @@ impl Member {
     }
 
     /// Excludes a connection that is blocked on a key from those that must announce a new table before slots are given
-    /// up. It cannot do so while it is blocked.
+    /// up. It cannot do so while it is blocked. Only coordinators of earlier builds block their connections.
     pub(super) fn forget_link(&self, client: u64) {
         self.local.forget(client);
     }

@@ -1,6 +1,6 @@
 //! Clients that are blocked on keys: those of this server, and those of coordinators.
 
-use super::{Client, Ticket};
+use super::{Awaited, Client, Ticket};
 use crate::collections::Kind;
 use crate::resp::{ArgsBuf, Proto};
 use crate::store::Store;
@@ -65,8 +65,8 @@ pub struct Request {
 pub enum Need {
     /// Elements of a value of this type.
     Elements(Kind),
-    /// A notice that there are such elements.
-    Notice(Kind),
+    /// A notice for a coordinator.
+    Notice(Awaited),
     /// News of a stream for the consumer group of this name, even that the stream no longer exists.
     Group(Arc<[u8]>),
 }
@@ -227,7 +227,8 @@ impl Waiters {
 
     /// Offers the elements of a key to coordinators whose clients have the same database and need as this place: each
     /// element to one client, in order of arrival. An element that was offered before is not offered again, unless
-    /// nobody has taken it (see [`Waiters::offer_again`]). The caller must hold the lock of the key's shard.
+    /// nobody has taken it (see [`Waiters::offer_again`]). With `usize::MAX` elements, all clients are notified. The caller
+    /// must hold the lock of the key's shard.
     pub fn offer(&self, key: &[u8], place: &Place, elements: usize) {
         self.notify(key, place, elements, false);
     }
@@ -305,10 +306,9 @@ impl Waiters {
     fn offer_all(&self, store: &Store, now: u64, key: &[u8], is_late: bool) {
         let mut last = None;
         while let Some((place, _)) = self.next(key, last.as_ref()) {
-            if let Need::Notice(kind) = place.need {
+            if let Need::Notice(awaited) = &place.need {
                 let mut keyspace = store.lock_keys(place.db, now, std::iter::once(key));
-                let elements = keyspace.elements(key, kind);
-                self.notify(key, &place, elements, is_late);
+                self.notify(key, &place, awaited.clients(&mut keyspace, key), is_late);
             }
             last = Some(place.behind_its_like());
         }

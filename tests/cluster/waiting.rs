@@ -122,6 +122,56 @@ fn streams_may_be_on_several_redis_servers() {
     }
 }
 
+/// Previously, each of them had a connection to the node.
+#[test]
+fn readers_of_streams_share_connections() {
+    let node = Server::node(&["--maxclients", "50"]);
+    let coordinator = Server::coordinator(&[&node], &["--workers", "1"]);
+    let mut producer = node.conn();
+    producer.cmd("XGROUP CREATE stream group $ MKSTREAM");
+    let [mut readers, mut consumers] = [
+        "XREAD BLOCK 0 STREAMS stream $",
+        "XREADGROUP GROUP group me COUNT 1 BLOCK 0 STREAMS stream >",
+    ]
+    .map(|line| {
+        let mut conns: Vec<Conn> = (0..200).map(|_| coordinator.conn()).collect();
+        conns.iter_mut().for_each(|conn| conn.send(line));
+        conns
+    });
+    wait_for("all wait", LONG, || calls(&node, "larder|await") == 400);
+    // More entries at once than a node counts one by one.
+    let entries: String = (1..=40).map(|id| format!("XADD stream {id}-1 f v\r\n")).collect();
+    producer.send_raw(format!("MULTI\r\n{entries}EXEC\r\n").as_bytes());
+    for conn in &mut readers {
+        assert_eq!(conn.read().items()[0].items()[1].items().len(), 40);
+    }
+    wait_for("all are delivered", LONG, || {
+        consumers.retain_mut(|conn| conn.try_read(Duration::from_millis(1)).is_none());
+        consumers.len() == 160
+    });
+    // On a busy machine, some consumers may be woken in vain.
+    let tries = calls(&node, "xreadgroup") - 200;
+    assert!((40..200).contains(&tries), "{tries} consumers tried to read 40 entries");
+}
+
+#[test]
+fn consumers_may_wait_at_a_redis_server() {
+    let node = Server::redis(&[]);
+    let coordinator = Server::coordinator(&[&node], &[]);
+    let (mut conn, mut producer) = (coordinator.conn(), node.conn());
+    producer.cmd("XGROUP CREATE stream group $ MKSTREAM");
+    for (line, want) in [("XADD stream 7-1 f v", "7-1"), ("XGROUP DESTROY stream group", "NOGROUP")]
+    {
+        let (tried, asked) = (calls(&node, "xreadgroup"), calls(&node, "xinfo|groups"));
+        conn.send("XREADGROUP GROUP group me BLOCK 0 STREAMS stream >");
+        wait_for("the coordinator asks", LONG, || calls(&node, "xinfo|groups") >= asked + 3);
+        assert_eq!(calls(&node, "xreadgroup"), tried + 1);
+        producer.cmd(line);
+        let got = format!("{:?}", conn.try_read(LONG));
+        assert!(got.contains(want), "{got}");
+    }
+}
+
 /// A redis-server cannot notify the coordinator, which asks for all clients together.
 #[test]
 fn clients_of_a_redis_server_do_not_ask_one_by_one() {

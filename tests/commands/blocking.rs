@@ -439,15 +439,17 @@ fn groups_of_streams(cx: &mut Cx) {
     cx.ok("XGROUP CREATE {t}s h $");
     let [left, mut first, mut other, mut second, mut reader] = [
         "XREADGROUP GROUP g left BLOCK 0 STREAMS {t}s >",
-        "XREADGROUP GROUP g one BLOCK 0 STREAMS {t}s >",
-        "XREADGROUP GROUP h one BLOCK 0 STREAMS {t}s >",
-        "XREADGROUP GROUP g two BLOCK 0 STREAMS {t}s >",
-        "XREAD BLOCK 0 STREAMS {t}s $",
+        "XREADGROUP GROUP g one COUNT 1 BLOCK 0 STREAMS {t}s >",
+        "XREADGROUP GROUP h one COUNT 1 BLOCK 0 STREAMS {t}s >",
+        "XREADGROUP GROUP g two COUNT 1 BLOCK 0 STREAMS {t}s >",
+        "XREAD COUNT 1 BLOCK 0 STREAMS {t}s $",
     ]
     .map(|line| begin(cx, line));
     drop(left);
     std::thread::sleep(Duration::from_millis(200));
     cx.bulk("XADD {t}s 3-1 a 1", "3-1");
+    // Two workers of a coordinator may read in either order.
+    wait_for("3-1", Duration::from_secs(10), || cx.get("XPENDING {t}s g").items()[0].int() == 3);
     cx.bulk("XADD {t}s 4-1 a 1", "4-1");
     for (conn, id) in
         [(&mut first, "3-1"), (&mut other, "3-1"), (&mut second, "4-1"), (&mut reader, "3-1")]

@@ -88,7 +88,7 @@ fn blocked_reads(cx: &mut Cx) {
     cx.get("XADD {t}full 2-1 f 1");
     told(cx, &mut conn, "XADD", &["{t}full"]);
     if cx.role == Role::Coordinator {
-        // The read is not tracked if it waits, so the stream is invalidated at once, but no other key.
+        // An invalidation may overtake the reply of a read that waits, so the stream is invalidated, but no other key.
         conn.cmd(&cx.key("XREAD BLOCK 10 STREAMS {t}s 0"));
         return told(cx, &mut conn, "XREAD BLOCK", &["{t}s"]);
     }

@@ -6,6 +6,7 @@ use super::groups::{change_group, no_group};
 use super::{ids, put_entries, put_entry};
 use crate::collections::stream::{Entry, Id, Stream};
 use crate::resp::{Args, ArgsBuf, Error, Proto, Reply};
+use crate::state::Awaited;
 use crate::store::Keyspace;
 use std::collections::HashMap;
 use std::time::Duration;
@@ -162,6 +163,26 @@ fn history(last: &[u8]) -> Result<Option<Id>, Error> {
 /// Returns the name of the consumer group by which a request reads, if any.
 pub(crate) fn group_name(args: Args<'_>) -> Option<&[u8]> {
     parse(0, args, true).ok()?.group.map(|(name, _)| name)
+}
+
+/// Parses the id of an entry. Without a sequence number, it is the first of its time.
+///
+/// # Errors
+///
+/// It is not an id.
+pub(crate) fn stream_id(arg: &[u8]) -> Result<Id, Error> {
+    ids::id(arg, 0)
+}
+
+/// Returns what the request for one stream waits for, or `None` if its id is `$` or invalid.
+pub(crate) fn awaited(args: Args<'_>) -> Option<Awaited> {
+    if let Some(name) = group_name(args) {
+        return Some(Awaited::Group(name.into()));
+    }
+    match args.at(args.len() - 1) {
+        b"+" => Some(Awaited::Entry(Id::ZERO)),
+        last => stream_id(last).ok().map(Awaited::Entry),
+    }
 }
 
 /// Replaces `$` in the request for one stream by the stream's current last id.

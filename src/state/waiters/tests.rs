@@ -62,7 +62,7 @@ impl Coordinators {
 
     fn add(&self, client: usize, number: u64) {
         let notice = Notice { client: self.clients[client].clone(), number };
-        let need = Need::Notice(Kind::List);
+        let need = Need::Notice(Awaited::Elements(Kind::List));
         let place = self.waiters.add(b"k", 0, need, Waiter::Notice(notice));
         self.waiters.offer(b"k", &place, self.elements());
     }
