@@ -23,8 +23,6 @@ use std::sync::LazyLock;
 
 /// Buckets in a segment, which can be freed in less than 0.1 ms.
 const SEGMENT: usize = 512;
-/// Random buckets that are tried for a random record.
-const DRAWS_MAX: usize = 64;
 
 /// The format of the records in a table.
 pub trait Records {
@@ -260,20 +258,29 @@ impl<R: Records> Buckets<R> {
         }
     }
 
-    /// Returns a random record: each is as likely as any other.
+    /// Returns a random record. Each is as likely as any other, except that those of an overlong bucket share its chance.
+    /// Such buckets exist if records were selected by a scan, which goes by the hash.
     pub fn random(&self) -> Option<Place> {
-        let mut bucket = 0;
-        for _ in 0..DRAWS_MAX {
+        if self.is_empty() {
+            return None;
+        }
+        loop {
             // A bucket that has not been split yet is twice as likely, and has twice as many records on average.
             // Deviations from the average are corrected by drawing again if there is no record with the number drawn.
-            bucket = self.number(fastrand::u64(..));
+            let bucket = self.number(fastrand::u64(..));
             let mean = self.len >> self.depth(bucket);
             let most = mean + mean / 2 + 8;
-            if let Some(place) = self.places(bucket).nth(fastrand::usize(..most)) {
-                return Some(place);
+            let (drawn, mut places) = (fastrand::usize(..most), self.places(bucket));
+            if let Some(place) = places.nth(drawn) {
+                let len = drawn + 1 + places.count();
+                let is_overlong = len > most;
+                return if is_overlong {
+                    self.places(bucket).nth(fastrand::usize(..len))
+                } else {
+                    Some(place)
+                };
             }
         }
-        (bucket..self.count).chain(0..bucket).find_map(|bucket| self.places(bucket).next())
     }
 
     /// Frees a part of the table, in 0.1 ms at most. Returns whether there is more. The table is unusable afterwards.

@@ -160,14 +160,26 @@ impl Set {
         }
         // As in Redis, if few members stay, these are moved to a new set.
         let mut kept = Self::new();
-        while kept.as_ref().len() < keep
-            && let Some(member) = self.as_ref().random()
-        {
-            kept.add(member, intset_max);
+        let mut goes = selection(count, len);
+        for member in self.as_ref().iter() {
+            if goes() {
+                taken(member);
+            } else {
+                kept.add(member, intset_max);
+            }
         }
-        let gone = self.as_ref().iter().filter(|member| !kept.as_ref().contains(member));
-        gone.for_each(&mut taken);
         std::mem::replace(self, kept)
+    }
+}
+
+/// Returns a function that says of each of `len` members in turn whether it is one of `count` random ones. Each choice of
+/// so many is as likely as any other (Knuth's algorithm S).
+fn selection(count: usize, len: usize) -> impl FnMut() -> bool {
+    let (mut random, mut left, mut wanted) = (fastrand::Rng::new(), len, count);
+    move || {
+        let is_selected = random.usize(..left) < wanted;
+        (left, wanted) = (left - 1, wanted - usize::from(is_selected));
+        is_selected
     }
 }
 
@@ -253,13 +265,10 @@ impl BigSet {
 
     /// Removes `count` random members in one pass over all, and passes each to `taken`.
     fn pop_several(&mut self, count: usize, mut taken: impl FnMut(&[u8])) {
-        let (mut random, mut left, mut wanted) = (fastrand::Rng::new(), self.members.len(), count);
+        let mut goes = selection(count, self.members.len());
         self.members.sift(|record| {
-            // Each choice of so many members is as likely as any other.
-            let goes = random.usize(..left) < wanted;
-            left -= 1;
+            let goes = goes();
             if goes {
-                wanted -= 1;
                 taken(element(record));
             }
             goes

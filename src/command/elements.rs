@@ -111,19 +111,18 @@ pub(super) fn distinct<'a, T: Copy>(
     if count >= len {
         return all.collect();
     }
-    if count > len / 3 {
-        let mut found: Vec<T> = all.collect();
-        while found.len() > count {
-            found.swap_remove(fastrand::usize(..found.len()));
+    if count <= len / 3 {
+        let (mut seen, mut found) = (HashSet::new(), Vec::with_capacity(count));
+        // Some elements may be much more likely than others.
+        let drawn = std::iter::from_fn(&mut draw).take(2 * count + 100);
+        found.extend(drawn.filter(|element| seen.insert(name(*element))).take(count));
+        if found.len() == count {
+            return found;
         }
-        return found;
     }
-    let (mut seen, mut found) = (HashSet::new(), Vec::with_capacity(count));
-    while found.len() < count {
-        let Some(element) = draw() else { break };
-        if seen.insert(name(element)) {
-            found.push(element);
-        }
+    let mut found: Vec<T> = all.collect();
+    while found.len() > count {
+        found.swap_remove(fastrand::usize(..found.len()));
     }
     found
 }

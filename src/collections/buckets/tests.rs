@@ -215,6 +215,16 @@ fn every_record_is_as_likely_as_any_other() {
     }
 }
 
+/// Previously, only the first fifty or so of each bucket were drawn.
+#[test]
+fn all_records_that_a_scan_has_selected_can_be_drawn() {
+    let (mut all, mut selected) = (table(), table());
+    (0..10_000).for_each(|number| set(&mut all, &element(number, 12)));
+    all.scan(0, 500, |record| set(&mut selected, pack::first(record).unwrap().0));
+    let drawn = (0..100_000).map(|_| name(selected.get(selected.random().unwrap())));
+    assert_eq!(drawn.collect::<HashSet<_>>().len(), selected.len());
+}
+
 #[test]
 fn is_freed_a_part_at_a_time() {
     let mut table = table();
