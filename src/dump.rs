@@ -13,7 +13,7 @@ mod tests;
 mod values;
 mod write;
 
-use crate::collections::{Object, hash, zset};
+use crate::collections::{Collection, Object, hash, zset};
 use crate::store::Value;
 use bytes::Bytes;
 use crc::{CRC_64_REDIS, Crc, Table};
@@ -120,7 +120,21 @@ pub enum Unreadable {
 pub fn encode(value: Value<'_>) -> Vec<u8> {
     let mut out = Vec::new();
     write::value(&mut out, value);
-    let is_new = out.first() == Some(&kind::HASH_EXPIRING);
+    with_footer(out)
+}
+
+/// Encodes a value for another node. Unlike [`encode`], this includes when the consumers of a stream were last active,
+/// which redis-server 7.0 cannot read.
+pub fn encode_whole(value: Value<'_>) -> Vec<u8> {
+    let Value::Collection(Collection::Stream(stream)) = value else { return encode(value) };
+    let mut out = Vec::new();
+    streams::write(&mut out, stream, kind::STREAM_3);
+    with_footer(out)
+}
+
+/// Appends the version and the checksum to an encoded value.
+fn with_footer(mut out: Vec<u8>) -> Vec<u8> {
+    let is_new = matches!(out.first(), Some(&(kind::HASH_EXPIRING | kind::STREAM_3)));
     out.extend_from_slice(&if is_new { VERSION_MAX } else { VERSION }.to_le_bytes());
     let checksum = CRC.checksum(&out);
     out.extend_from_slice(&checksum.to_le_bytes());

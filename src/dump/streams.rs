@@ -16,26 +16,40 @@ const ENTRIES: usize = 100;
 const DELETED: i64 = 1;
 const SAME_FIELDS: i64 = 2;
 
-/// Appends a stream in the format of redis-server 7.0.
-pub(super) fn write(out: &mut Vec<u8>, stream: &Stream) {
+/// Appends a stream in a format: [`kind::STREAM_2`] of redis-server 7.0, or [`kind::STREAM_3`], which also has the times at
+/// which consumers were last active.
+pub(super) fn write(out: &mut Vec<u8>, stream: &Stream, kind: u8) {
     let log = &stream.log;
-    out.push(kind::STREAM_2);
+    out.push(kind);
     number(out, log.len().div_ceil(ENTRIES) as u64);
     let mut entries = log.range(Id::ZERO, Id::MAX).peekable();
-    while let Some(first) = entries.peek().map(|entry| entry.id) {
+    while let Some(first) = entries.peek() {
+        let (first, shared) = (first.id, first.fields().map(|(name, _)| name).collect::<Vec<_>>());
         number(out, 16);
         raw_id(out, first);
         let mut list = Listpack::new();
         let count = log.range(first, Id::MAX).take(ENTRIES).count();
-        list.ints([count as i64, 0, 0, 0]);
+        list.ints([count as i64, 0, shared.len() as i64]);
+        shared.iter().for_each(|name| list.text(name));
+        list.int(0);
         for entry in entries.by_ref().take(count) {
-            let seq = entry.id.seq.wrapping_sub(first.seq) as i64;
-            list.ints([0, (entry.id.ms - first.ms) as i64, seq, entry.len() as i64]);
+            let is_same = entry.fields().map(|(name, _)| name).eq(shared.iter().copied());
+            let (before, seq) = (list.elements, entry.id.seq.wrapping_sub(first.seq) as i64);
+            list.ints([
+                if is_same { SAME_FIELDS } else { 0 },
+                (entry.id.ms - first.ms) as i64,
+                seq,
+            ]);
+            if !is_same {
+                list.int(entry.len() as i64);
+            }
             for (name, value) in entry.fields() {
-                list.text(name);
+                if !is_same {
+                    list.text(name);
+                }
                 list.text(&value);
             }
-            list.int(4 + 2 * entry.len() as i64);
+            list.int((list.elements - before) as i64);
         }
         let bytes = list.finish();
         number(out, bytes.len() as u64);
@@ -47,10 +61,10 @@ pub(super) fn write(out: &mut Vec<u8>, stream: &Stream) {
     }
     number(out, log.added() as u64);
     number(out, stream.groups_len() as u64);
-    stream.groups().for_each(|one| group(out, one));
+    stream.groups().for_each(|one| group(out, one, kind));
 }
 
-fn group(out: &mut Vec<u8>, group: GroupRef<'_>) {
+fn group(out: &mut Vec<u8>, group: GroupRef<'_>, kind: u8) {
     string(out, group.name());
     id(out, group.last_id());
     number(out, group.entries_read().unwrap_or(-1) as u64);
@@ -64,6 +78,9 @@ fn group(out: &mut Vec<u8>, group: GroupRef<'_>) {
     for consumer in group.consumers() {
         string(out, consumer.name);
         out.extend_from_slice(&consumer.seen.to_le_bytes());
+        if kind == kind::STREAM_3 {
+            out.extend_from_slice(&consumer.active.unwrap_or(u64::MAX).to_le_bytes());
+        }
         number(out, consumer.pending as u64);
         group.pending_of(consumer.name, Id::ZERO).for_each(|pending| raw_id(out, pending.id));
     }
@@ -97,7 +114,7 @@ impl Listpack {
         }
     }
 
-    fn ints(&mut self, values: [i64; 4]) {
+    fn ints<const N: usize>(&mut self, values: [i64; N]) {
         values.into_iter().for_each(|value| self.int(value));
     }
 
@@ -324,13 +341,13 @@ mod tests {
     /// Returns the payload of a stream, without its type.
     fn written(stream: &Stream) -> Vec<u8> {
         let mut out = Vec::new();
-        write(&mut out, stream);
+        write(&mut out, stream, kind::STREAM_2);
         out.split_off(1)
     }
 
     #[test]
     fn many_short_fields_count_as_much_as_they_take() {
-        let (mut stream, fields) = (Stream::new(), [&b"f"[..]; 2000]);
+        let (mut stream, fields) = (Stream::new(), [&b"f"[..]; 4000]);
         let limits = BlockLimits { entries: ENTRIES, bytes: 4096 };
         stream.log.add(NewId::Exactly(Id::new(1, 1)), fields.into_iter(), 0, limits).unwrap();
         let payload = written(&stream);

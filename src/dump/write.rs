@@ -27,7 +27,9 @@ pub(super) fn value(out: &mut Vec<u8>, value: Value<'_>) {
             set.iter().for_each(|member| string(out, member));
         }
         Value::Collection(Collection::Hash(hash)) => self::hash(out, hash),
-        Value::Collection(Collection::Stream(stream)) => streams::write(out, stream),
+        Value::Collection(Collection::Stream(stream)) => {
+            streams::write(out, stream, kind::STREAM_2)
+        }
         Value::Collection(Collection::Zset(zset)) => {
             let len = begin(out, kind::ZSET_2, zset.len());
             for (member, score) in zset.iter(0..len) {

@@ -5,7 +5,7 @@ use super::room::{Refused, bytes_of};
 use crate::cluster::{Outdated, SlotSet, StringCopy};
 use crate::config::Id;
 use crate::coordinator::Replies;
-use crate::dump::encode;
+use crate::dump::encode_whole;
 use crate::net::Stream;
 use crate::resp::encode as encode_request;
 use crate::server::Server;
@@ -177,7 +177,7 @@ impl Target {
         let mut keyspace = store.lock_keys(db, now_ms(), std::iter::once(name));
         keyspace.is_quiet = true;
         let Some(view) = keyspace.view(name, Access::Write) else { return Put::Done(0) };
-        let value = encode(view.value);
+        let value = encode_whole(view.value);
         let bytes = value.len();
         if bytes as u64 > self.value_max {
             return Put::TooLong(bytes);

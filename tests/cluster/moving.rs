@@ -79,6 +79,7 @@ fn store_all_types(conn: &mut Conn) -> Vec<(u8, String)> {
             }
             conn.cmd(&format!("XGROUP CREATE stream:{number} group 0"));
             conn.cmd(&format!("XREADGROUP GROUP group one STREAMS stream:{number} >"));
+            conn.cmd(&format!("XGROUP CREATECONSUMER stream:{number} group idle"));
             conn.cmd(&format!("EXPIRE hash:{number} 5000"));
         }
     }
@@ -121,6 +122,10 @@ fn no_key_is_lost_when_nodes_join_and_leave() {
     }
     conn.cmd("SELECT 0");
     assert_eq!(conn.cmd("DBSIZE"), Value::Int(keys.len() as i64 / 2));
+    // DUMP does not show whether a consumer has ever been active.
+    let consumers = conn.cmd("XINFO CONSUMERS stream:0 group");
+    let is_active = consumers.items().iter().map(|one| one.field("inactive").unwrap().int() >= 0);
+    assert!(is_active.eq([false, true]), "{consumers:?}");
 }
 
 #[test]

@@ -191,6 +191,7 @@ fn streams(cx: &mut Cx) {
     ];
     let shows = [
         "XRANGE KEY - +",
+        "XREVRANGE KEY + -",
         "XINFO GROUPS KEY",
         "XPENDING KEY g",
         "XPENDING KEY g - + 10",
