@@ -25,7 +25,7 @@ pub(super) struct Delivery {
 #[derive(Clone, Default)]
 pub(super) struct Deliveries {
     all: Runs<Id, Delivery>,
-    /// For each removed consumer: its number, and the ids of its entries that may still be in `all`.
+    /// For each removed consumer, in order of their numbers: its number, and the ids of its entries that may still be in `all`.
     removed: Vec<(u64, Runs<Id, ()>)>,
     /// The number of entries in `all` that belong to removed consumers.
     gone: usize,
@@ -40,7 +40,7 @@ impl Deliveries {
     /// Returns whether an entry belongs to a consumer that was removed.
     #[inline]
     fn is_gone(&self, delivery: &Delivery) -> bool {
-        self.removed.iter().any(|(consumer, _)| *consumer == delivery.consumer)
+        self.removed.binary_search_by_key(&delivery.consumer, |(number, _)| *number).is_ok()
     }
 
     fn stays(&self) -> impl Fn(&&(Id, Delivery)) -> bool + Clone {
@@ -91,10 +91,12 @@ impl Deliveries {
     pub(super) fn remove_consumer(&mut self, number: u64, ids: Runs<Id, ()>, heap: &mut usize) {
         self.gone += ids.len();
         *heap -= self.removed_bytes();
-        self.removed.push((number, ids));
+        let (at, are_few) =
+            (self.removed.partition_point(|(other, _)| *other < number), ids.len() <= SLICE);
+        self.removed.insert(at, (number, ids));
         *heap += self.removed_bytes();
-        if self.removed.last().is_some_and(|(_, ids)| ids.len() <= SLICE) {
-            self.tidy(heap);
+        if are_few {
+            self.tidy_at(at, heap);
         }
     }
 
@@ -108,9 +110,14 @@ impl Deliveries {
         self.gone * (size_of::<(Id, Delivery)>() + size_of::<(Id, ())>())
     }
 
-    /// Frees some entries of the last consumer that was removed.
+    /// Frees some entries of a consumer that was removed.
     pub(super) fn tidy(&mut self, heap: &mut usize) {
-        let Some((number, ids)) = self.removed.last_mut() else { return };
+        self.tidy_at(self.removed.len().saturating_sub(1), heap);
+    }
+
+    /// Frees some entries of the consumer at this index of `removed`.
+    fn tidy_at(&mut self, at: usize, heap: &mut usize) {
+        let Some((number, ids)) = self.removed.get_mut(at) else { return };
         for (id, ()) in ids.cut_front(SLICE, heap).iter() {
             // Other consumers may have claimed the entry since.
             if self.all.get(*id).is_some_and(|delivery| delivery.consumer == *number) {
@@ -120,13 +127,13 @@ impl Deliveries {
         }
         if ids.is_empty() {
             *heap -= ids.heap_bytes();
-            self.pop_removed(heap);
+            self.forget(at, heap);
         }
     }
 
-    fn pop_removed(&mut self, heap: &mut usize) {
+    fn forget(&mut self, at: usize, heap: &mut usize) {
         *heap -= self.removed_bytes();
-        self.removed.pop();
+        self.removed.remove(at);
         self.removed.shrink_to_fit();
         *heap += self.removed_bytes();
     }
@@ -147,7 +154,7 @@ impl Deliveries {
             if ids.free_slice(budget, heap) {
                 return true;
             }
-            self.pop_removed(heap);
+            self.forget(self.removed.len() - 1, heap);
         }
         self.all.free_slice(budget, heap)
     }
