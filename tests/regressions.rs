@@ -30,6 +30,7 @@ mod n21;
 mod n22;
 mod n23;
 mod own_links;
+mod repeated;
 mod screens;
 
 use crate::util::{Server, Value};

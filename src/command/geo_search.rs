@@ -296,14 +296,13 @@ fn search(
         wanted.reply(&found, reply);
         return Ok(());
     };
-    let (mut kept, mut bytes) = (Zset::new(), target.len());
+    let mut kept = Zset::new();
     for Found { member, score, distance, .. } in found {
-        bytes += member.len() + size_of::<f64>();
         let score = if wanted.keeps_distance { distance / wanted.unit } else { score };
         kept.update(member, limits, |_| Some(score));
     }
     let event = if form == Form::SearchAndStore { "geosearchstore" } else { "georadiusstore" };
-    store(cx, (target, event), kept, bytes, reply)
+    store(cx, (target, event), kept, reply)
 }
 
 pub(super) fn georadius(

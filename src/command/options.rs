@@ -1,6 +1,7 @@
 //! Helpers for several command families: they parse arguments and look up strings.
 
 use super::row::Context;
+use crate::collections::Object;
 use crate::config::Id;
 use crate::resp::{Args, Error, Reply, parse_int};
 use crate::state::Server;
@@ -101,6 +102,20 @@ pub(super) fn check_reply(reply: &mut Reply<'_>, start: usize) -> Result<(), Err
     }
     reply.out.truncate(start);
     Err(REPLY_TOO_LARGE)
+}
+
+/// Stores the collection that a command has computed, replacing any value.
+///
+/// # Errors
+///
+/// There is no memory for it. Then nothing is changed.
+pub(super) fn put_result(
+    cx: &mut Context<'_, '_>,
+    key: &[u8],
+    object: Object,
+) -> Result<(), Error> {
+    cx.keyspace.make_room(key.len() + object.heap_bytes())?;
+    Ok(cx.keyspace.put_object(key, object, 0)?)
 }
 
 /// Reads a string into a value that outlives the lock. Large strings are not copied.

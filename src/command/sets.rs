@@ -2,7 +2,7 @@
 
 use super::combine::{distinct_values, here};
 use super::elements::{Scan, check_repeated, distinct, random_count};
-use super::options::{key, key_count, limit, positive};
+use super::options::{key, key_count, limit, positive, put_result};
 use super::row::Context;
 use super::zset_algebra::{Source, only_in_first};
 use crate::collections::{Collection, Data, Set, SetRef};
@@ -360,11 +360,9 @@ fn store(
 ) -> Result<(), Error> {
     let (target, most) = (args.at(1), intset_max(cx));
     let values = cx.keyspace.read_all(args.from(2));
-    let (mut set, mut bytes) = (Set::new(), target.len());
+    let mut set = Set::new();
     let mut add = |member: &[u8]| {
-        if set.add(member, most) {
-            bytes += member.len();
-        }
+        set.add(member, most);
     };
     match algebra {
         // The new set itself finds duplicates, which saves a table of all members.
@@ -376,8 +374,7 @@ fn store(
     }
     let len = set.as_ref().len();
     if len > 0 {
-        cx.keyspace.make_room(bytes)?;
-        cx.keyspace.put_object(target, set.into_object(), 0)?;
+        put_result(cx, target, set.into_object())?;
         let event = match algebra {
             Algebra::Intersection => "sinterstore",
             Algebra::Union => "sunionstore",

@@ -1,6 +1,8 @@
 //! SORT: sorts a list, a set or a sorted set by its elements, or by the values of other keys.
 
-use super::options::{REPEATED_BYTES_MAX, REPLY_TOO_LARGE, bulk, check_reply, int, key};
+use super::options::{
+    REPEATED_BYTES_MAX, REPLY_TOO_LARGE, bulk, check_reply, int, key, put_result,
+};
 use super::row::Context;
 use crate::cluster::slot_of;
 use crate::collections::{Collection, Data, End, Hash, List, double};
@@ -9,10 +11,13 @@ use crate::store::{Access, Classes, Keyspace, Store, Str, Value};
 use memchr::{memchr, memmem};
 use smallvec::SmallVec;
 use std::cmp::Ordering;
+use std::collections::HashMap;
 use std::ops::Range;
 
 /// Maximum number of values in the result if there are several for each element.
 const VALUES_MAX: usize = 1 << 24;
+/// Minimum length of a weight that equal elements share, in bytes.
+const LONG_WEIGHT: usize = 64;
 
 /// An owned element, since other keys are read while it is in use.
 type Element = SmallVec<[u8; 24]>;
@@ -232,13 +237,28 @@ fn sort(
         let weighed = elements.map(|element| ((), element)).collect();
         return Ok(order(weighed, options, |a, b| a.1.cmp(&b.1)));
     }
+    // All weights, one after another. A long one is copied once, however often its element occurs.
+    let (mut texts, mut long) = (Vec::new(), HashMap::new());
+    let mut copy = |text: &[u8]| {
+        texts.extend_from_slice(text);
+        texts.len() - text.len()..texts.len()
+    };
     let weight = |(place, element): (i64, Element)| {
-        let weight = by.read(keyspace, &element, |value| value.map(|v| Element::from_slice(&v)));
+        let weight = by.read(keyspace, &element, |value| {
+            value.map(|text| match text.len() {
+                ..LONG_WEIGHT => copy(&text),
+                _ => long.entry(element.clone()).or_insert_with(|| copy(&text)).clone(),
+            })
+        });
         // Elements with equal weights keep their order, even if it is reversed for the weights.
         ((weight, if options.descending { -place } else { place }), element)
     };
     let weighed = (0..).zip(elements).map(weight).collect();
-    Ok(order(weighed, options, |a, b| a.0.cmp(&b.0)))
+    let text = |weight: &Option<Range<usize>>| weight.clone().map(|range| &texts[range]);
+    Ok(order(weighed, options, |((a, first), _), ((b, second), _)| {
+        let order = if a == b { Ordering::Equal } else { text(a).cmp(&text(b)) };
+        order.then(first.cmp(second))
+    }))
 }
 
 pub(super) fn sort_key(
@@ -301,9 +321,7 @@ pub(super) fn sort_key(
         }
     }
     if len > 0 {
-        let object = list.into_object();
-        cx.keyspace.make_room(target.len() + object.heap_bytes())?;
-        cx.keyspace.put_object(target, object, 0)?;
+        put_result(cx, target, list.into_object())?;
         cx.keyspace.tell(Classes::LIST, "sortstore", target);
     } else if cx.keyspace.remove(target) {
         cx.keyspace.tell(Classes::GENERIC, "del", target);

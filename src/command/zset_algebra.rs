@@ -320,9 +320,8 @@ fn keep(
     let (limits, target, keys) = (limits(cx), args.at(1), key_count(args, 2)?);
     let values = cx.keyspace.read_all(args.from(3).take(keys));
     let wanted = Wanted::parse(args, 2, algebra, &values)?;
-    let (mut kept, mut bytes) = (Zset::new(), target.len());
+    let mut kept = Zset::new();
     for (member, score) in wanted.compute(&values)? {
-        bytes += member.len() + size_of::<f64>();
         kept.update(member, limits, |_| Some(score));
     }
     let event = match algebra {
@@ -330,7 +329,7 @@ fn keep(
         Algebra::Intersection => "zinterstore",
         Algebra::Difference => "zdiffstore",
     };
-    store(cx, (target, event), kept, bytes, reply)
+    store(cx, (target, event), kept, reply)
 }
 
 pub(super) fn zunionstore(

@@ -1,6 +1,6 @@
 //! Ranges of sorted sets, by rank, by score and by member.
 
-use super::options::{elements, int, key};
+use super::options::{elements, int, key, put_result};
 use super::row::Context;
 use super::zsets::{in_order, limits, members};
 use crate::collections::zset::{LexEnd, ScoreEnd};
@@ -193,29 +193,26 @@ pub(super) fn zrangestore(
 ) -> Result<(), Error> {
     let wanted = Wanted::parse(args, 3, (None, None))?;
     let (limits, target) = (limits(cx), args.at(1));
-    let (mut kept, mut bytes) = (Zset::new(), target.len());
+    let mut kept = Zset::new();
     if let Some(zset) = cx.keyspace.read::<Zset>(args.at(2))? {
         for (member, score) in zset.iter(wanted.ranks(zset)) {
-            bytes += member.len() + size_of::<f64>();
             kept.update(member, limits, |_| Some(score));
         }
     }
-    store(cx, (target, "zrangestore"), kept, bytes, reply)
+    store(cx, (target, "zrangestore"), kept, reply)
 }
 
-/// Stores a sorted set of about `bytes` bytes in a key, replacing any value. Publishes `event` and replies with the
+/// Stores a sorted set in a key, replacing any value. Publishes `event` and replies with the
 /// length.
 pub(super) fn store(
     cx: &mut Context<'_, '_>,
     (target, event): (&[u8], &str),
     zset: Zset,
-    bytes: usize,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
     let len = zset.as_ref().len();
     if len > 0 {
-        cx.keyspace.make_room(bytes)?;
-        cx.keyspace.put_object(target, zset.into_object(), 0)?;
+        put_result(cx, target, zset.into_object())?;
         cx.keyspace.tell(Classes::ZSET, event, target);
     } else if cx.keyspace.remove(target) {
         cx.keyspace.tell(Classes::GENERIC, "del", target);

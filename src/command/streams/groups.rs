@@ -1,6 +1,6 @@
 //! Consumer groups of streams, except XREADGROUP.
 
-use super::super::options::{int, key};
+use super::super::options::{REPEATED_BYTES_MAX, REPLY_TOO_LARGE, int, key};
 use super::super::row::Context;
 use super::{all_ids, ids, put_entries};
 use crate::collections::stream::{Claim, Entry, GroupMut, Id, Pending, Stream};
@@ -291,6 +291,14 @@ fn put_claimed(reply: &mut Reply<'_>, entries: Vec<Entry<'_>>, only_ids: bool) {
     }
 }
 
+/// Checks that a reply with these entries would not be too large.
+fn check_entries(stream: &Stream, ids: &[Id]) -> Result<(), Error> {
+    // Each string of a reply takes at least six bytes more than its text.
+    let fields = ids.iter().filter_map(|&id| stream.log.get(id)).flat_map(|entry| entry.fields());
+    let mut sizes = fields.map(|(name, value)| name.len() + value.len() + 12);
+    sizes.try_fold(REPEATED_BYTES_MAX, usize::checked_sub).map(drop).ok_or(REPLY_TOO_LARGE)
+}
+
 /// Parses an integer. The error names the option and the command.
 fn int_of(arg: &[u8], what: &str) -> Result<i64, Error> {
     int(arg).map_err(|_| Error::from(format!("ERR Invalid {what}")))
@@ -342,6 +350,13 @@ pub(in super::super) fn xclaim(
             let time = time.and_then(|time| u64::try_from(time).ok());
             claim.time = time.filter(|&time| time <= now);
         }
+    }
+    // The request may name an entry repeatedly.
+    if !claim.same_count
+        && !ids.is_sorted_by(|a, b| a < b)
+        && let Some(stream) = cx.keyspace.find::<Stream>(key(args))?
+    {
+        check_entries(stream, &ids)?;
     }
     change_group(cx, (key(args), name), |group| {
         group.raise_id(last);
