@@ -175,6 +175,27 @@ fn requests_that_share_their_locks_evict_where_they_write() {
     assert!(kept.iter().all(|&keys| keys.abs_diff(mean) < mean / 4), "{kept:?}");
 }
 
+/// Previously, shards were compared only for writes of one key.
+#[test]
+fn writes_of_several_keys_keep_the_shards_alike() {
+    let store = Store::new(0, Policy::AllkeysLru);
+    let (mut random, value) = (fastrand::Rng::with_seed(5), [b'v'; 1000]);
+    for first in (0u32..60_000).step_by(3) {
+        if first == 3000 {
+            store.budget.configure(store.budget.used() as u64, Policy::AllkeysLru);
+        }
+        let (keys, len) = ([0, 1, 2].map(|n| (first + n).to_be_bytes()), random.usize(50..1000));
+        let mut keyspace = store.lock_keys(0, 1000, keys.iter().map(|key| &key[..]));
+        keyspace.make_room(3 * (4 + len)).unwrap();
+        for key in &keys {
+            keyspace.put(key, value[..len].into(), Expiry::Never).unwrap();
+        }
+    }
+    let kept: Vec<usize> = (0..SHARDS).map(|index| store.lock(index).check().0.len()).collect();
+    let mean = kept.iter().sum::<usize>() / SHARDS;
+    assert!(kept.iter().all(|&keys| keys.abs_diff(mean) < mean / 3), "{kept:?}");
+}
+
 /// Many keys of a few sizes that keep changing: sparse runs are emptied meanwhile.
 #[test]
 fn entries_are_moved_together_and_stay_whole() {

@@ -152,10 +152,11 @@ impl Keyspace<'_> {
         freed
     }
 
-    /// Returns a random shard, as a bit set, if it has older keys than the only shard in `home`. See `tails.rs`.
+    /// Returns a random shard, as a bit set, if it has older keys than a random one of `home`. See `tails.rs`.
     fn older_than(&self, home: u32) -> u32 {
-        let Some(store) = self.store.filter(|_| home.is_power_of_two()) else { return 0 };
-        let (other, here) = (fastrand::usize(..SHARDS), home.trailing_zeros() as usize);
+        let Some(store) = self.store.filter(|_| home != 0) else { return 0 };
+        let (other, first) = (fastrand::usize(..SHARDS), fastrand::usize(..SHARDS));
+        let here = (first + ((home | home << SHARDS) >> first).trailing_zeros() as usize) % SHARDS;
         let is_older = if store.hasher.is_by_slot() {
             store.tails.is_older(other, here, self.now)
         } else {
