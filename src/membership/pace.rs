@@ -56,7 +56,12 @@ impl Pace {
             }
             self.looked = now;
         }
-        now < self.slow_until && now.duration_since(self.step) >= STEP
+        self.is_slow(now) && now.duration_since(self.step) >= STEP
+    }
+
+    /// Returns whether requests needed the CPU when the load was last measured.
+    pub(super) fn is_slow(&self, now: Instant) -> bool {
+        now < self.slow_until
     }
 
     /// Pauses after a step and the replies to it.

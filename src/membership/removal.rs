@@ -20,10 +20,16 @@ pub(super) fn remove_keys(
 ) -> SlotSet {
     let mut pace = Pace::new(Instant::now());
     let mut sweep = Sweep::new(slots.clone());
-    while sweep.step(store) {
-        if !is_urgent.load(Relaxed) && pace.is_pause_due(stats, Instant::now()) {
+    let mut give_way = || {
+        let now = Instant::now();
+        if !is_urgent.load(Relaxed) && pace.is_pause_due(stats, now) {
             pace.pause_thread();
         }
+        !is_urgent.load(Relaxed) && pace.is_slow(now)
+    };
+    while sweep.step(store) {
+        // Compaction takes as long as the removal, so it must keep the same pace.
+        while give_way() && sweep.compact(store) {}
     }
     slots
 }

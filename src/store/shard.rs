@@ -409,7 +409,7 @@ impl Shard {
     }
 
     /// Charges the budget for what the shard takes now.
-    fn charge(&mut self, budget: &Budget) {
+    pub(super) fn charge(&mut self, budget: &Budget) {
         let now = self.footprint();
         let before = std::mem::replace(&mut self.charged, now);
         if now > before {
@@ -442,7 +442,7 @@ impl Shard {
     }
 
     /// Moves up to `most` entries out of sparse runs. Returns how many.
-    fn compact(&mut self, most: usize) -> usize {
+    pub(super) fn compact(&mut self, most: usize) -> usize {
         for moved in 0..most {
             if !self.entries.arena.is_wasteful() || !self.entries.arena.has_free_runs() {
                 return moved;

@@ -9,6 +9,8 @@ use smallvec::SmallVec;
 /// Buckets of a step, some twelve keys each: while they are visited a shard is locked, for less than 0.1 ms even if all
 /// of the keys are removed.
 pub(super) const BUCKETS_PER_STEP: usize = 12;
+/// Entries that a step of [`Sweep::compact`] moves.
+const MOVES_PER_STEP: usize = 64;
 
 /// The position of a walk. No key is visited twice, and every key that exists throughout is visited, even if the index
 /// grows or shrinks meanwhile: positions refer to hashes, not to buckets.
@@ -176,6 +178,19 @@ impl Sweep {
         !place.is_end()
     }
 
+    /// Fills the holes that the last steps have left, for less than 0.1 ms. Returns whether there is more to do. Otherwise,
+    /// [`Store::tick`] does that, at full speed and on a worker. The caller must hold no shard lock.
+    pub fn compact(&self, store: &Store) -> bool {
+        if self.place.is_end() {
+            return false;
+        }
+        let mut shard = store.lock_current(self.place.shard);
+        let moved = shard.compact(MOVES_PER_STEP);
+        shard.charge(&store.budget);
+        store.unlock(shard);
+        moved == MOVES_PER_STEP
+    }
+
     /// Returns the number of keys removed so far.
     pub fn removed(&self) -> u64 {
         self.removed
@@ -227,6 +242,25 @@ mod tests {
             shard.charged
         });
         assert_eq!(charged.sum::<usize>(), store.budget.used());
+    }
+
+    #[test]
+    fn a_sweep_can_fill_its_holes_itself() {
+        let left_to_ticks = [false, true].map(|compacts| {
+            let (store, mut slots) = (Store::by_slot(0, Policy::AllkeysLru), SlotSet::default());
+            (0..100_000).for_each(|number| put(&store, 0, number));
+            slots.insert(0..SLOTS as u16 / 2);
+            let mut sweep = Sweep::new(slots);
+            while sweep.step(&store) {
+                while compacts && sweep.compact(&store) {}
+            }
+            let moved = || store.lock_all(0, 0).stats().moved;
+            let before = moved();
+            while store.tick(0, true) {}
+            check(&store);
+            moved() - before
+        });
+        assert!(left_to_ticks[0] > 3 * left_to_ticks[1], "{left_to_ticks:?}");
     }
 
     proptest! {
