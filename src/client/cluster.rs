@@ -386,6 +386,7 @@ mod tests {
             copied_percent: Some(50),
             copy_failure: None,
             lost_slots: 0,
+            cannot_vote: false,
             share: Some(8192),
             closed_port: None,
         };

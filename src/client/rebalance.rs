@@ -344,6 +344,7 @@ mod tests {
             copied_percent: None,
             copy_failure: None,
             lost_slots: 0,
+            cannot_vote: false,
             share: Some(share),
             closed_port: None,
         }

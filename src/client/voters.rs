@@ -5,7 +5,7 @@ use super::cluster::{ask, no_status, overview, short, wide_look};
 use super::connection::Connection;
 use super::paint::{self, Line, Style};
 use super::table::{Kind, Table};
-use crate::cluster::{GroupStatus, Overview, VoterStatus};
+use crate::cluster::{GroupStatus, Overview, Status, VoterStatus};
 use crate::logging::print_line;
 use anyhow::{Result, bail};
 use std::io::{self, Write};
@@ -75,7 +75,9 @@ pub fn change(options: &Options, action: Action, names: &str) -> Result<ExitCode
         ask(&mut connection, &["LARDER", "VOTERS", action.word(), names])?;
         let began = Instant::now();
         loop {
-            let group = overview(&mut connection)?.status.and_then(|status| status.group);
+            // A new leader is listed only with its first heartbeat. Until then, other commands would be refused.
+            let is_led = |status: &Status| status.members.iter().any(|member| member.is_authority);
+            let group = overview(&mut connection)?.status.filter(is_led).and_then(|status| status.group);
             if let Some(group) = group.filter(|group| action.is_done(group, names)) {
                 print_line(&done(&group));
                 return Ok(true);

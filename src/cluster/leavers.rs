@@ -62,6 +62,7 @@ mod tests {
             copied_percent: None,
             copy_failure: None,
             lost_slots: 0,
+            cannot_vote: false,
             share: None,
             closed_port: None,
         };

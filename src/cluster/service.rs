@@ -147,7 +147,8 @@ impl Service {
                 )
             }
             Some(Cause::Unheard) => format!(
-                "no authority has been heard since this member started {} ago: {stopped}",
+                "no authority has been heard since this member started {} ago: {stopped}. If coordinators are down, \
+                 start them, also the one that was stopped last",
                 span(ago_ms)
             ),
             Some(Cause::Silent) => format!("{silent}: {stopped}"),

@@ -69,6 +69,9 @@ pub struct MemberStatus {
     /// Why a node cannot join: the last error when the authority tried to connect to its port for clients.
     #[serde(default)]
     pub closed_port: Option<String>,
+    /// Whether it is a coordinator without a data directory that it can use.
+    #[serde(default)]
+    pub cannot_vote: bool,
 }
 
 impl MemberStatus {

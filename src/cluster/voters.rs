@@ -115,6 +115,10 @@ impl Wishes {
             candidates.iter().any(|one| one.is_up && !one.is_removed && one.member == id)
         };
         self.added.retain(|&id| !votes(id));
+        if !self.added.iter().all(|&id| candidates.iter().any(|one| one.member == id)) {
+            // It cannot be done. Much later, it would replace a voter that is down only for a moment.
+            self.added.clear();
+        }
         self.removed.retain(|&id| votes(id) || is_unaware(id));
     }
 

@@ -42,15 +42,20 @@ fn order(view: &View, args: Args<'_>, names: &str) -> Result<VoterOrder, Error> 
         |id: NodeId| group.voters.iter().any(|voter| voter.is_voter && voter.member == id);
     let find = |name: &str| find(&status.members, group, name);
     if args.is(2, "ADD") {
-        let members: Vec<NodeId> = names.split(',').map(find).collect::<Result<_, _>>()?;
-        let is_down = |id: &NodeId| {
-            status.members.iter().any(|one| one.id == *id && one.state == MemberState::Down)
-        };
+        let mut members: Vec<NodeId> = names.split(',').map(find).collect::<Result<_, _>>()?;
+        members.sort();
+        members.dedup();
+        let named = || status.members.iter().filter(|one| members.contains(&one.id));
         if members.iter().any(|&id| is_voter(id)) {
             return Err(Error::new("ERR that coordinator is a voter already"));
         }
-        if members.iter().any(is_down) {
+        if named().any(|one| one.state == MemberState::Down) {
             return Err(Error::new("ERR that coordinator is down"));
+        }
+        if let Some(MemberStatus { address, .. }) = named().find(|one| one.cannot_vote) {
+            let text =
+                format!("ERR the coordinator at {address} has no --data-dir that it can use");
+            return Err(Error::from(text));
         }
         check_room(group, members.len())?;
         Ok(VoterOrder { added: members, ..VoterOrder::default() })

@@ -2,7 +2,7 @@
 
 use super::harness::{AGREE, Cluster, Member, cluster_command, cluster_status};
 use crate::tools::failed;
-use crate::util::{Conn, Value, backend, wait_for};
+use crate::util::{Conn, Server, Value, backend, wait_for};
 use serde_json::Value as Json;
 use std::path::Path;
 use std::sync::Arc;
@@ -293,6 +293,8 @@ fn people_can_choose_the_leader_and_replace_a_voter() {
     let addr = cluster.coordinators[next].server.addr.clone();
     let watch = Watch::start(&addr, &keys);
     cluster_command(&["voters", "promote", &addr, &addr]);
+    let members = cluster.coordinators[next].overview()["status"]["members"].to_string();
+    assert!(members.contains(r#""is_authority":true"#), "done before it decides: {members}");
     assert_eq!(wait_voters(&cluster, 3, None), next);
     let gap = watch.stop();
     println!("not served for {gap:?} at most");
@@ -308,6 +310,26 @@ fn people_can_choose_the_leader_and_replace_a_voter() {
     });
     cluster_command(&["voters", "remove", &gone_addr, &addr]);
     assert_eq!(wait_voters(&cluster, 3, Some(gone)), next);
+}
+
+/// Previously, such requests were accepted, and took effect when a voter was down.
+#[test]
+fn voters_that_cannot_be_added_are_refused() {
+    let (cluster, _, leader) = start(1);
+    let (leader, key) = (&cluster.coordinators[leader], cluster.home.key());
+    let fourth = cluster.home.coordinator(&[&leader.control], &[]);
+    let listen = ["coordinator", "127.0.0.1:0", "--cluster-addr", "127.0.0.1:0"];
+    let join = ["--cluster-key-file", &key, "--join", &leader.control];
+    let without_data = Server::spawn(&[listen, join].concat());
+    let (fourth, fifth) = (&fourth.server.addr, &without_data.addr);
+    wait_for("both are members", AGREE, || {
+        let members = leader.overview()["status"]["members"].to_string();
+        members.contains(fourth) && members.contains(fifth)
+    });
+    for (other, reason) in [(fourth, "name two coordinators"), (fifth, "has no --data-dir")] {
+        let refused = leader.server.conn().cmd(&format!("LARDER VOTERS ADD {fourth},{other}"));
+        assert!(refused.text().contains(reason), "{refused:?}");
+    }
 }
 
 #[test]

@@ -33,6 +33,7 @@ impl<T: TableAuthority> Authority<T> {
                 lost_slots: heartbeat.copied.as_ref().map_or(0, |copied| copied.lost),
                 share: due.get(&heartbeat.id).copied(),
                 closed_port: self.closed_port(peer).filter(|_| number.is_none()).map(str::to_owned),
+                cannot_vote: heartbeat.role == Role::Coordinator && heartbeat.voter.is_none(),
             }
         };
         let members: Vec<MemberStatus> = self.peers.values().map(member).collect();

@@ -116,7 +116,8 @@ fn a_coordinator_that_starts() {
     let mut coordinator = Coordinator::new();
     coordinator.run(0, 4000, false, None);
     let report = coordinator.report(4000);
-    let want = "no authority has been heard since this member started 4 s ago: nothing is served";
+    let want = "no authority has been heard since this member started 4 s ago: nothing is served. If coordinators are down, \
+                start them, also the one that was stopped last";
     assert_eq!((report.serving, report.problem.as_str()), (false, want));
     assert_eq!(coordinator.changes, [], "it may still find it");
     coordinator.run(4000, 9000, false, None);
@@ -271,6 +272,7 @@ fn an_old_picture_is_amended_by_what_was_heard_since() {
         copied_percent: None,
         copy_failure: None,
         lost_slots: 0,
+        cannot_vote: false,
         share: None,
         closed_port: None,
     };

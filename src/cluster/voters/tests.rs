@@ -143,6 +143,16 @@ fn a_voter_that_was_removed_while_it_was_down_may_come_back() {
 }
 
 #[test]
+fn a_wish_that_cannot_be_granted_is_forgotten() {
+    let (seats, here) = ([1, 2, 3].map(seat), [1, 2, 3, 4].map(candidate));
+    for (added, left) in [(vec![member(4)], 1), (vec![member(4), member(5)], 0)] {
+        let mut wishes = Wishes { added, ..Wishes::default() };
+        wishes.forget_done(&seats, &here);
+        assert_eq!(wishes.added.len(), left);
+    }
+}
+
+#[test]
 fn a_voter_that_was_removed_while_it_was_up_stays_away() {
     let unaware = [1, 2, 3].map(candidate);
     let aware = [candidate(1), candidate(2), Candidate { is_removed: true, ..candidate(3) }];
