@@ -183,14 +183,14 @@ class Cluster:
         """Returns the status known to the coordinator."""
         return json.loads(self.talk.ask("LARDER", "CLUSTER"))
 
-    def wait(self, is_so, what):
-        """Polls the status until a condition holds. Returns the time."""
+    def wait(self, is_so, what, pause=POLL_SECONDS):
+        """Polls the status, with a pause in seconds, until a condition holds. Returns the time."""
         end = time.monotonic() + LIMIT_SECONDS
         # A coordinator has no status before it has heard from the leader.
         while not ((overview := self.overview())["status"] and is_so(overview)):
             if time.monotonic() > end:
                 raise BenchError(f"waited {LIMIT_SECONDS} s for {what}: {json.dumps(overview)[:600]}; {self.front.tail()}")
-            time.sleep(POLL_SECONDS)
+            time.sleep(pause)
         return time.monotonic()
 
     def errors(self):

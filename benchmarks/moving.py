@@ -26,13 +26,14 @@ import time
 from pathlib import Path
 
 from load import Load, redis_benchmark
-from membership import Cluster, Talk, share
+from membership import POLL_SECONDS, Cluster, Talk, share
 from servers import HOST, BenchError, Fleet, free_ports, request, tool
 
 LIMIT_SECONDS = 300
 TURN = 20_000  # Number of requests in a turn of the clients.
 QUIET_SECONDS = 3  # How long clients are measured before the node joins.
 WARM_UP_SECONDS = 1  # Those at a fixed rate also run for this long before.
+LOADED_POLL_SECONDS = 0.1  # Between two queries of the status while clients are measured: these take CPU time, too.
 WRITES = 60_000  # Number of writes per second into moving slots.
 BATCH = 200  # Number of these writes that are sent together.
 SLOTS = 16384
@@ -200,7 +201,7 @@ def join(fleet, program, items, value_bytes, load=None):
         known = cluster.wait(lambda overview: len(overview["nodes"]) == 3, "the node to join")
         if clients:
             clients.start()
-        settled = cluster.wait(cluster.is_settled, "slots to move")
+        settled = cluster.wait(cluster.is_settled, "slots to move", LOADED_POLL_SECONDS if clients else POLL_SECONDS)
         cells = clients.end() if clients else None
         # The previous owners are still removing the keys.
         end = time.monotonic() + 60

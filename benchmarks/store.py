@@ -231,6 +231,9 @@ class Bench:
         self.probe(server, f"growing to {keys:,} keys", lambda: self.fill(server, keys))
         self.probe(server, f"KEYS over {keys:,} keys", lambda: client.ask("KEYS", "*77*"))
         self.probe(server, f"FLUSHALL of {keys:,} keys", lambda: client.ask("FLUSHALL"))
+        # A virtual machine may report freed memory to its host two seconds later, which stops all of its processes for
+        # tens of milliseconds at a time. That must not count towards the next requests.
+        time.sleep(self.scaled(5, 0))
         large = b"x" * (100 * MIB // (100 if self.smoke else 1))
         for _ in range(self.scaled(3, 1)):
             client.ask("SET", "large", large)
