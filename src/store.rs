@@ -362,7 +362,7 @@ impl Store {
         if self.hasher.is_by_slot() {
             self.tails.note_idle(index, shard.next_idle_s(now), now);
         } else {
-            self.tails.note_keys(index, shard.entry_count());
+            self.tails.note_keys(index, shard.evictable());
         }
     }
 

@@ -253,7 +253,14 @@ impl Eviction {
             | Policy::VolatileLrm
             | Policy::NoEviction => self.oldest(entries),
             Policy::AllkeysS3fifo => self.quickly_demoted(entries),
-            Policy::VolatileTtl => wheel.soonest(entries, LOOKS_MAX),
+            Policy::VolatileTtl => {
+                // The first keys of a slot of the wheel expire first only if they had the same TTL as the others.
+                let sampled =
+                    self.sampled(entries, index, wheel, budget.samples(), Entries::expires_at);
+                let candidates =
+                    wheel.soonest(entries, budget.samples()).into_iter().chain(sampled);
+                candidates.min_by_key(|&handle| entries.expires_at(handle))
+            }
             Policy::AllkeysRandom | Policy::VolatileRandom => {
                 self.sampled(entries, index, wheel, 1, |_, _| fastrand::u64(..))
             }
@@ -281,11 +288,15 @@ impl Eviction {
         }
     }
 
-    /// Returns for how long the oldest key of the main list has not been used, in seconds.
-    pub(super) fn next_idle_s(&self, entries: &Entries, now: u64) -> Option<u64> {
+    /// Returns for how long the oldest key of the main list has not been used, in seconds. If the policy must not evict
+    /// that one, a key that expires soon stands for those that it may.
+    pub(super) fn next_idle_s(&self, entries: &Entries, wheel: &Wheel, now: u64) -> Option<u64> {
         let lists = [self.former(), self.current(), list::SMALL];
         let oldest = lists.into_iter().map(|list| self.order.ends(list).oldest);
-        let handle = oldest.into_iter().find(|&handle| handle != NONE)?;
+        let mut handle = oldest.into_iter().find(|&handle| handle != NONE)?;
+        if self.policy.is_volatile() && !entries.meta(handle).expires() {
+            handle = wheel.soonest(entries, 1)?;
+        }
         Some(stamp::idle_s(entries.stamp(handle), now))
     }
 

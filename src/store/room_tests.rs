@@ -434,19 +434,24 @@ fn fields_expire_in_a_full_shard() {
 /// All keys of a slot are in one shard, but the memory limit is common.
 #[test]
 fn one_busy_slot_gets_the_memory_of_idle_ones() {
-    let (store, mut now) = (Store::by_slot(4 << 20, Policy::AllkeysLru), 1_000_000u64);
-    let mut put = |name: String| {
-        now += 1;
-        if now.is_multiple_of(100) {
-            store.tick(now, true);
-        }
-        let mut keyspace = store.lock_keys(0, now, std::iter::once(name.as_bytes()));
-        keyspace.make_room(name.len() + 100).unwrap();
-        keyspace.put(name.as_bytes(), [b'x'; 100][..].into(), Expiry::Never).unwrap();
-    };
-    (0..40_000).for_each(|number| put(format!("idle {number}")));
-    (0..200_000).for_each(|number| put(format!("{{busy}} {number}")));
-    let mut keyspace = store.lock_none(0, now);
-    let (busy, all) = (keyspace.count_in_slot(slot_of(b"busy")), keyspace.db_stats()[0].keys);
-    assert!(all > 20_000 && busy > all * 9 / 10, "{busy} of {all}");
+    for policy in [Policy::AllkeysLru, Policy::VolatileTtl, Policy::VolatileLfu] {
+        let (store, mut now) = (Store::by_slot(4 << 20, policy), 1_000_000u64);
+        let mut put = |name: String, expires: bool| {
+            now += 1;
+            if now.is_multiple_of(100) {
+                store.tick(now, true);
+            }
+            let mut keyspace = store.lock_keys(0, now, std::iter::once(name.as_bytes()));
+            let expiry = if expires { Expiry::At(now + 1_000_000) } else { Expiry::Never };
+            keyspace.make_room(name.len() + 100).unwrap();
+            keyspace.put(name.as_bytes(), [b'x'; 100][..].into(), expiry).unwrap();
+        };
+        // The oldest keys of all shards cannot be evicted under some policies.
+        (0..200).for_each(|number| put(format!("lasting {number}"), false));
+        (0..40_000).for_each(|number| put(format!("idle {number}"), true));
+        (0..200_000).for_each(|number| put(format!("{{busy}} {number}"), true));
+        let mut keyspace = store.lock_none(0, now);
+        let (busy, all) = (keyspace.count_in_slot(slot_of(b"busy")), keyspace.db_stats()[0].keys);
+        assert!(all > 20_000 && busy > all * 9 / 10, "{policy:?}: {busy} of {all}");
+    }
 }

@@ -339,7 +339,7 @@ impl Shard {
     /// Returns for how long the next key to evict has not been used, in seconds, as far as the policy orders keys by
     /// that.
     pub(super) fn next_idle_s(&self, now: u64) -> Option<u64> {
-        self.eviction.next_idle_s(&self.entries, now)
+        self.eviction.next_idle_s(&self.entries, &self.wheel, now)
     }
 
     /// Removes a key that is due. Returns false if `steps` moves within the wheel have found none.

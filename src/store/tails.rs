@@ -6,7 +6,8 @@
 //!   are compared by the last use of their next key to evict. In a test, a busy slot got all of the memory with LRU, and
 //!   with S3-FIFO between half and all of it.
 //! - Otherwise all shards get the same share of the writes. But what a write evicts is not the size of what it adds,
-//!   and the differences add up, as in a random walk. Shards are compared by their numbers of keys.
+//!   and the differences add up, as in a random walk. Shards are compared by their numbers of keys that may
+//!   be evicted.
 
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 

@@ -1,11 +1,11 @@
-//! Expiry of entries: a hierarchical timing wheel (Varghese and Lauck 1987) whose slots are intrusive linked lists. It
+//! Expiry of entries: a hierarchical timing wheel (Varghese and Lauck 1987) whose slots are intrusive queues. It
 //! has seven levels of 64 slots, each level 64 times as coarse as the one before, in ticks of 8 ms. An entry goes to
 //! the finest level on which its slot is less than 64 slots ahead, so it moves down at most six times. The slots of a
 //! level are a ring: the level of an entry depends on its remaining time, not on the digits of the current time.
 //!
 //! Resolution: a slot is one tick wide, or at most 64/63 of the remaining time that an entry had when it was added.
 
-use super::arena::{NONE, RESERVED};
+use super::arena::RESERVED;
 use super::entry::Entries;
 
 /// Milliseconds per tick, by which expired entries may be freed late.
@@ -24,8 +24,10 @@ const SAMPLE_STEPS: usize = 16;
 
 /// The entries that expire, by time.
 pub(super) struct Wheel {
-    /// The first entry of each slot, level by level.
-    slots: [u32; SLOTS * LEVELS],
+    /// The first entry of each slot, level by level, and the last one. Each slot is a ring of its entries and its own
+    /// [`marker`], in order of arrival: of keys with the same TTL, the first expires first.
+    firsts: [u32; SLOTS * LEVELS],
+    lasts: [u32; SLOTS * LEVELS],
     /// Bit sets of the non-empty slots.
     occupied: [u64; LEVELS],
     /// The current tick: entries due before it have been removed.
@@ -35,7 +37,8 @@ pub(super) struct Wheel {
 
 impl Wheel {
     pub(super) fn new() -> Self {
-        Wheel { slots: [NONE; SLOTS * LEVELS], occupied: [0; LEVELS], now: 0, len: 0 }
+        let empty = std::array::from_fn(marker);
+        Wheel { firsts: empty, lasts: empty, occupied: [0; LEVELS], now: 0, len: 0 }
     }
 
     /// Adds an entry that is in no slot, at the time `now` in milliseconds.
@@ -57,14 +60,8 @@ impl Wheel {
     /// Updates the neighbours of an entry that has moved to another cell.
     pub(super) fn moved(&mut self, entries: &mut Entries, new: u32) {
         let (before, next) = (entries.wheel_before(new), entries.wheel_next(new));
-        if before >= RESERVED {
-            self.slots[(before - RESERVED) as usize] = new;
-        } else {
-            entries.set_wheel_next(before, new);
-        }
-        if next != NONE {
-            entries.set_wheel_before(next, new);
-        }
+        self.link(entries, before, new);
+        self.link(entries, new, next);
     }
 
     /// Follows the clock if it was set back. Entries stay in their slots, which are then reached too early, since those
@@ -94,7 +91,7 @@ impl Wheel {
                 return None;
             }
             self.now = self.now.max(tick);
-            let handle = self.slots[level * SLOTS + slot];
+            let handle = self.firsts[level * SLOTS + slot];
             if level == 0 && entries.expires_at(handle).div_ceil(TICK_MS) <= now {
                 return Some(handle);
             }
@@ -115,11 +112,9 @@ impl Wheel {
     pub(super) fn soonest(&self, entries: &Entries, most: usize) -> Option<u32> {
         let firsts = (0..LEVELS).filter_map(|level| {
             let (slot, _) = self.first_slot(level)?;
-            Some(self.slots[level * SLOTS + slot])
+            Some(self.firsts[level * SLOTS + slot])
         });
-        let next = |&handle: &u32| Some(entries.wheel_next(handle)).filter(|&next| next != NONE);
-        let looked_at =
-            firsts.flat_map(|first| std::iter::successors(Some(first), next).take(most));
+        let looked_at = firsts.flat_map(|first| from(entries, first).take(most));
         looked_at.min_by_key(|&handle| entries.expires_at(handle))
     }
 
@@ -137,10 +132,9 @@ impl Wheel {
         mut random: impl FnMut(usize) -> usize,
     ) -> impl Iterator<Item = u32> {
         let slots: usize = self.occupied.iter().map(|slots| slots.count_ones() as usize).sum();
-        let next = |&handle: &u32| Some(entries.wheel_next(handle)).filter(|&next| next != NONE);
         (0..if slots == 0 { 0 } else { most }).filter_map(move |_| {
-            let first = self.first_of(random(slots));
-            std::iter::successors(first, next).take(1 + random(SAMPLE_STEPS)).last()
+            let first = self.first_of(random(slots))?;
+            from(entries, first).take(1 + random(SAMPLE_STEPS)).last()
         })
     }
 
@@ -150,7 +144,7 @@ impl Wheel {
             let count = occupied.count_ones() as usize;
             if number < count {
                 let rest = (0..number).fold(occupied, |rest, _| rest & (rest - 1));
-                return Some(self.slots[level * SLOTS + rest.trailing_zeros() as usize]);
+                return Some(self.firsts[level * SLOTS + rest.trailing_zeros() as usize]);
             }
             number -= count;
         }
@@ -193,15 +187,16 @@ impl Wheel {
     #[cfg(any(test, fuzzing))]
     pub(super) fn check(&self, entries: &Entries) -> std::collections::HashSet<u32> {
         let mut found = std::collections::HashSet::new();
-        for (at, &first) in self.slots.iter().enumerate() {
+        for (at, &first) in self.firsts.iter().enumerate() {
             let occupied = self.occupied[at / SLOTS] >> (at % SLOTS) & 1 == 1;
-            assert_eq!(occupied, first != NONE, "occupied slots");
-            let (mut handle, mut before) = (first, RESERVED + at as u32);
-            while handle != NONE {
+            assert_eq!(occupied, first != marker(at), "occupied slots");
+            let (mut handle, mut before) = (first, marker(at));
+            while handle != marker(at) {
                 assert_eq!(entries.wheel_before(handle), before, "links of a slot");
                 assert!(found.insert(handle), "an entry is in one slot");
                 (before, handle) = (handle, entries.wheel_next(handle));
             }
+            assert_eq!(self.lasts[at], before, "the last of a slot");
         }
         assert_eq!(found.len(), self.len);
         found
@@ -212,30 +207,44 @@ impl Wheel {
         let level = level(self.now, tick);
         let slot = (tick >> (DIGIT_BITS as usize * level)) as usize % SLOTS;
         let at = level * SLOTS + slot;
-        let next = std::mem::replace(&mut self.slots[at], handle);
-        if next != NONE {
-            entries.set_wheel_before(next, handle);
-        }
-        entries.set_wheel_next(handle, next);
-        entries.set_wheel_before(handle, RESERVED + at as u32);
+        self.link(entries, self.lasts[at], handle);
+        self.link(entries, handle, marker(at));
         self.occupied[level] |= 1 << slot;
     }
 
     fn unlink(&mut self, entries: &mut Entries, handle: u32) {
         let (before, next) = (entries.wheel_before(handle), entries.wheel_next(handle));
-        if next != NONE {
-            entries.set_wheel_before(next, before);
-        }
-        if before < RESERVED {
-            entries.set_wheel_next(before, next);
-            return;
-        }
-        let at = (before - RESERVED) as usize;
-        self.slots[at] = next;
-        if next == NONE {
+        self.link(entries, before, next);
+        if before == next {
+            // Only the marker is left.
+            let at = (before - RESERVED) as usize;
             self.occupied[at / SLOTS] &= !(1 << (at % SLOTS));
         }
     }
+
+    /// Makes two entries or markers neighbours.
+    #[inline]
+    fn link(&mut self, entries: &mut Entries, before: u32, next: u32) {
+        match before.checked_sub(RESERVED) {
+            Some(at) => self.firsts[at as usize] = next,
+            None => entries.set_wheel_next(before, next),
+        }
+        match next.checked_sub(RESERVED) {
+            Some(at) => self.lasts[at as usize] = before,
+            None => entries.set_wheel_before(next, before),
+        }
+    }
+}
+
+/// Returns the handle that stands for a slot in the links of its entries.
+fn marker(at: usize) -> u32 {
+    RESERVED + at as u32
+}
+
+/// Returns an entry and those that follow it in its slot.
+fn from(entries: &Entries, first: u32) -> impl Iterator<Item = u32> {
+    let next = |&handle: &u32| Some(entries.wheel_next(handle)).filter(|&next| next < RESERVED);
+    std::iter::successors(Some(first), next)
 }
 
 /// Returns the finest level on which the slot of `tick` is less than 64 slots ahead of that of `now`.
@@ -374,7 +383,7 @@ mod tests {
         }
         assert_eq!(draw(&wheel, &entries), wheel.check(&entries));
         let firsts: Vec<_> = (0..11).map_while(|number| wheel.first_of(number)).collect();
-        let slots = wheel.slots.iter().copied().filter(|&first| first != NONE);
+        let slots = wheel.firsts.iter().copied().filter(|&first| first < RESERVED);
         assert_eq!(firsts, slots.collect::<Vec<_>>());
     }
 

@@ -86,6 +86,22 @@ fn the_next_to_expire_goes_first() {
     assert!((1000..2800).contains(&left), "{left}");
 }
 
+/// Previously, only the newest of the keys that expire within the same half hour or so were compared.
+#[test]
+fn of_keys_with_similar_ttls_the_next_to_expire_goes_first() {
+    let node = node("volatile-ttl");
+    let mut conn = node.conn();
+    set(&mut conn, "old", 10_000, &[b"EX", b"200000"]);
+    std::thread::sleep(Duration::from_millis(5));
+    set(&mut conn, "new", 4000, &[b"EX", b"200000"]);
+    assert_eq!(count(&mut conn, "new", 4000), 4000);
+    conn.cmd("FLUSHALL");
+    set(&mut conn, "later", 3000, &[b"EX", b"200100"]);
+    set(&mut conn, "sooner", 10_000, &[b"EX", b"200000"]);
+    let left = count(&mut conn, "later", 3000);
+    assert!(left > 2800, "{left}");
+}
+
 #[test]
 fn every_policy_holds_the_limit() {
     for policy in ["allkeys-lru", "allkeys-lfu", "allkeys-lrm", "allkeys-random", "allkeys-s3fifo"]

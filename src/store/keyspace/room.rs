@@ -160,7 +160,7 @@ impl Keyspace<'_> {
         let is_older = if store.hasher.is_by_slot() {
             store.tails.is_older(other, here, self.now)
         } else {
-            let keys = self.guards[here].as_ref().map(|shard| shard.entry_count());
+            let keys = self.guards[here].as_ref().map(|shard| shard.evictable());
             keys.is_some_and(|keys| store.tails.has_more(other, keys))
         };
         u32::from(is_older) << other

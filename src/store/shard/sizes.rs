@@ -21,9 +21,9 @@ impl Shard {
         self.entries.bytes() + self.index.bytes() + self.bookkeeping()
     }
 
-    /// Returns the number of entries, including those that have expired or were flushed.
-    pub(in crate::store) fn entry_count(&self) -> usize {
-        self.index.len()
+    /// Returns the number of entries that the policy may evict, including those that have expired or were flushed.
+    pub(in crate::store) fn evictable(&self) -> usize {
+        if self.eviction.policy().is_volatile() { self.wheel.len() } else { self.index.len() }
     }
 
     /// Returns the number of keys in some hash slots, of all databases. `number` is that of the shard. On a store that
