@@ -300,6 +300,16 @@ fn put_fields<'a>(
     }
 }
 
+/// Returns random fields without an end, unless all have expired.
+fn random_fields(hash: HashRef<'_>, now: u64) -> impl Iterator<Item = Entry<'_>> {
+    // If nearly all have expired and are not removed yet, draws find none, so the others are collected.
+    let mut live: Option<Vec<Entry<'_>>> = None;
+    let drawn = std::iter::from_fn(move || hash.random(now));
+    drawn.chain(std::iter::from_fn(move || {
+        fastrand::choice(live.get_or_insert_with(|| hash.iter(now).collect()).iter()).copied()
+    }))
+}
+
 pub(super) fn hrandfield(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
@@ -308,7 +318,7 @@ pub(super) fn hrandfield(
     let now = cx.now();
     let Some(count) = args.get(2) else {
         let hash = cx.keyspace.read::<Hash>(key(args))?;
-        match hash.and_then(|hash| hash.random(now)) {
+        match hash.and_then(|hash| random_fields(hash, now).next()) {
             Some(entry) => reply.bulk(entry.field),
             None => reply.null(),
         }
@@ -326,23 +336,17 @@ pub(super) fn hrandfield(
         reply.array(0);
         return Ok(());
     };
-    let draw = || hash.random(now);
+    let mut drawn = random_fields(hash, now).peekable();
     if differ {
         let (len, all) = fields(Some(hash), now);
-        let found = distinct((count, len), all, draw, |entry| entry.field);
+        let found = distinct((count, len), all, || drawn.next(), |entry| entry.field);
         put_fields(reply, found.iter().copied(), found.len(), with_values);
         return Ok(());
     }
     let size =
         |entry: Entry<'_>| entry.field.len() + if with_values { entry.value.len() } else { 0 };
     check_repeated(count, hash.len(), hash.iter(now).map(size))?;
-    // The number of fields comes first in the reply. If many have expired, a later draw may find none.
-    let mut last = draw();
-    let count = if last.is_some() { count } else { 0 };
-    let drawn = std::iter::from_fn(|| {
-        last = draw().or(last);
-        last
-    });
+    let count = if drawn.peek().is_some() { count } else { 0 };
     put_fields(reply, drawn.take(count), count, with_values);
     Ok(())
 }

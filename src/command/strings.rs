@@ -69,8 +69,11 @@ pub(super) fn getrange(
     let (start, end) = (int(args.at(2))?, int(args.at(3))?);
     match cx.keyspace.get(key(args))? {
         Some(string) => match (range(start, end, string.len()), string) {
-            (Some(range), Str::Slice(bytes)) => reply.bulk(&bytes[range]),
-            (Some(range), Str::Shared(bytes)) => reply.bulk_shared(&bytes.slice(range)),
+            // While a reply shares a part, it keeps the whole string, and a write has to copy it.
+            (Some(range), Str::Shared(bytes)) if range.end() - range.start() > bytes.len() / 2 => {
+                reply.bulk_shared(&bytes.slice(range));
+            }
+            (Some(range), string) => reply.bulk(&string[range]),
             (None, _) => reply.bulk(b""),
         },
         None => reply.bulk(b""),

@@ -51,9 +51,41 @@ fn a_long_weight_takes_memory_once() {
     let sorted = conn.cmd("SORT list BY weight:* ALPHA");
     let sorted: String = sorted.items().iter().map(Value::text).collect();
     assert_eq!(sorted, format!("c{}{}", "a".repeat(300), "b".repeat(300)));
-    let status = std::fs::read_to_string(format!("/proc/{}/status", node.pid())).unwrap();
+    check_peak(&node);
+}
+
+/// Previously, each reply kept the whole string, so each write copied it.
+#[test]
+#[cfg(target_os = "linux")]
+fn a_part_of_a_string_does_not_keep_the_rest() {
+    let node = Server::node(&[]);
+    let mut conn = node.conn();
+    conn.cmd("SETRANGE log 9999999 x");
+    conn.cmd("MULTI");
+    (0..30).for_each(|_| drop([conn.cmd("APPEND log x"), conn.cmd("GETRANGE log -65536 -1")]));
+    assert_eq!(conn.cmd("EXEC").items().len(), 60);
+    check_peak(&node);
+}
+
+/// Checks that a server has never taken 150 MB.
+#[cfg(target_os = "linux")]
+fn check_peak(server: &Server) {
+    let status = std::fs::read_to_string(format!("/proc/{}/status", server.pid())).unwrap();
     let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap();
     assert!(peak.trim_end_matches("kB").trim().parse::<u64>().unwrap() < 150_000, "{peak}");
+}
+
+/// Previously, HRANDFIELD gave up after a hundred draws.
+#[test]
+fn a_field_is_drawn_among_many_that_have_expired() {
+    let node = Server::node(&["--enable-debug-command", "yes"]);
+    let mut conn = node.conn();
+    assert_eq!(conn.cmd("DEBUG SET-ACTIVE-EXPIRE 0"), ok());
+    long(&mut conn, &format!("HSET hash stays v{}", numbers(50_000, " f", " v")));
+    long(&mut conn, &format!("HPEXPIRE hash 1 FIELDS 50000{}", numbers(50_000, " f", "")));
+    std::thread::sleep(Duration::from_millis(10));
+    assert_eq!(conn.cmd("HRANDFIELD hash").text(), "stays");
+    assert_eq!(conn.cmd("HRANDFIELD hash -3").items(), vec![Value::Bulk("stays".into()); 3]);
 }
 
 #[test]
