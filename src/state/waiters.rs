@@ -216,13 +216,20 @@ impl Waiters {
         self.queues().by_key.len()
     }
 
-    /// Makes all requests retry, as any key may have changed.
+    /// Makes all requests retry, and the consumers at coordinators, as any key may have been lost.
     pub fn call(&self) {
-        for waiter in self.queues().waiters.values() {
+        let mut queues = self.queues();
+        for waiter in queues.waiters.values() {
             if let Waiter::Request(request) = waiter {
                 request.ticket.call();
             }
         }
+        let is_of_group = |place: &Place| matches!(place.need, Need::Notice(Awaited::Group(_)));
+        let groups = queues.notices.values().filter(|(_, place)| is_of_group(place));
+        let groups: Vec<_> = groups.cloned().collect();
+        let told = groups.iter().map(|(key, place)| queues.remove(key, place)).collect();
+        drop(queues);
+        self.tell(told);
     }
 
     /// Offers the elements of a key to coordinators whose clients have the same database and need as this place: each
@@ -265,7 +272,12 @@ impl Waiters {
             queues.offered.push_back((Instant::now() + PATIENCE, key.to_vec()));
         }
         drop(locked);
-        for waiter in told {
+        self.tell(told);
+    }
+
+    /// Sends notices that were removed from their queues.
+    fn tell(&self, removed: Vec<Option<Waiter>>) {
+        for waiter in removed {
             self.note_removed(waiter.is_some());
             if let Some(Waiter::Notice(notice)) = waiter {
                 notice.tell();

@@ -110,6 +110,22 @@ fn readers_of_streams_notice_that_one_of_the_nodes_is_lost() {
 }
 
 #[test]
+fn a_busy_node_does_not_hide_the_entries_of_another() {
+    let nodes = [(); 2].map(|()| Server::node(&["--busy-reply-threshold", "10"]));
+    let coordinator = Server::coordinator(&nodes.each_ref(), &[]);
+    let (keys, mut conn) = (crate::regressions::keys(&coordinator, &nodes), coordinator.conn());
+    conn.send(&format!("XREAD BLOCK 0 STREAMS {} $ $", keys.join(" ")));
+    wait_for("it waits", LONG, || nodes.iter().all(|node| calls(node, "larder|await") == 1));
+    let mut runs = nodes[0].conn();
+    runs.send_raw(&crate::util::request(&[b"EVAL", b"while true do end", b"0"]));
+    wait_for("it is busy", LONG, || nodes[0].conn().cmd("STRLEN x") != Value::Int(0));
+    nodes[1].conn().cmd(&format!("XADD {} 7-1 f v", keys[1]));
+    let got = format!("{:?}", conn.try_read(LONG));
+    nodes[0].conn().cmd("SCRIPT KILL");
+    assert!(got.contains("7-1"), "{got}");
+}
+
+#[test]
 fn streams_may_be_on_several_redis_servers() {
     let nodes = [(); 2].map(|()| Server::redis(&[]));
     let coordinator = Server::coordinator(&nodes.each_ref(), &[]);

@@ -480,9 +480,6 @@ fn groups_of_streams(cx: &mut Cx) {
         let got = conn.read();
         cx.check(got == want, line, got);
     }
-    if cx.role == Role::Coordinator {
-        return;
-    }
     let own = cx.fresh(&[]);
     for flush in ["FLUSHALL", "FLUSHDB", "SWAPDB 0 1"] {
         let (mut waits, mut other) = (own.server().conn(), own.server().conn());

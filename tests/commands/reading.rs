@@ -159,8 +159,10 @@ fn waiting(cx: &mut Cx) {
     let (got, want) = (conn.read(), found(cx, &[("f", &["8-0"])]));
     cx.check(got == want, "XREAD COUNT 1 BLOCK", got);
     if !oracle() {
-        let mut conn = begin(cx, "XREAD BLOCK 0 STREAMS {p}x {p}y {p}z + + +");
-        add(cx, "y", "1-0");
+        let mut conn = begin(cx, "XREAD COUNT 1 BLOCK 0 STREAMS {p}x {p}y {p}z + + +");
+        let both = cx.key("XADD {p}y 1-0 f v\r\nXADD {p}y 2-0 f v\r\n");
+        cx.conn.send_raw(both.as_bytes());
+        drop([cx.conn.read(), cx.conn.read()]);
         let (got, want) = (conn.read(), found(cx, &[("y", &["1-0"])]));
         cx.check(got == want, "XREAD BLOCK with +", got);
     }

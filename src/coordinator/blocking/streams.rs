@@ -16,22 +16,27 @@ use std::time::Duration;
 const PAUSE: Duration = Duration::from_millis(10);
 
 impl Waiting {
-    /// Reads the streams whose slots have an owner. `watched` is empty at the first attempt. Returns the reply, if there is
-    /// one.
+    /// Reads the streams whose slots have an owner. After a notification, leaves out those that have had none: their nodes
+    /// may be busy. `watched` is empty at the first attempt. Returns the reply, if there is one.
     pub(super) async fn read(&mut self, watched: &[Option<Watched>]) -> Option<Bytes> {
         self.settle().await;
         if self.is_over() {
             return None;
         }
-        let has_owner = |(key, _): &&(Vec<u8>, ArgsBuf)| !matches!(self.node(key), Err(Stop::Wait));
-        let request = joined(self.requests.iter().filter(has_owner))?;
+        let notices: Vec<_> = watched.iter().flatten().filter(|one| one.is_ready()).collect();
+        let is_due = |&stream: &usize| {
+            let is_quiet = matches!(watched.get(stream), Some(Some(one)) if !one.is_ready());
+            let has_owner = !matches!(self.node(&self.requests[stream].0), Err(Stop::Wait));
+            has_owner && (notices.is_empty() || !is_quiet)
+        };
+        let streams: Vec<usize> = (0..self.requests.len()).filter(is_due).collect();
+        let request = joined(streams.iter().map(|&stream| &self.requests[stream]))?;
         let (parts, join) = match self.router.plan(self.class, self.found, self.db, request.args())
         {
             Ok(Planned::Parts(parts, join)) => (parts, join),
             Err(Stop::Fail(error)) => return Some(encode_error(&error)),
             _ => return None,
         };
-        let notices: Vec<_> = watched.iter().flatten().filter(|one| one.is_ready()).collect();
         let reply = self.router.ask(&self.caller, self.class, parts, join).await;
         if has_moved(&reply) {
             sleep(PAUSE).await;
@@ -39,6 +44,12 @@ impl Waiting {
         }
         if !reply.starts_with(b"-") {
             notices.iter().for_each(|notice| notice.note_used());
+        }
+        for stream in streams {
+            if is_nothing(&reply) && start(&self.requests[stream].1) == b"+" {
+                // It has no last entry, so all that it gets from now on are new.
+                self.start_after(stream, b"0");
+            }
         }
         // As in Redis, a value of another type does not end the wait of XREAD.
         let is_other =
@@ -68,12 +79,17 @@ impl Waiting {
             asked.push((stream, self.router.ask(&self.caller, self.class, parts, Join::Whole)));
         }
         for (stream, reply) in asked {
-            let reply = reply.await;
-            let Some(id) = first_id(&reply) else { continue };
-            let args = self.requests[stream].1.args();
-            let words: Vec<&[u8]> = args.from(0).take(args.len() - 1).chain([id]).collect();
-            self.requests[stream].1 = ArgsBuf::build(&words);
+            if let Some(id) = first_id(&reply.await) {
+                self.start_after(stream, id);
+            }
         }
+    }
+
+    /// Sets the id after which a stream is read.
+    fn start_after(&mut self, stream: usize, id: &[u8]) {
+        let args = self.requests[stream].1.args();
+        let words: Vec<&[u8]> = args.from(0).take(args.len() - 1).chain([id]).collect();
+        self.requests[stream].1 = ArgsBuf::build(&words);
     }
 
     /// Invalidates the streams of a client that tracks keys, after a reply for which it has waited. While a client is
