@@ -47,8 +47,8 @@ fn end(cx: &mut Context<'_, '_>, args: Args<'_>, reply: &mut Reply<'_>, topic: T
     };
     for name in &names {
         cx.session.unsubscribe(cx.server, topic, name);
-        if cx.session.in_exec && cx.keyspace.store().is_some() {
-            // A node's transaction does not wait until other nodes know of the end.
+        if cx.session.in_exec {
+            // Messages that arrive until the nodes know of the end would follow the reply of the transaction.
             cx.server.relayed.dismiss(&[(topic, name.clone())], cx.session.client.id);
         }
         write_messages(cx, reply);

@@ -1,8 +1,8 @@
 //! CLIENT TRACKING through a coordinator, with separate links for each client.
 //!
 //! A node notifies the connection that has read a key when the key changes. So a client with tracking has its own
-//! connections, one to each node that it reads from. Their invalidation messages are passed on to the client, or to the
-//! one that it redirects to, after all pending replies: a stale value never follows its invalidation.
+//! connections, one to each node that it reads from. Their invalidation messages are passed on to the client after all
+//! pending replies, so that a stale value never follows its invalidation, or at once to the one that it redirects to.
 //!
 //! When such a connection breaks, its node goes down or slots move, changes may be missed. Then the client is notified
 //! that everything may have changed.
@@ -15,7 +15,7 @@ use super::reply::NodeReply;
 use super::router::{Router, Way};
 use super::tracker::Tracker;
 use super::watching::lanes;
-use crate::command::{Found, Route, flag, queued};
+use crate::command::{Found, Group, Route, flag, queued};
 use crate::resp::{Args, ArgsBuf, Error, Proto};
 use crate::server::{Call, Outcome, Queue};
 use crate::state::Caching;
@@ -175,8 +175,11 @@ impl Coordinator {
             call.session.queue = Some(queue);
             return Outcome::Wait;
         }
-        let reads = |found: Found| found.row.has(flag::READONLY) && !found.row.keys.is_none();
-        let reads = queued(&queue).any(|(found, _)| reads(found));
+        let may_read =
+            |found: Found| found.row.has(flag::READONLY) || found.row.group == Group::Scripting;
+        let reads = queued(&queue).any(|(found, _)| may_read(found) && !found.row.keys.is_none());
+        // Reads before CLIENT CACHING NO count, although the client is not in that state any more afterwards.
+        let opts = queued(&queue).any(|(_, args)| args.is(0, "CLIENT") && args.is(1, "CACHING"));
         let own = self.own_for(call, false);
         // Reads on the connections that watch keys (WATCH) are not tracked. Nor are those on the shared links, even if
         // a command in the queue asks for it, since the nodes execute their parts first.
@@ -196,7 +199,7 @@ impl Coordinator {
             self.adapt_links_later(call);
         }
         if is_untracked
-            && call.session.caching.as_ref().is_some_and(|own| own.remembers())
+            && call.session.caching.as_ref().is_some_and(|own| opts || own.remembers())
             && let Some(own) = self.router.own(call.session.client.id)
         {
             own.forget_all();

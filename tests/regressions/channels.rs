@@ -95,3 +95,43 @@ fn a_client_that_tracks_keys_gets_unions_over_redis_servers() {
     let union = conn.cmd(&format!("SUNION {}", found.join(" ")));
     assert_eq!(union.items().len(), 2, "{union:?}");
 }
+
+/// Previously, a transaction with WATCH counted only as a read if it had a read-only command, and was not opted out at
+/// its end.
+#[test]
+fn every_read_of_a_transaction_is_invalidated() {
+    let node = Server::node(&[]);
+    let coordinator = Server::coordinator(&[&node], &[]);
+    for (mode, queue) in [
+        ("", &["EVAL return(redis.call('get',KEYS[1])) 1 key"][..]),
+        (" OPTOUT", &["GET key", "CLIENT CACHING NO"]),
+    ] {
+        let (mut conn, on) = (coordinator.conn3(), format!("CLIENT TRACKING ON{mode}"));
+        for line in [&on, "WATCH key", "MULTI"].iter().chain(queue) {
+            conn.args(&line.split(' ').map(str::as_bytes).collect::<Vec<_>>());
+        }
+        assert!(matches!(conn.cmd("EXEC"), Value::Array(_)));
+        assert_eq!(node.conn().cmd("SET key new"), ok());
+        let got = format!("{:?}", conn.try_read(Duration::from_secs(10)));
+        assert!(got.contains("invalidate"), "{queue:?}: {got}");
+    }
+}
+
+/// Previously, messages still arrived while the coordinator told the node, and were taken for the next replies.
+#[test]
+fn no_message_follows_a_transaction_that_has_unsubscribed() {
+    let node = Server::node(&[]);
+    let coordinator = Server::coordinator(&[&node], &["--workers", "1"]);
+    let (mut stays, mut conn, mut publisher) =
+        (coordinator.conn(), coordinator.conn(), node.conn());
+    stays.cmd("SUBSCRIBE news");
+    for _ in 0..50 {
+        for line in ["MULTI", "SUBSCRIBE news", "UNSUBSCRIBE news"] {
+            conn.cmd(line);
+        }
+        publisher.send_raw("PUBLISH news x\r\n".repeat(500).as_bytes());
+        assert_eq!(conn.cmd("EXEC").items().len(), 2);
+        assert_eq!(conn.cmd("STRLEN nothing"), Value::Int(0));
+        (0..500).for_each(|_| drop([publisher.read(), stays.read()]));
+    }
+}
