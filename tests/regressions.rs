@@ -32,6 +32,7 @@ mod n23;
 mod own_links;
 mod repeated;
 mod screens;
+mod transactions;
 
 use crate::util::{Server, Value};
 

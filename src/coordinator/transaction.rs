@@ -151,6 +151,7 @@ pub(super) fn plan(
             Ok(Planned::Parts(_, Join::Combine { .. })) => return Err(apart()),
             // The other commands must not be executed without this one.
             Err(Stop::Fail(error)) if error == Error::CROSS_SLOT => return Err(apart()),
+            Ok(Planned::Parts(_, Join::Absent(_))) => return Err(apart()),
             Ok(Planned::Parts(parts, join)) => {
                 let own = matches!(found.row.route, Route::LocalAndNodes(_));
                 let mut sources = Vec::with_capacity(parts.len());
