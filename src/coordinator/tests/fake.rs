@@ -226,7 +226,7 @@ impl Fake {
                 }
             }
             ["KEYS", _] => return "*0\r\n".to_owned(),
-            ["XREADGROUP", ..] if !words.contains(&"BLOCK") => return "*-1\r\n".to_owned(),
+            ["XREADGROUP", ..] => return "*-1\r\n".to_owned(),
             ["LARDER", "EPOCH", epoch] => link.epoch.store(epoch.parse().unwrap(), SeqCst),
             ["SET" | "MSET", pairs @ ..] => {
                 for pair in pairs.chunks_exact(2) {

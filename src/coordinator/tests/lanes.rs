@@ -117,31 +117,27 @@ fn watch_and_subscribe_wait_for_the_owner_of_a_slot() {
 }
 
 #[test]
-fn a_read_that_cannot_wait_has_not_timed_out() {
+fn a_read_that_cannot_be_notified_is_tried_again() {
     let bench = Bench::with_members(1, 1);
-    let mut client = bench.client();
-    bench.fakes[0].refuses.store(true, SeqCst);
-    let reply = client.ask("XREADGROUP GROUP g c BLOCK 0 STREAMS k >");
-    assert_eq!(reply, "-CLUSTERDOWN Hash slot not served");
+    let (mut client, fake) = (bench.client(), &bench.fakes[0]);
+    fake.refuses.store(true, SeqCst);
+    client.send(&["XREADGROUP GROUP g c BLOCK 0 STREAMS k >"]);
+    wait_for("three attempts", || {
+        let sent = fake.links().into_iter().flat_map(|link| link.log());
+        sent.filter(|line| line == "XREADGROUP GROUP g c STREAMS k >").count() >= 3
+    });
+    assert_eq!(client.reply_within(SOON), None);
 }
 
-/// A node would deliver entries that nobody gets.
+/// The node would keep entries for it.
 #[test]
-fn nothing_is_read_for_a_client_that_left_before_there_was_a_connection() {
+fn a_consumer_that_has_left_is_not_notified() {
     let bench = Bench::with_members(1, 1);
-    let (mut client, mut other, fake) = (bench.client(), bench.client(), &bench.fakes[0]);
-    fake.holds_openings.store(true, SeqCst);
+    let mut client = bench.client();
     client.send(&["XREADGROUP GROUP g c BLOCK 0 STREAMS k >"]);
-    let is_own = |line: &String| line.starts_with("LARDER LINK") && line.contains(" lane-");
-    wait_for("a connection", || fake.links().iter().any(|link| link.log().iter().any(is_own)));
+    bench.fakes[0].received("LARDER AWAIT 1 0 group k g");
     drop(client);
-    wait_for("the end", || !other.ask("CLIENT LIST").contains("cmd=xreadgroup"));
-    fake.holds_openings.store(false, SeqCst);
-    // The connection is ready for the next client.
-    fake.received("UNWATCH");
-    let links = fake.links();
-    let sent = links.iter().flat_map(|link| link.log()).find(|line| line.contains("BLOCK"));
-    assert_eq!(sent, None);
+    bench.fakes[0].received("LARDER FORGO 1 k");
 }
 
 #[test]
@@ -152,10 +148,7 @@ fn a_blocked_read_of_a_stream_ends_in_time_without_an_owner_of_its_slot() {
     let (mut client, began) = (bench.client(), Instant::now());
     assert_eq!(client.ask("XREADGROUP GROUP g c BLOCK 50 STREAMS k >"), "*-1");
     assert!(began.elapsed() >= Duration::from_millis(50));
-    // The node handles the timeout itself, and gets the remaining time.
+    client.send(&["XREADGROUP GROUP block c BLOCK 0 STREAMS k >"]);
     bench.give("k", Some(0));
-    assert_eq!(client.ask("XREADGROUP GROUP block c BLOCK 60000 STREAMS k >"), "+OK");
-    let sent = bench.fakes[0].received("XREADGROUP GROUP block c BLOCK");
-    let words: Vec<_> = sent.split(' ').collect();
-    assert!((50_000..=60_000).contains(&words[5].parse::<u32>().unwrap()), "{sent}");
+    bench.fakes[0].received("LARDER AWAIT 1 0 group k block");
 }
