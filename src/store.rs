@@ -359,11 +359,8 @@ impl Store {
     /// Notes what [`Tails`] compares a shard by.
     #[inline]
     fn note_tail(&self, index: usize, shard: &Shard, now: u64) {
-        if self.hasher.is_by_slot() {
-            self.tails.note_idle(index, shard.next_idle_s(now), now);
-        } else {
-            self.tails.note_keys(index, shard.evictable());
-        }
+        self.tails.note_idle(index, shard.next_idle_s(now), now);
+        self.tails.note_keys(index, shard.evictable());
     }
 
     /// Unlocks a shard, and then frees its garbage.

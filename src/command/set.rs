@@ -4,7 +4,7 @@ use super::expire::{Unit, change_expiry, expires_at, persist_key};
 use super::options::{key, string};
 use super::row::Context;
 use crate::resp::{Args, Error, Reply};
-use crate::store::{Classes, Expiry};
+use crate::store::{Access, Classes, Expiry};
 
 /// Whether a key must or must not exist.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -68,7 +68,8 @@ fn apply_set(
     let old = if get { string(cx, key)? } else { None };
     let there = match condition {
         Condition::Always => false,
-        _ => old.is_some() || cx.keyspace.contains(key),
+        Condition::IfAbsent => old.is_some() || is_taken(cx, key),
+        Condition::IfPresent => old.is_some() || cx.keyspace.contains(key),
     };
     let wanted = match condition {
         Condition::Always => true,
@@ -94,12 +95,18 @@ fn apply_set(
     Ok(())
 }
 
+/// Returns whether a key exists that is to be set only if it does not. That counts as a use: a lock that many ask for must
+/// not be evicted.
+fn is_taken(cx: &mut Context<'_, '_>, key: &[u8]) -> bool {
+    cx.keyspace.view(key, Access::Write).is_some()
+}
+
 pub(super) fn setnx(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    let absent = !cx.keyspace.contains(key(args));
+    let absent = !is_taken(cx, key(args));
     if absent {
         put(cx, key(args), args, 2, Expiry::Never)?;
     }
@@ -197,7 +204,7 @@ pub(super) fn msetnx(
     if args.len().is_multiple_of(2) {
         return Err(Error::arity("msetnx"));
     }
-    if args.from(1).step_by(2).any(|key| cx.keyspace.contains(key)) {
+    if args.from(1).step_by(2).any(|key| is_taken(cx, key)) {
         reply.int(0);
         return Ok(());
     }

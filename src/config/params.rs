@@ -270,7 +270,7 @@ const OWN: &[Param] = &[
     run_time(Id::MaxmemoryPolicy, "maxmemory-policy", Kind::Choice(Policy::NAMES), "allkeys-lru", Scope::Node,
         "Eviction policy when memory is full\nAs in Redis: allkeys- and volatile- with lru, lfu, lrm (least recently modified) or random, volatile-ttl, noeviction; and allkeys-s3fifo, which resists scans. volatile-* evict only keys with a TTL; with noeviction, writes fail with -OOM."),
     run_time(Id::MaxmemorySamples, "maxmemory-samples", Kind::Number { min: 1, max: 64 }, "10", Scope::Node,
-        "Number of keys that the LFU policies compare for each eviction\nAt most 64. The other policies need no samples."),
+        "Number of keys that the LFU policies and volatile-ttl compare for each eviction\nAt most 64. The other policies need no samples."),
     run_time(Id::LfuLogFactor, "lfu-log-factor", Kind::Number { min: 0, max: i32::MAX as i64 }, "10", Scope::Node,
         "How slowly the LFU counter of a key grows"),
     run_time(Id::LfuDecayTime, "lfu-decay-time", Kind::Number { min: 0, max: i32::MAX as i64 }, "1", Scope::Node,

@@ -103,6 +103,7 @@ impl Node {
             return call.turn_away(error);
         }
         let request = (found, args, proto);
+        keyspace.is_quiet = call.session.is_quiet;
         following::begin(call.session, &mut keyspace);
         let attempted = attempt(server, call.session, &mut keyspace, request);
         if let Ok(Some(_)) = attempted {

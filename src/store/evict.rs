@@ -46,6 +46,16 @@ enum Change {
     Gather(u32),
 }
 
+/// How a key is used.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Touch {
+    Read,
+    /// A part of its value is changed.
+    Change,
+    /// It gets another value.
+    Overwrite,
+}
+
 /// The order of eviction of a shard.
 pub(super) struct Eviction {
     policy: Policy,
@@ -164,7 +174,7 @@ impl Eviction {
         &mut self,
         entries: &mut Entries,
         handle: u32,
-        write: bool,
+        touch: Touch,
         now: u64,
         budget: &Budget,
     ) {
@@ -176,13 +186,13 @@ impl Eviction {
         };
         let is_counted = self.policy == Policy::AllkeysS3fifo;
         // Overwriting says little about reuse: often several clients miss a key at once, and each one sets it.
-        if is_counted && !write {
+        if is_counted && touch != Touch::Overwrite {
             after = stamp::with_uses(after, USES_MAX.min(stamp::uses(after) + 1));
         }
         if after != before {
             entries.set_stamp(handle, after);
         }
-        if !is_counted && (write || self.policy.renews_on_read()) {
+        if !is_counted && (touch != Touch::Read || self.policy.renews_on_read()) {
             self.renew(entries, handle);
         }
     }

@@ -16,6 +16,7 @@ use super::content::{Content, Input};
 use super::effect::Effect;
 use super::error::Error;
 use super::events::Classes;
+use super::evict::Touch;
 use super::reaper::Garbage;
 use super::shard::changed;
 use super::usage::{Key, Use};
@@ -233,7 +234,7 @@ impl<'a> Keyspace<'a> {
         }
         let handle = found?;
         if matches!(access, Access::Read | Access::Write) && !is_quiet {
-            shard.touch(handle, false, now, budget);
+            shard.touch(handle, Touch::Read, now, budget);
         }
         Some(shard.view(handle, now, budget))
     }
@@ -259,7 +260,7 @@ impl<'a> Keyspace<'a> {
             return Ok(None);
         };
         if !is_quiet {
-            shard.touch(handle, false, now, &store.budget);
+            shard.touch(handle, Touch::Read, now, &store.budget);
         }
         shard.entries.string(handle).map(Some)
     }
@@ -279,7 +280,7 @@ impl<'a> Keyspace<'a> {
         shard.stats.hits += 1;
         shard.note_use(Key { db, name: key, hash }, Use::Hit, Some(handle), now, &store.budget);
         if !is_quiet {
-            shard.touch(handle, false, now, &store.budget);
+            shard.touch(handle, Touch::Read, now, &store.budget);
         }
         Some((shard, handle))
     }
@@ -381,7 +382,7 @@ impl<'a> Keyspace<'a> {
         }
         if let Some(handle) = found {
             shard.entries.string(handle)?;
-            shard.touch(handle, true, now, budget);
+            shard.touch(handle, Touch::Change, now, budget);
             let answer = shard.modify(hash, handle, new_len, now, budget, change);
             shard.note_write(Key { db, name: key, hash }, key.len() + new_len, now, budget);
             return Ok(answer);

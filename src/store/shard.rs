@@ -13,7 +13,7 @@ use super::ages::Ages;
 use super::content::Content;
 use super::entry::Entries;
 use super::events::{Classes, Events};
-use super::evict::Eviction;
+use super::evict::{Eviction, Touch};
 use super::hash::KeyHasher;
 use super::index::{Hashes, Index};
 use super::keyspace::View;
@@ -236,8 +236,8 @@ impl Shard {
     }
 
     /// Records an access to a key.
-    pub(super) fn touch(&mut self, handle: u32, write: bool, now: u64, budget: &Budget) {
-        self.eviction.used(&mut self.entries, handle, write, now, budget);
+    pub(super) fn touch(&mut self, handle: u32, touch: Touch, now: u64, budget: &Budget) {
+        self.eviction.used(&mut self.entries, handle, touch, now, budget);
     }
 
     /// Writes a key; `found` is its current entry, if any.
@@ -252,7 +252,7 @@ impl Shard {
     ) {
         match found {
             Some(handle) => {
-                self.touch(handle, true, now, budget);
+                self.touch(handle, Touch::Overwrite, now, budget);
                 self.replace(hash, handle, content, now, budget);
             }
             None => self.insert(hash, content, now, budget),

@@ -8,8 +8,15 @@
 //! - Otherwise all shards get the same share of the writes. But what a write evicts is not the size of what it adds,
 //!   and the differences add up, as in a random walk. Shards are compared by their numbers of keys that may
 //!   be evicted.
+//!
+//! If values are large, a shard may have only a few keys, and its oldest one may be the one that is being written. Then a
+//! write evicts from the shard with the oldest key of all.
 
+use std::cmp::Reverse;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+
+/// A shard with fewer keys than this has only a few.
+pub(super) const FEW: usize = 32;
 
 /// What shards are compared by, as last noted: it is read without their locks.
 pub(super) struct Tails<const SHARDS: usize> {
@@ -40,6 +47,14 @@ impl<const SHARDS: usize> Tails<SHARDS> {
             |shard: usize| ((now / 1000) as u32).saturating_sub(self.used_at[shard].load(Relaxed));
         let idle_here_s = idle_s(than);
         idle_s(other) > idle_here_s + idle_here_s / 4 + 2
+    }
+
+    /// Returns the shard whose next key has been idle for longest; of those that are equal, the one with most keys.
+    pub(super) fn oldest(&self) -> usize {
+        let age = |&shard: &usize| {
+            (Reverse(self.used_at[shard].load(Relaxed)), self.keys[shard].load(Relaxed))
+        };
+        (0..SHARDS).max_by_key(age).unwrap_or(0)
     }
 
     /// Notes the number of keys of a shard.

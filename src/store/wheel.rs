@@ -19,7 +19,7 @@ const SET_BACK_MIN: u64 = 1000 / TICK_MS;
 /// The last tick, in the year 3084. Entries that expire later are placed there, and checked then.
 const TICK_MAX: u64 = (1 << (DIGIT_BITS as usize * LEVELS)) - 1;
 
-/// Maximum number of entries of a slot among which [`Wheel::sample`] chooses.
+/// Maximum number of entries at either end of a slot among which [`Wheel::sample`] chooses.
 const SAMPLE_STEPS: usize = 16;
 
 /// The entries that expire, by time.
@@ -114,7 +114,8 @@ impl Wheel {
             let (slot, _) = self.first_slot(level)?;
             Some(self.firsts[level * SLOTS + slot])
         });
-        let looked_at = firsts.flat_map(|first| from(entries, first).take(most));
+        let looked_at =
+            firsts.flat_map(|first| chain(first, |handle| entries.wheel_next(handle)).take(most));
         looked_at.min_by_key(|&handle| entries.expires_at(handle))
     }
 
@@ -123,8 +124,8 @@ impl Wheel {
         self.len
     }
 
-    /// Returns `most` random entries, or none if there are none. They may repeat, and those that share their slot with
-    /// few others are more likely. `random` returns a number below a bound.
+    /// Returns `most` random entries, or none if there are none. They may repeat. They are among the oldest and the newest
+    /// of their slots, in turns, and each of those is as likely as any other. `random` returns a number below a bound.
     pub(super) fn sample(
         &self,
         entries: &Entries,
@@ -132,19 +133,27 @@ impl Wheel {
         mut random: impl FnMut(usize) -> usize,
     ) -> impl Iterator<Item = u32> {
         let slots: usize = self.occupied.iter().map(|slots| slots.count_ones() as usize).sum();
-        (0..if slots == 0 { 0 } else { most }).filter_map(move |_| {
-            let first = self.first_of(random(slots))?;
-            from(entries, first).take(1 + random(SAMPLE_STEPS)).last()
+        let first = random(2);
+        (first..first + if slots == 0 { 0 } else { most }).filter_map(move |turn| {
+            // If the slot has fewer entries, another one is drawn.
+            let draws = std::iter::repeat_with(|| (random(slots), random(SAMPLE_STEPS)));
+            draws.take(16 * SAMPLE_STEPS).find_map(|(number, steps)| {
+                let at = self.occupied_at(number)?;
+                match turn % 2 {
+                    0 => chain(self.firsts[at], |handle| entries.wheel_next(handle)).nth(steps),
+                    _ => chain(self.lasts[at], |handle| entries.wheel_before(handle)).nth(steps),
+                }
+            })
         })
     }
 
-    /// Returns the first entry of a non-empty slot; `number` is the number of such slots before it.
-    fn first_of(&self, mut number: usize) -> Option<u32> {
+    /// Returns the index of a non-empty slot; `number` is the number of such slots before it.
+    fn occupied_at(&self, mut number: usize) -> Option<usize> {
         for (level, &occupied) in self.occupied.iter().enumerate() {
             let count = occupied.count_ones() as usize;
             if number < count {
                 let rest = (0..number).fold(occupied, |rest, _| rest & (rest - 1));
-                return Some(self.firsts[level * SLOTS + rest.trailing_zeros() as usize]);
+                return Some(level * SLOTS + rest.trailing_zeros() as usize);
             }
             number -= count;
         }
@@ -241,10 +250,11 @@ fn marker(at: usize) -> u32 {
     RESERVED + at as u32
 }
 
-/// Returns an entry and those that follow it in its slot.
-fn from(entries: &Entries, first: u32) -> impl Iterator<Item = u32> {
-    let next = |&handle: &u32| Some(entries.wheel_next(handle)).filter(|&next| next < RESERVED);
-    std::iter::successors(Some(first), next)
+/// Returns an entry and those that follow it in its slot, in the direction of `link`.
+fn chain(first: u32, link: impl Fn(u32) -> u32) -> impl Iterator<Item = u32> {
+    std::iter::successors(Some(first), move |&handle| {
+        Some(link(handle)).filter(|&to| to < RESERVED)
+    })
 }
 
 /// Returns the finest level on which the slot of `tick` is less than 64 slots ahead of that of `now`.
@@ -257,229 +267,4 @@ fn level(now: u64, tick: u64) -> usize {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::super::content::{Content, Input};
-    use super::super::hash::KeyHasher;
-    use super::super::pool::Pool;
-    use super::super::value::Str;
-    use super::*;
-    use proptest::prelude::*;
-    use std::collections::BTreeMap;
-
-    fn entry(entries: &mut Entries, number: u32, expires_at: u64) -> u32 {
-        let (key, value) = (number.to_be_bytes(), Input::of(Str::Slice(&[])));
-        let content = Content { tag: 0, key: &key, value, expires_at };
-        entries.create(content, 0)
-    }
-
-    proptest! {
-        /// Entries with near and far expiry times, some removed again: each is found within a tick of its time and
-        /// never early, however the clock advances and however little is done at once.
-        #[test]
-        fn what_is_due_is_met_in_time(
-            ttls in prop::collection::vec(
-                prop_oneof![1u64..100, 1u64..10_000, 1u64..10_000_000, 1u64..20_000_000_000, any::<u64>()], 1..150),
-            removed in prop::collection::vec(any::<bool>(), 150),
-            times in prop::collection::vec(prop_oneof![1u64..20, 1u64..2000, 1u64..3_000_000, 1u64..u64::from(u32::MAX)], 1..60),
-            work in 1usize..10,
-        ) {
-            let mut now = 1_763_000_000_123u64;
-            let mut entries = Entries::new(Pool::new(), KeyHasher::new(false));
-            let (mut wheel, mut model) = (Wheel::new(), BTreeMap::new());
-            for (number, ttl) in ttls.into_iter().enumerate() {
-                let at = now.saturating_add(ttl);
-                let handle = entry(&mut entries, number as u32, at);
-                wheel.insert(&mut entries, handle, now);
-                model.insert(handle, at);
-                if removed[number] {
-                    wheel.remove(&mut entries, handle);
-                    model.remove(&handle);
-                }
-                if number % 3 == 0 {
-                    now += 1;
-                }
-            }
-            for step in times {
-                now += step;
-                loop {
-                    let mut steps = work;
-                    match wheel.due(&mut entries, now, &mut steps) {
-                        Some(handle) => {
-                            wheel.remove(&mut entries, handle);
-                            let at = model.remove(&handle);
-                            prop_assert!(at.is_some_and(|at| at <= now), "{at:?} at {now}");
-                        }
-                        None if steps == 0 => {}
-                        None => break,
-                    }
-                }
-                let late = model.values().find(|&&at| at.div_ceil(TICK_MS) <= now / TICK_MS);
-                prop_assert_eq!(late, None);
-                prop_assert_eq!(wheel.check(&entries).len(), model.len());
-                let soonest = model.values().min().copied();
-                prop_assert!(wheel.next_time().is_none_or(|at| soonest.is_some_and(|s| at <= s.next_multiple_of(8))));
-            }
-        }
-    }
-
-    proptest! {
-        /// However far the clock is set back, and however often, an entry is found in time: within the half second that
-        /// a turn of the finest level takes if it was added before the wheel has followed.
-        #[test]
-        fn what_is_due_is_met_after_the_clock_was_set_back(
-            steps in prop::collection::vec(
-                (prop_oneof![1u64..100, 1u64..10_000, 1u64..10_000_000, 1u64..20_000_000_000],
-                 prop_oneof![4 => Just(0u64), 1 => 2000u64..20_000, 1 => 2000u64..100_000_000, 1 => 2000u64..10_000_000_000],
-                 prop_oneof![1u64..20, 1u64..2000, 1u64..3_000_000, 1u64..u64::from(u32::MAX)],
-                 any::<bool>()), 1..100),
-            work in 1usize..10,
-        ) {
-            let mut now = 1_763_000_000_123u64;
-            let mut entries = Entries::new(Pool::new(), KeyHasher::new(false));
-            let (mut wheel, mut model) = (Wheel::new(), BTreeMap::new());
-            for (number, (ttl, back, step, early)) in steps.into_iter().enumerate() {
-                now -= back;
-                if !early {
-                    wheel.follow_back(now);
-                }
-                let handle = entry(&mut entries, number as u32, now + ttl);
-                wheel.insert(&mut entries, handle, now);
-                model.insert(handle, now + ttl);
-                wheel.follow_back(now);
-                now += step;
-                loop {
-                    let mut steps = work;
-                    match wheel.due(&mut entries, now, &mut steps) {
-                        Some(handle) => {
-                            wheel.remove(&mut entries, handle);
-                            let at = model.remove(&handle);
-                            prop_assert!(at.is_some_and(|at| at <= now), "{at:?} at {now}");
-                        }
-                        None if steps == 0 => {}
-                        None => break,
-                    }
-                }
-                let late = |at: u64| at.div_ceil(TICK_MS) + SLOTS as u64 <= now / TICK_MS;
-                prop_assert_eq!(model.values().find(|&&at| late(at)), None);
-                prop_assert_eq!(wheel.check(&entries).len(), model.len());
-            }
-        }
-    }
-
-    #[test]
-    fn each_of_a_few_entries_may_be_drawn() {
-        let mut entries = Entries::new(Pool::new(), KeyHasher::new(false));
-        let (mut wheel, mut random) = (Wheel::new(), fastrand::Rng::with_seed(1));
-        let mut draw = |wheel: &Wheel, entries: &Entries| {
-            let drawn = wheel.sample(entries, 1000, |bound| random.usize(..bound));
-            drawn.collect::<std::collections::HashSet<_>>()
-        };
-        assert!(draw(&wheel, &entries).is_empty());
-        for number in 0..20u32 {
-            // Half of them share a slot.
-            let expires_at = 1000 << number.saturating_sub(10);
-            let handle = entry(&mut entries, number, expires_at);
-            wheel.insert(&mut entries, handle, 0);
-        }
-        assert_eq!(draw(&wheel, &entries), wheel.check(&entries));
-        let firsts: Vec<_> = (0..11).map_while(|number| wheel.first_of(number)).collect();
-        let slots = wheel.firsts.iter().copied().filter(|&first| first < RESERVED);
-        assert_eq!(firsts, slots.collect::<Vec<_>>());
-    }
-
-    /// Returns the width of the slot that an entry is put into, in milliseconds.
-    fn width(now: u64, expires_at: u64) -> u64 {
-        let now = now / TICK_MS;
-        TICK_MS << (DIGIT_BITS as usize * level(now, expires_at.div_ceil(TICK_MS).max(now)))
-    }
-
-    /// Returns the time `before` milliseconds before the next but one multiple of `slot`.
-    fn before_a_boundary(slot: u64, before: u64) -> u64 {
-        1_763_000_000_000u64.next_multiple_of(slot) + slot - before
-    }
-
-    proptest! {
-        /// Wherever a boundary of a level lies between, the entry found expires later than the first by no more than
-        /// the width of the slot that the first was put into, however few entries of a slot are examined.
-        #[test]
-        fn the_soonest_is_found_across_the_boundaries_of_every_level(
-            level in 1u32..7,
-            before in prop_oneof![0u64..20, 0u64..5000, 0u64..2_000_000],
-            ttls in prop::collection::vec(
-                (0u64..5, prop_oneof![1u64..600, 1u64..40_000, 1u64..3_000_000, 1u64..900_000_000]), 1..120),
-            most in 1usize..65,
-            pauses in prop::collection::vec(prop_oneof![1u64..100, 1u64..60_000, 1u64..5_000_000], 0..6),
-        ) {
-            let mut now = before_a_boundary(TICK_MS << (DIGIT_BITS * level), before);
-            let mut entries = Entries::new(Pool::new(), KeyHasher::new(false));
-            let (mut wheel, mut model) = (Wheel::new(), BTreeMap::new());
-            let mut pauses = pauses.into_iter();
-            for (number, (turn, ttl)) in ttls.into_iter().enumerate() {
-                let handle = entry(&mut entries, number as u32, now + ttl);
-                wheel.insert(&mut entries, handle, now);
-                model.insert((now + ttl, handle), width(now, now + ttl));
-                if turn == 0 {
-                    now += pauses.next().unwrap_or(0);
-                    while let Some(due) = wheel.due(&mut entries, now, &mut { usize::MAX }) {
-                        wheel.remove(&mut entries, due);
-                        model.remove(&(entries.expires_at(due), due));
-                    }
-                }
-                if turn == 1 && let Some(handle) = wheel.soonest(&entries, most) {
-                    wheel.remove(&mut entries, handle);
-                    model.remove(&(entries.expires_at(handle), handle));
-                }
-                wheel.check(&entries);
-                let found = wheel.soonest(&entries, most).map(|h| entries.expires_at(h));
-                let first = model.first_key_value().map(|(&(at, _), &width)| (at, width));
-                prop_assert_eq!(found.is_some(), first.is_some());
-                if let (Some(found), Some((first, width))) = (found, first) {
-                    prop_assert!(found - first <= width, "{found} for {first} at {now}, {width} wide");
-                }
-            }
-        }
-    }
-
-    #[test]
-    fn those_that_expire_first_go_first_before_a_boundary() {
-        for level in 3..7 {
-            let mut entries = Entries::new(Pool::new(), KeyHasher::new(false));
-            // Placed by the digits of their times, all of them would share one slot of this level.
-            let (mut wheel, slot) = (Wheel::new(), TICK_MS << (DIGIT_BITS * level));
-            let (unit, now) = (slot >> 14, before_a_boundary(slot, slot >> 14));
-            for (number, units) in [(0u32, 6400), (1, 64), (2, 640)] {
-                for more in 0..300 {
-                    let handle = entry(&mut entries, number * 1000 + more, now + units * unit);
-                    wheel.insert(&mut entries, handle, now);
-                }
-            }
-            for place in 0..900 {
-                let handle = wheel.soonest(&entries, 64).unwrap();
-                let units = (entries.expires_at(handle) - now) / unit;
-                assert_eq!(units, [64, 640, 6400][place / 300], "level {level}, {place}");
-                wheel.remove(&mut entries, handle);
-            }
-        }
-    }
-
-    #[test]
-    fn the_soonest_is_known_to_within_a_slot() {
-        let mut entries = Entries::new(Pool::new(), KeyHasher::new(false));
-        let (mut wheel, now) = (Wheel::new(), 1_763_000_000_000);
-        for number in 0..2000u32 {
-            let ttl = 1000 + u64::from(number.wrapping_mul(0x9E37_79B1)) % 5_000_000;
-            let handle = entry(&mut entries, number, now + ttl);
-            wheel.insert(&mut entries, handle, now);
-        }
-        while let Some(handle) = wheel.soonest(&entries, 64) {
-            let at = entries.expires_at(handle);
-            let first =
-                wheel.check(&entries).into_iter().map(|h| entries.expires_at(h)).min().unwrap();
-            assert!(at - first <= width(now, first), "{} after {}", at - first, first - now);
-            wheel.remove(&mut entries, handle);
-            if wheel.len < 1500 {
-                break;
-            }
-        }
-    }
-}
+mod tests;

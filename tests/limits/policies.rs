@@ -102,6 +102,79 @@ fn of_keys_with_similar_ttls_the_next_to_expire_goes_first() {
     assert!(left > 2800, "{left}");
 }
 
+/// Previously, the shard of the list lost its few keys, and then the list itself.
+#[test]
+fn a_growing_key_outlasts_a_few_large_ones() {
+    for policy in ["allkeys-lru", "allkeys-lfu"] {
+        let node = node(policy);
+        let mut conn = node.conn();
+        (0..60).for_each(|number| drop(conn.cmd(&format!("SETRANGE idle:{number} 120000 x"))));
+        std::thread::sleep(Duration::from_millis(1100));
+        let lens = (0..3000).map(|_| conn.args(&[b"RPUSH", b"list", &VALUE]).int());
+        assert!(lens.eq(1..=3000), "{policy}");
+        assert!(count(&mut conn, "idle", 60) < 45, "{policy}");
+    }
+}
+
+/// Previously, a change of a collection counted as an overwrite, which is no use.
+#[test]
+fn s3fifo_keeps_collections_that_are_only_changed() {
+    let node = node("allkeys-s3fifo");
+    let mut conn = node.conn();
+    for round in 1..=200 {
+        assert_eq!(conn.cmd("HINCRBY hash field 1"), Value::Int(round));
+        assert_eq!(conn.cmd("RPUSH list x"), Value::Int(round));
+        set(&mut conn, &format!("once:{round}"), 100, &[]);
+    }
+}
+
+/// Previously, keys that had a slot of the wheel for themselves were drawn as often as all others together.
+#[test]
+fn volatile_lfu_keeps_hot_keys_if_few_keys_expire() {
+    let node = node("volatile-lfu");
+    let mut conn = node.conn();
+    pipeline(
+        &mut conn,
+        (0..100_000).map(|number| request(&[b"SET", format!("{number}").as_bytes(), b""])),
+    );
+    let limit = field(&mut conn, "used_memory") + 6_500_000;
+    conn.cmd(&format!("CONFIG SET maxmemory {limit}"));
+    let value = "x".repeat(10_000);
+    for number in 0..80 {
+        conn.cmd(&format!("SET hot:{number} {value} EX {}", 6000 + 3000 * number));
+    }
+    for number in 0..3000 {
+        if number % 100 == 0 {
+            read(&mut conn, "hot", 80);
+        }
+        conn.cmd(&format!("SET cold:{number} {value} EX 4000"));
+    }
+    let left = count(&mut conn, "hot", 80);
+    assert!(left > 70, "{left}");
+}
+
+#[test]
+fn uses_are_counted_as_in_redis() {
+    let node = node("allkeys-lfu");
+    let mut conn = node.conn();
+    for (line, key, uses) in [
+        ("CONFIG SET lfu-log-factor 0 lfu-decay-time 0", "", 0),
+        ("SET lock a", "lock", 5),
+        ("SET lock b NX", "lock", 6),
+        ("SETNX lock b", "lock", 7),
+        ("RENAME lock other", "other", 8),
+        ("XADD stream * f v", "stream", 5),
+        ("CLIENT NO-TOUCH ON", "", 0),
+        ("XREAD STREAMS stream 0", "stream", 5),
+    ] {
+        conn.cmd(line);
+        assert!(
+            key.is_empty() || conn.cmd(&format!("OBJECT FREQ {key}")) == Value::Int(uses),
+            "{line}"
+        );
+    }
+}
+
 #[test]
 fn every_policy_holds_the_limit() {
     for policy in ["allkeys-lru", "allkeys-lfu", "allkeys-lrm", "allkeys-random", "allkeys-s3fifo"]

@@ -33,6 +33,7 @@ impl Keyspace<'_> {
         if (home, from) == (db, to) {
             return Ok(true);
         }
+        let frequency = view.frequency;
         if crowded {
             let expires = view.expires_at.is_some();
             let string_len = view.value.string().map(|string| string.len()).ok();
@@ -62,6 +63,11 @@ impl Keyspace<'_> {
                 self.db = home;
             }
             Taken::Collection(None) => {}
+        }
+        if frequency.is_some() {
+            self.db = db;
+            self.note_uses(to, None, frequency);
+            self.db = home;
         }
         Ok(true)
     }

@@ -2,6 +2,7 @@
 
 use super::Keyspace;
 use crate::collections::{Data, Kind, Object};
+use crate::store::evict::Touch;
 use crate::store::large::{Large, is_slow_to_free};
 use crate::store::tags::Name;
 use crate::store::usage::Key;
@@ -247,7 +248,7 @@ impl Keyspace<'_> {
         let shard = self.shard(hash);
         let found = shard.find(hash, db, key, now, &store.budget);
         if let Some(handle) = found {
-            shard.touch(handle, true, now, &store.budget);
+            shard.touch(handle, Touch::Overwrite, now, &store.budget);
         }
         let name = Name { hash, tag: shard.tags.of(db), key };
         self.note_and_write(name, found, object, expiry);

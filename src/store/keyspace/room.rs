@@ -1,7 +1,8 @@
 //! Makes room for writes: evicts down to the memory limit, or refuses.
 
 use super::Keyspace;
-use crate::store::{ALL, Budget, Error, Policy, SHARDS, Shard, needed, shard_index};
+use crate::store::tails::FEW;
+use crate::store::{ALL, Budget, Error, Policy, SHARDS, Shard, indexes, needed, shard_index};
 use std::time::Duration;
 
 /// Minimum number of keys that a write evicts if it has to evict at all.
@@ -65,10 +66,11 @@ impl Keyspace<'_> {
         let enough = 2 * need + if evicts { 0 } else { FREED_MIN };
         let (before, mut freed, home) = (budget.used(), 0, self.home());
         loop {
-            let more = [self.older_than(home), home, !home]
-                .into_iter()
-                .map(|shards| self.evict_from(shards, need))
-                .sum::<usize>();
+            let mut more = self.evict_from(self.oldest_if_few(home), need);
+            if more == 0 {
+                let turns = [self.older_than(home), home, !home];
+                more = turns.into_iter().map(|shards| self.evict_from(shards, need)).sum();
+            }
             freed += more;
             let is_enough =
                 freed >= EVICTIONS_MIN && before.saturating_sub(budget.used()) >= enough;
@@ -120,7 +122,7 @@ impl Keyspace<'_> {
         need: usize,
         mut free: impl FnMut(&mut Shard, &Budget) -> bool,
     ) -> usize {
-        let Some(store) = self.store else { return 0 };
+        let Some(store) = self.store.filter(|_| wanted != 0) else { return 0 };
         let (budget, now, first) = (&store.budget, self.now, fastrand::usize(..SHARDS));
         let may_refuse = budget.policy() == Policy::NoEviction || budget.policy().is_volatile();
         let may_wait = may_refuse && self.locked == 0;
@@ -150,6 +152,23 @@ impl Keyspace<'_> {
             }
         }
         freed
+    }
+
+    /// Returns the shard with the oldest key, as a bit set, if one of `home` has few keys. See `tails.rs`.
+    fn oldest_if_few(&self, home: u32) -> u32 {
+        let Some(store) = self.store.filter(|store| store.budget.policy() != Policy::NoEviction)
+        else {
+            return 0;
+        };
+        let mut has_few = false;
+        for index in indexes(home) {
+            if let Some(shard) = self.guards[index].as_ref().filter(|shard| shard.evictable() < FEW)
+            {
+                store.note_tail(index, shard, self.now);
+                has_few = true;
+            }
+        }
+        if has_few { 1 << store.tails.oldest() } else { 0 }
     }
 
     /// Returns a random shard, as a bit set, if it has older keys than a random one of `home`. See `tails.rs`.

@@ -4,6 +4,7 @@ use super::super::Budget;
 use super::super::content::Content;
 use super::super::effect::Effect;
 use super::super::events::Classes;
+use super::super::evict::Touch;
 use super::super::tags::Name;
 use super::super::value::Value;
 use super::Shard;
@@ -30,7 +31,7 @@ impl Shard {
             Some(mut object) => {
                 let done = change(&mut object);
                 if is_access && done.is_some() {
-                    self.touch(handle, true, now, budget);
+                    self.touch(handle, Touch::Change, now, budget);
                 }
                 let is_vacant = object.is_vacant();
                 let is_same = self.entries.holds(handle, &object);
@@ -52,7 +53,7 @@ impl Shard {
                     self.alter_large(name, handle, budget, change)?;
                 let (done, effect) = done?;
                 if is_access {
-                    self.touch(handle, true, now, budget);
+                    self.touch(handle, Touch::Change, now, budget);
                 }
                 self.affected(name, effect);
                 (done, is_vacant, outside)
