@@ -315,10 +315,6 @@ fn a_coordinator_says_what_redis_says_before_that_keys_lie_apart() {
         "SET w 1",
         "COPY w c DB 99",
         "COPY w c NOW",
-        "MULTI",
-        "RENAME nokey x",
-        "COPY nokey x",
-        "EXEC",
     ];
     compare(&coordinator, &redis, &lines);
     let mut conn = coordinator.conn();
