@@ -6,7 +6,7 @@ use super::options::int;
 use super::row::Context;
 use super::streams::groups::wrong_subcommand;
 use crate::cluster::slot_of;
-use crate::resp::{Args, Error, Reply};
+use crate::resp::{Args, Error, Proto, Reply};
 use crate::state::Topic;
 
 /// Confirms a subscription or its end; `name` is `None` if there was no subscription to end.
@@ -47,8 +47,10 @@ fn end(cx: &mut Context<'_, '_>, args: Args<'_>, reply: &mut Reply<'_>, topic: T
     };
     for name in &names {
         cx.session.unsubscribe(cx.server, topic, name);
-        if cx.session.in_exec {
-            // Messages that arrive until the nodes know of the end would follow the reply of the transaction.
+        // A node's transaction does not wait until other nodes know of the end. A coordinator's does, as its own messages
+        // may be in flight. But these can follow the reply, and in RESP2 they would be taken for the next one.
+        let ends_at_once = cx.keyspace.store().is_some() || cx.session.proto() == Proto::Resp2;
+        if cx.session.in_exec && ends_at_once {
             cx.server.relayed.dismiss(&[(topic, name.clone())], cx.session.client.id);
         }
         write_messages(cx, reply);

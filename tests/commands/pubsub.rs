@@ -73,13 +73,15 @@ fn own_messages(cx: &mut Cx) {
         cx.check(got == simple("PONG"), "PING", got);
         conns.push(subscribe(cx, "subscribe", &["news"]));
     }
-    let mut conn = subscribe(cx, "subscribe", &["news"]);
-    conn.send_raw(b"MULTI\r\nPUBLISH news x\r\nUNSUBSCRIBE news\r\nEXEC\r\n");
-    // Through a coordinator, the message may come before the reply to EXEC.
-    let got: Vec<Value> = (0..5).map(|_| conn.read()).collect();
-    let is_message =
-        |value: &&Value| matches!(value, Value::Push(parts) if parts[0] == bulk("message"));
-    cx.check(got.iter().filter(is_message).count() == 1, "EXEC", got);
+    // Through a coordinator, the message and the reply to EXEC come on different connections, in either order.
+    for _ in 0..200 {
+        let mut conn = subscribe(cx, "subscribe", &["news"]);
+        conn.send_raw(b"MULTI\r\nPUBLISH news x\r\nUNSUBSCRIBE news\r\nEXEC\r\n");
+        let got: Vec<Value> = (0..5).map(|_| conn.read()).collect();
+        let is_message =
+            |value: &&Value| matches!(value, Value::Push(parts) if parts[0] == bulk("message"));
+        cx.check(got.iter().filter(is_message).count() == 1, "EXEC", got);
+    }
 }
 
 fn patterns(cx: &mut Cx) {
