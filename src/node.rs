@@ -370,6 +370,15 @@ impl Service for Node {
         let Ok(mut keyspace) = locked else {
             return call.turn_away(server.scripts.running.busy().aborting_exec());
         };
+        // This comes first, as it may evict a watched key.
+        let sizes = write_sizes(server, call.session, &queue, &mut keyspace);
+        if !sizes.is_empty() {
+            let room = || keyspace.make_room_for_all(sizes.into_iter());
+            if let Err(error) = server.timed(Event::EvictionCycle, room) {
+                return call.turn_away(Error::from(error).aborting_exec());
+            }
+        }
+        keyspace.defer_eviction();
         if let Some(Watching { watch, keys, .. }) = watching {
             for (db, key) in &keys {
                 // An expired key counts as changed. If it has not been removed yet, this removes it.
@@ -382,13 +391,6 @@ impl Service for Node {
                     reply.null_array();
                     Ok(())
                 });
-            }
-        }
-        let sizes = write_sizes(server, call.session, &queue, &mut keyspace);
-        if !sizes.is_empty() {
-            let room = || keyspace.make_room_for_all(sizes.into_iter());
-            if let Err(error) = server.timed(Event::EvictionCycle, room) {
-                return call.turn_away(Error::from(error).aborting_exec());
             }
         }
         call.answer(|session, reply| {
@@ -415,8 +417,7 @@ impl Service for Node {
                 // meanwhile. A script is refused by itself, before its first write.
                 context.keyspace.admits_all = found.row.has(flag::DENYOOM);
                 if context.keyspace.admits_all {
-                    let room = || context.keyspace.make_room(args.payload_len());
-                    server.timed(Event::EvictionCycle, room).ok();
+                    context.keyspace.make_room(args.payload_len()).ok();
                 }
                 let result = (found.row.run.handler)(&mut context, args, reply);
                 context.session.note_read(context.keyspace, &found.row.spec, args);
@@ -439,6 +440,7 @@ impl Service for Node {
             } else {
                 session.written.clear();
             }
+            server.timed(Event::EvictionCycle, || keyspace.resume_eviction());
             following::finish(server, keyspace);
             Ok(())
         })

@@ -1,5 +1,6 @@
 //! Limits: memory, clients, idle time, greedy clients, and times.
 
+mod atomic;
 pub mod clients;
 mod memory;
 mod policies;

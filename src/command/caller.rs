@@ -62,6 +62,8 @@ pub(super) struct Caller<'c, 'a, 's> {
     read_only: bool,
     /// Whether the script has written. From then on, lack of memory does not stop it.
     has_written: bool,
+    /// Whether it has to resume eviction at its end. Within a transaction, that does it.
+    defers_eviction: bool,
     /// The request that runs the script, and the name if it is a function.
     request: Args<'c>,
     /// The first key of the request, with its hash. Scripts mostly access this key.
@@ -128,6 +130,7 @@ impl<'c, 'a, 's> Caller<'c, 'a, 's> {
         let before = (cx.session.db(), std::mem::replace(&mut cx.session.in_exec, true));
         cx.session.in_script = true;
         Ok(Caller {
+            defers_eviction: cx.keyspace.defer_eviction(),
             stats: worker.map(|worker| &**cx.server.stats.worker(worker)),
             read_only: read_only || flags.has(Flags::NO_WRITES),
             flags,
@@ -152,6 +155,9 @@ impl<'c, 'a, 's> Caller<'c, 'a, 's> {
     pub(super) fn end(self, is_counted: bool) {
         self.cx.session.error_counted = is_counted;
         self.cx.keyspace.admits_all = false;
+        if self.defers_eviction {
+            self.cx.keyspace.resume_eviction();
+        }
         self.cx.server.scripts.running.end();
         if self.is_attended
             && let Some(attendant) = self.cx.server.attendant.get()

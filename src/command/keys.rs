@@ -160,7 +160,10 @@ pub(super) fn copy(
     if source == target && source_db == target_db {
         return Err(Error::new("ERR source and destination objects are the same"));
     }
-    let found = cx.keyspace.view(source, Access::Read).map(|view| {
+    cx.keyspace.db = target_db;
+    let is_free = replace || !cx.keyspace.contains(target);
+    cx.keyspace.db = source_db;
+    let found = cx.keyspace.view(source, Access::Read).filter(|_| is_free).map(|view| {
         let copy = match view.value {
             Value::Str(string) if is_small_integer(&string, view.form) => {
                 Copied::Str(view.copy(string), Form::Single)
@@ -173,7 +176,7 @@ pub(super) fn copy(
     cx.keyspace.db = target_db;
     let is_replaced = is_replaced(cx, target);
     let copied = match found {
-        Some((value, bytes, expires_at)) if replace || !cx.keyspace.contains(target) => {
+        Some((value, bytes, expires_at)) => {
             let room = cx.keyspace.make_room(bytes + target.len());
             let put = |()| match value {
                 Copied::Str(value, form) => {
@@ -186,7 +189,7 @@ pub(super) fn copy(
             };
             room.and_then(put).map(|()| true)
         }
-        _ => Ok(false),
+        None => Ok(false),
     };
     if copied == Ok(true) {
         tell_replaced(cx, is_replaced, target);
@@ -199,7 +202,7 @@ pub(super) fn copy(
 
 /// Returns the number of bytes that COPY copies.
 pub(super) fn copy_growth(_: &Server, keyspace: &mut Keyspace<'_>, args: Args<'_>) -> usize {
-    keyspace.view(args.at(1), Access::Inspect).map_or(0, |view| view.charged)
+    keyspace.view(args.at(1), Access::Measure).map_or(0, |view| view.charged)
 }
 
 pub(super) fn keys_walk(_: &mut Context<'_, '_>, args: Args<'_>) -> Result<Box<dyn Walk>, Error> {

@@ -125,7 +125,7 @@ pub(super) fn string(cx: &mut Context<'_, '_>, key: &[u8]) -> Result<Option<Byte
 
 /// Returns the length of a string; 0 if there is none. Does not count as an access.
 pub(super) fn len(keyspace: &mut Keyspace<'_>, key: &[u8]) -> usize {
-    let string = keyspace.view(key, Access::Inspect).and_then(|view| view.value.string().ok());
+    let string = keyspace.view(key, Access::Measure).and_then(|view| view.value.string().ok());
     string.map_or(0, |string| string.len())
 }
 

@@ -82,7 +82,7 @@ pub(super) fn memory_usage(
         }
         _ => return Err(Error::SYNTAX),
     }
-    match cx.keyspace.view(args.at(2), Access::Inspect) {
+    match cx.keyspace.view(args.at(2), Access::Measure) {
         Some(view) => reply.int(view.charged as i64),
         None => reply.null(),
     }

@@ -268,15 +268,16 @@ impl Entries {
 
     /// Takes the value of an entry that is to be removed.
     pub(super) fn take(&mut self, handle: u32) -> Taken {
+        let copy = |(kind, flags, bytes)| Object::of_packed(kind, flags, <[u8]>::to_vec(bytes));
         if let Value::Collection(collection) = self.value(handle) {
-            let packed = collection
-                .packed()
-                .map(|(kind, flags, bytes)| Object::of_packed(kind, flags, bytes.to_vec()));
+            let packed = collection.packed().map(copy);
             let object = packed.or_else(|| self.large.take_object(self.number(handle)));
             return Taken::Collection(object);
         }
-        let value = self.string(handle).map_or_else(|_| Bytes::new(), |value| value.to_bytes());
-        Taken::Str { value, slack: self.slack(handle), form: self.form(handle) }
+        let (slack, form) = (self.slack(handle), self.form(handle));
+        // A large string is moved: while it was shared with the removed entry, a write would have to copy it.
+        let value = self.take_string(handle).or_else(|| Some(self.string(handle).ok()?.to_bytes()));
+        Taken::Str { value: value.unwrap_or_default(), slack, form }
     }
 
     /// Returns whether an entry is that of this key.

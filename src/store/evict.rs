@@ -275,18 +275,24 @@ impl Eviction {
                 self.sampled(entries, index, wheel, 1, |_, _| fastrand::u64(..))
             }
             Policy::AllkeysLfu | Policy::VolatileLfu => {
-                let decay = budget.decay();
-                self.sampled(entries, index, wheel, budget.samples(), |entries, handle| {
-                    let stamp = entries.stamp(handle);
-                    // Among keys with equal counts, the one idle for longest.
-                    let idle = stamp::idle_s(stamp, now);
-                    u64::from(stamp::count(stamp, now, decay)) << 32 | (u64::from(u32::MAX) - idle)
-                })
+                let rank = |entries: &Entries, handle| self.rank(entries, handle, now, budget);
+                self.sampled(entries, index, wheel, budget.samples(), rank)
             }
         };
         // Soon after a change of the policy, most keys that expire may not be in its list yet.
         let expires_soonest = || wheel.soonest(entries, LOOKS_MAX);
         victim.or_else(|| self.policy.is_volatile().then(expires_soonest).flatten())
+    }
+
+    /// Returns what the LFU policies and `volatile-ttl` compare keys by: the lowest is evicted first.
+    pub(super) fn rank(&self, entries: &Entries, handle: u32, now: u64, budget: &Budget) -> u64 {
+        if !self.policy.is_lfu() {
+            return entries.expires_at(handle);
+        }
+        let stamp = entries.stamp(handle);
+        // Among keys with equal counts, the one idle for longest.
+        let idle = stamp::idle_s(stamp, now);
+        u64::from(stamp::count(stamp, now, budget.decay())) << 32 | (u64::from(u32::MAX) - idle)
     }
 
     /// Notes that a key is about to be evicted.

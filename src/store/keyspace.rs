@@ -1,5 +1,7 @@
 //! The shards that one command or transaction has locked, and the operations that handlers use.
 
+mod access;
+mod atomic;
 mod locks;
 mod moves;
 mod objects;
@@ -8,6 +10,7 @@ mod slots;
 mod sums;
 mod walk;
 
+pub use access::{Access, Expiry, View};
 pub(super) use locks::Several;
 pub use locks::Wanted;
 pub use walk::{Met, RandomKey, Visitor};
@@ -20,60 +23,11 @@ use super::evict::Touch;
 use super::reaper::Garbage;
 use super::shard::changed;
 use super::usage::{Key, Use};
-use super::value::{Form, Str, Value};
+use super::value::{Form, Str};
 use super::{Ahead, SHARDS, Shard, Store, indexes, shard_index};
-use bytes::{Bytes, BytesMut};
+use atomic::Deferred;
+use bytes::BytesMut;
 use parking_lot::MutexGuard;
-
-/// How a command accesses a key.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Access {
-    /// Reads the value: counts as hit or miss, and as use.
-    Read,
-    /// Asks about the key without using it (TTL, TYPE): counts as hit or miss only.
-    Peek,
-    /// The same, but a miss publishes no event (OBJECT).
-    Inspect,
-    /// Reads in order to write: counts as use only.
-    Write,
-}
-
-/// What a write does to the time a key expires.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Expiry {
-    /// It stays.
-    Keep,
-    /// The key does not expire.
-    Never,
-    /// It expires at this time, in milliseconds since 1970.
-    At(u64),
-}
-
-/// The value and metadata of a key.
-pub struct View<'a> {
-    /// Its value.
-    pub value: Value<'a>,
-    /// When it expires, in milliseconds since 1970.
-    pub expires_at: Option<u64>,
-    /// Seconds since it was last used.
-    pub idle_s: u64,
-    /// How often it was used, as the policy counts it, if it does.
-    pub frequency: Option<u8>,
-    /// Bytes it takes, bookkeeping included.
-    pub charged: usize,
-    /// Bytes allocated beyond the length of the value.
-    pub(super) slack: usize,
-    /// The form of its value.
-    pub form: Form,
-}
-
-impl View<'_> {
-    /// Returns a copy of its string, to be stored under another key. Large strings are shared, unless they have spare
-    /// memory, for which only one key is charged.
-    pub fn copy(&self, string: Str<'_>) -> Bytes {
-        if self.slack > 0 { Bytes::copy_from_slice(&string) } else { string.to_bytes() }
-    }
-}
 
 /// The locked shards of a store, a selected database, and the time.
 pub struct Keyspace<'a> {
@@ -92,6 +46,8 @@ pub struct Keyspace<'a> {
     pub has_skipped: bool,
     /// Writes belong to an operation that must complete: they are not refused for lack of memory.
     pub admits_all: bool,
+    /// Set while a script or transaction runs.
+    deferred: Option<Deferred>,
     /// The database that keys are looked up in.
     pub db: u8,
     /// The time, in milliseconds since 1970.
@@ -120,6 +76,7 @@ impl<'a> Keyspace<'a> {
             garbage: Vec::new(),
             has_skipped: false,
             admits_all: false,
+            deferred: None,
             db,
             now,
             is_quiet: false,
@@ -217,7 +174,7 @@ impl<'a> Keyspace<'a> {
         let (budget, is_quiet) = (&store.budget, self.is_quiet);
         let shard = self.shard(hash);
         let found = shard.find(hash, db, key, now, budget);
-        if access != Access::Write {
+        if !matches!(access, Access::Write | Access::Measure) {
             let what = if found.is_some() { Use::Hit } else { Use::Miss };
             if what == Use::Miss && access != Access::Inspect {
                 store.events.tell(Classes::MISS, "keymiss", db, key);

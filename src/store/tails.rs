@@ -10,7 +10,8 @@
 //!   be evicted.
 //!
 //! If values are large, a shard may have only a few keys, and its oldest one may be the one that is being written. Then a
-//! write evicts from the shard with the oldest key of all.
+//! write evicts from the shard with the oldest key of all. The LFU policies and `volatile-ttl` compare the next keys of all
+//! shards by their own measure instead.
 
 use std::cmp::Reverse;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};

@@ -6,7 +6,7 @@ use super::policy::Policy;
 
 impl Keyspace<'_> {
     /// Makes room before the first of several writes. Each has a size (key and value), and a number of bytes by which
-    /// its value may grow beyond that. If the policy may evict any key, each write makes its own room later, so a
+    /// its value may grow beyond that. If the policy may evict any key, room for the other writes is made later, so a
     /// transaction may write more than the limit in total; then only a write that can never fit is refused.
     ///
     /// # Errors

@@ -116,6 +116,25 @@ fn a_growing_key_outlasts_a_few_large_ones() {
     }
 }
 
+/// Previously, the shard with the oldest key was emptied, whatever the policy.
+#[test]
+fn the_policy_chooses_among_a_few_large_values() {
+    for policy in ["allkeys-lfu", "volatile-ttl"] {
+        let node = node(policy);
+        let (mut conn, value) = (node.conn(), vec![b'x'; 250_000]);
+        for key in (0..8).map(|number| format!("hot:{number}")) {
+            conn.args(&[b"SET", key.as_bytes(), &value, b"EX", b"100000"]);
+            pipeline(&mut conn, (0..1000).map(|_| request(&[b"STRLEN", key.as_bytes()])));
+        }
+        std::thread::sleep(Duration::from_millis(1100));
+        for key in (0..96).map(|number| format!("cold:{number}")) {
+            conn.args(&[b"SET", key.as_bytes(), &value, b"EX", b"1000"]);
+        }
+        // Keys are sampled, so one may be unlucky.
+        assert!(count(&mut conn, "hot", 8) >= 6, "{policy}");
+    }
+}
+
 /// Previously, a change of a collection counted as an overwrite, which is no use.
 #[test]
 fn s3fifo_keeps_collections_that_are_only_changed() {

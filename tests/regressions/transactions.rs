@@ -19,3 +19,17 @@ fn a_transaction_that_renames_across_slots_is_not_executed() {
         assert_eq!(conn.cmd(&format!("GET {}", keys[1])).text(), "value");
     }
 }
+
+/// Previously, EXEC counted a hit or a miss when it looked up by how much a value would grow.
+#[test]
+fn the_size_of_a_value_is_looked_up_without_a_hit_or_miss() {
+    let node = Server::node(&[]);
+    let mut conn = node.conn();
+    for line in
+        ["MULTI", "SETRANGE a 9 x", "EXEC", "MULTI", "SETBIT a 99 1", "EXEC", "MEMORY USAGE a"]
+    {
+        conn.cmd(line);
+    }
+    let info = conn.cmd("INFO stats").text();
+    assert!(info.contains("keyspace_hits:0\r") && info.contains("keyspace_misses:0\r"), "{info}");
+}

@@ -163,14 +163,17 @@ impl Keyspace<'_> {
         if crowded {
             shard.relieve(now, budget);
         }
-        let found = shard.find(hash, db, key, now, budget);
+        let mut found = shard.find(hash, db, key, now, budget);
+        let name = Name { hash, tag: shard.tags.of(db), key };
+        if !shard.upkeep.is_empty() {
+            found = found.and_then(|handle| shard.expire_before_change(name, handle, now, budget));
+        }
         if found.is_none() && !creates {
             return Ok(None);
         }
         if crowded && !shard.has_cell_for_collection() {
             return Err(Error::ShardFull);
         }
-        let name = Name { hash, tag: shard.tags.of(db), key };
         let Some(handle) = found else {
             let mut buffer = std::mem::take(&mut shard.buffer);
             buffer.clear();

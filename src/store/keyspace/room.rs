@@ -19,7 +19,8 @@ impl Keyspace<'_> {
     /// Evicts until a write of `bytes` bytes fits: first from the locked shards, then from all shards in turn, so that
     /// one large value does not empty its own shard. After the limit was lowered, it evicts more than the write needs,
     /// but not down to the limit: [`crate::store::Store::tick`] does that. Before that, it frees elements that were
-    /// removed from collections. With `noeviction`, it only frees these, and what has expired or was flushed.
+    /// removed from collections. With `noeviction`, it only frees these, and what has expired or was flushed. Within a script
+    /// or transaction, eviction is deferred: see [`Keyspace::defer_eviction`].
     ///
     /// # Errors
     /// Out of memory if they cannot fit, or the policy frees nothing; then nothing is evicted.
@@ -43,7 +44,7 @@ impl Keyspace<'_> {
         if !budget.could_hold(bytes) {
             return Err(Error::OutOfMemory);
         }
-        self.free_room(need)
+        self.defer(need, budget).unwrap_or_else(|| self.free_room(need))
     }
 
     /// Does the same as [`Keyspace::make_room`] for `need` bytes, which include what entries take beyond their content.
@@ -51,6 +52,11 @@ impl Keyspace<'_> {
     /// # Errors
     /// As [`Keyspace::make_room`].
     pub fn free_room(&mut self, need: usize) -> Result<(), Error> {
+        self.evict(need, need)
+    }
+
+    /// Evicts until `need` bytes fit, or until twice as much is freed as was or will be `written`.
+    pub(super) fn evict(&mut self, need: usize, written: usize) -> Result<(), Error> {
         let Some(store) = self.store else { return Ok(()) };
         let (budget, policy) = (&store.budget, store.budget.policy());
         let evicts = policy != Policy::NoEviction;
@@ -63,10 +69,14 @@ impl Keyspace<'_> {
         if !evicts || budget.has_much_garbage() {
             self.clean(need);
         }
-        let enough = 2 * need + if evicts { 0 } else { FREED_MIN };
+        let enough = 2 * written + if evicts { 0 } else { FREED_MIN };
         let (before, mut freed, home) = (budget.used(), 0, self.home());
         loop {
-            let mut more = self.evict_from(self.oldest_if_few(home), need);
+            let mut more = 0;
+            if budget.excess(need) > 0 && self.has_few(home) {
+                let first = self.first_of_all();
+                more = self.evict_from(first, need);
+            }
             if more == 0 {
                 let turns = [self.older_than(home), home, !home];
                 more = turns.into_iter().map(|shards| self.evict_from(shards, need)).sum();
@@ -154,11 +164,11 @@ impl Keyspace<'_> {
         freed
     }
 
-    /// Returns the shard with the oldest key, as a bit set, if one of `home` has few keys. See `tails.rs`.
-    fn oldest_if_few(&self, home: u32) -> u32 {
+    /// Returns whether one of the shards in `home` has few keys to evict. See `tails.rs`.
+    fn has_few(&self, home: u32) -> bool {
         let Some(store) = self.store.filter(|store| store.budget.policy() != Policy::NoEviction)
         else {
-            return 0;
+            return false;
         };
         let mut has_few = false;
         for index in indexes(home) {
@@ -168,7 +178,21 @@ impl Keyspace<'_> {
                 has_few = true;
             }
         }
-        if has_few { 1 << store.tails.oldest() } else { 0 }
+        has_few
+    }
+
+    /// Returns the shard, as a bit set, with the key that the policy evicts first of all.
+    fn first_of_all(&mut self) -> u32 {
+        let Some(store) = self.store else { return 0 };
+        let (budget, now) = (&store.budget, self.now);
+        if !budget.policy().is_lfu() && budget.policy() != Policy::VolatileTtl {
+            return 1 << store.tails.oldest();
+        }
+        let rank = |index: usize| match &mut self.guards[index] {
+            Some(shard) => Some((shard.next_rank(now, budget)?, index)),
+            None => Some((store.shards[index].try_lock()?.next_rank(now, budget)?, index)),
+        };
+        (0..SHARDS).filter_map(rank).min().map_or(0, |(_, index)| 1 << index)
     }
 
     /// Returns a random shard, as a bit set, if it has older keys than a random one of `home`. See `tails.rs`.

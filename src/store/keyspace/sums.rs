@@ -43,7 +43,8 @@ impl Keyspace<'_> {
     }
 
     /// Returns the counters of each database, without hidden keys. While a single database has keys, their number is
-    /// exact. Otherwise, the same part of each database is assumed to be hidden.
+    /// exact. Otherwise, the same part of each database is assumed to be hidden; the rest is rounded up, so that a small
+    /// database does not seem empty.
     pub fn shown_db_stats(&self) -> [DbStats; DATABASES] {
         let shown = self.store.and_then(|store| store.events.hidden.shown());
         self.db_stats_of(shown.as_deref())
@@ -54,7 +55,8 @@ impl Keyspace<'_> {
         self.each(|index, shard| {
             let all = shard.index.len() as u128;
             let counted = slots.map_or(all, |slots| shard.keys_of(index, slots) as u128);
-            let part = |count: u128| if counted == all { count } else { count * counted / all };
+            let part =
+                |count: u128| if counted == all { count } else { (count * counted).div_ceil(all) };
             for (total, db) in sum.iter_mut().zip(0..) {
                 let db = shard.db(db);
                 let expires = part(db.expires.into());

@@ -12,6 +12,8 @@ use crate::collections::{Collection, Due, Object};
 
 /// Number of hashes, and of fields of each, that [`Shard::clean`] looks at.
 const CLEANED_MAX: usize = 16;
+/// Maximum number of expired fields that a write removes from its hash.
+const EXPIRED_BEFORE_CHANGE_MAX: usize = 256;
 
 impl Shard {
     /// Changes a collection, and removes it if it is empty afterwards. Returns the result of `change`, which is `None`
@@ -187,26 +189,52 @@ impl Shard {
                 self.tidy_collection(name, handle, now, budget);
                 continue;
             }
-            let mut fields = 0;
-            let expired = found.and_then(|handle| {
-                self.alter(name, handle, false, now, budget, |object| match object {
-                    Object::Hash(hash) => {
-                        fields = hash.expire_due(now, most);
-                        Some((hash.as_ref().len(), Effect::of(fields > 0)))
-                    }
-                    _ => None,
-                })
-            });
-            self.stats.expired_fields += fields as u64;
-            match expired {
-                None => self.upkeep.set(name, None),
-                Some((left, _)) => {
-                    self.tell(Classes::HASH, "hexpired", tag, &key);
-                    if left == 0 {
-                        self.tell(Classes::GENERIC, "del", tag, &key);
-                    }
-                }
+            if !found.is_some_and(|handle| self.expire_fields(name, handle, now, most, budget)) {
+                self.upkeep.set(name, None);
             }
+        }
+        true
+    }
+
+    /// Removes expired fields before a hash is changed. Otherwise, they would vanish without a notification, and if there
+    /// are no others, the new fields would inherit the TTL of the key. Returns the entry of the key afterwards.
+    #[cold]
+    pub(in crate::store) fn expire_before_change(
+        &mut self,
+        name: Name<'_>,
+        handle: u32,
+        now: u64,
+        budget: &Budget,
+    ) -> Option<u32> {
+        let is_due = self.next_upkeep(handle).is_some_and(|due| due.is_expiry && due.at <= now);
+        if !is_due || !self.entries.arena.has_free_runs() {
+            return Some(handle);
+        }
+        self.by_nobody(|shard| {
+            shard.expire_fields(name, handle, now, EXPIRED_BEFORE_CHANGE_MAX, budget);
+        });
+        self.index.find(name.hash, |handle| self.entries.is(handle, name.tag, name.key))
+    }
+
+    /// Removes at most `most` expired fields, and the key with its last field. Returns false if the value is no hash.
+    fn expire_fields(
+        &mut self,
+        name: Name<'_>,
+        handle: u32,
+        now: u64,
+        most: usize,
+        budget: &Budget,
+    ) -> bool {
+        let expired = self.alter(name, handle, false, now, budget, |object| {
+            let Object::Hash(hash) = object else { return None };
+            let fields = hash.expire_due(now, most);
+            Some(((fields, hash.as_ref().len()), Effect::of(fields > 0)))
+        });
+        let Some(((fields, left), _)) = expired else { return false };
+        self.stats.expired_fields += fields as u64;
+        self.tell(Classes::HASH, "hexpired", name.tag, name.key);
+        if left == 0 {
+            self.tell(Classes::GENERIC, "del", name.tag, name.key);
         }
         true
     }

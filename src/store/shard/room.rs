@@ -20,6 +20,14 @@ impl Shard {
         self.find_dead(budget) || self.expire_one(now, PATIENCE * WHEEL_STEPS, budget)
     }
 
+    /// Returns the rank of the key that would be evicted next, under an LFU policy or `volatile-ttl`.
+    pub(in crate::store) fn next_rank(&mut self, now: u64, budget: &Budget) -> Option<u64> {
+        self.follow(budget.policy(), budget);
+        let Shard { entries, index, eviction, wheel, .. } = self;
+        let handle = eviction.victim(entries, index, wheel, now, budget)?;
+        Some(eviction.rank(entries, handle, now, budget))
+    }
+
     /// Removes a few entries if the arena is nearly full and the policy permits it, and compacts the others so that
     /// whole runs become free.
     #[cold]
