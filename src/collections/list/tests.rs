@@ -211,3 +211,19 @@ fn memory_is_near_that_of_the_elements() {
     let List::Big(big) = big else { panic!("packed") };
     assert!(big.heap_bytes() * 2 <= 100_000 * 35, "{}", big.heap_bytes());
 }
+
+/// Previously, an element of 900 bytes took a page of twice its size.
+#[test]
+fn large_elements_leave_no_pages_half_empty() {
+    for lens in [[600, 600], [900, 900], [1000, 1000], [1300, 1300], [10, 1790], [1000, 800]] {
+        for end in [End::Left, End::Right] {
+            let mut list = List::new();
+            for len in lens.repeat(500) {
+                list.push(end, [&vec![7; len][..]]);
+            }
+            let List::Big(big) = list else { panic!("packed") };
+            let (bytes, heap) = (500 * lens.iter().sum::<usize>(), big.heap_bytes());
+            assert!(heap < bytes + bytes / 3, "{lens:?}: {heap} for {bytes}");
+        }
+    }
+}

@@ -63,8 +63,15 @@ fn insert_in_page<L: Layout>(
             let mut page = Vec::new();
             // A page next to many full ones will soon be full as well.
             let full = (gap == 0 || gap == pages.len()) && *heap > 16 * L::PAGE;
+            // The page before it may have expected more than has fitted.
+            if let Some(Child { below: Below::Page(last), .. }) =
+                pages.get_mut(gap.saturating_sub(1)).filter(|_| full)
+            {
+                write(last, heap, pack::shrink);
+            }
+            let records = if full { (L::PAGE / size).max(1) } else { 1 };
             write(&mut page, heap, |page| {
-                pack::reserve(page, if full { L::PAGE } else { size });
+                pack::reserve(page, records * size);
                 L::insert(page, 0, record);
             });
             let key = L::key(&page);
