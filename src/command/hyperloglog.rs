@@ -56,7 +56,8 @@ pub(super) fn pfadd(
             let string = view.value.string()?;
             let (old, mut grows) = (sketch(&string)?, false);
             for mark in marks.clone() {
-                grows |= old.grows_by(mark)?;
+                // A sparse one is searched for each element, but it turns dense once some have been added.
+                grows = grows || old.grows_by(mark)?;
             }
             if !grows {
                 reply.int(0);
