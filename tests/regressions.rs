@@ -3,6 +3,7 @@
 mod busy_nodes;
 mod busy_scripts;
 mod channels;
+mod closing;
 mod fields;
 mod large_replies;
 mod n01;

@@ -23,6 +23,7 @@ pub(super) fn setname(
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
     cx.session.client.set_name(valid_name(args.at(2))?);
+    cx.session.keeps_names = true;
     reply.ok();
     Ok(())
 }
@@ -55,6 +56,7 @@ pub(super) fn setinfo(
         return Err(Error::from(text));
     };
     cx.session.client.set_library(is_name, value);
+    cx.session.keeps_names = true;
     reply.ok();
     Ok(())
 }

@@ -221,6 +221,7 @@ pub(super) fn hello(
     }
     if let Some(name) = name {
         cx.session.client.set_name(name);
+        cx.session.keeps_names = true;
     }
     cx.session.set_proto(proto);
     reply.proto = proto;

@@ -51,11 +51,7 @@ impl Coordinator {
         {
             return Some(call.turn_away(error));
         }
-        let ticket = Arc::<Ticket>::default();
         let held = args.payload_len() + Waits::KEY_BYTES * requests.len();
-        if found.row.group != Group::Stream {
-            call.server.block(&call.session.client, &ticket);
-        }
         let mut waiting = Waiting {
             router: self.router.clone(),
             found,
@@ -64,7 +60,7 @@ impl Coordinator {
             db: call.session.db(),
             caller: Caller::reserve(call, found.id, held, false),
             client: call.session.client.clone(),
-            ticket,
+            ticket: Arc::default(),
             ends_at: timeout.and_then(|timeout| Instant::now().checked_add(timeout)),
             tried: call.started,
         };
@@ -131,7 +127,7 @@ impl Waiting {
 
     /// Returns whether the client does not wait any more, so that nothing must be taken for it.
     fn is_over(&self) -> bool {
-        !self.ticket.is_waiting() || self.client.is_killed()
+        !self.ticket.is_waiting() || self.client.is_killed() || self.client.has_left()
     }
 
     /// Returns the node of a key.
@@ -158,8 +154,9 @@ impl Waiting {
             if let Some(reply) = reply {
                 return reply;
             }
-            if watched.is_empty() && self.is_of_streams() {
-                // Only now: whoever sees that the client is blocked expects it to get all entries that are added later.
+            if watched.is_empty() {
+                // Only now: whoever sees that the client is blocked expects it to get what is added later, and a client that
+                // has closed its side of the connection still gets what was there already.
                 self.router.server().block(&self.client, &self.ticket);
                 // Its connection continues to read, to notice when the client disconnects.
                 self.client.wake();
@@ -176,7 +173,7 @@ impl Waiting {
             match ended {
                 Ended::TryAgain => {}
                 Ended::Left => {
-                    self.client.kill();
+                    self.client.close_unanswered();
                     return Bytes::new();
                 }
                 ended => return nothing(self.caller.proto(), &ended),

@@ -298,7 +298,7 @@ impl Waiting {
             Ended::Served(mut served) => reply.append(&mut served),
             Ended::TimedOut | Ended::Unblocked { with_error: false } => reply.null_array(),
             Ended::Unblocked { with_error: true } => reply.error(&UNBLOCKED),
-            Ended::Left => self.client.kill(),
+            Ended::Left => self.client.close_unanswered(),
             Ended::TryAgain => {}
         }
         self.leave_queues();

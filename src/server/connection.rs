@@ -157,6 +157,9 @@ impl<S: Service> Connection<S> {
                 }
                 self.take_pushed();
                 let flushed = self.write(cx)?;
+                if self.input_ended && self.is_blocked() {
+                    self.abandon_wait();
+                }
                 let answered = self.replies.borrow().waiting() == 0;
                 let has_more = self.input.ahead() > 0 || self.wait;
                 let ends = self.session.closing || (self.input_ended && !has_more);
@@ -176,8 +179,6 @@ impl<S: Service> Connection<S> {
                     // Neither a slow monitor nor a client that waits because of CLIENT PAUSE may delay the shutdown.
                     let may_go = looks_on || (is_blocked && answered && flushed);
                     let left = may_go && self.worker.server.is_stopping();
-                    // Nobody waits for the reply any more.
-                    let left = left || (self.input_ended && is_blocked);
                     let is_over = left || (answered && flushed && ends);
                     if is_over && (left || !self.lingers(cx)) {
                         return Poll::Ready(Ok(()));
@@ -247,10 +248,11 @@ impl<S: Service> Connection<S> {
             let decoded = match self.decoder.decode(&bytes[at..], limits) {
                 Ok(Some(decoded)) => decoded,
                 Ok(None) => {
-                    let rest = (bytes.len() - at) as u64;
-                    self.session
-                        .client
-                        .check_request(rest, config.number(Id::ClientQueryBufferLimit));
+                    // A collection that moves here is a single request, however it was built.
+                    if !self.session.is_import {
+                        let limit = config.number(Id::ClientQueryBufferLimit);
+                        self.session.client.check_request((bytes.len() - at) as u64, limit);
+                    }
                     return BatchEnd::Input;
                 }
                 Err(error) => return BatchEnd::Error(error),

@@ -1,6 +1,7 @@
 //! The shared part of a connection's state: its data for CLIENT LIST, and means for other threads to reach it.
 
 mod line;
+mod names;
 mod unsent;
 
 use super::assignment::Assignment;
@@ -11,6 +12,7 @@ use super::ticket::Ticket;
 use crate::resp::Proto;
 use crate::stats::now_us;
 use crate::store::Watch;
+use names::Text;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU8, AtomicU16, AtomicU32, AtomicU64};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -68,6 +70,8 @@ pub struct Client {
     owed_since_ms: AtomicU64,
     /// In a box, since many connections have no names.
     text: Mutex<Option<Box<Text>>>,
+    /// The length of the names, in bytes, if they are long.
+    text_bytes: AtomicU32,
     /// Pushed data.
     mailbox: Mailbox,
     /// The size of the pushed data that the connection has taken since all of its output was sent, in bytes.
@@ -81,13 +85,6 @@ pub struct Client {
     postponed: AtomicBool,
     /// Its share of the memory of all clients.
     pub(crate) share: Share,
-}
-
-#[derive(Clone, Default)]
-struct Text {
-    name: String,
-    lib_name: String,
-    lib_ver: String,
 }
 
 impl Client {
@@ -122,6 +119,7 @@ impl Client {
             standing: Standing::default(),
             owed_since_ms: AtomicU64::new(0),
             text: Mutex::default(),
+            text_bytes: AtomicU32::new(0),
             mailbox: Mailbox::default(),
             taken: AtomicU64::new(0),
             ticket: Mutex::default(),
@@ -179,6 +177,14 @@ impl Client {
         self.killed.store(true, Relaxed);
         self.assignment.call();
         self.wake();
+    }
+
+    /// Closes the connection because a blocked request gets no reply. If the client has left, its connection is closing
+    /// already, but sends earlier replies first.
+    pub(crate) fn close_unanswered(&self) {
+        if !self.has_left() {
+            self.kill();
+        }
     }
 
     /// Closes the connection unless its client waits for a reply.
@@ -396,23 +402,6 @@ impl Client {
         self.command.store(id, Relaxed);
     }
 
-    /// Sets the connection's name. An empty one removes it.
-    pub fn set_name(&self, name: String) {
-        self.text().get_or_insert_default().name = name;
-    }
-
-    /// Returns the connection's name, empty if it has none.
-    pub fn name(&self) -> String {
-        self.text().as_ref().map(|text| text.name.clone()).unwrap_or_default()
-    }
-
-    /// Sets the name or the version of the client library.
-    pub fn set_library(&self, is_name: bool, value: String) {
-        let mut text = self.text();
-        let text = text.get_or_insert_default();
-        *(if is_name { &mut text.lib_name } else { &mut text.lib_ver }) = value;
-    }
-
     /// Sets whether it is exempt from eviction (`CLIENT NO-EVICT`).
     pub fn set_no_evict(&self, on: bool) {
         self.no_evict.store(on, Relaxed);
@@ -464,9 +453,5 @@ impl Client {
     /// Sets what tells whether a key that it watches has changed.
     pub(crate) fn set_watch(&self, watch: &Arc<Watch>) {
         *self.watch.lock().unwrap_or_else(PoisonError::into_inner) = Arc::downgrade(watch);
-    }
-
-    fn text(&self) -> MutexGuard<'_, Option<Box<Text>>> {
-        self.text.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

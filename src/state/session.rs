@@ -164,11 +164,12 @@ impl Session {
         self.watching.get_or_insert_default()
     }
 
-    /// Returns the memory of the names that it watches, tracks and has subscribed to, in bytes.
+    /// Returns the memory of its own names, and of those that it watches, tracks and has subscribed to, in bytes.
     pub(crate) fn names_memory(&self) -> usize {
         self.watching.as_ref().map_or(0, Watching::memory)
             + self.subscriptions.as_ref().map_or(0, |own| own.memory())
             + self.caching.as_ref().map_or(0, |caching| caching.memory())
+            + self.client.names_memory()
     }
 
     /// Turns CLIENT TRACKING off.

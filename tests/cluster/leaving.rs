@@ -226,3 +226,21 @@ fn keys_that_were_copied_before_the_drain_timeout_are_kept() {
     assert!(own < kept && kept < KEYS, "{kept} keys, {own} before\n{log}");
     assert!(log.contains("slots have moved to other nodes without their keys"), "{log}");
 }
+
+/// Previously, the next owner closed the connection at this key, again and again, and all keys were lost.
+#[test]
+fn a_collection_moves_although_it_is_larger_than_a_request_may_be() {
+    let mut cluster = Cluster::start(2);
+    let list = format!("{{{}}}:list", cluster.owned_keys("key", 10)[0][0]);
+    let mut conn = cluster.conn();
+    for _ in 0..10 {
+        let element: Vec<u8> = (0..500_000).map(|_| fastrand::u8(..)).collect();
+        conn.args(&[b"RPUSH", list.as_bytes(), &element]);
+    }
+    let (all, mut next) = (conn.cmd("DBSIZE"), cluster.nodes[1].server.conn());
+    assert_eq!(next.cmd("CONFIG SET client-query-buffer-limit 1mb").text(), "OK");
+    cluster.nodes[0].server.signal("TERM");
+    assert!(cluster.nodes[0].server.wait_exit(LEAVE).success());
+    cluster.wait_settled(1);
+    assert_eq!((conn.cmd("DBSIZE"), conn.cmd(&format!("LLEN {list}"))), (all, Value::Int(10)));
+}

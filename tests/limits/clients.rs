@@ -404,3 +404,27 @@ fn values_gathered_from_several_nodes_are_bounded() {
         assert_eq!(reply.items()[1].text(), sum, "{keys}");
     }
 }
+
+#[test]
+fn names_count_towards_the_memory_of_clients() {
+    on_both(&["--maxmemory-clients", "4mb"], |server| {
+        let name = vec![b'x'; 1 << 20];
+        let ways: [&[&[u8]]; 3] = [
+            &[b"CLIENT", b"SETNAME"],
+            &[b"CLIENT", b"SETINFO", b"LIB-NAME"],
+            &[b"HELLO", b"2", b"SETNAME"],
+        ];
+        for words in ways {
+            let mut conns: Vec<Conn> = (0..8).map(|_| server.conn()).collect();
+            for conn in &mut conns {
+                conn.send_raw(&request(&[words, &[&name[..]]].concat()));
+                conn.try_read(Duration::from_secs(10));
+            }
+            let is_open = |conn: &mut Conn| {
+                conn.send("PING");
+                conn.try_read(Duration::from_secs(10)).is_some()
+            };
+            assert!(conns.iter_mut().map(is_open).filter(|&open| open).count() <= 4);
+        }
+    });
+}

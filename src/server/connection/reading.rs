@@ -6,7 +6,7 @@
 //! into a [`Backlog`](crate::server::backlog::Backlog), until that is full; then the connection is closed.
 //!
 //! A blocked client may wait for a very long time, and disconnect. To notice that, its input is read ahead as well.
-//! When the input ends, its requests are dropped.
+//! When the input ends, its further requests are dropped.
 
 use super::Connection;
 use crate::server::dispatch::Service;
@@ -80,6 +80,14 @@ impl<S: Service> Connection<S> {
     #[inline]
     pub(super) fn is_blocked(&self) -> bool {
         self.wait && self.session.client.is_blocked()
+    }
+
+    /// Ends the wait of a blocked client whose input has ended, so that nothing more is popped for it. It may have closed
+    /// only its side of the connection, so it still gets the replies that are in flight.
+    #[cold]
+    pub(super) fn abandon_wait(&mut self) {
+        self.session.closing = true;
+        self.session.client.leave();
     }
 
     /// Returns where to read from next. `flushed` says whether all ready replies are written. Returns `None` if another

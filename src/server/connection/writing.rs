@@ -33,13 +33,30 @@ impl<S: Service> Connection<S> {
                 return Ok(false);
             }
         }
-        let flushed = self.try_write(cx)?;
+        let flushed = self.try_write(cx).or_else(|error| self.discard_replies(error))?;
         if self.owed || !flushed {
             let bytes = if flushed { 0 } else { self.replies.borrow().bytes() };
             self.note_owed(bytes);
             self.owed = !flushed;
         }
         Ok(flushed)
+    }
+
+    /// Handles a failed write. A client may send requests and close the connection without reading: as in Redis, those in
+    /// the read buffer are still executed.
+    #[cold]
+    fn discard_replies(&mut self, error: io::Error) -> io::Result<bool> {
+        let is_gone =
+            matches!(error.kind(), io::ErrorKind::BrokenPipe | io::ErrorKind::ConnectionReset);
+        let has_requests = !self.input.is_empty() && !self.session.closing;
+        // A coordinator has given its requests up.
+        if !is_gone || !has_requests || self.session.is_coordinator() {
+            return Err(error);
+        }
+        self.replies.borrow_mut().ready = Output::default();
+        self.input.drop_ahead();
+        self.input_ended = true;
+        Ok(true)
     }
 
     fn note_owed(&self, bytes: usize) {
