@@ -100,6 +100,11 @@ impl SlotTable {
         self.nodes.is_empty() && self.owner(0) == Owner::Unassigned
     }
 
+    /// Returns whether any slot is between two owners.
+    pub fn has_unassigned(&self) -> bool {
+        self.owners.contains(&UNASSIGNED)
+    }
+
     /// Converts a cluster's table for a coordinator, based on what this knows of the nodes, for example by
     /// [`super::Follower::is_down`] and [`super::Follower::route`].
     pub fn of(

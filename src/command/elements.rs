@@ -2,11 +2,17 @@
 
 use super::glob::Pattern;
 use super::options::REPEATED_BYTES_MAX;
+use crate::collections::buckets::Seed;
 use crate::resp::{Args, Error, Reply, parse_int};
 use std::collections::HashSet;
 
 /// Maximum number of random elements per request if they may repeat: the whole reply is built in memory.
 const REPEATED_MAX: i64 = 1 << 24;
+
+/// The bits of a cursor that are a position in a collection.
+const POSITION: u64 = u32::MAX as u64;
+/// The bits that identify the process. Cursors stay below 2^53, so that Lua and JavaScript can keep them as numbers.
+const PROCESS: u64 = ((1 << 53) - 1) & !POSITION;
 
 /// The error for the option `NOVALUES` of other commands than HSCAN.
 pub(super) const NOT_HASH: Error = Error::new("ERR NOVALUES option can only be used in HSCAN");
@@ -21,10 +27,13 @@ pub(super) struct Scan {
 }
 
 impl Scan {
-    /// Parses the cursor of a request.
+    /// Parses the cursor of a request, and returns its position. Each process has its own order of elements. So if the key
+    /// has moved here from another node, the scan starts again, and misses no element.
     pub(super) fn cursor(args: Args<'_>) -> Result<u64, Error> {
         let text = std::str::from_utf8(args.at(2)).ok();
-        text.and_then(|text| text.parse().ok()).ok_or(Error::new("ERR invalid cursor"))
+        let cursor = text.and_then(|text| text.parse::<u64>().ok());
+        let cursor = cursor.ok_or(Error::new("ERR invalid cursor"))?;
+        Ok(if cursor & !POSITION == process_mark() { cursor & POSITION } else { 0 })
     }
 
     /// Parses the options of a request. As in Redis, they are not checked if the key does not exist.
@@ -60,12 +69,18 @@ impl Scan {
         self.pattern.as_ref().is_none_or(|pattern| pattern.matches(name))
     }
 
-    /// Writes the next cursor, and the header of an array of `strings` elements.
+    /// Writes the cursor for the `next` position, and the header of an array of `strings` elements.
     pub(super) fn reply(reply: &mut Reply<'_>, next: u64, strings: usize) {
+        let cursor = if next == 0 { 0 } else { next | process_mark() };
         reply.array(2);
-        reply.bulk(itoa::Buffer::new().format(next).as_bytes());
+        reply.bulk(itoa::Buffer::new().format(cursor).as_bytes());
         reply.array(strings);
     }
+}
+
+/// Returns the bits by which this process recognizes its cursors.
+fn process_mark() -> u64 {
+    Seed::of_process().hash(b"cursor") & PROCESS
 }
 
 /// Parses the number of random elements, and whether they must be distinct.

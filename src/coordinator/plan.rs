@@ -10,7 +10,7 @@ pub(super) use walk::cursor;
 
 use super::merge::{Join, SECTIONS_OF_NODES, Shown};
 use crate::cluster::{SlotTable, slot_of};
-use crate::command::{Apart, Found, GlobPattern, Merge, slowlog_wanted};
+use crate::command::{Apart, Found, GlobPattern, Merge, Route, flag, slowlog_wanted};
 use crate::config::{self, PARAMS, Param, Scope};
 use crate::report::Form;
 use crate::resp::{Args, ArgsBuf, Error, Output};
@@ -231,6 +231,13 @@ pub(super) fn needs_all(merge: Merge, args: Args<'_>) -> bool {
         Merge::ConfigSet => args.from(2).step_by(2).any(is_of_nodes),
         _ => true,
     }
+}
+
+/// Returns whether a command lists or counts the keys of all nodes.
+pub(super) fn reads_all_keys(found: Found) -> bool {
+    use Merge::{Concat, RandomKey, Sum};
+    found.row.has(flag::READONLY)
+        && matches!(found.row.route, Route::Cursor | Route::AllNodes(Concat | Sum | RandomKey))
 }
 
 fn is_of_nodes(name: &[u8]) -> bool {

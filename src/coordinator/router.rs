@@ -241,6 +241,10 @@ impl Router {
         if all && self.waiting.has_any() || (any || needs_all) && table.is_awaited() {
             return Err(Stop::Wait);
         }
+        // No node shows the keys of a slot that is between two owners.
+        if all && plan::reads_all_keys(found) && table.has_unassigned() {
+            return Err(Stop::Wait);
+        }
         let planned = match found.row.route {
             Route::Local
             | Route::Coordinators(_)

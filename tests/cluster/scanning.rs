@@ -1,0 +1,64 @@
+//! Commands that list keys or elements while slots move.
+
+use super::harness::{AGREE, Cluster, is_settled, overview};
+use super::moving::LEAVE;
+use crate::util::{Conn, Value};
+use std::collections::HashSet;
+use std::time::Instant;
+
+const ELEMENTS: usize = 2000;
+
+/// Adds the next elements of a scan to `seen`, and returns the next cursor.
+fn step(conn: &mut Conn, scan: &str, cursor: &str, seen: &mut HashSet<String>) -> String {
+    let reply = conn.cmd(&format!("{scan} {cursor} COUNT {}", ELEMENTS / 2));
+    let found = reply.items()[1].items().iter().map(Value::text);
+    seen.extend(found.filter(|word| word.starts_with("element")));
+    reply.items()[0].text()
+}
+
+/// Previously, the new owner continued at the same position, but in its own order of the elements.
+#[test]
+fn a_scan_of_a_collection_misses_nothing_when_the_key_moves() {
+    let mut cluster = Cluster::start(1);
+    let mut conn = cluster.conn();
+    let mut scans = Vec::new();
+    for (add, scan, each) in
+        [("SADD", "SSCAN", "#"), ("HSET", "HSCAN", "# x"), ("ZADD", "ZSCAN", "1 #")]
+    {
+        let words = (0..ELEMENTS).map(|number| each.replace('#', &format!("element{number}")));
+        conn.cmd(&format!("{add} {scan} {}", words.collect::<Vec<_>>().join(" ")));
+        let (scan, mut seen) = (format!("{scan} {scan}"), HashSet::new());
+        let cursor = step(&mut conn, &scan, "0", &mut seen);
+        assert!((1..1 << 53).contains(&cursor.parse::<u64>().unwrap()), "{cursor}");
+        scans.push((scan, cursor, seen));
+    }
+    cluster.add_node();
+    cluster.wait_settled(2);
+    cluster.nodes[0].server.signal("TERM");
+    assert!(cluster.nodes[0].server.wait_exit(LEAVE).success());
+    cluster.wait_settled(1);
+    for (scan, mut cursor, mut seen) in scans {
+        while cursor != "0" {
+            cursor = step(&mut conn, &scan, &cursor, &mut seen);
+        }
+        assert_eq!(seen.len(), ELEMENTS, "{scan}");
+    }
+}
+
+/// Previously, the keys of slots that were between two owners were left out.
+#[test]
+fn all_keys_are_counted_while_slots_are_handed_over() {
+    let mut cluster = Cluster::start(1);
+    cluster.owned_keys("key", 20);
+    let mut conn = cluster.conn();
+    let all = conn.cmd("DBSIZE");
+    cluster.add_node();
+    let deadline = Instant::now() + AGREE;
+    while !is_settled(&overview(&mut conn), 2) {
+        assert!(Instant::now() < deadline, "slots do not move");
+        let counts = [(); 20].map(|()| conn.cmd("DBSIZE"));
+        // On a busy machine, the handover may take longer than requests wait, or begin while one is executed.
+        let is_wrong = |count: &&Value| matches!(count, Value::Int(_)) && **count != all;
+        assert!(counts.iter().filter(is_wrong).count() <= 1, "{counts:?} of {all:?}");
+    }
+}
