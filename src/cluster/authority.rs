@@ -386,12 +386,13 @@ impl<T: TableAuthority> Authority<T> {
         let is_joint = self.copied_ms.is_none_or(|since| now_ms >= since + STEP_MS)
             || !self.moves.is_copying(table, is_copied);
         let may_step = !is_new && is_joint && now_ms >= self.step_ms && self.releases.is_empty();
+        let may_step = may_step && (leaving.is_empty() || !self.expects_node(now_ms));
         let situation = Situation {
             table,
             epoch: self.decider.next_epoch(),
             lost: &lost,
             leaving: &leaving,
-            joining: if is_new { Vec::new() } else { self.joining(now_ms) },
+            joining: if is_new { Vec::new() } else { self.joining(now_ms, &leaving) },
             releases: &self.releases,
             step: if may_step { self.step_slots } else { 0 },
             moves: &self.moves,

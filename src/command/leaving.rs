@@ -139,7 +139,7 @@ impl Full {
         let (part, free) = (format_size(self.part), format_size(self.free));
         Error::from(format!(
             "ERR {address} would get keys of {part}, but has room for {free}, and evicts none: keys would be lost. Raise its \
-             maxmemory or add a node first; FORCE (--force) removes the node all the same"
+             maxmemory, or add a node and wait until it has its slots; FORCE (--force) removes the node all the same"
         ))
     }
 }

@@ -102,3 +102,19 @@ fn slots_move_to_a_node_that_cannot_evict_enough() {
     assert!(lost > 0, "{said}");
     wait_for("all others are there", AGREE, || conn.cmd("DBSIZE") == Value::Int(KEYS - lost));
 }
+
+/// Previously, the new node joined a second later, and the slots of the old one went to the other, which was full.
+#[test]
+fn a_node_may_stop_while_its_replacement_is_joining() {
+    let mut cluster = start("noeviction", 2);
+    let limits = ["--maxmemory", "4mb", "--maxmemory-policy", "noeviction"];
+    cluster.nodes.push(cluster.home.node(&[&cluster.authority().control], &limits));
+    let new = &cluster.nodes[2].id;
+    wait_for("the authority has heard the new node", AGREE, || {
+        cluster.authority().overview()["status"]["members"].to_string().contains(new)
+    });
+    cluster.nodes[0].server.signal("TERM");
+    assert!(cluster.nodes[0].server.wait_exit(AGREE).success());
+    cluster.wait_settled(2);
+    assert_eq!(cluster.conn().cmd("DBSIZE"), Value::Int(KEYS));
+}

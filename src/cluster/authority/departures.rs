@@ -1,6 +1,7 @@
 //! Determines which nodes hand over their slots because they want to leave, and when they may go.
 
 use super::super::message::Role;
+use super::super::rules::DEBOUNCE_MAX_MS;
 use super::super::table::NodeId;
 use super::{Authority, Peer, TableAuthority};
 
@@ -19,8 +20,17 @@ impl<T: TableAuthority> Authority<T> {
 
     /// Returns whether a node is about to join.
     fn is_any_waiting(&self, now_ms: u64) -> bool {
+        self.waiting_nodes(now_ms).next().is_some()
+    }
+
+    /// Returns whether a node that has just started will join in a moment. The slots of those that leave wait for it.
+    pub(super) fn expects_node(&self, now_ms: u64) -> bool {
+        self.waiting_nodes(now_ms).any(|peer| now_ms < peer.changed_ms + DEBOUNCE_MAX_MS)
+    }
+
+    fn waiting_nodes(&self, now_ms: u64) -> impl Iterator<Item = &Peer> {
         let table = self.decider.table();
-        self.peers.values().any(|peer| {
+        self.peers.values().filter(move |peer| {
             let is_node = peer.heartbeat.role == Role::Node && !peer.heartbeat.leaving;
             let is_new = is_node && table.number(peer.heartbeat.id).is_none();
             is_new && !peer.is_down(now_ms) && self.closed_port(peer).is_none()

@@ -11,8 +11,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 impl<T: TableAuthority> Authority<T> {
     /// Returns nodes that the table lacks, or whose entries have changed, once there have been no further changes for a
-    /// while.
-    pub(super) fn joining(&self, now_ms: u64) -> Vec<Member> {
+    /// while. While members are `leaving`, there is no delay: their keys might not fit into the others.
+    pub(super) fn joining(&self, now_ms: u64, leaving: &[NodeId]) -> Vec<Member> {
         let table = self.decider.table();
         let differs = |peer: &&Peer| {
             let Heartbeat { id, role, leaving, sweeping, incarnation, .. } = peer.heartbeat;
@@ -27,10 +27,11 @@ impl<T: TableAuthority> Authority<T> {
         let last = joining.iter().map(|peer| peer.changed_ms).max().unwrap_or(0);
         // The first table of a cluster is delayed, too, so that slots do not move right after clients have stored the
         // first keys.
+        let is_needed = leaving.iter().any(|&id| table.has_slots(id));
         let is_time = if table.members.is_empty() && self.expected > 0 {
             joining.len() >= self.expected
         } else {
-            now_ms >= (last + DEBOUNCE_MS).min(first + DEBOUNCE_MAX_MS)
+            is_needed || now_ms >= (last + DEBOUNCE_MS).min(first + DEBOUNCE_MAX_MS)
         };
         if !is_time {
             return Vec::new();

@@ -72,3 +72,19 @@ fn what_was_copied_for_a_member_that_leaves_again_does_not_count() {
     tester.beat_with(joined + 20, 3, |heartbeat| heartbeat.leaving = true);
     assert_eq!((tester.authority.copied_ms, tester.authority.releasing()), (None, 0));
 }
+
+/// Previously, all slots went to the other member, which had to evict keys, and half of its slots moved again.
+#[test]
+fn a_node_that_is_about_to_join_gets_the_slots_of_one_that_leaves() {
+    let mut tester = Tester::with_two();
+    tester.beat(BEGIN + 10, 3);
+    let epoch = tester.table().epoch;
+    tester.beat_with(BEGIN + 20, 2, |heartbeat| {
+        (heartbeat.leaving, heartbeat.epoch) = (true, epoch);
+        heartbeat.copied = Some(Box::default());
+    });
+    tester.write(BEGIN + 20);
+    let table = tester.table().clone();
+    let moves = tester.authority.moves.of(&table, id(2));
+    assert!(!moves.is_empty() && moves.iter().all(|planned| planned.to == id(3)), "{moves:?}");
+}
