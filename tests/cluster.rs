@@ -30,6 +30,7 @@ mod ports;
 mod queue_history;
 mod queues;
 mod rebalancing;
+mod replacing;
 mod scanning;
 mod scripts;
 mod usage;

@@ -1,8 +1,10 @@
 //! The driver of a coordinator: publishes what [`Follower`] knows to the workers. If the coordinator decides on the
-//! slot table, `coordinator/authority.rs` does that part. `coordinator/voting.rs` deals with the other voters.
+//! slot table, `coordinator/authority.rs` does that part. `coordinator/voting.rs` deals with the other voters,
+//! and `coordinator/stopping.rs` leaves them in order.
 
 mod authority;
 mod sightings;
+mod stopping;
 mod voting;
 
 use super::connections::{Channel, Connections, Event};

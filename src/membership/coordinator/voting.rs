@@ -1,19 +1,17 @@
-//! The part of a coordinator that belongs to the Raft group: founds the group, takes over after an election, replaces
-//! voters, and leaves in order.
+//! The part of a coordinator that belongs to the Raft group: founds the group, takes over after an election, and
+//! replaces voters.
 
 use super::super::connections::{Channel, Connections};
 use super::super::group::{Event, Group, Leader, Place};
 use super::super::journal::Journal;
-use super::super::tasks::sleep;
 use super::super::wire::{Answer, Frame, Origin, Request};
 use super::Driver;
 use super::authority::Decides;
 use crate::cluster::{
     Authority, Candidate, Decider, GroupAuthority, GroupStatus, NodeId, SILENT_MS, STEP_SLOTS,
-    Seat, TICK_MS, Table, TableAuthority, VOTERS, VoterId, VoterOrder, VoterStatus, VotersChange,
+    Seat, Table, TableAuthority, VOTERS, VoterId, VoterOrder, VoterStatus, VotersChange,
     next_change, now_ms,
 };
-use std::time::Duration;
 
 /// Interval between checks of the voters.
 const LOOK_MS: u64 = 200;
@@ -21,11 +19,6 @@ const LOOK_MS: u64 = 200;
 const FOUND_AGAIN_MS: u64 = 10_000;
 /// A single voter that has started less than this time ago waits for older leases to expire, like a single authority.
 const STARTING_MS: u64 = 5000;
-/// Maximum time for which a stopping voter waits until the others can decide without it.
-const LEAVE_MS: u64 = 2500;
-/// Time for a stopping leader to renew all leases. A heartbeat may wait up to two ticks until the next confirmation of
-/// the leadership begins.
-const RENEW_MS: u64 = 3 * TICK_MS;
 /// A voter that is to become the leader starts its election after the leader has been silent for this time.
 const QUIET_MS: u64 = 650;
 /// If it has not been elected after this time, the leader resumes.
@@ -248,7 +241,7 @@ impl<N: Connections> Driver<N> {
     }
 
     /// Returns the coordinators that are or can be voters, including this one.
-    fn candidates(&self, now: u64, seats: &[Seat]) -> Vec<Candidate> {
+    pub(super) fn candidates(&self, now: u64, seats: &[Seat]) -> Vec<Candidate> {
         let Some(voter) = self.group.as_ref().map(Group::voter) else { return Vec::new() };
         let voters: Vec<VoterId> = seats.iter().map(|seat| seat.id).collect();
         let mut candidates = self.sightings.candidates(now, voter.group, &voters);
@@ -302,7 +295,12 @@ impl<N: Connections> Driver<N> {
         let seats = self.sightings.locate(seats);
         let candidates = self.candidates(now, &seats);
         let Some(group) = &mut self.group else { return };
-        let wanted = next_change(group.voter().id, &seats, &candidates, &self.wishes);
+        let own = group.voter().id;
+        if !seats.iter().any(|seat| seat.id == own) {
+            // A leader that has removed itself steps down a moment later, and must not change anything until then.
+            return;
+        }
+        let wanted = next_change(own, &seats, &candidates, &self.wishes);
         let Some(change) = group.unfinished().or(wanted) else {
             return self.wishes.forget_done(&seats, &candidates);
         };
@@ -370,61 +368,6 @@ impl<N: Connections> Driver<N> {
         if quiet_ms >= PROMOTED_MS {
             tracing::warn!(member = %promotion.member, "the voter was not elected: this coordinator remains the leader");
             self.promotion = None;
-        }
-    }
-
-    /// Returns whether the other voters have a majority without this one.
-    fn others_suffice(&self) -> bool {
-        let Some(group) = &self.group else { return true };
-        if group.is_changing() {
-            return false;
-        }
-        let (own, Some(seats)) = (group.voter().id, group.seats()) else { return false };
-        let candidates = self.candidates(now_ms(), &seats);
-        let stays = |id: VoterId| {
-            let is_other = |one: &Candidate| one.id == id && one.is_up && !one.is_leaving;
-            id != own && candidates.iter().any(is_other)
-        };
-        let voters: Vec<VoterId> =
-            seats.iter().filter(|seat| seat.is_voter).map(|seat| seat.id).collect();
-        let staying = voters.iter().filter(|&&id| stays(id)).count();
-        let is_last = !candidates.iter().any(|one| stays(one.id));
-        !voters.contains(&own) || is_last || 2 * staying > voters.len()
-    }
-
-    /// Makes another voter the leader, if one is up.
-    async fn pass_leadership_on(&mut self) {
-        let seats = self.group.as_ref().and_then(Group::seats).unwrap_or_default();
-        let candidates = self.candidates(now_ms(), &seats);
-        let stays = |seat: &&Seat| {
-            let is_other = |one: &Candidate| one.id == seat.id && one.is_up && !one.is_leaving;
-            seat.is_voter && candidates.iter().any(is_other)
-        };
-        let Some(next) = seats.iter().find(stays) else { return };
-        self.wish(VoterOrder { promoted: Some(next.member), ..VoterOrder::default() });
-        while self.promotion.is_some() {
-            self.turn(sleep(Duration::from_millis(10))).await;
-        }
-    }
-
-    /// Waits until the others can decide without this coordinator. For this, the leader may have to remove it from the
-    /// voters. Then passes the leadership on, because an unprepared election may take longer than a lease lasts. If
-    /// nobody is elected, renews all leases before leaving.
-    pub(super) async fn leave_group(&mut self) {
-        self.is_leaving = true;
-        let began = now_ms();
-        let heartbeat = self.follower.leave(began);
-        self.send(heartbeat);
-        while now_ms() < began + LEAVE_MS && !self.others_suffice() {
-            self.turn(sleep(Duration::from_millis(20))).await;
-        }
-        self.pass_leadership_on().await;
-        if let Some(decides) = self.decides.as_mut().filter(|decides| decides.leader.is_some()) {
-            let (actions, until) = (decides.authority.renew(), now_ms() + RENEW_MS);
-            self.act(actions);
-            while now_ms() < until {
-                self.turn(sleep(Duration::from_millis(10))).await;
-            }
         }
     }
 

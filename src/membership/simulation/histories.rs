@@ -216,6 +216,31 @@ fn a_leader_that_leaves_in_order_is_not_missed() {
     assert_eq!(missed, [(0, 2); 20], "microseconds without service, and leaders");
 }
 
+/// Previously, each of them counted on the other, and the third one was left without a majority.
+#[test]
+fn the_last_voter_decides_after_two_were_shut_down_together() {
+    let dir = directory();
+    for seed in 0..36 {
+        let dir = dir.path().join(seed.to_string());
+        std::fs::create_dir_all(&dir).unwrap();
+        executor::begin(seed);
+        let world = World::start(dir, 2);
+        form(&world);
+        let (first, second) = [(0, 1), (1, 0), (0, 2), (2, 0), (1, 2), (2, 1)][seed as usize % 6];
+        let (leader, apart_ms) = (world.leader(), [0, 1, 50, 110, 400, 800][seed as usize / 6]);
+        world.stop((leader + first) % COORDINATORS);
+        executor::run(executor::now_us() + apart_ms * 1000);
+        world.stop((leader + second) % COORDINATORS);
+        executor::run(executor::now_us() + 8_000_000);
+        let is_served = world.audit.borrow().is_served();
+        executor::end();
+        assert!(
+            is_served,
+            "voter {second} was stopped {apart_ms} ms after {first}; 0 is the leader"
+        );
+    }
+}
+
 #[test]
 fn a_former_voter_that_is_added_again_does_not_depose_the_leader() {
     let dir = directory();

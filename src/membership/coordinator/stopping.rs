@@ -1,0 +1,79 @@
+//! A voter that is shut down stays until the others can decide without it, also if several are shut down together.
+
+use super::super::connections::Connections;
+use super::super::group::Group;
+use super::super::tasks::sleep;
+use super::Driver;
+use crate::cluster::{Candidate, Seat, TICK_MS, VoterId, VoterOrder, now_ms};
+use std::time::Duration;
+
+/// A stopping voter waits at least this long after it has told the others. So of two that stop together, at least one
+/// hears of the other, and does not count on it.
+const HEAR_MS: u64 = 100;
+/// Maximum time for which it waits until the others can decide without it.
+const LEAVE_MS: u64 = 2500;
+/// Interval between its checks of the voters meanwhile.
+const LOOK_MS: u64 = 20;
+/// Time for a stopping leader to renew all leases. A heartbeat may wait up to two ticks until the next confirmation of
+/// the leadership begins.
+const RENEW_MS: u64 = 3 * TICK_MS;
+
+impl<N: Connections> Driver<N> {
+    /// Waits until the others can decide without this coordinator. For this, the leader may have to remove it from the
+    /// voters. Then passes the leadership on, because an unprepared election may take longer than a lease lasts. If
+    /// nobody is elected, renews all leases before leaving.
+    pub(super) async fn leave_group(&mut self) {
+        self.is_leaving = true;
+        let began = now_ms();
+        let heartbeat = self.follower.leave(began);
+        self.send(heartbeat);
+        while now_ms() < began + HEAR_MS || now_ms() < began + LEAVE_MS && !self.others_suffice() {
+            // To replace several voters, a leader needs a step for each.
+            self.voters_ms = self.voters_ms.min(now_ms() + LOOK_MS);
+            self.turn(sleep(Duration::from_millis(LOOK_MS))).await;
+        }
+        self.pass_leadership_on().await;
+        if let Some(decides) = self.decides.as_mut().filter(|decides| decides.leader.is_some()) {
+            let (actions, until) = (decides.authority.renew(), now_ms() + RENEW_MS);
+            self.act(actions);
+            while now_ms() < until {
+                self.turn(sleep(Duration::from_millis(10))).await;
+            }
+        }
+    }
+
+    /// Returns whether the other voters have a majority without this one, or there is nobody to wait for.
+    fn others_suffice(&self) -> bool {
+        let Some(group) = &self.group else { return true };
+        let (now, own, Some(seats)) = (now_ms(), group.voter().id, group.seats()) else {
+            return false;
+        };
+        // Halfway through a change, decisions need a majority of the old voters, and one of the new.
+        if group.is_changing() || group.unfinished().is_some() {
+            return false;
+        }
+        let mut others = self.candidates(now, &seats);
+        others.retain(|one| one.id != own && !one.is_leaving);
+        let voters: Vec<VoterId> =
+            seats.iter().filter(|seat| seat.is_voter).map(|seat| seat.id).collect();
+        let staying = others.iter().filter(|one| one.is_up && voters.contains(&one.id)).count();
+        // A coordinator that has just started can become a voter in a moment.
+        let is_last = !others.iter().any(|one| self.sightings.is_up(now, one.member));
+        !voters.contains(&own) || is_last || 2 * staying > voters.len()
+    }
+
+    /// Makes another voter the leader, if one is up.
+    async fn pass_leadership_on(&mut self) {
+        let seats = self.group.as_ref().and_then(Group::seats).unwrap_or_default();
+        let candidates = self.candidates(now_ms(), &seats);
+        let stays = |seat: &&Seat| {
+            let is_other = |one: &Candidate| one.id == seat.id && one.is_up && !one.is_leaving;
+            seat.is_voter && candidates.iter().any(is_other)
+        };
+        let Some(next) = seats.iter().find(stays) else { return };
+        self.wish(VoterOrder { promoted: Some(next.member), ..VoterOrder::default() });
+        while self.promotion.is_some() {
+            self.turn(sleep(Duration::from_millis(10))).await;
+        }
+    }
+}
