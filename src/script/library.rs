@@ -104,7 +104,7 @@ pub type LibraryList = Arc<Vec<Arc<Library>>>;
 pub(super) const BYTES_MAX: usize = 64 << 20;
 /// The error for larger ones.
 pub(super) const TOO_LARGE: &str = "ERR the libraries are too large";
-/// Maximum number of removed libraries whose names are remembered.
+/// Maximum number of removed libraries whose names are remembered, unless one change removes more.
 const REMOVED_MAX: usize = 1_000;
 
 /// The state of a library, as servers send it to each other.
@@ -174,7 +174,9 @@ impl State {
         let bytes =
             |removed: &BTreeMap<String, u64>| removed.keys().map(String::len).sum::<usize>();
         while self.removed.len() > REMOVED_MAX || bytes(&self.removed) > BYTES_MAX {
-            let oldest = self.removed.iter().min_by_key(|(_, stamp)| **stamp);
+            // All libraries that this change removes are remembered, however many they are.
+            let earlier = self.removed.iter().filter(|(_, removed)| **removed != stamp);
+            let oldest = earlier.min_by_key(|(_, removed)| **removed);
             let Some(oldest) = oldest.map(|(name, _)| name.clone()) else { break };
             self.removed.remove(&oldest);
         }
@@ -314,15 +316,17 @@ impl Libraries {
         let mut state = self.state();
         let stays = |library: &&Arc<Library>| is_in(library, before) || !is_in(library, after);
         let mut next: Vec<_> = state.list.iter().filter(stays).cloned().collect();
+        let stamp = state.next_stamp();
         for library in before.iter().filter(|library| !is_in(library, after)) {
             let clashes = |other: &Arc<Library>| {
                 other.name == library.name || other.clashes(library).is_some()
             };
             if !next.iter().any(clashes) {
+                // Otherwise, a node that has accepted the change would pass it on to all others.
+                library.stamp.store(stamp, Relaxed);
                 next.push(library.clone());
             }
         }
-        let stamp = state.next_stamp();
         state.replace(next, stamp);
         self.changes.fetch_add(1, Relaxed);
     }

@@ -29,6 +29,36 @@ fn a_change_can_be_taken_back() {
     assert!(libraries.find(b"f").is_some() && libraries.find(b"h").is_none());
 }
 
+#[test]
+fn a_change_that_was_taken_back_is_reverted_where_it_was_accepted() {
+    let (coordinator, node) = (Libraries::default(), Libraries::default());
+    coordinator.add(vec![library("a", &["f"]), library("b", &["g"])], false, false).unwrap();
+    hear(&node, &coordinator);
+    let before = coordinator.all();
+    coordinator.add(vec![library("a", &["h"])], true, true).unwrap();
+    hear(&node, &coordinator);
+    coordinator.take_back(&before, &coordinator.all());
+    hear(&coordinator, &node);
+    hear(&node, &coordinator);
+    for libraries in [coordinator, node] {
+        assert_eq!(names(&libraries), ["a", "b"]);
+        assert!(libraries.find(b"f").is_some());
+    }
+}
+
+#[test]
+fn no_library_returns_after_many_were_flushed() {
+    let (flushed, other) = (Libraries::default(), Libraries::default());
+    for libraries in [&other, &flushed] {
+        let names = (0..REMOVED_MAX + 5).map(|number| format!("l{number}"));
+        libraries.add(names.map(|name| library(&name, &[&name])).collect(), false, false).unwrap();
+    }
+    flushed.compare(other.compare(0).1);
+    flushed.flush();
+    hear(&flushed, &other);
+    assert!(flushed.all().is_empty());
+}
+
 /// Applies the notices of `other` to `own`.
 fn hear(own: &Libraries, other: &Libraries) {
     for notice in own.news(other.notices()) {
