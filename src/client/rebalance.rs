@@ -158,7 +158,8 @@ fn movable(overview: &Overview) -> Result<&Status> {
         bail!("no slot can move: {reason}");
     }
     if nodes_of(status).next().is_none() {
-        if overview.nodes.is_empty() {
+        // The table keeps the last node after it has stopped.
+        if status.members.iter().all(|member| member.role != Role::Node) {
             bail!("the cluster has no nodes");
         }
         bail!(

@@ -40,7 +40,7 @@ const OOM_REPLIES: [&[u8]; 2] = [b"-OOM ", b"-EXECABORT Transaction discarded be
 /// Returns the error for a request that may have run in another database than its own.
 fn unselected() -> Error {
     let why = "the node was busy with a script and did not select the database";
-    Error::from(format!("ERR {why}; {MAY_HAVE_RUN}"))
+    Error::from(format!("ERR {why}, so another one may be affected; {MAY_HAVE_RUN}"))
 }
 
 /// Returns the error for a request whose reply was dropped.

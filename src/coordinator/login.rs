@@ -131,6 +131,9 @@ pub(super) async fn log_in(
                 Ok(()) => Ok(true),
                 Err(Refusal::Proof(text)) => bail!("it refuses this cluster's key: {text}"),
                 Err(Refusal::Challenge(text)) if is_mismatch(&text) => bail!("it answers: {text}"),
+                Err(Refusal::Challenge(text)) if text.starts_with("ERR max number of clients") => {
+                    bail!("it has too many connections, raise its maxclients: {text}")
+                }
                 Err(Refusal::Challenge(text)) => {
                     bail!("it is not the member that it is taken for: {text}")
                 }

@@ -41,17 +41,25 @@ pub(super) fn nodes(report: &Report, width: usize) -> Vec<Line> {
     };
     let (mut up, mut ops, mut latency) = (0, 0_u64, Latency::default());
     for node in &report.nodes {
-        if !node.answers() {
+        let without_figures = |state: String| {
             let mut cells: [String; 9] = std::array::from_fn(|_| "-".to_owned());
+            (cells[0], cells[1]) = (node.addr.clone(), state);
+            cells
+        };
+        if !node.answers() {
             let state = match node.down_s {
                 0 => "DOWN".to_owned(),
                 seconds => format!("DOWN {}", age(seconds)),
             };
-            (cells[0], cells[1]) = (node.addr.clone(), state);
-            table.add(Style::Bad, cells);
+            table.add(Style::Bad, without_figures(state));
             continue;
         }
         up += usize::from(node.up);
+        if node.up && node.cache == Cache::default() {
+            // It has sent no report, for example because it is busy with a script.
+            table.add(Style::Plain, without_figures("up".to_owned()));
+            continue;
+        }
         ops = ops.saturating_add(node.commands_per_s);
         latency.add(&node.latency);
         let (state, style) = match node.up {
