@@ -3,6 +3,8 @@
 use super::group::wait_voters;
 use super::harness::{AGREE, Cluster};
 use crate::util::Value;
+use std::process::Command;
+use std::time::Duration;
 
 /// Starts three voters, a node with keys, and further coordinators. Returns the leader, too.
 fn start(spares: usize) -> (Cluster, usize) {
@@ -21,7 +23,9 @@ fn start(spares: usize) -> (Cluster, usize) {
 fn stop_together(mut cluster: Cluster, stopped: &[usize], voters: usize) {
     let all = cluster.conn().cmd("DBSIZE");
     assert!(matches!(all, Value::Int(1..)));
-    stopped.iter().for_each(|&one| cluster.coordinators[one].server.signal("TERM"));
+    // With one command, so that they do not hear of each other before.
+    let pids = stopped.iter().map(|&one| cluster.coordinators[one].server.pid().to_string());
+    assert!(Command::new("kill").args(pids).status().unwrap().success());
     for &one in stopped {
         assert!(cluster.coordinators[one].server.wait_exit(AGREE).success());
     }
@@ -42,6 +46,6 @@ fn the_leader_and_a_follower_stop_together() {
 fn three_new_coordinators_take_over_from_all_voters() {
     let (cluster, _) = start(3);
     // Coordinators become voters only after a second. A busy machine may need all the time that the old ones wait.
-    std::thread::sleep(std::time::Duration::from_secs(1));
+    std::thread::sleep(Duration::from_secs(1));
     stop_together(cluster, &[0, 1, 2], 3);
 }

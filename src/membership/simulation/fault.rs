@@ -159,8 +159,15 @@ impl World {
             11 => freeze(node, us),
             12 | 13 => self.resize(node, 1 << executor::random(27..33)),
             14 => {
+                let process = self.process(coordinator);
                 self.stop(coordinator);
-                self.at(executor::now_us() + 3_500_000, move |world| world.begin(coordinator));
+                self.at(executor::now_us() + 3_500_000, move |world| {
+                    // It may have been frozen meanwhile. If it ended later, nobody would start it again.
+                    if world.process(coordinator) == process {
+                        world.kill(coordinator);
+                    }
+                    world.begin(coordinator);
+                });
             }
             15 => {
                 // A node is heard by the leader only, and then the leader ends.

@@ -184,9 +184,7 @@ fn coordinators_decide_as_one() {
     let begin = Instant::now();
     let mut tally = histories(from, count, None, World::plan);
     println!("{}, in {:.1} s", tally.line("all rules"), begin.elapsed().as_secs_f64());
-    if let Some((seed, wrong)) = tally.wrong.first() {
-        panic!("LARDER_GROUP_SEED={seed}: {wrong}");
-    }
+    assert_eq!(tally.wrong, [], "LARDER_GROUP_SEED runs one of them");
     assert!(tally.leaders as u64 > count, "leaders change");
 }
 
