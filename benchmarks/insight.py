@@ -129,7 +129,8 @@ def curve_loads(part):
     yield from store.hit_loads(part)
     with lzma.open(WEB) as file:
         ids = [key for (key,) in struct.iter_unpack(">I", file.read())]
-    yield "web12", store.MIB // 2, 1, ids[: len(ids) // part], lambda _: 128
+    # A node samples one key in 32, and needs a hundred reads of these for a curve.
+    yield "web12", store.MIB // 2, 1, ids[: len(ids) // min(part, 4)], lambda _: 128
 
 
 def write(folder, figures):
