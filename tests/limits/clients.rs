@@ -424,7 +424,11 @@ fn names_count_towards_the_memory_of_clients() {
                 conn.send("PING");
                 conn.try_read(Duration::from_secs(10)).is_some()
             };
-            assert!(conns.iter_mut().map(is_open).filter(|&open| open).count() <= 4);
+            // A name is counted a moment after the reply.
+            wait_for("clients are evicted", Duration::from_secs(10), || {
+                conns.retain_mut(is_open);
+                conns.len() <= 4
+            });
         }
     });
 }
