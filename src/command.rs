@@ -73,7 +73,7 @@ pub(crate) use scripts::{
     learn_script, may_write, script_keys, script_named, with_node, with_text,
 };
 pub(crate) use slowlog::wanted as slowlog_wanted;
-pub(crate) use streams::{awaited, group_name, settle, stream_id};
+pub(crate) use streams::{entry_after, group_name, settle, stream_id};
 pub use table::COMMANDS;
 
 #[cfg(test)]

@@ -4,6 +4,7 @@
 mod assignment;
 mod attend;
 mod awaited;
+mod blocking;
 mod changes;
 mod channels;
 mod claims;
@@ -27,6 +28,7 @@ mod watching;
 
 pub(crate) use attend::Attend;
 pub use awaited::Awaited;
+pub use blocking::{BlockingRequest, Layout};
 pub use changes::Changes;
 pub(crate) use changes::{Changed, Following, KEYS_MAX};
 pub use channels::{Channels, Subscriptions};

@@ -6,7 +6,8 @@ use super::options::key_count;
 use super::row::{Context, Waits};
 use super::zsets;
 use crate::collections::{End, double};
-use crate::resp::{Args, ArgsBuf, Error, Reply};
+use crate::resp::{Args, Error, Reply};
+use crate::state::{BlockingRequest, Layout};
 use std::time::Duration;
 
 /// Parses the timeout of a request in seconds; 0 means none.
@@ -30,30 +31,23 @@ fn last(args: Args<'_>) -> &[u8] {
 /// BLPOP and similar commands: keys, then the timeout.
 pub(super) fn wait_for_any(args: Args<'_>) -> Result<Option<Waits>, Error> {
     let timeout = timeout(last(args))?;
-    let request = |key| (key, ArgsBuf::build(&[args.at(0), key, last(args)]));
-    let keys = args.from(1).take(args.len() - 2).map(request);
-    let requests = keys.map(|(key, request)| (key.to_vec(), request)).collect();
-    Ok(Some(Waits { timeout, requests }))
+    let request = BlockingRequest::new(args.to_owned(), 1..args.len() - 1, Layout::Plain);
+    Ok(Some(Waits { timeout, request }))
 }
 
 /// BLMOVE and BRPOPLPUSH: they wait for the first key only. The command itself refuses an invalid timeout, since BLMOVE
 /// checks other arguments first.
 pub(super) fn wait_for_source(args: Args<'_>) -> Result<Option<Waits>, Error> {
-    let requests = vec![(args.at(1).to_vec(), args.to_owned())];
-    Ok(timeout(last(args)).ok().map(|timeout| Waits { timeout, requests }))
+    let request = BlockingRequest::new(args.to_owned(), 1..2, Layout::Plain);
+    Ok(timeout(last(args)).ok().map(|timeout| Waits { timeout, request }))
 }
 
 /// BLMPOP and BZMPOP: the timeout, then the number of keys and the keys.
 pub(super) fn wait_for_counted(args: Args<'_>) -> Result<Option<Waits>, Error> {
     let timeout = timeout(args.at(1))?;
-    let keys = key_count(args, 2)?;
-    let request = |key: &[u8]| {
-        let words: Vec<&[u8]> =
-            [args.at(0), args.at(1), b"1", key].into_iter().chain(args.from(3 + keys)).collect();
-        (key.to_vec(), ArgsBuf::build(&words))
-    };
-    let requests = args.from(3).take(keys).map(request).collect();
-    Ok(Some(Waits { timeout, requests }))
+    let keys = 3..3 + key_count(args, 2)?;
+    let request = BlockingRequest::new(args.to_owned(), keys, Layout::Counted);
+    Ok(Some(Waits { timeout, request }))
 }
 
 pub(super) fn blpop(

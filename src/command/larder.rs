@@ -57,7 +57,7 @@ pub(super) fn await_key(
     let mut keyspace = store.lock_keys(db, cx.keyspace.now, std::iter::once(key));
     let (waiters, clients) = (&cx.server.waiters, awaited.clients(&mut keyspace, key));
     let place = waiters.add(key, db, Need::Notice(awaited), Waiter::Notice(notice));
-    waiters.offer(key, &place, clients);
+    waiters.offer(&place, clients);
     reply.ok();
     Ok(())
 }

@@ -1,8 +1,8 @@
 //! A row of the command table: the specification of a command, and the functions that execute it.
 
-use crate::resp::{Args, ArgsBuf, Error, Proto, Reply};
+use crate::resp::{Args, Error, Proto, Reply};
 use crate::spec::Spec;
-use crate::state::{Server, Session};
+use crate::state::{BlockingRequest, Server, Session};
 use crate::store::{self, Keyspace, Value};
 use std::ops::Deref;
 use std::time::Duration;
@@ -97,13 +97,13 @@ pub type Check = fn(Args<'_>) -> Result<(), Error>;
 pub struct Waits {
     /// The timeout, if any.
     pub timeout: Option<Duration>,
-    /// The keys, each with the request reduced to this key.
-    pub requests: Vec<(Vec<u8>, ArgsBuf)>,
+    /// The request and the keys that it waits for.
+    pub request: BlockingRequest,
 }
 
 impl Waits {
     /// About how much memory a blocked request takes for each of its keys, in bytes.
-    pub const KEY_BYTES: usize = 600;
+    pub const KEY_BYTES: usize = 400;
 }
 
 /// Returns what a request blocks on, if it blocks, or the error if its timeout or number of keys is invalid.

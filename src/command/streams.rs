@@ -6,7 +6,7 @@ pub(super) mod info;
 pub(super) mod read;
 mod trimming;
 
-pub(crate) use read::{awaited, group_name, settle, stream_id};
+pub(crate) use read::{entry_after, group_name, settle, stream_id};
 
 use super::options::{int, key};
 use super::row::Context;

@@ -14,16 +14,17 @@ use super::merge::Join;
 use super::plan::{Part, Stop, one_slot};
 use super::reply::{elements, encode_error, is_busy, text};
 use super::router::Router;
-use super::watch::{POLL, Watched};
+use super::watch::{Blocked, POLL, Watched};
 use crate::cluster::slot_of;
-use crate::command::{Found, Group, Waits, awaited};
+use crate::command::{Found, Group, Waits, group_name};
 use crate::resp::{Args, ArgsBuf, Error, Output, Proto, Reply, is_nothing};
 use crate::server::{Call, Client, Outcome, sleep};
-use crate::state::{Awaited, Ended, Ticket};
+use crate::state::{Awaited, Ended};
 use crate::stats::Timestamp;
 use bytes::{Bytes, BytesMut};
 use std::rc::Rc;
 use std::sync::Arc;
+use std::task::{Context, Waker};
 use std::time::Instant;
 
 const UNBLOCKED: Error = Error::new("UNBLOCKED client unblocked via CLIENT UNBLOCK");
@@ -45,27 +46,35 @@ impl Coordinator {
         if !Self::is_in_turn(call, class) {
             return Some(Outcome::Wait);
         }
-        let Waits { timeout, requests } = waits;
-        if let Some(error) =
-            requests.iter().find_map(|(_, request)| one_slot(found, request.args()).err())
+        let Waits { timeout, request } = waits;
+        // With several keys to wait for, each attempt has only one of them.
+        if request.numbers().len() == 1
+            && let Err(error) = one_slot(found, request.args())
         {
             return Some(call.turn_away(error));
         }
-        let held = args.payload_len() + Waits::KEY_BYTES * requests.len();
+        let held = args.payload_len() + Waits::KEY_BYTES * request.numbers().len();
+        let awaited = match found.row.group {
+            Group::Stream => group_name(args).map(|name| Awaited::Group(name.into())),
+            group => Some(Awaited::Elements(group.kind())),
+        };
+        let (db, ticket) = (call.session.db(), Arc::default());
         let mut waiting = Waiting {
             router: self.router.clone(),
             found,
             class,
-            requests,
-            db: call.session.db(),
+            blocked: Rc::new(Blocked { request, db, awaited, ticket }),
             caller: Caller::reserve(call, found.id, held, false),
             client: call.session.client.clone(),
-            ticket: Arc::default(),
             ends_at: timeout.and_then(|timeout| Instant::now().checked_add(timeout)),
             tried: call.started,
         };
         // A method that takes `self` by value would keep two copies of it.
-        tokio::task::spawn_local(async move { waiting.finish().await });
+        let mut task = Box::pin(async move { waiting.finish().await });
+        // This sends the first request to a node. If that waited for the task's turn, later requests would overtake it.
+        if task.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending() {
+            tokio::task::spawn_local(task);
+        }
         Some(Outcome::UnderWay)
     }
 }
@@ -99,12 +108,9 @@ struct Waiting {
     found: Found,
     /// The class of the shared links that it uses.
     class: Class,
-    /// For each key, an equivalent request for this key alone.
-    requests: Vec<(Vec<u8>, ArgsBuf)>,
-    db: u8,
+    blocked: Rc<Blocked>,
     caller: Caller,
     client: Arc<Client>,
-    ticket: Arc<Ticket>,
     ends_at: Option<Instant>,
     /// When the last attempt ended.
     tried: Timestamp,
@@ -127,12 +133,12 @@ impl Waiting {
 
     /// Returns whether the client does not wait any more, so that nothing must be taken for it.
     fn is_over(&self) -> bool {
-        !self.ticket.is_waiting() || self.client.is_killed() || self.client.has_left()
+        !self.blocked.ticket.is_waiting() || self.client.is_killed() || self.client.has_left()
     }
 
-    /// Returns the node of a key.
-    fn node(&self, key: &[u8]) -> Result<usize, Stop> {
-        self.router.place(&self.router.routes(), slot_of(key))
+    /// Returns the node of the key with this number.
+    fn node(&self, key: usize) -> Result<usize, Stop> {
+        self.router.place(&self.router.routes(), slot_of(self.blocked.request.key(key)))
     }
 
     async fn reply(&mut self) -> Bytes {
@@ -157,7 +163,7 @@ impl Waiting {
             if watched.is_empty() {
                 // Only now: whoever sees that the client is blocked expects it to get what is added later, and a client that
                 // has closed its side of the connection still gets what was there already.
-                self.router.server().block(&self.client, &self.ticket);
+                self.router.server().block(&self.client, &self.blocked.ticket);
                 // Its connection continues to read, to notice when the client disconnects.
                 self.client.wake();
             }
@@ -166,7 +172,7 @@ impl Waiting {
             // The slot of a key has no owner at the moment, or the last id of a stream is not known yet.
             let polls = watched.iter().any(Option::is_none);
             let ended = tokio::select! {
-                ended = self.ticket.wait(left, async |time| sleep(time).await) => ended,
+                ended = self.blocked.ticket.wait(left, async |time| sleep(time).await) => ended,
                 () = self.router.table_changed() => continue,
                 () = async { Box::pin(sleep(POLL)).await }, if polls => continue,
             };
@@ -184,18 +190,13 @@ impl Waiting {
     /// Asks the nodes for a notification about each key, unless one in `before` is still to come. It calls the ticket.
     fn watch(&self, before: Vec<Option<Watched>>) -> Vec<Option<Watched>> {
         let mut before = before.into_iter();
-        let watch = |(key, request): &(Vec<u8>, ArgsBuf)| {
+        let watch = |key| {
             let before = before.next().flatten();
-            let watch = self.router.watch(slot_of(key))?;
-            before.filter(|before| before.renew(&watch)).or_else(|| {
-                let awaited = match self.found.row.group {
-                    Group::Stream => awaited(request.args())?,
-                    group => Awaited::Elements(group.kind()),
-                };
-                Some(watch.add((self.db, awaited, key), &self.ticket))
-            })
+            let watch = self.router.watch(slot_of(self.blocked.request.key(key)))?;
+            let add = || self.blocked.awaited_at(key).map(|_| watch.add(&self.blocked, key));
+            before.filter(|before| before.renew(&watch)).or_else(add)
         };
-        self.requests.iter().map(watch).collect()
+        self.blocked.request.numbers().map(watch).collect()
     }
 
     /// Tries the keys in order. `watched` is empty at the first attempt. Returns the reply, if there is one. A value of
@@ -203,17 +204,19 @@ impl Waiting {
     /// value, unless it is the target of BLMOVE. A node that is busy with a script is not an error later either.
     async fn pop(&self, watched: &[Option<Watched>]) -> Option<Bytes> {
         let has_waited = !watched.is_empty();
-        for (number, (key, request)) in self.requests.iter().enumerate() {
+        for number in self.blocked.request.numbers() {
             if self.is_over() {
                 return None;
             }
-            let node = match self.node(key) {
+            let node = match self.node(number) {
                 Ok(node) => node,
                 // The slot has no owner at the moment. The next table will name one.
                 Err(Stop::Wait) => continue,
                 Err(Stop::Fail(error)) => return Some(encode_error(&error)),
             };
             let notice = watched.get(number).and_then(Option::as_ref).filter(|one| one.is_ready());
+            let (key, request) =
+                (self.blocked.request.key(number), self.blocked.request.for_key(number));
             let mut encoded = BytesMut::new();
             ArgsBuf::build(&[b"MULTI"]).args().encode_into(&mut encoded);
             // Only then may -WRONGTYPE be about another key. TYPE counts as a hit or miss.
@@ -223,7 +226,7 @@ impl Waiting {
             }
             request.args().encode_into(&mut encoded);
             ArgsBuf::build(&[b"EXEC"]).args().encode_into(&mut encoded);
-            let mut part = Part::new(node, self.db, encoded);
+            let mut part = Part::new(node, self.blocked.db, encoded);
             part.preamble = if asks_type { 3 } else { 2 };
             let reply = self.router.ask(&self.caller, self.class, vec![part], Join::Whole).await;
             // If the transaction was refused, the reply is an error instead of an array.

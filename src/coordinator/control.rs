@@ -15,6 +15,7 @@ use super::reply::{MAY_HAVE_RUN, NodeReply};
 use super::settings::Settings;
 use crate::cluster::NodeId;
 use crate::config::Id;
+use crate::net::Stream;
 use crate::resp::{Error, Proto};
 use crate::server::{Server, sleep, sleep_to_multiple};
 use anyhow::{Context, Result, anyhow, bail};
@@ -181,10 +182,31 @@ impl Control {
         self.given_up(term).await
     }
 
+    /// Opens a further connection that needs no lease. A handshake that takes long is begun again, with twice the time:
+    /// this one connection may be stuck, or the node may be running a script.
+    ///
+    /// # Errors
+    ///
+    /// The node refuses the connection or the login.
+    pub(super) async fn connect_apart(&self) -> Result<Stream> {
+        let mut allowed = self.connect_max();
+        loop {
+            if let Some(stream) =
+                within(allowed, connect_control(self.node(), &self.settings)).await
+            {
+                let stream = stream?;
+                // Keep-alive probes are not sent while data is unacknowledged.
+                stream.set_unconfirmed_max(self.unconfirmed_max())?;
+                return Ok(stream);
+            }
+            allowed *= 2;
+        }
+    }
+
     /// Sends a request on a separate connection, so that it does not wait behind requests that are blocked by a script.
     pub(super) async fn ask(&self, proto: Proto, request: &[u8]) -> NodeReply {
         let asking = async {
-            let mut stream = connect_control(self.node(), &self.settings).await?;
+            let mut stream = self.connect_apart().await?;
             if proto == Proto::Resp3 {
                 exchange(&mut stream, &[vec![b"HELLO", b"3"]]).await?;
             }

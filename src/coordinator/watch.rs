@@ -5,13 +5,13 @@
 //! once for all clients that wait for the same.
 
 use super::control::Control;
-use super::handshake::connect_control;
 use super::polling;
 use super::reply::Replies;
+use crate::command::entry_after;
 use crate::net::Stream;
 use crate::resp::{ArgsBuf, parse_int};
 use crate::server::{sleep, sleep_until};
-use crate::state::{Awaited, Ticket};
+use crate::state::{Awaited, BlockingRequest, Ticket};
 use anyhow::{Result, anyhow};
 use bytes::BytesMut;
 use std::cell::{Cell, RefCell};
@@ -30,14 +30,40 @@ pub(super) const POLL: Duration = Duration::from_millis(50);
 /// Keys that clients wait for, each with the numbers of their requests.
 type Keys = BTreeMap<(Awaited, Vec<u8>), Vec<u64>>;
 
-/// A blocked client.
+/// A request that is blocked on keys.
+#[derive(Clone)]
+pub(super) struct Blocked {
+    pub(super) request: BlockingRequest,
+    pub(super) db: u8,
+    /// What it waits for, unless that depends on the key, as for XREAD.
+    pub(super) awaited: Option<Awaited>,
+    pub(super) ticket: Arc<Ticket>,
+}
+
+impl Blocked {
+    /// Returns what it waits for at a key, or `None` if the last id of this stream is not known yet.
+    pub(super) fn awaited_at(&self, key: usize) -> Option<Awaited> {
+        self.awaited.clone().or_else(|| entry_after(self.request.id(key)))
+    }
+}
+
+/// A client that is blocked on a key.
 struct Waiter {
-    ticket: Arc<Ticket>,
+    blocked: Rc<Blocked>,
+    /// The number of the key in its request.
+    key: u32,
     /// Whether it has been notified of an element.
     is_ready: bool,
-    db: u8,
-    awaited: Awaited,
-    key: Vec<u8>,
+}
+
+impl Waiter {
+    fn key(&self) -> &[u8] {
+        self.blocked.request.key(self.key as usize)
+    }
+
+    fn awaited(&self) -> Option<Awaited> {
+        self.blocked.awaited_at(self.key as usize)
+    }
 }
 
 /// The connection on which a node sends notifications about keys.
@@ -83,7 +109,7 @@ impl Watched {
         let mut waiting = watch.waiting.borrow_mut();
         let Some(waiter) = waiting.get_mut(&self.number) else { return false };
         if std::mem::take(&mut waiter.is_ready) {
-            self.forgo_unless_used(&waiter.key);
+            self.forgo_unless_used(waiter.key());
             drop(waiting);
             watch.request(self.number);
         }
@@ -108,8 +134,8 @@ impl Drop for Watched {
     fn drop(&mut self) {
         let watch = &self.watch;
         // If the entry is missing, the connection has broken.
-        if let Some(Waiter { key, .. }) = watch.waiting.borrow_mut().remove(&self.number) {
-            self.forgo_unless_used(&key);
+        if let Some(waiter) = watch.waiting.borrow_mut().remove(&self.number) {
+            self.forgo_unless_used(waiter.key());
         }
         // The connection may not be needed any more.
         watch.changed.notify_one();
@@ -139,16 +165,12 @@ impl Watch {
         self.changed.notify_one();
     }
 
-    /// Calls the ticket of a client when there may be an element in a key, and when the connection breaks.
-    pub(super) fn add(
-        self: &Rc<Self>,
-        (db, awaited, key): (u8, Awaited, &[u8]),
-        ticket: &Arc<Ticket>,
-    ) -> Watched {
+    /// Calls the ticket of a request when there may be an element in its key with this number, and when the connection
+    /// breaks.
+    pub(super) fn add(self: &Rc<Self>, blocked: &Rc<Blocked>, key: usize) -> Watched {
         let number = self.last.get() + 1;
         self.last.set(number);
-        let (ticket, key) = (ticket.clone(), key.to_vec());
-        let waiter = Waiter { ticket, is_ready: false, db, awaited, key };
+        let waiter = Waiter { blocked: blocked.clone(), key: key as u32, is_ready: false };
         self.waiting.borrow_mut().insert(number, waiter);
         if !self.is_running.replace(true) {
             tokio::task::spawn_local(self.clone().run());
@@ -168,8 +190,9 @@ impl Watch {
     /// Requests a notification, if the client is still waiting.
     fn register(&self, number: u64) {
         let waiting = self.waiting.borrow();
-        let Some(Waiter { db, awaited, key, .. }) = waiting.get(&number) else { return };
-        let (text, db) = (number.to_string(), db.to_string());
+        let Some(waiter) = waiting.get(&number) else { return };
+        let Some(awaited) = &waiter.awaited() else { return };
+        let (text, db, key) = (number.to_string(), waiter.blocked.db.to_string(), waiter.key());
         let send = |what: &[&[u8]]| {
             let first: &[&[u8]] = &[b"LARDER", b"AWAIT", text.as_bytes(), db.as_bytes()];
             self.send(Some(number), &[first, what].concat());
@@ -209,7 +232,7 @@ impl Watch {
             self.forget_requests();
             self.is_able.set(true);
             let waiting = std::mem::take(&mut *self.waiting.borrow_mut());
-            waiting.values().for_each(|waiter| waiter.ticket.call());
+            waiting.values().for_each(|waiter| waiter.blocked.ticket.call());
             sleep(PAUSE).await;
         }
         self.is_running.set(false);
@@ -232,7 +255,7 @@ impl Watch {
     }
 
     async fn talk(&self) -> Result<()> {
-        let mut stream = connect_control(self.control.node(), &self.control.settings).await?;
+        let mut stream = self.control.connect_apart().await?;
         let mut replies = Replies::default();
         while !self.is_over() {
             self.flush(&mut stream).await?;
@@ -278,7 +301,7 @@ impl Watch {
     fn wake(&self, number: u64) {
         if let Some(waiter) = self.waiting.borrow_mut().get_mut(&number) {
             waiter.is_ready = true;
-            waiter.ticket.call();
+            waiter.blocked.ticket.call();
         }
     }
 
@@ -286,7 +309,7 @@ impl Watch {
     /// something for, those first that have waited longest.
     async fn poll(&self) -> Result<()> {
         self.forget_requests();
-        let mut stream = connect_control(self.control.node(), &self.control.settings).await?;
+        let mut stream = self.control.connect_apart().await?;
         let mut replies = Replies::default();
         while !self.is_over() {
             let databases = self.keys();
@@ -322,8 +345,9 @@ impl Watch {
         let mut databases: BTreeMap<u8, Keys> = BTreeMap::new();
         let waiting = self.waiting.borrow();
         for (number, waiter) in waiting.iter().filter(|(_, waiter)| !waiter.is_ready) {
-            let keys = databases.entry(waiter.db).or_default();
-            keys.entry((waiter.awaited.clone(), waiter.key.clone())).or_default().push(*number);
+            let Some(awaited) = waiter.awaited() else { continue };
+            let keys = databases.entry(waiter.blocked.db).or_default();
+            keys.entry((awaited, waiter.key().to_vec())).or_default().push(*number);
         }
         databases
     }

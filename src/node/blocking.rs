@@ -6,12 +6,13 @@
 
 use super::member::{LeaseGuard, Member};
 use super::{Node, following};
-use crate::command::{Context, Found, Group, Waits, all, flag, group_name, settle};
+use crate::command::{Context, Found, Group, Waits, all, entry_after, flag, group_name, settle};
 use crate::resp::{Args, ArgsBuf, Error, Output, Proto, Reply, is_nothing};
-use crate::server::{Call, Client, Outcome, Replies, Server, Session, sleep};
-use crate::state::{Ended, Need, Place, Request, Ticket, Waiter};
+use crate::server::{Call, Outcome, Replies, Server, Session, sleep};
+use crate::state::{Awaited, Ended, Need, Place, Request, Waiter};
 use crate::stats::{Timestamp, WorkerStats};
 use crate::store::{Keyspace, Store};
+use std::borrow::Cow;
 use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::rc::{Rc, Weak};
@@ -46,12 +47,23 @@ fn is_by_group(found: Found) -> bool {
     found.row.group == Group::Stream && found.row.has(flag::WRITE)
 }
 
-/// Returns what a request waits for.
-fn need(found: Found, args: Args<'_>) -> Need {
-    match Some(args).filter(|_| is_by_group(found)).and_then(group_name) {
+/// Returns the command of a blocked request.
+fn command_of(blocked: &Request) -> Found {
+    &all()[usize::from(blocked.command)]
+}
+
+/// Adds a request to the queues of its keys, which must be locked. Returns its places.
+fn enqueue(server: &Server, blocked: &Arc<Request>, db: u8) -> Box<[Place]> {
+    let (found, request) = (command_of(blocked), &blocked.request);
+    let need = match Some(request.args()).filter(|_| is_by_group(found)).and_then(group_name) {
         Some(name) => Need::Group(name.into()),
         None => Need::Elements(found.row.group.kind()),
-    }
+    };
+    let add = |number| {
+        let waiter = Waiter::Request(blocked.clone(), number as u32);
+        server.waiters.add(request.key(number), db, need.clone(), waiter)
+    };
+    request.numbers().map(add).collect()
 }
 
 /// Retries a blocked request. If the key has a value of another type, the request stays blocked, except for XREADGROUP:
@@ -125,7 +137,7 @@ impl Node {
             Err(error) => Some(error),
         };
         let waits = found.row.run.wait.and_then(|wait| wait(args).ok()?);
-        let Some(Waits { timeout, requests }) = waits.filter(|_| reply.is_none()) else {
+        let Some(Waits { timeout, mut request }) = waits.filter(|_| reply.is_none()) else {
             drop(keyspace);
             return match reply {
                 Some(error) => call.refuse(error),
@@ -136,38 +148,27 @@ impl Node {
                 }),
             };
         };
-        let ticket = Arc::<Ticket>::default();
-        let mut keys = Vec::with_capacity(requests.len());
-        for (key, mut request) in requests {
-            if found.row.group == Group::Stream {
-                request = settle(&mut keyspace, request);
-            }
-            let need = need(found, request.args());
-            let (client, ticket) = (call.session.client.clone(), ticket.clone());
-            let request = Request { client, ticket, command: found.id, request, proto, reader };
-            let request = Waiter::Request(Arc::new(request));
-            let place = server.waiters.add(&key, db, need, request);
-            keys.push((key, place));
+        if found.row.group == Group::Stream {
+            request = settle(&mut keyspace, request);
         }
+        let (client, ticket) = (call.session.client.clone(), Arc::default());
+        let blocked =
+            Arc::new(Request { client, ticket, command: found.id, request, proto, reader });
+        let places = enqueue(server, &blocked, db);
         drop(keyspace);
         if let Some(member) = &self.member {
             member.forget_link(call.session.client.id);
         }
-        server.block(&call.session.client, &ticket);
-        let held = args.payload_len() + Waits::KEY_BYTES * keys.len();
+        server.block(&blocked.client, &blocked.ticket);
+        let held = args.payload_len() + Waits::KEY_BYTES * places.len();
         let waiting = Waiting {
             store: self.store.clone(),
             server: self.server.clone(),
             member: self.member.clone(),
             stats: call.stats.clone(),
-            client: call.session.client.clone(),
-            found,
-            args: args.to_owned(),
-            keys,
+            blocked,
+            places,
             db,
-            proto,
-            reader,
-            ticket,
             replies: Rc::downgrade(call.replies),
             is_internal: call.session.is_internal(),
             place: call.replies.borrow_mut().reserve(held, false),
@@ -178,6 +179,34 @@ impl Node {
         tokio::task::spawn_local(async move { waiting.finish().await });
         Outcome::UnderWay
     }
+}
+
+/// Returns what to execute for a blocked request after its key with this number was written, or `None` if that stream
+/// has nothing for it. Like a request that did not block, one for streams reads all that have something, except those
+/// that another worker has locked.
+fn reduce<'r>(
+    blocked: &'r Request,
+    written: usize,
+    need: &Need,
+    keyspace: &mut Keyspace<'_>,
+) -> Option<Cow<'r, ArgsBuf>> {
+    let request = &blocked.request;
+    if command_of(blocked).row.group != Group::Stream {
+        return Some(request.for_key(written));
+    }
+    let mut has_news = |&number: &usize| {
+        let awaited = match need {
+            Need::Group(name) => Some(Awaited::Group(name.clone())),
+            _ => entry_after(request.id(number)),
+        };
+        let key = request.key(number);
+        keyspace.try_include(key) && awaited.is_some_and(|one| one.clients(keyspace, key) > 0)
+    };
+    if !has_news(&written) {
+        return None;
+    }
+    let streams = request.numbers().filter(|number| *number == written || has_news(number));
+    Some(Cow::Owned(request.for_keys(&streams.collect::<Vec<_>>())))
 }
 
 /// Serves the requests that are blocked on keys which these commands have written, in order of arrival. The keys are
@@ -205,52 +234,58 @@ pub(super) fn serve<'r>(
     while let Some(key) = ready.pop_front() {
         let mut last = None;
         while let Some((place, waiter)) = server.waiters.next(&key, last.as_ref()) {
-            keyspace.db = place.db;
-            let elements = match &place.need {
+            keyspace.db = place.db();
+            let elements = match place.need() {
                 Need::Elements(kind) => keyspace.elements(&key, *kind),
                 Need::Notice(awaited) => awaited.clients(keyspace, &key),
-                Need::Group(_) => usize::MAX,
+                Need::Group(name) => Awaited::Group(name.clone()).clients(keyspace, &key),
             };
-            let waiter = match waiter {
-                Waiter::Request(request) if request.client.is_killed() => {
+            let (waiter, number) = match waiter {
+                Waiter::Request(request, _) if request.client.is_killed() => {
                     // Its connection is about to close, so an element would be lost.
                     last = Some(place);
                     continue;
                 }
-                Waiter::Request(request) if elements > 0 => request,
+                Waiter::Request(request, _) if !request.ticket.is_waiting() => {
+                    // It has ended, for instance at another key, but its task has not run yet.
+                    server.waiters.remove(&place);
+                    last = Some(place);
+                    continue;
+                }
+                Waiter::Request(request, number) if elements > 0 => (request, number as usize),
                 other => {
                     if matches!(other, Waiter::Notice(_)) {
-                        server.waiters.offer(&key, &place, elements);
+                        server.waiters.offer(&place, elements);
                     }
                     last = Some(place.behind_its_like());
                     continue;
                 }
             };
-            let (found, args) = (&all()[usize::from(waiter.command)], waiter.request.args());
+            let Some(reduced) = reduce(&waiter, number, place.need(), keyspace) else {
+                last = Some(place);
+                continue;
+            };
+            let (found, args) = (command_of(&waiter), reduced.args());
             // On a node of a cluster, all keys of a blocked request are in one slot, so the fence has admitted them.
             if !found.row.keys.positions(args).all(|at| keyspace.try_include(args.at(at))) {
                 // The requests behind it are served after its retry.
                 waiter.ticket.call();
                 break;
             }
-            let (request, mut is_in_vain) = ((found, args, waiter.proto), false);
+            let request = (found, args, waiter.proto);
             let served = waiter.ticket.serve(|| {
                 let reply = retry(server, session, keyspace, request, waiter.reader);
-                is_in_vain = reply.is_none();
-                if !is_in_vain {
-                    waiter.client.note_served();
-                }
-                reply
+                reply.inspect(|_| waiter.client.note_served())
             });
             if served {
-                server.waiters.remove(&key, &place);
+                server.waiters.remove(&place);
+            }
+            // Reading a stream adds nothing to the others.
+            if served && found.row.group != Group::Stream {
                 let others = found.row.keys.positions(args).map(|at| args.at(at));
                 ready.extend(others.filter(|other| **other != *key).map(<[u8]>::to_vec));
             }
-            // All consumers of a group wait for the same entries, so the others are skipped. Each XREAD may wait for
-            // different ones.
-            let is_over = is_in_vain && matches!(place.need, Need::Group(_));
-            last = Some(if is_over { place.behind_its_like() } else { place });
+            last = Some(place);
         }
     }
     keyspace.db = db;
@@ -262,16 +297,10 @@ struct Waiting {
     server: Arc<Server>,
     member: Option<Member>,
     stats: Arc<WorkerStats>,
-    client: Arc<Client>,
-    found: Found,
-    args: ArgsBuf,
-    /// The keys on which it is blocked, each with its place in the queue.
-    keys: Vec<(Vec<u8>, Place)>,
+    blocked: Arc<Request>,
+    /// Its places in the queues of its keys.
+    places: Box<[Place]>,
     db: u8,
-    proto: Proto,
-    /// The client's number in the store if the keys that the request reads are tracked.
-    reader: Option<u32>,
-    ticket: Arc<Ticket>,
     /// Whether the client is a coordinator of the cluster, which may use several slots together.
     is_internal: bool,
     /// Can no longer be upgraded when the connection is closed.
@@ -284,21 +313,22 @@ struct Waiting {
 
 impl Waiting {
     async fn finish(&self) {
+        let Request { client, ticket, command, request, proto, .. } = &*self.blocked;
         let ended = loop {
             let left = self.ends_at.map(|end| end.saturating_duration_since(Instant::now()));
-            match self.ticket.wait(left, async |time| sleep(time).await).await {
+            match ticket.wait(left, async |time| sleep(time).await).await {
                 Ended::TryAgain => self.try_again(),
                 ended => break ended,
             }
         };
         let is_served = matches!(ended, Ended::Served(_));
         let mut output = Output::default();
-        let reply = &mut Reply::new(&mut output, self.proto);
+        let reply = &mut Reply::new(&mut output, *proto);
         match ended {
             Ended::Served(mut served) => reply.append(&mut served),
             Ended::TimedOut | Ended::Unblocked { with_error: false } => reply.null_array(),
             Ended::Unblocked { with_error: true } => reply.error(&UNBLOCKED),
-            Ended::Left => self.client.close_unanswered(),
+            Ended::Left => client.close_unanswered(),
             Ended::TryAgain => {}
         }
         self.leave_queues();
@@ -306,7 +336,7 @@ impl Waiting {
             // It may have been told to retry without having done so. Requests behind it depend on this retry.
             self.try_again();
         }
-        self.client.wait_with(None);
+        client.wait_with(None);
         let reply = output.take();
         let error =
             reply.strip_prefix(b"-").and_then(|text| text.split(|&byte| byte == b' ').next());
@@ -314,10 +344,10 @@ impl Waiting {
             self.stats.error(&String::from_utf8_lossy(code));
         }
         // As in Redis, the time between the attempts does not count.
-        let ns = self.first_ns + self.ticket.spent_ns();
-        self.stats.executed(self.found.id, 1, ns, error.is_some().into());
+        let ns = self.first_ns + ticket.spent_ns();
+        self.stats.executed(*command, 1, ns, error.is_some().into());
         if self.server.may_be_slow(ns) {
-            self.server.note_slow(ns, self.found.id, self.args.args(), &self.client);
+            self.server.note_slow(ns, *command, request.args(), client);
         }
         output.extend_shared(&reply);
         if let Some(replies) = self.replies.upgrade() {
@@ -327,46 +357,46 @@ impl Waiting {
 
     /// Removes the request from the queues of its keys, if it is still there.
     fn leave_queues(&self) {
-        for (key, place) in &self.keys {
-            self.server.waiters.remove(key, place);
-        }
+        self.places.iter().for_each(|place| self.server.waiters.remove(place));
     }
 
     /// Returns whether the request needs more keys than those on which it is blocked.
     fn needs_others(&self) -> bool {
-        self.found.row.keys.positions(self.args.args()).count() > self.keys.len()
+        let keys = command_of(&self.blocked).row.keys;
+        keys.positions(self.blocked.request.args()).count() > self.places.len()
     }
 
     /// Locks all keys of the request and retries it, if it is still blocked. Then serves the requests behind it. If the
     /// node does not serve the keys any more, the reply is the error for that, such as MOVED.
     fn try_again(&self) {
-        let (args, row) = (self.args.args(), self.found.row);
+        let Request { client, ticket, request, proto, reader, .. } = &*self.blocked;
+        let (found, args) = (command_of(&self.blocked), request.args());
         let now = self.server.wall.ms(Timestamp::now());
-        let mut session = Session::new(self.client.clone(), &self.server);
+        let mut session = Session::new(client.clone(), &self.server);
         if self.is_internal {
             session.stand_in(true);
         }
         let mut guard = LeaseGuard::default();
         if let Some(member) = &self.member
-            && let Err(error) = member.pass(&mut guard, &session, self.found, args)
+            && let Err(error) = member.pass(&mut guard, &session, found, args)
         {
-            self.ticket.serve(|| Some(error_reply(&error, self.proto)));
+            ticket.serve(|| Some(error_reply(&error, *proto)));
             return;
         }
-        let keys = row.keys.positions(args).map(|at| args.at(at));
+        let keys = found.row.keys.positions(args).map(|at| args.at(at));
         let mut keyspace = self.store.lock_keys(self.db, now, keys);
-        let request = (self.found, args, self.proto);
-        if !self.client.is_killed() {
-            let is_served = self.ticket.serve(|| {
-                let reply = retry(&self.server, &mut session, &mut keyspace, request, self.reader);
-                reply.inspect(|_| self.client.note_served())
+        let request = (found, args, *proto);
+        if !client.is_killed() {
+            let is_served = ticket.serve(|| {
+                let reply = retry(&self.server, &mut session, &mut keyspace, request, *reader);
+                reply.inspect(|_| client.note_served())
             });
             if is_served {
                 // The next write must not leave its element to this request, which does not retry any more.
                 self.leave_queues();
             }
         }
-        let written = [(self.found, args)].into_iter();
+        let written = [(found, args)].into_iter();
         serve(&self.server, &mut session, &mut keyspace, written);
         self.server.tracking.tell_changes();
     }
@@ -377,38 +407,29 @@ mod tests {
     use super::*;
     use crate::command::{entries, lookup};
     use crate::config::Config;
-    use crate::server::Role;
+    use crate::server::{Client, Role};
     use crate::store::Policy;
 
-    /// Blocks a client on the first key of a request.
+    /// Blocks a client on the keys of a request.
     fn block(server: &Arc<Server>, words: &[&[u8]]) -> Waiting {
-        let (args, proto) = (ArgsBuf::build(words), Proto::Resp2);
+        let args = ArgsBuf::build(words);
         let found = lookup(args.args()).unwrap();
-        let client = server.clients.register(String::new(), String::new(), 0);
-        let ticket = Arc::<Ticket>::default();
-        let request = Waiter::Request(Arc::new(Request {
-            client: client.clone(),
-            ticket: ticket.clone(),
+        let blocked = Arc::new(Request {
+            client: server.clients.register(String::new(), String::new(), 0),
+            ticket: Arc::default(),
             command: found.id,
-            request: args.args().to_owned(),
-            proto,
+            request: found.row.run.wait.unwrap()(args.args()).unwrap().unwrap().request,
+            proto: Proto::Resp2,
             reader: None,
-        }));
-        let key = args.args().at(1).to_vec();
-        let place = server.waiters.add(&key, 0, need(found, args.args()), request);
+        });
         Waiting {
             store: server.store.clone().unwrap(),
             server: server.clone(),
             member: None,
             stats: server.stats.worker(0).clone(),
-            client,
-            found,
-            args,
-            keys: vec![(key, place)],
+            places: enqueue(server, &blocked, 0),
+            blocked,
             db: 0,
-            proto,
-            reader: None,
-            ticket,
             is_internal: false,
             replies: Weak::new(),
             place: 0,
@@ -446,7 +467,7 @@ mod tests {
         let moving = block(&server, &[b"BLMOVE", b"list", &target, b"LEFT", b"LEFT", b"0"]);
         let next = block(&server, &[b"BLPOP", &target, b"0"]);
         push(&server, b"list");
-        assert!(!moving.ticket.is_waiting() && !next.ticket.is_waiting());
+        assert!(!moving.blocked.ticket.is_waiting() && !next.blocked.ticket.is_waiting());
         let mut keyspace = store.lock_all(0, 0);
         assert!(!keyspace.contains(b"list") && !keyspace.contains(&target));
     }
@@ -463,10 +484,10 @@ mod tests {
             push(server, key);
         };
         push(&server, b"list");
-        assert!(first.ticket.is_waiting() && second.ticket.is_waiting());
+        assert!(first.blocked.ticket.is_waiting() && second.blocked.ticket.is_waiting());
         first.try_again();
-        assert!(!first.ticket.is_waiting() && second.ticket.is_waiting());
+        assert!(!first.blocked.ticket.is_waiting() && second.blocked.ticket.is_waiting());
         push(&server, b"list");
-        assert!(!second.ticket.is_waiting());
+        assert!(!second.blocked.ticket.is_waiting());
     }
 }

@@ -50,11 +50,11 @@ impl Listener for Teller {
         }
         let mut last = None;
         while let Some((place, waiter)) = self.waiters.next(key, last.as_ref()) {
-            if place.db == db && matches!(place.need, Need::Notice(Awaited::Group(_))) {
-                self.waiters.offer(key, &place, usize::MAX);
+            if place.db() == db && matches!(place.need(), Need::Notice(Awaited::Group(_))) {
+                self.waiters.offer(&place, usize::MAX);
             }
-            let is_lost = place.db == db && matches!(place.need, Need::Group(_));
-            if let Waiter::Request(request) = &waiter
+            let is_lost = place.db() == db && matches!(place.need(), Need::Group(_));
+            if let Waiter::Request(request, _) = &waiter
                 && is_lost
             {
                 request.ticket.call();

@@ -149,6 +149,7 @@ pub(crate) fn encode<'a>(out: &mut BytesMut, args: impl ExactSizeIterator<Item =
 }
 
 /// Arguments that own their bytes.
+#[derive(Clone)]
 pub struct ArgsBuf {
     buf: Bytes,
     ranges: Box<[(u32, u32)]>,

@@ -1,4 +1,4 @@
-//! What the blocked clients of coordinators wait for at a key.
+//! What blocked clients wait for at a key.
 
 use crate::collections::Kind;
 use crate::collections::stream::{Id, Stream};
@@ -8,7 +8,7 @@ use std::sync::Arc;
 /// Up to this many new entries of a consumer group are counted one by one. For more, the group's lag is used.
 const COUNTED_MAX: usize = 16;
 
-/// What a coordinator wants to be notified of.
+/// What a client waits for, or a coordinator wants to be notified of.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Awaited {
     /// Elements of a list or a sorted set. Each is for one client.

@@ -1,8 +1,8 @@
 //! Clients that are blocked on keys: those of this server, and those of coordinators.
 
-use super::{Awaited, Client, Ticket};
+use super::{Awaited, BlockingRequest, Client, Ticket};
 use crate::collections::Kind;
-use crate::resp::{ArgsBuf, Proto};
+use crate::resp::Proto;
 use crate::store::Store;
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::ops::Bound::Excluded;
@@ -22,8 +22,8 @@ const NEWCOMER: u64 = u64::MAX;
 /// A client that is blocked on a key.
 #[derive(Clone)]
 pub enum Waiter {
-    /// A client of this server.
-    Request(Arc<Request>),
+    /// A client of this server, and the number of the key in its request.
+    Request(Arc<Request>, u32),
     /// A client of a coordinator. The coordinator is notified when the key exists, and then requests it.
     Notice(Notice),
 }
@@ -44,7 +44,7 @@ impl Notice {
     }
 }
 
-/// A request that is blocked on a key.
+/// A request that is blocked on keys.
 pub struct Request {
     /// Its client.
     pub client: Arc<Client>,
@@ -52,8 +52,8 @@ pub struct Request {
     pub ticket: Arc<Ticket>,
     /// The id of its command.
     pub command: u16,
-    /// The request reduced to this key.
-    pub request: ArgsBuf,
+    /// Its arguments.
+    pub request: BlockingRequest,
     /// The protocol version of its reply.
     pub proto: Proto,
     /// The client's number in the store if the keys that the request reads are tracked.
@@ -71,14 +71,19 @@ pub enum Need {
     Group(Arc<[u8]>),
 }
 
+/// What clients wait for, and where. All who wait for the same share one.
+#[derive(PartialEq, Eq, PartialOrd, Ord, Debug)]
+struct Interest {
+    db: u8,
+    need: Need,
+    key: Box<[u8]>,
+}
+
 /// The place of a waiter in the queue of its key. If a write leaves nothing for one waiter, it leaves nothing for the
 /// others with the same database and need. So these are next to each other, in order of arrival.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Place {
-    /// The database of the key.
-    pub db: u8,
-    /// What the client waits for.
-    pub need: Need,
+    interest: Arc<Interest>,
     /// The number of a notice that is requested again, or [`NEWCOMER`]. Its client has had its turn, but somebody else
     /// has taken the element, so it goes before those that have not.
     turn: u64,
@@ -86,6 +91,20 @@ pub struct Place {
 }
 
 impl Place {
+    /// Returns the database of the key.
+    pub fn db(&self) -> u8 {
+        self.interest.db
+    }
+
+    /// Returns what the client waits for.
+    pub fn need(&self) -> &Need {
+        &self.interest.need
+    }
+
+    fn key(&self) -> &[u8] {
+        &self.interest.key
+    }
+
     /// Returns the first (0) or the last (`u64::MAX`) place with the same database and need.
     fn at_end(&self, end: u64) -> Self {
         Place { turn: end, arrival: end, ..self.clone() }
@@ -115,7 +134,7 @@ struct Offer {
 struct Queue {
     number: u64,
     /// Offers by database and need. An offer exists only while further clients wait for the same.
-    offers: BTreeMap<(u8, Need), Offer>,
+    offers: BTreeMap<Arc<Interest>, Offer>,
     /// Whether the key is in [`Queues::offered`].
     is_offered: bool,
 }
@@ -134,22 +153,22 @@ struct Queues {
     by_key: HashMap<Vec<u8>, Queue>,
     /// The waiters of all keys. A map for each key would take 0.6 KB for its first waiter.
     waiters: BTreeMap<PlaceIn, Waiter>,
-    /// The key and place of each notice, by the coordinator's connection and number.
-    notices: BTreeMap<(u64, u64), (Vec<u8>, Place)>,
+    /// The place of each notice, by the coordinator's connection and number.
+    notices: BTreeMap<(u64, u64), Place>,
     /// Keys with open offers, and when to offer their elements to others.
     offered: VecDeque<(Instant, Vec<u8>)>,
 }
 
 impl Queues {
-    fn remove(&mut self, key: &[u8], place: &Place) -> Option<Waiter> {
-        let queue = self.by_key.get_mut(key)?;
+    fn remove(&mut self, place: &Place) -> Option<Waiter> {
+        let queue = self.by_key.get_mut(place.key())?;
         let removed = self.waiters.remove(&(queue.number, Some(place.clone())))?;
         if self.waiters.range(all_in(queue.number)).next().is_none() {
-            self.by_key.remove(key);
+            self.by_key.remove(place.key());
         } else if !queue.offers.is_empty()
             && self.waiters.range(place.its_like(queue.number)).next().is_none()
         {
-            queue.offers.remove(&(place.db, place.need.clone()));
+            queue.offers.remove(&place.interest);
         }
         if let Waiter::Notice(notice) = &removed {
             self.notices.remove(&(notice.client.id, notice.number));
@@ -185,12 +204,16 @@ impl Waiters {
         }
         let mut queues = self.queues();
         queues.arrivals += 1;
-        let place = Place { db, need, turn, arrival: queues.arrivals };
-        if let Waiter::Notice(notice) = &waiter {
-            queues.notices.insert((notice.client.id, notice.number), (key.to_vec(), place.clone()));
-        }
+        let interest = Arc::new(Interest { db, need, key: key.into() });
+        let mut place = Place { interest, turn, arrival: queues.arrivals };
         let new = Queue { number: queues.arrivals, offers: BTreeMap::new(), is_offered: false };
         let queue = queues.by_key.entry(key.to_vec()).or_insert(new).number;
+        if let Some(((_, Some(other)), _)) = queues.waiters.range(place.its_like(queue)).next() {
+            place.interest = other.interest.clone();
+        }
+        if let Waiter::Notice(notice) = &waiter {
+            queues.notices.insert((notice.client.id, notice.number), place.clone());
+        }
         queues.waiters.insert((queue, Some(place.clone())), waiter);
         self.count.fetch_add(1, Relaxed);
         place
@@ -220,14 +243,13 @@ impl Waiters {
     pub fn call(&self) {
         let mut queues = self.queues();
         for waiter in queues.waiters.values() {
-            if let Waiter::Request(request) = waiter {
+            if let Waiter::Request(request, _) = waiter {
                 request.ticket.call();
             }
         }
-        let is_of_group = |place: &Place| matches!(place.need, Need::Notice(Awaited::Group(_)));
-        let groups = queues.notices.values().filter(|(_, place)| is_of_group(place));
-        let groups: Vec<_> = groups.cloned().collect();
-        let told = groups.iter().map(|(key, place)| queues.remove(key, place)).collect();
+        let is_of_group = |place: &&Place| matches!(place.need(), Need::Notice(Awaited::Group(_)));
+        let groups: Vec<_> = queues.notices.values().filter(is_of_group).cloned().collect();
+        let told = groups.iter().map(|place| queues.remove(place)).collect();
         drop(queues);
         self.tell(told);
     }
@@ -236,20 +258,19 @@ impl Waiters {
     /// element to one client, in order of arrival. An element that was offered before is not offered again, unless
     /// nobody has taken it (see [`Waiters::offer_again`]). With `usize::MAX` elements, all clients are notified. The caller
     /// must hold the lock of the key's shard.
-    pub fn offer(&self, key: &[u8], place: &Place, elements: usize) {
-        self.notify(key, place, elements, false);
+    pub fn offer(&self, place: &Place, elements: usize) {
+        self.notify(place, elements, false);
     }
 
-    fn notify(&self, key: &[u8], place: &Place, elements: usize, is_late: bool) {
-        let mut locked = self.queues();
+    fn notify(&self, place: &Place, elements: usize, is_late: bool) {
+        let (key, mut locked) = (place.key(), self.queues());
         let queues = &mut *locked;
         let Some(queue) = queues.by_key.get_mut(key) else { return };
-        let group = (place.db, place.need.clone());
         if elements == 0 {
-            queue.offers.remove(&group);
+            queue.offers.remove(&place.interest);
             return;
         }
-        let offer = queue.offers.entry(group.clone()).or_default();
+        let offer = queue.offers.entry(place.interest.clone()).or_default();
         if elements < offer.open {
             // The client that popped an element was most likely notified of it.
             *offer = Offer { open: elements, misses: 0 };
@@ -263,10 +284,10 @@ impl Waiters {
         let all = queues.waiters.range(place.its_like(queue.number));
         let places: Vec<Place> = all.filter_map(|((_, at), _)| at.clone()).take(count).collect();
         offer.open = elements.min(offer.open + places.len());
-        let told: Vec<_> = places.iter().map(|place| queues.remove(key, place)).collect();
+        let told: Vec<_> = places.iter().map(|place| queues.remove(place)).collect();
         // Without further waiters, there is nobody to offer the elements to later.
         if let Some(queue) = queues.by_key.get_mut(key)
-            && queue.offers.contains_key(&group)
+            && queue.offers.contains_key(&place.interest)
             && !std::mem::replace(&mut queue.is_offered, true)
         {
             queues.offered.push_back((Instant::now() + PATIENCE, key.to_vec()));
@@ -318,27 +339,27 @@ impl Waiters {
     fn offer_all(&self, store: &Store, now: u64, key: &[u8], is_late: bool) {
         let mut last = None;
         while let Some((place, _)) = self.next(key, last.as_ref()) {
-            if let Need::Notice(awaited) = &place.need {
-                let mut keyspace = store.lock_keys(place.db, now, std::iter::once(key));
-                self.notify(key, &place, awaited.clients(&mut keyspace, key), is_late);
+            if let Need::Notice(awaited) = place.need() {
+                let mut keyspace = store.lock_keys(place.db(), now, std::iter::once(key));
+                self.notify(&place, awaited.clients(&mut keyspace, key), is_late);
             }
             last = Some(place.behind_its_like());
         }
     }
 
-    /// Removes a waiter of a key, if it is still there.
-    pub fn remove(&self, key: &[u8], place: &Place) {
-        let removed = self.queues().remove(key, place);
+    /// Removes a waiter, if it is still there.
+    pub fn remove(&self, place: &Place) {
+        let removed = self.queues().remove(place);
         self.note_removed(removed.is_some());
     }
 
     /// Removes a coordinator's notice. Returns whether it was still there.
     fn remove_notice(&self, client: u64, number: u64) -> bool {
         let mut queues = self.queues();
-        let Some((key, place)) = queues.notices.get(&(client, number)).cloned() else {
+        let Some(place) = queues.notices.get(&(client, number)).cloned() else {
             return false;
         };
-        let is_removed = queues.remove(&key, &place).is_some();
+        let is_removed = queues.remove(&place).is_some();
         self.note_removed(is_removed);
         is_removed
     }
@@ -347,9 +368,9 @@ impl Waiters {
     pub fn remove_client(&self, client: u64) {
         let mut queues = self.queues();
         let its = queues.notices.range((client, 0)..=(client, u64::MAX));
-        let its: Vec<(Vec<u8>, Place)> = its.map(|(_, place)| place.clone()).collect();
-        for (key, place) in its {
-            self.note_removed(queues.remove(&key, &place).is_some());
+        let its: Vec<Place> = its.map(|(_, place)| place.clone()).collect();
+        for place in its {
+            self.note_removed(queues.remove(&place).is_some());
         }
     }
 

@@ -210,3 +210,23 @@ fn clients_of_a_redis_server_do_not_ask_one_by_one() {
     let tries = calls(&node, "blpop");
     assert!(tries < 150, "{tries}");
 }
+
+/// Previously, the first attempt of a blocking request was sent after requests that had arrived with it, but later.
+#[test]
+fn a_blocking_request_is_not_overtaken() {
+    let node = Server::node(&[]);
+    let coordinator = Server::coordinator(&[&node], &["--workers", "1"]);
+    let (mut first, mut second) = (coordinator.conn(), coordinator.conn());
+    // A coordinator may still read a connection that it has just served before all others, so allow some tries.
+    wait_for("the first client gets the element", LONG, || {
+        first.cmd("PING");
+        second.cmd("PING");
+        node.conn().cmd("RPUSH queue element");
+        coordinator.freeze();
+        first.send("BLPOP queue 0.05");
+        second.send("LPOP queue");
+        coordinator.thaw();
+        let (popped, left) = (first.read(), second.read());
+        matches!((popped, left), (Value::Array(_), Value::Null))
+    });
+}

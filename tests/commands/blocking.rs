@@ -42,7 +42,7 @@ fn are_counted(cx: &mut Cx) {
     shows(0);
 }
 
-/// The server keeps a request for each key, which counts towards the client.
+/// The server keeps a place in the queue of each key, which counts towards the client.
 fn many_keys(cx: &mut Cx) {
     if oracle() {
         return;
@@ -55,7 +55,7 @@ fn many_keys(cx: &mut Cx) {
     };
     wait_for("its memory is counted", Duration::from_secs(10), || {
         let list = cx.get("CLIENT LIST").text();
-        list.lines().any(|line| line.contains(" cmd=blpop ") && memory(line) > 500_000)
+        list.lines().any(|line| line.contains(" cmd=blpop ") && memory(line) > 300_000)
     });
     cx.int("RPUSH {p}999 a", 1);
     let got = waits.read();

@@ -2,11 +2,13 @@
 
 use super::blocking::begin;
 use super::{Cx, Role, SYNTAX, Value, WRONG_TYPE, array, bulk, bulks, cases, oracle, simple};
+use crate::util::{request, wait_for};
+use std::iter::repeat_n;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::time::{Duration, Instant};
 
-cases!(run_shared: in_order, errors, deliveries, waiting, waiting_in_groups, ends_of_waiting, nothing_is_lost);
+cases!(run_shared: in_order, errors, deliveries, waiting, waiting_in_groups, woken_by_several, woken_once, waiting_consumers, ends_of_waiting, nothing_is_lost);
 
 const NAMES: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
 const ALL: &str = "STREAMS {p}a {p}b {p}c {p}d {p}e {p}f";
@@ -187,6 +189,58 @@ fn waiting_in_groups(cx: &mut Cx) {
     std::thread::sleep(Duration::from_millis(200));
     NAMES.iter().for_each(|name| add(cx, name, "3-0"));
     nothing_is_pending(cx);
+}
+
+/// A client that continues with `$` for the streams that are not in the reply would miss their entries.
+fn woken_by_several(cx: &mut Cx) {
+    // A coordinator reads each stream when it is notified of it.
+    if cx.role != Role::Node {
+        return;
+    }
+    create_groups(cx);
+    let lines = [
+        format!("XREAD BLOCK 0 {ALL} $ $ $ $ $ $"),
+        format!("XREADGROUP GROUP g ann BLOCK 0 {ALL} > > > > > >"),
+    ];
+    let conns = lines.each_ref().map(|line| begin(cx, line));
+    cx.ok("MULTI");
+    for name in ["e", "b"] {
+        cx.expect(&format!("XADD {{p}}{name} 1-0 f v"), simple("QUEUED"));
+    }
+    cx.get("EXEC");
+    for (mut conn, line) in conns.into_iter().zip(lines) {
+        let reply = conn.read();
+        cx.check(reply == found(cx, &[("b", &["1-0"]), ("e", &["1-0"])]), &line, &reply);
+    }
+}
+
+/// The work must not grow with the square of the number of streams: that would take minutes.
+fn woken_once(cx: &mut Cx) {
+    const TIMES: usize = 30_000;
+    if cx.role != Role::Node {
+        return;
+    }
+    let (mut conn, key) = (cx.connect(), cx.key("{p}a"));
+    let id = conn.cmd("CLIENT ID").int();
+    let mut words: Vec<&[u8]> = vec![b"XREAD", b"BLOCK", b"0", b"STREAMS"];
+    words.extend(repeat_n(key.as_bytes(), TIMES).chain(repeat_n(&b"$"[..], TIMES)));
+    conn.send_raw(&request(&words));
+    let is_blocked = || cx.get(&format!("CLIENT LIST ID {id}")).text().contains("flags=b");
+    wait_for("it waits", Duration::from_secs(20), is_blocked);
+    add(cx, "a", "1-0");
+    let count = entries(&conn.read()).len();
+    cx.check(count == TIMES, "each stream is read", count);
+}
+
+/// A write that brings nothing for a blocked consumer must not create it again.
+fn waiting_consumers(cx: &mut Cx) {
+    cx.ok("XGROUP CREATE {p}a g $ MKSTREAM");
+    let mut conn = begin(cx, "XREADGROUP GROUP g ann BLOCK 0 STREAMS {p}a >");
+    cx.int("XGROUP DELCONSUMER {p}a g ann", 0);
+    cx.expect("XINFO CONSUMERS {p}a g", array([]));
+    add(cx, "a", "1-0");
+    let reply = conn.read();
+    cx.check(reply == found(cx, &[("a", &["1-0"])]), "it is still served", &reply);
 }
 
 fn ends_of_waiting(cx: &mut Cx) {

@@ -6,7 +6,7 @@ use super::groups::{change_group, no_group};
 use super::{ids, put_entries, put_entry};
 use crate::collections::stream::{Entry, Id, Stream};
 use crate::resp::{Args, ArgsBuf, Error, Proto, Reply};
-use crate::state::Awaited;
+use crate::state::{Awaited, BlockingRequest, Layout};
 use crate::store::Keyspace;
 use std::collections::HashMap;
 use std::time::Duration;
@@ -90,24 +90,24 @@ fn timeout(arg: &[u8], now: u64) -> Result<u64, Error> {
 }
 
 impl Reading<'_> {
-    /// Returns the streams, each with an equivalent request for this stream alone, without BLOCK.
-    fn requests(&self, name: &[u8]) -> Vec<(Vec<u8>, ArgsBuf)> {
-        let count = self.count.to_string();
-        let request = |&(key, start): &(&[u8], &[u8])| {
-            let mut words = vec![name];
-            if self.count != usize::MAX {
-                words.extend([&b"COUNT"[..], count.as_bytes()]);
-            }
-            if let Some((group, consumer)) = self.group {
-                words.extend([b"GROUP", group, consumer]);
-            }
-            if self.acknowledged {
-                words.push(b"NOACK");
-            }
-            words.extend([b"STREAMS", key, start]);
-            (key.to_vec(), ArgsBuf::build(&words))
-        };
-        self.streams.iter().map(request).collect()
+    /// Returns an equivalent request with BLOCK, in which no option is repeated.
+    fn request(&self, name: &[u8]) -> BlockingRequest {
+        let (block, count) = (self.block.unwrap_or(0).to_string(), self.count.to_string());
+        let mut words = vec![name, b"BLOCK", block.as_bytes()];
+        if self.count != usize::MAX {
+            words.extend([&b"COUNT"[..], count.as_bytes()]);
+        }
+        if let Some((group, consumer)) = self.group {
+            words.extend([b"GROUP", group, consumer]);
+        }
+        if self.acknowledged {
+            words.push(b"NOACK");
+        }
+        words.push(b"STREAMS");
+        let keys = words.len()..words.len() + self.streams.len();
+        words.extend(self.streams.iter().map(|&(key, _)| key));
+        words.extend(self.streams.iter().map(|&(_, id)| id));
+        BlockingRequest::new(ArgsBuf::build(&words), keys, Layout::Streams)
     }
 }
 
@@ -125,7 +125,7 @@ pub(in super::super) fn wait(args: Args<'_>) -> Result<Option<Waits>, Error> {
     };
     Ok(reading.block.map(|timeout| Waits {
         timeout: (timeout > 0).then(|| Duration::from_millis(timeout)),
-        requests: reading.requests(args.at(0)),
+        request: reading.request(args.at(0)),
     }))
 }
 
@@ -140,7 +140,9 @@ pub(in super::super) fn each(args: Args<'_>) -> Result<Vec<(Vec<u8>, ArgsBuf)>, 
     for (_, last) in reading.streams.iter().filter(|_| by_group) {
         history(last)?;
     }
-    Ok(reading.requests(args.at(0)))
+    let request = reading.request(args.at(0));
+    let part = |stream| (request.key(stream).to_vec(), request.for_keys(&[stream]));
+    Ok(request.numbers().map(part).collect())
 }
 
 /// Returns where XREADGROUP begins to read the history of a consumer, or `None` if it reads new entries. As in Redis,
@@ -174,28 +176,22 @@ pub(crate) fn stream_id(arg: &[u8]) -> Result<Id, Error> {
     ids::id(arg, 0)
 }
 
-/// Returns what the request for one stream waits for, or `None` if its id is `$` or invalid.
-pub(crate) fn awaited(args: Args<'_>) -> Option<Awaited> {
-    if let Some(name) = group_name(args) {
-        return Some(Awaited::Group(name.into()));
-    }
-    match args.at(args.len() - 1) {
-        b"+" => Some(Awaited::Entry(Id::ZERO)),
-        last => stream_id(last).ok().map(Awaited::Entry),
-    }
+/// Returns what XREAD waits for at a stream with this id, or `None` if it is `$` or invalid.
+pub(crate) fn entry_after(id: &[u8]) -> Option<Awaited> {
+    let id = if id == b"+" { Ok(Id::ZERO) } else { stream_id(id) };
+    id.ok().map(Awaited::Entry)
 }
 
-/// Replaces `$` in the request for one stream by the stream's current last id.
-pub(crate) fn settle(keyspace: &mut Keyspace<'_>, request: ArgsBuf) -> ArgsBuf {
-    let args = request.args();
-    let last = args.len() - 1;
-    if args.at(last) != b"$" {
-        return request;
-    }
-    let stream = keyspace.read::<Stream>(args.at(last - 1)).ok().flatten();
-    let id = stream.map_or(Id::ZERO, |stream| stream.log.last_id()).to_string();
-    let words: Vec<&[u8]> = args.from(0).take(last).chain([id.as_bytes()]).collect();
-    ArgsBuf::build(&words)
+/// Replaces each `$` in a request by the current last id of its stream.
+pub(crate) fn settle(keyspace: &mut Keyspace<'_>, request: BlockingRequest) -> BlockingRequest {
+    let last_id = |number| {
+        let stream = keyspace.read::<Stream>(request.key(number)).ok().flatten();
+        let id = stream.map_or(Id::ZERO, |stream| stream.log.last_id());
+        (number, id.to_string().into_bytes())
+    };
+    let open = request.numbers().filter(|&number| request.id(number) == b"$");
+    let ids: Vec<_> = open.map(last_id).collect();
+    if ids.is_empty() { request } else { request.with_ids(&ids) }
 }
 
 /// Starts a reply with entries by stream.

@@ -2,7 +2,8 @@
 
 use super::*;
 use crate::collections::{End, List};
-use crate::state::Clients;
+use crate::resp::ArgsBuf;
+use crate::state::{Clients, Layout};
 use crate::store::Policy;
 
 fn request(waiters: &Waiters, key: &[u8], db: u8, need: Need) -> Place {
@@ -10,11 +11,11 @@ fn request(waiters: &Waiters, key: &[u8], db: u8, need: Need) -> Place {
         client: Client::inner(0),
         ticket: Arc::default(),
         command: 0,
-        request: ArgsBuf::build(&[b"BLPOP", key, b"0"]),
+        request: BlockingRequest::new(ArgsBuf::build(&[b"BLPOP", key, b"0"]), 1..2, Layout::Plain),
         proto: Proto::Resp2,
         reader: None,
     };
-    waiters.add(key, db, need, Waiter::Request(Arc::new(request)))
+    waiters.add(key, db, need, Waiter::Request(Arc::new(request), 0))
 }
 
 fn places(waiters: &Waiters, key: &[u8]) -> Vec<Place> {
@@ -32,15 +33,16 @@ fn waiters_are_found_in_order() {
         needs.map(|(db, need)| request(&waiters, b"k", db, need));
     let all = [&first, &second, &first_group, &second_group, &other_db];
     assert!(places(&waiters, b"k").iter().eq(all));
+    assert!(Arc::ptr_eq(&first.interest, &second.interest));
     let behind = |place: &Place| waiters.next(b"k", Some(place)).map(|(place, _)| place);
     assert_eq!(behind(&first.behind_its_like()).as_ref(), Some(&first_group));
     assert_eq!(behind(&first_group.behind_its_like()).as_ref(), Some(&second_group));
-    waiters.remove(b"k", &second);
-    waiters.remove(b"k", &second);
+    waiters.remove(&second);
+    waiters.remove(&second);
     assert_eq!(behind(&first).as_ref(), Some(&first_group));
     for place in [first_group, second_group, first, other_db] {
         assert!(!waiters.is_empty());
-        waiters.remove(b"k", &place);
+        waiters.remove(&place);
     }
     assert!(waiters.is_empty() && waiters.keys().is_empty());
 }
@@ -64,7 +66,7 @@ impl Coordinators {
         let notice = Notice { client: self.clients[client].clone(), number };
         let need = Need::Notice(Awaited::Elements(Kind::List));
         let place = self.waiters.add(b"k", 0, need, Waiter::Notice(notice));
-        self.waiters.offer(b"k", &place, self.elements());
+        self.waiters.offer(&place, self.elements());
     }
 
     fn elements(&self) -> usize {
@@ -81,7 +83,7 @@ impl Coordinators {
         keyspace.update(b"k", change).unwrap();
         let elements = keyspace.elements(b"k", Kind::List);
         if let Some((place, _)) = self.waiters.next(b"k", None) {
-            self.waiters.offer(b"k", &place, elements);
+            self.waiters.offer(&place, elements);
         }
     }
 
@@ -99,7 +101,7 @@ impl Coordinators {
         let places = places(&self.waiters, b"k");
         let queues = self.waiters.queues();
         let number = |place: &Place| {
-            queues.notices.iter().find(|(_, (_, other))| other == place).map(|((_, n), _)| *n)
+            queues.notices.iter().find(|(_, other)| *other == place).map(|((_, n), _)| *n)
         };
         places.iter().filter_map(number).collect()
     }
