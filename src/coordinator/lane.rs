@@ -218,6 +218,14 @@ impl Line {
                 // The client may have disconnected.
                 Ok(reply) => drop(answer.send(Ok(reply))),
                 Err(error) => {
+                    // The request may still be on its way. A new connection makes the node close this one unread.
+                    let again =
+                        within(control.connect_max(), connect(&opening, control.up(), || epoch));
+                    tokio::select! {
+                        biased;
+                        _ = control.given_up(backend.term) => {}
+                        _ = again => {}
+                    }
                     let text = format!("ERR the node {} {error}; {MAY_HAVE_RUN}", control.addr);
                     answer.send(Err(Error::from(text))).ok();
                     return true;

@@ -16,7 +16,7 @@
 
 use super::control::Control;
 use super::gather::Sink;
-use super::handshake::{connect_control, exchange};
+use super::handshake::exchange;
 use super::link::Class;
 use super::plan::Part;
 use super::reply::{is_busy, text};
@@ -356,7 +356,7 @@ impl Line {
     }
 
     async fn talk(&self) -> Result<()> {
-        let mut stream = connect_control(self.control.node(), &self.control.settings).await?;
+        let mut stream = self.control.connect_apart().await?;
         let hello = exchange(&mut stream, &[vec![b"HELLO", b"3"]]).await?.swap_remove(0);
         if hello.starts_with(b"-") {
             // Messages could not be distinguished from replies.

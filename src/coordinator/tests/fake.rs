@@ -78,6 +78,8 @@ pub(super) struct Fake {
     pub(super) holds_keys: AtomicBool,
     /// Closes each new connection immediately.
     pub(super) refuses: AtomicBool,
+    /// Accepts the next connection, but never reads from it.
+    pub(super) ignores_next: AtomicBool,
 }
 
 impl Fake {
@@ -94,11 +96,15 @@ impl Fake {
             holds_introductions: AtomicBool::new(false),
             holds_keys: AtomicBool::new(false),
             refuses: AtomicBool::new(false),
+            ignores_next: AtomicBool::new(false),
         });
         let node = fake.clone();
         spawn(move || {
+            let mut ignored = Vec::new();
             for stream in listener.incoming().map(Result::unwrap) {
-                if !node.refuses.load(SeqCst) {
+                if node.ignores_next.swap(false, SeqCst) {
+                    ignored.push(stream);
+                } else if !node.refuses.load(SeqCst) {
                     let (node, link) = (node.clone(), Arc::new(Link::default()));
                     *link.stream.lock().unwrap() = Some(stream.try_clone().unwrap());
                     node.links.lock().unwrap().push(link.clone());

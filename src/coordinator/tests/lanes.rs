@@ -101,6 +101,41 @@ fn watched_keys_count_as_changed_when_the_connection_has_broken() {
     assert_eq!([client.reply(), client.reply(), client.reply()], ["+OK", "+QUEUED", "*-1"]);
 }
 
+/// Otherwise, a transaction that has failed could still arrive, and overwrite later writes.
+#[test]
+fn a_broken_connection_is_closed_at_the_node_by_a_new_one() {
+    let bench = Bench::with_members(1, 1);
+    bench.allow(Duration::from_secs(20));
+    let (mut client, fake) = (bench.client(), &bench.fakes[0]);
+    for line in ["WATCH k", "MULTI", "KEYS *"] {
+        assert!(client.ask(line).starts_with('+'), "{line}");
+    }
+    let link = link_with(fake, "WATCH k");
+    let name = |link: &Link| {
+        let opening = link.log().into_iter().find(|line| line.starts_with("LARDER LINK"))?;
+        opening.split(' ').nth(3).map(str::to_owned)
+    };
+    fake.holds_keys.store(true, SeqCst);
+    fake.holds_openings.store(true, SeqCst);
+    client.send(&["EXEC"]);
+    link.place_of("KEYS *");
+    link.cut();
+    let is_next = |other: &Arc<Link>| !Arc::ptr_eq(other, &link) && name(other) == name(&link);
+    wait_for("a new connection with this name", || fake.links().iter().any(is_next));
+    fake.holds_openings.store(false, SeqCst);
+    fake.holds_keys.store(false, SeqCst);
+    assert!(client.reply().contains("may or may not have run"));
+}
+
+#[test]
+fn a_connection_for_subscriptions_that_is_stuck_is_opened_again() {
+    let bench = Bench::with_members(1, 1);
+    let mut client = bench.client();
+    assert_eq!(client.ask("SET k 1"), "+OK");
+    bench.fakes[0].ignores_next.store(true, SeqCst);
+    assert!(client.ask("SUBSCRIBE k").contains("subscribe"));
+}
+
 #[test]
 fn watch_and_subscribe_wait_for_the_owner_of_a_slot() {
     for line in ["WATCH k", "SUBSCRIBE k", "SSUBSCRIBE k"] {
