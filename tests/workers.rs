@@ -284,3 +284,37 @@ fn requests_behind_a_blocking_command_are_answered_after_it() {
     assert_eq!(held.read(), Value::Simple("PONG".to_owned()));
     assert_eq!(held.cmd("PING"), Value::Simple("PONG".to_owned()));
 }
+
+/// Previously, a subscriber on another worker could read a key that the script had not written yet.
+#[test]
+fn a_subscriber_sees_all_of_the_script_whose_message_it_gets() {
+    for (events, channel, first) in
+        [("", "news", "'publish', 'news', 1"), ("E$", "__keyevent@0__:incrby", "'incr', KEYS[1]")]
+    {
+        let server = Server::node(&["--workers", "2", "--notify-keyspace-events", events]);
+        let mut writer = server.conn();
+        // From now on, new connections are distributed over both workers.
+        writer.cmd("DEBUG MOVE-CLIENTS");
+        let script =
+            format!("redis.call({first}) for _ = 1, 1e6 do end redis.call('set', KEYS[2], 'new')");
+        let keys = || (0..10).map(|round| format!("key:{round}"));
+        std::thread::scope(|scope| {
+            for _ in 0..2 {
+                let (mut subscriber, mut readers) = (server.conn(), [server.conn(), server.conn()]);
+                subscriber.cmd(&format!("SUBSCRIBE {channel}"));
+                scope.spawn(move || {
+                    for (round, key) in keys().enumerate() {
+                        subscriber.read();
+                        assert_eq!(
+                            readers[round % 2].args(&[b"GET", key.as_bytes()]),
+                            Value::Bulk("new".into())
+                        );
+                    }
+                });
+            }
+            for key in keys() {
+                writer.args(&[b"EVAL", script.as_bytes(), b"2", b"first", key.as_bytes()]);
+            }
+        });
+    }
+}

@@ -248,7 +248,10 @@ impl<'c, 'a, 's> Caller<'c, 'a, 's> {
         // The hash of a key is remembered by the address of the key. Scripts reuse the memory of their arguments, so
         // another key may have this address now.
         keyspace.forget_key();
-        if spec.lock.is_whole() {
+        // A subscriber on another worker gets a message at once. What it reads then must not precede the script's
+        // later writes.
+        let publishes = spec.has(flag::PUBSUB) || keyspace.has_notifications();
+        if spec.lock.is_whole() || publishes {
             keyspace.include_all();
         } else if spec.keys.is_one() || (args.len() == 2 && !spec.keys.is_none()) {
             let key = args.at(1);

@@ -138,12 +138,15 @@ pub(super) fn plan(
     let mut outlook = first;
     let mut groups: Vec<Group> = Vec::new();
     let mut steps = Vec::with_capacity(queue.commands.len());
+    // This server forgets its scripts only when the nodes have replied. Until then, it must not send them again.
+    let mut is_flushed = false;
     for ((found, _), (_, args)) in queued(queue).zip(&queue.commands) {
         let args = args.lent();
         let (db, proto) = (outlook.db, outlook.proto);
         if let Some(follow) = found.row.run.follow {
             follow(server, args, &mut outlook);
         }
+        is_flushed |= found.full_name == "script|flush";
         let origin = match plan(found, db, args) {
             Ok(Planned::Here(reply)) => Origin::Known(reply),
             Ok(Planned::Local) => Origin::Local,
@@ -171,7 +174,7 @@ pub(super) fn plan(
                         });
                     }
                     let group = &mut groups[place];
-                    if let Some(request) = group.with_text(server, found, args) {
+                    if !is_flushed && let Some(request) = group.with_text(server, found, args) {
                         part = Part::whole(part.node, part.db, request.args());
                     }
                     let element = group.push(&mut part, proto);

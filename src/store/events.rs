@@ -14,9 +14,9 @@ pub struct Classes(u32);
 
 impl Classes {
     /// Events are published to a channel for each key: `__keyspace@0__:key`.
-    const BY_KEY: Classes = Classes(1);
+    pub(super) const BY_KEY: Classes = Classes(1);
     /// Events are published to a channel for each event: `__keyevent@0__:event`.
-    const BY_EVENT: Classes = Classes(1 << 1);
+    pub(super) const BY_EVENT: Classes = Classes(1 << 1);
     /// Commands on keys of any type: DEL, EXPIRE, RENAME.
     pub const GENERIC: Classes = Classes(1 << 2);
     /// Commands on strings.

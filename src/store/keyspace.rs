@@ -410,6 +410,12 @@ impl<'a> Keyspace<'a> {
         self.store.is_some_and(|store| store.events.wants(class))
     }
 
+    /// Returns whether events of any class are published.
+    #[inline]
+    pub fn has_notifications(&self) -> bool {
+        self.tells(Classes::BY_KEY) || self.tells(Classes::BY_EVENT)
+    }
+
     /// Publishes an event of a key, if its class is enabled.
     #[inline]
     pub fn tell(&self, class: Classes, event: &str, key: &[u8]) {

@@ -185,3 +185,18 @@ fn a_node_that_is_busy_with_a_script_stops_at_once() {
     // If it tried to hand over its slots first, this would take 15 seconds.
     cluster.nodes[0].server.wait_exit(Duration::from_secs(10));
 }
+
+/// Previously, the coordinator sent the text of the script instead of its digest, which brought it back.
+#[test]
+fn a_script_stays_flushed_in_its_transaction() {
+    let node = Server::node(&[]);
+    let coordinator = Server::coordinator(&[&node], &[]);
+    let mut conn = coordinator.conn();
+    let call = format!("EVALSHA {} 1 k", conn.args(&[b"SCRIPT", b"LOAD", b"return 1"]).text());
+    for line in ["MULTI", "SCRIPT FLUSH", &call] {
+        conn.cmd(line);
+    }
+    let replies = conn.cmd("EXEC");
+    assert!(replies.items()[1].text().starts_with("NOSCRIPT"), "{replies:?}");
+    assert!(conn.cmd(&call).text().starts_with("NOSCRIPT"));
+}
