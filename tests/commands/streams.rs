@@ -312,13 +312,20 @@ fn description(cx: &mut Cx) {
     cx.int("XGROUP CREATECONSUMER {p}s g bob", 1);
     let Value::Array(consumers) = cx.get("XINFO CONSUMERS {p}s g") else { panic!() };
     cx.check(field(&consumers[0], "name") == bulk("ann"), "name", &consumers);
-    // The time since the consumer was last given an entry, or -1 if it never was.
+    cx.get("XREADGROUP GROUP g bob COUNT 1 NOACK STREAMS {p}s >");
+    let Value::Array(consumers) = cx.get("XINFO CONSUMERS {p}s g") else { panic!() };
+    // The time since an entry last became pending for the consumer, or -1 if none ever did.
     let inactive = [0, 1].map(|at| field(&consumers[at], "inactive"));
     cx.check(
         matches!(inactive, [Int(0..), Int(-1)]) && field(&consumers[1], "idle") != Int(-1),
         "inactive",
         &consumers,
     );
+    // A consumer that only reads its pending entries again is inactive.
+    std::thread::sleep(std::time::Duration::from_millis(100));
+    cx.get("XREADGROUP GROUP g ann STREAMS {p}s 0");
+    let Value::Array(consumers) = cx.get("XINFO CONSUMERS {p}s g") else { panic!() };
+    cx.check(matches!(field(&consumers[0], "inactive"), Int(90..)), "inactive", &consumers);
     cx.errors("ERR no such key", &["XINFO STREAM {p}none", "XINFO GROUPS {p}none"]);
     cx.bulk("OBJECT ENCODING {p}s", "stream");
 }

@@ -133,7 +133,7 @@ impl<'a> GroupMut<'a> {
         let log = self.log;
         let new = self.group.last.next().map(|start| log.range(start, Id::MAX));
         let entries: Vec<_> = new.into_iter().flatten().take(count).collect();
-        let consumer = self.consumer(consumer, now, !entries.is_empty());
+        let consumer = self.consumer(consumer, now, !entries.is_empty() && !acknowledged);
         for entry in &entries {
             let last = self.group.last;
             // Entries may have been deleted between the last one that was read and this one.
@@ -164,9 +164,6 @@ impl<'a> GroupMut<'a> {
         let Some(consumer) = consumers.get_mut(number) else { return Vec::new() };
         let ids = consumer.pending.since(start).map(|(id, ())| *id).skip_while(|id| *id < start);
         let entries: Vec<_> = ids.take(count).map(|id| (id, self.log.get(id))).collect();
-        if !entries.is_empty() {
-            consumer.active = Some(now);
-        }
         for (id, _) in entries.iter().filter(|(_, entry)| entry.is_some()) {
             if let Some(&delivery) = pending.get(*id) {
                 let count = delivery.count.wrapping_add(1);
