@@ -72,8 +72,12 @@ impl Tracked {
         self.slots.len() * (size_of::<Slot>() + size_of::<u16>())
             + self.crowds.len() * CROWD_BYTES
             + self.crowded * CROWD_READER_BYTES
-            + self.absent.len() * ABSENT_BYTES
-            + self.absent_bytes
+            + self.absent_memory()
+    }
+
+    /// Returns the memory of the names of keys that did not exist, in bytes.
+    pub(super) fn absent_memory(&self) -> usize {
+        self.absent.len() * ABSENT_BYTES + self.absent_bytes
     }
 
     /// Records that a client has read a key; `absent` is its name if it does not exist.
@@ -186,6 +190,12 @@ impl Tracked {
         let mut used = self.slots[from.min(self.slots.len())..].iter().chain(&self.slots);
         let hash = whole(*used.find(|slot| slot[2] != 0)?);
         Some((hash, self.absent.get(&hash).cloned()))
+    }
+
+    /// Does the same for a random key that did not exist.
+    pub(super) fn any_absent(&self) -> Option<(u64, Option<Box<[u8]>>)> {
+        let (hash, name) = self.absent.range(fastrand::u64(..)..).chain(&self.absent).next()?;
+        Some((*hash, Some(name.clone())))
     }
 
     /// Removes a reader that has gone.

@@ -342,3 +342,25 @@ fn tracked_keys_leave_no_memory_in_use() {
             && field(&mut conn, "allocator_allocated") < before + (3 << 19)
     });
 }
+
+/// Previously, their names could take several times the limit, so that all keys were evicted.
+#[test]
+fn tracked_keys_that_do_not_exist_leave_room_for_others() {
+    let node = Server::node(&["--maxmemory", "16mb"]);
+    let (mut conn, mut reader) = (node.conn(), node.conn3());
+    reader.cmd("CLIENT TRACKING ON");
+    let (mut misses, mut invalidations) = (0, 0);
+    for number in 1..=6000 {
+        reader.send(&format!("GET {number:04000}"));
+        while misses < number {
+            match reader.read() {
+                Value::Push(_) => invalidations += 1,
+                _ => misses += 1,
+            }
+        }
+    }
+    wait_for("names are dropped", Duration::from_secs(10), || {
+        field(&mut conn, "used_memory") < 8 << 20
+    });
+    assert!(invalidations > 0 || matches!(reader.read(), Value::Push(_)));
+}

@@ -1,13 +1,13 @@
 //! Clients to notify when keys of a shard change: those that watch them (WATCH), and those that have read them (CLIENT
 //! TRACKING).
 
-use super::super::Budget;
 use super::super::effect::Effect;
 use super::super::events::{Events, Interest, Listener};
 use super::super::tags::Name;
 use super::super::tags::Tags;
 use super::super::tracked::Tracked;
 use super::super::watched::Watched;
+use super::super::{Budget, SHARDS};
 use super::{Parts, Shard};
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -16,6 +16,8 @@ use std::sync::atomic::Ordering::Relaxed;
 const FORGOTTEN_PER_TICK: usize = 256;
 /// Number of readers that one tick looks at, if some have gone.
 const LOOKED_AT_PER_TICK: usize = 256;
+/// The names of tracked keys that do not exist may take the memory limit divided by this: eviction does not free them.
+const ABSENT_SHARE: u64 = 4;
 
 /// The clients that watch or track keys of a shard.
 #[derive(Default)]
@@ -156,20 +158,25 @@ impl Shard {
                 self.followers.searched[0] = self.followers.searched[1];
             }
         }
-        let more = self.forget_excess(&events, listener);
+        let more = self.forget_excess(&events, listener, budget.limit());
         self.followers.tracked.shrink();
         self.charge_readers(budget);
         more
     }
 
-    /// Stops tracking keys while there are too many. Returns whether there still are.
-    fn forget_excess(&mut self, events: &Events, listener: &dyn Listener) -> bool {
+    /// Stops tracking keys while there are too many, or while the names of missing ones take too much of the memory
+    /// `limit`, in bytes. Returns whether that is still the case.
+    fn forget_excess(&mut self, events: &Events, listener: &dyn Listener, limit: u64) -> bool {
+        let absent_max = limit / ABSENT_SHARE / SHARDS as u64;
         let mut told = 0;
         while told < FORGOTTEN_PER_TICK {
-            if !events.tracks_too_many() {
-                return false;
-            }
-            let Some((hash, absent)) = self.followers.tracked.any() else { return false };
+            let tracked = &self.followers.tracked;
+            let excess = if limit > 0 && tracked.absent_memory() as u64 > absent_max {
+                tracked.any_absent()
+            } else {
+                events.tracks_too_many().then(|| tracked.any()).flatten()
+            };
+            let Some((hash, absent)) = excess else { return false };
             let found = self
                 .index
                 .find(hash, |handle| self.parts.hasher.hash(self.entries.key(handle)) == hash);
