@@ -5,7 +5,7 @@ use super::cluster::{ask, no_status, overview, short, wide_look};
 use super::connection::Connection;
 use super::paint::{self, Line, Style};
 use super::table::{Kind, Table};
-use crate::cluster::{GroupStatus, Overview, Status, VoterStatus};
+use crate::cluster::{GroupStatus, Overview, VoterStatus};
 use crate::logging::print_line;
 use anyhow::{Result, bail};
 use std::io::{self, Write};
@@ -72,18 +72,29 @@ pub fn show(options: &Options) -> Result<ExitCode> {
 /// The server cannot be reached, refuses, or the change is not made in time.
 pub fn change(options: &Options, action: Action, names: &str) -> Result<ExitCode> {
     super::exit_code(Connection::open(options).and_then(|mut connection| {
-        ask(&mut connection, &["LARDER", "VOTERS", action.word(), names])?;
+        let request = ["LARDER", "VOTERS", action.word(), names];
+        let status = overview(&mut connection).ok().and_then(|overview| overview.status);
+        let mut term = status.and_then(|status| status.group).map_or(0, |group| group.term);
+        ask(&mut connection, &request)?;
         let began = Instant::now();
         loop {
+            let status = overview(&mut connection)?.status;
             // A new leader is listed only with its first heartbeat. Until then, other commands would be refused.
-            let is_led = |status: &Status| status.members.iter().any(|member| member.is_authority);
-            let group = overview(&mut connection)?.status.filter(is_led).and_then(|status| status.group);
-            if let Some(group) = group.filter(|group| action.is_done(group, names)) {
+            let is_led =
+                status.iter().flat_map(|status| &status.members).any(|member| member.is_authority);
+            let group = status.and_then(|status| status.group).unwrap_or_default();
+            if is_led && group.term > 0 && action.is_done(&group, names) {
                 print_line(&done(&group));
                 return Ok(true);
             }
+            // A new leader does not know what the last one was asked.
+            if is_led && group.term != term && ask(&mut connection, &request).is_ok() {
+                term = group.term;
+            }
             if began.elapsed() >= LONGEST {
-                bail!("the change has not been made yet; `larder cluster voters` shows the state of each voter");
+                let hint = || "`larder cluster voters` shows the state of each voter".to_owned();
+                let hint = group.rescue().unwrap_or_else(hint);
+                bail!("the change has not been made yet; {}", paint::harmless(&hint));
             }
             std::thread::sleep(LOOK_EVERY);
         }
@@ -122,9 +133,9 @@ fn lines(overview: &Overview, width: usize) -> Result<Vec<Line>> {
         let text = "One coordinator decides on the slot table. With three that have a --data-dir, they decide together.";
         return Ok(paint::wrap(Style::Plain, text, width));
     };
-    let mut lines = vec![
-        Line::of(Style::Strong, "Authority").add(Style::Plain, &format!("  {}", summary(group))),
-    ];
+    let summary = Some(summary(group)).filter(|summary| !summary.is_empty());
+    let summary = format!("  {}", summary.as_deref().unwrap_or("no leader"));
+    let mut lines = vec![Line::of(Style::Strong, "Authority").add(Style::Plain, &summary)];
     if !group.advice.is_empty() {
         let advice = paint::sentence(&paint::harmless(&group.advice));
         lines.extend(paint::wrap(Style::Bad, &advice, width));

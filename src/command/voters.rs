@@ -82,15 +82,21 @@ fn order(view: &View, args: Args<'_>, names: &str) -> Result<VoterOrder, Error> 
 /// Checks whether this many coordinators can become voters, in addition to others or in place of those that are down.
 fn check_room(group: &GroupStatus, added: usize) -> Result<(), Error> {
     let voters = || group.voters.iter().filter(|voter| voter.is_voter);
-    let (count, are_up) = (voters().count(), voters().all(|voter| voter.is_up));
-    if are_up && count >= VOTERS_MAX {
+    let (count, down) = (voters().count(), voters().filter(|voter| !voter.is_up).count());
+    let has_room = added <= down || count < VOTERS || (added == down + 2 && count < VOTERS_MAX);
+    if has_room {
+        Ok(())
+    } else if down > 0 {
+        // Only some of them could be added. Much later, another would replace a voter that is down only for a moment.
+        let text =
+            "each coordinator that you name replaces one: name fewer, or start the voters first";
+        Err(Error::from(format!("ERR {down} of {count} voters are down, and {text}")))
+    } else if count >= VOTERS_MAX {
         Err(Error::new("ERR all voters are up, and there cannot be more: remove a voter first"))
-    } else if are_up && count >= VOTERS && added != 2 {
+    } else {
         Err(Error::new(
             "ERR all voters are up, and an even number of voters has no use: name two coordinators, or remove a voter first",
         ))
-    } else {
-        Ok(())
     }
 }
 
@@ -142,6 +148,9 @@ mod tests {
             (2, 1, 1, true),
             (4, 1, 1, true),
             (5, 0, 2, false),
+            (4, 1, 2, false),
+            (2, 1, 2, false),
+            (3, 2, 2, true),
         ] {
             assert_eq!(has_room(up, down, added), wanted, "{up} up, {down} down, {added} added");
         }

@@ -1,7 +1,7 @@
 //! Scripts that replace coordinators, and do not pause between their steps.
 
 use super::group::wait_voters;
-use super::harness::{AGREE, Cluster};
+use super::harness::{AGREE, Cluster, cluster_command};
 use crate::util::Value;
 use std::process::Command;
 use std::time::Duration;
@@ -48,4 +48,15 @@ fn three_new_coordinators_take_over_from_all_voters() {
     // Coordinators become voters only after a second. A busy machine may need all the time that the old ones wait.
     std::thread::sleep(Duration::from_secs(1));
     stop_together(cluster, &[0, 1, 2], 3);
+}
+
+/// Previously, the request was lost, since it arrived before the election.
+#[test]
+fn a_leader_is_removed_right_after_its_death() {
+    let (mut cluster, leader) = start(0);
+    let [dead, other] =
+        [leader, (leader + 1) % 3].map(|at| cluster.coordinators[at].server.addr.clone());
+    cluster.coordinators[leader].server.kill();
+    cluster_command(&["voters", "remove", &dead, &other]);
+    wait_voters(&cluster, 1, Some(leader));
 }

@@ -408,7 +408,8 @@ impl<N: Connections> Driver<N> {
         let count = voters.iter().filter(|voter| voter.is_voter).count();
         let others =
             candidates.iter().filter(|one| one.is_up && one.member != self.local.id).count();
-        let down = voters.iter().find(|voter| voter.is_voter && !voter.is_up);
+        let mut down = voters.iter().filter(|voter| voter.is_voter && !voter.is_up);
+        let (down, also_down) = (down.next(), down.next());
         let advice = match (self.sightings.stranger(now, self.own_group()), down) {
             (Some(stranger), _) => format!(
                 "the coordinator at {stranger} never votes, since its --data-dir belongs to another group: start it again with an \
@@ -417,6 +418,11 @@ impl<N: Connections> Driver<N> {
             (None, Some(failing)) if failing.is_failing => format!(
                 "the voter at {} runs, but cannot use its --data-dir: check its disk",
                 failing.address
+            ),
+            (None, Some(down)) if let Some(other) = also_down => format!(
+                "the voters at {} and {} are down, and no other may fail: start them again, or replace them with `larder \
+                 cluster voters remove`",
+                down.address, other.address
             ),
             (None, Some(down)) => format!(
                 "the voter at {} is down: start it again, or replace it with `larder cluster voters remove`",
