@@ -9,7 +9,10 @@ mod value;
 
 pub(crate) use address::{canonical, check_address, port_of};
 pub(crate) use misuse::Misuse;
-pub use params::{Access, DEBUG_LOCAL, DEBUG_YES, Effect, Id, Kind, PARAMS, Param, Scope};
+pub use params::{
+    Access, BULK_BYTES_MAX, DEBUG_LOCAL, DEBUG_YES, Effect, Id, Kind, PARAMS, Param,
+    REQUEST_BYTES_MAX, Scope,
+};
 pub use value::{OutputLimit, format_size, parse_size};
 
 use value::Value;

@@ -2,6 +2,7 @@
 
 mod member;
 mod memory;
+mod signals;
 
 use crate::cluster::SlotTable;
 use crate::config::{Config, Id, Misuse, PARAMS, check_address, format_size};
@@ -17,14 +18,15 @@ use crate::store::{Policy, Store};
 use anyhow::{Context, Result, anyhow, bail};
 use clap::ArgMatches;
 use member::{InUp, Part};
+use signals::Signals;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::pin::pin;
 use std::process::ExitCode;
 use std::sync::Arc;
-use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// Memory of each node of `up`, in bytes.
 const UP_MAXMEMORY: u64 = 256 << 20;
+/// Each node of `up` admits at least this many connections, whatever the limit of the coordinator.
+const UP_NODE_CLIENTS: u64 = 10_000;
 /// File descriptors that a server needs in addition to those of its clients: for listeners, links and logs.
 const SPARE_DESCRIPTORS: u64 = 128;
 
@@ -82,7 +84,7 @@ fn configure(matches: &ArgMatches) -> Result<Config> {
     }
     config.set_usable_memory(process::usable_memory());
     // The servers of `up` share the descriptors, but only the coordinator needs many, since clients connect to it.
-    let clients_max = process::descriptor_limit().saturating_sub(SPARE_DESCRIPTORS).max(1);
+    let clients_max = descriptors_for_clients();
     if config.set_clients_max(clients_max) {
         tracing::warn!(
             maxclients = clients_max,
@@ -98,6 +100,11 @@ fn configure(matches: &ArgMatches) -> Result<Config> {
             .map_err(|reason| anyhow!("--requirepass-file {path}: {reason}"))?;
     }
     Ok(config)
+}
+
+/// Returns how many descriptors the process may open for clients.
+fn descriptors_for_clients() -> u64 {
+    process::descriptor_limit().saturating_sub(SPARE_DESCRIPTORS).max(1)
 }
 
 /// Reads the password from the first line of a file.
@@ -195,6 +202,9 @@ fn start_node(
     if number.is_some() {
         // In `up`, only the coordinator listens on the Unix socket.
         config.set(&PARAMS[Id::Unixsocket as usize], "").map_err(|reason| anyhow!(reason))?;
+        // The coordinator may need more connections to a node than it has clients.
+        let least = UP_NODE_CLIENTS.min(descriptors_for_clients());
+        config.set_number(Id::Maxclients, config.number(Id::Maxclients).max(least));
     }
     let workers = workers(&config, if number.is_some() { 1 } else { cores() });
     let listeners = Listeners::bind_by(addr, &config, address_flag(matches))?;
@@ -427,62 +437,5 @@ fn raise_descriptor_limit() {
     let wanted = Rlimit { current: limit.maximum, maximum: limit.maximum };
     if setrlimit(Resource::Nofile, wanted).is_err() {
         tracing::warn!(limit = limit.current, "cannot raise the limit of open descriptors");
-    }
-}
-
-/// The signals that stop a server. They are caught even before the server reports that it is ready.
-struct Signals {
-    runtime: tokio::runtime::Runtime,
-    terminate: Signal,
-    interrupt: Signal,
-}
-
-impl Signals {
-    fn catch() -> Result<Self> {
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_all()
-            .build()
-            .context("cannot start a runtime")?;
-        let (terminate, interrupt) = {
-            let _entered = runtime.enter();
-            // As in Redis, SIGHUP does nothing: once it was caught, it does not end the process any more.
-            drop(signal(SignalKind::hangup())?);
-            (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?)
-        };
-        Ok(Signals { runtime, terminate, interrupt })
-    }
-
-    /// Reports when the servers are ready. Runs until a signal arrives or the main server stops, and then stops all
-    /// servers. A node of a cluster gives its slots to others first, unless a second signal arrives. Returns whether no
-    /// server has failed.
-    fn wait(mut self, role: &str, main: Running, others: Vec<Running>) -> bool {
-        self.runtime.block_on(async {
-            let mut ready = pin!(say_ready(role, &main.server, &others));
-            let (mut is_ready, mut is_leaving) = (false, false);
-            loop {
-                tokio::select! {
-                    () = &mut ready, if !is_ready => {
-                        is_ready = true;
-                        continue;
-                    }
-                    _ = self.terminate.recv() => tracing::info!("SIGTERM: stopping"),
-                    _ = self.interrupt.recv() => tracing::info!("interrupted: stopping"),
-                    () = main.server.stopped() => break,
-                }
-                if is_leaving || !main.server.leave() {
-                    break;
-                }
-                is_leaving = true;
-            }
-        });
-        // The coordinator is stopped first, because its requests in flight still need the nodes.
-        let mut is_well = true;
-        for running in std::iter::once(main).chain(others) {
-            running.server.stop();
-            is_well &= !running.server.has_failed();
-            running.join();
-        }
-        tracing::info!("stopped");
-        is_well
     }
 }

@@ -2,7 +2,7 @@
 
 use clap::error::ErrorKind;
 use larder::command::{COMMANDS, Command};
-use larder::config::{Access, Effect, Kind, PARAMS, Param};
+use larder::config::{Access, Effect, Kind, PARAMS, Param, Scope};
 use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
@@ -124,7 +124,9 @@ fn configuration() -> String {
          ```\n\
          larder client 127.0.0.1:6379 config set maxmemory 1gb\n\
          ```\n\n\
-         A coordinator passes the parameters of nodes on to all nodes that there are. CONFIG SET does not write to a \
+         A coordinator passes the parameters marked \"nodes\" on to all nodes that there are. For most of them, CONFIG \
+         GET asks the nodes, and replies `mixed` if their values differ. The others change only the server that gets \
+         the command, also under `larder up`. CONFIG SET does not write to a \
          file: to keep a value after a restart, and for nodes that join later, set the flag or variable, too.\n",
     );
     let can_change = |param: &Param| !matches!(param.access, Access::Fixed | Access::Protected);
@@ -134,6 +136,9 @@ fn configuration() -> String {
         let mut notes = Vec::new();
         if !param.default.is_empty() && !param.help.contains("Default:") {
             notes.push(format!("default `{}`", param.default));
+        }
+        if matches!(param.scope, Scope::Node | Scope::Shared) {
+            notes.push("nodes".to_owned());
         }
         match param.access {
             Access::Start => notes.push("at start only".to_owned()),

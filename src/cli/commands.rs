@@ -55,7 +55,7 @@ fn up() -> Command {
                 .action(ArgAction::SetTrue)
                 .conflicts_with_all(["cluster-key-file", "join", "cluster-addr", "data-dir"]),
         ])
-        .args(server_flags(&[Scope::Server, Scope::Node, Scope::Coordinator]));
+        .args(server_flags(&[Scope::Server, Scope::Shared, Scope::Node, Scope::Coordinator]));
     server_help(
         up,
         "Example:\n  larder up --nodes 5 --maxmemory 1gb\n\nConnect any Redis client to the coordinator: redis-cli -p \
@@ -67,7 +67,7 @@ fn node() -> Command {
     let node = Command::new("node")
         .about("Start a node: a cache server that holds keys")
         .arg(listen())
-        .args(server_flags(&[Scope::Server, Scope::Node]));
+        .args(server_flags(&[Scope::Server, Scope::Shared, Scope::Node]));
     server_help(
         node,
         "Examples:\n  larder node 127.0.0.1:5000 --maxmemory 256mb\n  larder node 10.0.0.1:5000 --cluster-key-file \
@@ -107,7 +107,7 @@ fn coordinator() -> Command {
                 .value_name("FILE")
                 .help_heading(help::NODES),
         )
-        .args(server_flags(&[Scope::Server, Scope::Coordinator]));
+        .args(server_flags(&[Scope::Server, Scope::Shared, Scope::Coordinator]));
     server_help(
         coordinator,
         "Examples:\n  larder coordinator 127.0.0.1:4000 127.0.0.1:5000 127.0.0.1:5001\n  larder coordinator 10.0.0.3:6379 \

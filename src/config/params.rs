@@ -108,6 +108,12 @@ pub enum Kind {
     Secret,
 }
 
+/// The highest values of `proto-max-bulk-len` and `client-query-buffer-limit`. A node applies these to the links of
+/// coordinators, which have their own limits: an error would close a link that many clients share.
+pub const BULK_BYTES_MAX: u64 = 1 << 30;
+/// See [`BULK_BYTES_MAX`].
+pub const REQUEST_BYTES_MAX: u64 = 4_000_000_000;
+
 /// Which servers a parameter belongs to.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Scope {
@@ -117,6 +123,8 @@ pub enum Scope {
     Node,
     /// Coordinators.
     Coordinator,
+    /// Each server has a value, and they must be the same: a coordinator also forwards changes to all nodes.
+    Shared,
 }
 
 /// How a parameter can be changed.
@@ -284,7 +292,7 @@ const OWN: &[Param] = &[
     run_time(Id::Timeout, "timeout", Kind::Number { min: 0, max: i32::MAX as i64 }, "0", Scope::Server,
         "Close clients that have been idle for this many seconds; 0 disables this\nSubscribers, monitors and clients that are blocked or wait for a reply stay connected."),
     run_time(Id::TcpKeepalive, "tcp-keepalive", Kind::Number { min: 0, max: i32::MAX as i64 }, "300", Scope::Server,
-        "Seconds between TCP keepalive probes; 0 disables them"),
+        "Seconds between TCP keepalive probes; 0 disables them\nA change applies to new connections."),
     start(Id::TcpBacklog, "tcp-backlog", Kind::Number { min: 1, max: 65_535 }, "511", Scope::Server,
         "Maximum number of connections that wait to be accepted"),
     start(Id::Workers, "workers", Kind::Number { min: 0, max: 256 }, "0", Scope::Server,
@@ -313,9 +321,9 @@ const OWN: &[Param] = &[
         "Silence after which a node counts as down\nIn milliseconds, 50 at least. Requests under way at that node fail then. A slow command does not count as silence. Requests for a slot that is being moved wait at most this long, too, and so do those that reach a coordinator before it knows the slot table."),
     run_time(Id::ConnectTimeoutMs, "connect-timeout-ms", Kind::Number { min: 1, max: 3_600_000 }, "500", Scope::Coordinator,
         "Longest time to connect to a node, handshake included"),
-    run_time(Id::ProtoMaxBulkLen, "proto-max-bulk-len", Kind::Size { min: 1 << 20, max: 1 << 30 }, "512mb", Scope::Server,
+    run_time(Id::ProtoMaxBulkLen, "proto-max-bulk-len", Kind::Size { min: 1 << 20, max: BULK_BYTES_MAX }, "512mb", Scope::Shared,
         "Largest argument and largest value\nMust be the same on coordinators and nodes."),
-    run_time(Id::ClientQueryBufferLimit, "client-query-buffer-limit", Kind::Size { min: 1 << 20, max: 4_000_000_000 }, "1gb", Scope::Server,
+    run_time(Id::ClientQueryBufferLimit, "client-query-buffer-limit", Kind::Size { min: 1 << 20, max: REQUEST_BYTES_MAX }, "1gb", Scope::Server,
         "Largest request; a client that sends a larger one is closed"),
     run_time(Id::ClientOutputBufferLimit, "client-output-buffer-limit", Kind::OutputLimits, OUTPUT_LIMITS, Scope::Server,
         "Close clients that do not read their replies\nWritten as in Redis: `normal HARD SOFT SECONDS` closes a client at once above HARD bytes, or after SECONDS above SOFT; 0 is no limit. In any case a client with 1 MB of unread replies gets no further requests executed; up to 256 MB of requests are read ahead, then it is closed. What MONITOR and client-side caching send to a client may grow to 64 MB."),

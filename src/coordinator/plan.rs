@@ -240,8 +240,9 @@ pub(super) fn reads_all_keys(found: Found) -> bool {
         && matches!(found.row.route, Route::Cursor | Route::AllNodes(Concat | Sum | RandomKey))
 }
 
+/// Returns whether a change of a parameter is forwarded to the nodes.
 fn is_of_nodes(name: &[u8]) -> bool {
-    config::find(name).is_some_and(|param| param.scope == Scope::Node)
+    config::find(name).is_some_and(|param| matches!(param.scope, Scope::Node | Scope::Shared))
 }
 
 /// The known nodes, for a request that is executed here and on nodes.

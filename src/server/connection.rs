@@ -16,7 +16,7 @@ use super::{Replies, ReplyMode, Session};
 use crate::command::Likely;
 use crate::config::Id;
 use crate::net::Stream;
-use crate::resp::{Decoder, Error, Limits, Output, Reply};
+use crate::resp::{Decoder, Error, Output, Reply};
 use crate::stats::{Timestamp, WorkerStats};
 use batch::{BatchEnd, Progress, Request};
 use pause::{Pause, TURN_REQUESTS};
@@ -233,11 +233,7 @@ impl<S: Service> Connection<S> {
     /// Decodes complete requests from `start` on, as many as may be executed together.
     fn decode_batch(&mut self, batch: &mut Vec<Request>, start: usize) -> BatchEnd {
         batch.clear();
-        let (bytes, config) = (&*self.input, &self.worker.server.config);
-        let limits = Limits {
-            bulk_max: config.number(Id::ProtoMaxBulkLen) as i64,
-            authenticated: self.session.authenticated,
-        };
+        let (bytes, limits) = (&*self.input, self.limits());
         // The limits of later requests may depend on a login.
         let most = if limits.authenticated { BATCH_MAX } else { 1 };
         let mut at = start;
@@ -248,11 +244,7 @@ impl<S: Service> Connection<S> {
             let decoded = match self.decoder.decode(&bytes[at..], limits) {
                 Ok(Some(decoded)) => decoded,
                 Ok(None) => {
-                    // A collection that moves here is a single request, however it was built.
-                    if !self.session.is_import {
-                        let limit = config.number(Id::ClientQueryBufferLimit);
-                        self.session.client.check_request((bytes.len() - at) as u64, limit);
-                    }
+                    self.check_incomplete(bytes.len() - at);
                     return BatchEnd::Input;
                 }
                 Err(error) => return BatchEnd::Error(error),

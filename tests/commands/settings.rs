@@ -4,7 +4,7 @@ use super::scripts::eval;
 use super::{Cx, SYNTAX, Value, bulk, bulks, cases};
 use crate::util::Conn;
 
-cases!(run_private: get, get_globs, set, set_errors, resetstat, memory_units, system_limits, script_memory);
+cases!(run_private: get, get_globs, set, set_errors, resetstat, memory_units, system_limits, script_memory, longest_value);
 
 fn pairs(items: &[(&str, &str)]) -> Value {
     Value::Map(items.iter().map(|(name, value)| (bulk(name), bulk(value))).collect())
@@ -178,6 +178,17 @@ fn system_limits(cx: &mut Cx) {
         the specified number of clients, try with";
     let reply = cx.get("CONFIG SET maxclients 4000000000").text();
     cx.check(reply.starts_with(text), "CONFIG SET maxclients", reply);
+}
+
+/// Previously, a coordinator changed only its own limit.
+fn longest_value(cx: &mut Cx) {
+    cx.ok("CONFIG SET proto-max-bulk-len 1mb");
+    cx.error(
+        "SETRANGE {p}k 2000000 x",
+        "ERR string exceeds maximum allowed size (proto-max-bulk-len)",
+    );
+    cx.ok("CONFIG SET proto-max-bulk-len 512mb");
+    cx.int("SETRANGE {p}k 2000000 x", 2_000_001);
 }
 
 fn script_memory(cx: &mut Cx) {

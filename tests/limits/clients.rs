@@ -432,3 +432,21 @@ fn names_count_towards_the_memory_of_clients() {
         }
     });
 }
+
+/// Previously, its nodes had the same limit, and refused the coordinator's own connections.
+#[test]
+fn up_serves_as_many_clients_as_it_admits() {
+    let up = Server::up(&["--fixed", "--maxclients", "2"]);
+    let mut conn = up.conn();
+    for line in ["SET a 1", "WATCH a"] {
+        assert_eq!(conn.cmd(line).text(), "OK", "{line}");
+    }
+}
+
+/// Previously, the node closed the link, which all clients of the coordinator share.
+#[test]
+fn the_limits_of_a_coordinator_apply_to_its_requests() {
+    let node = Server::node(&["--proto-max-bulk-len", "1mb", "--client-query-buffer-limit", "1mb"]);
+    let coordinator = Server::coordinator(&[&node], &[]);
+    assert_eq!(coordinator.conn().args(&[b"SET", b"k", &vec![b'x'; 3 << 20]]).text(), "OK");
+}

@@ -27,6 +27,20 @@ fn signals() {
 }
 
 #[test]
+fn an_interrupt_ends_a_stop_that_waits_for_a_client() {
+    let mut server = Server::node(&[]);
+    let mut conn = server.conn();
+    assert_eq!(conn.cmd("SETRANGE large 30000000 x"), Value::Int(30_000_001));
+    conn.send("GET large");
+    let is_executed = || server.conn().cmd("INFO commandstats").text().contains("cmdstat_get:");
+    wait_for("the reply is being sent", LIMIT, is_executed);
+    server.signal("TERM");
+    wait_for("it begins to stop", LIMIT, || server.stderr().contains("SIGTERM: stopping"));
+    server.signal("INT");
+    assert_eq!(server.wait_exit(LIMIT).code(), Some(1));
+}
+
+#[test]
 fn a_hangup_is_ignored() {
     for mut server in [Server::node(&[]), Server::up(&[])] {
         let mut conn = server.conn();

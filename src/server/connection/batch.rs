@@ -3,8 +3,8 @@
 use super::Connection;
 use super::worker::Worker;
 use crate::command::{Found, flag};
-use crate::config::Id;
-use crate::resp::{Decoded, ProtocolError};
+use crate::config::{BULK_BYTES_MAX, Id, REQUEST_BYTES_MAX};
+use crate::resp::{Decoded, Limits, ProtocolError};
 use crate::server::dispatch::Service;
 use crate::server::moderation;
 use crate::stats::Timestamp;
@@ -68,6 +68,24 @@ pub(super) enum BatchEnd {
 }
 
 impl<S: Service> Connection<S> {
+    /// Returns the limits for decoding its requests.
+    #[inline]
+    pub(super) fn limits(&self) -> Limits {
+        let configured = self.worker.server.config.number(Id::ProtoMaxBulkLen);
+        let bulk_max = if self.session.is_link() { BULK_BYTES_MAX } else { configured };
+        Limits { bulk_max: bulk_max as i64, authenticated: self.session.authenticated }
+    }
+
+    /// Closes the connection if this many bytes of an incomplete request are too many.
+    pub(super) fn check_incomplete(&self, bytes: usize) {
+        // A collection that moves here is a single request, however it was built.
+        if !self.session.is_import {
+            let configured = self.worker.server.config.number(Id::ClientQueryBufferLimit);
+            let limit = if self.session.is_link() { REQUEST_BYTES_MAX } else { configured };
+            self.session.client.check_request(bytes as u64, limit);
+        }
+    }
+
     /// Lets the service prefetch for the first request of a batch and those like it, if the second has the same key.
     #[inline]
     pub(super) fn prefetch_elements(&self, held: &S::Held<'_>, batch: &[Request]) {

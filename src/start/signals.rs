@@ -1,0 +1,76 @@
+//! Runs servers until a signal stops them.
+
+use super::say_ready;
+use crate::server::Running;
+use anyhow::{Context, Result};
+use std::pin::pin;
+use tokio::signal::unix::{Signal, SignalKind, signal};
+
+/// The signals that stop a server. They are caught even before the server reports that it is ready.
+pub(super) struct Signals {
+    runtime: tokio::runtime::Runtime,
+    terminate: Signal,
+    interrupt: Signal,
+}
+
+impl Signals {
+    pub(super) fn catch() -> Result<Self> {
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()
+            .context("cannot start a runtime")?;
+        let (terminate, interrupt) = {
+            let _entered = runtime.enter();
+            // As in Redis, SIGHUP does nothing: once it was caught, it does not end the process any more.
+            drop(signal(SignalKind::hangup())?);
+            (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?)
+        };
+        Ok(Signals { runtime, terminate, interrupt })
+    }
+
+    /// Reports when the servers are ready. Runs until a signal arrives or the main server stops, and then stops all
+    /// servers. A node of a cluster gives its slots to others first, unless a second signal arrives. Returns whether no
+    /// server has failed.
+    pub(super) fn wait(mut self, role: &str, main: Running, others: Vec<Running>) -> bool {
+        self.runtime.block_on(async {
+            let mut ready = pin!(say_ready(role, &main.server, &others));
+            let (mut is_ready, mut is_leaving) = (false, false);
+            loop {
+                tokio::select! {
+                    () = &mut ready, if !is_ready => {
+                        is_ready = true;
+                        continue;
+                    }
+                    _ = self.terminate.recv() => tracing::info!("SIGTERM: stopping"),
+                    _ = self.interrupt.recv() => tracing::info!("interrupted: stopping"),
+                    () = main.server.stopped() => break,
+                }
+                if is_leaving {
+                    tracing::warn!("second signal: keys that are not handed over yet are lost");
+                }
+                if is_leaving || !main.server.leave() {
+                    break;
+                }
+                is_leaving = true;
+            }
+        });
+        // Without this thread, the servers stop all the same.
+        drop(std::thread::Builder::new().spawn(move || self.exit_if_interrupted()));
+        // The coordinator is stopped first, because its requests in flight still need the nodes.
+        let mut is_well = true;
+        for running in std::iter::once(main).chain(others) {
+            running.server.stop();
+            is_well &= !running.server.has_failed();
+            running.join();
+        }
+        tracing::info!("stopped");
+        is_well
+    }
+
+    /// Ends the process at the next SIGINT, as Redis does: a stop may wait for slow clients, or forever for a script.
+    fn exit_if_interrupted(mut self) {
+        self.runtime.block_on(self.interrupt.recv());
+        tracing::warn!("interrupted while stopping: exiting at once");
+        std::process::exit(1);
+    }
+}
