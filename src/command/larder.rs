@@ -248,6 +248,19 @@ pub(super) fn link(
     Ok(())
 }
 
+/// `LARDER UNLINK coordinator link`: closes the connection of a link.
+pub(super) fn unlink(
+    cx: &mut Context<'_, '_>,
+    args: Args<'_>,
+    reply: &mut Reply<'_>,
+) -> Result<(), Error> {
+    check_coordinator(cx)?;
+    let text = |at: usize| String::from_utf8_lossy(args.at(at));
+    cx.server.coordinators.close(&text(2), &text(3), &cx.session.client)?;
+    reply.ok();
+    Ok(())
+}
+
 /// Checks that this server is a node, and that the client may be a coordinator.
 pub(super) fn check_coordinator(cx: &Context<'_, '_>) -> Result<(), Error> {
     if cx.server.role == Role::Coordinator {

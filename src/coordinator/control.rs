@@ -19,10 +19,11 @@ use crate::net::Stream;
 use crate::resp::{Error, Proto};
 use crate::server::{Server, sleep, sleep_to_multiple};
 use anyhow::{Context, Result, anyhow, bail};
+use bytes::BytesMut;
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Notify, oneshot, watch};
 
 /// Minimum and maximum pause between attempts to connect: exponential backoff with jitter.
 const RETRY_MIN: Duration = Duration::from_millis(20);
@@ -37,6 +38,8 @@ const UNCONFIRMED_MAX: u32 = 10;
 /// Pause before the next heartbeat to a node that has no lease yet, and before the next connection to a node that is
 /// not considered down.
 const BUSY_PAUSE: Duration = Duration::from_millis(10);
+/// Maximum number of links that are closed with one heartbeat, whose reply they delay.
+const UNLINKS_MAX: usize = 256;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum State {
@@ -56,6 +59,31 @@ struct Status {
     reason: Arc<str>,
 }
 
+/// The links whose connections the node has to close: their names, and whom to tell when it has.
+#[derive(Default)]
+struct Unlinks(Vec<(String, oneshot::Sender<()>)>);
+
+impl Unlinks {
+    /// Returns the names of the first links that somebody still waits for.
+    fn next(&mut self) -> Vec<String> {
+        self.0.retain(|(_, closed)| !closed.is_closed());
+        self.0.iter().take(UNLINKS_MAX).map(|(link, _)| link.clone()).collect()
+    }
+
+    /// Handles the replies about the links that [`Unlinks::next`] has returned.
+    fn note(&mut self, replies: &[BytesMut]) {
+        let asked: Vec<_> = self.0.drain(..replies.len()).collect();
+        for ((link, closed), reply) in asked.into_iter().zip(replies) {
+            if reply.starts_with(b"-TRYAGAIN") {
+                self.0.push((link, closed));
+            } else {
+                // An older release replies with an error, and will never do better.
+                closed.send(()).ok();
+            }
+        }
+    }
+}
+
 /// The control link to a node.
 pub(super) struct Control {
     /// The node's id, if it is a cluster member.
@@ -64,8 +92,9 @@ pub(super) struct Control {
     pub(super) settings: Arc<Settings>,
     pub(super) server: Arc<Server>,
     status: watch::Sender<Status>,
-    /// Notified when the node is reported to be back.
+    /// Notified when the next heartbeat should not wait.
     nudge: Notify,
+    unlinks: Mutex<Unlinks>,
     /// Whether it has ended, because no link needed it any more.
     is_over: Mutex<bool>,
 }
@@ -103,6 +132,7 @@ impl Controls {
                 reason: Arc::from("does not answer"),
             }),
             nudge: Notify::new(),
+            unlinks: Mutex::default(),
             is_over: Mutex::new(false),
         });
         all.insert(key, Arc::downgrade(&control));
@@ -122,7 +152,7 @@ impl Control {
         Node { addr: &self.addr, id: self.id }
     }
 
-    /// Immediately tries to reach a node that is down.
+    /// Sends the next heartbeat, or tries to reach a node that is down, immediately.
     pub(super) fn nudge(&self) {
         self.nudge.notify_one();
     }
@@ -180,6 +210,26 @@ impl Control {
     pub(super) async fn lost(&self) -> Arc<str> {
         let term = self.status.borrow().term;
         self.given_up(term).await
+    }
+
+    /// Waits until the node will not execute requests of a link's broken connection any more, which it may still
+    /// consider open: it has closed the connection, or its lease is over. For links that cannot reconnect. Returns at
+    /// once if the node does not run Larder.
+    pub(super) async fn unlink(&self, link: &str) {
+        let (closed, confirmed) = oneshot::channel();
+        self.unlinks().0.push((link.to_owned(), closed));
+        self.nudge();
+        let mut status = self.status.subscribe();
+        let is_beyond_reach =
+            |status: &Status| matches!(status.state, State::Down | State::Up { has_leases: false });
+        tokio::select! {
+            _ = confirmed => {}
+            _ = status.wait_for(is_beyond_reach) => {}
+        }
+    }
+
+    fn unlinks(&self) -> MutexGuard<'_, Unlinks> {
+        self.unlinks.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Opens a further connection that needs no lease. A handshake that takes long is begun again, with twice the time:
@@ -336,10 +386,15 @@ impl Control {
             if let Some(latest) = &latest {
                 questions.push(vec![b"LARDER", b"DIGEST", latest.as_bytes()]);
             }
+            let (links, first_unlink) = (self.unlinks().next(), questions.len());
+            for link in links.iter().filter(|_| has_leases) {
+                questions.push(vec![b"LARDER", b"UNLINK", self.name().as_bytes(), link.as_bytes()]);
+            }
             let asking = exchange(&mut stream, &questions);
             let answered = within(self.left(*promise), asking).await;
             let silent = || anyhow!("did not answer within {} ms", patience.as_millis());
             let mut answers = answered.unwrap_or_else(|| Err(silent()))?;
+            self.unlinks().note(&answers.split_off(first_unlink));
             if let Some(libraries) = answers.get(1) {
                 comparison.note(libraries);
             }
@@ -370,8 +425,11 @@ impl Control {
                 _ => {}
             }
             if self.is_up() {
-                // So an idle coordinator wakes up once for the heartbeats to all nodes.
-                sleep_to_multiple(patience / QUESTIONS).await;
+                tokio::select! {
+                    // So an idle coordinator wakes up once for the heartbeats to all nodes.
+                    () = sleep_to_multiple(patience / QUESTIONS) => {}
+                    () = self.nudge.notified() => {}
+                }
             } else {
                 sleep(BUSY_PAUSE).await;
             }

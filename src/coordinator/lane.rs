@@ -219,12 +219,16 @@ impl Line {
                 Ok(reply) => drop(answer.send(Ok(reply))),
                 Err(error) => {
                     // The request may still be on its way. A new connection makes the node close this one unread.
-                    let again =
-                        within(control.connect_max(), connect(&opening, control.up(), || epoch));
+                    let again = async {
+                        let connecting = connect(&opening, control.up(), || epoch);
+                        if !matches!(within(control.connect_max(), connecting).await, Some(Ok(_))) {
+                            control.unlink(&link).await;
+                        }
+                    };
                     tokio::select! {
                         biased;
                         _ = control.given_up(backend.term) => {}
-                        _ = again => {}
+                        () = again => {}
                     }
                     let text = format!("ERR the node {} {error}; {MAY_HAVE_RUN}", control.addr);
                     answer.send(Err(Error::from(text))).ok();

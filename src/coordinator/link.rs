@@ -3,7 +3,8 @@
 //!
 //! A link does not decide whether its node is up: it waits for a reply as long as the control link considers the node
 //! up (`coordinator/control.rs`). When the node goes down, all in-flight requests fail. When only the connection
-//! breaks, they fail after the next attempt to connect: until then, the node might still execute them.
+//! breaks, they fail once the node has closed its end, for a new connection or at the request of the control link:
+//! until then, it might still execute them.
 //!
 //! A link to a cluster member announces the table by which requests are routed as soon as the worker adopts a new one.
 //! It never carries a request that was routed by table N before it has announced N or a later one, even if it
@@ -90,7 +91,7 @@ pub(super) struct Link {
     attempts: Cell<u64>,
     /// Its client started tracking before the node joined.
     is_late: bool,
-    /// The requests sent on a broken connection, and why it broke. They fail after the next attempt to connect.
+    /// The requests sent on a broken connection, and why it broke. They fail when the node has closed it.
     uncertain: RefCell<Option<(VecDeque<InFlight<Target>>, String)>>,
     state: Cell<State>,
     /// Whether the node is down according to the table.
@@ -328,8 +329,7 @@ impl Link {
         }
     }
 
-    /// Handles a broken connection. Sent requests fail after the next attempt to connect, when the node has closed its
-    /// end.
+    /// Handles a broken connection. Sent requests fail later, when the node has closed its end.
     fn lose(&self, all: bool, why: String) {
         let (sent, unsent) = self.wire.queue.borrow_mut().fail(all);
         self.finish_with(unsent, Error::CLUSTER_DOWN);
@@ -342,6 +342,14 @@ impl Link {
         if let Some((sent, why)) = self.uncertain.take() {
             self.finish_sent(sent, &why);
         }
+    }
+
+    /// The same without a new connection, which would have made the node close the broken one.
+    async fn settle_unconnected(&self) {
+        if self.uncertain.borrow().as_ref().is_some_and(|(sent, _)| !sent.is_empty()) {
+            self.control.unlink(&self.name()).await;
+        }
+        self.settle();
     }
 
     fn finish_with(&self, failed: VecDeque<InFlight<Target>>, error: Error) {
@@ -383,10 +391,17 @@ impl Link {
                 () = self.retired() => return,
                 connected = self.connect() => connected,
             };
-            self.settle();
             let error = match connected {
-                Err(error) => error,
+                Err(error) => {
+                    self.go_down(&format!("{error:#}"), &mut complained);
+                    tokio::select! {
+                        () = server.stopped() => return,
+                        () = self.retired() => return,
+                        () = self.settle_unconnected() => error,
+                    }
+                }
                 Ok((stream, backend)) => {
+                    self.settle();
                     if complained && self.speaks() {
                         tracing::info!(node = self.addr(), "node is back");
                     }

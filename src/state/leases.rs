@@ -12,7 +12,8 @@
 //!    its links are closed unread before there is a new one.
 //! 2. Each connection of a link has a *generation* (`LARDER LINK`). The node closes the older connection before it
 //!    replies on the newer one. So after reconnecting, a coordinator knows that no more requests of the old connection
-//!    will be executed.
+//!    will be executed. If it cannot reconnect, it has the old connection closed through its control link
+//!    (`LARDER UNLINK`).
 //!
 //! Both wait for running batches: each batch of a link enters its [`Gate`], and closing the gate waits until the batch
 //! has left it.
@@ -229,6 +230,15 @@ impl Coordinators {
         let opened = Link { generation, client: client.clone(), gate: gate.clone() };
         links.insert(link.to_owned(), opened);
         Ok(gate)
+    }
+
+    /// Closes the connection of a link, unread, if it has one.
+    ///
+    /// # Errors
+    /// If the connection is still executing a request. The coordinator may retry.
+    pub(crate) fn close(&self, name: &str, link: &str, by: &Client) -> Result<(), Error> {
+        let all = self.lock();
+        all.get(name).and_then(|one| one.links.get(link)).map_or(Ok(()), |link| link.close(by))
     }
 
     /// Returns the connections that the heartbeats of coordinators arrive on.

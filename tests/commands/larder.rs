@@ -165,6 +165,7 @@ fn links(cx: &mut Cx) {
                 &[
                     "LARDER ALIVE name 0 1000",
                     "LARDER LINK name link 1",
+                    "LARDER UNLINK name link",
                     "LARDER TABLE 00",
                     "LARDER SLOTS 0 1",
                     "LARDER AWAIT 1 0 list a",
@@ -212,6 +213,7 @@ fn links(cx: &mut Cx) {
     cx.arity("larder|challenge", &["LARDER CHALLENGE", "LARDER CHALLENGE 1"]);
     cx.arity("larder|prove", &["LARDER PROVE"]);
     cx.arity("larder|alive", &["LARDER ALIVE", "LARDER ALIVE name 0"]);
+    cx.arity("larder|unlink", &["LARDER UNLINK", "LARDER UNLINK name"]);
     cx.arity("larder|link", &["LARDER LINK", "LARDER LINK name link"]);
 }
 

@@ -92,6 +92,10 @@ fn links_are_closed_by_newer_ones_and_with_their_lease() {
     link.send("SET other 2");
     assert_eq!(link.try_read(NOTICE), None, "it is closed");
     assert_eq!(second.cmd("GET other").text(), "1");
+    assert_eq!(control.cmd("LARDER UNLINK me unknown"), ok());
+    assert_eq!(second.cmd("SET key 3"), ok());
+    assert_eq!(control.cmd("LARDER UNLINK me link"), ok());
+    assert_eq!(second.try_read(NOTICE), None, "it is closed");
 }
 
 /// Previously, such a link counted as busy forever, and no coordinator got a new lease.

@@ -231,6 +231,13 @@ impl Fake {
                     return "-ERR a newer connection of this link is open\r\n".to_owned();
                 }
             }
+            ["LARDER", "UNLINK", ..] if self.holds_keys.load(SeqCst) => {
+                return "-TRYAGAIN a command is running\r\n".to_owned();
+            }
+            ["FLUSHDB"] if link.epoch.load(SeqCst) < self.flushes_from.load(SeqCst) => {
+                return "-TRYAGAIN The slot table has just changed; nothing was executed\r\n"
+                    .to_owned();
+            }
             ["KEYS", _] => return "*0\r\n".to_owned(),
             ["XREADGROUP", ..] => return "*-1\r\n".to_owned(),
             ["LARDER", "EPOCH", epoch] => link.epoch.store(epoch.parse().unwrap(), SeqCst),

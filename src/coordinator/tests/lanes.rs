@@ -128,6 +128,31 @@ fn a_broken_connection_is_closed_at_the_node_by_a_new_one() {
 }
 
 #[test]
+fn a_broken_connection_is_closed_through_the_control_link_if_no_new_one_can_be_opened() {
+    for lines in [&["KEYS *"][..], &["WATCH k", "MULTI", "KEYS *", "EXEC"]] {
+        let bench = Bench::with_members(1, 1);
+        bench.allow(Duration::from_secs(20));
+        let (mut client, fake) = (bench.client(), &bench.fakes[0]);
+        let (last, before) = lines.split_last().unwrap();
+        for line in before {
+            assert!(client.ask(line).starts_with('+'), "{line}");
+        }
+        fake.holds_keys.store(true, SeqCst);
+        client.send(&[last]);
+        fake.received("KEYS *");
+        fake.refuses.store(true, SeqCst);
+        let link = link_with(fake, "KEYS *");
+        link.cut();
+        let opening = link.log().into_iter().find(|line| line.starts_with("LARDER LINK")).unwrap();
+        let (names, _generation) = opening.rsplit_once(' ').unwrap();
+        fake.received(&names.replace("LINK", "UNLINK"));
+        assert_eq!(client.reply_within(SOON), None, "{last} may still be running");
+        fake.holds_keys.store(false, SeqCst);
+        assert!(client.reply().contains("may or may not have run"));
+    }
+}
+
+#[test]
 fn a_connection_for_subscriptions_that_is_stuck_is_opened_again() {
     let bench = Bench::with_members(1, 1);
     let mut client = bench.client();
