@@ -16,6 +16,7 @@ mod control;
 mod deliver;
 mod exec;
 mod failure;
+mod flushing;
 mod gather;
 mod handshake;
 mod joining;
@@ -305,6 +306,9 @@ impl Coordinator {
         let reply = match planned {
             Planned::Here(reply) => reply,
             Planned::Local => self.run_here(call, found, args)?,
+            Planned::Parts(parts, join) if found.row.has(flag::FLUSH) && !parts.is_empty() => {
+                return Ok(self.flush(call, (found, args), parts, join));
+            }
             Planned::Parts(parts, mut join) => {
                 if matches!(found.row.route, Route::LocalAndNodes(_)) {
                     let run = || self.run_here(call, found, args);

@@ -133,6 +133,10 @@ pub mod flag {
     pub const LOCKING: u64 = 1 << 27;
     /// Its reply contains a value, so it may have any length. That of SET does only with `GET`.
     pub const VALUE: u64 = 1 << 17;
+    /// Deletes all keys, of a database or of all, so a coordinator may repeat it.
+    pub const FLUSH: u64 = 1 << 29;
+    /// Makes the server forget its scripts.
+    pub const FORGETS_SCRIPTS: u64 = 1 << 28;
 }
 
 /// The subject of a command.

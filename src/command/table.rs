@@ -556,8 +556,8 @@ pub static COMMANDS: &[Command] = &[
         row(("set-disable-deny-scripts", 3, ADMIN | PROTECTED | NO_SCRIPT, "7.0.0", "0 | 1", "Lets scripts call commands that are refused otherwise."), Group::Server, Keys::NONE, Route::AllNodes(Merge::AllOk), Lock::None, debug::set_disable_deny_scripts),
         whole(("sleep", 3, ADMIN | PROTECTED | SLOW | NO_SCRIPT, "1.0.0", "seconds", "Blocks the server for a while."), Group::Server, Route::AllNodes(Merge::AllOk), debug::sleep),
     ]),
-    whole(("flushall", -1, WRITE | DANGEROUS | SLOW, "1.0.0", "[ASYNC | SYNC]", "Deletes all keys."), Group::Server, Route::AllNodes(Merge::AllOk), server::flushall),
-    walk(("flushdb", -1, WRITE | DANGEROUS | SLOW, "1.0.0", "[ASYNC | SYNC]", "Deletes all keys of the database."), Group::Server, Route::AllNodes(Merge::AllOk), (server::flushdb_walk, server::flushdb)),
+    whole(("flushall", -1, WRITE | FLUSH | DANGEROUS | SLOW, "1.0.0", "[ASYNC | SYNC]", "Deletes all keys."), Group::Server, Route::AllNodes(Merge::AllOk), server::flushall),
+    walk(("flushdb", -1, WRITE | FLUSH | DANGEROUS | SLOW, "1.0.0", "[ASYNC | SYNC]", "Deletes all keys of the database."), Group::Server, Route::AllNodes(Merge::AllOk), (server::flushdb_walk, server::flushdb)),
     row(("info", -1, DANGEROUS, "1.0.0", "[section [section ...]]", "Returns statistics and state."), Group::Server, Keys::NONE, Route::LocalAndNodes(Merge::Info), Lock::Each, server::info),
     container(("latency", -2, 0, "2.8.13", "subcommand", "Shows what took longer than `latency-monitor-threshold`; through a coordinator of all nodes, each event named event@node."), Group::Server, introspect::help, &[
         row(("doctor", 2, ADMIN | DANGEROUS | NO_SCRIPT, "2.8.13", "", "Explains latency events and suggests remedies."), Group::Server, Keys::NONE, Route::AllNodes(Merge::Texts), Lock::None, latency::doctor),
@@ -635,7 +635,7 @@ pub static COMMANDS: &[Command] = &[
     container(("script", -2, 0, "2.6.0", "subcommand", "Manages the scripts that the server knows."), Group::Scripting, introspect::help, &[
         local(("debug", 3, NO_SCRIPT, "3.2.0", "YES | SYNC | NO", "Accepts NO: there is no debugger."), Group::Scripting, scripts::debug),
         of_scripts(("exists", -3, NO_SCRIPT, "2.6.0", "sha1 [sha1 ...]", "Tells which scripts the server knows."), Route::LocalAndNodes(Merge::Known), scripts::exists),
-        of_scripts(("flush", -2, NO_SCRIPT, "2.6.0", "[ASYNC | SYNC]", "Forgets all scripts."), Route::LocalAndNodes(Merge::Own), scripts::flush),
+        of_scripts(("flush", -2, NO_SCRIPT | FORGETS_SCRIPTS, "2.6.0", "[ASYNC | SYNC]", "Forgets all scripts."), Route::LocalAndNodes(Merge::Own), scripts::flush),
         help("help"),
         of_scripts(("kill", 2, NO_SCRIPT | ALLOW_BUSY, "2.6.0", "", "Ends the script that is running, unless it has written."), Route::AllNodes(Merge::AnyOk), scripts::kill),
         of_scripts(("load", 3, NO_SCRIPT, "2.6.0", "script", "Keeps a script, and returns the digest that names it."), Route::LocalAndNodes(Merge::Own), scripts::load),

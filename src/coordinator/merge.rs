@@ -16,6 +16,9 @@ use crate::report::{Form, NodeAnswer, Report};
 use crate::resp::{Args, ArgsBuf, Error, Output, Proto, Reply};
 use bytes::{Bytes, BytesMut};
 
+/// The end of an error by which a node refuses a request.
+pub(super) const NOTHING_EXECUTED: &[u8] = b"; nothing was executed\r\n";
+
 /// A node that appears in a reply, whether or not it was asked.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Shown {
@@ -118,9 +121,8 @@ pub(super) fn merged(join: &Join, proto: Proto, keys: &[Vec<u32>], replies: &[No
         });
         let errors: Vec<Bytes> = errors.collect();
         if let Some(first) = errors.first() {
-            let nothing = b"; nothing was executed\r\n";
-            let refused = errors.iter().filter(|error| error.ends_with(nothing)).count();
-            return match first.strip_suffix(nothing) {
+            let refused = errors.iter().filter(|error| error.ends_with(NOTHING_EXECUTED)).count();
+            return match first.strip_suffix(NOTHING_EXECUTED) {
                 Some(text) if refused < replies.len() => {
                     [text, b"; other nodes may have executed their parts\r\n"].concat().into()
                 }

@@ -11,7 +11,7 @@ use super::merge::{Join, merged};
 use super::plan::{Part, Planned, Stop};
 use super::reply::{MAY_HAVE_RUN, NodeReply, elements, encode_error, header};
 use crate::cluster::SlotTable;
-use crate::command::{Found, Outlook, Route, queued, script_keys, script_named, with_text};
+use crate::command::{Found, Outlook, Route, flag, queued, script_keys, script_named, with_text};
 use crate::resp::{Args, ArgsBuf, Error, Output, Proto};
 use crate::script::Digest;
 use crate::server::{Queue, Server, Session};
@@ -146,7 +146,7 @@ pub(super) fn plan(
         if let Some(follow) = found.row.run.follow {
             follow(server, args, &mut outlook);
         }
-        is_flushed |= found.full_name == "script|flush";
+        is_flushed |= found.row.has(flag::FORGETS_SCRIPTS);
         let origin = match plan(found, db, args) {
             Ok(Planned::Here(reply)) => Origin::Known(reply),
             Ok(Planned::Local) => Origin::Local,

@@ -76,6 +76,8 @@ pub(super) struct Fake {
     pub(super) holds_introductions: AtomicBool,
     /// Does not finish KEYS.
     pub(super) holds_keys: AtomicBool,
+    /// Refuses FLUSHDB on links that have not announced this epoch.
+    pub(super) flushes_from: AtomicUsize,
     /// Closes each new connection immediately.
     pub(super) refuses: AtomicBool,
     /// Accepts the next connection, but never reads from it.
@@ -95,6 +97,7 @@ impl Fake {
             holds_openings: AtomicBool::new(false),
             holds_introductions: AtomicBool::new(false),
             holds_keys: AtomicBool::new(false),
+            flushes_from: AtomicUsize::new(0),
             refuses: AtomicBool::new(false),
             ignores_next: AtomicBool::new(false),
         });

@@ -385,3 +385,21 @@ fn keys(number: usize) -> [String; 2] {
     };
     [in_half(false), in_half(true)]
 }
+
+#[test]
+fn a_flush_is_repeated_by_the_next_table_before_later_requests() {
+    let mut bench = Bench::with_members(2, 1);
+    bench.allow(Duration::from_secs(20));
+    bench.fakes[1].flushes_from.store(bench.epoch() as usize + 1, SeqCst);
+    let mut client = bench.client();
+    // KEYS uses the same links.
+    client.send(&["FLUSHDB", "KEYS *"]);
+    bench.fakes[1].received("FLUSHDB");
+    assert_eq!(client.reply_within(Duration::from_millis(50)), None);
+    bench.publish(&[]);
+    assert_eq!([client.reply(), client.reply()], ["+OK", "*0"]);
+    for link in bench.fakes.iter().flat_map(|fake| fake.links()) {
+        let mut later = link.log().into_iter().skip_while(|line| line != "KEYS *");
+        assert!(!later.any(|line| line == "FLUSHDB"), "{:?}", link.log());
+    }
+}

@@ -1,0 +1,53 @@
+//! FLUSHDB and FLUSHALL in a cluster.
+//!
+//! A node refuses a flush that was routed by an older table than its own, since the coordinator may have left out a new
+//! node. The flush is then sent to all nodes again. The client's later requests wait, or it could delete what they write.
+
+use super::Coordinator;
+use super::gather::Caller;
+use super::merge::{Join, NOTHING_EXECUTED};
+use super::plan::{Part, Planned, Stop};
+use crate::command::Found;
+use crate::resp::Args;
+use crate::server::{Call, Outcome, sleep};
+use crate::stats::Timestamp;
+use std::time::Duration;
+
+/// Pause before the next attempt. The coordinator gets the new table at about the same time as the node.
+const PAUSE: Duration = Duration::from_millis(10);
+
+impl Coordinator {
+    /// Sends the parts of a flush. Repeats it while nodes ask for that, for at most `backend-timeout-ms`.
+    pub(super) fn flush(
+        &self,
+        call: &mut Call<'_>,
+        (found, args): (Found, Args<'_>),
+        parts: Vec<Part>,
+        join: Join,
+    ) -> Outcome {
+        let (router, request) = (self.router.clone(), args.to_owned());
+        let (db, class) = (call.session.db(), call.session.link_class);
+        let caller = Caller::reserve(call, found.id, request.memory(), true);
+        let first = router.ask(&caller, class, parts, join);
+        tokio::task::spawn_local(async move {
+            let mut reply = first.await;
+            let since = Timestamp::now();
+            while reply.starts_with(b"-TRYAGAIN ") && !router.is_overdue(since, Timestamp::now()) {
+                sleep(PAUSE).await;
+                let next = match router.plan(class, found, db, request.args()) {
+                    Ok(Planned::Parts(parts, join)) => {
+                        router.ask(&caller, class, parts, join).await
+                    }
+                    Err(Stop::Wait) => continue,
+                    _ => break,
+                };
+                // That would be untrue if an earlier attempt has flushed some nodes.
+                if !next.ends_with(NOTHING_EXECUTED) {
+                    reply = next;
+                }
+            }
+            caller.answer(&reply, Timestamp::now());
+        });
+        Outcome::UnderWay
+    }
+}
