@@ -20,6 +20,7 @@ use value::Value;
 use crate::resp::parse_int;
 use crate::store::usage::{Separator, Settings};
 use crate::store::{Classes, Policy, Store};
+use anyhow::Context;
 use sha2::{Digest, Sha256};
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -237,6 +238,21 @@ pub fn find_named(name: &[u8]) -> Option<(&'static Param, &'static str)> {
     });
     let name = str::from_utf8(name).ok()?.to_ascii_lowercase();
     INDEX.get_key_value(name.as_str()).map(|(name, param)| (*param, *name))
+}
+
+/// Returns the password in the first line of a file.
+///
+/// # Errors
+/// The file cannot be read, or that line is empty.
+pub fn read_secret(path: &str) -> anyhow::Result<String> {
+    let text = std::fs::read_to_string(path)
+        .with_context(|| format!("cannot read the password file {path}"))?;
+    match text.lines().next().map(str::trim) {
+        Some(password) if !password.is_empty() => Ok(password.to_owned()),
+        _ => anyhow::bail!(
+            "the password file {path} is empty: write the password into its first line"
+        ),
+    }
 }
 
 /// Returns the digest in which a password is stored.

@@ -52,7 +52,7 @@ mod watching;
 pub use control::Controls;
 pub(crate) use handshake::{Member, connect_member};
 pub(crate) use reply::Replies;
-pub use settings::{NodePassword, Settings};
+pub use settings::{NodePassword, PasswordFile, Settings};
 
 use crate::cluster::{ClusterHandle, SlotTable, slot_of};
 use crate::command::{Context, Found, Group, Merge, Route, Runs, flag, queued, script_named};

@@ -5,8 +5,8 @@ mod memory;
 mod signals;
 
 use crate::cluster::SlotTable;
-use crate::config::{Config, Id, Misuse, PARAMS, check_address, format_size};
-use crate::coordinator::{Controls, Coordinator, NodePassword, Settings};
+use crate::config::{Config, Id, Misuse, PARAMS, check_address, format_size, read_secret};
+use crate::coordinator::{Controls, Coordinator, NodePassword, PasswordFile, Settings};
 use crate::logging::{self, say};
 use crate::membership::ClusterKey;
 use crate::metrics::Metrics;
@@ -15,7 +15,7 @@ use crate::node::Node;
 use crate::server::{self, Listeners, Role, Running, Server};
 use crate::stats::process;
 use crate::store::{Policy, Store};
-use anyhow::{Context, Result, anyhow, bail};
+use anyhow::{Result, anyhow, bail};
 use clap::ArgMatches;
 use member::{InUp, Part};
 use signals::Signals;
@@ -105,16 +105,6 @@ fn configure(matches: &ArgMatches) -> Result<Config> {
 /// Returns how many descriptors the process may open for clients.
 fn descriptors_for_clients() -> u64 {
     process::descriptor_limit().saturating_sub(SPARE_DESCRIPTORS).max(1)
-}
-
-/// Reads the password from the first line of a file.
-fn read_secret(path: &str) -> Result<String> {
-    let text = std::fs::read_to_string(path)
-        .with_context(|| format!("cannot read the password file {path}"))?;
-    match text.lines().next().map(str::trim) {
-        Some(password) if !password.is_empty() => Ok(password.to_owned()),
-        _ => bail!("the password file {path} is empty: write the password into its first line"),
-    }
 }
 
 fn workers(config: &Config, default: usize) -> usize {
@@ -254,8 +244,8 @@ fn start_node(
 
 /// The nodes to which a coordinator forwards requests.
 enum Over<'a> {
-    /// A fixed list of nodes, and their password.
-    Nodes(Vec<String>, Option<String>),
+    /// A fixed list of nodes, and their servers if they run in this process.
+    Nodes(Vec<String>, &'a [Running]),
     /// The nodes of the cluster that the coordinator is a member of.
     Cluster(Option<&'a InUp>),
 }
@@ -275,7 +265,10 @@ fn start_coordinator(
     config.set_number(Id::ClusterEnabled, config.number(Id::ClusterMode));
     let workers = workers(&config, default_workers);
     let (table, password, in_cluster) = match over {
-        Over::Nodes(nodes, password) => (SlotTable::even(nodes), password, None),
+        Over::Nodes(nodes, own) => {
+            let password = node_password(&nodes, own, matches, &config)?;
+            (SlotTable::even(nodes), password, None)
+        }
         Over::Cluster(up) => (Ok(SlotTable::nothing()), None, Some(up)),
     };
     let table = table.map_err(|reason| Misuse(format!("the list of nodes: {reason}")))?;
@@ -310,9 +303,8 @@ fn start_coordinator(
         part.tell(&server);
     }
     let table = Arc::new(table);
-    let only_proof = server.config.number(Id::NodeAuth) != 0;
     let settings = Arc::new(Settings::List {
-        password: password.map(|password| NodePassword::new(password, only_proof)),
+        password,
         table: table.clone(),
         name: format!("{addr}/{}", &server.run_id[..8]),
     });
@@ -329,15 +321,26 @@ fn start_coordinator(
     Ok((running, control))
 }
 
+/// Returns the password of the nodes in a fixed list. `own` are their servers if they run in this process.
+fn node_password(
+    addrs: &[String],
+    own: &[Running],
+    matches: &ArgMatches,
+    config: &Config,
+) -> Result<Option<NodePassword>> {
+    if !own.is_empty() {
+        let servers = own.iter().map(|node| node.server.clone());
+        return Ok(Some(NodePassword::OfNodes(addrs.iter().cloned().zip(servers).collect())));
+    }
+    let Some(path) = matches.get_one::<String>("node-password-file") else { return Ok(None) };
+    let only_proof = config.number(Id::NodeAuth) != 0;
+    Ok(Some(NodePassword::File(PasswordFile::read(path, only_proof)?)))
+}
+
 fn start_coordinator_alone(matches: &ArgMatches) -> Result<Running> {
     let nodes: Vec<String> =
         matches.get_many::<String>("nodes").unwrap_or_default().cloned().collect();
-    let over = if nodes.is_empty() {
-        Over::Cluster(None)
-    } else {
-        let password = matches.get_one::<String>("node-password-file");
-        Over::Nodes(nodes, password.map(|path| read_secret(path)).transpose()?)
-    };
+    let over = if nodes.is_empty() { Over::Cluster(None) } else { Over::Nodes(nodes, &[]) };
     Ok(start_coordinator(&text(matches, "addr"), over, matches, cores())?.0)
 }
 
@@ -373,12 +376,7 @@ fn start_up(matches: &ArgMatches) -> Result<(Running, Vec<Running>)> {
     };
     let (coordinator, nodes) = if matches.get_flag("fixed") {
         let (nodes, addrs) = start_nodes(None)?;
-        // If clients need a password, the nodes require it from the coordinator as well.
-        let password = match matches.get_one::<String>("requirepass-file") {
-            Some(path) => Some(read_secret(path)?),
-            None => matches.get_one::<String>("requirepass").cloned(),
-        };
-        (start_coordinator(&main, Over::Nodes(addrs, password), matches, 1)?.0, nodes)
+        (start_coordinator(&main, Over::Nodes(addrs, &nodes), matches, 1)?.0, nodes)
     } else {
         let file = text(matches, "cluster-key-file");
         let key = if file.is_empty() { ClusterKey::generate() } else { ClusterKey::read(&file) }?;

@@ -1,6 +1,6 @@
 //! Tests for faults that users have found, by their number in the list of faults.
 
-mod busy_nodes;
+pub mod busy_nodes;
 mod busy_scripts;
 mod channels;
 mod closing;

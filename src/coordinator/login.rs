@@ -6,11 +6,11 @@
 //! at this address once did: an impostor of a Larder node cannot obtain the password by posing as a redis-server.
 
 use super::reply::Replies;
-use super::settings::{NodePassword, Settings};
+use super::settings::{NodePassword, PasswordFile, Settings};
 use crate::cluster::{Asked, NodeId, Secret, Versions};
 use crate::net::Stream;
 use crate::resp::{ArgsBuf, parse_int};
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, anyhow, bail};
 use bytes::BytesMut;
 use tokio::io::AsyncWriteExt;
 
@@ -107,6 +107,11 @@ fn is_mismatch(text: &str) -> bool {
     Versions::find("link", text).is_some()
 }
 
+/// Returns whether an error means that the node has reached its `maxclients`.
+fn is_full(text: &str) -> bool {
+    text.starts_with("ERR max number of clients")
+}
+
 /// The request that a node refused, and its error reply.
 enum Refusal {
     Challenge(String),
@@ -131,7 +136,7 @@ pub(super) async fn log_in(
                 Ok(()) => Ok(true),
                 Err(Refusal::Proof(text)) => bail!("it refuses this cluster's key: {text}"),
                 Err(Refusal::Challenge(text)) if is_mismatch(&text) => bail!("it answers: {text}"),
-                Err(Refusal::Challenge(text)) if text.starts_with("ERR max number of clients") => {
+                Err(Refusal::Challenge(text)) if is_full(&text) => {
                     bail!("it has too many connections, raise its maxclients: {text}")
                 }
                 Err(Refusal::Challenge(text)) => {
@@ -139,51 +144,91 @@ pub(super) async fn log_in(
                 }
             }
         }
+        Settings::List { password: Some(NodePassword::File(file)), name, .. } => {
+            let password = file.password(node.addr);
+            let mut tried = talk.try_password(file, &password, name, node.addr).await?;
+            if tried.is_err()
+                && let Some(newer) = file.read_again(&password)
+            {
+                tried = talk.try_password(file, &newer, name, node.addr).await?;
+                if tried.is_ok() {
+                    file.note_newer(node.addr, newer);
+                }
+            }
+            tried.map_err(|text| anyhow!("it refuses the password in --node-password-file: {text}"))
+        }
         Settings::List { password, name, .. } => {
-            let secret = password.as_ref().map(NodePassword::digest);
-            let secret = Secret::of_password(secret.as_ref());
-            let own = crate::server::canonical(talk.stream.peer_addr()?);
-            let text = match talk.prove(&secret, name, &own).await? {
-                Ok(()) => {
-                    if let Some(password) = password {
-                        password.note_proof(node.addr);
-                    }
-                    return Ok(true);
+            let digest = match password {
+                Some(NodePassword::OfNodes(nodes)) => {
+                    nodes.get(node.addr).and_then(|node| node.config.password_digest())
                 }
-                Err(Refusal::Proof(text)) if password.is_some() => {
-                    bail!("it refuses the password in --node-password-file: {text}")
-                }
+                _ => None,
+            };
+            match talk.prove_listed(digest, name).await? {
+                Ok(()) => Ok(true),
                 Err(Refusal::Proof(_)) => {
                     bail!("it asks for a password: give one with --node-password-file")
                 }
-                Err(Refusal::Challenge(text)) => text,
-            };
-            if is_mismatch(&text) {
-                bail!("it answers: {text}");
+                Err(Refusal::Challenge(text)) if is_unknown(&text) => Ok(false),
+                Err(Refusal::Challenge(text)) if text.starts_with("NOAUTH") => Ok(true),
+                Err(Refusal::Challenge(text)) => bail!("it answers: {text}"),
             }
-            if text.contains("is a coordinator") {
-                bail!("it is a coordinator: list nodes only");
+        }
+    }
+}
+
+/// The login to a node in a fixed list.
+impl Talk<'_> {
+    /// Makes both ends prove that they know the password with this digest, or that they have none. Fails at once for
+    /// reasons that have nothing to do with the password.
+    async fn prove_listed(
+        &mut self,
+        digest: Option<[u8; 32]>,
+        coordinator: &str,
+    ) -> Result<Result<(), Refusal>> {
+        let node = crate::server::canonical(self.stream.peer_addr()?);
+        match self.prove(&Secret::of_password(digest.as_ref()), coordinator, &node).await? {
+            Err(Refusal::Challenge(text)) if text.contains("is a coordinator") => {
+                bail!("it is a coordinator: list nodes only")
             }
-            let is_larder = !is_unknown(&text);
-            let Some(password) = password else {
-                if is_larder && !text.starts_with("NOAUTH") {
-                    bail!("it answers: {text}");
-                }
-                return Ok(is_larder);
-            };
-            let said = talk.ask(&["AUTH", password.to_send(node.addr)?]).await?;
-            if let Said::Error(text) = said {
-                bail!("it refuses the password in --node-password-file: {text}");
+            Err(Refusal::Challenge(text)) if is_mismatch(&text) || is_full(&text) => {
+                bail!("it answers: {text}")
             }
-            // The first proof may have failed because the node knows itself by another address. This does not matter
-            // now that it has the password.
-            match talk.prove(&secret, name, &own).await? {
-                Ok(()) => Ok(true),
-                Err(Refusal::Challenge(text) | Refusal::Proof(text)) if is_unknown(&text) => {
-                    Ok(false)
-                }
-                Err(Refusal::Challenge(text) | Refusal::Proof(text)) => bail!("it answers: {text}"),
+            proved => Ok(proved),
+        }
+    }
+
+    /// Logs in with a password from this file. The inner result is whether the node runs Larder, or its error if it has
+    /// another password.
+    async fn try_password(
+        &mut self,
+        file: &PasswordFile,
+        password: &str,
+        coordinator: &str,
+        addr: &str,
+    ) -> Result<Result<bool, String>> {
+        let digest = Some(crate::config::digest(password.as_bytes()));
+        let text = match self.prove_listed(digest, coordinator).await? {
+            Ok(()) => {
+                file.note_proof(addr);
+                return Ok(Ok(true));
             }
+            Err(Refusal::Proof(text)) => return Ok(Err(text)),
+            Err(Refusal::Challenge(text)) => text,
+        };
+        let lacks_proofs = is_unknown(&text) || text.starts_with("NOAUTH");
+        file.allow_sending(addr, (!lacks_proofs).then_some(&text))?;
+        if let Said::Error(text) = self.ask(&["AUTH", password]).await? {
+            return Ok(Err(text));
+        }
+        // The first proof may have failed because the node knows itself by another address. This does not matter now
+        // that it has the password.
+        match self.prove_listed(digest, coordinator).await? {
+            Ok(()) => Ok(Ok(true)),
+            Err(Refusal::Challenge(text) | Refusal::Proof(text)) if is_unknown(&text) => {
+                Ok(Ok(false))
+            }
+            Err(Refusal::Challenge(text) | Refusal::Proof(text)) => bail!("it answers: {text}"),
         }
     }
 }

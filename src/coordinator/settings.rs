@@ -1,8 +1,11 @@
 //! How a coordinator authenticates to its nodes, including the password for nodes in a fixed list.
 
 use crate::cluster::{Secret, SlotTable};
+use crate::config::read_secret;
+use crate::server::Server;
 use anyhow::{Result, bail};
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
 /// How all links of a coordinator authenticate.
@@ -26,47 +29,93 @@ pub enum Settings {
 }
 
 /// The password of the nodes in a fixed list.
-pub struct NodePassword {
-    password: String,
-    /// Never send the password.
-    only_proof: bool,
-    /// The addresses of nodes that have once proved that they know it, and whether it was logged that they no longer
-    /// do.
-    proved: Mutex<BTreeMap<String, bool>>,
+pub enum NodePassword {
+    /// The one in `--node-password-file`.
+    File(PasswordFile),
+    /// Whichever each node has at the moment: these nodes, by address, run in the same process.
+    OfNodes(BTreeMap<String, Arc<Server>>),
 }
 
-impl NodePassword {
-    /// Creates a password that is sent to nodes that cannot prove that they know it, unless `only_proof`.
-    pub fn new(password: String, only_proof: bool) -> Self {
-        NodePassword { password, only_proof, proved: Mutex::default() }
+/// A file with the password of nodes. It is read again when a node refuses the password, so that the nodes can be given
+/// a new one, one at a time.
+pub struct PasswordFile {
+    path: String,
+    /// Its content at the start.
+    first: String,
+    /// Never send the password.
+    only_proof: bool,
+    logins: Mutex<BTreeMap<String, Login>>,
+}
+
+/// What is known about the node at an address.
+#[derive(Default)]
+struct Login {
+    /// The password that the node has accepted instead of the first one.
+    newer: Option<String>,
+    /// The node has once proved that it knows the password.
+    has_proved: bool,
+    /// The lack of a proof is logged.
+    is_logged: bool,
+}
+
+impl PasswordFile {
+    /// Reads a password that is sent to nodes that cannot prove that they know it, unless `only_proof`.
+    ///
+    /// # Errors
+    /// The file cannot be read, or is empty.
+    pub fn read(path: &str, only_proof: bool) -> Result<Self> {
+        let (first, logins) = (read_secret(path)?, Mutex::default());
+        Ok(PasswordFile { path: path.to_owned(), first, only_proof, logins })
     }
 
-    /// Returns the digest of the password, on which proofs are based.
-    pub(super) fn digest(&self) -> [u8; 32] {
-        crate::config::digest(self.password.as_bytes())
+    fn with_login<T>(&self, addr: &str, read: impl FnOnce(&mut Login) -> T) -> T {
+        let mut logins = self.logins.lock().unwrap_or_else(PoisonError::into_inner);
+        read(logins.entry(addr.to_owned()).or_default())
+    }
+
+    /// Returns the password to try at an address.
+    pub(super) fn password(&self, addr: &str) -> String {
+        self.with_login(addr, |login| login.newer.clone()).unwrap_or_else(|| self.first.clone())
+    }
+
+    /// Reads the file again, since a node has refused a password. Returns the new one, if there is one.
+    pub(super) fn read_again(&self, refused: &str) -> Option<String> {
+        // Reading a pipe again would block the worker.
+        let is_file = Path::new(&self.path).is_file();
+        is_file.then(|| read_secret(&self.path))?.ok().filter(|newer| newer != refused)
+    }
+
+    /// Records that the node at an address has accepted a new password.
+    pub(super) fn note_newer(&self, addr: &str, password: String) {
+        self.with_login(addr, |login| login.newer = Some(password));
     }
 
     /// Records that the node at an address has proved that it knows the password.
     pub(super) fn note_proof(&self, addr: &str) {
-        let mut proved = self.proved.lock().unwrap_or_else(PoisonError::into_inner);
-        proved.insert(addr.to_owned(), false);
+        self.with_login(addr, |login| (login.has_proved, login.is_logged) = (true, false));
     }
 
-    /// Returns the password itself, for a node that does not support proofs.
-    pub(super) fn to_send(&self, addr: &str) -> Result<&str> {
+    /// Checks that the password itself may be sent to a node that has refused to prove that it knows it. `reason` is
+    /// its reply, unless it just does not support proofs.
+    pub(super) fn allow_sending(&self, addr: &str, reason: Option<&str>) -> Result<()> {
         if self.only_proof {
             bail!("it does not prove that it knows the password, which --node-auth proof demands");
         }
-        let mut proved = self.proved.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(is_logged) = proved.get_mut(addr) {
+        let (has_proved, is_logged) = self.with_login(addr, |login| {
+            (login.has_proved, std::mem::replace(&mut login.is_logged, true))
+        });
+        if has_proved {
             let text = "it does not prove any more that it knows the password, so it is not sent: if another server has \
                         taken its place on purpose, restart the coordinator";
-            // Logged once, in addition to the message that the node is down.
-            if !std::mem::replace(is_logged, true) {
+            // In addition to the message that the node is down.
+            if !is_logged {
                 tracing::warn!(node = addr, "not logged in: {text}");
             }
             bail!(text);
         }
-        Ok(&self.password)
+        if let Some(reason) = reason.filter(|_| !is_logged) {
+            tracing::warn!(node = addr, reason, "the password is sent to this node in clear text");
+        }
+        Ok(())
     }
 }

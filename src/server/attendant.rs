@@ -5,14 +5,13 @@
 //! may kill the script.
 
 use super::acceptor::{accept_now, give};
-use super::dispatch::{EXECABORT, NOAUTH};
+use super::dispatch::{EXECABORT, NOAUTH, limits, log_in_if_open};
 use super::handle::{Arrival, Moving, WorkerHandle};
 use super::replies::REPLY_BYTES_ASSUMED;
 use super::{DENIED, Listeners, Server};
 use crate::command::{Context, Found, Group, Lock, lookup, with_node};
-use crate::config::Id;
 use crate::net::{Accepted, Neighbour};
-use crate::resp::{Args, Decoder, Error, Limits, Output, Proto, Reply};
+use crate::resp::{Args, Decoder, Error, Output, Proto, Reply};
 use crate::spec::{Route, flag};
 use crate::state::{Attend, Client, Session};
 use crate::store::Keyspace;
@@ -44,6 +43,8 @@ struct Visitor {
     output: Output,
     /// Only a worker can go on: it was served before, and has an open transaction, unsent replies or the like.
     is_bound: bool,
+    /// After a failed login: until when its replies and further requests wait.
+    paused_until: Option<Instant>,
 }
 
 #[derive(Default)]
@@ -111,7 +112,9 @@ impl Attend for Attendant {
         {
             let Moving { stream, session, rest, .. } = arrival.into_moving(server);
             let (output, is_bound) = (Output::default(), !session.client.is_idle());
-            state.visitors.push(Visitor { stream, session, input: rest, output, is_bound });
+            let visitor =
+                Visitor { stream, session, input: rest, output, is_bound, paused_until: None };
+            state.visitors.push(visitor);
         }
         let leaves = |visitor: &mut Visitor| {
             visitor.serve(server).is_err() || visitor.session.client.is_killed()
@@ -135,7 +138,13 @@ impl Attend for Attendant {
         }
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         for visitor in std::mem::take(&mut *state).visitors {
-            let Visitor { stream, session, input: rest, mut output, .. } = visitor;
+            let Visitor { stream, mut session, input: rest, mut output, paused_until, .. } =
+                visitor;
+            if let Some(left) =
+                paused_until.and_then(|end| end.checked_duration_since(Instant::now()))
+            {
+                session.pause(left);
+            }
             leave_unsent(&session.client, &output.take());
             let recent = REPLY_BYTES_ASSUMED;
             let moving = Moving { stream, session, rest, recent };
@@ -147,7 +156,7 @@ impl Attend for Attendant {
 impl Visitor {
     /// Executes the client's requests. For a coordinator's link this is a batch like any other.
     fn serve(&mut self, server: &Server) -> io::Result<()> {
-        if self.is_bound {
+        if self.is_bound || self.paused_until.is_some_and(|end| Instant::now() < end) {
             return Ok(());
         }
         if !self.session.enter() {
@@ -176,9 +185,10 @@ impl Visitor {
                 _ => {}
             }
         }
-        let mut decoder = Decoder::default();
-        let (mut at, limits) = (0, limits(server, self.session.authenticated));
+        let (mut at, mut decoder) = (0, Decoder::default());
         while !self.session.closing && !self.session.is_paused() && self.output.len() < TOLD_BYTES {
+            log_in_if_open(server, &mut self.session);
+            let limits = limits(server, self.session.authenticated, self.session.is_link());
             let decoded = decoder.decode(&self.input[at..], limits);
             let Some(decoded) = decoded.map_err(|_| ErrorKind::InvalidData)? else { break };
             let args = decoder.args(&self.input[at..], &decoded);
@@ -208,6 +218,10 @@ impl Visitor {
         }
         self.input.drain(..at);
         hold(server, &self.session.client, &mut self.input, held);
+        if let Some(pause) = self.session.take_pause() {
+            self.paused_until = Some(Instant::now() + pause);
+            return Ok(());
+        }
         self.output.write_to(|slices| self.stream.write(slices))?;
         if self.session.closing { Err(ErrorKind::ConnectionAborted.into()) } else { Ok(()) }
     }
@@ -225,10 +239,6 @@ fn hold(server: &Server, client: &Client, input: &mut Vec<u8>, held: usize) {
     if held.max(input.len()) > LOOK_BYTES && client.note_held(input.len() as u64) {
         server.evict_clients();
     }
-}
-
-fn limits(server: &Server, authenticated: bool) -> Limits {
-    Limits { bulk_max: server.config.number(Id::ProtoMaxBulkLen) as i64, authenticated }
 }
 
 /// Executes a request that needs no locks held by the script, or returns the error that the server is busy.
@@ -272,7 +282,7 @@ fn refuse_whole(
     // These replies are the same in both versions of the protocol.
     let reply = &mut Reply::new(&mut replies, Proto::Resp2);
     loop {
-        let decoded = decoder.decode(&requests[at..], limits(server, true)).ok()??;
+        let decoded = decoder.decode(&requests[at..], limits(server, true, true)).ok()??;
         let args = decoder.args(&requests[at..], &decoded);
         if at == 0 && !args.is(0, "MULTI") {
             return None;
@@ -352,7 +362,8 @@ fn answer_all(
     let (mut at, mut output, mut decoder) = (0, Output::default(), Decoder::default());
     let (is_known, is_link) = (client.standing.is_logged_in(), client.standing.is_coordinator());
     while output.len() < TOLD_BYTES
-        && let Ok(Some(decoded)) = decoder.decode(&requests[at..], limits(server, is_known))
+        && let Ok(Some(decoded)) =
+            decoder.decode(&requests[at..], limits(server, is_known, is_link))
     {
         let args = decoder.args(&requests[at..], &decoded);
         if !args.is_empty() {

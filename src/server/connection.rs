@@ -10,7 +10,7 @@ mod writing;
 
 pub(super) use worker::Worker;
 
-use super::dispatch::{Call, Outcome, Service, dispatch, refuse_unknown};
+use super::dispatch::{Call, Outcome, Service, dispatch, log_in_if_open, refuse_unknown};
 use super::input::{Input, READ_BYTES};
 use super::{Replies, ReplyMode, Session};
 use crate::command::Likely;
@@ -437,6 +437,7 @@ impl<S: Service> Connection<S> {
         let mut turn = TURN_REQUESTS;
         self.session.client.standing.reserve(true);
         loop {
+            log_in_if_open(&worker.server, &mut self.session);
             let authenticated = self.session.authenticated;
             let end = self.decode_batch(&mut batch, progress.consumed);
             let executed = self.execute_batch(&batch, &mut progress);

@@ -3,8 +3,8 @@
 use super::input::Usage;
 use super::{DENIED, Queue, Replies, ReplyMode, Server, Session};
 use crate::command::{self, Command, Found, Route, find, flag, with_node};
-use crate::config::{DEBUG_LOCAL, DEBUG_YES, Id};
-use crate::resp::{Args, Error, Reply};
+use crate::config::{BULK_BYTES_MAX, DEBUG_LOCAL, DEBUG_YES, Id};
+use crate::resp::{Args, Error, Limits, Reply};
 use crate::stats::{Timestamp, WorkerStats};
 use std::any::Any;
 use std::cell::RefCell;
@@ -189,9 +189,6 @@ fn check_and_dispatch<'a, S: Service>(
     found: Found,
     route_key: u64,
 ) -> Outcome {
-    if !call.session.authenticated {
-        log_in_if_open(call);
-    }
     if found.row.has(flag::BARRIER) && call.replies.borrow().waiting() > 0 {
         return Outcome::Wait;
     }
@@ -216,12 +213,19 @@ fn check_and_dispatch<'a, S: Service>(
 
 /// Logs in a client that no longer has to do so itself: since it connected, the password was removed or protected mode
 /// turned off. It could not, as AUTH fails if there is no password.
-fn log_in_if_open(call: &mut Call<'_>) {
-    let config = &call.server.config;
-    let is_denied = call.session.is_restricted() && config.is_on(Id::ProtectedMode);
-    if !is_denied && !config.has_password() {
-        call.session.log_in(call.server);
+#[inline]
+pub(super) fn log_in_if_open(server: &Server, session: &mut Session) {
+    let is_denied = || session.is_restricted() && server.config.is_on(Id::ProtectedMode);
+    if !session.authenticated && !is_denied() && !server.config.has_password() {
+        session.log_in(server);
     }
+}
+
+/// Returns the limits for decoding requests. The coordinator at the other end of a link has applied its own.
+#[inline]
+pub(super) fn limits(server: &Server, authenticated: bool, is_link: bool) -> Limits {
+    let bulk_max = if is_link { BULK_BYTES_MAX } else { server.config.number(Id::ProtoMaxBulkLen) };
+    Limits { bulk_max: bulk_max as i64, authenticated }
 }
 
 /// Refuses a request for an unknown command, or with a wrong number of arguments.

@@ -1,9 +1,10 @@
 //! Access control: passwords, and protected mode for connections from other hosts.
 
+use crate::regressions::busy_nodes::{begin, check_killed, is_busy};
 use crate::tools::{redis_cli, run};
-use crate::util::{Server, Value, larder, wait_for};
+use crate::util::{Conn, Server, Value, larder, ok, request, wait_for};
 use std::process::{Child, Command, Stdio};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 const NOAUTH: &str = "NOAUTH Authentication required.";
 const NOAUTH_HELLO: &str =
@@ -211,4 +212,68 @@ fn protected_mode() {
     assert!(network.far(&["get", "k"]).contains("DENIED"));
     assert_eq!(network.near(&["config", "set", "protected-mode", "no"]), "OK\n");
     assert_eq!(network.far(&["get", "k"]), "v\n");
+}
+
+/// KEYS needs a connection of its own from a coordinator to each node.
+fn check_new_links(conn: &mut Conn) {
+    assert_eq!(conn.cmd("KEYS *"), Value::Array(Vec::new()));
+}
+
+#[test]
+fn the_password_of_listed_nodes_is_changed_one_at_a_time() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("password");
+    std::fs::write(&path, "old").unwrap();
+    let args = ["--requirepass", "old"];
+    let nodes = [Server::node(&args), Server::redis(&args), Server::node(&args)];
+    let flags = ["--node-password-file", path.to_str().unwrap()];
+    let coordinator = Server::coordinator(&nodes.each_ref(), &flags);
+    std::fs::write(&path, "new").unwrap();
+    for node in &nodes[..2] {
+        let mut conn = node.conn();
+        assert_eq!([conn.cmd("AUTH old"), conn.cmd("CONFIG SET requirepass new")], [ok(), ok()]);
+    }
+    check_new_links(&mut coordinator.conn());
+}
+
+#[test]
+fn nodes_of_up_may_get_a_password_later() {
+    let up = Server::up(&["--fixed", "--nodes", "1", "--requirepass", ""]);
+    let mut conn = up.conn();
+    assert_eq!(Conn::tcp(&up.nodes[0]).cmd("CONFIG SET requirepass new"), ok());
+    assert_eq!(conn.cmd("WATCH k"), ok());
+    check_new_links(&mut conn);
+}
+
+/// More arguments than a client may send before it has logged in.
+const LONG_MSET: &str = "MSET a 1 b 1 c 1 d 1 e 1 f 1 g 1 h 1";
+
+#[test]
+fn limits_before_the_login_end_with_the_password() {
+    let node = Server::node(&["--requirepass", "secret"]);
+    let (mut waiting, mut admin) = (node.conn(), node.conn());
+    assert_eq!(waiting.cmd("PING"), Value::Error(NOAUTH.into()));
+    assert_eq!(admin.cmd("AUTH secret"), ok());
+    assert_eq!(admin.cmd("CONFIG SET requirepass \"\""), ok());
+    assert_eq!(waiting.cmd(LONG_MSET), ok());
+}
+
+#[test]
+fn logins_during_a_script_are_like_others() {
+    let flags = ["--requirepass", "secret", "--busy-reply-threshold", "50", "--workers", "1"];
+    let node = Server::node(&flags);
+    let (mut runs, mut other) = (node.conn(), node.conn());
+    assert_eq!([runs.cmd("AUTH secret"), other.cmd("AUTH secret")], [ok(), ok()]);
+    let runs = begin(runs, &mut other);
+    let (mut conn, began) = (node.conn(), Instant::now());
+    for _ in 0..6 {
+        assert_eq!(conn.cmd("AUTH typo"), Value::Error(WRONGPASS.into()));
+    }
+    assert!(began.elapsed() >= Duration::from_millis(50 + 100 + 200), "the last three are delayed");
+    let mset: Vec<&[u8]> = LONG_MSET.split(' ').map(str::as_bytes).collect();
+    conn.send_raw(&[request(&[b"AUTH", b"secret"]), request(&mset)].concat());
+    assert_eq!(conn.read(), ok());
+    assert!(is_busy(&conn.read()));
+    assert_eq!(conn.cmd("SCRIPT KILL"), ok());
+    check_killed(runs);
 }

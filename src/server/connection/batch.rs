@@ -3,9 +3,9 @@
 use super::Connection;
 use super::worker::Worker;
 use crate::command::{Found, flag};
-use crate::config::{BULK_BYTES_MAX, Id, REQUEST_BYTES_MAX};
+use crate::config::{Id, REQUEST_BYTES_MAX};
 use crate::resp::{Decoded, Limits, ProtocolError};
-use crate::server::dispatch::Service;
+use crate::server::dispatch::{Service, limits};
 use crate::server::moderation;
 use crate::stats::Timestamp;
 
@@ -71,9 +71,7 @@ impl<S: Service> Connection<S> {
     /// Returns the limits for decoding its requests.
     #[inline]
     pub(super) fn limits(&self) -> Limits {
-        let configured = self.worker.server.config.number(Id::ProtoMaxBulkLen);
-        let bulk_max = if self.session.is_link() { BULK_BYTES_MAX } else { configured };
-        Limits { bulk_max: bulk_max as i64, authenticated: self.session.authenticated }
+        limits(&self.worker.server, self.session.authenticated, self.session.is_link())
     }
 
     /// Closes the connection if this many bytes of an incomplete request are too many.
