@@ -16,7 +16,9 @@ use crate::membership::ClusterKey;
 use crate::start::{self, text};
 use anyhow::{Context, Result, bail};
 use clap::ArgMatches;
+use std::ffi::OsString;
 use std::io::{ErrorKind, Write};
+use std::os::unix::ffi::OsStrExt;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -117,10 +119,11 @@ fn keygen(file: Option<&String>) -> Result<ExitCode> {
 }
 
 fn client_options(matches: &ArgMatches) -> client::Options {
+    let words = matches.get_many::<OsString>("command").unwrap_or_default();
     let (addr, command) = client::split_target(
         text(matches, "addr"),
         is_given(matches, "addr"),
-        matches.get_many::<String>("command").unwrap_or_default().cloned().collect(),
+        words.map(|word| word.as_bytes().to_vec()).collect(),
     );
     client::Options {
         command,
@@ -161,7 +164,7 @@ fn login_options(addr: String, matches: &ArgMatches) -> client::Options {
         addr,
         command: Vec::new(),
         user: matches.get_one::<String>("user").cloned(),
-        password: matches.get_one::<String>("password").cloned(),
+        password: matches.get_one::<String>("password").filter(|text| !text.is_empty()).cloned(),
         db: 0,
         resp3: false,
         timeout: Duration::from_millis(matches.get_one("timeout-ms").copied().unwrap_or(5000)),

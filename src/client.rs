@@ -36,7 +36,7 @@ pub struct Options {
     /// `HOST:PORT`, or the path of a Unix socket.
     pub addr: String,
     /// The command to run. If empty, runs a prompt or a script from standard input.
-    pub command: Vec<String>,
+    pub command: Vec<Vec<u8>>,
     /// The user to log in as. Only used with a password.
     pub user: Option<String>,
     /// The password to log in with.
@@ -54,10 +54,14 @@ pub(crate) const DEFAULT_ADDR: &str = "127.0.0.1:6379";
 
 /// Separates the address from the command. ADDR is optional; if it is missing, clap stores the first word of the
 /// command there (`larder client get k`). `given` is whether that argument was present.
-pub fn split_target(addr: String, given: bool, mut command: Vec<String>) -> (String, Vec<String>) {
+pub fn split_target(
+    addr: String,
+    given: bool,
+    mut command: Vec<Vec<u8>>,
+) -> (String, Vec<Vec<u8>>) {
     let is_own = help::OWN_WORDS.iter().any(|(word, _)| addr.eq_ignore_ascii_case(word));
     if given && (is_own || help::find(&[&addr]).is_some()) {
-        command.insert(0, addr);
+        command.insert(0, addr.into_bytes());
         return (DEFAULT_ADDR.to_owned(), command);
     }
     (addr, command)
@@ -109,13 +113,13 @@ fn style() -> Style {
 }
 
 fn one_shot(options: &Options) -> Result<bool> {
-    let args: Vec<Vec<u8>> = options.command.iter().map(|arg| arg.as_bytes().to_vec()).collect();
-    let mut out = io::stdout().lock();
-    if is_word(&args, b"help") {
-        out.write_all(help::answer(&options.command[1..]).as_bytes())?;
+    let (args, mut out) = (&options.command, io::stdout().lock());
+    if is_word(args, b"help") {
+        let words: Vec<_> = args[1..].iter().map(|arg| String::from_utf8_lossy(arg)).collect();
+        out.write_all(help::answer(&words).as_bytes())?;
         return Ok(true);
     }
-    execute(&mut Connection::open(options)?, &args, style(), &mut out)
+    execute(&mut Connection::open(options)?, args, style(), &mut out)
 }
 
 /// Runs commands from standard input, one per line. Replies are printed raw.
@@ -229,9 +233,9 @@ mod tests {
     #[test]
     fn the_address_may_be_left_out() {
         let split = |addr: &str, given, command: &[&str]| {
-            let command = command.iter().map(|word| (*word).to_owned()).collect();
+            let command = command.iter().map(|word| word.as_bytes().to_vec()).collect();
             let (addr, command) = split_target(addr.to_owned(), given, command);
-            format!("{addr} {}", command.join(" "))
+            format!("{addr} {}", command.join(&b' ').escape_ascii())
         };
         assert_eq!(split("h:1", true, &["get", "k"]), "h:1 get k");
         assert_eq!(split("h:1", false, &[]), "h:1 ");

@@ -1,7 +1,9 @@
 //! `larder client` as a process: one command, a script from standard input, the prompt on a pty.
 
 use crate::util::{Server, Value, free_port, larder, terminal};
+use std::ffi::OsStr;
 use std::io::{BufRead, BufReader, Write};
+use std::os::unix::ffi::OsStrExt;
 use std::process::{Output, Stdio};
 
 fn text(bytes: &[u8]) -> String {
@@ -64,6 +66,21 @@ fn one_shot_on_a_node() {
 #[test]
 fn one_shot_on_a_coordinator() {
     one_shot(&Server::up(&[]).addr);
+}
+
+#[test]
+fn arguments_may_be_any_bytes() {
+    let node = Server::node(&[]);
+    let mut command = larder(&["client", &node.addr, "echo"]);
+    assert_eq!(command.arg(OsStr::from_bytes(b"\xff\x01")).output().unwrap().stdout, b"\xff\x01\n");
+}
+
+#[test]
+fn a_url_is_refused_without_showing_its_password() {
+    let output = client(&["redis://:secret@127.0.0.1:1", "ping"], b"");
+    let error = text(&output.stderr);
+    assert!(error.contains("HOST:PORT") && !error.contains("secret"), "{error}");
+    assert_eq!(output.status.code(), Some(2));
 }
 
 #[test]

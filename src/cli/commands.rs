@@ -231,6 +231,7 @@ fn client() -> Command {
         .arg(
             Arg::new("command")
                 .value_name("COMMAND")
+                .value_parser(clap::value_parser!(std::ffi::OsString))
                 .num_args(0..)
                 .trailing_var_arg(true)
                 .allow_hyphen_values(true)

@@ -12,6 +12,7 @@ use super::reply::{self, Received, Reply};
 use super::socket::{Socket, reason};
 use super::state::State;
 use super::{Options, remark};
+use crate::config::Misuse;
 
 pub(super) struct Connection {
     addr: String,
@@ -25,6 +26,12 @@ pub(super) struct Connection {
 impl Connection {
     /// Connects and logs in.
     pub(super) fn open(options: &Options) -> Result<Connection> {
+        // Other errors would show the address, and a URL may contain a password.
+        if options.addr.contains("://") {
+            let text =
+                "the address is a URL: give HOST:PORT instead, and a password in LARDER_PASSWORD";
+            bail!(Misuse(text.to_owned()));
+        }
         let mut connection = Connection {
             addr: options.addr.clone(),
             timeout: options.timeout,
