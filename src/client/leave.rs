@@ -100,7 +100,7 @@ pub fn leave(options: &Options, node: &str, wait: bool, force: bool) -> Result<E
 fn watch(connection: &mut Connection, id: &str, is_asked: bool, force: bool) -> Result<Departure> {
     let (mut left, mut copied, mut changed) = (None, None, Instant::now());
     let mut departure = Departure::default();
-    let mut lost_before = None;
+    let (mut lost_before, mut was_leaving) = (None, false);
     loop {
         let overview = match overview(connection) {
             Ok(overview) => overview,
@@ -113,6 +113,15 @@ fn watch(connection: &mut Connection, id: &str, is_asked: bool, force: bool) -> 
         let member = status
             .and_then(|status| status.members.iter().find(|member| member.id.to_string() == id));
         let state = member.map(|member| member.state);
+        was_leaving |= state == Some(MemberState::Leaving);
+        let is_there =
+            matches!(state, Some(MemberState::Up | MemberState::Joining | MemberState::NoLease));
+        if was_leaving && is_there && member.is_some_and(|member| !member.is_leaving) {
+            bail!(
+                "the node is not leaving any more, and stays in the cluster; if it was restarted, the keys that it \
+                 had not handed over are lost"
+            );
+        }
         let is_gone = status.is_some() && matches!(state, None | Some(MemberState::Down));
         if let Some(member) = member.filter(|_| !is_gone) {
             let before = *lost_before.get_or_insert(member.lost_slots);

@@ -4,6 +4,8 @@ use super::group::wait_voters;
 use super::harness::{AGREE, Cluster, Home, cluster_command, cluster_status, is_settled, overview};
 use super::moving::LEAVE;
 use crate::util::{Server, Value, larder, wait_for};
+use std::io::Read;
+use std::process::Stdio;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
@@ -180,6 +182,27 @@ fn a_node_that_leaves_copies_keys_no_longer_than_its_drain_timeout() {
     let limits = Duration::from_secs(1)..Duration::from_secs(10);
     assert!(limits.contains(&took) && log.contains("at_most_s=1"), "{took:?}\n{log}");
     assert!(log.contains("slots have moved to other nodes without their keys"), "{log}");
+}
+
+/// Previously, it waited for 30 s, and did not mention the keys.
+#[test]
+fn leave_reports_that_the_node_was_restarted_meanwhile() {
+    let mut cluster = Cluster::start(2);
+    let keys = cluster.owned_keys("key", 20);
+    let (mut busy, addr) = (cluster.nodes[1].server.conn(), &cluster.authority().server.addr);
+    let mut leave = larder(&["cluster", "leave", &cluster.nodes[0].id, addr]);
+    let mut leave = leave.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    // Once the request is accepted: while a script runs, the other node accepts no keys.
+    leave.stdout.as_mut().unwrap().read_exact(&mut [0]).unwrap();
+    busy.send(&format!("EVAL \"while true do end\" 1 {}", keys[1][0]));
+    // The command looks every 50 ms.
+    std::thread::sleep(Duration::from_secs(1));
+    cluster.nodes[0].server.kill();
+    cluster.nodes[0].restart();
+    let left = leave.wait_with_output().unwrap();
+    // On a slow machine, the node has lost its slots before it is back.
+    let said = String::from_utf8([left.stdout, left.stderr].concat()).unwrap();
+    assert!(left.status.code() == Some(1) && said.contains(" are lost"), "{said}");
 }
 
 /// Keeps a server busy with short scripts until `is_over` is set.
