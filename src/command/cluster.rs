@@ -146,11 +146,24 @@ pub(super) fn count_failure_reports(
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    if !picture(cx)?.has(args.at(2)) {
-        return Err(Error::from_parts(&[b"ERR Unknown node ", args.at(2)]));
-    }
+    check_node(cx, args.at(2))?;
     reply.int(0);
     Ok(())
+}
+
+pub(super) fn replicas(
+    cx: &mut Context<'_, '_>,
+    args: Args<'_>,
+    reply: &mut Reply<'_>,
+) -> Result<(), Error> {
+    check_node(cx, args.at(2))?;
+    reply.array(0);
+    Ok(())
+}
+
+/// Checks that the cluster has a node with this id.
+fn check_node(cx: &mut Context<'_, '_>, id: &[u8]) -> Result<(), Error> {
+    if picture(cx)?.has(id) { Ok(()) } else { Err(Error::from_parts(&[b"ERR Unknown node ", id])) }
 }
 
 /// Parses a slot; `None` if it is out of range.

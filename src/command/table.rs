@@ -653,6 +653,7 @@ pub static COMMANDS: &[Command] = &[
         local(("myid", 2, 0, "3.0.0", "", "Returns the id of this node."), Group::Cluster, cluster::myid),
         local(("myshardid", 2, 0, "7.2.0", "", "Returns the id of this node's shard: that of the node, since there are no replicas."), Group::Cluster, cluster::myid),
         local(("nodes", 2, 0, "3.0.0", "", "Lists the nodes and their slots, one line each."), Group::Cluster, cluster::nodes),
+        local(("replicas", 3, ADMIN, "5.0.0", "node-id", "Returns an empty list: there are no replicas."), Group::Cluster, cluster::replicas),
         local(("shards", 2, 0, "7.0.0", "", "Lists the nodes and their slots."), Group::Cluster, cluster::shards),
         local(("slots", 2, 0, "3.0.0", "", "Lists the ranges of slots and their nodes."), Group::Cluster, cluster::slots),
     ]),

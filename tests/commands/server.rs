@@ -168,6 +168,7 @@ fn module_acl_cluster(cx: &mut Cx) {
             "CLUSTER LINKS",
             "CLUSTER MYID",
             "CLUSTER MYSHARDID",
+            "CLUSTER REPLICAS x",
             "CLUSTER NODES",
             "CLUSTER SHARDS",
             "CLUSTER SLOTS",

@@ -185,6 +185,10 @@ fn totals(nodes: &[(&String, Fields)]) -> HashMap<&'static str, u64> {
         .iter()
         .map(|name| (*name, nodes.iter().map(|(_, fields)| number(fields, name)).sum()))
         .collect();
+    // 0 means that there is no limit.
+    if nodes.iter().any(|(_, fields)| number(fields, "maxmemory") == 0) {
+        sums.insert("maxmemory", 0);
+    }
     let mut seen = Vec::new();
     for name in PROCESS_SUMS {
         sums.insert(name, 0);
@@ -254,6 +258,16 @@ mod tests {
         let ids = ["a", "b", "b"].map(|id| format!("process_id:1\r\nlarder_process:{id}"));
         assert_eq!(sum(ids.each_ref().map(String::as_str)), 200);
         assert_eq!(sum(["process_id:1", "process_id:1", "process_id:2"]), 200);
+    }
+
+    #[test]
+    fn one_node_without_a_memory_limit_means_no_limit() {
+        let sum = |limits: [u64; 2]| {
+            let addrs = ["h:1", "h:2"].map(String::from);
+            let fields = limits.map(|limit| parse(&format!("maxmemory:{limit}\r\n")));
+            totals(&addrs.iter().zip(fields).collect::<Vec<_>>())["maxmemory"]
+        };
+        assert_eq!([sum([100, 200]), sum([100, 0])], [300, 0]);
     }
 
     #[test]

@@ -76,9 +76,11 @@ fn the_cluster_as_redis_clusters_clients_see_it() {
         ("CLUSTER KEYSLOT {bar}x", ":5061"),
         (&format!("CLUSTER COUNT-FAILURE-REPORTS {myself}"), ":0"),
         ("CLUSTER COUNT-FAILURE-REPORTS x", "-ERR Unknown node x"),
+        (&format!("CLUSTER REPLICAS {myself}"), "*0"),
+        ("CLUSTER REPLICAS x", "-ERR Unknown node x"),
         ("CLUSTER NOSUCH", "-ERR unknown subcommand 'NOSUCH'. Try CLUSTER HELP."),
     ]);
-    assert_eq!(conn.cmd("CLUSTER HELP"), "*25");
+    assert_eq!(conn.cmd("CLUSTER HELP"), "*27");
     let mut conn = one.conn();
     for line in ["CLUSTER MYID", "CLUSTER MYSHARDID"] {
         assert_eq!((conn.cmd(line).as_str(), conn.line()), ("$40", Some(myself.clone())));
