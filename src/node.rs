@@ -379,8 +379,8 @@ impl Service for Node {
             }
         }
         keyspace.defer_eviction();
-        if let Some(Watching { watch, keys, .. }) = watching {
-            for (db, key) in &keys {
+        if let Some(Watching { watch, keys, .. }) = watching.as_deref() {
+            for (db, key) in keys {
                 // An expired key counts as changed. If it has not been removed yet, this removes it.
                 keyspace.db = *db;
                 keyspace.contains(key);

@@ -6,17 +6,19 @@ use super::reply::{MAY_HAVE_RUN, is_busy};
 use super::tracker::Tracker;
 use crate::net::Stream;
 use crate::resp::{Error, Framer};
-use crate::server::Server;
+use crate::server::{Server, sleep};
 use crate::stats::{Timestamp, WorkerStats};
 use bytes::Bytes;
 use std::cell::{Cell, RefCell};
 use std::future::Future;
 use std::io;
 use std::ops::Range;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
+use tokio::time::Sleep;
 
 /// Bytes per read.
 const READ_BYTES: usize = 64 * 1024;
@@ -33,6 +35,10 @@ const BYTES_PER_TURN: usize = 256 * 1024;
 /// The same for writes: a node that reads quickly would otherwise keep the worker busy until it has all of a large
 /// request.
 const WRITTEN_PER_TURN: usize = 1 << 20;
+
+/// A queue with room for more in-flight requests than this is freed after a burst, but not sooner than this.
+const IN_FLIGHT_KEPT: usize = 1024;
+const BURST: Duration = Duration::from_millis(500);
 
 /// Prefixes of out-of-memory errors, for a command and for EXEC.
 const OOM_REPLIES: [&[u8]; 2] = [b"-OOM ", b"-EXECABORT Transaction discarded because of: OOM "];
@@ -114,7 +120,7 @@ impl Wire {
 /// Carries requests and replies until the connection ends. Returns the reason.
 pub(super) async fn serve(wire: &Wire, stream: Stream) -> Ended {
     let (buf, framer) = (Vec::new(), Framer::default());
-    let mut carrier = Carrier { wire, stream, buf, framer, is_cut: false, counted: 0 };
+    let mut carrier = Carrier { wire, stream, buf, framer, is_cut: false, counted: 0, burst: None };
     std::future::poll_fn(|cx| carrier.poll(cx)).await
 }
 
@@ -146,6 +152,8 @@ struct Carrier<'a> {
     is_cut: bool,
     /// Number of bytes of the current reply that are counted for its request.
     counted: usize,
+    /// Expires when a large queue may be freed.
+    burst: Option<Pin<Box<Sleep>>>,
 }
 
 impl Carrier<'_> {
@@ -179,7 +187,7 @@ impl Carrier<'_> {
                     return Poll::Ready(Ended::Lost(format!("broke the connection ({error})")));
                 }
                 Poll::Pending => {
-                    self.wire.queue.borrow_mut().rest(cx.waker());
+                    self.rest(cx);
                     if waits {
                         // Unlike a wake, this lets the runtime poll the system for I/O events first.
                         let yielded = pin!(tokio::task::yield_now()).poll(cx);
@@ -193,6 +201,19 @@ impl Carrier<'_> {
         let yielded = pin!(tokio::task::yield_now()).poll(cx);
         debug_assert!(yielded.is_pending());
         Poll::Pending
+    }
+
+    /// Ends the turn. Under steady load the queue is often empty too, so the timer limits how often it has to grow again.
+    fn rest(&mut self, cx: &mut Context<'_>) {
+        let mut queue = self.wire.queue.borrow_mut();
+        queue.rest(cx.waker());
+        if queue.in_flight.capacity() > IN_FLIGHT_KEPT && queue.in_flight.is_empty() {
+            let burst = self.burst.get_or_insert_with(|| Box::pin(sleep(BURST)));
+            if burst.as_mut().poll(cx).is_ready() {
+                self.burst = None;
+                queue.in_flight.shrink_to_fit();
+            }
+        }
     }
 
     /// Sends queued requests. Returns whether the rest has to wait for the next turn.

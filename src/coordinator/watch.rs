@@ -27,6 +27,9 @@ const PAUSE: Duration = Duration::from_millis(20);
 /// Interval at which a redis-server is asked about keys.
 pub(super) const POLL: Duration = Duration::from_millis(50);
 
+/// Room for this many requests without a reply is kept after a burst.
+const SENT_KEPT: usize = 1024;
+
 /// Keys that clients wait for, each with the numbers of their requests.
 type Keys = BTreeMap<(Awaited, Vec<u8>), Vec<u64>>;
 
@@ -54,6 +57,8 @@ struct Waiter {
     key: u32,
     /// Whether it has been notified of an element.
     is_ready: bool,
+    /// Whether it has popped an element since, or has found none.
+    is_used: bool,
 }
 
 impl Waiter {
@@ -91,7 +96,6 @@ pub(super) struct Watch {
 pub(super) struct Watched {
     watch: Rc<Watch>,
     number: u64,
-    is_used: Cell<bool>,
 }
 
 impl Watched {
@@ -109,7 +113,7 @@ impl Watched {
         let mut waiting = watch.waiting.borrow_mut();
         let Some(waiter) = waiting.get_mut(&self.number) else { return false };
         if std::mem::take(&mut waiter.is_ready) {
-            self.forgo_unless_used(waiter.key());
+            self.forgo_unless_used(waiter);
             drop(waiting);
             watch.request(self.number);
         }
@@ -117,16 +121,18 @@ impl Watched {
     }
 
     /// Tells the node that the client will not pop after its notification, unless it has: then others are notified.
-    fn forgo_unless_used(&self, key: &[u8]) {
-        if !self.is_used.take() && self.watch.is_able.get() {
+    fn forgo_unless_used(&self, waiter: &mut Waiter) {
+        if !std::mem::take(&mut waiter.is_used) && self.watch.is_able.get() {
             let number = self.number.to_string();
-            self.watch.send(None, &[b"LARDER", b"FORGO", number.as_bytes(), key]);
+            self.watch.send(None, &[b"LARDER", b"FORGO", number.as_bytes(), waiter.key()]);
         }
     }
 
     /// Records that the client has popped an element after the notification, or has found none.
     pub(super) fn note_used(&self) {
-        self.is_used.set(true);
+        if let Some(waiter) = self.watch.waiting.borrow_mut().get_mut(&self.number) {
+            waiter.is_used = true;
+        }
     }
 }
 
@@ -134,8 +140,8 @@ impl Drop for Watched {
     fn drop(&mut self) {
         let watch = &self.watch;
         // If the entry is missing, the connection has broken.
-        if let Some(waiter) = watch.waiting.borrow_mut().remove(&self.number) {
-            self.forgo_unless_used(waiter.key());
+        if let Some(mut waiter) = watch.waiting.borrow_mut().remove(&self.number) {
+            self.forgo_unless_used(&mut waiter);
         }
         // The connection may not be needed any more.
         watch.changed.notify_one();
@@ -170,13 +176,14 @@ impl Watch {
     pub(super) fn add(self: &Rc<Self>, blocked: &Rc<Blocked>, key: usize) -> Watched {
         let number = self.last.get() + 1;
         self.last.set(number);
-        let waiter = Waiter { blocked: blocked.clone(), key: key as u32, is_ready: false };
+        let waiter =
+            Waiter { blocked: blocked.clone(), key: key as u32, is_ready: false, is_used: false };
         self.waiting.borrow_mut().insert(number, waiter);
         if !self.is_running.replace(true) {
             tokio::task::spawn_local(self.clone().run());
         }
         self.request(number);
-        Watched { watch: self.clone(), number, is_used: Cell::new(false) }
+        Watched { watch: self.clone(), number }
     }
 
     /// Requests a notification, or has the key polled.
@@ -247,7 +254,8 @@ impl Watch {
     }
 
     async fn flush(&self, stream: &mut Stream) -> Result<()> {
-        let out = self.out.borrow_mut().split();
+        // The buffer is not kept: it is large after thousands of clients have blocked at once.
+        let out = self.out.take();
         if !out.is_empty() {
             stream.write_all(&out).await?;
         }
@@ -284,7 +292,11 @@ impl Watch {
             }
             return;
         }
-        let number = self.sent.borrow_mut().pop_front().flatten();
+        let mut sent = self.sent.borrow_mut();
+        let number = sent.pop_front().flatten();
+        if sent.is_empty() {
+            sent.shrink_to(SENT_KEPT);
+        }
         // A node of an earlier build has no notifications for streams.
         if reply.starts_with(b"-ERR unknown") || reply.starts_with(b"-ERR wrong number") {
             self.is_able.set(false);

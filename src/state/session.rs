@@ -55,7 +55,7 @@ pub struct Session {
     /// Only coordinators may use it (protected mode): the server has no password, and the client is on another machine.
     restricted: bool,
     /// The keys that it watches.
-    pub watching: Option<Watching>,
+    pub watching: Option<Box<Watching>>,
     /// The state of CLIENT TRACKING, if it is on.
     pub(crate) caching: Option<Box<Caching>>,
     /// It may keep names of keys or channels, whose memory must be counted.
@@ -166,7 +166,7 @@ impl Session {
 
     /// Returns the memory of its own names, and of those that it watches, tracks and has subscribed to, in bytes.
     pub(crate) fn names_memory(&self) -> usize {
-        self.watching.as_ref().map_or(0, Watching::memory)
+        self.watching.as_deref().map_or(0, Watching::memory)
             + self.subscriptions.as_ref().map_or(0, |own| own.memory())
             + self.caching.as_ref().map_or(0, |caching| caching.memory())
             + self.client.names_memory()
