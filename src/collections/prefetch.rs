@@ -2,7 +2,7 @@
 //! requests these then overlap. So do those of a search in a page of a large collection.
 
 /// Bytes of a cache line.
-const LINE_BYTES: usize = 64;
+pub(crate) const LINE_BYTES: usize = 64;
 /// Maximum number of lines that are fetched together. A page with a single long record needs few of its own.
 const LINES_MAX: usize = 24;
 /// A collection of fewer bytes is likely to be in the cache of the core.
@@ -20,17 +20,30 @@ pub(super) fn prefetch_all<T>(slice: &[T]) {
 }
 
 /// Fetches the cache line at the start of `place`.
+#[inline]
+pub(crate) fn prefetch<T: ?Sized>(place: &T) {
+    prefetch_line(std::ptr::from_ref(place).cast());
+}
+
+/// Fetches cache lines from an address on, which need not be valid.
+#[inline]
+pub(crate) fn prefetch_lines(address: usize, lines: usize) {
+    for line in 0..lines {
+        prefetch_line(std::ptr::without_provenance(address.wrapping_add(line * LINE_BYTES)));
+    }
+}
+
 #[allow(
     unsafe_code,
     reason = "measured: without it a pipelined GET of 100,000 keys takes half as long again"
 )]
 #[inline]
-pub(crate) fn prefetch<T: ?Sized>(place: &T) {
+fn prefetch_line(place: *const i8) {
     #[cfg(target_arch = "x86_64")]
     // SAFETY: a prefetch reads and writes nothing the program can see, and does not fault; SSE is part of x86-64.
     unsafe {
         use std::arch::x86_64::{_MM_HINT_T0, _mm_prefetch};
-        _mm_prefetch::<_MM_HINT_T0>(std::ptr::from_ref(place).cast::<i8>());
+        _mm_prefetch::<_MM_HINT_T0>(place);
     }
     #[cfg(not(target_arch = "x86_64"))]
     {

@@ -30,7 +30,7 @@ fn picture(cx: &Context<'_, '_>) -> Result<Picture, Error> {
         _ if !announced.is_empty() => announced,
         // The client is connected through a Unix socket.
         Some(addr) if laddr.parse::<SocketAddr>().is_err() => addr.to_string(),
-        _ => laddr.clone(),
+        _ => laddr.to_string(),
     };
     Ok(Picture::alone(&cx.server.run_id, address))
 }

@@ -97,6 +97,15 @@ impl Output {
         self.extend_part(bytes, bytes);
     }
 
+    /// The same for a buffer that is not shared yet, which would take an allocation.
+    pub fn extend_owned(&mut self, bytes: BytesMut) {
+        if bytes.len() < SHARED_BYTES_MIN {
+            self.extend(&bytes)
+        } else {
+            self.extend_shared(&bytes.freeze())
+        }
+    }
+
     /// The same for a part of a buffer.
     pub fn extend_part(&mut self, buffer: &Bytes, part: &[u8]) {
         if part.len() < SHARED_BYTES_MIN {

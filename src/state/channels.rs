@@ -11,6 +11,8 @@ use std::sync::Arc;
 
 /// A table with room for no more names than this is searched without hashing.
 const FEW_NAMES: usize = 7;
+/// The buffer of a subscriber is prefetched this many subscribers earlier, and its client twice as many.
+const AHEAD: usize = 4;
 /// The buffer for messages is freed after one that is longer, in bytes.
 const BUFFER_KEPT: usize = 64 * 1024;
 /// Memory of a subscription in addition to its name: its entries at the client and in the table of the server.
@@ -67,10 +69,16 @@ impl Subscribers {
         };
         let first = self.first.as_ref().map_or(0, send);
         if self.others.is_empty() {
-            first
-        } else {
-            first + self.others.values().map(send).sum::<u64>()
+            return first;
         }
+        // Each push takes a lock, which waits for the cache misses before it. So they are started early.
+        let ahead = |count| self.others.values().skip(count).map(|other| &other.client);
+        let (mut near, mut far) = (ahead(AHEAD), ahead(2 * AHEAD));
+        self.others.values().fold(first, |count, subscriber| {
+            far.next().inspect(|client| client.prefetch());
+            near.next().inspect(|client| client.prefetch_pushed());
+            count + send(subscriber)
+        })
     }
 }
 

@@ -33,7 +33,7 @@ pub struct Client {
     /// The peer's address.
     pub addr: String,
     /// The server's address.
-    pub laddr: String,
+    pub laddr: Box<str>,
     created_ms: u64,
     waker: Mutex<Option<Waker>>,
     killed: AtomicBool,
@@ -92,7 +92,7 @@ impl Client {
         Client {
             id,
             addr,
-            laddr,
+            laddr: laddr.into(),
             created_ms: now,
             waker: Mutex::default(),
             killed: AtomicBool::new(false),

@@ -185,7 +185,7 @@ mod tests {
         client.push(b"+", b"x");
         assert_eq!(clients.memory.total(), 0);
         // Another worker may have checked before the client was removed.
-        client.share.note_pushed(100);
+        client.share.note_pushed(1000);
         drop(client);
         assert_eq!(clients.memory.total(), 0);
     }
@@ -239,7 +239,9 @@ mod tests {
             assert_eq!((total(), client.memory()), (sum, held));
         }
         client.push(b"+", b"x");
-        assert_eq!((total(), client.memory()), (MEMORY_STEP + 2, MEMORY_STEP + 2));
+        assert_eq!((total(), client.memory()), (MEMORY_STEP, MEMORY_STEP + 2));
+        client.push(b"+", &[b'x'; 997]);
+        assert_eq!((total(), client.memory()), (MEMORY_STEP + 1000, MEMORY_STEP + 1000));
         client.take_pushed(&mut Output::default());
         assert_eq!((total(), client.memory()), (MEMORY_STEP, MEMORY_STEP));
     }

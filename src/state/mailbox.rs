@@ -1,7 +1,9 @@
 //! Data that is pushed to a client.
 
 use super::memory::Share;
-use bytes::{Bytes, BytesMut};
+use crate::collections::prefetch::prefetch_lines;
+use bytes::BytesMut;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// Initial size of the buffer: messages often come in quick succession.
@@ -10,7 +12,11 @@ const FIRST_BYTES: usize = 128;
 /// Pushed bytes that the connection has not taken yet. Any worker may push. The client's share is updated under the
 /// lock.
 #[derive(Default)]
-pub(super) struct Mailbox(Mutex<BytesMut>);
+pub(super) struct Mailbox {
+    bytes: Mutex<BytesMut>,
+    /// The address at which the next bytes are likely to be written. Only for prefetching.
+    end: AtomicUsize,
+}
 
 impl Mailbox {
     /// Adds bytes, unless `limit` or more are already unsent, including the `owed` bytes of the connection. Returns the
@@ -38,15 +44,22 @@ impl Mailbox {
         }
         bytes.extend_from_slice(head);
         bytes.extend_from_slice(rest);
+        self.end.store(bytes.as_ptr_range().end.addr(), Relaxed);
         share.note_pushed(bytes.len() as u64);
         Ok((owed + (head.len() + rest.len()) as u64, was_empty))
     }
 
+    /// Fetches the memory that the next short push will write to.
+    #[inline]
+    pub(super) fn prefetch(&self) {
+        prefetch_lines(self.end.load(Relaxed), 2);
+    }
+
     /// Takes all bytes.
-    pub(super) fn take(&self, share: &Share) -> Bytes {
+    pub(super) fn take(&self, share: &Share) -> BytesMut {
         let mut bytes = self.lock();
         share.note_pushed(0);
-        std::mem::take(&mut *bytes).freeze()
+        std::mem::take(&mut *bytes)
     }
 
     /// Discards all bytes.
@@ -55,6 +68,6 @@ impl Mailbox {
     }
 
     fn lock(&self) -> MutexGuard<'_, BytesMut> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.bytes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -9,6 +9,8 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 /// Minimum change of a share, in bytes, that updates the total.
 pub(super) const STEP: u64 = 8 * 1024;
+/// The same for pushed data. It is lower, since one message may be pushed to thousands of clients.
+const PUSHED_STEP: u64 = 512;
 
 /// The memory of all clients of a server.
 #[derive(Default)]
@@ -74,14 +76,16 @@ pub(crate) struct Share {
     held: AtomicU64,
     /// The part of `held` that is included in the total.
     counted: AtomicU64,
-    /// Pushed bytes that its connection has not taken yet. They are always included in the total.
+    /// Pushed bytes that its connection has not taken yet.
     pushed: AtomicU64,
+    /// The part of `pushed` that is included in the total.
+    pushed_counted: AtomicU64,
 }
 
 impl Share {
     pub(crate) fn new(all: &Arc<ClientMemory>) -> Self {
-        let [held, counted, pushed] = <[AtomicU64; 3]>::default();
-        Share { all: all.clone(), held, counted, pushed }
+        let [held, counted, pushed, pushed_counted] = <[AtomicU64; 4]>::default();
+        Share { all: all.clone(), held, counted, pushed, pushed_counted }
     }
 
     /// Counts the client as closed because of unsent output, or because of a long request.
@@ -103,8 +107,13 @@ impl Share {
     }
 
     /// Updates the number of pushed bytes. To be called under the mailbox's lock.
+    #[inline]
     pub(crate) fn note_pushed(&self, pushed: u64) {
-        self.all.change(self.pushed.swap(pushed, Relaxed), pushed);
+        self.pushed.store(pushed, Relaxed);
+        let counted = self.pushed_counted.load(Relaxed);
+        if pushed.abs_diff(counted) >= PUSHED_STEP || (pushed == 0 && counted > 0) {
+            self.all.change(self.pushed_counted.swap(pushed, Relaxed), pushed);
+        }
     }
 
     /// Counts the client as one whose output exceeds the soft limit, or no longer.
@@ -125,7 +134,7 @@ impl Share {
 
     /// Returns the client's part of the total, in bytes.
     pub(super) fn counted(&self) -> u64 {
-        self.counted.load(Relaxed) + self.pushed()
+        self.counted.load(Relaxed) + self.pushed_counted.load(Relaxed)
     }
 
     /// Returns the number of bytes that the server uses for the client.
@@ -135,7 +144,8 @@ impl Share {
 
     /// Removes a closed client from the total.
     pub(crate) fn release(&self) {
-        for counted in [&self.counted, &self.pushed] {
+        self.pushed.store(0, Relaxed);
+        for counted in [&self.counted, &self.pushed_counted] {
             self.all.change(counted.swap(0, Relaxed), 0);
         }
     }

@@ -1,6 +1,7 @@
 //! Unsent data of a client: replies, and pushed data. If it grows too large, the connection is closed.
 
 use super::Client;
+use crate::collections::prefetch::{LINE_BYTES, prefetch_lines};
 use crate::config::OutputLimit;
 use crate::resp::Output;
 use std::sync::atomic::Ordering::Relaxed;
@@ -93,6 +94,18 @@ impl Client {
         }
     }
 
+    /// Prepares for [`Client::push`] without reading anything: fetches the client itself.
+    #[inline]
+    pub(crate) fn prefetch(&self) {
+        prefetch_lines(std::ptr::from_ref(self).addr(), size_of::<Self>().div_ceil(LINE_BYTES));
+    }
+
+    /// The next step after [`Client::prefetch`]: fetches the end of its pushed data.
+    #[inline]
+    pub(crate) fn prefetch_pushed(&self) {
+        self.mailbox.prefetch();
+    }
+
     /// Closes the connection because the unsent pushed data, of this client or of all monitors together, is too large.
     pub(crate) fn close_for_pushed(&self, owed: u64, limit: u64) {
         self.mailbox.clear(&self.share);
@@ -117,7 +130,7 @@ impl Client {
         let is_sent = self.output_buffer.load(Relaxed) == 0;
         let earlier = if is_sent { 0 } else { self.taken.load(Relaxed) };
         self.taken.store(earlier + bytes.len() as u64, Relaxed);
-        out.extend_shared(&bytes);
+        out.extend_owned(bytes);
     }
 
     fn close_for_owing(&self, bytes: u64) {
