@@ -240,8 +240,9 @@
 //! ## `unsafe`
 //!
 //! Only in small modules: `store/pool.rs` maps memory, `collections/prefetch.rs` prefetches, `store/reclaim.rs` returns
-//! free memory to the system, `script/stack.rs` is the C interface of Lua, and `script/run.rs` finds the caller's data
-//! from its callbacks. `tests/memcheck` runs them under AddressSanitizer and valgrind.
+//! free memory to the system, `script/stack.rs` is the C interface of Lua, `script/run.rs` finds the caller's data from
+//! its callbacks, and `net.rs` borrows the socket of another task. `tests/memcheck` runs the tests of the store and of
+//! scripts under AddressSanitizer.
 //!
 //! # Invariants
 //!
