@@ -240,6 +240,8 @@ fn the_password_of_listed_nodes_is_changed_one_at_a_time() {
 fn nodes_of_up_may_get_a_password_later() {
     let up = Server::up(&["--fixed", "--nodes", "1", "--requirepass", ""]);
     let mut conn = up.conn();
+    // A login that is under way when the password changes fails, and is repeated.
+    assert_eq!(conn.cmd("EXISTS k"), Value::Int(0));
     assert_eq!(Conn::tcp(&up.nodes[0]).cmd("CONFIG SET requirepass new"), ok());
     assert_eq!(conn.cmd("WATCH k"), ok());
     check_new_links(&mut conn);
