@@ -363,6 +363,11 @@ impl NodeReport {
     pub fn answers(&self) -> bool {
         self.up || self.state == "no lease"
     }
+
+    /// Returns whether it has sent a report: it is not down, busy with a script, or a redis-server.
+    pub fn has_figures(&self) -> bool {
+        self.answers() && self.cache != Cache::default()
+    }
 }
 
 impl Prefixes {

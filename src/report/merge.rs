@@ -53,6 +53,10 @@ impl Report {
                 uptime_s: report.server.uptime_s,
             });
         }
+        // 0 stands for no limit.
+        if own.nodes.iter().any(|node| node.has_figures() && node.cache.max_bytes == 0) {
+            own.cache.max_bytes = 0;
+        }
         own.prefixes.bound();
         own.hot_keys.sort_by_key(|key| std::cmp::Reverse(key.uses));
         own.hot_keys.truncate(KEYS_MAX);
@@ -157,15 +161,23 @@ impl Latency {
 mod tests {
     use super::*;
 
+    fn node(text: &str) -> NodeAnswer {
+        let report = Some(serde_json::from_str(text).unwrap());
+        NodeAnswer { addr: String::new(), up: true, down_s: 0, problem: String::new(), report }
+    }
+
+    #[test]
+    fn there_is_no_limit_if_one_node_has_none() {
+        let with = |limit| {
+            node(&format!(r#"{{"cache": {{"policy": "noeviction", "max_bytes": {limit}}}}}"#))
+        };
+        let limit = |nodes| Report::of_cluster(Report::default(), nodes).cache.max_bytes;
+        assert_eq!(limit(vec![with(10), with(0), with(20)]), 0);
+        assert_eq!(limit(vec![with(10), NodeAnswer { report: None, ..with(0) }, with(20)]), 30);
+    }
+
     #[test]
     fn a_node_without_a_curve_does_not_change_that_of_the_others() {
-        let node = |text: &str| NodeAnswer {
-            addr: String::new(),
-            up: true,
-            down_s: 0,
-            problem: String::new(),
-            report: Some(serde_json::from_str(text).unwrap()),
-        };
         let nodes = vec![
             node(r#"{"curve": {"reads": 50.0, "tracked": 1}}"#),
             node(r#"{"curve": {"reads": 100.0, "points": [{"times": 2.0, "hits": 80.0}]}}"#),

@@ -29,6 +29,11 @@ fn grown(later: u64, earlier: u64) -> u64 {
     later.checked_sub(earlier).unwrap_or(later)
 }
 
+/// Returns the addresses of the nodes whose figures a report contains.
+fn reporting(report: &Report) -> impl Iterator<Item = &String> {
+    report.nodes.iter().filter(|node| node.has_figures()).map(|node| &node.addr)
+}
+
 fn since(later: &Report, earlier: &Report, seconds: f64) -> Report {
     let mut since = later.clone();
     let (new, old) = (&mut since.traffic, &earlier.traffic);
@@ -49,10 +54,12 @@ fn since(later: &Report, earlier: &Report, seconds: f64) -> Report {
         *count = grown(*count, earlier.errors.get(code).copied().unwrap_or(0));
     }
     since.errors.retain(|_, count| *count > 0);
+    // Prefixes are known only as sums, which jump when a node stops or begins to report.
+    let is_comparable = reporting(later).eq(reporting(earlier));
     for prefix in &mut since.prefixes.list {
         // The list is limited: a prefix that is new in it may have counted long before, so it starts at 0.
         let known = earlier.prefixes.list.iter().find(|old| old.prefix == prefix.prefix).cloned();
-        prefix.forget(&known.unwrap_or_else(|| prefix.clone()));
+        prefix.forget(&known.filter(|_| is_comparable).unwrap_or_else(|| prefix.clone()));
     }
     since.cache.forget(&earlier.cache);
     if since.nodes.is_empty() {
@@ -63,9 +70,9 @@ fn since(later: &Report, earlier: &Report, seconds: f64) -> Report {
     (since.cache.evicted, since.cache.expired) = (0, 0);
     for node in &mut since.nodes {
         // Keep the reported commands per second, since the histogram is empty with `latency-tracking no`. A node that
-        // was down may have counted long before, so it starts at 0.
+        // was down or busy may have counted long before, so it starts at 0.
         let known =
-            earlier.nodes.iter().find(|old| old.addr == node.addr && old.answers()).cloned();
+            earlier.nodes.iter().find(|old| old.addr == node.addr && old.has_figures()).cloned();
         node.forget(&known.unwrap_or_else(|| node.clone()));
         since.cache.hits = since.cache.hits.saturating_add(node.cache.hits);
         since.cache.misses = since.cache.misses.saturating_add(node.cache.misses);
@@ -190,6 +197,16 @@ mod tests {
         assert_eq!(since.cache.hits, 30);
         assert_eq!(since.nodes[0].commands_per_s, 15, "also of a node that has no histogram");
         assert_eq!(since.nodes[2].cache.hits, 0);
+    }
+
+    #[test]
+    fn a_node_that_was_busy_makes_no_jump() {
+        let prefix = |hits| vec![PrefixReport { hits, ..PrefixReport::default() }];
+        let mut earlier = report(0, vec![node("a", true, 100), node("b", true, 0)]);
+        let mut later = report(0, vec![node("a", true, 130), node("b", true, 5000)]);
+        (earlier.prefixes.list, later.prefixes.list) = (prefix(100), prefix(5130));
+        let since = Interval::between(&later, &earlier, 1.0).unwrap().report;
+        assert_eq!((since.cache.hits, since.prefixes.list), (30, prefix(0)));
     }
 
     #[test]

@@ -55,7 +55,7 @@ pub(super) fn nodes(report: &Report, width: usize) -> Vec<Line> {
             continue;
         }
         up += usize::from(node.up);
-        if node.up && node.cache == Cache::default() {
+        if node.up && !node.has_figures() {
             // It has sent no report, for example because it is busy with a script.
             table.add(Style::Plain, without_figures("up".to_owned()));
             continue;

@@ -58,6 +58,15 @@ pub(super) fn head(report: &Report, width: usize) -> Vec<Line> {
         let text = format!("{}: {problem}", named.collect::<Vec<_>>().join(", "));
         lines.extend(wrap(Style::Bad, &harmless(&text), width));
     }
+    let missing = report.nodes.iter().filter(|node| node.up && !node.has_figures()).count();
+    if missing > 0 {
+        let text = format!(
+            "Hits, memory and keys leave out {missing} of {} nodes: redis-servers, and nodes that are busy with a \
+             script, send no figures.",
+            report.nodes.len()
+        );
+        lines.extend(wrap(Style::Bad, &text, width));
+    }
     lines
 }
 

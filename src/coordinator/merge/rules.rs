@@ -177,14 +177,23 @@ fn counts(replies: &[Bytes], out: &mut BytesMut) -> Option<()> {
 /// redis-server's descriptions of its databases.
 fn fields(replies: &[Bytes], proto: Proto, out: &mut BytesMut) -> Option<()> {
     let mut sums: Vec<(Vec<u8>, Option<i64>)> = Vec::new();
+    let mut rss = 0;
     for reply in replies {
+        let (mut own_rss, mut estimate) = (None, 0);
         for pair in elements(reply)?.chunks_exact(2) {
             let (name, value) = (text(&reply[pair[0].clone()])?, int(&reply[pair[1].clone()]));
+            match name {
+                b"rss.bytes" => own_rss = value,
+                // A redis-server reports only the difference.
+                b"total.allocated" | b"fragmentation.bytes" => estimate += value.unwrap_or(0),
+                _ => {}
+            }
             match sums.iter_mut().find(|(known, _)| known == name) {
                 Some((_, sum)) => *sum = sum.zip(value).map(|(sum, value)| sum + value),
                 None => sums.push((name.to_vec(), value)),
             }
         }
+        rss += own_rss.unwrap_or(estimate);
     }
     let of = |wanted: &[u8]| {
         sums.iter().find(|(name, _)| name == wanted).and_then(|sum| sum.1).unwrap_or(0)
@@ -210,11 +219,7 @@ fn fields(replies: &[Bytes], proto: Proto, out: &mut BytesMut) -> Option<()> {
                 reply.double(100.0 * ratio(b"total.allocated", b"peak.allocated"));
             }
             (b"fragmentation", _) => {
-                // A redis-server reports only the difference.
-                let used = of(b"total.allocated");
-                let rss = Some(of(b"rss.bytes")).filter(|&rss| rss > 0);
-                let rss = rss.unwrap_or_else(|| used + of(b"fragmentation.bytes"));
-                reply.double(divide(rss, used));
+                reply.double(divide(rss, of(b"total.allocated")));
             }
             (_, sum) => reply.int((*sum)?),
         }
