@@ -134,7 +134,7 @@ use follower::Retry;
 pub use follower::{Follower, Route};
 pub use handle::{ClusterHandle, Contact, INTERNAL_USER, Order};
 pub use imports::{Imports, Incomplete, Outdated};
-pub use lease::{Action as NodeAction, Identity, Lease};
+pub use lease::{Action as NodeAction, Identity, Lease, capacity};
 pub use leavers::Leavers;
 pub use message::{Copied, Grant, Heartbeat, Move, Role};
 pub use ports::{Port, Ports};

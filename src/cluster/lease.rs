@@ -46,6 +46,11 @@ pub struct Identity {
     pub address: String,
 }
 
+/// Returns the memory that a node offers. A node without a limit offers as much as one with 1 GB.
+pub fn capacity(maxmemory: u64) -> u64 {
+    if maxmemory == 0 { 1 << 30 } else { maxmemory }
+}
+
 /// The state of a node. All times are by its own clock.
 pub struct Lease {
     identity: Identity,

@@ -3,7 +3,7 @@
 //! In a cluster the authority decides, which knows all nodes that are leaving (`coordinator/leaving.rs`).
 
 use super::row::Context;
-use crate::cluster::{ClusterHandle, MemberState, NodeId, Order, View, now_ms};
+use crate::cluster::{ClusterHandle, MemberState, NodeId, Order, View, capacity, now_ms};
 use crate::config::format_size;
 use crate::report::Cache;
 use crate::resp::{Args, Error, Reply};
@@ -150,11 +150,9 @@ fn without_room(caches: &Caches, leaving: &BTreeSet<NodeId>) -> Option<Full> {
     let others = || caches.iter().filter(|(id, _)| !leaving.contains(id));
     let leavers = caches.iter().filter(|(id, cache)| cache.keys > 0 && leaving.contains(id));
     let used: u128 = leavers.map(|(_, cache)| u128::from(cache.used_bytes)).sum();
-    if used == 0 || others().any(|(_, cache)| cache.max_bytes == 0) {
-        return None;
-    }
-    let total: u128 = others().map(|(_, cache)| u128::from(cache.max_bytes)).sum();
-    let mut full = others().filter(|(_, cache)| cache.policy == NOEVICTION).map(|(&id, cache)| {
+    let total: u128 = others().map(|(_, cache)| u128::from(capacity(cache.max_bytes))).sum();
+    let may_be_full = |cache: &Cache| cache.policy == NOEVICTION && cache.max_bytes > 0;
+    let mut full = others().filter(|(_, cache)| may_be_full(cache)).map(|(&id, cache)| {
         let part = (used * u128::from(cache.max_bytes) / total) as u64;
         Full { id, part, free: cache.max_bytes.saturating_sub(cache.used_bytes) }
     });
@@ -229,5 +227,11 @@ mod tests {
         let both = without_room(&caches, &[id(1), id(2)].into());
         assert_eq!(both, Some(Full { id: id(3), part: 80, free: 60 }), "another one is leaving");
         assert_eq!(without_room(&caches, &caches.keys().copied().collect()), None, "none stays");
+        // Beside a node without a limit, one with 1 GB gets half of the keys.
+        let limited = Cache { max_bytes: 1 << 30, ..cache((1 << 30) - 10, "noeviction") };
+        let unlimited = Cache { max_bytes: 0, ..cache(40, "noeviction") };
+        let caches = [(id(1), cache(80, "noeviction")), (id(2), unlimited), (id(3), limited)];
+        let full = without_room(&caches.into(), &[id(1)].into());
+        assert_eq!(full, Some(Full { id: id(3), part: 40, free: 10 }));
     }
 }

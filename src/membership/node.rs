@@ -7,13 +7,12 @@ use super::disk::DataDir;
 use super::duplicate::Duplicate;
 use super::network::Network;
 use super::removal::remove_keys;
-use super::room::capacity;
 use super::service::{Lapse, tell_clients, tell_service, tell_spoken, warn_of_default};
 use super::steps::{Step, prolong};
 use super::wire::{Answer, Origin, Request};
 use crate::cluster::{
     ClusterHandle, Epoch, Fence, Grant, Identity, LEASE_MS, Lease, Monitor, NodeAction, NodeId,
-    Order, SlotSet, now_ms,
+    Order, SlotSet, capacity, now_ms,
 };
 use crate::config::Id;
 use crate::net::reachable;

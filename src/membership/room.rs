@@ -83,11 +83,6 @@ pub(super) async fn bytes_of(store: &Store, slots: &SlotSet) -> u64 {
     sizes.bytes
 }
 
-/// Returns the memory that a node offers. A node without a limit offers as much as one with 1 GB.
-pub(super) fn capacity(maxmemory: u64) -> u64 {
-    if maxmemory == 0 { 1 << 30 } else { maxmemory }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
