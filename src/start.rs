@@ -19,7 +19,7 @@ use anyhow::{Result, anyhow, bail};
 use clap::ArgMatches;
 use member::{InUp, Part};
 use signals::Signals;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::process::ExitCode;
 use std::sync::Arc;
 
@@ -56,6 +56,8 @@ async fn say_ready(role: &str, main: &Server, others: &[Running]) {
         member::formed(main, nodes).await;
         // Without -h, redis-cli connects to 127.0.0.1.
         let ip = main.addr().map_or(Ipv4Addr::LOCALHOST.into(), |addr| addr.ip());
+        // `::` stands for the addresses of IPv6 only.
+        let ip = if ip == Ipv6Addr::UNSPECIFIED { Ipv6Addr::LOCALHOST.into() } else { ip };
         let is_default = ip.is_unspecified() || ip == Ipv4Addr::LOCALHOST;
         let host = if is_default { String::new() } else { format!("-h {ip} ") };
         say(&format!("Connect with: redis-cli {host}-p {}", main.port()));
@@ -422,7 +424,7 @@ fn warn_if_open(server: &Server, addr: SocketAddr) {
         return;
     }
     if server.config.is_on(Id::ProtectedMode) {
-        tracing::warn!(%addr, "no password: clients of other machines are refused (protected mode)");
+        tracing::warn!(%addr, "no password: only clients at 127.0.0.1, ::1 or a Unix socket are accepted (protected mode)");
     } else {
         tracing::warn!(%addr, "no password and no protected mode: everybody who reaches this port can use it");
     }

@@ -117,7 +117,8 @@ fn configuration() -> String {
         "# Configuration\n\n\
          <!-- Made from the tables in src/config by `LARDER_WRITE_README=1 cargo test --test tests docs`. -->\n\n\
          Set a parameter under \"Take effect\" by a flag (`--maxmemory 4gb`), an environment variable \
-         (`LARDER_MAXMEMORY=4gb`) or CONFIG SET. Flags override variables. `larder node -h` shows the most common \
+         (`LARDER_MAXMEMORY=4gb`) or CONFIG SET. Flags override variables, and an empty variable counts \
+         as not set. `larder node -h` shows the most common \
          flags, `larder node --help` and `larder coordinator --help` show all. Parameters marked \"at start only\" \
          cannot be changed while the server runs; those marked \"by CONFIG SET only\" have no flag and no variable \
          of that name. To change a parameter at run time:\n\n\

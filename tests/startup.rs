@@ -128,6 +128,19 @@ fn a_variable_gives_way_to_a_flag_that_excludes_it() {
     assert_refused(&args, 2, &["--requirepass"]);
 }
 
+#[test]
+fn an_empty_variable_is_not_set() {
+    let mut command = larder(&["node", "127.0.0.1:0"]);
+    command.envs([("LARDER_MAXMEMORY", ""), ("LARDER_PROTECTED_MODE", ""), ("LARDER_JSON", "")]);
+    let node = Server::spawn_command(command);
+    let mut command = larder(&["stats", &node.addr]);
+    assert!(!run(command.env("LARDER_JSON", ""), b"").ok().starts_with('{'));
+    // The server would have no password.
+    let mut command = larder(&["node", "127.0.0.1:0"]);
+    let (mut server, _) = Server::launch(command.env("LARDER_REQUIREPASS_FILE", ""));
+    assert!(!server.wait_exit(Duration::from_secs(10)).success());
+}
+
 /// Monitoring distinguishes a server that cannot be reached (1) from a command line that is wrong (2).
 #[test]
 fn a_wrong_command_line_ends_with_code_2() {

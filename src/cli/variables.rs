@@ -21,6 +21,8 @@ const OTHERS: [&str; 11] = [
     "LARDER_TEST_PORT",
     "LARDER_WRITE_README",
 ];
+/// The only variable that must not be empty.
+const PASSWORD_FILE: &str = "LARDER_REQUIREPASS_FILE";
 /// Maximum edit distance at which a similar name is suggested.
 const FAR: usize = 4;
 
@@ -30,6 +32,11 @@ pub(super) fn give(command: Command) -> Command {
         let value = std::env::var_os(name).unwrap_or_default();
         !is_of_service(name, &value.to_string_lossy())
     };
+    // Templates leave variables empty. But a server must not start without the password that a file should have.
+    let is_unset = |name: &String| {
+        std::env::var_os(name).is_some_and(|value| value.is_empty()) && name != PASSWORD_FILE
+    };
+    let is_ours = |name: &String| is_ours(name) && !is_unset(name);
     let command = command.mut_args(|arg| match arg.get_long().map(name_of).filter(is_ours) {
         Some(name) => {
             let is_switch = matches!(arg.get_action(), ArgAction::SetTrue);
@@ -100,11 +107,7 @@ pub(super) fn mistake(
 }
 
 fn add_flags(command: &Command, known: &mut BTreeSet<String>) {
-    known.extend(
-        command
-            .get_arguments()
-            .filter_map(|arg| Some(arg.get_env()?.to_string_lossy().into_owned())),
-    );
+    known.extend(command.get_arguments().filter_map(Arg::get_long).map(name_of));
     command.get_subcommands().for_each(|sub| add_flags(sub, known));
 }
 

@@ -14,7 +14,7 @@ use tokio::sync::oneshot;
 
 /// The error for clients of other machines in protected mode.
 pub(crate) const DENIED: Error = Error::new(
-    "DENIED this server has no password, so it serves clients of its own machine only (protected mode). Give it one with \
+    "DENIED this server has no password, so it serves only clients on loopback (protected mode). Give it one with \
      --requirepass, LARDER_REQUIREPASS or CONFIG SET requirepass, or, if everybody who can reach it may use it, start it \
      with --protected-mode no.",
 );
