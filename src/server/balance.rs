@@ -23,8 +23,9 @@ use std::time::Instant;
 const HOT: f64 = 0.95;
 /// Number of consecutive saturated rounds before connections move.
 const HOT_ROUNDS: u32 = 2;
-/// Minimum idle CPU time of the machine, in cores, for using another worker.
-const IDLE_MIN: f64 = 0.3;
+/// Minimum idle CPU time of the machine, in cores, for using another worker. Two workers take a third more CPU time for a
+/// request than one, so with less than this they serve no more.
+const IDLE_MIN: f64 = 0.5;
 /// A worker below this load can take connections of a saturated one.
 const TAKES_MORE: f64 = 0.7;
 /// A worker is dropped if the total load is below this fraction of the remaining ones.
@@ -35,8 +36,9 @@ const EASY_ROUNDS: u32 = 20;
 const SERIAL: f64 = 0.5;
 /// A worker is dropped if scripts, and waiting for others, are this fraction of the load.
 const SERIAL_TOGETHER: f64 = 0.8;
-/// A worker is dropped if the workers wait for locks for this fraction of their time, in [`HOT_ROUNDS`] consecutive
-/// rounds.
+/// A worker is dropped if the workers wait for locks for this fraction of a core for each but the first, in
+/// [`HOT_ROUNDS`] consecutive rounds. Measured with HSET on one key: two workers waited for half a core, and served 0.7
+/// times as many requests as one.
 const CONTENDED: f64 = 0.3;
 /// Number of rounds for which no further worker is used after that.
 const BACKOFF_ROUNDS: u32 = 50;
@@ -83,7 +85,7 @@ impl Policy {
     fn decide(&mut self, load: &Load, most: usize) -> Decision {
         let Load { busy, idle, scripts, waited } = load;
         self.backoff = self.backoff.saturating_sub(1);
-        let is_contended = busy.len() > 1 && *waited > CONTENDED * busy.len() as f64;
+        let is_contended = busy.len() > 1 && *waited > CONTENDED * (busy.len() - 1) as f64;
         self.contended_rounds = if is_contended { self.contended_rounds + 1 } else { 0 };
         if self.contended_rounds >= HOT_ROUNDS {
             *self = Policy { backoff: BACKOFF_ROUNDS, ..Policy::default() };
@@ -293,6 +295,7 @@ mod tests {
         assert_eq!(decide(&[1.0], 1.0, 3), [Stay, Spread { from: 0, to: 1 }, Stay]);
         assert_eq!(decide(&[0.9], 1.0, 9), [Stay; 9], "it is not saturated");
         assert_eq!(decide(&[1.0], 0.1, 9), [Stay; 9], "no core is idle");
+        assert_eq!(decide(&[1.0], 0.4, 9), [Stay; 9], "two workers would need that much more");
         assert_eq!(decide(&[0.4, 1.0], 0.0, 2), [Stay, Spread { from: 1, to: 0 }]);
         assert_eq!(decide(&[0.9, 1.0], 1.0, 2), [Stay, Spread { from: 1, to: 2 }]);
         assert_eq!(decide(&[1.0; 4], 1.0, 9), [Stay; 9], "all workers are in use");
@@ -352,7 +355,7 @@ mod tests {
         use Decision::{Gather, Spread, Stay};
         let mut policy = Policy::default();
         let mut wait = |waited| policy.decide(&Load { waited, ..load(&[0.7, 0.7], 1.0) }, 4);
-        let decisions = [0.2, 0.2, 9.0, 0.2, 0.8, 0.8].map(&mut wait);
+        let decisions = [0.2, 0.2, 9.0, 0.2, 0.4, 0.4].map(&mut wait);
         assert_eq!(decisions, [Stay, Stay, Stay, Stay, Stay, Gather { to: 0 }]);
         // A pause of the load does not end the backoff.
         policy.rest();
