@@ -38,7 +38,7 @@ pub use leases::{Coordinators, Gate};
 pub(crate) use logins::Logins;
 pub use memory::ClientMemory;
 pub use monitors::Monitors;
-pub(crate) use outbox::{Message, MessageMemory, Unconfirmed};
+pub(crate) use outbox::{HANDED_BACK, Message, MessageMemory, Unconfirmed, hand_back};
 pub use pause::Pause;
 pub use queue::Queue;
 pub(crate) use session::DENIED;

@@ -7,7 +7,8 @@ use super::row::Context;
 use super::streams::groups::wrong_subcommand;
 use crate::cluster::slot_of;
 use crate::resp::{Args, Error, Proto, Reply};
-use crate::state::Topic;
+use crate::state::{Topic, hand_back};
+use std::ops::RangeInclusive;
 
 /// Confirms a subscription or its end; `name` is `None` if there was no subscription to end.
 pub(crate) fn confirm(reply: &mut Reply<'_>, what: &str, name: Option<&[u8]>, count: usize) {
@@ -128,6 +129,13 @@ pub(super) fn publish(
     // reply counts nobody.
     if cx.session.in_exec && cx.server.member().is_some_and(|own| !own.has_slot(slot_of(channel))) {
         cx.server.relayed.outbox.add_message(channel, message)?;
+        reply.int(0);
+        return Ok(());
+    }
+    // The nodes of a fixed list do not know each other, so there the coordinator of the script passes it on.
+    let is_foreign = |own: &RangeInclusive<u16>| !own.contains(&slot_of(channel));
+    if cx.session.in_exec && cx.session.slots.as_ref().is_some_and(is_foreign) {
+        hand_back(&cx.session.client, channel, message)?;
         reply.int(0);
         return Ok(());
     }

@@ -2,11 +2,12 @@
 
 use super::deliver::{Target, finish, hand_over};
 use super::queue::{Expected, InFlight, Queue};
-use super::reply::{MAY_HAVE_RUN, is_busy};
+use super::reply::{MAY_HAVE_RUN, elements, is_busy, text};
 use super::tracker::Tracker;
 use crate::net::Stream;
 use crate::resp::{Error, Framer};
 use crate::server::{Server, sleep};
+use crate::state::HANDED_BACK;
 use crate::stats::{Timestamp, WorkerStats};
 use bytes::Bytes;
 use std::cell::{Cell, RefCell};
@@ -42,6 +43,24 @@ const BURST: Duration = Duration::from_millis(500);
 
 /// Prefixes of out-of-memory errors, for a command and for EXEC.
 const OOM_REPLIES: [&[u8]; 2] = [b"-OOM ", b"-EXECABORT Transaction discarded because of: OOM "];
+
+/// Has a message published that a script has sent to a channel of another node, if that is what a node has sent. Returns
+/// whether it is.
+#[cold]
+pub(super) fn pass_on(server: &Server, frame: &[u8]) -> bool {
+    if !frame.starts_with(HANDED_BACK) {
+        return false;
+    }
+    let parts = elements(frame).unwrap_or_default();
+    let part = |at: usize| text(&frame[parts.get(at)?.clone()]);
+    if let Some((channel, text)) = part(1).zip(part(2))
+        && server.relayed.outbox.add_message(channel, text).is_err()
+    {
+        let channel = channel.escape_ascii();
+        tracing::warn!(%channel, "nodes do not keep up with the messages of scripts: one is lost");
+    }
+    true
+}
 
 /// Returns the error for a request that may have run in another database than its own.
 fn unselected() -> Error {
@@ -283,7 +302,9 @@ impl Carrier<'_> {
             }
             // A push message answers no request.
             if reply[0] == b'>' {
-                if let Some(tracker) = &self.wire.tracker {
+                if !pass_on(&self.wire.server, reply)
+                    && let Some(tracker) = &self.wire.tracker
+                {
                     tracker.take(reply);
                 }
                 continue;

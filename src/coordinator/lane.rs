@@ -10,6 +10,7 @@
 //! A connection whose client is done with it is kept for a while for the next client: opening one for each WATCH would
 //! take several round trips, and use up the local ports.
 
+use super::carrier::pass_on;
 use super::control::Control;
 use super::gather::{Gather, Sink};
 use super::handshake::{Opening, connect, within};
@@ -19,7 +20,7 @@ use super::router::Router;
 use crate::cluster::Epoch;
 use crate::net::Stream;
 use crate::resp::{ArgsBuf, Error, Framer, Proto};
-use crate::server::sleep;
+use crate::server::{Server, sleep};
 use crate::stats::Timestamp;
 use anyhow::{Result, anyhow, bail};
 use bytes::{Bytes, BytesMut};
@@ -147,7 +148,7 @@ impl Line {
         let connecting = connect(&opening, control.up(), || epoch);
         let connected = within(control.connect_max(), connecting).await;
         let connected = connected.unwrap_or_else(|| Err(anyhow!("does not answer")));
-        let (mut stream, backend) = match connected {
+        let (stream, backend) = match connected {
             Ok(connected) => connected,
             Err(error) => {
                 tracing::debug!(node = control.addr, "cannot connect for a client: {error:#}");
@@ -157,13 +158,15 @@ impl Line {
                 return true;
             }
         };
+        let (framer, buf, server) = (Framer::default(), BytesMut::new(), &*control.server);
+        let mut socket = Socket { stream, framer, buf, server };
         let (mut has_client, mut next) = (true, None);
         loop {
             let current = router.routes().table().epoch();
             if std::mem::replace(&mut epoch, current) != current {
                 let request = announcement(epoch);
                 let announced = tokio::select! {
-                    announced = exchange(&mut stream, &request, 1, u64::MAX) => announced.is_ok(),
+                    announced = socket.exchange(&request, 1, u64::MAX) => announced.is_ok(),
                     _ = control.given_up(backend.term) => false,
                 };
                 if !announced {
@@ -171,22 +174,21 @@ impl Line {
                 }
                 continue;
             }
-            let mut unasked = BytesMut::with_capacity(1);
             let requests = &mut self.requests;
             let asked = async { if next.is_some() { next.take() } else { requests.recv().await } };
             let asked = tokio::select! {
                 biased;
                 asked = asked => asked,
                 () = router.table_changed() => continue,
-                // A node sends nothing without a request, so it has closed the connection.
-                _ = stream.read_buf(&mut unasked) => return has_client,
+                // A node sends no reply without a request, so it has closed the connection.
+                _ = socket.next_reply(u64::MAX) => return has_client,
                 _ = control.given_up(backend.term) => return has_client,
                 () = sleep(KEPT_FOR), if !has_client => return false,
             };
             let Some(Asked { requests, count, mut answer }) = asked else {
                 let is_clean = has_client
                     && tokio::select! {
-                        is_clean = clean(&mut stream, proto) => is_clean,
+                        is_clean = socket.clean(proto) => is_clean,
                         _ = control.given_up(backend.term) => false,
                     };
                 let kept = self.kept.upgrade().filter(|_| is_clean);
@@ -209,7 +211,7 @@ impl Line {
                 limit => limit.max(REPLY_MAX_MIN),
             };
             let exchanged = tokio::select! {
-                exchanged = exchange(&mut stream, &requests, count, reply_max) => exchanged,
+                exchanged = socket.exchange(&requests, count, reply_max) => exchanged,
                 reason = control.given_up(backend.term) => Err(anyhow!("{reason}")),
                 // The client has disconnected, so the connection can be closed.
                 () = answer.closed() => return true,
@@ -239,15 +241,66 @@ impl Line {
     }
 }
 
-/// Prepares a connection for the next client. Returns whether the node has done so.
-///
-/// It forgets the keys that the last client has watched, and uses the protocol version that this client may have
-/// changed.
-async fn clean(stream: &mut Stream, proto: Proto) -> bool {
-    let mut request = BytesMut::new();
-    hello(proto).args().encode_into(&mut request);
-    ArgsBuf::build(&[b"UNWATCH"]).args().encode_into(&mut request);
-    exchange(stream, &request, 2, u64::MAX).await.is_ok_and(|reply| reply == "+OK\r\n")
+/// The open connection of a lane.
+struct Socket<'a> {
+    stream: Stream,
+    framer: Framer,
+    /// What has arrived, but is not handled yet.
+    buf: BytesMut,
+    server: &'a Server,
+}
+
+impl Socket<'_> {
+    /// Prepares it for the next client. Returns whether the node has done so.
+    ///
+    /// It forgets the keys that the last client has watched, and uses the protocol version that this client may have
+    /// changed.
+    async fn clean(&mut self, proto: Proto) -> bool {
+        let mut request = BytesMut::new();
+        hello(proto).args().encode_into(&mut request);
+        ArgsBuf::build(&[b"UNWATCH"]).args().encode_into(&mut request);
+        self.exchange(&request, 2, u64::MAX).await.is_ok_and(|reply| reply == "+OK\r\n")
+    }
+
+    /// Sends requests. Returns the first error among `count` replies, or else the last reply.
+    async fn exchange(&mut self, requests: &[u8], count: usize, reply_max: u64) -> Result<Bytes> {
+        self.stream.write_all(requests).await?;
+        let (mut error, mut last) = (None, Bytes::new());
+        for _ in 0..count {
+            last = self.next_reply(reply_max).await?;
+            if last.starts_with(b"-") && error.is_none() {
+                error = Some(last.clone());
+            }
+        }
+        Ok(error.unwrap_or(last))
+    }
+
+    /// Returns the next reply, and passes on messages of scripts meanwhile. Fails once more than `reply_max` bytes of an
+    /// incomplete reply have arrived. Cancelling this call loses nothing.
+    async fn next_reply(&mut self, reply_max: u64) -> Result<Bytes> {
+        loop {
+            let length = self.framer.frame(&self.buf);
+            match length.map_err(|_| anyhow!("answered something that is not RESP"))? {
+                Some(length) => {
+                    let frame = self.buf.split_to(length).freeze();
+                    if self.buf.is_empty() {
+                        // It would keep the memory of a large reply.
+                        self.buf = BytesMut::new();
+                    }
+                    if !pass_on(self.server, &frame) {
+                        return Ok(frame);
+                    }
+                }
+                None if self.buf.len() as u64 > reply_max => {
+                    bail!("sent a reply larger than maxmemory-clients")
+                }
+                None if self.stream.read_buf(&mut self.buf).await? == 0 => {
+                    bail!("closed the connection")
+                }
+                None => {}
+            }
+        }
+    }
 }
 
 /// Returns the request that changes the protocol version.
@@ -261,33 +314,4 @@ fn announcement(epoch: Epoch) -> BytesMut {
     let epoch = epoch.to_string();
     ArgsBuf::build(&[b"LARDER", b"EPOCH", epoch.as_bytes()]).args().encode_into(&mut request);
     request
-}
-
-/// Sends requests. Returns the first error among `count` replies, or else the last reply. Fails once more than
-/// `reply_max` bytes of an incomplete reply have arrived.
-async fn exchange(
-    stream: &mut Stream,
-    requests: &[u8],
-    count: usize,
-    reply_max: u64,
-) -> Result<Bytes> {
-    stream.write_all(requests).await?;
-    let (mut framer, mut buf) = (Framer::default(), BytesMut::new());
-    let (mut error, mut last) = (None, Bytes::new());
-    for _ in 0..count {
-        last = loop {
-            match framer.frame(&buf).map_err(|_| anyhow!("answered something that is not RESP"))? {
-                Some(length) => break buf.split_to(length).freeze(),
-                None if buf.len() as u64 > reply_max => {
-                    bail!("sent a reply larger than maxmemory-clients")
-                }
-                None if stream.read_buf(&mut buf).await? == 0 => bail!("closed the connection"),
-                None => {}
-            }
-        };
-        if last.starts_with(b"-") && error.is_none() {
-            error = Some(last.clone());
-        }
-    }
-    Ok(error.unwrap_or(last))
 }

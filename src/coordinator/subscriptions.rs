@@ -8,7 +8,8 @@
 //! The coordinator subscribes to such a channel at all nodes, but only the owner of its slot counts the clients.
 //!
 //! A node of a cluster does the same for clients that are connected to it directly (`node/relay.rs`). It also sends
-//! messages that its scripts have published to channels of other nodes.
+//! messages that its scripts have published to channels of other nodes. With a fixed list, the coordinator of the script
+//! does that.
 //!
 //! Messages may be lost when a node goes down, when a connection breaks and when a slot moves. Then the affected
 //! subscribers are disconnected, so that they notice and subscribe again. A node that is busy with a script refuses

@@ -1,7 +1,9 @@
 //! What a server has to tell the nodes about its clients' subscriptions, and messages that they have to publish.
 
+use super::Client;
 use super::topic::Subscription;
-use crate::resp::Error;
+use crate::resp::{Error, put_bulk};
+use bytes::BytesMut;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::{Notify, oneshot};
@@ -14,6 +16,25 @@ const MESSAGE_MEMORY: usize = 256;
 const FULL: Error = Error::new(
     "ERR too many earlier messages for channels of other nodes are still under way; this one was not published",
 );
+
+/// The beginning of the push message by which a node of a fixed list asks a coordinator to publish at another node. The
+/// channel and the text follow.
+pub(crate) const HANDED_BACK: &[u8] = b">3\r\n$7\r\npublish\r\n";
+
+/// Asks the coordinator at the other end of a link to publish a message.
+///
+/// # Errors
+/// It has not read enough of the earlier ones.
+pub(crate) fn hand_back(link: &Client, channel: &[u8], message: &[u8]) -> Result<(), Error> {
+    // With twice as much, the link would be closed.
+    if link.unsent_pushed() as usize + channel.len() + message.len() > MESSAGES_MAX / 2 {
+        return Err(FULL);
+    }
+    let mut body = BytesMut::new();
+    [channel, message].into_iter().for_each(|part| put_bulk(&mut body, part));
+    link.push(HANDED_BACK, &body);
+    Ok(())
+}
 
 /// A client that waits until the nodes have confirmed its subscriptions.
 pub(crate) struct Unconfirmed {

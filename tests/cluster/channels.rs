@@ -110,6 +110,36 @@ fn messages_reach_all_coordinators_of_a_fixed_list() {
     check(coordinators.each_ref(), &keys(&coordinators[0], &nodes));
 }
 
+/// Messages for channels of other nodes than that of the script were lost.
+#[test]
+fn scripts_publish_to_all_channels_of_a_fixed_list() {
+    let nodes = [(); 2].map(|()| Server::node(&[]));
+    let [one, other] = [(); 2].map(|()| Server::coordinator(&nodes.each_ref(), &[]));
+    let channels = keys(&one, &nodes);
+    let mut listeners = [
+        subscribed(&one, "SUBSCRIBE", &channels),
+        subscribed(&other, "SUBSCRIBE", &channels),
+        subscribed(&other, "PSUBSCRIBE", &["*".to_owned()]),
+    ];
+    let script = b"for at = 2, #ARGV do redis.call('publish', ARGV[at], ARGV[1]) end return 1";
+    for (key, mut conn) in channels.iter().zip([one.conn(), one.conn3()]) {
+        for text in ["first", "second"] {
+            let mut words: Vec<&[u8]> =
+                vec![b"EVAL", script, b"1", key.as_bytes(), text.as_bytes()];
+            words.extend(channels.iter().map(String::as_bytes));
+            if text == "first" {
+                assert_eq!(conn.args(&words), Value::Int(1));
+            } else {
+                // A client that watches keys has its own connection to the node.
+                assert_eq!([conn.cmd(&format!("WATCH {key}")), conn.cmd("MULTI")], [ok(), ok()]);
+                conn.args(&words);
+                assert_eq!(conn.cmd("EXEC").items(), [Value::Int(1)]);
+            }
+            listeners.iter_mut().for_each(|conn| expect_from_each(conn, &channels, text));
+        }
+    }
+}
+
 #[test]
 fn messages_reach_all_coordinators_of_a_cluster() {
     let cluster = Cluster::start_with(3, 1);
