@@ -71,6 +71,8 @@ pub(super) struct Connection<S> {
     quiet: bool,
     /// Its turn was interrupted in favour of other connections.
     interrupted: bool,
+    /// It has put off sending the messages that were pushed to it.
+    has_put_off: bool,
     /// Bytes of memory it held after its last turn.
     held: usize,
     /// The memory it holds may have been counted.
@@ -126,6 +128,7 @@ impl<S: Service> Connection<S> {
             linger: None,
             owed: false,
             interrupted: false,
+            has_put_off: false,
             // Differs from any real value, so that the memory is counted again after the first turn.
             held: usize::MAX,
             is_counted: true,
@@ -151,6 +154,9 @@ impl<S: Service> Connection<S> {
             }
             let mut source = Source::Socket;
             if !self.quiet || self.session.client.has_pushed() {
+                if self.quiet && self.puts_off_messages(cx) {
+                    return Poll::Pending;
+                }
                 let executed = self.execute();
                 if self.begins_pause() {
                     continue;

@@ -74,6 +74,8 @@ pub struct Client {
     text_bytes: AtomicU32,
     /// Pushed data.
     mailbox: Mailbox,
+    /// Whether the last push has found earlier data there.
+    has_several: AtomicBool,
     /// The size of the pushed data that the connection has taken since all of its output was sent, in bytes.
     taken: AtomicU64,
     /// The ticket of the request that it is blocked on.
@@ -121,6 +123,7 @@ impl Client {
             text: Mutex::default(),
             text_bytes: AtomicU32::new(0),
             mailbox: Mailbox::default(),
+            has_several: AtomicBool::new(false),
             taken: AtomicU64::new(0),
             ticket: Mutex::default(),
             waits: AtomicBool::new(false),

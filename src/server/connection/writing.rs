@@ -1,6 +1,7 @@
 //! Writes the replies of a connection.
 
 use super::Connection;
+use crate::config::Id;
 use crate::resp::Output;
 use crate::server::dispatch::Service;
 use crate::state::ReplyMode;
@@ -13,6 +14,8 @@ use std::task::{Context, Poll};
 const WRITTEN_PER_TURN: usize = 1 << 20;
 /// Replies below this size together are sent without checking `client-output-buffer-limit`.
 const CHECKED_BYTES_MIN: usize = 64 * 1024;
+/// Messages of this many bytes together are not put off.
+const PUT_OFF_BYTES_MAX: u64 = 8 * 1024;
 
 impl<S: Service> Connection<S> {
     /// Writes ready replies. Returns whether all of them are written.
@@ -67,6 +70,18 @@ impl<S: Service> Connection<S> {
             false => server.config.output_limits(),
         };
         self.session.client.note_owed(bytes, limits, server.now_us() / 1000);
+    }
+
+    /// Returns whether a subscriber that has several messages sends them only after the worker has polled for input
+    /// once more. Publishers that have just got their replies send more then, and a write costs as much as a hundred
+    /// messages. Nobody sleeps for this.
+    pub(super) fn puts_off_messages(&mut self, cx: &mut Context<'_>) -> bool {
+        let client = &self.session.client;
+        self.has_put_off = !self.has_put_off
+            && client.has_several_pushed(PUT_OFF_BYTES_MAX)
+            && client.is_subscriber()
+            && self.worker.server.config.number(Id::PollIntervalUs) > 0;
+        self.has_put_off && std::pin::pin!(tokio::task::yield_now()).poll(cx).is_pending()
     }
 
     /// Takes pushed messages, to be sent after the replies to all requests so far. If the last of them is a blocking

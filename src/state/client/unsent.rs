@@ -80,6 +80,7 @@ impl Client {
         let (owed, limit) = (self.owed(), self.pushed_max());
         match self.mailbox.push(head, rest, owed, limit, &self.share) {
             Ok((unsent, was_empty)) => {
+                self.has_several.store(!was_empty, Relaxed);
                 // Otherwise the connection has been woken for earlier data, and will take all of it. One whose client
                 // does not read must check the soft limit.
                 if was_empty || owed > 0 {
@@ -127,6 +128,11 @@ impl Client {
     /// Returns whether there is unsent pushed data.
     pub(crate) fn has_pushed(&self) -> bool {
         self.share.pushed() > 0
+    }
+
+    /// Returns whether its unsent pushed data consists of several messages, of less than `bytes` together.
+    pub(crate) fn has_several_pushed(&self, bytes: u64) -> bool {
+        self.has_several.load(Relaxed) && self.share.pushed() < bytes
     }
 
     /// Appends the pushed data to the output.
