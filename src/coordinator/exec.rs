@@ -66,11 +66,11 @@ impl Coordinator {
             && (watching::lanes(call.session).is_some()
                 || queued(&queue).any(|(found, _)| subscribing::concerns(found)));
         if overtakes || !Self::is_in_turn(call, class) {
-            call.session.queue = Some(queue);
+            call.session.queue = Some(Box::new(queue));
             return Outcome::Wait;
         }
         if class == Class::Slow && self.learn(call, digests(&queue)) {
-            call.session.queue = Some(queue);
+            call.session.queue = Some(Box::new(queue));
             return Outcome::Wait;
         }
         let pending = call.pending.take().and_then(|pending| pending.downcast::<Pending>().ok());
@@ -314,7 +314,7 @@ fn hold(call: &mut Call<'_>, mut queue: Queue, mut pending: Pending) -> Outcome 
         underway.counted = memory;
     }
     *call.pending = Some(Box::new(pending));
-    call.session.queue = Some(queue);
+    call.session.queue = Some(Box::new(queue));
     Outcome::Wait
 }
 

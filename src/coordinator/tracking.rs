@@ -172,7 +172,7 @@ impl Coordinator {
     /// Executes the queue of a client with tracking, or one that `turns` it on or off.
     pub(super) fn exec_tracked(&self, call: &mut Call<'_>, queue: Queue, turns: bool) -> Outcome {
         if turns && call.pending.is_none() && call.replies.borrow().waiting() > 0 {
-            call.session.queue = Some(queue);
+            call.session.queue = Some(Box::new(queue));
             return Outcome::Wait;
         }
         let may_read =
@@ -185,7 +185,7 @@ impl Coordinator {
         // a command in the queue asks for it, since the nodes execute their parts first.
         let is_untracked = reads && (turns || own.is_none() || lanes(call.session).is_some());
         if call.pending.is_none() && !Self::turn_to(call, own.is_some()) {
-            call.session.queue = Some(queue);
+            call.session.queue = Some(Box::new(queue));
             return Outcome::Wait;
         }
         let outcome = match own {

@@ -28,7 +28,7 @@ use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tokio::time::Sleep;
 
 /// Maximum number of requests that are decoded and prefetched together. Each needs a bit of a `u64`.
@@ -42,6 +42,7 @@ const BYTES_PER_TURN: usize = READ_BYTES;
 /// polls the socket. The drain then wakes the connection.
 const LAST_LOOK: Duration = Duration::from_millis(1);
 
+/// A connection. Its task just fits into an allocation of 640 bytes, which `benchmarks/conversations.py --blocked` shows.
 pub(super) struct Connection<S> {
     worker: Rc<Worker<S>>,
     /// The worker's counters. The server's own requests have separate ones, which are discarded.
@@ -60,7 +61,7 @@ pub(super) struct Connection<S> {
     /// The client has closed its side of the connection.
     input_ended: bool,
     /// The client does not read its replies, and no more of its requests can be executed until it does.
-    stall: Option<Stall>,
+    stall: Option<Box<Stall>>,
     /// Data after the request that closed the connection is being read and dropped.
     discards: bool,
     /// Everything is sent; the connection is closed after this delay at the latest.
@@ -77,14 +78,14 @@ pub(super) struct Connection<S> {
     held: usize,
     /// The memory it holds may have been counted.
     is_counted: bool,
-    /// Since when it has been idle during a shutdown.
-    stopping: Option<Instant>,
+    /// Since when it has been idle during a shutdown, or [`Timestamp::START`].
+    stopping: Timestamp,
     /// It is throttled, after a failed login or too many requests without a login.
-    paused: Option<Pause>,
+    paused: Option<Box<Pause>>,
     /// State of the service for a request that is to be retried.
     pending: Option<Box<dyn Any>>,
     /// The worker that it moves to.
-    moves_to: Option<usize>,
+    moves_to: Option<u16>,
     /// When it was last spared after the `timeout`, because its client waited for a reply, in Unix milliseconds.
     spared_ms: u64,
     /// When it last executed requests.
@@ -132,7 +133,7 @@ impl<S: Service> Connection<S> {
             // Differs from any real value, so that the memory is counted again after the first turn.
             held: usize::MAX,
             is_counted: true,
-            stopping: None,
+            stopping: Timestamp::START,
             paused: None,
             pending: None,
             moves_to: None,
@@ -210,8 +211,10 @@ impl<S: Service> Connection<S> {
                 Poll::Pending => {
                     // All requests that arrived before the shutdown are answered.
                     if self.quiet && self.worker.server.is_stopping() {
-                        let since = *self.stopping.get_or_insert_with(Instant::now);
-                        if since.elapsed() >= LAST_LOOK {
+                        if self.stopping == Timestamp::START {
+                            self.stopping = Timestamp::now();
+                        }
+                        if self.stopping.elapsed() >= LAST_LOOK {
                             return Poll::Ready(Ok(()));
                         }
                     }

@@ -286,7 +286,7 @@ fn check_and_execute<'a, S: Service>(
         }
         Some(queue) => {
             call.session.in_exec = true;
-            let outcome = service.execute_queue(held, call, queue);
+            let outcome = service.execute_queue(held, call, *queue);
             call.session.in_exec = false;
             if outcome != Outcome::Wait {
                 call.session.watching = None;

@@ -71,8 +71,8 @@ pub(super) struct Input {
     origin: Origin,
     /// The whole input while that request is executed: parts of it may be kept.
     lent: Option<Bytes>,
-    /// Later input, read ahead while requests cannot be executed.
-    backlog: Backlog,
+    /// Later input, read ahead while requests cannot be executed, if there is any. In a box, since that is rare.
+    backlog: Option<Box<Backlog>>,
 }
 
 impl Deref for Input {
@@ -101,7 +101,7 @@ impl Input {
     /// argument.
     pub(super) fn take_short(&mut self, bytes_max: usize) -> Option<Vec<u8>> {
         let is_short = (1..=bytes_max).contains(&self.buf.len()) && self.start == 0;
-        let is_all = self.lent.is_none() && self.backlog.is_empty();
+        let is_all = self.lent.is_none() && self.backlog.is_none();
         (is_short && is_all && self.origin == Origin::Sized).then(|| std::mem::take(&mut self.buf))
     }
 
@@ -172,9 +172,9 @@ impl Input {
         usage: Usage,
         shared: &RefCell<Vec<u8>>,
     ) -> usize {
-        let mut backlog = std::mem::take(&mut self.backlog);
+        let mut backlog = self.backlog.take().unwrap_or_default();
         let moved = backlog.move_into(self.make_room(expected, usage, shared));
-        self.backlog = backlog;
+        self.backlog = Some(backlog).filter(|backlog| !backlog.is_empty());
         moved
     }
 
@@ -183,7 +183,10 @@ impl Input {
         &mut self,
         read: impl FnOnce(&mut Vec<u8>) -> io::Result<usize>,
     ) -> io::Result<usize> {
-        self.backlog.append(read)
+        let mut backlog = self.backlog.take().unwrap_or_default();
+        let appended = backlog.append(read);
+        self.backlog = Some(backlog).filter(|backlog| !backlog.is_empty());
+        appended
     }
 
     /// Returns whether there is no input, apart from what was read ahead.
@@ -195,19 +198,17 @@ impl Input {
     /// Returns whether there is no input at all.
     #[inline]
     pub(super) fn is_used_up(&self) -> bool {
-        self.is_empty() && self.backlog.is_empty()
+        self.is_empty() && self.backlog.is_none()
     }
 
     /// Returns the number of bytes that were read ahead.
     pub(super) fn ahead(&self) -> usize {
-        self.backlog.len()
+        self.backlog.as_ref().map_or(0, |backlog| backlog.len())
     }
 
     /// Drops what was read ahead.
     pub(super) fn drop_ahead(&mut self) {
-        if !self.backlog.is_empty() {
-            self.backlog = Backlog::default();
-        }
+        self.backlog = None;
     }
 
     /// Releases memory that the input does not need, after a turn of the connection.
@@ -238,7 +239,8 @@ impl Input {
     /// Returns the memory that it holds, in bytes. The unwritten part of a buffer is not resident, except in the shared
     /// one.
     pub(super) fn held(&self) -> usize {
-        self.buf.capacity().min(2 * self.buf.len()) + self.backlog.held()
+        let ahead = self.backlog.as_ref().map_or(0, |backlog| backlog.held());
+        self.buf.capacity().min(2 * self.buf.len()) + ahead
     }
 
     /// Lets the service use parts of a buffer that was made for one request, until [`Input::consume`]. `length` is that

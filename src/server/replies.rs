@@ -16,7 +16,7 @@ pub(super) const REPLY_BYTES_ASSUMED: usize = 256 * 1024;
 const REPLY_BYTES_MAX: usize = 1 << 20;
 /// Maximum number of a client's in-flight requests with replies of unknown size. Even if recent replies were small, all
 /// of these may turn out to be large.
-const UNSIZED_MAX: usize = 64;
+const UNSIZED_MAX: u16 = 64;
 /// In-flight requests below this many bytes need not be charged to the client.
 const UNCOUNTED_BYTES_MAX: usize = 4096;
 /// This many bytes are written at once, even if replies of the same batch are missing.
@@ -27,7 +27,7 @@ const REQUEST_MEMORY: usize = 256;
 /// The connection updates the memory charged to its client when partial replies have grown by this many bytes.
 const PARTS_STEP: usize = 64 * 1024;
 
-/// The queue of a connection's replies.
+/// The queue of a connection's replies. With its reference count it just fits into an allocation of 256 bytes.
 pub struct Replies {
     /// Replies that can be written now.
     pub ready: Output,
@@ -36,9 +36,9 @@ pub struct Replies {
     /// The number of the first slot.
     first: u64,
     /// Number of missing replies.
-    waiting: usize,
+    waiting: u32,
     /// Number of missing replies of unknown size.
-    unsized_: usize,
+    unsized_: u16,
     /// Counted bytes in filled slots.
     early: usize,
     /// Part of these in the last slot, to which local replies may still be appended.
@@ -48,10 +48,10 @@ pub struct Replies {
     /// Memory of partial replies.
     parts: usize,
     /// The value of `parts` when the connection was last woken for it.
-    parts_noted: usize,
+    parts_noted: u32,
     /// An upper estimate of the recent size of nodes' replies. It falls quickly to the size of small ones, but slowly
     /// after a large one.
-    recent: usize,
+    recent: u32,
     /// Replies are being discarded (`CLIENT REPLY OFF`).
     pub muted: bool,
     /// Where they are written. In a box, since few connections need it.
@@ -90,6 +90,12 @@ struct Partial {
     memory: usize,
 }
 
+/// Returns a size in 32 bits, or the greatest that they can hold.
+#[inline]
+fn narrow(bytes: usize) -> u32 {
+    u32::try_from(bytes).unwrap_or(u32::MAX)
+}
+
 impl Replies {
     /// Creates the replies of a connection.
     pub(super) fn new(coalescer: Rc<Coalescer>, recent: usize) -> Self {
@@ -104,7 +110,7 @@ impl Replies {
             requests: 0,
             parts: 0,
             parts_noted: 0,
-            recent,
+            recent: narrow(recent),
             muted: false,
             void: None,
             waker: None,
@@ -129,13 +135,13 @@ impl Replies {
     /// Returns the recent size of nodes' replies.
     #[inline]
     pub fn recent(&self) -> usize {
-        self.recent
+        self.recent as usize
     }
 
     /// A node has sent a large reply that is dropped: the next ones are expected to be large as well.
     pub fn expect_large(&mut self) {
         // It falls when the slot is filled with an error.
-        self.recent = self.recent.max(2 * REPLY_BYTES_MAX);
+        self.recent = self.recent.max(narrow(2 * REPLY_BYTES_MAX));
     }
 
     /// Returns whether all replies have been sent.
@@ -145,7 +151,7 @@ impl Replies {
 
     /// Returns the number of missing replies.
     pub fn waiting(&self) -> usize {
-        self.waiting
+        self.waiting as usize
     }
 
     /// Returns the number of bytes of replies that are not sent yet.
@@ -155,7 +161,7 @@ impl Replies {
 
     /// Returns the memory that it holds, in bytes: replies, partial replies, and in-flight requests.
     pub(super) fn held(&self) -> usize {
-        self.bytes() + self.parts + self.requests + self.waiting * REQUEST_MEMORY
+        self.bytes() + self.parts + self.requests + self.waiting() * REQUEST_MEMORY
     }
 
     /// Returns whether there are no replies, and so few bytes of in-flight requests that they need not be charged.
@@ -173,7 +179,7 @@ impl Replies {
 
     /// Returns the number of bytes held for the client, plus the expected size of missing replies.
     pub fn expected_bytes(&self) -> usize {
-        self.bytes() + self.parts + self.requests + self.unsized_ * self.recent
+        self.bytes() + self.parts + self.requests + usize::from(self.unsized_) * self.recent()
     }
 
     /// Returns whether another request may be executed, given the bytes held and expected; at most `most` requests may
@@ -185,7 +191,7 @@ impl Replies {
         }
         self.expected_bytes() < REPLY_BYTES_MAX
             && self.unsized_ < UNSIZED_MAX
-            && self.waiting < most()
+            && self.waiting() < most()
     }
 
     /// Returns the output for the next local reply.
@@ -213,7 +219,7 @@ impl Replies {
     /// Reserves a slot for the reply to a request of this size; `short` says that the reply is known to be short.
     /// Returns the slot's number.
     pub fn reserve(&mut self, request_bytes: usize, short: bool) -> u64 {
-        let request_bytes = u32::try_from(request_bytes).unwrap_or(u32::MAX);
+        let request_bytes = narrow(request_bytes);
         self.count_last();
         self.counted = 0;
         if self.places.capacity() == 0 {
@@ -223,7 +229,7 @@ impl Replies {
         self.places.push_back(Place::Waiting { muted: self.muted, short, request_bytes });
         self.requests += request_bytes as usize;
         self.waiting += 1;
-        self.unsized_ += usize::from(!short);
+        self.unsized_ += u16::from(!short);
         self.first + self.places.len() as u64 - 1
     }
 
@@ -252,8 +258,8 @@ impl Replies {
         *kept = reply;
         partial.memory += memory;
         self.parts += memory;
-        if self.parts >= self.parts_noted + PARTS_STEP {
-            self.parts_noted = self.parts;
+        if self.parts >= self.parts_noted as usize + PARTS_STEP {
+            self.parts_noted = narrow(self.parts);
             self.wake();
         }
     }
@@ -266,7 +272,7 @@ impl Replies {
         let replies = std::mem::take(&mut partial.replies);
         *slot = Place::Waiting { muted, short, request_bytes };
         self.parts -= memory;
-        self.parts_noted = self.parts_noted.min(self.parts);
+        self.parts_noted = self.parts_noted.min(narrow(self.parts));
         Some(replies)
     }
 
@@ -301,8 +307,8 @@ impl Replies {
         self.requests -= request_bytes as usize;
         if !short {
             self.unsized_ -= 1;
-            let shift = if self.recent > REPLY_BYTES_ASSUMED { 3 } else { 1 };
-            self.recent = len.max(self.recent - (self.recent >> shift));
+            let shift = if self.recent > narrow(REPLY_BYTES_ASSUMED) { 3 } else { 1 };
+            self.recent = narrow(len).max(self.recent - (self.recent >> shift));
         }
         if index > 0 {
             let mut output = self.coalescer.take_spare();

@@ -50,8 +50,8 @@ pub struct Session {
     pub(crate) slots: Option<RangeInclusive<u16>>,
     /// The number of failed logins.
     failed_logins: u32,
-    /// How long to delay the next reply and further requests.
-    pause: Option<Duration>,
+    /// How long to delay the next reply and further requests, in microseconds; 0 for not at all.
+    pause_us: u32,
     /// Only coordinators may use it (protected mode): the server has no password, and the client is on another machine.
     restricted: bool,
     /// The keys that it watches.
@@ -61,7 +61,7 @@ pub struct Session {
     /// It may keep names of keys or channels, whose memory must be counted.
     pub(crate) keeps_names: bool,
     /// The queued commands, between MULTI and EXEC.
-    pub queue: Option<Queue>,
+    pub queue: Option<Box<Queue>>,
     /// Whether replies are sent.
     pub reply_mode: ReplyMode,
     /// Commands do not count as accesses (CLIENT NO-TOUCH).
@@ -76,7 +76,7 @@ pub struct Session {
     pub(crate) written: Vec<Vec<u8>>,
     monitoring: bool,
     /// On a coordinator: shows it the commands of other coordinators' clients, until this is dropped.
-    relays: Option<oneshot::Sender<()>>,
+    relays: Option<Box<oneshot::Sender<()>>>,
     subscriptions: Option<Box<Subscriptions>>,
     /// Not all commands are allowed: it is a monitor, or a RESP2 client with subscriptions.
     listens: bool,
@@ -103,7 +103,7 @@ impl Session {
             coordinator: None,
             slots: None,
             failed_logins: 0,
-            pause: None,
+            pause_us: 0,
             restricted: false,
             client,
             watching: None,
@@ -261,7 +261,7 @@ impl Session {
         self.failed_logins = self.failed_logins.saturating_add(1);
         let delay = server.logins.failed(&self.client.addr, self.failed_logins).delay;
         if !delay.is_zero() {
-            self.pause = Some(delay);
+            self.pause(delay);
         }
         if !self.may_log_in() {
             self.closing = true;
@@ -275,17 +275,17 @@ impl Session {
 
     /// Delays the connection.
     pub(crate) fn pause(&mut self, pause: Duration) {
-        self.pause = Some(pause);
+        self.pause_us = u32::try_from(pause.as_micros()).unwrap_or(u32::MAX);
     }
 
     /// Returns whether a delay is pending.
     pub(crate) fn is_paused(&self) -> bool {
-        self.pause.is_some()
+        self.pause_us > 0
     }
 
     /// Takes the pending delay.
     pub(crate) fn take_pause(&mut self) -> Option<Duration> {
-        self.pause.take()
+        self.is_paused().then(|| Duration::from_micros(std::mem::take(&mut self.pause_us).into()))
     }
 
     /// Returns whether only coordinators may use it (protected mode).
@@ -327,7 +327,7 @@ impl Session {
 
     /// Records that a monitor also sees the commands of other coordinators' clients, until `relays` is dropped.
     pub(crate) fn monitor_others(&mut self, relays: oneshot::Sender<()>) {
-        self.relays = Some(relays);
+        self.relays = Some(Box::new(relays));
     }
 
     /// Ends monitoring.

@@ -47,7 +47,7 @@ impl<S: Service> Connection<S> {
             assignment.put_off(next);
             return false;
         }
-        self.moves_to = Some(next);
+        self.moves_to = Some(next as u16);
         true
     }
 
@@ -155,7 +155,7 @@ impl<S: Service> Future for Serving<S> {
             let client = connection.session.client.addr.as_str();
             tracing::debug!(client, %error, "connection lost");
         } else if let Some(next) = connection.moves_to {
-            this.depart(next);
+            this.depart(next.into());
         }
         Poll::Ready(())
     }

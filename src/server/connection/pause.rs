@@ -76,7 +76,7 @@ impl<S: Service> Connection<S> {
     /// Begins the pause that the last requests have caused, if any.
     pub(super) fn begins_pause(&mut self) -> bool {
         let Some(pause) = self.session.take_pause() else { return false };
-        self.paused = Some(Pause::begin(pause, &self.session, &self.worker.crowd));
+        self.paused = Some(Box::new(Pause::begin(pause, &self.session, &self.worker.crowd)));
         self.quiet = false;
         true
     }

@@ -144,7 +144,7 @@ impl<S: Service> Connection<S> {
             UNAUTHENTICATED_AHEAD_BYTES_MAX
         };
         let ahead = self.input.ahead();
-        let stall = self.stall.get_or_insert_with(Stall::new);
+        let stall = self.stall.get_or_insert_with(|| Box::new(Stall::new()));
         if stall.stage == Stage::Waiting && stall.is_over(cx) {
             stall.stage = Stage::Reading;
         }
@@ -152,7 +152,7 @@ impl<S: Service> Connection<S> {
             if ahead < most {
                 return Some(Source::Ahead);
             }
-            *stall = Stall { timer: Box::pin(sleep(CLOSE_AFTER)), stage: Stage::Full };
+            **stall = Stall { timer: Box::pin(sleep(CLOSE_AFTER)), stage: Stage::Full };
         }
         if stall.stage == Stage::Full && stall.is_over(cx) {
             tracing::warn!(

@@ -122,8 +122,12 @@ fn few_requests_are_at_nodes_until_their_replies_are_known_to_be_small() {
     };
     assert_eq!(window(&mut replies, b"$1\r\nx\r\n"), 4);
     assert_eq!(window(&mut replies, b"$1\r\nx\r\n"), 64, "after four small ones");
-    assert_eq!(window(&mut replies, b"$1\r\nx\r\n"), UNSIZED_MAX, "however small they are");
-    assert_eq!(window(&mut replies, &[b'x'; 100_000]), UNSIZED_MAX);
+    assert_eq!(
+        window(&mut replies, b"$1\r\nx\r\n"),
+        usize::from(UNSIZED_MAX),
+        "however small they are"
+    );
+    assert_eq!(window(&mut replies, &[b'x'; 100_000]), usize::from(UNSIZED_MAX));
     assert_eq!(window(&mut replies, &vec![b'x'; 12 << 20]), 11);
     for _ in 0..3 {
         assert_eq!(window(&mut replies, &vec![b'x'; 12 << 20]), 1);
