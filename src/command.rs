@@ -39,6 +39,7 @@ mod lookup;
 mod numbers;
 mod options;
 mod pubsub;
+mod replicas;
 mod row;
 mod scripts;
 mod server;
@@ -65,6 +66,7 @@ pub(crate) use leaving::{Caches, needs_authority, remove_node};
 pub use lookup::{Found, Likely, all, entries, lookup};
 pub(crate) use lookup::{find, queued, with_wrong_arity};
 pub(crate) use options::REPEATED_BYTES_MAX;
+pub(crate) use replicas::ReplicaWait;
 pub use row::{
     Check, Combine, Command, Context, Follow, Growth, Handler, Outlook, Run, Runs, Start, Wait,
     Waits, Walk,

@@ -419,7 +419,11 @@ impl Service for Node {
                 if context.keyspace.admits_all {
                     context.keyspace.make_room(args.payload_len()).ok();
                 }
-                let result = (found.row.run.handler)(&mut context, args, reply);
+                let mut result = Ok(());
+                match blocking::is_behind_notified(&mut context, found, args) {
+                    true => reply.null_array(),
+                    false => result = (found.row.run.handler)(&mut context, args, reply),
+                }
                 context.session.note_read(context.keyspace, &found.row.spec, args);
                 if let Err(error) = &result {
                     reply.error(error);

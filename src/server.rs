@@ -14,6 +14,7 @@ mod input;
 mod listener;
 mod moderation;
 mod pending;
+mod replicas;
 mod replies;
 mod threads;
 mod timers;

@@ -135,6 +135,8 @@ pub mod flag {
     pub const VALUE: u64 = 1 << 17;
     /// Deletes all keys, of a database or of all, so a coordinator may repeat it.
     pub const FLUSH: u64 = 1 << 29;
+    /// Waits for replicas, outside of MULTI and scripts.
+    pub const REPLICAS: u64 = 1 << 30;
     /// Makes the server forget its scripts.
     pub const FORGETS_SCRIPTS: u64 = 1 << 28;
 }

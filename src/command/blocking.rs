@@ -2,7 +2,7 @@
 //! as a transaction requires. Outside of a transaction, the node then blocks the client (`node/blocking.rs`).
 
 use super::lists;
-use super::options::key_count;
+use super::options::{key_count, pop_count};
 use super::row::{Context, Waits};
 use super::zsets;
 use crate::collections::{End, double};
@@ -35,17 +35,32 @@ pub(super) fn wait_for_any(args: Args<'_>) -> Result<Option<Waits>, Error> {
     Ok(Some(Waits { timeout, request }))
 }
 
-/// BLMOVE and BRPOPLPUSH: they wait for the first key only. The command itself refuses an invalid timeout, since BLMOVE
-/// checks other arguments first.
+/// BLMOVE and BRPOPLPUSH: they wait for the first key only. The command itself refuses invalid arguments, in the order
+/// in which Redis checks them.
 pub(super) fn wait_for_source(args: Args<'_>) -> Result<Option<Waits>, Error> {
     let request = BlockingRequest::new(args.to_owned(), 1..2, Layout::Plain);
-    Ok(timeout(last(args)).ok().map(|timeout| Waits { timeout, request }))
+    let has_ends = args.len() == 4 || lists::check_ends(args).is_ok();
+    Ok(timeout(last(args)).ok().filter(|_| has_ends).map(|timeout| Waits { timeout, request }))
 }
 
-/// BLMPOP and BZMPOP: the timeout, then the number of keys and the keys.
-pub(super) fn wait_for_counted(args: Args<'_>) -> Result<Option<Waits>, Error> {
+/// BLMPOP.
+pub(super) fn wait_for_lists(args: Args<'_>) -> Result<Option<Waits>, Error> {
+    wait_for_counted(args, ["LEFT", "RIGHT"])
+}
+
+/// BZMPOP.
+pub(super) fn wait_for_zsets(args: Args<'_>) -> Result<Option<Waits>, Error> {
+    wait_for_counted(args, ["MIN", "MAX"])
+}
+
+/// The timeout, then the number of keys, the keys, one of the `ends`, and perhaps a count.
+fn wait_for_counted(args: Args<'_>, ends: [&str; 2]) -> Result<Option<Waits>, Error> {
     let timeout = timeout(args.at(1))?;
     let keys = 3..3 + key_count(args, 2)?;
+    if !ends.iter().any(|end| args.is(keys.end, end)) {
+        return Err(Error::SYNTAX);
+    }
+    pop_count(args, keys.end + 1)?;
     let request = BlockingRequest::new(args.to_owned(), keys, Layout::Counted);
     Ok(Some(Waits { timeout, request }))
 }

@@ -4,7 +4,7 @@ use super::clients::NO_PEERS;
 use super::options::{db, has_one_db, int};
 use super::{Context, Outlook};
 use crate::cluster::INTERNAL_USER;
-use crate::resp::{Args, Error, Proto, REDIS_VERSION, Reply, parse_int};
+use crate::resp::{Args, Error, Proto, REDIS_VERSION, Reply};
 use crate::state::{DENIED, Server};
 
 pub(super) const WRONGPASS: Error =
@@ -241,49 +241,6 @@ pub(super) fn hello(
     reply.bulk(b"modules");
     reply.array(0);
     Ok(())
-}
-
-pub(super) fn wait(
-    _: &mut Context<'_, '_>,
-    args: Args<'_>,
-    reply: &mut Reply<'_>,
-) -> Result<(), Error> {
-    int(args.at(1))?;
-    check_timeout(args.at(2))?;
-    reply.int(0);
-    Ok(())
-}
-
-pub(super) fn waitaof(
-    _: &mut Context<'_, '_>,
-    args: Args<'_>,
-    reply: &mut Reply<'_>,
-) -> Result<(), Error> {
-    let is_local = match int(args.at(1))? {
-        0 => false,
-        1 => true,
-        _ => return Err(Error::new("ERR value is out of range, value must between 0 and 1")),
-    };
-    if int(args.at(2))? < 0 {
-        return Err(Error::new("ERR value is out of range, must be positive"));
-    }
-    check_timeout(args.at(3))?;
-    if is_local {
-        let text = "ERR WAITAOF cannot be used when numlocal is set but appendonly is disabled.";
-        return Err(Error::new(text));
-    }
-    reply.array(2);
-    reply.int(0);
-    reply.int(0);
-    Ok(())
-}
-
-/// Checks the timeout of a command that has nothing to wait for.
-fn check_timeout(arg: &[u8]) -> Result<(), Error> {
-    match parse_int(arg).ok_or(Error::new("ERR timeout is not an integer or out of range"))? {
-        ..0 => Err(Error::new("ERR timeout is negative")),
-        _ => Ok(()),
-    }
 }
 
 pub(super) fn acl_whoami(

@@ -10,7 +10,7 @@ use super::{blocking, databases, dump, functions, latency, leaving, libraries, s
 use super::{
     geo, geo_search, hyperloglog, lcs, lists, numbers, pubsub, server, set, slowlog, voters,
 };
-use super::{hash_expiry, hashes, sets, strings, tracking, transactions};
+use super::{hash_expiry, hashes, replicas, sets, strings, tracking, transactions};
 use super::{zset_algebra, zset_ranges, zsets};
 use crate::resp::{Args, Error};
 use crate::spec::flag::*;
@@ -310,7 +310,7 @@ pub static COMMANDS: &[Command] = &[
     on(&[MODIFY], growing(keyed(("setbit", 4, WRITE | DENYOOM, "2.2.0", "key offset value", "Sets or clears a bit of a string and returns the old one."), Group::Bitmap, Keys::ONE, bits::setbit), bits::setbit_growth)),
 
     waiting(on(&[TAKE, EXTEND], keyed(("blmove", 6, WRITE | DENYOOM | BLOCKING | VALUE, "6.2.0", "source destination <LEFT | RIGHT> <LEFT | RIGHT> timeout", "Moves an element from one list to another of the same slot; waits for one."), Group::List, Keys::TWO, blocking::blmove)), blocking::wait_for_source),
-    waiting(on(&[TAKE], keyed(("blmpop", -5, WRITE | BLOCKING | VALUE, "7.0.0", "timeout numkeys key [key ...] <LEFT | RIGHT> [COUNT count]", "Removes elements from the first list that is not empty, and returns them; waits for one."), Group::List, Keys::COUNTED_SECOND, blocking::blmpop)), blocking::wait_for_counted),
+    waiting(on(&[TAKE], keyed(("blmpop", -5, WRITE | BLOCKING | VALUE, "7.0.0", "timeout numkeys key [key ...] <LEFT | RIGHT> [COUNT count]", "Removes elements from the first list that is not empty, and returns them; waits for one."), Group::List, Keys::COUNTED_SECOND, blocking::blmpop)), blocking::wait_for_lists),
     waiting(on(&[TAKE], keyed(("blpop", -3, WRITE | BLOCKING | VALUE, "2.0.0", "key [key ...] timeout", "Removes the first element of the first list that is not empty; waits for one."), Group::List, Keys::ALL_BUT_LAST, blocking::blpop)), blocking::wait_for_any),
     waiting(on(&[TAKE], keyed(("brpop", -3, WRITE | BLOCKING | VALUE, "2.0.0", "key [key ...] timeout", "Removes the last element of the first list that is not empty; waits for one."), Group::List, Keys::ALL_BUT_LAST, blocking::brpop)), blocking::wait_for_any),
     waiting(on(&[TAKE, EXTEND], keyed(("brpoplpush", 4, WRITE | DENYOOM | BLOCKING | VALUE, "2.2.0", "source destination timeout", "Moves the last element of a list to the beginning of another of the same slot; waits for one."), Group::List, Keys::TWO, blocking::brpoplpush)), blocking::wait_for_source),
@@ -379,7 +379,7 @@ pub static COMMANDS: &[Command] = &[
     on(&[GET], combined(("sunion", -2, READONLY | SLOW, "1.0.0", "key [key ...]", "Returns the members that any of the sets has."), Group::Set, Keys::ALL, (sets::sunion, sets::union))),
     on(&[PUT, GET], keyed(("sunionstore", -3, WRITE | DENYOOM | SLOW, "1.0.0", "destination key [key ...]", "Keeps the union of sets of the same slot in a key."), Group::Set, Keys::FIRST_AND_REST, sets::sunionstore)),
 
-    waiting(on(&[TAKE], keyed(("bzmpop", -5, WRITE | BLOCKING | VALUE, "7.0.0", "timeout numkeys key [key ...] <MIN | MAX> [COUNT count]", "Removes members from the first sorted set that is not empty, and returns them; waits for one."), Group::SortedSet, Keys::COUNTED_SECOND, blocking::bzmpop)), blocking::wait_for_counted),
+    waiting(on(&[TAKE], keyed(("bzmpop", -5, WRITE | BLOCKING | VALUE, "7.0.0", "timeout numkeys key [key ...] <MIN | MAX> [COUNT count]", "Removes members from the first sorted set that is not empty, and returns them; waits for one."), Group::SortedSet, Keys::COUNTED_SECOND, blocking::bzmpop)), blocking::wait_for_zsets),
     waiting(on(&[TAKE], keyed(("bzpopmax", -3, WRITE | FAST | BLOCKING | VALUE, "5.0.0", "key [key ...] timeout", "Removes the member with the highest score from the first sorted set that is not empty; waits for one."), Group::SortedSet, Keys::ALL_BUT_LAST, blocking::bzpopmax)), blocking::wait_for_any),
     waiting(on(&[TAKE], keyed(("bzpopmin", -3, WRITE | FAST | BLOCKING | VALUE, "5.0.0", "key [key ...] timeout", "Removes the member with the lowest score from the first sorted set that is not empty; waits for one."), Group::SortedSet, Keys::ALL_BUT_LAST, blocking::bzpopmin)), blocking::wait_for_any),
     on(&[ALTER], keyed(("zadd", -4, UPDATE | VALUE, "1.2.0", "key [NX | XX] [GT | LT] [CH] [INCR] score member [score member ...]", "Adds members to a sorted set, or changes their scores."), Group::SortedSet, Keys::ONE, zsets::zadd)),
@@ -492,8 +492,8 @@ pub static COMMANDS: &[Command] = &[
     on(&[GET], keyed(("ttl", 2, READ, "1.0.0", "key", "Returns the remaining TTL of a key, in seconds."), Group::Generic, Keys::ONE, expire::ttl)),
     on(&[LOOK], keyed(("type", 2, READ, "1.0.0", "key", "Returns the type of a value."), Group::Generic, Keys::ONE, keys::key_type)),
     on(&[REMOVE], split(("unlink", -2, WRITE | FAST, "4.0.0", "key [key ...]", "Deletes keys; their memory is freed in the background."), Group::Generic, Keys::ALL, Merge::Sum, keys::del)),
-    local(("wait", 3, CONNECTION | BLOCKING, "3.0.0", "numreplicas timeout", "Returns the number of replicas: 0."), Group::Generic, connection::wait),
-    local(("waitaof", 4, CONNECTION | BLOCKING, "7.2.0", "numlocal numreplicas timeout", "Returns how many copies of the data are on disk, here and at replicas: none."), Group::Generic, connection::waitaof),
+    local(("wait", 3, CONNECTION | BLOCKING | REPLICAS, "3.0.0", "numreplicas timeout", "Waits for replicas, of which there are none, and returns 0."), Group::Generic, replicas::wait),
+    local(("waitaof", 4, CONNECTION | BLOCKING | REPLICAS, "7.2.0", "numlocal numreplicas timeout", "Returns how many copies of the data are on disk, here and at replicas: none."), Group::Generic, replicas::wait),
 
     local(("auth", -2, SESSION | NO_AUTH | NO_SCRIPT | ALLOW_BUSY, "1.0.0", "[username] password", "Authenticates the connection."), Group::Connection, connection::auth),
     container(("client", -2, CONNECTION, "2.4.0", "subcommand", "Shows and controls client connections."), Group::Connection, introspect::help, &[
@@ -661,7 +661,7 @@ pub static COMMANDS: &[Command] = &[
         local(("alive", 5, ADMIN | NO_MULTI | NO_SCRIPT | ALLOW_BUSY, "7.4.0", "coordinator heard patience-ms", "Extends the lease of a coordinator, which promises to wait for the replies to its requests until then; returns a clock reading."), Group::Cluster, larder::alive),
         local(("audience", 5, ADMIN | NO_MULTI | NO_SCRIPT, "7.4.0", "<CHANNEL | PATTERN | SHARD> name clients", "Sets the number of clients for which a coordinator has subscribed to a channel or pattern; PUBLISH counts them."), Group::Cluster, pubsub::audience),
         local(("await", -6, ADMIN | NO_MULTI | NO_SCRIPT | LOCKING, "7.4.0", "number db <list key | zset key | entry key id | group key name>", "Requests the message `+READY number` as soon as a key has something for a client that is blocked at a coordinator."), Group::Cluster, larder::await_key),
-        local(("challenge", 6, SESSION | NO_AUTH | NO_MULTI | NO_SCRIPT, "7.4.0", "versions coordinator node nonce", "Starts the mutual authentication of a coordinator and a node by a shared secret, which is not sent."), Group::Cluster, larder::challenge),
+        local(("challenge", 6, ADMIN | SESSION | NO_AUTH | NO_MULTI | NO_SCRIPT, "7.4.0", "versions coordinator node nonce", "Starts the mutual authentication of a coordinator and a node by a shared secret, which is not sent."), Group::Cluster, larder::challenge),
         local(("cluster", 2, ADMIN | NO_SCRIPT, "7.4.0", "", "Returns the state of the cluster as this member knows it, as JSON."), Group::Cluster, larder::cluster),
         local(("digest", 3, ADMIN | NO_MULTI | NO_SCRIPT | ALLOW_BUSY, "7.4.0", "latest", "Returns a checksum of the function libraries, the time of the latest change, and how often the scripts were flushed, for a coordinator that compares them with its own."), Group::Cluster, libraries::compare),
         on(&[GET], keyed(("dump", 4, ADMIN | READONLY | VALUE, "7.4.0", "key bytes", "Like DUMP, but refuses a value that takes more bytes of memory than this."), Group::Generic, Keys::SUBCOMMAND, dump::dump_limited)),
@@ -676,7 +676,7 @@ pub static COMMANDS: &[Command] = &[
         local(("libraries", -2, ADMIN | NO_MULTI | NO_SCRIPT, "7.4.0", "[time name code [time name code ...]]", "Sends the function libraries that a coordinator knows, and returns those of the node. Libraries without code were removed."), Group::Scripting, libraries::exchange),
         local(("link", 5, ADMIN | NO_MULTI | NO_SCRIPT, "7.4.0", "coordinator link generation", "Assigns a coordinator's connection to a link. Older connections of the link are closed, and their unread requests are not executed."), Group::Cluster, larder::link),
         local(("lost", 3, ADMIN | NO_MULTI | NO_SCRIPT, "7.4.0", "keys", "Reports how many keys of slots are lost because this node had no memory for their copies."), Group::Cluster, import::lost),
-        local(("prove", 3, SESSION | NO_AUTH | NO_MULTI | NO_SCRIPT, "7.4.0", "proof", "Completes the mutual authentication: takes the coordinator's proof and returns the node's."), Group::Cluster, larder::prove),
+        local(("prove", 3, ADMIN | SESSION | NO_AUTH | NO_MULTI | NO_SCRIPT, "7.4.0", "proof", "Completes the mutual authentication: takes the coordinator's proof and returns the node's."), Group::Cluster, larder::prove),
         local(("rebalance", -2, ADMIN | NO_SCRIPT, "7.4.0", "[FORCE]", "Makes nodes retry at once to copy keys that could not be copied to the next owners of their slots. With FORCE, slots move without keys that still cannot be copied."), Group::Cluster, larder::rebalance),
         walk(("renew", 3, ADMIN | NO_MULTI | NO_SCRIPT, "7.4.0", "database", "Removes the keys that this connection has copied to a database, before it copies them again."), Group::Cluster, Route::Local, (import::renew_walk, import::renew)),
         local(("script", 3, ADMIN | NO_MULTI | NO_SCRIPT | ALLOW_BUSY, "7.4.0", "sha1", "Returns the text of a script, and 1 if it was loaded by SCRIPT LOAD, for a coordinator that does not know it."), Group::Cluster, scripts::text),

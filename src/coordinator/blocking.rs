@@ -4,6 +4,8 @@
 //! empty, the nodes notify the coordinator when there may be an element (`coordinator/watch.rs`), and the keys are
 //! tried again. Each request is wrapped in a transaction, where the command does not block. Streams are read all at
 //! once (`coordinator/blocking/streams.rs`).
+//!
+//! A node answers the first attempt with nothing while its elements are promised to clients that it has notified.
 
 mod streams;
 
@@ -22,12 +24,11 @@ use crate::server::{Call, Client, Outcome, sleep};
 use crate::state::{Awaited, Ended};
 use crate::stats::Timestamp;
 use bytes::{Bytes, BytesMut};
+use std::borrow::Cow;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Context, Waker};
 use std::time::Instant;
-
-const UNBLOCKED: Error = Error::new("UNBLOCKED client unblocked via CLIENT UNBLOCK");
 
 impl Coordinator {
     /// Executes a command that may block. Returns `None` if it has to be executed like any other request, because it
@@ -96,7 +97,7 @@ fn nothing(proto: Proto, ended: &Ended) -> Bytes {
     let mut output = Output::default();
     let reply = &mut Reply::new(&mut output, proto);
     match ended {
-        Ended::Unblocked { with_error: true } => reply.error(&UNBLOCKED),
+        Ended::Unblocked { with_error: true } => reply.error(&Error::UNBLOCKED),
         _ => reply.null_array(),
     }
     output.take()
@@ -146,18 +147,8 @@ impl Waiting {
         // need no notification.
         let mut watched: Vec<Option<Watched>> = Vec::new();
         loop {
-            if !watched.is_empty() {
-                // The time for which the client was blocked does not count as latency.
-                self.caller.started = Timestamp::now();
-            }
             // In a box, since it takes no memory while the client is blocked.
-            let reply = if self.is_of_streams() {
-                Box::pin(self.read(&watched)).await
-            } else {
-                Box::pin(self.pop(&watched)).await
-            };
-            self.tried = Timestamp::now();
-            if let Some(reply) = reply {
+            if let Some(reply) = Box::pin(self.attempt(&watched)).await {
                 return reply;
             }
             if watched.is_empty() {
@@ -168,11 +159,10 @@ impl Waiting {
                 self.client.wake();
             }
             watched = self.watch(watched);
-            let left = self.ends_at.map(|end| end.saturating_duration_since(Instant::now()));
             // The slot of a key has no owner at the moment, or the last id of a stream is not known yet.
             let polls = watched.iter().any(Option::is_none);
             let ended = tokio::select! {
-                ended = self.blocked.ticket.wait(left, async |time| sleep(time).await) => ended,
+                ended = self.blocked.ticket.wait(self.ends_at, sleep) => ended,
                 () = self.router.table_changed() => continue,
                 () = async { Box::pin(sleep(POLL)).await }, if polls => continue,
             };
@@ -185,6 +175,18 @@ impl Waiting {
                 ended => return nothing(self.caller.proto(), &ended),
             }
         }
+    }
+
+    /// Tries the request. `watched` is empty at the first attempt. Returns the reply, if there is one.
+    async fn attempt(&mut self, watched: &[Option<Watched>]) -> Option<Bytes> {
+        if !watched.is_empty() {
+            // The time for which the client was blocked does not count as latency.
+            self.caller.started = Timestamp::now();
+        }
+        let reply =
+            if self.is_of_streams() { self.read(watched).await } else { self.pop(watched).await };
+        self.tried = Timestamp::now();
+        reply
     }
 
     /// Asks the nodes for a notification about each key, unless one in `before` is still to come. It calls the ticket.
@@ -215,8 +217,11 @@ impl Waiting {
                 Err(Stop::Fail(error)) => return Some(encode_error(&error)),
             };
             let notice = watched.get(number).and_then(Option::as_ref).filter(|one| one.is_ready());
-            let (key, request) =
-                (self.blocked.request.key(number), self.blocked.request.for_key(number));
+            let key = self.blocked.request.key(number);
+            let request = match has_waited {
+                true => self.blocked.request.for_key(number),
+                false => Cow::Owned(self.blocked.request.first_attempt(number)),
+            };
             let mut encoded = BytesMut::new();
             ArgsBuf::build(&[b"MULTI"]).args().encode_into(&mut encoded);
             // Only then may -WRONGTYPE be about another key. TYPE counts as a hit or miss.

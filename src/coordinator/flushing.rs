@@ -1,4 +1,4 @@
-//! FLUSHDB and FLUSHALL in a cluster.
+//! FLUSHDB and FLUSHALL at a coordinator.
 //!
 //! A node refuses a flush that was routed by an older table than its own, since the coordinator may have left out a new
 //! node. The flush is then sent to all nodes again. The client's later requests wait, or it could delete what they write.

@@ -9,7 +9,7 @@ use super::{Node, following};
 use crate::command::{Context, Found, Group, Waits, all, entry_after, flag, group_name, settle};
 use crate::resp::{Args, ArgsBuf, Error, Output, Proto, Reply, is_nothing};
 use crate::server::{Call, Outcome, Replies, Server, Session, sleep};
-use crate::state::{Awaited, Ended, Need, Place, Request, Waiter};
+use crate::state::{Awaited, BlockingRequest, Ended, Need, Place, Request, Waiter};
 use crate::stats::{Timestamp, WorkerStats};
 use crate::store::{Keyspace, Store};
 use std::borrow::Cow;
@@ -18,8 +18,6 @@ use std::collections::VecDeque;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::Instant;
-
-const UNBLOCKED: Error = Error::new("UNBLOCKED client unblocked via CLIENT UNBLOCK");
 
 /// Executes a request whose keys are locked. Returns `None` if there is nothing for it.
 fn attempt(
@@ -94,6 +92,50 @@ fn retry(
     Some(reply)
 }
 
+/// Returns what a request would block on, if it pops elements and other clients are blocked.
+fn competes(server: &Server, found: Found, args: Args<'_>) -> Option<BlockingRequest> {
+    let may = !server.waiters.is_empty() && found.row.group != Group::Stream;
+    Some(found.row.run.wait.filter(|_| may)?(args).ok()??.request)
+}
+
+/// Returns whether a command of a transaction is the first attempt of a coordinator's client, and other clients have been
+/// notified of all elements. It must get nothing then, or it could overtake them forever.
+pub(super) fn is_behind_notified(cx: &mut Context<'_, '_>, found: Found, args: Args<'_>) -> bool {
+    let Some(request) = competes(cx.server, found, args) else { return false };
+    if !request.is_first_attempt() || !cx.session.is_coordinator() {
+        return false;
+    }
+    let (key, kind) = (request.key(0), found.row.group.kind());
+    let elements = cx.keyspace.elements(key, kind);
+    elements > 0 && cx.server.waiters.is_promised(key, cx.keyspace.db, kind, elements)
+}
+
+/// Returns whether a new request must wait although its key has an element: that is for a request which was told to retry,
+/// and which then serves those behind it.
+fn is_behind_retry(
+    server: &Server,
+    keyspace: &mut Keyspace<'_>,
+    found: Found,
+    args: Args<'_>,
+) -> bool {
+    let kind = found.row.group.kind();
+    let Some(key) = found.row.keys.first(args).filter(|_| !server.waiters.is_empty()) else {
+        return false;
+    };
+    let first = (keyspace.elements(key, kind) == 1).then(|| server.waiters.next(key, None));
+    let Some(Some((place, Waiter::Request(first, _)))) = first else { return false };
+    let is_ahead = place.db() == keyspace.db && *place.need() == Need::Elements(kind);
+    let retries = needs_others(&first) && first.ticket.is_waiting() && !first.client.is_killed();
+    // A request with further keys might have to take an element of those.
+    is_ahead && retries && competes(server, found, args).is_some_and(|new| new.numbers().len() == 1)
+}
+
+/// Returns whether a request needs more keys than those on which it is blocked.
+fn needs_others(blocked: &Request) -> bool {
+    let request = &blocked.request;
+    command_of(blocked).row.keys.positions(request.args()).count() > request.numbers().len()
+}
+
 impl Node {
     /// Executes a command that may block its client.
     pub(super) fn execute_or_wait(
@@ -117,7 +159,10 @@ impl Node {
         let request = (found, args, proto);
         keyspace.is_quiet = call.session.is_quiet;
         following::begin(call.session, &mut keyspace);
-        let attempted = attempt(server, call.session, &mut keyspace, request);
+        let attempted = match is_behind_retry(server, &mut keyspace, found, args) {
+            true => Ok(None),
+            false => attempt(server, call.session, &mut keyspace, request),
+        };
         if let Ok(Some(_)) = attempted {
             serve(server, call.session, &mut keyspace, [(found, args)].into_iter());
         }
@@ -253,8 +298,8 @@ pub(super) fn serve<'r>(
                     continue;
                 }
                 Waiter::Request(request, number) if elements > 0 => (request, number as usize),
-                other => {
-                    if matches!(other, Waiter::Notice(_)) {
+                _ => {
+                    if matches!(place.need(), Need::Notice(_)) {
                         server.waiters.offer(&place, elements);
                     }
                     last = Some(place.behind_its_like());
@@ -315,8 +360,7 @@ impl Waiting {
     async fn finish(&self) {
         let Request { client, ticket, command, request, proto, .. } = &*self.blocked;
         let ended = loop {
-            let left = self.ends_at.map(|end| end.saturating_duration_since(Instant::now()));
-            match ticket.wait(left, async |time| sleep(time).await).await {
+            match ticket.wait(self.ends_at, sleep).await {
                 Ended::TryAgain => self.try_again(),
                 ended => break ended,
             }
@@ -327,12 +371,12 @@ impl Waiting {
         match ended {
             Ended::Served(mut served) => reply.append(&mut served),
             Ended::TimedOut | Ended::Unblocked { with_error: false } => reply.null_array(),
-            Ended::Unblocked { with_error: true } => reply.error(&UNBLOCKED),
+            Ended::Unblocked { with_error: true } => reply.error(&Error::UNBLOCKED),
             Ended::Left => client.close_unanswered(),
             Ended::TryAgain => {}
         }
         self.leave_queues();
-        if !is_served && self.needs_others() {
+        if !is_served && needs_others(&self.blocked) {
             // It may have been told to retry without having done so. Requests behind it depend on this retry.
             self.try_again();
         }
@@ -360,12 +404,6 @@ impl Waiting {
         self.places.iter().for_each(|place| self.server.waiters.remove(place));
     }
 
-    /// Returns whether the request needs more keys than those on which it is blocked.
-    fn needs_others(&self) -> bool {
-        let keys = command_of(&self.blocked).row.keys;
-        keys.positions(self.blocked.request.args()).count() > self.places.len()
-    }
-
     /// Locks all keys of the request and retries it, if it is still blocked. Then serves the requests behind it. If the
     /// node does not serve the keys any more, the reply is the error for that, such as MOVED.
     fn try_again(&self) {
@@ -381,6 +419,14 @@ impl Waiting {
             && let Err(error) = member.pass(&mut guard, &session, found, args)
         {
             ticket.serve(|| Some(error_reply(&error, *proto)));
+            self.leave_queues();
+            // Requests behind it depend on this retry.
+            if needs_others(&self.blocked)
+                && let Some((_, Waiter::Request(next, _))) =
+                    self.server.waiters.next(request.key(0), None)
+            {
+                next.ticket.call();
+            }
             return;
         }
         let keys = found.row.keys.positions(args).map(|at| args.at(at));
@@ -403,91 +449,4 @@ impl Waiting {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::command::{entries, lookup};
-    use crate::config::Config;
-    use crate::server::{Client, Role};
-    use crate::store::Policy;
-
-    /// Blocks a client on the keys of a request.
-    fn block(server: &Arc<Server>, words: &[&[u8]]) -> Waiting {
-        let args = ArgsBuf::build(words);
-        let found = lookup(args.args()).unwrap();
-        let blocked = Arc::new(Request {
-            client: server.clients.register(String::new(), String::new(), 0),
-            ticket: Arc::default(),
-            command: found.id,
-            request: found.row.run.wait.unwrap()(args.args()).unwrap().unwrap().request,
-            proto: Proto::Resp2,
-            reader: None,
-        });
-        Waiting {
-            store: server.store.clone().unwrap(),
-            server: server.clone(),
-            member: None,
-            stats: server.stats.worker(0).clone(),
-            places: enqueue(server, &blocked, 0),
-            blocked,
-            db: 0,
-            is_internal: false,
-            replies: Weak::new(),
-            place: 0,
-            ends_at: None,
-            first_ns: 0,
-        }
-    }
-
-    /// Appends an element to a list, and serves those who are blocked on it. Only this key is locked.
-    fn push(server: &Server, key: &[u8]) {
-        let args = ArgsBuf::build(&[b"RPUSH", key, b"element"]);
-        let found = lookup(args.args()).unwrap();
-        let mut session = Session::new(Client::inner(0), server);
-        let store = server.store.as_ref().unwrap();
-        let mut keyspace = store.lock_keys(0, 0, std::iter::once(key));
-        let request = (found, args.args(), Proto::Resp2);
-        attempt(server, &mut session, &mut keyspace, request).unwrap();
-        serve(server, &mut session, &mut keyspace, [(found, args.args())].into_iter());
-    }
-
-    /// Returns a node, its store, and a key that is in another shard than `list`.
-    fn node() -> (Arc<Server>, Arc<Store>, [u8; 4]) {
-        let store = Arc::new(Store::new(0, Policy::NoEviction));
-        let server = Server::new(Role::Node, Config::default(), Some(store.clone()), 1, entries());
-        let is_apart =
-            |key: &[u8; 4]| !store.lock_keys(0, 0, std::iter::once(&b"list"[..])).holds_key(key);
-        let target = (0u32..).map(u32::to_be_bytes).find(is_apart).unwrap();
-        (server, store, target)
-    }
-
-    /// Otherwise, a request that comes right after the push would take the element.
-    #[test]
-    fn the_writer_serves_a_request_whose_target_is_in_another_shard() {
-        let (server, store, target) = node();
-        let moving = block(&server, &[b"BLMOVE", b"list", &target, b"LEFT", b"LEFT", b"0"]);
-        let next = block(&server, &[b"BLPOP", &target, b"0"]);
-        push(&server, b"list");
-        assert!(!moving.blocked.ticket.is_waiting() && !next.blocked.ticket.is_waiting());
-        let mut keyspace = store.lock_all(0, 0);
-        assert!(!keyspace.contains(b"list") && !keyspace.contains(&target));
-    }
-
-    /// BLMOVE retries by itself if another worker has locked its target. An element that was pushed right afterwards was
-    /// left to it once more, so the next client waited although there was an element.
-    #[test]
-    fn a_request_that_was_served_leaves_the_next_element_to_others() {
-        let (server, store, target) = node();
-        let first = block(&server, &[b"BLMOVE", b"list", &target, b"LEFT", b"LEFT", b"0"]);
-        let second = block(&server, &[b"BLPOP", b"list", b"0"]);
-        let push = |server, key| {
-            let _of_another_worker = store.lock_keys(0, 0, std::iter::once(&target[..]));
-            push(server, key);
-        };
-        push(&server, b"list");
-        assert!(first.blocked.ticket.is_waiting() && second.blocked.ticket.is_waiting());
-        first.try_again();
-        assert!(!first.blocked.ticket.is_waiting() && second.blocked.ticket.is_waiting());
-        push(&server, b"list");
-        assert!(!second.blocked.ticket.is_waiting());
-    }
-}
+mod tests;

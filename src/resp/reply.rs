@@ -75,6 +75,8 @@ impl Error {
     /// The value would be longer than `proto-max-bulk-len`.
     pub const TOO_LONG: Error =
         Error::new("ERR string exceeds maximum allowed size (proto-max-bulk-len)");
+    /// The reply of a blocked request after `CLIENT UNBLOCK id ERROR`.
+    pub const UNBLOCKED: Error = Error::new("UNBLOCKED client unblocked via CLIENT UNBLOCK");
     /// Memory is full and the policy evicts nothing, or the value alone is larger than the limit.
     pub const OOM: Error = Error::new("OOM command not allowed when used memory > 'maxmemory'.");
     /// The node that owns a key's slot is down.

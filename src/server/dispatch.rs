@@ -1,7 +1,7 @@
 //! Dispatches requests to the service, after the checks that apply to every command, and queues those of a transaction.
 
 use super::input::Usage;
-use super::{DENIED, Queue, Replies, ReplyMode, Server, Session};
+use super::{DENIED, Queue, Replies, ReplyMode, Server, Session, replicas};
 use crate::command::{self, Command, Found, Route, find, flag, with_node};
 use crate::config::{BULK_BYTES_MAX, DEBUG_LOCAL, DEBUG_YES, Id};
 use crate::resp::{Args, Error, Limits, Reply};
@@ -168,7 +168,7 @@ pub(super) fn dispatch<'a, S: Service>(
     found: Found,
     route_key: u64,
 ) -> Outcome {
-    let is_plain = found.row.flags & (flag::BARRIER | flag::PROTECTED) == 0;
+    let is_plain = found.row.flags & (flag::BARRIER | flag::PROTECTED | flag::REPLICAS) == 0;
     if !(is_plain && call.session.is_unbound() && call.session.reply_mode == ReplyMode::On) {
         return check_and_dispatch(service, held, call, args, found, route_key);
     }
@@ -278,6 +278,16 @@ fn check_and_execute<'a, S: Service>(
     if is_to_queue(call, found) {
         let admitted = service.admit(held, call, found, args);
         return enqueue(call, found, args, admitted);
+    }
+    if found.row.has(flag::REPLICAS)
+        && replicas::wait(
+            call.server,
+            (&call.session.client, call.replies),
+            call.stats,
+            (found, args),
+        )
+    {
+        return Outcome::UnderWay;
     }
     let outcome = match call.session.queue.take_if(|_| found.row.route == Route::Transaction) {
         Some(queue) if queue.aborted => {

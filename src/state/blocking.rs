@@ -4,6 +4,10 @@ use crate::resp::{Args, ArgsBuf};
 use std::borrow::Cow;
 use std::ops::Range;
 
+/// The timeout with which a coordinator marks the first attempt of a client, which must leave elements to clients that
+/// have waited. The attempt is in a transaction, where a timeout has no effect. So other servers ignore the mark.
+const FIRST_ATTEMPT: &[u8] = b"0e0";
+
 /// What else in a request depends on its keys.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Layout {
@@ -13,6 +17,17 @@ pub enum Layout {
     Counted,
     /// An id for each key follows them, as in XREAD. The first option is BLOCK.
     Streams,
+}
+
+impl Layout {
+    /// Returns the index of the timeout.
+    fn timeout_at(self, args: Args<'_>) -> usize {
+        match self {
+            Layout::Plain => args.len() - 1,
+            Layout::Counted => 1,
+            Layout::Streams => 2,
+        }
+    }
 }
 
 /// A request that blocks on keys, which are numbered from 0. It is tried on each key alone, but is stored only once:
@@ -56,6 +71,19 @@ impl BlockingRequest {
             return Cow::Borrowed(&self.whole);
         }
         Cow::Owned(self.for_keys(&[number]))
+    }
+
+    /// Returns a request for one key that is marked as the first attempt of a client. Not for [`Layout::Streams`].
+    pub fn first_attempt(&self, number: usize) -> ArgsBuf {
+        let request = self.for_key(number);
+        let mut words: Vec<&[u8]> = request.args().from(0).collect();
+        words[self.layout.timeout_at(request.args())] = FIRST_ATTEMPT;
+        ArgsBuf::build(&words)
+    }
+
+    /// Returns whether it was made by [`BlockingRequest::first_attempt`].
+    pub fn is_first_attempt(&self) -> bool {
+        self.keys.len() == 1 && self.args().at(self.layout.timeout_at(self.args())) == FIRST_ATTEMPT
     }
 
     /// Returns an equivalent request for some of the keys. One for streams has no BLOCK.
@@ -107,6 +135,8 @@ mod tests {
         assert_eq!(line(&moving.for_key(0)), "BLMOVE a b LEFT LEFT 0");
         let counted = request("BLMPOP 0 3 a b c LEFT COUNT 2", 3..6, Layout::Counted);
         assert_eq!(line(&counted.for_key(2)), "BLMPOP 0 1 c LEFT COUNT 2");
+        assert_eq!(line(&pop.first_attempt(1)), "BLPOP b 0e0");
+        assert_eq!(line(&counted.first_attempt(0)), "BLMPOP 0e0 1 a LEFT COUNT 2");
         let one = request("XREAD BLOCK 0 STREAMS a 1", 4..5, Layout::Streams);
         assert_eq!(line(&one.for_key(0)), "XREAD STREAMS a 1");
         let three = request("XREAD BLOCK 0 COUNT 5 STREAMS a b c 1 2 $", 6..9, Layout::Streams);

@@ -5,10 +5,12 @@
 
 use crate::resp::Output;
 use crate::stats::Timestamp;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::future::poll_fn;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
-use tokio::sync::Notify;
+use std::task::{Poll, Waker};
+use std::time::{Duration, Instant};
+use tokio::time::Sleep;
 
 /// The result of waiting.
 pub enum Ended {
@@ -32,22 +34,33 @@ pub enum Ended {
 enum State {
     #[default]
     Waiting,
-    Served(Output),
+    Served(Box<Output>),
     Unblocked(bool),
     Left,
 }
 
-/// The ticket of a blocked request.
+/// The ticket of a blocked request. It is small, as thousands of clients may be blocked.
 #[derive(Default)]
 pub struct Ticket {
     state: Mutex<State>,
-    changed: Notify,
+    /// Whether it has to retry. Apart from the state, which is locked while a command runs: that may call the ticket.
+    is_called: AtomicBool,
+    /// Wakes the task of the request.
+    waker: Mutex<Option<Waker>>,
     spent_ns: AtomicU64,
 }
 
 impl Ticket {
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn waker(&self) -> MutexGuard<'_, Option<Waker>> {
+        self.waker.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn wake(&self) {
+        self.waker().take().into_iter().for_each(Waker::wake);
     }
 
     /// Returns whether the request is still blocked.
@@ -65,8 +78,8 @@ impl Ticket {
         let reply = serve();
         self.spent_ns.fetch_add(Timestamp::now().ns_since(start), Relaxed);
         let Some(reply) = reply else { return false };
-        *state = State::Served(reply);
-        self.changed.notify_one();
+        *state = State::Served(Box::new(reply));
+        self.wake();
         true
     }
 
@@ -77,7 +90,8 @@ impl Ticket {
 
     /// Makes the request retry by itself.
     pub fn call(&self) {
-        self.changed.notify_one();
+        self.is_called.store(true, Relaxed);
+        self.wake();
     }
 
     /// Ends the ticket, unless it has ended already. Returns whether this call ended it.
@@ -86,7 +100,7 @@ impl Ticket {
         let waits = matches!(*state, State::Waiting);
         if waits {
             *state = end;
-            self.changed.notify_one();
+            self.wake();
         }
         waits
     }
@@ -101,31 +115,34 @@ impl Ticket {
         self.end(State::Left);
     }
 
-    /// Waits for the end or for a call. Without a timeout, waits indefinitely.
-    pub async fn wait(&self, timeout: Option<Duration>, sleep: impl AsyncFn(Duration)) -> Ended {
-        let timed_out = async {
-            match timeout {
-                // In a box, since a request without a timeout needs no room for a timer.
-                Some(timeout) => Box::pin(sleep(timeout)).await,
-                None => std::future::pending().await,
+    /// Waits for the end or for a call, at most until `ends_at`. `sleep` creates the timer. Only one task may wait.
+    pub fn wait(
+        &self,
+        ends_at: Option<Instant>,
+        sleep: fn(Duration) -> Sleep,
+    ) -> impl Future<Output = Ended> {
+        // In a box, since a request without a timeout needs no room for a timer.
+        let mut timer =
+            ends_at.map(|end| Box::pin(sleep(end.saturating_duration_since(Instant::now()))));
+        poll_fn(move |cx| {
+            // Either `wake` finds the waker, or what follows sees the reason for the wake.
+            *self.waker() = Some(cx.waker().clone());
+            let mut state = self.state();
+            if matches!(*state, State::Waiting) {
+                if self.is_called.swap(false, Relaxed) {
+                    return Poll::Ready(Ended::TryAgain);
+                }
+                if timer.as_mut().is_none_or(|timer| timer.as_mut().poll(cx).is_pending()) {
+                    return Poll::Pending;
+                }
             }
-        };
-        let timed_out = tokio::select! {
-            biased;
-            () = self.changed.notified() => false,
-            () = timed_out => true,
-        };
-        let mut state = self.state();
-        match std::mem::replace(&mut *state, State::Left) {
-            State::Served(reply) => Ended::Served(reply),
-            State::Unblocked(with_error) => Ended::Unblocked { with_error },
-            State::Left => Ended::Left,
-            State::Waiting if timed_out => Ended::TimedOut,
-            State::Waiting => {
-                *state = State::Waiting;
-                Ended::TryAgain
-            }
-        }
+            Poll::Ready(match std::mem::replace(&mut *state, State::Left) {
+                State::Served(reply) => Ended::Served(*reply),
+                State::Unblocked(with_error) => Ended::Unblocked { with_error },
+                State::Left => Ended::Left,
+                State::Waiting => Ended::TimedOut,
+            })
+        })
     }
 }
 
@@ -136,7 +153,8 @@ mod tests {
 
     fn wait(ticket: &Ticket, timeout: Option<Duration>) -> Ended {
         let runtime = Builder::new_current_thread().enable_time().build().unwrap();
-        runtime.block_on(ticket.wait(timeout, async |time| tokio::time::sleep(time).await))
+        let ends_at = timeout.map(|timeout| Instant::now() + timeout);
+        runtime.block_on(async { ticket.wait(ends_at, tokio::time::sleep).await })
     }
 
     fn reply() -> Output {
@@ -155,7 +173,11 @@ mod tests {
         assert!(matches!(wait(&ticket, None), Ended::Served(reply) if reply.len() == 5));
 
         let ticket = Ticket::default();
-        ticket.call();
+        // A command calls the ticket if it finds that a stream has expired.
+        assert!(!ticket.serve(|| {
+            ticket.call();
+            None
+        }));
         assert!(matches!(wait(&ticket, None), Ended::TryAgain) && ticket.is_waiting());
         assert!(matches!(wait(&ticket, Some(Duration::from_millis(1))), Ended::TimedOut));
         assert!(!ticket.serve(|| unreachable!("it has timed out")));

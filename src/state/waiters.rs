@@ -16,8 +16,10 @@ const PATIENCE: Duration = Duration::from_millis(100);
 /// The number of clients that an element is offered to doubles each time nobody takes it, up to this many times.
 const DOUBLINGS_MAX: u32 = 20;
 
-/// The [`Place::turn`] of a client that has not had one.
-const NEWCOMER: u64 = u64::MAX;
+/// The lowest [`Place::order`] of a client that has not had a turn.
+const NEWCOMER: u64 = 1 << 63;
+/// The [`Place::order`] of [`Waiter::Notified`].
+const LAST: u64 = u64::MAX - 1;
 
 /// A client that is blocked on a key.
 #[derive(Clone)]
@@ -26,6 +28,9 @@ pub enum Waiter {
     Request(Arc<Request>, u32),
     /// A client of a coordinator. The coordinator is notified when the key exists, and then requests it.
     Notice(Notice),
+    /// Stands for clients of coordinators that were notified of all elements of the key, until these are popped. It keeps
+    /// their offer in place, so that clients that come later leave the elements to them ([`Waiters::is_promised`]).
+    Notified,
 }
 
 /// A coordinator's request to be notified of a key.
@@ -84,10 +89,9 @@ struct Interest {
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Place {
     interest: Arc<Interest>,
-    /// The number of a notice that is requested again, or [`NEWCOMER`]. Its client has had its turn, but somebody else
-    /// has taken the element, so it goes before those that have not.
-    turn: u64,
-    arrival: u64,
+    /// [`NEWCOMER`] plus the number of its arrival. It is lower for a notice that is requested again: its client has had
+    /// its turn, but somebody else has taken the element, so it goes before those that have not.
+    order: u64,
 }
 
 impl Place {
@@ -105,19 +109,19 @@ impl Place {
         &self.interest.key
     }
 
-    /// Returns the first (0) or the last (`u64::MAX`) place with the same database and need.
-    fn at_end(&self, end: u64) -> Self {
-        Place { turn: end, arrival: end, ..self.clone() }
+    /// Returns another place with the same database and need.
+    fn at(&self, order: u64) -> Self {
+        Place { interest: self.interest.clone(), order }
     }
 
     /// Returns the place behind all waiters with the same database and need.
     pub fn behind_its_like(&self) -> Self {
-        self.at_end(u64::MAX)
+        self.at(u64::MAX)
     }
 
     /// Returns the places in a queue of all waiters with the same database and need.
     fn its_like(&self, queue: u64) -> Range<PlaceIn> {
-        (queue, Some(self.at_end(0)))..(queue, Some(self.behind_its_like()))
+        (queue, Some(self.at(0)))..(queue, Some(self.behind_its_like()))
     }
 }
 
@@ -133,7 +137,7 @@ struct Offer {
 /// The queue of a key. Its waiters are in [`Queues::waiters`].
 struct Queue {
     number: u64,
-    /// Offers by database and need. An offer exists only while further clients wait for the same.
+    /// Offers by database and need. An offer exists only while there are waiters with the same ones.
     offers: BTreeMap<Arc<Interest>, Offer>,
     /// Whether the key is in [`Queues::offered`].
     is_offered: bool,
@@ -194,18 +198,21 @@ impl Waiters {
     /// Adds a waiter for a key, after the others, unless it is a notice that is requested again. The caller must hold
     /// the lock of the key's shard, so that no write is missed.
     pub fn add(&self, key: &[u8], db: u8, need: Need, waiter: Waiter) -> Place {
-        let mut turn = NEWCOMER;
+        let mut again = None;
         if let Waiter::Notice(notice) = &waiter {
             // A number stands for one notice.
             self.remove_notice(notice.client.id, notice.number);
             if !notice.client.note_notice(notice.number) {
-                turn = notice.number;
+                again = Some(notice.number);
             }
         }
         let mut queues = self.queues();
         queues.arrivals += 1;
         let interest = Arc::new(Interest { db, need, key: key.into() });
-        let mut place = Place { interest, turn, arrival: queues.arrivals };
+        // Several coordinators may use the same number, so the arrival is part of this order, too.
+        let by_number = |number: u64| (number << 32 | u64::from(queues.arrivals as u32)) % NEWCOMER;
+        let mut place =
+            Place { interest, order: again.map_or(NEWCOMER + queues.arrivals, by_number) };
         let new = Queue { number: queues.arrivals, offers: BTreeMap::new(), is_offered: false };
         let queue = queues.by_key.entry(key.to_vec()).or_insert(new).number;
         if let Some(((_, Some(other)), _)) = queues.waiters.range(place.its_like(queue)).next() {
@@ -266,9 +273,10 @@ impl Waiters {
         let (key, mut locked) = (place.key(), self.queues());
         let queues = &mut *locked;
         let Some(queue) = queues.by_key.get_mut(key) else { return };
+        let (number, last) = (queue.number, place.at(LAST));
         if elements == 0 {
             queue.offers.remove(&place.interest);
-            return;
+            return self.note_removed(queues.remove(&last).is_some());
         }
         let offer = queue.offers.entry(place.interest.clone()).or_default();
         if elements < offer.open {
@@ -281,9 +289,16 @@ impl Waiters {
             count = elements.saturating_mul(1 << offer.misses);
             *offer = Offer { open: 0, misses: (offer.misses + 1).min(DOUBLINGS_MAX) };
         }
-        let all = queues.waiters.range(place.its_like(queue.number));
-        let places: Vec<Place> = all.filter_map(|((_, at), _)| at.clone()).take(count).collect();
+        let all =
+            queues.waiters.range(place.its_like(number)).filter_map(|((_, at), _)| at.clone());
+        let mut places: Vec<Place> = all.filter(|at| at.order != LAST).take(count).collect();
         offer.open = elements.min(offer.open + places.len());
+        let is_popped = matches!(place.need(), Need::Notice(Awaited::Elements(_)));
+        if !is_popped || offer.open < elements {
+            places.push(last);
+        } else if queues.waiters.insert((number, Some(last)), Waiter::Notified).is_none() {
+            self.count.fetch_add(1, Relaxed);
+        }
         let told: Vec<_> = places.iter().map(|place| queues.remove(place)).collect();
         // Without further waiters, there is nobody to offer the elements to later.
         if let Some(queue) = queues.by_key.get_mut(key)
@@ -294,6 +309,15 @@ impl Waiters {
         }
         drop(locked);
         self.tell(told);
+    }
+
+    /// Returns whether clients of coordinators were notified of all `elements` of a key, and are about to pop them. The
+    /// caller must hold the lock of the key's shard.
+    pub fn is_promised(&self, key: &[u8], db: u8, kind: Kind, elements: usize) -> bool {
+        let need = Need::Notice(Awaited::Elements(kind));
+        let queues = self.queues();
+        let mut offers = queues.by_key.get(key).into_iter().flat_map(|queue| &queue.offers);
+        offers.any(|(of, offer)| of.db == db && of.need == need && offer.open >= elements)
     }
 
     /// Sends notices that were removed from their queues.

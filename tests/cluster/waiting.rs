@@ -230,3 +230,22 @@ fn a_blocking_request_is_not_overtaken() {
         matches!((popped, left), (Value::Array(_), Value::Null))
     });
 }
+
+/// A client that pushed and popped in a pipeline got all elements, since the others had to be notified first.
+#[test]
+fn a_new_client_does_not_overtake_those_that_wait() {
+    let node = Server::node(&[]);
+    let coordinators = [(); 2].map(|()| Server::coordinator(&[&node], &[]));
+    let mut new = coordinators[0].conn();
+    let lines =
+        ["BLPOP queue 0.01", "BLMOVE queue {queue}done LEFT LEFT 0.01", "BLMPOP 0.01 1 queue LEFT"];
+    for (coordinator, line) in coordinators.iter().flat_map(|one| lines.map(|line| (one, line))) {
+        let mut waits = wait_at(&node, coordinator, 1).remove(0);
+        new.send_raw(format!("RPUSH queue a\r\n{line}\r\n").as_bytes());
+        assert_eq!([new.read(), new.read()], [Value::Int(1), Value::NullArray], "{line}");
+        assert_eq!(waits.read().items()[1].text(), "a");
+    }
+    // Nothing stays reserved.
+    assert_eq!(new.cmd("RPUSH queue b"), Value::Int(1));
+    assert_eq!(new.cmd("BLPOP queue 0.01").items()[1].text(), "b");
+}

@@ -1,9 +1,10 @@
 //! Cases of commands about the server: INFO, ROLE, TIME, WAIT, MODULE, ACL, CLUSTER, DEBUG, SHUTDOWN.
 
 use super::{Cx, SYNTAX, Value, array, bulk, cases, oracle, simple};
+use crate::util::wait_for;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-cases!(run_shared: info, info_sections, role_time_wait, module_acl_cluster, debug, debug_protocol,
+cases!(run_shared: info, info_sections, role_time_wait, wait_blocks, module_acl_cluster, debug, debug_protocol,
     debug_object, shutdown_errors, shutdown, helps);
 
 /// Returns the value of `name:` in an INFO text.
@@ -113,6 +114,28 @@ fn info_sections(cx: &mut Cx) {
     cx.expect("INFO nosuch other third", nothing);
 }
 
+/// There are no replicas, so a client that asks for one waits in vain.
+fn wait_blocks(cx: &mut Cx) {
+    let start = Instant::now();
+    cx.int("WAIT 1 50", 0);
+    let took = start.elapsed();
+    cx.check(took >= Duration::from_millis(50), "WAIT 1 50", took);
+    let unblocked = Value::Error("UNBLOCKED client unblocked via CLIENT UNBLOCK".into());
+    for (reason, want) in [("TIMEOUT", Value::Int(0)), ("ERROR", unblocked)] {
+        let mut conn = cx.connect();
+        let id = conn.cmd("CLIENT ID").int();
+        conn.send_raw(b"WAIT 1 0\r\nPING\r\n");
+        wait_for("WAIT blocks", Duration::from_secs(10), || {
+            cx.get(&format!("CLIENT UNBLOCK {id} {reason}")) == Value::Int(1)
+        });
+        let got = [conn.read(), conn.read()];
+        cx.check(got == [want, simple("PONG")], reason, got);
+    }
+    cx.ok("MULTI");
+    cx.expect("WAIT 1 0", simple("QUEUED"));
+    cx.expect("EXEC", array([Value::Int(0)]));
+}
+
 fn role_time_wait(cx: &mut Cx) {
     cx.expect("ROLE", array([bulk("master"), Value::Int(0), array([])]));
     cx.arity("role", &["ROLE x"]);
@@ -124,10 +147,6 @@ fn role_time_wait(cx: &mut Cx) {
     cx.arity("time", &["TIME x"]);
     cx.int("WAIT 0 0", 0);
     cx.int("WAIT 0 10", 0);
-    let start = Instant::now();
-    cx.int("WAIT 1 10", 0);
-    let took = start.elapsed();
-    cx.check(took < Duration::from_secs(5), "WAIT 1 10", took);
     cx.error("WAIT a 0", super::NOT_INT);
     cx.error("WAIT 0 a", "ERR timeout is not an integer or out of range");
     cx.error("WAIT 0 -1", "ERR timeout is negative");

@@ -144,7 +144,7 @@ fn an_element_is_offered_to_one_coordinator() {
     assert_eq!(all.waiting(), [7, 8, 9, 10]);
     all.waiters.remove_client(all.clients[0].id);
     assert_eq!(all.waiting(), [7, 9]);
-    all.change(2);
+    all.change(3);
     assert!(all.waiters.is_empty() && all.waiters.keys().is_empty());
     // There is nobody left to whom the remaining elements could be offered.
     all.add(0, 11);
@@ -164,9 +164,9 @@ fn nobody_waits_for_a_frozen_coordinator() {
         all.wait_until(Instant::now() + PATIENCE);
         assert_eq!(all.waiting().len(), left);
     }
+    all.change(-1);
     assert!(all.waiters.is_empty());
     // An element that was popped in time is not offered again.
-    all.change(-1);
     (1..=9).for_each(|number| all.add(0, number));
     all.change(1);
     all.change(-1);
@@ -174,4 +174,27 @@ fn nobody_waits_for_a_frozen_coordinator() {
     assert_eq!(all.waiting().len(), 8);
     all.change(1);
     assert_eq!(all.waiting().len(), 7);
+}
+
+#[test]
+fn elements_are_promised_until_they_are_popped() {
+    let all = Coordinators::new(1);
+    let is_promised = |db| all.waiters.is_promised(b"k", db, Kind::List, all.elements());
+    let ends: [(&str, &dyn Fn(u64)); 4] = [
+        ("it is popped", &|_| all.change(-1)),
+        ("there is another one", &|_| all.change(1)),
+        ("its client gives up", &|number| all.forgo(0, number)),
+        ("its client is late", &|_| all.wait_until(Instant::now() + PATIENCE)),
+    ];
+    for (number, (why, end)) in (1..).zip(ends) {
+        all.add(0, number);
+        all.change(1);
+        assert!(all.waiting().is_empty() && is_promised(0) && !is_promised(1), "before {why}");
+        end(number);
+        assert!(
+            !is_promised(0) && all.waiters.is_empty() && all.waiters.keys().is_empty(),
+            "{why}"
+        );
+        all.change(-(all.elements() as isize));
+    }
 }
