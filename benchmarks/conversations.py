@@ -54,7 +54,7 @@ class Conversations:
 
     def __init__(self, smoke):
         self.smoke = smoke
-        self.rounds = 1 if smoke else 3
+        self.rounds = 1 if smoke else 7
         self.waiting = 200 if smoke else 10_000
         self.tracked = 10_000 if smoke else 1_000_000
 

@@ -1,7 +1,7 @@
-//! Client-side caching (CLIENT TRACKING), while others write the keys through another coordinator, nodes join, freeze and
-//! die, and a coordinator freezes and dies. No client may use an old value for long.
+//! Client-side caching (CLIENT TRACKING), while others write the keys through another coordinator, links break, nodes
+//! join, freeze and die, and a coordinator freezes and dies. No client may use an old value for long.
 //!
-//! A client may use a value for 100 ms after it was overwritten. Only after a node fails does it take longer: up to
+//! A client may use a value for 100 ms after it was overwritten. Only after a node or link fails does it take longer: up to
 //! 1.5 s from the failure, when coordinators must have noticed it.
 //!
 //! The clock of a client runs only while its coordinator replies: each round trip counts for its duration, but for 5 ms
@@ -164,6 +164,9 @@ fn no_cache_serves_what_was_overwritten() {
         let pause = |seconds| std::thread::sleep(Duration::from_secs(seconds));
         let node_fails = || *shared.failed.lock().unwrap() = Some(Instant::now());
         pause(1);
+        node_fails();
+        assert!(cluster.nodes[0].server.conn().cmd("CLIENT KILL TYPE normal").int() > 0);
+        pause(2);
         cluster.add_node();
         cluster.wait_settled(3);
         pause(1);

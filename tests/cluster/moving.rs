@@ -351,3 +351,30 @@ fn watched_keys_count_as_changed_when_slots_move() {
         assert_eq!(conn.read_raw(), b"*-1\r\n");
     }
 }
+
+#[test]
+fn a_move_touches_the_watched_keys_of_its_slots() {
+    let mut cluster = Cluster::start(1);
+    let watch = |number| {
+        let mut conn = cluster.conn();
+        assert_eq!(
+            [conn.cmd(&format!("SET key:{number} old")), conn.cmd(&format!("WATCH key:{number}"))],
+            [ok(), ok()]
+        );
+        conn
+    };
+    let conns: Vec<Conn> = (0..20).map(watch).collect();
+    cluster.add_node();
+    cluster.wait_settled(2);
+    let moved = cluster.nodes[1].server.conn().cmd("KEYS *");
+    assert!(!moved.items().is_empty());
+    for (number, mut conn) in conns.into_iter().enumerate() {
+        let key = format!("key:{number}");
+        if moved.items().iter().any(|moved| moved.text() == key) {
+            conn.cmd("MULTI");
+            conn.cmd(&format!("SET {key} new"));
+            assert_eq!(conn.cmd("EXEC"), Value::NullArray, "{key}");
+            assert_eq!(conn.cmd(&format!("GET {key}")).text(), "old");
+        }
+    }
+}
