@@ -14,6 +14,18 @@ pub(super) fn int(arg: &[u8]) -> Result<i64, Error> {
     parse_int(arg).ok_or(Error::NOT_INTEGER)
 }
 
+/// Parses a timeout in milliseconds that begins at `now`, in milliseconds since 1970.
+pub(super) fn timeout_ms(arg: &[u8], now: u64) -> Result<u64, Error> {
+    let not_integer = Error::new("ERR timeout is not an integer or out of range");
+    match int(arg).map_err(|_| not_integer)? {
+        ..0 => Err(Error::new("ERR timeout is negative")),
+        timeout if timeout.checked_add_unsigned(now).is_none() => {
+            Err(Error::new("ERR timeout is out of range"))
+        }
+        timeout => Ok(timeout as u64),
+    }
+}
+
 /// Parses a count, which must not be negative.
 pub(super) fn positive(arg: &[u8]) -> Result<usize, Error> {
     let count = parse_int(arg).and_then(|count| usize::try_from(count).ok());

@@ -2,8 +2,8 @@
 //! that has none (`server/replicas.rs`). The handlers do not block, as transactions and scripts require.
 
 use super::Context;
-use super::options::int;
-use crate::resp::{Args, Error, Reply, parse_int};
+use super::options::{int, timeout_ms};
+use crate::resp::{Args, Error, Reply};
 use std::time::Duration;
 
 /// A request of either command.
@@ -16,8 +16,10 @@ pub(crate) struct ReplicaWait {
 }
 
 impl ReplicaWait {
-    /// Parses `WAIT numreplicas timeout` or `WAITAOF numlocal numreplicas timeout`.
-    pub(crate) fn parse(args: Args<'_>) -> Result<Self, Error> {
+    /// Parses `WAIT numreplicas timeout` or `WAITAOF numlocal numreplicas timeout`. `now` is in milliseconds since 1970.
+    pub(crate) fn parse(args: Args<'_>, now: u64) -> Result<Self, Error> {
+        let timeout =
+            |arg| timeout_ms(arg, now).map(|ms| (ms > 0).then(|| Duration::from_millis(ms)));
         if args.len() == 3 {
             let blocks = int(args.at(1))? > 0;
             return Ok(ReplicaWait { blocks, timeout: timeout(args.at(2))?, reply: b":0\r\n" });
@@ -40,18 +42,11 @@ impl ReplicaWait {
     }
 }
 
-/// Parses a timeout in milliseconds; 0 means none.
-fn timeout(arg: &[u8]) -> Result<Option<Duration>, Error> {
-    let ms = parse_int(arg).ok_or(Error::new("ERR timeout is not an integer or out of range"))?;
-    let ms = u64::try_from(ms).map_err(|_| Error::new("ERR timeout is negative"))?;
-    Ok((ms > 0).then(|| Duration::from_millis(ms)))
-}
-
 pub(super) fn wait(
-    _: &mut Context<'_, '_>,
+    cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    reply.out.extend(ReplicaWait::parse(args)?.reply);
+    reply.out.extend(ReplicaWait::parse(args, cx.server.now_us() / 1000)?.reply);
     Ok(())
 }

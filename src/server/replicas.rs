@@ -18,7 +18,9 @@ pub(super) fn wait(
     stats: &Arc<WorkerStats>,
     (found, args): (Found, Args<'_>),
 ) -> bool {
-    let Ok(ReplicaWait { blocks: true, timeout, reply }) = ReplicaWait::parse(args) else {
+    let Ok(ReplicaWait { blocks: true, timeout, reply }) =
+        ReplicaWait::parse(args, server.now_us() / 1000)
+    else {
         return false;
     };
     let ends_at = timeout.and_then(|timeout| Instant::now().checked_add(timeout));

@@ -16,6 +16,9 @@ const MESSAGE_MEMORY: usize = 256;
 const FULL: Error = Error::new(
     "ERR too many earlier messages for channels of other nodes are still under way; this one was not published",
 );
+const TOO_LARGE: Error = Error::new(
+    "ERR a script can publish at most 32 MB to a channel of another node: give the channel the {tag} of its keys",
+);
 
 /// The beginning of the push message by which a node of a fixed list asks a coordinator to publish at another node. The
 /// channel and the text follow.
@@ -24,11 +27,12 @@ pub(crate) const HANDED_BACK: &[u8] = b">3\r\n$7\r\npublish\r\n";
 /// Asks the coordinator at the other end of a link to publish a message.
 ///
 /// # Errors
-/// It has not read enough of the earlier ones.
+/// The message is too large, or the coordinator has not read enough of the earlier ones.
 pub(crate) fn hand_back(link: &Client, channel: &[u8], message: &[u8]) -> Result<(), Error> {
     // With twice as much, the link would be closed.
-    if link.unsent_pushed() as usize + channel.len() + message.len() > MESSAGES_MAX / 2 {
-        return Err(FULL);
+    let (bytes, most) = (channel.len() + message.len(), MESSAGES_MAX / 2);
+    if link.unsent_pushed() as usize + bytes > most {
+        return Err(if bytes > most { TOO_LARGE } else { FULL });
     }
     let mut body = BytesMut::new();
     [channel, message].into_iter().for_each(|part| put_bulk(&mut body, part));

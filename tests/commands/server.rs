@@ -150,6 +150,9 @@ fn role_time_wait(cx: &mut Cx) {
     cx.error("WAIT a 0", super::NOT_INT);
     cx.error("WAIT 0 a", "ERR timeout is not an integer or out of range");
     cx.error("WAIT 0 -1", "ERR timeout is negative");
+    if !oracle() {
+        cx.error("WAIT 1 9223372036854775807", "ERR timeout is out of range");
+    }
     cx.arity("wait", &["WAIT", "WAIT 1", "WAIT 1 2 3"]);
     for line in ["WAITAOF 0 0 0", "WAITAOF 0 1 10"] {
         cx.expect(line, array([Value::Int(0), Value::Int(0)]));

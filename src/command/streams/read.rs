@@ -1,6 +1,6 @@
 //! XREAD and XREADGROUP.
 
-use super::super::options::{check_reply, int};
+use super::super::options::{check_reply, int, timeout_ms};
 use super::super::row::{Context, Waits};
 use super::groups::{change_group, no_group};
 use super::{ids, put_entries, put_entry};
@@ -43,7 +43,7 @@ fn parse<'a>(now: u64, args: Args<'a>, by_group: bool) -> Result<Reading<'a>, Er
     while at < args.len() {
         let more = args.len() - at - 1;
         if more > 0 && args.is(at, "BLOCK") {
-            reading.block = Some(timeout(args.at(at + 1), now)?);
+            reading.block = Some(timeout_ms(args.at(at + 1), now)?);
             at += 2;
         } else if more > 0 && args.is(at, "COUNT") {
             let count = usize::try_from(int(args.at(at + 1))?).unwrap_or(0);
@@ -75,18 +75,6 @@ fn parse<'a>(now: u64, args: Args<'a>, by_group: bool) -> Result<Reading<'a>, Er
         return Err(Error::SYNTAX);
     }
     if by_group && reading.group.is_none() { Err(NO_GROUP) } else { Ok(reading) }
-}
-
-/// Parses the timeout of BLOCK, in milliseconds.
-fn timeout(arg: &[u8], now: u64) -> Result<u64, Error> {
-    let not_integer = Error::new("ERR timeout is not an integer or out of range");
-    match int(arg).map_err(|_| not_integer)? {
-        ..0 => Err(Error::new("ERR timeout is negative")),
-        timeout if timeout.checked_add_unsigned(now).is_none() => {
-            Err(Error::new("ERR timeout is out of range"))
-        }
-        timeout => Ok(timeout as u64),
-    }
 }
 
 impl Reading<'_> {
