@@ -45,6 +45,7 @@ mod scripts;
 mod server;
 mod set;
 mod sets;
+mod slot_scan;
 mod slowlog;
 mod sort;
 mod streams;
@@ -60,6 +61,7 @@ mod zsets;
 
 pub use crate::spec::{Apart, Group, KeyRange, Keys, Lock, Merge, Route, Touch, flag};
 pub(crate) use config::changes as config_changes;
+pub(crate) use elements::scan_cursor;
 pub(crate) use glob::{Pattern as GlobPattern, matches as glob_matches};
 pub(crate) use latency::no_samples;
 pub(crate) use leaving::{Caches, needs_authority, remove_node};

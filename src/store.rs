@@ -52,7 +52,7 @@ pub use effect::Effect;
 pub use error::Error;
 pub(crate) use events::Interest;
 pub use events::{Classes, Events, Listener};
-pub use keyspace::{Access, Expiry, Keyspace, Met, RandomKey, View, Visitor, Wanted};
+pub use keyspace::{Access, Expiry, Keyspace, Met, RandomKey, SlotCursor, View, Visitor, Wanted};
 pub(crate) use large::allocated;
 pub use policy::Policy;
 use shard::Parts;

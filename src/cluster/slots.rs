@@ -100,6 +100,11 @@ impl SlotTable {
         self.nodes.is_empty() && self.owner(0) == Owner::Unassigned
     }
 
+    /// Returns whether this is the table of a fixed list of nodes.
+    pub fn is_fixed_list(&self) -> bool {
+        self.nodes.first().is_some_and(|node| node.id.is_none())
+    }
+
     /// Returns whether any slot is between two owners.
     pub fn has_unassigned(&self) -> bool {
         self.owners.contains(&UNASSIGNED)

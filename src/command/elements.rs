@@ -30,9 +30,7 @@ impl Scan {
     /// Parses the cursor of a request, and returns its position. Each process has its own order of elements. So if the key
     /// has moved here from another node, the scan starts again, and misses no element.
     pub(super) fn cursor(args: Args<'_>) -> Result<u64, Error> {
-        let text = std::str::from_utf8(args.at(2)).ok();
-        let cursor = text.and_then(|text| text.parse::<u64>().ok());
-        let cursor = cursor.ok_or(Error::new("ERR invalid cursor"))?;
+        let cursor = scan_cursor(args.at(2))?;
         Ok(if cursor & !POSITION == process_mark() { cursor & POSITION } else { 0 })
     }
 
@@ -76,6 +74,12 @@ impl Scan {
         reply.bulk(itoa::Buffer::new().format(cursor).as_bytes());
         reply.array(strings);
     }
+}
+
+/// Parses the cursor of SCAN, HSCAN, SSCAN or ZSCAN.
+pub(crate) fn scan_cursor(arg: &[u8]) -> Result<u64, Error> {
+    let text = std::str::from_utf8(arg).ok();
+    text.and_then(|text| text.parse().ok()).ok_or(Error::new("ERR invalid cursor"))
 }
 
 /// Returns the bits by which this process recognizes its cursors.

@@ -1,14 +1,15 @@
 //! Keys of any type.
 
-use super::elements::NOT_HASH;
+use super::elements::{NOT_HASH, scan_cursor};
 use super::options::{db, has_one_db, key};
 use super::row::Context;
 use super::row::Walk;
-use super::walk::{Collect, Random, at_once};
+use super::slot_scan::SlotScan;
+use super::walk::{Collect, Position, Random, Scan, at_once};
 use crate::collections::Object;
 use crate::resp::{Args, Error, Reply, parse_int};
 use crate::state::Server;
-use crate::store::{Access, Classes, Expiry, Form, Keyspace, Str, Value};
+use crate::store::{Access, Classes, Expiry, Form, Keyspace, Place, Str, Value};
 use bytes::Bytes;
 
 /// The integers that Redis shares among keys, and the reference count that it reports for them.
@@ -206,7 +207,7 @@ pub(super) fn copy_growth(_: &Server, keyspace: &mut Keyspace<'_>, args: Args<'_
 }
 
 pub(super) fn keys_walk(_: &mut Context<'_, '_>, args: Args<'_>) -> Result<Box<dyn Walk>, Error> {
-    Ok(Box::new(Collect::keys(args.at(1))))
+    Ok(Box::new(Scan::new(Position::Store(Place::default()), Collect::keys(args.at(1)))))
 }
 
 pub(super) fn keys(
@@ -218,11 +219,35 @@ pub(super) fn keys(
 }
 
 pub(super) fn scan_walk(_: &mut Context<'_, '_>, args: Args<'_>) -> Result<Box<dyn Walk>, Error> {
-    let text = std::str::from_utf8(args.at(1)).ok();
-    let cursor: u64 =
-        text.and_then(|text| text.parse().ok()).ok_or(Error::new("ERR invalid cursor"))?;
+    let position = Position::Store(Place::of_cursor(scan_cursor(args.at(1))?));
+    Ok(Box::new(Scan::new(position, scan_options(args, 2)?)))
+}
+
+/// `LARDER SCAN cursor [option ...]`: SCAN in the order of slots, see [`SlotScan`].
+pub(super) fn slot_scan_walk(
+    cx: &mut Context<'_, '_>,
+    args: Args<'_>,
+) -> Result<Box<dyn Walk>, Error> {
+    let cursor = scan_cursor(args.at(2))?;
+    let cluster = cx.server.member().filter(|_| cx.session.is_internal());
+    let scan = cluster.and_then(|cluster| SlotScan::new(cluster, cx.keyspace, cursor));
+    let scan = scan.ok_or(Error::new(
+        "ERR LARDER SCAN is for coordinators that joined the cluster of this node",
+    ))?;
+    Ok(Box::new(Scan::new(Position::Slots(scan), scan_options(args, 3)?)))
+}
+
+pub(super) fn slot_scan(
+    cx: &mut Context<'_, '_>,
+    args: Args<'_>,
+    reply: &mut Reply<'_>,
+) -> Result<(), Error> {
+    at_once(slot_scan_walk, cx, args, reply)
+}
+
+/// Parses the options of SCAN, which begin at index `at`.
+fn scan_options(args: Args<'_>, mut at: usize) -> Result<Collect, Error> {
     let (mut pattern, mut count, mut kind) = (None, 10, None);
-    let mut at = 2;
     while at < args.len() {
         if args.is(at, "NOVALUES") {
             return Err(NOT_HASH);
@@ -242,7 +267,7 @@ pub(super) fn scan_walk(_: &mut Context<'_, '_>, args: Args<'_>) -> Result<Box<d
         }
         at += 2;
     }
-    Ok(Box::new(Collect::scan(cursor, count as usize, pattern, kind)))
+    Ok(Collect::scan(count as usize, pattern, kind))
 }
 
 pub(super) fn scan(

@@ -3,6 +3,7 @@
 use super::flushing::Flushing;
 use super::glob::{Pattern, Progress};
 use super::row::{Context, Start, Walk};
+use super::slot_scan::SlotScan;
 use crate::resp::{Args, Error, Output, Reply};
 use crate::store::{Keyspace, Met, Place, RandomKey, SHARDS, Str, Visitor};
 use bytes::{BufMut, Bytes, BytesMut};
@@ -26,9 +27,39 @@ pub(super) fn at_once(
     Ok(())
 }
 
-/// KEYS and SCAN: collects the keys that match.
+/// Where KEYS or SCAN continues.
+pub(super) enum Position {
+    /// In the order of this store.
+    Store(Place),
+    /// In the order of slots.
+    Slots(SlotScan),
+}
+
+impl Position {
+    fn is_end(&self) -> bool {
+        match self {
+            Position::Store(place) => place.is_end(),
+            Position::Slots(scan) => scan.is_over(),
+        }
+    }
+}
+
+/// KEYS and SCAN: visits keys until it has enough.
+pub(super) struct Scan {
+    position: Position,
+    collect: Collect,
+    /// The cursor for the reply, when it is done.
+    cursor: u64,
+}
+
+impl Scan {
+    pub(super) fn new(position: Position, collect: Collect) -> Self {
+        Scan { position, collect, cursor: 0 }
+    }
+}
+
+/// Collects the keys that match.
 pub(super) struct Collect {
-    place: Place,
     pattern: Option<Pattern>,
     kind: Option<Vec<u8>>,
     /// SCAN: how many keys to visit.
@@ -84,7 +115,6 @@ impl Collect {
     pub(super) fn keys(pattern: &[u8]) -> Self {
         let pattern = Some(Pattern::new(pattern)).filter(|pattern| !pattern.is_all());
         Collect {
-            place: Place::default(),
             pattern,
             kind: None,
             count: None,
@@ -97,14 +127,8 @@ impl Collect {
         }
     }
 
-    pub(super) fn scan(
-        cursor: u64,
-        count: usize,
-        pattern: Option<&[u8]>,
-        kind: Option<&[u8]>,
-    ) -> Self {
+    pub(super) fn scan(count: usize, pattern: Option<&[u8]>, kind: Option<&[u8]>) -> Self {
         Collect {
-            place: Place::of_cursor(cursor),
             count: Some(count),
             kind: kind.map(<[u8]>::to_vec),
             ..Collect::keys(pattern.unwrap_or(b"*"))
@@ -165,27 +189,37 @@ impl Visitor for Collect {
     }
 }
 
-impl Walk for Collect {
+impl Walk for Scan {
     fn step(&mut self, keyspace: &mut Keyspace<'_>) -> bool {
-        (self.steps, self.before) = (MATCH_STEPS, self.found.bytes());
-        if !self.undecided.is_empty() {
-            self.decide();
-        } else if !self.is_enough() {
-            let mut place = self.place;
-            keyspace.visit(&mut place, self);
-            self.place = place;
+        let Scan { position, collect, cursor } = self;
+        (collect.steps, collect.before) = (MATCH_STEPS, collect.found.bytes());
+        if !collect.undecided.is_empty() {
+            collect.decide();
+        } else if !collect.is_enough() {
+            match position {
+                Position::Store(place) => keyspace.visit(place, collect),
+                Position::Slots(scan) => scan.visit(keyspace, collect),
+            }
         }
-        self.undecided.is_empty() && (self.place.is_end() || self.is_enough())
+        let is_done = collect.undecided.is_empty() && (position.is_end() || collect.is_enough());
+        if is_done {
+            *cursor = match position {
+                Position::Store(place) => place.cursor(),
+                Position::Slots(scan) => scan.cursor(keyspace),
+            };
+        }
+        is_done
     }
 
     fn reply(&mut self, reply: &mut Reply<'_>) {
-        if self.count.is_some() {
+        let Collect { count, found, .. } = &mut self.collect;
+        if count.is_some() {
             reply.array(2);
-            reply.bulk(self.place.cursor().to_string().as_bytes());
+            reply.bulk(self.cursor.to_string().as_bytes());
         }
-        reply.array(self.found.count);
-        self.found.seal();
-        reply.out.append(&mut self.found.output);
+        reply.array(found.count);
+        found.seal();
+        reply.out.append(&mut found.output);
     }
 }
 

@@ -40,8 +40,8 @@ pub(super) enum Join {
     Combine { combine: Combine, args: ArgsBuf },
     /// By the rule in the command table, for a request with `keys` keys.
     Merge { merge: Merge, keys: usize },
-    /// A step of SCAN at member `number`, which is followed by member `next`. `mark` is added to its cursor.
-    Cursor { mark: u64, number: u16, next: Option<u16> },
+    /// A call of SCAN at the node with this index in a fixed list.
+    Cursor { node: usize, is_last: bool },
     /// SLOWLOG GET: at most `count` entries, from nodes with these addresses and numbers.
     Slowlog { count: usize, nodes: Vec<(String, u16)> },
     /// A subcommand of LATENCY.
@@ -151,9 +151,7 @@ pub(super) fn merged(join: &Join, proto: Proto, keys: &[Vec<u32>], replies: &[No
             return combined(*combine, args.args(), proto, keys, &good);
         }
         Join::Merge { merge, .. } => rules::merge(*merge, &good, proto, &mut out),
-        Join::Cursor { mark, number, next } => {
-            rules::cursor((*mark, *number), *next, &good, &mut out)
-        }
+        Join::Cursor { node, is_last } => rules::cursor(*node, *is_last, &good, &mut out),
         Join::Slowlog { count, nodes } => rules::slowlog(*count, nodes, &good, &mut out),
         Join::Latency(how) => latency::merge(how, &good, proto, &mut out),
         Join::Texts { nodes } => latency::texts(nodes, &good, proto, &mut out),

@@ -289,7 +289,7 @@ impl Router {
                 Planned::Parts(parts, Join::Merge { merge: Merge::AnyOk, keys: 0 })
             }
             Route::AllNodes(merge) => plan::all_nodes(table, db, args, merge)?,
-            Route::Cursor => plan::cursor(table, db, args)?,
+            Route::Cursor => plan::cursor(table, place, db, args)?,
             Route::LocalAndNodes(merge) => {
                 // Otherwise, the change would be applied only partly.
                 if needs_all && !routes.are_all_up(class) {

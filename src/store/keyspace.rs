@@ -6,6 +6,7 @@ mod locks;
 mod moves;
 mod objects;
 mod room;
+mod scan;
 mod slots;
 mod sums;
 mod walk;
@@ -13,6 +14,7 @@ mod walk;
 pub use access::{Access, Expiry, View};
 pub(super) use locks::Several;
 pub use locks::Wanted;
+pub use scan::SlotCursor;
 pub use walk::{Met, RandomKey, Visitor};
 
 use super::content::{Content, Input};

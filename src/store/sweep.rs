@@ -18,12 +18,14 @@ const MOVES_PER_STEP: usize = 64;
 pub struct Place {
     shard: usize,
     position: u32,
+    /// The walk ends with its current shard.
+    is_of_one_shard: bool,
 }
 
 impl Place {
     /// Returns the position of a SCAN cursor, which is below 2^36.
     pub fn of_cursor(cursor: u64) -> Self {
-        Place { shard: usize::try_from(cursor >> 32).unwrap_or(SHARDS), position: cursor as u32 }
+        Place::at(usize::try_from(cursor >> 32).unwrap_or(SHARDS), cursor as u32)
     }
 
     /// Returns the SCAN cursor of the position, which is 0 at the end.
@@ -31,14 +33,34 @@ impl Place {
         if self.is_end() { 0 } else { (self.shard as u64) << 32 | u64::from(self.position) }
     }
 
+    /// Returns the beginnings of walks over one shard each.
+    pub fn of_each_shard() -> impl Iterator<Item = Self> {
+        (0..SHARDS).map(|shard| Place { shard, position: 0, is_of_one_shard: true })
+    }
+
     /// Returns the beginning of a shard.
     pub(super) fn start_of(shard: usize) -> Self {
-        Place { shard, position: 0 }
+        Place::at(shard, 0)
+    }
+
+    /// Returns a position in a shard.
+    pub(super) fn at(shard: usize, position: u32) -> Self {
+        Place { shard, position, is_of_one_shard: false }
+    }
+
+    /// Returns the position within the current shard.
+    pub(super) fn position(self) -> u32 {
+        self.position
+    }
+
+    /// Returns the current hash slot of a store by slot, or `None` at the end.
+    pub(super) fn slot(self) -> Option<u16> {
+        (!self.is_end()).then(|| slot_at(self.shard, self.position))
     }
 
     /// Returns a random position in a shard.
     pub(super) fn at_random(shard: usize) -> Self {
-        Place { shard, position: fastrand::u32(..) }
+        Place::at(shard, fastrand::u32(..))
     }
 
     /// Returns whether there is nothing more to visit.
@@ -66,10 +88,15 @@ impl Place {
         for handle in handles {
             visit(shard, handle);
         }
-        *self = match next {
-            Some(next) => Place { shard: self.shard, position: next },
-            None => Place { shard: self.shard + 1, position: 0 },
-        };
+        match next {
+            Some(next) => self.position = next,
+            None => self.end_shard(),
+        }
+    }
+
+    /// Advances to the next shard, or to the end.
+    fn end_shard(&mut self) {
+        *self = Place::start_of(if self.is_of_one_shard { SHARDS } else { self.shard + 1 });
     }
 }
 
@@ -98,7 +125,7 @@ impl<'a> Limit<'a> {
                     place.position = position_of(next);
                     return;
                 }
-                None => *place = Place::start_of(place.shard + 1),
+                None => place.end_shard(),
             }
         }
     }

@@ -45,6 +45,52 @@ fn a_scan_of_a_collection_misses_nothing_when_the_key_moves() {
     }
 }
 
+/// Previously, a scan visited one node after another, and missed the keys that moved to one that it had passed.
+#[test]
+fn a_scan_misses_no_key_when_slots_move() {
+    let mut cluster = Cluster::start(2);
+    let mut conn = cluster.conn();
+    // Half of them are in one slot, so that a scan is interrupted within a slot, too.
+    for name in ["element:#", "element:{a}#"] {
+        let pairs =
+            (0..ELEMENTS).map(|number| format!("{} x", name.replace('#', &number.to_string())));
+        conn.cmd(&format!("MSET {}", pairs.collect::<Vec<_>>().join(" ")));
+    }
+    // The state of one scan after each of its calls.
+    let (mut scans, mut returned) = (vec![("0".to_owned(), HashSet::new())], 0);
+    loop {
+        let (cursor, mut seen) = scans[scans.len() - 1].clone();
+        let reply = conn.cmd(&format!("SCAN {cursor} COUNT 200"));
+        returned += reply.items()[1].items().len();
+        seen.extend(reply.items()[1].items().iter().map(Value::text));
+        match reply.items()[0].text() {
+            end if end == "0" => break,
+            cursor => scans.push((cursor, seen)),
+        }
+    }
+    assert_eq!(returned, 2 * ELEMENTS, "while no slot moves, each key is returned once");
+    let mut finish_all = |when: &str| {
+        for (mut cursor, mut seen) in scans.clone() {
+            loop {
+                cursor = step(&mut conn, "SCAN", &cursor, &mut seen);
+                if cursor == "0" {
+                    break;
+                }
+            }
+            assert_eq!(seen.len(), 2 * ELEMENTS, "{when}");
+        }
+    };
+    cluster.add_node();
+    cluster.wait_settled(3);
+    finish_all("a node has joined");
+    for leaving in 0..2 {
+        cluster.nodes[leaving].server.signal("TERM");
+        assert!(cluster.nodes[leaving].server.wait_exit(LEAVE).success());
+        cluster.wait_settled(2 - leaving);
+        finish_all("a node has left");
+    }
+}
+
 /// Previously, the keys of slots that were between two owners were left out.
 #[test]
 fn all_keys_are_counted_while_slots_are_handed_over() {

@@ -228,10 +228,10 @@ fn fields(replies: &[Bytes], proto: Proto, out: &mut BytesMut) -> Option<()> {
     Some(())
 }
 
-/// Merges a step of SCAN. The cursor contains the member at which to continue, as a mark and a number.
+/// Adds the index of the node at which a SCAN continues to the cursor in the reply of `node`.
 pub(super) fn cursor(
-    (mark, number): (u64, u16),
-    next: Option<u16>,
+    node: usize,
+    is_last: bool,
     replies: &[Bytes],
     out: &mut BytesMut,
 ) -> Option<()> {
@@ -240,11 +240,9 @@ pub(super) fn cursor(
     let [cursor, keys] = found.as_slice() else { return None };
     let inner: u64 = std::str::from_utf8(text(&reply[cursor.clone()])?).ok()?.parse().ok()?;
     let next = match inner {
-        0 => next.unwrap_or(0).into(),
-        inner => {
-            let marked = inner.checked_add(mark)?;
-            marked.checked_mul(NODES_MAX as u64)?.checked_add(number.into())?
-        }
+        0 if is_last => 0,
+        0 => node as u64 + 1,
+        inner => inner.checked_mul(NODES_MAX as u64)?.checked_add(node as u64)?,
     };
     header(out, b'*', 2);
     put_bulk(out, next.to_string().as_bytes());
@@ -415,16 +413,16 @@ mod tests {
 
     #[test]
     fn a_walk_visits_one_node_after_another() {
-        let step = |number, next, reply: &'static str| {
+        let step = |node, is_last, reply: &'static str| {
             let mut out = BytesMut::new();
-            cursor((0, number), next, &[Bytes::from_static(reply.as_bytes())], &mut out).unwrap();
+            cursor(node, is_last, &[Bytes::from_static(reply.as_bytes())], &mut out).unwrap();
             String::from_utf8(out.to_vec()).unwrap()
         };
         let inner = "*2\r\n$1\r\n7\r\n*0\r\n";
         let end = "*2\r\n$1\r\n0\r\n*0\r\n";
-        assert_eq!(step(2, Some(5), inner), "*2\r\n$4\r\n7002\r\n*0\r\n");
-        assert_eq!(step(2, Some(5), end), "*2\r\n$1\r\n5\r\n*0\r\n");
-        assert_eq!(step(5, None, end), "*2\r\n$1\r\n0\r\n*0\r\n");
+        assert_eq!(step(2, false, inner), "*2\r\n$4\r\n7002\r\n*0\r\n");
+        assert_eq!(step(2, false, end), "*2\r\n$1\r\n3\r\n*0\r\n");
+        assert_eq!(step(5, true, end), "*2\r\n$1\r\n0\r\n*0\r\n");
     }
 
     #[test]

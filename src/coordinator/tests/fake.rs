@@ -264,10 +264,9 @@ impl Fake {
                 });
                 return format!("*{}\r\n{}", queued.len(), replies.collect::<String>());
             }
-            ["SCAN", cursor, ..] => {
+            ["LARDER", "SCAN", cursor, ..] => {
                 let key = bulk(&format!("of-{}-at-{cursor}", self.number));
-                let next = if *cursor == "0" { "7" } else { "0" };
-                return format!("*2\r\n{}*1\r\n{key}", bulk(next));
+                return format!("*2\r\n{}*1\r\n{key}", bulk("0"));
             }
             ["DBSIZE"] => return ":1\r\n".to_owned(),
             _ => {}

@@ -255,34 +255,16 @@ fn a_transaction_that_waits_in_vain_changes_nothing() {
 }
 
 #[test]
-fn walks_go_on_when_members_come_and_go() {
-    let mut bench = Bench::with_members(3, 1);
+fn a_scan_continues_at_the_owner_of_its_slot() {
+    let mut bench = Bench::with_members(2, 1);
     let mut client = bench.client();
-    let step = |client: &mut Client, cursor: &str| {
-        let reply = client.ask(&format!("SCAN {cursor}"));
-        let words: Vec<_> = reply.split(' ').collect();
-        (words[2].to_owned(), words[5].to_owned())
-    };
-    assert_eq!(step(&mut client, "0"), ("7000".into(), "of-0-at-0".into()));
-    assert_eq!(step(&mut client, "7000"), ("1".into(), "of-0-at-7".into()));
-    let (cursor, key) = step(&mut client, "1");
-    assert_eq!(key, "of-1-at-0");
-    assert_eq!(step(&mut client, &cursor), ("2".into(), "of-1-at-7".into()));
-    // A new member with the number of a former one is scanned from its beginning.
-    let former = bench.table.members[&1].clone();
-    bench.table.members.get_mut(&1).unwrap().id = super::bench::id(9);
-    bench.publish(&[]);
-    super::fake::wait_for("the new member", || step(&mut client, &cursor).1 == "of-1-at-0");
-    bench.table.members.insert(1, former);
-    bench.publish(&[]);
-    super::fake::wait_for("the former member", || step(&mut client, &cursor).1 == "of-1-at-7");
-    bench.table.members.remove(&1);
-    bench.publish(&[]);
-    super::fake::wait_for("two nodes", || client.ask("DBSIZE") == ":2");
-    let (cursor, key) = step(&mut client, &cursor);
-    assert_eq!(key, "of-2-at-0");
-    assert_eq!(step(&mut client, &cursor), ("0".into(), "of-2-at-7".into()));
-    assert_eq!(client.ask("SCAN 7005"), "*2 $1 0 *0");
+    let cursor = u64::from(crate::cluster::slot_of(b"k")) << 22 | 7;
+    for node in [0, 1, 0] {
+        bench.give("k", Some(node));
+        let key = format!("of-{node}-at-{cursor}");
+        let scan = format!("SCAN {cursor} COUNT 5");
+        super::fake::wait_for("the next owner", || client.ask(&scan).ends_with(&key));
+    }
 }
 
 /// Slots move back and forth as in a cluster: the new owner serves a slot after the old one has released it, which

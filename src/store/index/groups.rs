@@ -21,6 +21,8 @@ use std::sync::Arc;
 pub(super) const GROUPS: usize = SLOTS / SHARDS;
 /// Bits of a position that name the group.
 pub(super) const GROUP_BITS: u32 = GROUPS.ilog2();
+/// The other bits.
+pub(in crate::store) const POSITION_IN_SLOT_BITS: u32 = u32::BITS - GROUP_BITS;
 /// Number of buckets that a table lists one by one.
 const LISTED: usize = if cfg!(any(test, fuzzing)) { 8 } else { 4096 };
 

@@ -41,6 +41,32 @@ pub trait Visitor {
     fn goes_on(&mut self, passed: usize) -> bool;
 }
 
+/// Visits the wanted keys of a database in the next bucket, and advances. Returns the argument for
+/// [`Visitor::goes_on`].
+pub(super) fn visit_bucket(
+    store: &Store,
+    shard: &mut Shard,
+    place: &mut Place,
+    (db, now): (u8, u64),
+    is_wanted: impl Fn(&[u8]) -> bool,
+    visitor: &mut impl Visitor,
+) -> usize {
+    let mut passed = 1;
+    place.bucket(shard, |shard, handle| {
+        let (shard, budget) = (&*shard, &store.budget);
+        passed += 1;
+        if shard.is_in(handle, db, now) && is_wanted(shard.entries.key(handle)) {
+            let key = match shard.entries.long_key(handle) {
+                Some(key) => Str::Shared(key),
+                None => Str::Slice(shard.entries.key(handle)),
+            };
+            let value = shard.entries.value(handle);
+            visitor.visit(Met { key, value, shard, handle, now, budget });
+        }
+    });
+    passed
+}
+
 /// Candidates for a random key.
 struct Names<'a>(&'a mut Vec<Vec<u8>>);
 
@@ -110,19 +136,8 @@ impl Keyspace<'_> {
         let (db, now, here) = (self.db, self.now, place.shard());
         self.with_shard(here, |store, shard| {
             for _ in 0..BUCKETS_PER_STEP {
-                let mut passed = 1;
-                place.bucket(shard, |shard, handle| {
-                    let (shard, budget) = (&*shard, &store.budget);
-                    passed += 1;
-                    if shard.is_in(handle, db, now) && limit.has(shard.entries.key(handle)) {
-                        let key = match shard.entries.long_key(handle) {
-                            Some(key) => Str::Shared(key),
-                            None => Str::Slice(shard.entries.key(handle)),
-                        };
-                        let value = shard.entries.value(handle);
-                        visitor.visit(Met { key, value, shard, handle, now, budget });
-                    }
-                });
+                let is_wanted = |key: &[u8]| limit.has(key);
+                let passed = visit_bucket(store, shard, place, (db, now), is_wanted, visitor);
                 limit.seek(place);
                 if !visitor.goes_on(passed) || place.shard() != here {
                     break;

@@ -1,0 +1,154 @@
+//! Scans a store by slot in the order of slot numbers. All nodes of a cluster have this order in common, so a scan can
+//! continue at another node after its slot has moved.
+
+use super::walk::visit_bucket;
+use super::{Keyspace, Visitor};
+use crate::slot::SLOTS;
+use crate::store::index::{POSITION_IN_SLOT_BITS, position_of};
+use crate::store::sweep::{BUCKETS_PER_STEP, Place};
+use crate::store::{SHARDS, Store};
+
+/// Where the mark of a cursor begins, and its number of random bits.
+const MARK_AT: u32 = POSITION_IN_SLOT_BITS + SLOTS.ilog2();
+const MARK_BITS: u32 = 16;
+
+/// A position in a scan by slot. As a cursor, it is below 2^53, so that Lua and JavaScript can keep it as a number:
+///
+/// ```text
+/// 52  51      36 35      22 21                  0
+/// | 1 | mark    | slot     | position in the slot |
+/// ```
+///
+/// Each store has its own order within a slot, and recognizes its cursors by their mark. Two stores have the same mark
+/// with a probability of 2^-16.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct SlotCursor {
+    /// [`SLOTS`] at the end.
+    slot: u16,
+    position: u32,
+}
+
+impl SlotCursor {
+    /// Returns the slot at which a cursor continues.
+    pub fn slot_of(cursor: u64) -> u16 {
+        (cursor >> POSITION_IN_SLOT_BITS) as u16 % SLOTS as u16
+    }
+
+    /// Parses a cursor. One that another store has issued continues at the beginning of its slot.
+    pub fn decode(cursor: u64, store: &Store) -> Self {
+        let is_own = cursor >> MARK_AT == mark(store);
+        let position = if is_own { cursor as u32 % (1 << POSITION_IN_SLOT_BITS) } else { 0 };
+        SlotCursor { slot: Self::slot_of(cursor), position }
+    }
+
+    /// Returns the cursor for a client, which is 0 only at the end.
+    pub fn encode(self, store: &Store) -> u64 {
+        let Some(slot) = self.slot() else { return 0 };
+        mark(store) << MARK_AT | u64::from(slot) << POSITION_IN_SLOT_BITS | u64::from(self.position)
+    }
+
+    /// Returns the current slot, or `None` at the end.
+    pub fn slot(self) -> Option<u16> {
+        (usize::from(self.slot) < SLOTS).then_some(self.slot)
+    }
+}
+
+/// Returns the mark of a store's cursors, and the bit above it.
+fn mark(store: &Store) -> u64 {
+    (1 << MARK_BITS) | (store.hash(b"cursor") % (1 << MARK_BITS))
+}
+
+impl Keyspace<'_> {
+    /// Visits the keys of the database in the next few buckets of the cursor's slot, even if it is hidden. Advances to
+    /// the next slot after the last bucket. The store must be one by slot ([`Store::by_slot`]).
+    pub fn visit_in_slot(&mut self, cursor: &mut SlotCursor, visitor: &mut impl Visitor) {
+        let Some(slot) = cursor.slot() else { return };
+        let (db, now, first) = (self.db, self.now, position_of(slot));
+        let here = usize::from(slot) % SHARDS;
+        let position = self.with_shard(here, |store, shard| {
+            if shard.index.len_of(slot)? == 0 {
+                return None;
+            }
+            let mut place = Place::at(here, first | cursor.position);
+            for _ in 0..BUCKETS_PER_STEP {
+                let passed = visit_bucket(store, shard, &mut place, (db, now), |_| true, visitor);
+                let goes_on = visitor.goes_on(passed);
+                if place.slot() != Some(slot) {
+                    return None;
+                }
+                if !goes_on {
+                    break;
+                }
+            }
+            Some(place.position() - first)
+        });
+        *cursor = match position.flatten() {
+            Some(position) => SlotCursor { slot, position },
+            None => SlotCursor { slot: slot + 1, position: 0 },
+        };
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::store::{Expiry, Met, Policy};
+    use proptest::prelude::*;
+    use std::collections::HashSet;
+
+    /// Collects the keys of one bucket in each step.
+    struct Names(Vec<Vec<u8>>);
+
+    impl Visitor for Names {
+        fn visit(&mut self, met: Met<'_>) {
+            self.0.push(met.key.to_vec());
+        }
+
+        fn goes_on(&mut self, _: usize) -> bool {
+            false
+        }
+    }
+
+    fn store_with(keys: &HashSet<Vec<u8>>) -> Store {
+        let store = Store::by_slot(0, Policy::NoEviction);
+        for key in keys {
+            let mut keyspace = store.lock_keys(0, 1, std::iter::once(&key[..]));
+            keyspace.put(key, b"x"[..].into(), Expiry::Never).unwrap();
+        }
+        store
+    }
+
+    /// Scans stores with the same keys, and changes from one to the next after every `steps` steps that found some.
+    fn scan(stores: &[Store], steps: usize) -> Vec<Vec<u8>> {
+        let (mut cursor, mut names, mut done) = (0, Names(Vec::new()), 0);
+        loop {
+            let (store, before) = (&stores[(done / steps).min(stores.len() - 1)], names.0.len());
+            let mut position = SlotCursor::decode(cursor, store);
+            store.lock_none(0, 1).visit_in_slot(&mut position, &mut names);
+            done += usize::from(names.0.len() > before);
+            cursor = position.encode(store);
+            assert!(cursor < 1 << 53);
+            if cursor == 0 {
+                return names.0;
+            }
+            assert_eq!(Some(SlotCursor::slot_of(cursor)), position.slot());
+        }
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(16))]
+
+        #[test]
+        fn a_scan_continues_in_another_store(tags in 1..200u32, keys in 0..2000u32, steps in 1..40usize) {
+            let name = |number| format!("{{{}}}:{number}", number % tags).into_bytes();
+            let keys: HashSet<Vec<u8>> = (0..keys).map(name).collect();
+            let stores = [(); 3].map(|()| store_with(&keys));
+            prop_assume!(mark(&stores[0]) != mark(&stores[1]) && mark(&stores[1]) != mark(&stores[2]));
+            let in_one = scan(&stores[..1], steps);
+            prop_assert_eq!(in_one.len(), keys.len());
+            for found in [in_one, scan(&stores, steps)] {
+                prop_assert_eq!(&found.into_iter().collect::<HashSet<_>>(), &keys);
+            }
+        }
+    }
+}
