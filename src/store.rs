@@ -29,6 +29,7 @@ mod order;
 mod policy;
 mod pool;
 mod reaper;
+mod recency;
 mod reclaim;
 mod shard;
 mod slots;

@@ -14,7 +14,7 @@ use crate::server::Server;
 use crate::state::{Changed, Following, KEYS_MAX};
 use crate::store::{Classes, DATABASES, Place, Store};
 use anyhow::{Result, anyhow, bail, ensure};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -325,8 +325,11 @@ impl Transfer {
         let counts = self.store.lock_none(0, now_ms()).db_stats();
         let all = self.store.lock_none(0, now_ms()).keys_of(&slots);
         for db in 0..DATABASES as u8 {
-            let mut place = Place::default();
-            while counts[usize::from(db)].keys > 0 && !place.is_end() {
+            // The shards take turns. If the next owner is full, it evicts mostly from the shard that a key goes to, so
+            // it would keep all keys of the first shards, however little they are used.
+            let has_keys = counts[usize::from(db)].keys > 0;
+            let mut places: VecDeque<Place> = Place::of_each_shard().filter(|_| has_keys).collect();
+            while let Some(mut place) = places.pop_front() {
                 if !self.taken.is_empty() {
                     let percent = self.progress.borrow().percent;
                     tracing::warn!(
@@ -338,6 +341,7 @@ impl Transfer {
                     return Ok(());
                 }
                 self.copy_next(db, &slots, &mut place, &mut seen, target).await?;
+                places.extend(Some(place).filter(|place| !place.is_end()));
                 target.give_way(&self.server.stats).await?;
                 ensure!(!target.lacks_room(), NO_ROOM);
                 self.progress.send_if_modified(|progress| {

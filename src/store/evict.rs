@@ -24,6 +24,7 @@ use super::ghost::Ghosts;
 use super::index::Index;
 use super::order::{Order, list};
 use super::policy::Policy;
+use super::recency::Anchors;
 use super::stamp;
 use super::wheel::Wheel;
 
@@ -61,6 +62,8 @@ pub(super) struct Eviction {
     policy: Policy,
     pub(super) order: Order,
     ghosts: Ghosts,
+    /// Set once keys have arrived from another server.
+    anchors: Option<Box<Anchors>>,
     /// Which of [`list::MAIN`] is in use.
     main: usize,
     change: Change,
@@ -74,6 +77,7 @@ impl Eviction {
             policy,
             order: Order::default(),
             ghosts: Ghosts::default(),
+            anchors: None,
             main: 0,
             change: Change::Done,
             unlisted: false,
@@ -197,12 +201,11 @@ impl Eviction {
         }
     }
 
-    /// Sets the access history of a new entry: seconds since the last use, or the use counter. An entry can only be
-    /// added at the ends of a list, so one that was idle for at least half as long as the oldest entry is evicted next.
+    /// Sets the access history of a new entry: seconds since the last use, or the use counter.
     pub(super) fn note_uses(
         &mut self,
-        entries: &mut Entries,
-        handle: u32,
+        (entries, index): (&mut Entries, &Index),
+        (hash, handle): (u64, u32),
         (idle_s, frequency): (Option<u64>, Option<u8>),
         now: u64,
     ) {
@@ -214,15 +217,10 @@ impl Eviction {
             (Some(idle_s), _) if !self.policy.is_lfu() => {
                 self.order.settle(entries);
                 entries.set_stamp(handle, stamp::idle(before, now, idle_s));
-                let list = entries.meta(handle).list();
                 // Under `volatile-lru` and `volatile-lrm`, keys that do not expire are in no list.
-                if list == list::NONE || idle_s == 0 {
-                    return;
-                }
-                let oldest_s = stamp::idle_s(entries.stamp(self.order.ends(list).oldest), now);
-                if oldest_s <= idle_s.saturating_mul(2) {
-                    self.order.unlink(entries, handle);
-                    self.order.push_oldest(entries, list, handle);
+                if entries.meta(handle).list() != list::NONE && idle_s > 0 {
+                    let anchors = self.anchors.get_or_insert_default();
+                    anchors.reorder((&mut self.order, entries, index), (hash, handle), now);
                 }
             }
             (_, Some(uses)) if self.policy == Policy::AllkeysS3fifo => {

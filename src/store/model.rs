@@ -34,7 +34,7 @@ pub enum Op {
 
 /// Number of keys.
 pub const KEYS: u8 = 40;
-/// An idle time in seconds: more than half of that of any other key, so that the key is evicted next.
+/// An idle time in seconds: at least that of any other key, so that the key is evicted next.
 pub const IDLE_S: u64 = 1_000_000;
 
 /// Decodes operations from a fuzzer's bytes, four each.

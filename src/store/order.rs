@@ -107,6 +107,23 @@ impl Order {
         entries.set_meta(handle, entries.meta(handle).in_list(list));
     }
 
+    /// Puts an entry that is in no list into that of `older`, as its newer neighbour.
+    pub(super) fn insert_after(&mut self, entries: &mut Entries, older: u32, handle: u32) {
+        self.settle(entries);
+        let (list, newer) = (entries.meta(older).list(), entries.newer(older));
+        let ends = &mut self.lists[usize::from(list)];
+        ends.bytes += entries.charge(handle);
+        ends.len += 1;
+        if newer == NONE {
+            ends.newest = handle;
+        } else {
+            entries.set_older(newer, handle);
+        }
+        entries.set_newer(older, handle);
+        entries.set_links(handle, newer, older);
+        entries.set_meta(handle, entries.meta(handle).in_list(list));
+    }
+
     /// Takes an entry out of the list it is in, if any.
     pub(super) fn unlink(&mut self, entries: &mut Entries, handle: u32) {
         self.settle(entries);

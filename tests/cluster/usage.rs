@@ -89,3 +89,35 @@ fn the_most_frequently_used_keys_are_kept() {
     // This policy compares some keys only.
     assert_kept("allkeys-lfu", "FREQ", [200, 5], KEYS as i64 / 2 * 9 / 10);
 }
+
+/// Previously, a key could only be put at either end of the eviction order, and one shard was copied after another.
+#[test]
+fn a_small_node_keeps_the_newest_keys_of_both() {
+    const CLASSES: usize = 10;
+    let home = Home::new();
+    let authority = home.coordinator(&[], &[]);
+    let node = |limit| home.node(&[&authority.control], &["--maxmemory", limit]);
+    let nodes = ["20mb", "2mb"].map(node).into();
+    let mut cluster = Cluster { coordinators: vec![authority], nodes, home };
+    cluster.wait_settled(2);
+    let mut conn = cluster.conn();
+    let value = payloads(&mut conn).swap_remove(0);
+    for key in 0..KEYS {
+        let (name, idle_s) = (format!("key:{key}"), (100 << (key % CLASSES)).to_string());
+        let words = [b"RESTORE", name.as_bytes(), b"0", &value, b"IDLETIME", idle_s.as_bytes()];
+        assert_eq!(conn.args(&words), ok());
+    }
+    let mut node = cluster.nodes.remove(0);
+    node.server.signal("TERM");
+    assert!(node.server.wait_exit(LEAVE).success(), "{}", node.server.stderr());
+    cluster.wait_settled(1);
+
+    let kept = |class: usize| {
+        let keys: Vec<_> = (class..KEYS).step_by(CLASSES).map(|key| format!("key:{key}")).collect();
+        conn.cmd(&format!("EXISTS {}", keys.join(" "))).int() as usize * 100 / keys.len()
+    };
+    // There is room for a little more than four classes.
+    let percents: Vec<usize> = (0..CLASSES).map(kept).collect();
+    assert!(percents[..2].iter().all(|&percent| percent >= 97), "{percents:?}");
+    assert!(percents[7..].iter().all(|&percent| percent <= 10), "{percents:?}");
+}

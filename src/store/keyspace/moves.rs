@@ -104,7 +104,8 @@ impl Keyspace<'_> {
         let (store, hash, db, now) = self.prepare(key);
         let shard = self.shard(hash);
         if let Some(handle) = shard.find(hash, db, key, now, &store.budget) {
-            shard.eviction.note_uses(&mut shard.entries, handle, (idle_s, frequency), now);
+            let parts = (&mut shard.entries, &shard.index);
+            shard.eviction.note_uses(parts, (hash, handle), (idle_s, frequency), now);
         }
     }
 }
