@@ -40,6 +40,7 @@ mod numbers;
 mod options;
 mod pubsub;
 mod replicas;
+mod room;
 mod row;
 mod scripts;
 mod server;
@@ -69,6 +70,7 @@ pub use lookup::{Found, Likely, all, entries, lookup};
 pub(crate) use lookup::{find, queued, with_wrong_arity};
 pub(crate) use options::REPEATED_BYTES_MAX;
 pub(crate) use replicas::ReplicaWait;
+pub(crate) use room::{make_room, stored_bytes};
 pub use row::{
     Check, Combine, Command, Context, Follow, Growth, Handler, Outlook, Run, Runs, Start, Wait,
     Waits, Walk,

@@ -10,7 +10,8 @@ mod relay;
 mod tests;
 mod walk;
 
-use crate::command::{Context, Found, Group, Lock, Outlook, REPEATED_BYTES_MAX, flag, queued};
+use crate::command::{self, Context, Found, Group, Lock, Outlook, REPEATED_BYTES_MAX};
+use crate::command::{flag, queued, stored_bytes};
 use crate::coordinator::Controls;
 use crate::resp::{Args, Error, Reply};
 use crate::server::{Call, Outcome, Queue, Server, Service, Session, Usage};
@@ -146,14 +147,14 @@ impl Node {
         db: u8,
         now: u64,
     ) -> Result<(), Error> {
-        let bytes = request.1.payload_len();
-        match held.make_room(bytes) {
+        let (spec, args) = (&request.0.row.spec, *request.1);
+        match command::make_room(held, spec, args) {
             Err(store::Error::OutOfMemory) if held.has_skipped && self.full_at.get() != now => {
                 held.release();
-                let room = self.store.lock_none(db, now).make_room(bytes);
+                let room = self.store.lock_none(db, now).make_room(stored_bytes(spec, args));
                 room.inspect_err(|_| self.full_at.set(now))?;
                 self.lock_instead(held, request, db, now)?;
-                Ok(held.make_room(bytes)?)
+                Ok(command::make_room(held, spec, args)?)
             }
             room => Ok(room?),
         }
@@ -205,7 +206,7 @@ fn write_sizes(
         if found.row.has(flag::DENYOOM) {
             keyspace.db = outlook.db;
             let growth = found.row.run.growth.map_or(0, |growth| growth(server, keyspace, args));
-            sizes.push((args.payload_len(), growth));
+            sizes.push((stored_bytes(&found.row.spec, args), growth));
         }
     }
     sizes
@@ -417,7 +418,7 @@ impl Service for Node {
                 // meanwhile. A script is refused by itself, before its first write.
                 context.keyspace.admits_all = found.row.has(flag::DENYOOM);
                 if context.keyspace.admits_all {
-                    context.keyspace.make_room(args.payload_len()).ok();
+                    context.keyspace.make_room(stored_bytes(&found.row.spec, args)).ok();
                 }
                 let mut result = Ok(());
                 match blocking::is_behind_notified(&mut context, found, args) {

@@ -2,6 +2,7 @@
 
 mod atomic;
 pub mod clients;
+mod collections;
 mod memory;
 mod policies;
 

@@ -1,6 +1,7 @@
 //! Executes the commands that a script calls. The shards that they use stay locked until the script ends.
 
 use super::lookup::{lookup, with_wrong_arity};
+use super::room::make_room;
 use super::row::Context;
 use crate::cluster::{Fence, SLOTS, slot_of};
 use crate::config::Id;
@@ -286,7 +287,7 @@ impl<'c, 'a, 's> Caller<'c, 'a, 's> {
         }
         self.lock(spec, args);
         if spec.has(flag::DENYOOM) {
-            let room = self.cx.keyspace.make_room(args.payload_len());
+            let room = make_room(self.cx.keyspace, spec, args);
             if !self.has_written && !self.flags.has(Flags::ALLOW_OOM) {
                 room?;
             }

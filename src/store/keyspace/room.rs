@@ -12,6 +12,8 @@ const FREED_MIN: usize = 1 << 20;
 /// Number of times that a write frees a part of what was removed from collections, 0.1 ms each, before it evicts
 /// anything.
 const CLEANINGS_MAX: usize = 10;
+/// This fraction of the limit is assumed to remain in use when all keys are evicted: for the index and the policy.
+const UNEVICTABLE_PART: u64 = 64;
 /// How long a search for room waits for a shard that others have locked.
 const PATIENCE: Duration = Duration::from_millis(if cfg!(test) { 5000 } else { 1 });
 
@@ -29,6 +31,31 @@ impl Keyspace<'_> {
             Err(_) if self.admits_all => Ok(()),
             found => found,
         }
+    }
+
+    /// Checks that the collection of a key could grow by `bytes` if all other keys were evicted. Otherwise, they would be
+    /// evicted in vain, and in the end the collection itself, to make room for its own write.
+    ///
+    /// # Errors
+    /// Out of memory if it could not.
+    #[inline]
+    pub fn check_growth(&mut self, key: &[u8], bytes: usize) -> Result<(), Error> {
+        self.has_skipped = false;
+        let excess = self.store.map_or(0, |store| store.budget.excess(needed(bytes)));
+        if excess == 0 || self.admits_all {
+            return Ok(());
+        }
+        let (store, hash, db, now) = self.prepare(key);
+        let (budget, shard) = (&store.budget, self.shard(hash));
+        if ((shard.footprint() + bytes) as u64) < budget.limit() / 2 {
+            return Ok(());
+        }
+        let Some(handle) = shard.find(hash, db, key, now, budget) else { return Ok(()) };
+        let others = budget.used().saturating_sub(shard.entries.charge(handle)) as u64;
+        // With `noeviction`, nothing is evicted anyway.
+        let fits = budget.policy() == Policy::NoEviction
+            || excess + budget.limit() / UNEVICTABLE_PART <= others;
+        if fits { Ok(()) } else { Err(Error::OutOfMemory) }
     }
 
     fn find_room(&mut self, bytes: usize) -> Result<(), Error> {

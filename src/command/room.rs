@@ -1,0 +1,46 @@
+//! Estimates the memory that a write needs, before it is executed.
+
+use crate::resp::Args;
+use crate::spec::{Group, Spec};
+use crate::store::{Error, Keyspace};
+
+/// With at most this many arguments, the overhead of their elements hardly matters.
+const FEW_ARGUMENTS: usize = 32;
+
+/// Returns how many bytes the arguments of a write may take in the store. Commands whose results can be larger than
+/// that make room themselves.
+#[inline]
+pub(crate) fn stored_bytes(spec: &Spec, args: Args<'_>) -> usize {
+    let payload = args.payload_len();
+    if args.len() <= FEW_ARGUMENTS {
+        return payload;
+    }
+    // Lengths and index entries for each argument, and eighths of the payload for the rounding of the allocator.
+    let (each, eighths) = match spec.group {
+        Group::List | Group::Stream => (4, 1),
+        Group::Set | Group::Hash => (8, 2),
+        // Members that have the same score as many others are stored twice.
+        Group::SortedSet | Group::Geo => (16, 10),
+        Group::String => (16, 1),
+        _ => (0, 0),
+    };
+    payload + each * args.len() + payload / 8 * eighths
+}
+
+/// Makes room for a write whose shards are locked.
+///
+/// # Errors
+/// As [`Keyspace::make_room`] and [`Keyspace::check_growth`].
+#[inline]
+pub(crate) fn make_room(
+    keyspace: &mut Keyspace<'_>,
+    spec: &Spec,
+    args: Args<'_>,
+) -> Result<(), Error> {
+    use Group::{Geo, Hash, List, Set, SortedSet, Stream};
+    let bytes = stored_bytes(spec, args);
+    if matches!(spec.group, List | Set | Hash | SortedSet | Stream | Geo) && spec.keys.is_one() {
+        keyspace.check_growth(args.at(1), bytes)?;
+    }
+    keyspace.make_room(bytes)
+}
