@@ -8,7 +8,7 @@
 
 use super::failure::Failure;
 use super::merge::{Join, merged};
-use super::plan::{Part, Planned, Stop};
+use super::plan::{Part, Planned, Stop, one_slot};
 use super::reply::{MAY_HAVE_RUN, NodeReply, elements, encode_error, header};
 use crate::cluster::SlotTable;
 use crate::command::{Found, Outlook, Route, flag, queued, script_keys, script_named, with_text};
@@ -147,14 +147,16 @@ pub(super) fn plan(
             follow(server, args, &mut outlook);
         }
         is_flushed |= found.row.has(flag::FORGETS_SCRIPTS);
+        // The values would not be read atomically from several nodes, and which slots share a node can change.
+        if found.row.route == Route::Combine && one_slot(found, args) == Err(Error::CROSS_SLOT) {
+            return Err(apart());
+        }
         let origin = match plan(found, db, args) {
             Ok(Planned::Here(reply)) => Origin::Known(reply),
             Ok(Planned::Local) => Origin::Local,
-            // The values would not be read atomically.
-            Ok(Planned::Parts(_, Join::Combine { .. })) => return Err(apart()),
             // The other commands must not be executed without this one.
             Err(Stop::Fail(error)) if error == Error::CROSS_SLOT => return Err(apart()),
-            Ok(Planned::Parts(_, Join::Absent(_))) => return Err(apart()),
+            Ok(Planned::Parts(_, Join::Absent(_) | Join::Combine { .. })) => return Err(apart()),
             Ok(Planned::Parts(parts, join)) => {
                 let own = matches!(found.row.route, Route::LocalAndNodes(_));
                 let mut sources = Vec::with_capacity(parts.len());

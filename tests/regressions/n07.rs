@@ -128,7 +128,10 @@ fn an_exec_with_a_command_whose_keys_are_apart_changes_nothing() {
     let [one, other] = &keys(&coordinator, &nodes)[..] else { unreachable!() };
     let apart = "EXECABORT Transaction discarded because of: CROSSSLOT Keys in request don't hash to the same slot";
     let mut conn = coordinator.conn();
-    for line in [format!("LMOVE {one} {other} LEFT LEFT"), format!("SINTER {one} {other}")] {
+    // Two of these three slots share a node. That must not matter, since slots can move.
+    let pairs = ["a b", "b c", "a c"].map(|keys| format!("SINTER {keys}"));
+    let lines = [format!("LMOVE {one} {other} LEFT LEFT"), format!("SINTER {one} {other}")];
+    for line in lines.into_iter().chain(pairs) {
         nothing_changes(&coordinator, &line, |exec| *exec == Value::Error(apart.to_owned()));
         conn.cmd("MULTI");
         conn.cmd(&format!("SET {one} new"));
