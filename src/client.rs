@@ -9,6 +9,7 @@ mod human;
 pub mod leave;
 mod losses;
 mod paint;
+mod progress;
 mod prompt;
 mod quote;
 pub mod rebalance;

@@ -241,7 +241,11 @@ impl Source {
         let view = self.server.local()?.view();
         let status = view.status.as_ref()?;
         let is_writable = status.unwritable.is_none();
-        Some(TableState { is_writable, slots_to_move: status.planned })
+        Some(TableState {
+            is_writable,
+            slots_to_move: status.planned,
+            copied_percent: status.copied_percent(),
+        })
     }
 
     /// Returns what is wrong although the server may serve, a sentence each. For example, a coordinator cannot connect

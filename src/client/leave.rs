@@ -5,6 +5,7 @@ use super::cluster::{ask, node_reports, overview};
 use super::connection::Connection;
 use super::human;
 use super::losses::Losses;
+use super::progress::Progress;
 use super::rebalance::{failure, is_stuck};
 use crate::cluster::{MemberState, NodeId, Overview};
 use crate::logging::print_line;
@@ -99,6 +100,7 @@ pub fn leave(options: &Options, node: &str, wait: bool, force: bool) -> Result<E
 /// Waits until the node has left. If it is the queried server itself (`is_asked`), it then closes the connection.
 fn watch(connection: &mut Connection, id: &str, is_asked: bool, force: bool) -> Result<Departure> {
     let (mut left, mut copied, mut changed) = (None, None, Instant::now());
+    let mut progress = Progress::new("of its keys copied");
     let mut departure = Departure::default();
     let (mut lost_before, mut was_leaving) = (None, false);
     loop {
@@ -141,13 +143,13 @@ fn watch(connection: &mut Connection, id: &str, is_asked: bool, force: bool) -> 
         if left != Some(slots) {
             (left, changed) = (Some(slots), Instant::now());
             if slots > 0 {
-                print_line(&format!("{} slots left", human::thousands(slots.into())));
+                progress.print(&format!("{} slots left", human::thousands(slots.into())));
             }
         }
         let percent = member.and_then(|member| member.copied_percent).filter(|_| slots > 0);
         if percent.is_some() && copied != percent {
             (copied, changed) = (percent, Instant::now());
-            print_line(&format!("{} % of its keys copied", percent.unwrap_or_default()));
+            progress.show(percent.unwrap_or_default());
         }
         if is_stuck(changed.elapsed(), percent) {
             bail!("the node has not left yet; `larder cluster status` shows what it waits for");

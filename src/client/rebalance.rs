@@ -9,6 +9,7 @@ use super::connection::Connection;
 use super::human;
 use super::losses::Losses;
 use super::paint::{self, Line, Style};
+use super::progress::Progress;
 use super::table::{Kind, Table};
 use crate::cluster::{MemberState, MemberStatus, Overview, Role, Status};
 use crate::logging::print_line;
@@ -276,6 +277,7 @@ pub(super) fn is_stuck(silence: Duration, copied_percent: Option<u8>) -> bool {
 fn watch(connection: &mut Connection, force: bool, lost: u32) -> Result<u32> {
     let (began, mut changed) = (Instant::now(), Instant::now());
     let (mut left, mut copied, mut given_up) = (None, None, None);
+    let mut progress = Progress::new("of their keys copied");
     loop {
         let overview = overview(connection)?;
         let status = overview.status.as_ref().filter(|_| overview.service.authority_heard);
@@ -285,21 +287,21 @@ fn watch(connection: &mut Connection, force: bool, lost: u32) -> Result<u32> {
                 let why = given_up.map(|failure| format!(": {failure}")).unwrap_or_default();
                 if lost > 0 {
                     let slots = human::thousands(lost.into());
-                    print_line(&format!("{slots} slots have moved without their keys{why}."));
+                    progress.print(&format!("{slots} slots have moved without their keys{why}."));
                 } else if !why.is_empty() {
-                    print_line(&format!("Some slots have moved without their keys{why}."));
+                    progress.print(&format!("Some slots have moved without their keys{why}."));
                 }
                 return Ok(lost);
             }
             let slots = status.planned + status.unowned;
             if left != Some(slots) {
                 (left, changed) = (Some(slots), Instant::now());
-                print_line(&format!("{} slots to move", human::thousands(slots.into())));
+                progress.print(&format!("{} slots to move", human::thousands(slots.into())));
             }
             let percent = status.copied_percent();
             if percent.is_some() && copied != percent {
                 (copied, changed) = (percent, Instant::now());
-                print_line(&format!("{} % of their keys copied", percent.unwrap_or_default()));
+                progress.show(percent.unwrap_or_default());
             }
             let failure = failures(status).next().filter(|_| began.elapsed() >= RETRIED);
             if let Some(failure) = failure.as_ref().filter(|_| !force) {

@@ -51,6 +51,8 @@ pub(super) struct TableState {
     pub(super) is_writable: bool,
     /// Slots that are to move to other nodes.
     pub(super) slots_to_move: u16,
+    /// How many of their keys have been copied, while that is in progress.
+    pub(super) copied_percent: Option<u8>,
 }
 
 /// What is exported.
@@ -107,6 +109,12 @@ impl Collector for Figures {
         out.each(
             ("larder_cluster_slots_to_move", None, help),
             self.table.iter().map(|table| (Vec::new(), gauge(table.slots_to_move.into()))),
+        )?;
+        let help = "Part of the keys of these slots that has been copied, by the slowest node";
+        let copied = self.table.iter().filter_map(|table| table.copied_percent);
+        out.each(
+            ("larder_cluster_copied_ratio", None, help),
+            copied.map(|percent| (Vec::new(), ConstGauge::new(f64::from(percent) / 100.0))),
         )?;
         out.process(report)
     }

@@ -1,0 +1,55 @@
+//! Shows how far the keys of moving slots have been copied.
+
+use super::paint::{self, Line, Style};
+use crate::logging::print_line;
+use std::io::{self, IsTerminal, Write};
+
+/// Width of the bar, in columns.
+const BAR_WIDTH: usize = 25;
+
+/// On a terminal, a bar that is redrawn in place; otherwise a line for each change.
+pub(super) struct Progress {
+    /// What follows the percentage.
+    text: &'static str,
+    is_terminal: bool,
+    /// The cursor is at the end of the bar.
+    is_drawn: bool,
+}
+
+impl Progress {
+    pub(super) fn new(text: &'static str) -> Self {
+        let is_terminal = io::stdout().is_terminal() && !paint::is_dumb();
+        Progress { text, is_terminal, is_drawn: false }
+    }
+
+    /// Shows a new percentage.
+    pub(super) fn show(&mut self, percent: u8) {
+        let text = format!("{percent} % {}", self.text);
+        if !self.is_terminal {
+            return print_line(&text);
+        }
+        let bar = Line::default().bar(f64::from(percent) / 100.0, BAR_WIDTH);
+        let line = bar.add(Style::Plain, &format!("  {text}")).paint(false);
+        // The escape sequence erases the rest of the line.
+        let mut out = io::stdout().lock();
+        self.is_drawn = write!(out, "\r{line}\x1b[K").and_then(|()| out.flush()).is_ok();
+    }
+
+    /// Prints another line, below the bar.
+    pub(super) fn print(&mut self, line: &str) {
+        self.end();
+        print_line(line);
+    }
+
+    fn end(&mut self) {
+        if std::mem::take(&mut self.is_drawn) {
+            print_line("");
+        }
+    }
+}
+
+impl Drop for Progress {
+    fn drop(&mut self) {
+        self.end();
+    }
+}
