@@ -24,6 +24,7 @@ use reading::{Source, Stall};
 use std::any::Any;
 use std::cell::RefCell;
 use std::io;
+use std::num::NonZeroU16;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -72,8 +73,8 @@ pub(super) struct Connection<S> {
     quiet: bool,
     /// Its turn was interrupted in favour of other connections.
     interrupted: bool,
-    /// It has put off sending the messages that were pushed to it.
-    has_put_off: bool,
+    /// Since when it has deferred sending its pushed messages: the lowest bits of the time in microseconds.
+    deferred_since: Option<NonZeroU16>,
     /// Bytes of memory it held after its last turn.
     held: usize,
     /// The memory it holds may have been counted.
@@ -129,7 +130,7 @@ impl<S: Service> Connection<S> {
             linger: None,
             owed: false,
             interrupted: false,
-            has_put_off: false,
+            deferred_since: None,
             // Differs from any real value, so that the memory is counted again after the first turn.
             held: usize::MAX,
             is_counted: true,
@@ -155,7 +156,7 @@ impl<S: Service> Connection<S> {
             }
             let mut source = Source::Socket;
             if !self.quiet || self.session.client.has_pushed() {
-                if self.quiet && self.puts_off_messages(cx) {
+                if self.quiet && self.defers_messages(cx) {
                     return Poll::Pending;
                 }
                 let executed = self.execute();

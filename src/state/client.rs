@@ -74,7 +74,7 @@ pub struct Client {
     text_bytes: AtomicU32,
     /// Pushed data.
     mailbox: Mailbox,
-    /// Whether the last push has found earlier data there.
+    /// Whether the last push has found earlier data there, until the connection has asked.
     has_several: AtomicBool,
     /// The size of the pushed data that the connection has taken since all of its output was sent, in bytes.
     taken: AtomicU64,

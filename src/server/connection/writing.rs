@@ -5,8 +5,9 @@ use crate::config::Id;
 use crate::resp::Output;
 use crate::server::dispatch::Service;
 use crate::state::ReplyMode;
-use crate::stats::add;
+use crate::stats::{Timestamp, add};
 use std::io;
+use std::num::NonZeroU16;
 use std::task::{Context, Poll};
 
 /// Bytes written to one connection before others get their turn: with a fast client, a long reply would otherwise take
@@ -14,8 +15,10 @@ use std::task::{Context, Poll};
 const WRITTEN_PER_TURN: usize = 1 << 20;
 /// Replies below this size together are sent without checking `client-output-buffer-limit`.
 const CHECKED_BYTES_MIN: usize = 64 * 1024;
-/// Messages of this many bytes together are not put off.
-const PUT_OFF_BYTES_MAX: u64 = 8 * 1024;
+/// Messages of this many bytes together are not deferred, ...
+const DEFERRED_BYTES_MAX: u64 = 8 * 1024;
+/// ... nor those that have been deferred for this multiple of `poll-interval-us`.
+const DEFERRED_INTERVALS_MAX: u64 = 2;
 
 impl<S: Service> Connection<S> {
     /// Writes ready replies. Returns whether all of them are written.
@@ -72,16 +75,23 @@ impl<S: Service> Connection<S> {
         self.session.client.note_owed(bytes, limits, server.now_us() / 1000);
     }
 
-    /// Returns whether a subscriber that has several messages sends them only after the worker has polled for input
-    /// once more. Publishers that have just got their replies send more then, and a write costs as much as a hundred
-    /// messages. Nobody sleeps for this.
-    pub(super) fn puts_off_messages(&mut self, cx: &mut Context<'_>) -> bool {
-        let client = &self.session.client;
-        self.has_put_off = !self.has_put_off
-            && client.has_several_pushed(PUT_OFF_BYTES_MAX)
-            && client.is_subscriber()
-            && self.worker.server.config.number(Id::PollIntervalUs) > 0;
-        self.has_put_off && std::pin::pin!(tokio::task::yield_now()).poll(cx).is_pending()
+    /// Returns whether a subscriber defers its messages until the worker has polled for input once more. Publishers
+    /// that have just got their replies send more then, and a write costs as much as a hundred messages. So it does that
+    /// as long as each poll brings more of them, for a limited time. The worker does not sleep meanwhile.
+    pub(super) fn defers_messages(&mut self, cx: &mut Context<'_>) -> bool {
+        let (client, since) = (&self.session.client, self.deferred_since.take());
+        if !client.take_more_pushed(DEFERRED_BYTES_MAX) || !client.is_subscriber() {
+            return false;
+        }
+        let most_us = DEFERRED_INTERVALS_MAX * self.worker.server.config.number(Id::PollIntervalUs);
+        // The lowest bits of the time suffice: if they wrap around, it only defers them once more.
+        let now = NonZeroU16::MIN | (Timestamp::now().ns_since(Timestamp::START) / 1000) as u16;
+        let since = since.unwrap_or(now);
+        if u64::from(now.get().wrapping_sub(since.get())) >= most_us {
+            return false;
+        }
+        self.deferred_since = Some(since);
+        std::pin::pin!(tokio::task::yield_now()).poll(cx).is_pending()
     }
 
     /// Takes pushed messages, to be sent after the replies to all requests so far. If the last of them is a blocking

@@ -130,9 +130,11 @@ impl Client {
         self.share.pushed() > 0
     }
 
-    /// Returns whether its unsent pushed data consists of several messages, of less than `bytes` together.
-    pub(crate) fn has_several_pushed(&self, bytes: u64) -> bool {
-        self.has_several.load(Relaxed) && self.share.pushed() < bytes
+    /// Returns whether a message was added to unsent ones since the last call, and they have less than `bytes` together.
+    pub(crate) fn take_more_pushed(&self, bytes: u64) -> bool {
+        let has_more = self.has_several.load(Relaxed) && self.share.pushed() < bytes;
+        self.has_several.store(false, Relaxed);
+        has_more
     }
 
     /// Appends the pushed data to the output.
