@@ -397,7 +397,7 @@ impl Service for Coordinator {
         if one { u64::from(slot_of(args.at(1))) } else { 0 }
     }
 
-    fn hold(&self, _: impl Iterator<Item = (Found, u64)>) {}
+    fn begin_batch(&self) {}
 
     fn execute(
         &self,
@@ -428,7 +428,7 @@ impl Service for Coordinator {
         Ok(())
     }
 
-    fn may_reply(&self, (): ()) -> bool {
+    fn may_reply(&self, (): &()) -> bool {
         true
     }
 }

@@ -251,11 +251,17 @@ impl Service for Node {
         key.map_or(0, |key| self.store.hash(key))
     }
 
-    fn hold(&self, batch: impl Iterator<Item = (Found, u64)> + Clone) -> Held<'_> {
+    #[inline(always)]
+    fn begin_batch(&self) -> Held<'_> {
+        let keyspace = self.store.lock_none(0, 0);
+        Held { keyspace, is_shared: !self.is_alone(), pass: LeaseGuard::default() }
+    }
+
+    fn hold<'a>(&'a self, held: &mut Held<'a>, batch: impl Iterator<Item = (Found, u64)> + Clone) {
         // With several workers, a longer batch would block the others for too long, so each request locks its own
         // shards.
-        let (is_alone, is_single) = (self.is_alone(), batch.size_hint().1 == Some(1));
-        let locks = is_alone || is_single;
+        let is_single = batch.size_hint().1 == Some(1);
+        let locks = !held.is_shared || is_single;
         let mut wanted = Wanted::default();
         for (found, route_key) in batch.clone().filter(|_| locks) {
             if found.is_of_key {
@@ -264,8 +270,6 @@ impl Service for Node {
                 wanted.add_script(route_key);
             }
         }
-        let keyspace = self.store.lock_none(0, 0);
-        let mut held = Held { keyspace, is_shared: !is_alone, pass: LeaseGuard::default() };
         // If the shards are busy, each request tries to lock its own.
         held.keyspace.lock(wanted).ok();
         // Often many requests in a row are for the same key. 0 stands for no key.
@@ -277,7 +281,6 @@ impl Service for Node {
         } else {
             prefetch::keys(keys, is_single, |key, what| self.store.prefetch(key, what));
         }
-        held
     }
 
     fn prefetch_elements<'r>(
@@ -481,7 +484,7 @@ impl Service for Node {
         Ok(())
     }
 
-    fn may_reply(&self, held: Held<'_>) -> bool {
+    fn may_reply(&self, held: &Held<'_>) -> bool {
         held.pass.may_reply()
     }
 }

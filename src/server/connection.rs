@@ -203,7 +203,7 @@ impl<S: Service> Connection<S> {
             if taken >= BYTES_PER_TURN {
                 break;
             }
-            match self.read(cx, source) {
+            match self.read(cx, source, taken > 0) {
                 Poll::Ready(Ok(read)) => {
                     (self.input_ended, self.quiet) = (self.input_ended || read == 0, false);
                     taken += read;
@@ -277,7 +277,8 @@ impl<S: Service> Connection<S> {
         self.input.lend(batch[0].decoded.length, S::USAGE);
         let worker = self.worker.clone();
         let known = batch.iter().filter_map(|request| Some((request.found?, request.route_key)));
-        let mut held = worker.service.hold(known);
+        let mut held = worker.service.begin_batch();
+        worker.service.hold(&mut held, known);
         self.prefetch_elements(&held, batch);
         if progress.end == Timestamp::START {
             // The clock is read while memory is fetched.
@@ -293,7 +294,7 @@ impl<S: Service> Connection<S> {
             self.read_clock(&worker, batch, progress, false);
         }
         self.session.leave();
-        if !worker.service.may_reply(held) {
+        if !worker.service.may_reply(&held) {
             let client = self.session.client.addr.as_str();
             tracing::debug!(client, "the lease ended before the reply: closed the connection");
             // Replies that wait for that of another node are dropped with the connection.

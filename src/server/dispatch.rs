@@ -51,9 +51,17 @@ pub trait Service: 'static {
     /// Returns the routing key of a request, such as a hash, which is passed to the methods below.
     fn route_key(&self, found: Found, args: Args<'_>) -> u64;
 
+    /// Creates the state of a batch. It may be large, so the other methods take it by reference.
+    fn begin_batch(&self) -> Self::Held<'_>;
+
     /// Acquires what the requests of a batch need, such as locks, and prefetches the memory that they will read. There
     /// are at most 64 requests.
-    fn hold(&self, batch: impl Iterator<Item = (Found, u64)> + Clone) -> Self::Held<'_>;
+    fn hold<'a>(
+        &'a self,
+        _held: &mut Self::Held<'a>,
+        _batch: impl Iterator<Item = (Found, u64)> + Clone,
+    ) {
+    }
 
     /// Prefetches more for requests of a batch that have the same command and routing key.
     fn prefetch_elements<'r>(
@@ -94,8 +102,8 @@ pub trait Service: 'static {
         args: Args<'_>,
     ) -> Result<(), Error>;
 
-    /// Ends a batch. Returns whether its replies may be sent; if not, they must be discarded.
-    fn may_reply(&self, held: Self::Held<'_>) -> bool;
+    /// Returns whether the replies of a batch that has been executed may be sent. If not, they must be discarded.
+    fn may_reply(&self, held: &Self::Held<'_>) -> bool;
 }
 
 /// The context in which a request is executed.

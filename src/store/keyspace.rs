@@ -30,12 +30,13 @@ use super::{Ahead, SHARDS, Shard, Store, indexes, shard_index};
 use atomic::Deferred;
 use bytes::BytesMut;
 use parking_lot::MutexGuard;
+use std::mem::ManuallyDrop;
 
 /// The locked shards of a store, a selected database, and the time.
 pub struct Keyspace<'a> {
     store: Option<&'a Store>,
-    /// The locked shards, by index.
-    guards: [Option<MutexGuard<'a, Shard>>; SHARDS],
+    /// The locked shards, by index. [`Keyspace::release`] drops them, without a look at the others.
+    guards: ManuallyDrop<[Option<MutexGuard<'a, Shard>>; SHARDS]>,
     /// The same as a bit set.
     locked: u32,
     /// The right to lock several; given back after they are unlocked.
@@ -71,7 +72,7 @@ impl<'a> Keyspace<'a> {
     ) -> Self {
         Keyspace {
             store,
-            guards: [const { None }; SHARDS],
+            guards: ManuallyDrop::new([const { None }; SHARDS]),
             locked: 0,
             several,
             known: (std::ptr::null(), 0, 0),
@@ -147,6 +148,7 @@ impl<'a> Keyspace<'a> {
     pub fn hash(&self, key: &[u8]) -> Option<u64> {
         let (start, len, hash) = self.known;
         let is_known = (start, len) == (key.as_ptr(), key.len());
+        debug_assert!(!is_known || self.store.is_none_or(|store| store.hash(key) == hash));
         if is_known { Some(hash) } else { self.store.map(|store| store.hash(key)) }
     }
 

@@ -166,18 +166,28 @@ impl<S: Service> Connection<S> {
         None
     }
 
-    /// Reads available data, at least one byte. Returns 0 at the end of the input.
+    /// Reads available data, at least one byte. Returns 0 at the end of the input. `has_read` says whether this turn has
+    /// read before: then there is rarely more.
     #[inline]
-    pub(super) fn read(&mut self, cx: &mut Context<'_>, from: Source) -> Poll<io::Result<usize>> {
+    pub(super) fn read(
+        &mut self,
+        cx: &mut Context<'_>,
+        from: Source,
+        has_read: bool,
+    ) -> Poll<io::Result<usize>> {
         if from != Source::Socket {
             return self.read_unusual(cx, from);
         }
+        if has_read {
+            ready!(self.stream.poll_read_ready(cx))?;
+        }
         let shared = &self.worker.read_buffer;
         loop {
-            let expected = self.decoder.expected(&self.input);
             // Allocate a buffer only when there is data: the rest of a request may never arrive.
-            let input = &mut self.input;
-            let read = self.stream.try_read_into(|| input.make_room(expected, S::USAGE, shared));
+            let (input, decoder) = (&mut self.input, &self.decoder);
+            let read = self
+                .stream
+                .try_read_into(|| input.make_room(decoder.expected(input), S::USAGE, shared));
             match read {
                 Ok(read) => {
                     add(&self.stats.net_in, read as u64);
