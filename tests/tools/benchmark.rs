@@ -22,6 +22,18 @@ fn benchmark(server: &Server, requests: i64, options: &[&str]) {
     check(&mut conn, requests);
 }
 
+#[test]
+fn all_default_tests_run_to_their_end() {
+    on_both(|server| {
+        let mut command = Command::new("redis-benchmark");
+        command.args(["-h", &server.host, "-p", &server.port.to_string(), "-q", "-n", "600"]);
+        let printed = run(&mut command, b"").ok();
+        let results =
+            printed.split(['\r', '\n']).filter(|line| line.contains("requests per second"));
+        assert!(results.count() >= 20, "{printed}");
+    });
+}
+
 /// Checks that every INCR was counted exactly once, and that every value is one of those that were set.
 fn check(conn: &mut Conn, requests: i64) {
     let (mut cursor, mut counted, mut keys) = ("0".to_owned(), 0, 0);

@@ -109,6 +109,24 @@ fn stat() {
 }
 
 #[test]
+fn bigkeys_knows_every_type() {
+    on_both(|server| {
+        let mut conn = server.conn();
+        for number in 0..300 {
+            for line in ["RPUSH l #", "SADD s #", "HSET h # x", "ZADD z # #", "XADD x * f #"] {
+                conn.cmd(&line.replace('#', &number.to_string()));
+            }
+        }
+        let report = cli(server, &["--bigkeys"]);
+        for (kind, key) in
+            [("list", 'l'), ("set", 's'), ("hash", 'h'), ("zset", 'z'), ("stream", 'x')]
+        {
+            assert!(report.contains(&format!(" {kind} found '\"{key}\"' has 300 ")), "{report}");
+        }
+    });
+}
+
+#[test]
 fn bigkeys_and_memkeys() {
     on_both(|server| {
         fill(server, "key", 500);
