@@ -1,8 +1,8 @@
 //! The format of values in DUMP and RESTORE: that of Redis's snapshots, followed by a version and a checksum.
 //!
-//! redis-server 7.0 and later can read the payloads that are written here. All encodings of redis-server 2.6 to 8.0 can
-//! be read. Payloads are untrusted: reading one takes no more memory than its content can need, including compressed
-//! strings.
+//! redis-server 7.0 and later can read the payloads that are written here; those of hashes with fields that expire need
+//! 7.4. All encodings of redis-server 2.6 to 8.0 can be read. Payloads are untrusted: reading one takes no more memory
+//! than its content can need, including compressed strings.
 
 mod lzf;
 mod packed;

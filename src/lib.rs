@@ -15,7 +15,7 @@
 //!             |                                                   ^
 //!  2  resp/decode          frames one request as slices           |
 //!             |                                                   |
-//!  3  command/lookup       its row; server/dispatch checks arity, login, MULTI
+//!  3  command/lookup       its row and arity; server/dispatch checks login, MULTI
 //!             |                                                   |
 //!  4  Service::execute ----------------+                          |
 //!             | node                   | coordinator              |
@@ -37,13 +37,15 @@
 //! 2. `Connection::decode_batch` frames up to 16 requests ([`resp::Decoder`]), looks up the row of each command
 //!    (`command/lookup.rs`), and lets the node hash the key (`Service::route_key`). A request that begins like the
 //!    previous one is parsed from its second argument on, and has the same row.
-//! 3. `Connection::execute_batch` calls `Service::hold`: the node locks the shards of all these keys, and prefetches
-//!    what the lookups will read.
-//! 4. `dispatch` (`server/dispatch.rs`) checks the session: login, MULTI, subscriptions. `Node::execute` (`node.rs`)
-//!    then runs the handler of the row, `get` in `command/strings.rs`.
+//! 3. `Connection::execute_batch` calls `Service::hold`: the node prefetches what the lookups will read. If one worker
+//!    serves all connections, it first locks the shards of all these keys; otherwise each request locks its own.
+//! 4. `dispatch` (`server/dispatch.rs`) checks the session: login, MULTI, subscriptions. In a cluster, `Node::execute`
+//!    (`node.rs`) checks that the node serves the key's slot (`node/member.rs`). Then it runs the handler of the row,
+//!    `get` in `command/strings.rs`.
 //! 5. `Keyspace::get` (`store/keyspace.rs`) finds the entry in the index of its shard and marks it as used. The handler
 //!    writes the value to the connection's [`server::Replies`].
-//! 6. `Connection::write` (`server/connection/writing.rs`) sends the replies to all requests that were read, with one
+//! 6. `Service::may_reply` checks that the lease has not ended meanwhile, and the shards are unlocked.
+//!    `Connection::write` (`server/connection/writing.rs`) sends the replies to all requests that were read, with one
 //!    system call.
 //!
 //! ## An MGET through a coordinator
@@ -52,18 +54,20 @@
 //!    `Coordinator::execute` (`coordinator.rs`).
 //! 2. The row of MGET says `Split(ByKey)`, so `Router::plan` (`coordinator/router.rs`) groups the keys by the owner of
 //!    their slot and encodes one MGET for each node (`plan::split`).
-//! 3. `Caller::reserve` (`coordinator/gather.rs`) reserves a place in the client's replies. `Router::scatter` queues
-//!    each part on the worker's link to its node (`coordinator/queue.rs`).
-//! 4. The task of the link (`coordinator/carrier.rs`) sends what all clients have queued, with one system call, and the
-//!    node executes each MGET like the GET above.
-//! 5. `Gather::fill` collects the replies. When the last one is there, `joined` (`coordinator/merge.rs`) puts the
-//!    values into the order of the keys.
+//! 3. `Caller::reserve` (`coordinator/gather.rs`) reserves a place in the client's replies. `Router::scatter` gives
+//!    each part to the worker's link to its node (`Link::send` in `coordinator/link.rs`), which queues it
+//!    (`coordinator/queue.rs`).
+//! 4. The task of the link (`coordinator/carrier.rs`) sends what all clients have queued, with one system call. The
+//!    node executes each MGET like the GET above, except that `Node::lock` locks the shards of its keys.
+//! 5. The same task reads the replies, and passes each to its target (`coordinator/deliver.rs`), here `Gather::fill`.
+//!    When the last one is there, `joined` (`coordinator/merge.rs`) puts the values into the order of the keys.
 //! 6. The merged reply fills the reserved place (`server/replies.rs`), and the client's connection sends it as soon as
 //!    the replies before it are complete.
 //!
-//! A coordinator copies a request once, into the output of the link, and its reply once, into the output of the client.
-//! Between [`resp`] and the handler nothing is allocated, except for large requests. These are read into buffers of
-//! their own, in which a node keeps the values. A coordinator forwards large requests and replies without copying them.
+//! For a command with one key, a coordinator copies the request once, into the output of the link, and its reply once,
+//! into the output of the client. Between [`resp`] and the handler nothing is allocated, except for large requests.
+//! These are read into buffers of their own, in which a node keeps the values. A coordinator forwards large requests and
+//! replies without copying them.
 //!
 //! # Modules, from top to bottom
 //!
@@ -107,12 +111,15 @@
 //!   where requests that arrive together share system calls and locks. When its thread uses a whole core and the
 //!   machine has idle CPU, half of its busy connections move to another worker; they return when fewer workers suffice.
 //!   A connection moves once it has no pending replies: its socket, session and unexecuted input go to the other worker
-//!   (`server/connection/moving.rs`).
+//!   (`server/connection/moving.rs`). With 32 workers, the locks of the 16 shards would be contended first, and scripts
+//!   would still run one at a time. More than two cores have not been measured.
 //! - **A busy worker with many connections polls for input at most every 150 µs** (`server/moderation.rs`). Sleeping
 //!   after every few requests, and being woken for the next, costs more CPU time than executing them.
 //! - **A command is one row**: name, arity, keys, flags, route, lock, handler, syntax, summary. Node, coordinator,
 //!   COMMAND, the client's help and the list in `docs/commands.md` are derived from it. Nothing else compares command
 //!   names.
+//! - **Requests, EXEC and scripts call the same handlers**, each with a [`command::Context`]. Handlers record no
+//!   effects, and need not be deterministic: while a slot moves, keys that change are sent again.
 //! - **Requests are decoded in batches**, and the data for their lookups is prefetched step by step for the whole
 //!   batch, so that cache misses overlap. That includes the elements of a large collection (`node/prefetch.rs`). If all
 //!   connections are on one worker, a node also locks the shards of a batch together.
@@ -230,6 +237,9 @@
 //! - **Slots move without refused requests.** A coordinator's links announce its table in order with the requests.
 //!   Requests for a slot between two owners wait at the coordinator (`coordinator/waiting.rs`), and the old owner
 //!   serves the slot until all links have announced the table that takes it away.
+//! - **SCAN visits a cluster in the order of slots** (`command/slot_scan.rs`), so it continues at the new owner when a
+//!   slot moves.
+//! - **Keys that have moved are merged into the eviction order by their age** (`store/recency.rs`).
 //! - **Neighbouring releases can be mixed.** Members, and coordinators with nodes, exchange the protocol versions that
 //!   they support and use the highest common one (`cluster/versions.rs`). Unknown fields are skipped.
 //! - **Clusters with the same key do not mix.** Each has a random id, and its members refuse those of others
