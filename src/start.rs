@@ -312,14 +312,14 @@ fn start_coordinator(
     });
     warn_if_open(&server, addr);
     let (controls, shared) = (Arc::<Controls>::default(), server.clone());
-    let nodes = table.nodes().join(" ");
+    let nodes = table.is_fixed_list().then(|| table.nodes().join(" "));
     let mut running = server::start(server, listeners, move |worker| match shared.local() {
         Some(local) => Coordinator::of_cluster(local, &controls, &shared, worker),
         None => Coordinator::new(table.clone(), &settings, &controls, &shared, worker),
     })?;
     serve_metrics(metrics, &mut running)?;
     let control = part.map(|part| part.begin(&mut running)).transpose()?;
-    tracing::info!(%addr, nodes, workers, "coordinator started");
+    tracing::info!(%addr, nodes = nodes.as_deref(), workers, "coordinator started");
     Ok((running, control))
 }
 
