@@ -164,13 +164,13 @@ impl Coordinator {
                 Ok(slot) => slot,
                 Err(_) if found.row.apart.is_some() => {
                     let planned = self.router.plan(class, found, call.session.db(), args);
-                    return self.go_by(call, found, args, since, planned);
+                    return self.run_plan(call, found, args, since, planned);
                 }
                 Err(error) => return call.turn_away(error),
             }
         };
         let routes = self.router.routes();
-        let node = match self.router.place(&routes, slot) {
+        let node = match self.router.node_of(&routes, slot) {
             Ok(node) => node,
             Err(Stop::Wait) => return self.wait_for_one(call, found, args, since),
             Err(Stop::Fail(error)) => return call.turn_away(error),
@@ -227,7 +227,7 @@ impl Coordinator {
     }
 
     /// Executes a plan for a request that was first tried at `since`.
-    fn go_by(
+    fn run_plan(
         &self,
         call: &mut Call<'_>,
         found: Found,
@@ -381,7 +381,7 @@ impl Coordinator {
         let since = Self::first_try(call);
         let class = call.session.link_class;
         let planned = self.router.plan(class, found, call.session.db(), args);
-        self.go_by(call, found, args, since, planned)
+        self.run_plan(call, found, args, since, planned)
     }
 }
 

@@ -10,7 +10,7 @@ mod relay;
 mod tests;
 mod walk;
 
-use crate::command::{self, Context, Found, Group, Lock, Outlook, REPEATED_BYTES_MAX};
+use crate::command::{self, Context, Found, Group, Lock, PredictedSession, REPEATED_BYTES_MAX};
 use crate::command::{flag, queued, stored_bytes};
 use crate::coordinator::Controls;
 use crate::resp::{Args, Error, Reply};
@@ -54,7 +54,7 @@ pub struct Held<'a> {
     keyspace: Keyspace<'a>,
     /// Whether other workers compete for these locks.
     is_shared: bool,
-    pass: LeaseGuard<'a>,
+    guard: LeaseGuard<'a>,
 }
 
 impl Node {
@@ -96,7 +96,7 @@ impl Node {
         db: u8,
         now: u64,
     ) -> bool {
-        if found.is_of_key && held.holds(route_key) {
+        if found.is_single_key && held.holds(route_key) {
             held.turn_to(db, now, args.at(1), route_key);
             return true;
         }
@@ -124,7 +124,7 @@ impl Node {
         now: u64,
     ) -> Result<(), Error> {
         held.release();
-        if !found.is_of_key {
+        if !found.is_single_key {
             *held = self.lock(found, *args, route_key, db, now)?;
             return Ok(());
         }
@@ -133,9 +133,9 @@ impl Node {
         locked.map_err(|Busy| self.server.scripts.running.busy())
     }
 
-    /// Makes room for a request, whose shards are locked. Whoever holds a shard cannot wait for others, so if some were
-    /// skipped that might have something to free, it unlocks its own, waits for them, and locks its own again. If that was
-    /// in vain, the worker does not repeat it in the same millisecond: a full node may have to refuse very many writes.
+    /// Makes room for a request whose shards are locked. A lock holder cannot wait for other shards, so if any were
+    /// skipped, this unlocks, evicts from them, and locks again. If that was in vain, the worker does not repeat it in the
+    /// same millisecond: a full node may have to refuse very many writes.
     ///
     /// # Errors
     ///
@@ -197,14 +197,14 @@ fn write_sizes(
     queue: &Queue,
     keyspace: &mut Keyspace<'_>,
 ) -> SmallVec<[(usize, usize); 16]> {
-    let mut outlook = Outlook { db: session.db(), proto: session.proto() };
+    let mut predicted = PredictedSession { db: session.db(), proto: session.proto() };
     let mut sizes = SmallVec::new();
     for (found, args) in queued(queue) {
         if let Some(follow) = found.row.run.follow {
-            follow(server, args, &mut outlook);
+            follow(server, args, &mut predicted);
         }
         if found.row.has(flag::DENYOOM) {
-            keyspace.db = outlook.db;
+            keyspace.db = predicted.db;
             let growth = found.row.run.growth.map_or(0, |growth| growth(server, keyspace, args));
             sizes.push((stored_bytes(&found.row.spec, args), growth));
         }
@@ -247,14 +247,14 @@ impl Service for Node {
 
     /// Returns the hash of the first key, or 0 if there is none.
     fn route_key(&self, found: Found, args: Args<'_>) -> u64 {
-        let key = if found.is_of_key { args.get(1) } else { found.row.keys.first(args) };
+        let key = if found.is_single_key { args.get(1) } else { found.row.keys.first(args) };
         key.map_or(0, |key| self.store.hash(key))
     }
 
     #[inline(always)]
     fn begin_batch(&self) -> Held<'_> {
         let keyspace = self.store.lock_none(0, 0);
-        Held { keyspace, is_shared: !self.is_alone(), pass: LeaseGuard::default() }
+        Held { keyspace, is_shared: !self.is_alone(), guard: LeaseGuard::default() }
     }
 
     fn hold<'a>(&'a self, held: &mut Held<'a>, batch: impl Iterator<Item = (Found, u64)> + Clone) {
@@ -264,7 +264,7 @@ impl Service for Node {
         let locks = !held.is_shared || is_single;
         let mut wanted = Wanted::default();
         for (found, route_key) in batch.clone().filter(|_| locks) {
-            if found.is_of_key {
+            if found.is_single_key {
                 wanted.add_key(route_key);
             } else if Self::is_script(found) {
                 wanted.add_script(route_key);
@@ -295,15 +295,15 @@ impl Service for Node {
     #[inline(never)]
     fn execute<'a>(
         &'a self,
-        Held { keyspace, is_shared, pass }: &mut Held<'a>,
+        Held { keyspace, is_shared, guard }: &mut Held<'a>,
         call: &mut Call<'_>,
         found: Found,
         args: Args<'_>,
         route_key: u64,
     ) -> Outcome {
         if let Some(member) = &self.member {
-            let passed = if found.is_of_key {
-                member.pass_slot(pass, call.session, self.store.slot(route_key, args.at(1)))
+            let admitted = if found.is_single_key {
+                member.admit_slot(guard, call.session, self.store.slot(route_key, args.at(1)))
             } else {
                 if found.row.group == Group::Pubsub
                     && let Some(relay) = &self.relay
@@ -311,9 +311,9 @@ impl Service for Node {
                 {
                     return outcome;
                 }
-                member.pass(pass, call.session, found, args)
+                member.admit(guard, call.session, found, args)
             };
-            if let Err(error) = passed {
+            if let Err(error) = admitted {
                 return call.turn_away(error);
             }
         }
@@ -349,12 +349,12 @@ impl Service for Node {
 
     fn execute_queue<'a>(
         &'a self,
-        Held { keyspace: held, pass, .. }: &mut Held<'a>,
+        Held { keyspace: held, guard, .. }: &mut Held<'a>,
         call: &mut Call<'_>,
         queue: Queue,
     ) -> Outcome {
         if let Some(member) = &self.member
-            && let Err(error) = member.pass_all(pass, call.session, queued(&queue))
+            && let Err(error) = member.admit_all(guard, call.session, queued(&queue))
         {
             return call.turn_away(error);
         }
@@ -466,7 +466,7 @@ impl Service for Node {
         if let Some(member) = &self.member
             && !call.session.is_internal()
         {
-            member.check(&mut held.pass, call.session, std::iter::once((found, args)))?;
+            member.check(&mut held.guard, call.session, std::iter::once((found, args)))?;
         }
         let (budget, may_write) = (&self.store.budget, found.row.has(flag::DENYOOM));
         // The queue of a coordinator takes memory only briefly, because EXEC arrives together with it.
@@ -477,7 +477,7 @@ impl Service for Node {
         let bytes = if may_write { args.payload_len() } else { 0 };
         let full = budget.policy() == Policy::NoEviction && budget.excess(bytes) > 0;
         if full {
-            // What the batch has locked could not be freed.
+            // Eviction cannot use shards that the batch has locked.
             held.keyspace.release();
             self.store.lock_none(0, call.now).free_room(bytes)?;
         }
@@ -485,6 +485,6 @@ impl Service for Node {
     }
 
     fn may_reply(&self, held: &Held<'_>) -> bool {
-        held.pass.may_reply()
+        held.guard.may_reply()
     }
 }

@@ -93,7 +93,7 @@ const ENTRY_BYTES_MAX: usize = 192;
 
 /// What to prefetch for a lookup, in this order. Each step needs the data of the previous one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Ahead {
+pub enum PrefetchStage {
     /// The bucket of the key.
     Bucket,
     /// The entry, or the overflow bucket if the entry is not in the first one.
@@ -227,7 +227,7 @@ impl Store {
     /// Prefetches what a lookup of the key with this hash will need, unless its shard is locked. Returns whether
     /// another step is useful.
     #[inline]
-    pub fn prefetch(&self, hash: u64, what: Ahead) -> bool {
+    pub fn prefetch(&self, hash: u64, what: PrefetchStage) -> bool {
         self.shards[shard_index(hash)].try_lock().is_some_and(|shard| shard.prefetch(hash, what))
     }
 

@@ -9,7 +9,7 @@ use crate::resp::{Args, Error, Output, Proto, Reply};
 use crate::script::{Details, Flags, Host};
 use crate::spec::{Spec, flag};
 use crate::stats::{Timestamp, WorkerStats};
-use crate::store::Ahead;
+use crate::store::PrefetchStage;
 use std::collections::HashSet;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -124,7 +124,7 @@ impl<'c, 'a, 's> Caller<'c, 'a, 's> {
         let first = first.and_then(|key| Some((key, cx.keyspace.hash(key)?)));
         if let Some((_, hash)) = first {
             // For a single request, only the bucket has been prefetched. The entry arrives while Lua starts.
-            cx.keyspace.prefetch(hash, Ahead::Entry);
+            cx.keyspace.prefetch(hash, PrefetchStage::Entry);
         }
         cx.server.scripts.running.begin(function.is_some());
         let worker = cx.session.client.assignment.worker();

@@ -7,7 +7,7 @@ use super::{Context, introspect};
 use crate::cluster::{Contact, SLOTS, slot_of};
 use crate::config::Id;
 use crate::resp::{Args, Error, Reply};
-use describe::Picture;
+use describe::Topology;
 use std::net::SocketAddr;
 
 const DISABLED: Error = Error::new("ERR This instance has cluster support disabled");
@@ -19,10 +19,10 @@ fn check_enabled(cx: &Context<'_, '_>) -> Result<(), Error> {
 }
 
 /// Returns the cluster as clients see it.
-fn picture(cx: &Context<'_, '_>) -> Result<Picture, Error> {
+fn topology(cx: &Context<'_, '_>) -> Result<Topology, Error> {
     check_enabled(cx)?;
     if let Some(local) = cx.server.member() {
-        return Ok(Picture::of(local));
+        return Ok(Topology::of(local));
     }
     let announced = cx.server.config.text(Id::ClusterAnnounce);
     let laddr = &cx.session.client.laddr;
@@ -32,7 +32,7 @@ fn picture(cx: &Context<'_, '_>) -> Result<Picture, Error> {
         Some(addr) if laddr.parse::<SocketAddr>().is_err() => addr.to_string(),
         _ => laddr.to_string(),
     };
-    Ok(Picture::alone(&cx.server.run_id, address))
+    Ok(Topology::alone(&cx.server.run_id, address))
 }
 
 /// ASKING, READONLY and READWRITE have no effect.
@@ -62,7 +62,7 @@ pub(super) fn info(
     _: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    reply.verbatim(&picture(cx)?.info());
+    reply.verbatim(&topology(cx)?.info());
     Ok(())
 }
 
@@ -71,7 +71,7 @@ pub(super) fn nodes(
     _: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    reply.verbatim(&picture(cx)?.nodes());
+    reply.verbatim(&topology(cx)?.nodes());
     Ok(())
 }
 
@@ -80,7 +80,7 @@ pub(super) fn slots(
     _: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    picture(cx)?.slots(reply);
+    topology(cx)?.slots(reply);
     Ok(())
 }
 
@@ -89,7 +89,7 @@ pub(super) fn shards(
     _: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    picture(cx)?.shards(reply);
+    topology(cx)?.shards(reply);
     Ok(())
 }
 
@@ -127,7 +127,7 @@ pub(super) fn myid(
     _: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    reply.bulk(picture(cx)?.myself().to_string().as_bytes());
+    reply.bulk(topology(cx)?.myself().to_string().as_bytes());
     Ok(())
 }
 
@@ -163,7 +163,7 @@ pub(super) fn replicas(
 
 /// Checks that the cluster has a node with this id.
 fn check_node(cx: &mut Context<'_, '_>, id: &[u8]) -> Result<(), Error> {
-    if picture(cx)?.has(id) { Ok(()) } else { Err(Error::from_parts(&[b"ERR Unknown node ", id])) }
+    if topology(cx)?.has(id) { Ok(()) } else { Err(Error::from_parts(&[b"ERR Unknown node ", id])) }
 }
 
 /// Parses a slot; `None` if it is out of range.

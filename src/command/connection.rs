@@ -2,7 +2,7 @@
 
 use super::clients::NO_PEERS;
 use super::options::{db, has_one_db, int};
-use super::{Context, Outlook};
+use super::{Context, PredictedSession};
 use crate::cluster::INTERNAL_USER;
 use crate::resp::{Args, Error, Proto, REDIS_VERSION, Reply};
 use crate::state::{DENIED, Server};
@@ -94,11 +94,11 @@ pub(super) fn select(
     Ok(())
 }
 
-/// Applies SELECT in a transaction to the outlook. Nodes that restrict clients to the first database use the outlook
+/// Applies SELECT in a transaction to the predicted session. Nodes that restrict clients to the first database use that
 /// only to estimate memory, so this is not checked here.
-pub(super) fn follow_select(_: &Server, args: Args<'_>, outlook: &mut Outlook) {
+pub(super) fn follow_select(_: &Server, args: Args<'_>, predicted: &mut PredictedSession) {
     if let Ok(db) = db(args.at(1)) {
-        outlook.db = db;
+        predicted.db = db;
     }
 }
 
@@ -188,14 +188,14 @@ fn parse_hello<'a>(args: Args<'a>) -> Result<Hello<'a>, Error> {
     Ok(Hello { proto, credentials, name })
 }
 
-/// Applies HELLO in a transaction to the outlook. The client has already logged in.
-pub(super) fn follow_hello(server: &Server, args: Args<'_>, outlook: &mut Outlook) {
+/// Applies HELLO in a transaction to the predicted session. The client has already logged in.
+pub(super) fn follow_hello(server: &Server, args: Args<'_>, predicted: &mut PredictedSession) {
     let Ok(Hello { proto: Some(proto), credentials, .. }) = parse_hello(args) else { return };
     let refused = credentials.is_some_and(|(user, password)| {
         user != b"default" || server.config.password_matches(password) == Some(false)
     });
     if !refused {
-        outlook.proto = proto;
+        predicted.proto = proto;
     }
 }
 

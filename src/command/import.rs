@@ -6,7 +6,7 @@ use super::row::{Context, Walk};
 use super::walk::at_once;
 use crate::cluster::{ClusterHandle, Epoch, Incomplete, Order, SLOTS, SlotSet, StringCopy};
 use crate::resp::{Args, Error, Reply};
-use crate::store::{Ahead, Busy, Expiry, Keyspace, Sweep, Wanted};
+use crate::store::{Busy, Expiry, Keyspace, PrefetchStage, Sweep, Wanted};
 use bytes::BytesMut;
 use std::ops::Range;
 use std::sync::Arc;
@@ -77,7 +77,7 @@ pub(super) fn keys(
         store.request(wanted, db, now).map_err(|Busy| cx.server.scripts.running.busy())?;
     keyspace.is_quiet = true;
     for (hash, _) in &copies {
-        keyspace.prefetch(*hash, Ahead::Bucket);
+        keyspace.prefetch(*hash, PrefetchStage::Bucket);
     }
     let mut refused = BytesMut::new();
     for (hash, copy) in copies {

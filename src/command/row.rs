@@ -76,16 +76,16 @@ pub enum Runs {
 
 /// The part of a session that decides how the next command is executed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Outlook {
+pub struct PredictedSession {
     /// The database.
     pub db: u8,
     /// The protocol version of the reply.
     pub proto: Proto,
 }
 
-/// Changes the outlook as the command would change the session, without executing it. Transactions are planned this way
+/// Changes the predicted session as the command would, without executing it. Transactions are planned this way
 /// before any of their commands runs.
-pub type Follow = fn(&Server, Args<'_>, &mut Outlook);
+pub type Follow = fn(&Server, Args<'_>, &mut PredictedSession);
 
 /// Builds the reply to a request from the values of its keys, in the order of the row's key ranges.
 pub type Combine = fn(&[Option<Value<'_>>], Args<'_>, &mut Reply<'_>) -> Result<(), Error>;

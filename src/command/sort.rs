@@ -65,7 +65,7 @@ impl<'a> Pattern<'a> {
         then(hash.and_then(|hash| hash.get(field, now)).map(|entry| entry.value.into()))
     }
 
-    /// Returns whether all matching keys lie in this slot, as ensured by a hash tag before the `*`.
+    /// Returns whether all matching keys are in this slot, as ensured by a hash tag before the `*`.
     fn is_within(&self, slot: u16) -> bool {
         let Pattern::Key { before, .. } = *self else { return true };
         let tag = memchr(b'{', before).map(|open| &before[open + 1..]);

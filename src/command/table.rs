@@ -94,7 +94,7 @@ const fn on(touches: &'static [Touch], command: Command) -> Command {
     Command { spec: Spec { touches, ..command.spec }, ..command }
 }
 
-/// Returns a command with two keys that can reply in some cases even if they lie in two slots.
+/// Returns a command with two keys that can reply in some cases even if they are in two slots.
 const fn apart(
     check: fn(Args<'_>) -> Result<(), Error>,
     absent: &'static [u8],
@@ -125,7 +125,7 @@ const AROUND_MEMBER: Keys = Keys::new(&[
 const NO_KEY: &[u8] = b"-ERR no such key\r\n";
 const ZERO: &[u8] = b":0\r\n";
 
-/// Returns a command whose keys lie in one slot.
+/// Returns a command whose keys are in one slot.
 const fn keyed(about: About, group: Group, keys: Keys, handler: Handler) -> Command {
     row(about, group, keys, Route::OneSlot, Lock::Keys, handler)
 }

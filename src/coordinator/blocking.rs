@@ -1,4 +1,4 @@
-//! Commands that block on keys, which may lie on several nodes.
+//! Commands that block on keys, which may be on several nodes.
 //!
 //! The keys are tried in order, one node at a time, so that an element is taken from only one of them. If all are
 //! empty, the nodes notify the coordinator when there may be an element (`coordinator/watch.rs`), and the keys are
@@ -139,7 +139,7 @@ impl Waiting {
 
     /// Returns the node of the key with this number.
     fn node(&self, key: usize) -> Result<usize, Stop> {
-        self.router.place(&self.router.routes(), slot_of(self.blocked.request.key(key)))
+        self.router.node_of(&self.router.routes(), slot_of(self.blocked.request.key(key)))
     }
 
     async fn reply(&mut self) -> Bytes {

@@ -33,7 +33,7 @@ pub(super) struct Caller {
 }
 
 impl Caller {
-    /// Reserves a slot for the reply to a request of `bytes` bytes. `short` says that the reply is known to be short.
+    /// Reserves a place for the reply to a request of `bytes` bytes. `short` says that the reply is known to be short.
     pub(super) fn reserve(call: &Call<'_>, command: u16, bytes: usize, short: bool) -> Self {
         Caller {
             replies: call.replies.clone(),
@@ -316,8 +316,8 @@ impl Gather {
 
 fn too_large(bytes_max: usize) -> Error {
     Error::from(format!(
-        "ERR the values of these keys lie on several nodes and take more than gather-max ({bytes_max} bytes). Keys \
-         with a common {{tag}} lie on one node"
+        "ERR the values of these keys are on several nodes and take more than gather-max ({bytes_max} bytes). Keys \
+         with a common {{tag}} are on one node"
     ))
 }
 

@@ -42,7 +42,7 @@ impl Coordinator {
         let local = call.server.local().cloned();
         let is_pending = call.pending.is_some();
         let Some(local) = local.filter(|local| is_pending || needs_authority(local, args)) else {
-            return self.go_by(call, found, args, call.started, Ok(Planned::Local));
+            return self.run_plan(call, found, args, call.started, Ok(Planned::Local));
         };
         let patience = Duration::from_millis(call.server.config.number(Id::BackendTimeoutMs));
         // If the authority has just changed, coordinators could pass the request on in circles.

@@ -65,7 +65,7 @@ pub(super) enum Join {
 
 impl Join {
     /// Returns whether a node that is down is reported in the reply instead of failing it.
-    pub(super) fn spares_the_dead(&self) -> bool {
+    pub(super) fn tolerates_down_nodes(&self) -> bool {
         matches!(
             self,
             Join::Config { .. }
@@ -113,7 +113,7 @@ pub(super) fn merged(join: &Join, proto: Proto, keys: &[Vec<u32>], replies: &[No
         return reply.take();
     }
     let is_any = matches!(join, Join::Merge { merge: Merge::AnyOk, .. });
-    if !join.spares_the_dead() && !is_any {
+    if !join.tolerates_down_nodes() && !is_any {
         let errors = replies.iter().filter_map(|reply| match reply {
             Ok(bytes) if bytes.first() == Some(&b'-') => Some(bytes.clone()),
             Ok(_) => None,

@@ -66,7 +66,7 @@ impl Coordinator {
         // `MONITOR CLUSTER`, but `CLIENT LIST CLUSTER`.
         let at = 1 + usize::from(found.full_name.contains('|'));
         let Some(local) = call.server.local().filter(|_| args.is(at, "CLUSTER")) else {
-            return self.go_by(call, found, args, call.started, Ok(Planned::Local));
+            return self.run_plan(call, found, args, call.started, Ok(Planned::Local));
         };
         let words: Vec<&[u8]> = args.from(0).take(at).chain(args.from(at + 1)).collect();
         let request = ArgsBuf::build(&words);

@@ -118,9 +118,9 @@ pub(super) fn one_slot(found: Found, args: Args<'_>) -> Result<u16, Error> {
     Ok(slot)
 }
 
-/// Plans a request whose keys must lie in one slot, but do not; `error` says so, or that the request is invalid.
+/// Plans a request whose keys must be in one slot, but are not; `error` says so, or that the request is invalid.
 pub(super) fn apart(
-    place: impl Fn(u16) -> Result<usize, Stop>,
+    node_of: impl Fn(u16) -> Result<usize, Stop>,
     db: u8,
     found: Found,
     args: Args<'_>,
@@ -131,14 +131,14 @@ pub(super) fn apart(
             check(args)?;
             let key = found.row.keys.first(args).unwrap_or_default();
             let exists = ArgsBuf::build(&[b"EXISTS", key]);
-            let part = Part::whole(place(slot_of(key))?, db, exists.args());
+            let part = Part::whole(node_of(slot_of(key))?, db, exists.args());
             Ok(Planned::Parts(vec![part], Join::Absent(absent)))
         }
         Some(Apart::Each(each, merge)) if error == Error::CROSS_SLOT => {
             let requests = each(args)?;
             let mut parts = Vec::with_capacity(requests.len());
             for (key, request) in &requests {
-                parts.push(Part::whole(place(slot_of(key))?, db, request.args()));
+                parts.push(Part::whole(node_of(slot_of(key))?, db, request.args()));
             }
             Ok(Planned::Parts(parts, Join::Merge { merge: *merge, keys: requests.len() }))
         }
@@ -156,10 +156,10 @@ fn check_groups(found: Found, args: Args<'_>) -> Result<(), Error> {
     Ok(())
 }
 
-/// Splits a request by key. `place` maps slots to nodes.
+/// Splits a request by key. `node_of` maps slots to nodes.
 pub(super) fn split(
     nodes: usize,
-    place: impl Fn(u16) -> Result<usize, Stop>,
+    node_of: impl Fn(u16) -> Result<usize, Stop>,
     db: u8,
     found: Found,
     args: Args<'_>,
@@ -170,7 +170,7 @@ pub(super) fn split(
     check_groups(found, args)?;
     let mut by_node: Vec<Vec<u32>> = vec![Vec::new(); nodes];
     for (ordinal, at) in keys.positions(args).enumerate() {
-        by_node[place(slot_of(args.at(at)))?].push(ordinal as u32);
+        by_node[node_of(slot_of(args.at(at)))?].push(ordinal as u32);
     }
     let mut owners = by_node.iter().enumerate().filter(|(_, keys)| !keys.is_empty());
     if let (Some((node, _)), None) = (owners.next(), owners.next()) {
@@ -179,14 +179,14 @@ pub(super) fn split(
     let total = by_node.iter().map(Vec::len).sum();
     let parts = by_node.into_iter().enumerate().filter(|(_, keys)| !keys.is_empty());
     let parts = parts.map(|(node, ordinals)| {
-        let mut places = Vec::with_capacity(1 + ordinals.len() * step);
-        places.push(0);
+        let mut indexes = Vec::with_capacity(1 + ordinals.len() * step);
+        indexes.push(0);
         for &ordinal in &ordinals {
             let at = first as usize + ordinal as usize * step;
-            places.extend(at..at + step);
+            indexes.extend(at..at + step);
         }
         let mut request = Output::default();
-        args.forward_some(&places, &mut request);
+        args.forward_some(&indexes, &mut request);
         Part { keys: ordinals, ..Part::new(node, db, request) }
     });
     Ok(Planned::Parts(parts.collect(), Join::Merge { merge, keys: total }))
@@ -366,7 +366,7 @@ mod tests {
         SlotTable::even(vec!["a:1".into(), "b:1".into(), "c:1".into()]).unwrap()
     }
 
-    fn place(slot: u16) -> Result<usize, Stop> {
+    fn node_of(slot: u16) -> Result<usize, Stop> {
         match table().owner(slot) {
             Owner::Node(place) => Ok(place),
             _ => Err(Stop::Wait),
@@ -383,7 +383,7 @@ mod tests {
         let args = request("MSET foo 1 bar 2 a 3");
         let found = lookup(args.args()).unwrap();
         let Ok(Planned::Parts(parts, Join::Merge { merge, keys })) =
-            split(3, place, 3, found, args.args(), Merge::AllOk)
+            split(3, node_of, 3, found, args.args(), Merge::AllOk)
         else {
             panic!("not split")
         };
@@ -393,13 +393,13 @@ mod tests {
         assert_eq!((parts[1].node, parts[1].keys.as_slice()), (2, &[0, 2][..]));
         let one = request("DEL {t}a {t}b");
         let found = lookup(one.args()).unwrap();
-        let planned = split(3, place, 0, found, one.args(), Merge::Sum);
+        let planned = split(3, node_of, 0, found, one.args(), Merge::Sum);
         assert!(matches!(planned, Ok(Planned::Parts(parts, Join::Whole)) if parts.len() == 1));
         let odd = request("MSET a 1 b");
-        let error = split(3, place, 0, lookup(odd.args()).unwrap(), odd.args(), Merge::AllOk);
+        let error = split(3, node_of, 0, lookup(odd.args()).unwrap(), odd.args(), Merge::AllOk);
         assert_eq!(error.err(), Some(Stop::Fail(Error::arity("mset"))));
         // If the slot of a key is moving, the whole request waits.
-        let moving = |slot| if slot == 5061 { Err(Stop::Wait) } else { place(slot) };
+        let moving = |slot| if slot == 5061 { Err(Stop::Wait) } else { node_of(slot) };
         let found = lookup(args.args()).unwrap();
         let waits = split(3, moving, 3, found, args.args(), Merge::AllOk);
         assert_eq!(waits.err(), Some(Stop::Wait));
@@ -418,7 +418,7 @@ mod tests {
     fn each_stream_is_read_by_itself() {
         let plan = |line: &str| {
             let args = request(line);
-            apart(place, 3, lookup(args.args()).unwrap(), args.args(), Error::CROSS_SLOT)
+            apart(node_of, 3, lookup(args.args()).unwrap(), args.args(), Error::CROSS_SLOT)
         };
         let planned = plan("XREADGROUP GROUP g c COUNT 2 BLOCK 0 NOACK STREAMS foo bar > 7");
         let Ok(Planned::Parts(parts, Join::Merge { merge, keys })) = planned else {

@@ -200,7 +200,7 @@ impl Router {
     /// Returns the watch that notifies clients about keys in this slot, if the slot has an owner.
     pub(super) fn watch(&self, slot: u16) -> Option<Rc<Watch>> {
         let routes = self.routes();
-        self.place(&routes, slot).ok().map(|node| routes.watch(node))
+        self.node_of(&routes, slot).ok().map(|node| routes.watch(node))
     }
 
     /// Returns the current table and its links.
@@ -209,7 +209,7 @@ impl Router {
     }
 
     /// Returns the node that gets requests for a slot.
-    pub(super) fn place(&self, routes: &Routes, slot: u16) -> Result<usize, Stop> {
+    pub(super) fn node_of(&self, routes: &Routes, slot: u16) -> Result<usize, Stop> {
         if self.waiting.holds(slot) {
             return Err(Stop::Wait);
         }
@@ -230,7 +230,7 @@ impl Router {
     ) -> Result<Planned, Stop> {
         let routes = self.routes();
         let table = routes.table();
-        let place = |slot| self.place(&routes, slot);
+        let node_of = |slot| self.node_of(&routes, slot);
         let any = found.row.route == Route::AllNodes(Merge::AnyOk);
         let all = !any && matches!(found.row.route, Route::AllNodes(_) | Route::Cursor);
         let needs_all = match found.row.route {
@@ -257,19 +257,23 @@ impl Router {
                 return Ok(Planned::Local);
             }
             Route::Channel => {
-                let node = place(slot_of(args.at(1)))?;
+                let node = node_of(slot_of(args.at(1)))?;
                 Planned::Parts(vec![Part::whole(node, db, args)], Join::Whole)
             }
             Route::OneSlot => match plan::one_slot(found, args) {
-                Ok(slot) => Planned::Parts(vec![Part::whole(place(slot)?, db, args)], Join::Whole),
-                Err(error) => plan::apart(place, db, found, args, error)?,
+                Ok(slot) => {
+                    Planned::Parts(vec![Part::whole(node_of(slot)?, db, args)], Join::Whole)
+                }
+                Err(error) => plan::apart(node_of, db, found, args, error)?,
             },
-            Route::Split(merge) => plan::split(table.nodes().len(), place, db, found, args, merge)?,
+            Route::Split(merge) => {
+                plan::split(table.nodes().len(), node_of, db, found, args, merge)?
+            }
             Route::Combine => {
                 let bytes_max = self.server.config.number(Id::GatherMax);
                 // Links of a single client may not know it.
                 let is_larder = |node: usize| routes.control(node).is_larder();
-                plan::combine(place, is_larder, bytes_max, db, found, args)?
+                plan::combine(node_of, is_larder, bytes_max, db, found, args)?
             }
             // This server refuses it if it does not act as a cluster.
             Route::AllNodes(_)
@@ -289,7 +293,7 @@ impl Router {
                 Planned::Parts(parts, Join::Merge { merge: Merge::AnyOk, keys: 0 })
             }
             Route::AllNodes(merge) => plan::all_nodes(table, db, args, merge)?,
-            Route::Cursor => plan::cursor(table, place, db, args)?,
+            Route::Cursor => plan::cursor(table, node_of, db, args)?,
             Route::LocalAndNodes(merge) => {
                 // Otherwise, the change would be applied only partly.
                 if needs_all && !routes.are_all_up(class) {
@@ -307,7 +311,7 @@ impl Router {
         };
         // Checked before anything is sent, so that a command that cannot succeed changes nothing.
         let served = match &planned {
-            Planned::Parts(parts, join) if !join.spares_the_dead() => {
+            Planned::Parts(parts, join) if !join.tolerates_down_nodes() => {
                 parts.iter().all(|part| routes.serves(part.node, class))
             }
             _ => true,

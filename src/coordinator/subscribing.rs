@@ -28,7 +28,7 @@ impl Coordinator {
                 return call.turn_away(Error::CLUSTER_DOWN);
             }
             for name in args.from(1).filter(|_| !is_pattern) {
-                match self.router.place(&routes, slot_of(name)) {
+                match self.router.node_of(&routes, slot_of(name)) {
                     Ok(node) if routes.is_up(node) => {}
                     Err(Stop::Fail(error)) => return call.turn_away(error),
                     Err(Stop::Wait) => return self.try_later(call, since),

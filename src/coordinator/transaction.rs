@@ -2,16 +2,18 @@
 //! replies are restored to the order of the queue. Atomic on each node, not across them.
 //!
 //! An EXEC that fails must not change anything, including the session and this server. So the whole queue is planned
-//! first, without executing anything: [`Outlook`] tracks the effects of SELECT and HELLO in the queue. Then the nodes
-//! execute their groups. When they have succeeded, this server executes its own part; until then, the connection
-//! executes nothing else (`coordinator/exec.rs`).
+//! first, without executing anything: [`PredictedSession`] tracks the effects of SELECT and HELLO in the queue. Then
+//! the nodes execute their groups. When they have succeeded, this server executes its own part; until then, the
+//! connection executes nothing else (`coordinator/exec.rs`).
 
 use super::failure::Failure;
 use super::merge::{Join, merged};
 use super::plan::{Part, Planned, Stop, one_slot};
 use super::reply::{MAY_HAVE_RUN, NodeReply, elements, encode_error, header};
 use crate::cluster::SlotTable;
-use crate::command::{Found, Outlook, Route, flag, queued, script_keys, script_named, with_text};
+use crate::command::{
+    Found, PredictedSession, Route, flag, queued, script_keys, script_named, with_text,
+};
 use crate::resp::{Args, ArgsBuf, Error, Output, Proto};
 use crate::script::Digest;
 use crate::server::{Queue, Server, Session};
@@ -48,8 +50,8 @@ struct Source {
 /// The commands for one node.
 struct Group {
     node: usize,
-    first: Outlook,
-    last: Outlook,
+    first: PredictedSession,
+    last: PredictedSession,
     highest_db: u8,
     requests: Output,
     count: usize,
@@ -134,17 +136,17 @@ pub(super) fn plan(
     plan: impl Fn(Found, u8, Args<'_>) -> Result<Planned, Stop>,
 ) -> Result<(Transaction, Vec<Part>), Stop> {
     let apart = || Stop::Fail(Error::CROSS_SLOT.aborting_exec());
-    let first = Outlook { db: session.db(), proto: session.proto() };
-    let mut outlook = first;
+    let first = PredictedSession { db: session.db(), proto: session.proto() };
+    let mut predicted = first;
     let mut groups: Vec<Group> = Vec::new();
     let mut steps = Vec::with_capacity(queue.commands.len());
     // This server forgets its scripts only when the nodes have replied. Until then, it must not send them again.
     let mut is_flushed = false;
     for ((found, _), (_, args)) in queued(queue).zip(&queue.commands) {
         let args = args.lent();
-        let (db, proto) = (outlook.db, outlook.proto);
+        let (db, proto) = (predicted.db, predicted.proto);
         if let Some(follow) = found.row.run.follow {
-            follow(server, args, &mut outlook);
+            follow(server, args, &mut predicted);
         }
         is_flushed |= found.row.has(flag::FORGETS_SCRIPTS);
         // The values would not be read atomically from several nodes, and which slots share a node can change.
@@ -164,7 +166,7 @@ pub(super) fn plan(
                     let known = groups.iter().position(|group| group.node == part.node);
                     let place = known.unwrap_or(groups.len());
                     if known.is_none() {
-                        let first = Outlook { db: part.db, proto: first.proto };
+                        let first = PredictedSession { db: part.db, proto: first.proto };
                         groups.push(Group {
                             node: part.node,
                             first,

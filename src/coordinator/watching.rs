@@ -59,7 +59,7 @@ impl Coordinator {
         let mut by_node: Vec<(usize, Vec<&[u8]>)> = Vec::new();
         let routes = self.router.routes();
         for key in args.from(1) {
-            let node = match self.router.place(&routes, slot_of(key)) {
+            let node = match self.router.node_of(&routes, slot_of(key)) {
                 Ok(node) => node,
                 Err(Stop::Wait) => return self.try_later(call, since),
                 Err(Stop::Fail(error)) => return call.turn_away(error),

@@ -416,7 +416,7 @@ impl Waiting {
         }
         let mut guard = LeaseGuard::default();
         if let Some(member) = &self.member
-            && let Err(error) = member.pass(&mut guard, &session, found, args)
+            && let Err(error) = member.admit(&mut guard, &session, found, args)
         {
             ticket.serve(|| Some(error_reply(&error, *proto)));
             self.leave_queues();

@@ -54,48 +54,48 @@ impl Member {
     /// # Errors
     ///
     /// The request must not be executed here, or not now. The error says why, and where it can be executed.
-    pub(super) fn pass<'a>(
+    pub(super) fn admit<'a>(
         &'a self,
-        pass: &mut LeaseGuard<'a>,
+        guard: &mut LeaseGuard<'a>,
         session: &Session,
         found: Found,
         args: Args<'_>,
     ) -> Result<(), Error> {
         if found.row.keys.is_none() {
             self.check_keyless(session, found)?;
-            if self.check_channels(pass, session, found, args)? {
-                pass.used = true;
+            if self.check_channels(guard, session, found, args)? {
+                guard.used = true;
                 return Ok(());
             }
             if session.is_import {
                 // Copies are stored under the fence. When slots are closed to copies, a fence is published, which waits
                 // until no copy is in flight.
                 if let Some(fences) = &self.local.fences {
-                    pass.entered.get_or_insert_with(|| fences.enter(self.worker));
+                    guard.entered.get_or_insert_with(|| fences.enter(self.worker));
                 }
             } else if !found.row.has(flag::FAST) {
-                pass.leave();
+                guard.leave();
             }
             return Ok(());
         }
-        self.pass_all(pass, session, std::iter::once((found, args)))
+        self.admit_all(guard, session, std::iter::once((found, args)))
     }
 
     /// Checks a request for a single key, given its slot.
     ///
     /// # Errors
     ///
-    /// As [`Member::pass`].
+    /// As [`Member::admit`].
     #[inline]
-    pub(super) fn pass_slot<'a>(
+    pub(super) fn admit_slot<'a>(
         &'a self,
-        pass: &mut LeaseGuard<'a>,
+        guard: &mut LeaseGuard<'a>,
         session: &Session,
         slot: u16,
     ) -> Result<(), Error> {
         let Some(fences) = &self.local.fences else { return Ok(()) };
-        let checked = self.check_slot(fences, pass, session, slot);
-        pass.used |= checked.is_ok() && !session.is_import;
+        let checked = self.check_slot(fences, guard, session, slot);
+        guard.used |= checked.is_ok() && !session.is_import;
         checked.map_err(|why| self.refusal(session, slot, why))
     }
 
@@ -103,14 +103,14 @@ impl Member {
     ///
     /// # Errors
     ///
-    /// As [`Member::pass`].
-    pub(super) fn pass_all<'a, 'r>(
+    /// As [`Member::admit`].
+    pub(super) fn admit_all<'a, 'r>(
         &'a self,
-        pass: &mut LeaseGuard<'a>,
+        guard: &mut LeaseGuard<'a>,
         session: &Session,
         requests: impl Iterator<Item = (Found, Args<'r>)>,
     ) -> Result<(), Error> {
-        pass.used |= self.check(pass, session, requests)? && !session.is_import;
+        guard.used |= self.check(guard, session, requests)? && !session.is_import;
         Ok(())
     }
 
@@ -118,10 +118,10 @@ impl Member {
     ///
     /// # Errors
     ///
-    /// As [`Member::pass`].
+    /// As [`Member::admit`].
     pub(super) fn check<'a, 'r>(
         &'a self,
-        pass: &mut LeaseGuard<'a>,
+        guard: &mut LeaseGuard<'a>,
         session: &Session,
         requests: impl Iterator<Item = (Found, Args<'r>)>,
     ) -> Result<bool, Error> {
@@ -133,7 +133,7 @@ impl Member {
             runs_script |= found.row.group == Group::Scripting && !found.row.keys.is_none();
             if found.row.keys.is_none() {
                 self.check_keyless(session, found)?;
-                uses_channels |= self.check_channels(pass, session, found, args)?;
+                uses_channels |= self.check_channels(guard, session, found, args)?;
             }
             for at in found.row.keys.positions(args) {
                 let slot = slot_of(args.at(at));
@@ -145,7 +145,7 @@ impl Member {
                 }
                 first = Some(slot);
                 if refused.is_none() {
-                    let checked = self.check_slot(fences, pass, session, slot);
+                    let checked = self.check_slot(fences, guard, session, slot);
                     refused = checked.err().map(|why| (slot, why));
                 }
             }
@@ -154,7 +154,7 @@ impl Member {
             Some((slot, why)) => Err(self.refusal(session, slot, why)),
             None if runs_script => {
                 // The script may use keys that it has not declared.
-                let entered = pass.entered.get_or_insert_with(|| fences.enter(self.worker));
+                let entered = guard.entered.get_or_insert_with(|| fences.enter(self.worker));
                 if first.is_none() && !entered.holds() {
                     return Err(self.refusal(session, 0, Refusal::NoLease));
                 }
@@ -199,7 +199,7 @@ impl Member {
     /// use any node for channels that are no shard channels (`node/relay.rs`).
     fn check_channels<'a>(
         &'a self,
-        pass: &mut LeaseGuard<'a>,
+        guard: &mut LeaseGuard<'a>,
         session: &Session,
         found: Found,
         args: Args<'_>,
@@ -218,7 +218,7 @@ impl Member {
         // The second argument of PUBLISH is the message.
         for channel in args.from(1).take(if publishes { 1 } else { usize::MAX }) {
             let slot = slot_of(channel);
-            match self.check_slot(fences, pass, session, slot) {
+            match self.check_slot(fences, guard, session, slot) {
                 Ok(()) => is_any_here = true,
                 Err(why) => refused = refused.or(Some((slot, why))),
             }
@@ -233,11 +233,11 @@ impl Member {
     fn check_slot<'a>(
         &'a self,
         fences: &'a Fences,
-        pass: &mut LeaseGuard<'a>,
+        guard: &mut LeaseGuard<'a>,
         session: &Session,
         slot: u16,
     ) -> Result<(), Refusal> {
-        let checked = pass.entered.get_or_insert_with(|| fences.enter(self.worker)).check(slot);
+        let checked = guard.entered.get_or_insert_with(|| fences.enter(self.worker)).check(slot);
         match checked {
             // Copies need no lease, since nobody can read them yet. After a restart of the authority, their current
             // owner may get a lease earlier than this node, and sends the last changes at once.

@@ -2,7 +2,7 @@
 
 use crate::command::{Found, Group};
 use crate::resp::Args;
-use crate::store::{Ahead, Busy, Keyspace, Store, Wanted};
+use crate::store::{Busy, Keyspace, PrefetchStage, Store, Wanted};
 use smallvec::SmallVec;
 
 /// Maximum number of keys that [`keys`] takes.
@@ -14,10 +14,10 @@ const KEYS_MAX: usize = u64::BITS as usize;
 pub(super) fn keys(
     keys: impl Iterator<Item = u64> + Clone,
     is_single: bool,
-    prefetch: impl Fn(u64, Ahead) -> bool,
+    prefetch: impl Fn(u64, PrefetchStage) -> bool,
 ) {
     for key in keys.clone() {
-        prefetch(key, Ahead::Bucket);
+        prefetch(key, PrefetchStage::Bucket);
     }
     if is_single {
         return;
@@ -25,10 +25,10 @@ pub(super) fn keys(
     // A bit for each key that may be in an overflow bucket.
     let mut over = 0u64;
     for (number, key) in keys.clone().enumerate() {
-        over |= u64::from(prefetch(key, Ahead::Entry)) << number;
+        over |= u64::from(prefetch(key, PrefetchStage::Entry)) << number;
     }
     for (_, key) in keys.enumerate().filter(|(number, _)| over >> number & 1 == 1) {
-        prefetch(key, Ahead::Overflow);
+        prefetch(key, PrefetchStage::Overflow);
     }
 }
 
@@ -64,7 +64,7 @@ pub(super) fn elements<'r>(
     requests: impl Iterator<Item = Args<'r>>,
 ) {
     let group = found.row.group;
-    if found.is_of_key && matches!(group, Group::Hash | Group::Set | Group::SortedSet) {
+    if found.is_single_key && matches!(group, Group::Hash | Group::Set | Group::SortedSet) {
         // Values follow their fields, and members their scores. A wrong guess only costs time.
         let is_last = group != Group::Hash;
         let element = |args: Args<'r>| args.get(if is_last { (args.len() - 1).max(2) } else { 2 });

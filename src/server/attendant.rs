@@ -322,12 +322,12 @@ pub(super) fn tell(server: &Server, client: &Arc<Client>, is_busy: bool) -> io::
     let Some(_socket) = client.standing.try_lock_socket() else { return Ok(()) };
     if client.is_killed() {
         // It may have been evicted for this memory, which its blocked worker cannot free.
-        drop(client.standing.take_begun());
+        drop(client.standing.take_partial());
     }
     let Some(neighbour) = Neighbour::new(client.descriptor()).filter(|_| client.is_idle()) else {
         return Ok(());
     };
-    let begun = client.standing.take_begun();
+    let begun = client.standing.take_partial();
     let (was_left, mut input) = (begun.is_some(), begun.unwrap_or_default());
     let (held, is_known) = (input.len(), client.standing.is_logged_in());
     input.resize(held + room(held, is_known), 0);
@@ -342,7 +342,7 @@ pub(super) fn tell(server: &Server, client: &Arc<Client>, is_busy: bool) -> io::
     input.drain(..answered.min(input.len()));
     if was_left || !input.is_empty() {
         hold(server, client, &mut input, held);
-        client.standing.leave_begun(input);
+        client.standing.stash_partial(input);
         client.wake();
     }
     received?;

@@ -41,9 +41,9 @@ const READS_PER_TURN: usize = 4;
 const BYTES_PER_TURN: usize = READ_BYTES;
 /// How long an idle connection waits during a shutdown for data that had already arrived: within this time the runtime
 /// polls the socket. The drain then wakes the connection.
-const LAST_LOOK: Duration = Duration::from_millis(1);
+const FINAL_POLL: Duration = Duration::from_millis(1);
 
-/// A connection. Its task just fits into an allocation of 640 bytes, which `benchmarks/conversations.py --blocked` shows.
+/// A connection. Its task just fits into 640 bytes (see `benchmarks/conversations.py --blocked`).
 pub(super) struct Connection<S> {
     worker: Rc<Worker<S>>,
     /// The worker's counters. The server's own requests have separate ones, which are discarded.
@@ -87,7 +87,7 @@ pub(super) struct Connection<S> {
     pending: Option<Box<dyn Any>>,
     /// The worker that it moves to.
     moves_to: Option<u16>,
-    /// When it was last spared after the `timeout`, because its client waited for a reply, in Unix milliseconds.
+    /// When the idle `timeout` was last skipped because a reply was pending, in Unix milliseconds.
     spared_ms: u64,
     /// When it last executed requests.
     executed_at: Timestamp,
@@ -148,7 +148,7 @@ impl<S: Service> Connection<S> {
     pub(super) fn turn(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let mut taken = 0;
         for _ in 0..READS_PER_TURN {
-            if self.session.client.assignment.is_called() && self.answer_call() {
+            if self.session.client.assignment.is_signalled() && self.handle_signal() {
                 return Poll::Ready(Ok(()));
             }
             if self.paused.is_some() {
@@ -171,8 +171,8 @@ impl<S: Service> Connection<S> {
                 let answered = self.replies.borrow().waiting() == 0;
                 let has_more = self.input.ahead() > 0 || self.wait;
                 let ends = self.session.closing || (self.input_ended && !has_more);
-                let looks_on = self.session.is_monitoring();
-                self.quiet = flushed && answered && self.input.is_used_up() && !ends && !looks_on;
+                let is_monitor = self.session.is_monitoring();
+                self.quiet = flushed && answered && self.input.is_used_up() && !ends && !is_monitor;
                 if !self.quiet {
                     if taken > 0 && !executed {
                         // A client that sends a long request is not idle.
@@ -185,14 +185,14 @@ impl<S: Service> Connection<S> {
                     }
                     let is_blocked = self.is_blocked();
                     // Neither a slow monitor nor a client that waits because of CLIENT PAUSE may delay the shutdown.
-                    let may_go = looks_on || (is_blocked && answered && flushed);
+                    let may_go = is_monitor || (is_blocked && answered && flushed);
                     let left = may_go && self.worker.server.is_stopping();
                     let is_over = left || (answered && flushed && ends);
                     if is_over && (left || !self.lingers(cx)) {
                         return Poll::Ready(Ok(()));
                     }
                     let is_due = flushed && !answered && !is_blocked;
-                    if is_due && self.session.client.assignment.is_called() {
+                    if is_due && self.session.client.assignment.is_signalled() {
                         // It moves once the nodes have replied or timed out.
                         return Poll::Pending;
                     }
@@ -215,7 +215,7 @@ impl<S: Service> Connection<S> {
                         if self.stopping == Timestamp::START {
                             self.stopping = Timestamp::now();
                         }
-                        if self.stopping.elapsed() >= LAST_LOOK {
+                        if self.stopping.elapsed() >= FINAL_POLL {
                             return Poll::Ready(Ok(()));
                         }
                     }

@@ -32,7 +32,7 @@ pub enum Outcome {
     },
     /// It was answered without being executed: refused with an error, or queued.
     Refused,
-    /// Its reply will arrive later; a slot is reserved for it.
+    /// Its reply will arrive later; a place is reserved for it.
     Pending,
     /// The same, and later requests must wait for it.
     UnderWay,

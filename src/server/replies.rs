@@ -1,4 +1,4 @@
-//! The replies of one connection, in the order of its requests: those ready to be written, followed by slots for
+//! The replies of one connection, in the order of its requests: those ready to be written, followed by places for
 //! replies that nodes still owe.
 
 use super::coalesce::Coalescer;
@@ -31,17 +31,17 @@ const PARTS_STEP: usize = 64 * 1024;
 pub struct Replies {
     /// Replies that can be written now.
     pub ready: Output,
-    /// The slots from the first missing reply on.
+    /// The places from the first missing reply on.
     places: VecDeque<Place>,
-    /// The number of the first slot.
+    /// The number of the first place.
     first: u64,
     /// Number of missing replies.
     waiting: u32,
     /// Number of missing replies of unknown size.
     unsized_: u16,
-    /// Counted bytes in filled slots.
+    /// Counted bytes in filled places.
     early: usize,
-    /// Part of these in the last slot, to which local replies may still be appended.
+    /// Part of these in the last place, to which local replies may still be appended.
     counted: usize,
     /// Bytes of the requests whose replies are missing, as they may not be sent to their node yet.
     requests: usize,
@@ -58,7 +58,7 @@ pub struct Replies {
     void: Option<Box<Output>>,
     /// Wakes the connection's task, which runs on the same worker.
     waker: Option<Waker>,
-    /// For each incomplete batch, the number of the slot after its last one.
+    /// For each incomplete batch, the number of the place after its last one.
     batches: VecDeque<u64>,
     /// The batch that the ready replies wait for; 0 for none.
     awaited: Rc<Cell<u64>>,
@@ -140,7 +140,7 @@ impl Replies {
 
     /// A node has sent a large reply that is dropped: the next ones are expected to be large as well.
     pub fn expect_large(&mut self) {
-        // It falls when the slot is filled with an error.
+        // It falls when the place is filled with an error.
         self.recent = self.recent.max(narrow(2 * REPLY_BYTES_MAX));
     }
 
@@ -216,8 +216,8 @@ impl Replies {
         }
     }
 
-    /// Reserves a slot for the reply to a request of this size; `short` says that the reply is known to be short.
-    /// Returns the slot's number.
+    /// Reserves a place for the reply to a request of this size; `short` says that the reply is known to be short.
+    /// Returns the place's number.
     pub fn reserve(&mut self, request_bytes: usize, short: bool) -> u64 {
         let request_bytes = narrow(request_bytes);
         self.count_last();
@@ -244,15 +244,15 @@ impl Replies {
     /// Stores the reply to one of `count` parts of a request until all have arrived. Drops it if the connection is
     /// closed.
     pub fn keep_part(&mut self, place: u64, index: usize, count: usize, reply: PartReply) {
-        let Some(slot) = self.slot(place) else { return };
-        if let Place::Waiting { muted, short, request_bytes } = *slot {
+        let Some(reserved) = self.place_mut(place) else { return };
+        if let Place::Waiting { muted, short, request_bytes } = *reserved {
             let memory = count * size_of::<PartReply>();
             let replies = vec![Ok(Bytes::new()); count];
             let partial = Partial { muted, short, request_bytes, replies, memory };
-            *slot = Place::Partial(Box::new(partial));
+            *reserved = Place::Partial(Box::new(partial));
             self.parts += memory;
         }
-        let Some(Place::Partial(partial)) = self.slot(place) else { return };
+        let Some(Place::Partial(partial)) = self.place_mut(place) else { return };
         let Some(kept) = partial.replies.get_mut(index) else { return };
         let memory = reply.as_ref().map_or(0, Bytes::len);
         *kept = reply;
@@ -264,23 +264,23 @@ impl Replies {
         }
     }
 
-    /// Takes the replies to the parts of a request, whose slot must be filled next. `None` if the connection is closed.
+    /// Takes the replies to the parts of a request, whose place must be filled next. `None` if the connection is closed.
     pub fn take_parts(&mut self, place: u64) -> Option<Vec<PartReply>> {
-        let slot = self.slot(place)?;
-        let Place::Partial(partial) = slot else { return None };
+        let reserved = self.place_mut(place)?;
+        let Place::Partial(partial) = reserved else { return None };
         let Partial { muted, short, request_bytes, memory, .. } = **partial;
         let replies = std::mem::take(&mut partial.replies);
-        *slot = Place::Waiting { muted, short, request_bytes };
+        *reserved = Place::Waiting { muted, short, request_bytes };
         self.parts -= memory;
         self.parts_noted = self.parts_noted.min(narrow(self.parts));
         Some(replies)
     }
 
-    fn slot(&mut self, place: u64) -> Option<&mut Place> {
+    fn place_mut(&mut self, place: u64) -> Option<&mut Place> {
         self.places.get_mut(place.checked_sub(self.first)? as usize)
     }
 
-    /// Fills a reserved slot. Wakes the connection when there is something to write.
+    /// Fills a reserved place. Wakes the connection when there is something to write.
     pub fn fill(&mut self, place: u64, reply: &[u8]) {
         self.fill_with(place, reply.len(), |output| output.extend(reply));
     }
@@ -290,7 +290,7 @@ impl Replies {
         self.fill_with(place, reply.len(), |output| output.extend_shared(reply));
     }
 
-    /// Fills a slot with the content of an output, without copying it.
+    /// Fills a place with the content of an output, without copying it.
     pub fn fill_from(&mut self, place: u64, reply: &mut Output) {
         self.fill_with(place, reply.len(), |output| output.append(reply));
     }
@@ -298,7 +298,7 @@ impl Replies {
     #[inline]
     fn fill_with(&mut self, place: u64, len: usize, write: impl FnOnce(&mut Output)) {
         let Some(index) = place.checked_sub(self.first).map(|index| index as usize) else { return };
-        let Some(slot @ &mut Place::Waiting { muted, short, request_bytes }) =
+        let Some(reserved @ &mut Place::Waiting { muted, short, request_bytes }) =
             self.places.get_mut(index)
         else {
             return;
@@ -317,7 +317,7 @@ impl Replies {
             }
             let len = output.len();
             self.early += len;
-            *slot = Place::Filled(output);
+            *reserved = Place::Filled(output);
             if index + 1 == self.places.len() {
                 self.counted = len;
             }
@@ -344,7 +344,7 @@ impl Replies {
         }
     }
 
-    /// Moves filled slots at the front to the ready replies.
+    /// Moves filled places at the front to the ready replies.
     #[inline(always)]
     fn advance(&mut self) {
         self.first += 1;
@@ -367,7 +367,7 @@ impl Replies {
         }
     }
 
-    /// Returns the number of bytes appended to the last slot since it was counted.
+    /// Returns the number of bytes appended to the last place since it was counted.
     fn uncounted(&self) -> usize {
         match self.places.back() {
             Some(Place::Filled(output)) => output.len() - self.counted,

@@ -11,31 +11,31 @@ pub(crate) struct Assignment {
     worker: AtomicU16,
     next: AtomicU16,
     /// Whether the connection must check for an order to move, or whether it was killed.
-    is_called: AtomicBool,
+    is_signalled: AtomicBool,
 }
 
 impl Default for Assignment {
     fn default() -> Self {
         let none = || AtomicU16::new(NONE);
-        Assignment { worker: none(), next: none(), is_called: AtomicBool::new(false) }
+        Assignment { worker: none(), next: none(), is_signalled: AtomicBool::new(false) }
     }
 }
 
 impl Assignment {
     /// Makes the connection check at its next turn.
-    pub(crate) fn call(&self) {
-        self.is_called.store(true, Relaxed);
+    pub(crate) fn signal(&self) {
+        self.is_signalled.store(true, Relaxed);
     }
 
-    /// Resets the call. Returns whether there was one.
-    pub(crate) fn take_call(&self) -> bool {
-        self.is_called.swap(false, Relaxed)
+    /// Resets the signal. Returns whether there was one.
+    pub(crate) fn take_signal(&self) -> bool {
+        self.is_signalled.swap(false, Relaxed)
     }
 
     /// Returns whether the connection must check.
     #[inline]
-    pub(crate) fn is_called(&self) -> bool {
-        self.is_called.load(Relaxed)
+    pub(crate) fn is_signalled(&self) -> bool {
+        self.is_signalled.load(Relaxed)
     }
 
     /// Returns the current worker, if there is one yet.
@@ -57,15 +57,15 @@ impl Assignment {
     /// Orders the connection to move to another worker as soon as possible.
     pub(crate) fn order(&self, worker: usize) {
         self.next.store(u16::try_from(worker).unwrap_or(NONE), Relaxed);
-        self.call();
+        self.signal();
     }
 
     /// Restores an order that could not be followed yet, unless there is a newer one.
     pub(crate) fn put_off(&self, worker: usize) {
         let worker = u16::try_from(worker).unwrap_or(NONE);
-        // If this fails, the newer order has called as well.
+        // If this fails, the newer order has signalled as well.
         self.next.compare_exchange(NONE, worker, Relaxed, Relaxed).ok();
-        self.call();
+        self.signal();
     }
 
     /// Takes the order to move, if there is one.

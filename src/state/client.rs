@@ -178,7 +178,7 @@ impl Client {
     /// Closes the connection.
     pub fn kill(&self) {
         self.killed.store(true, Relaxed);
-        self.assignment.call();
+        self.assignment.signal();
         self.wake();
     }
 
@@ -193,7 +193,7 @@ impl Client {
     /// Closes the connection unless its client waits for a reply.
     pub(crate) fn close_if_idle(&self) {
         self.overdue.store(true, Relaxed);
-        self.assignment.call();
+        self.assignment.signal();
         self.wake();
     }
 

@@ -1,4 +1,4 @@
-//! What a server has to tell the nodes about its clients' subscriptions, and messages that they have to publish.
+//! Subscription changes and messages that are waiting to be sent to nodes.
 
 use super::Client;
 use super::topic::Subscription;
@@ -29,7 +29,7 @@ pub(crate) const HANDED_BACK: &[u8] = b">3\r\n$7\r\npublish\r\n";
 /// # Errors
 /// The message is too large, or the coordinator has not read enough of the earlier ones.
 pub(crate) fn hand_back(link: &Client, channel: &[u8], message: &[u8]) -> Result<(), Error> {
-    // With twice as much, the link would be closed.
+    // At twice this size, the link would be closed.
     let (bytes, most) = (channel.len() + message.len(), MESSAGES_MAX / 2);
     if link.unsent_pushed() as usize + bytes > most {
         return Err(if bytes > most { TOO_LARGE } else { FULL });
@@ -67,7 +67,7 @@ impl Drop for MessageMemory {
 
 /// What has not been sent to the nodes yet.
 #[derive(Default)]
-pub(crate) struct News {
+pub(crate) struct Updates {
     /// Subscriptions that may have begun, ended, or got another number of subscribers.
     pub(crate) changed: Vec<Subscription>,
     /// Clients that wait for confirmation.
@@ -76,18 +76,18 @@ pub(crate) struct News {
     pub(crate) messages: Vec<Message>,
 }
 
-/// Collects news for the nodes. One task sends them.
+/// Collects updates for the nodes. One task sends them.
 #[derive(Default)]
 pub(crate) struct Outbox {
-    news: Mutex<News>,
+    updates: Mutex<Updates>,
     /// The memory of the messages that are not published yet, in bytes.
     memory: Arc<AtomicUsize>,
     filled: Notify,
 }
 
 impl Outbox {
-    fn lock(&self) -> MutexGuard<'_, News> {
-        self.news.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, Updates> {
+        self.updates.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Records a subscription that may have changed.
@@ -121,7 +121,7 @@ impl Outbox {
         Ok(())
     }
 
-    /// Waits until there may be news. If several tasks wait, only one continues.
+    /// Waits until there may be updates. If several tasks wait, only one continues.
     pub(crate) async fn filled(&self) {
         self.filled.notified().await;
     }
@@ -131,8 +131,8 @@ impl Outbox {
         self.filled.notify_one();
     }
 
-    /// Takes the news.
-    pub(crate) fn take(&self) -> News {
+    /// Takes the updates.
+    pub(crate) fn take(&self) -> Updates {
         std::mem::take(&mut self.lock())
     }
 }

@@ -30,7 +30,7 @@ impl Standing {
 
     /// Leaves all input that was read from the socket but not executed, for whoever reads next. Between two turns, the
     /// connection does so with the beginning of a short request, and the attendant with that of a long one.
-    pub(crate) fn leave_begun(&self, input: Vec<u8>) {
+    pub(crate) fn stash_partial(&self, input: Vec<u8>) {
         *self.begun.lock() = input;
         self.has_begun.store(true, Release);
     }
@@ -43,7 +43,7 @@ impl Standing {
 
     /// Takes the input that was left. It is empty if its requests have been answered.
     #[inline]
-    pub(crate) fn take_begun(&self) -> Option<Vec<u8>> {
+    pub(crate) fn take_partial(&self) -> Option<Vec<u8>> {
         self.has_begun().then(|| {
             self.has_begun.store(false, Relaxed);
             std::mem::take(&mut *self.begun.lock())

@@ -71,8 +71,8 @@ impl WallClock {
 
     /// Returns the wall-clock time of a timestamp, in milliseconds since 1970.
     #[inline]
-    pub fn ms(&self, moment: Timestamp) -> u64 {
-        self.0.load(Relaxed).wrapping_add(moment.0) / 1_000_000
+    pub fn ms(&self, timestamp: Timestamp) -> u64 {
+        self.0.load(Relaxed).wrapping_add(timestamp.0) / 1_000_000
     }
 }
 

@@ -26,7 +26,7 @@ use super::reaper::Garbage;
 use super::shard::changed;
 use super::usage::{Key, Use};
 use super::value::{Form, Str};
-use super::{Ahead, SHARDS, Shard, Store, indexes, shard_index};
+use super::{PrefetchStage, SHARDS, Shard, Store, indexes, shard_index};
 use atomic::Deferred;
 use bytes::BytesMut;
 use parking_lot::MutexGuard;
@@ -139,7 +139,7 @@ impl<'a> Keyspace<'a> {
     /// Prefetches what a lookup of the key with this hash will need, if its shard is locked. Returns whether another
     /// step is useful.
     #[inline]
-    pub fn prefetch(&self, hash: u64, what: Ahead) -> bool {
+    pub fn prefetch(&self, hash: u64, what: PrefetchStage) -> bool {
         let shard = self.guards[shard_index(hash)].as_ref();
         shard.is_some_and(|shard| shard.prefetch(hash, what))
     }
@@ -189,7 +189,7 @@ impl<'a> Keyspace<'a> {
             } += 1;
             let key = Key { db, name: key, hash };
             match access {
-                Access::Read => shard.note_use(key, what, found, now, budget),
+                Access::Read => shard.record_access(key, what, found, now, budget),
                 _ => shard.note_peek(key, what),
             }
         }
@@ -234,12 +234,18 @@ impl<'a> Keyspace<'a> {
         let shard = self.shard(hash);
         let Some(handle) = shard.find(hash, db, key, now, &store.budget) else {
             shard.stats.misses += 1;
-            shard.note_use(Key { db, name: key, hash }, Use::Miss, None, now, &store.budget);
+            shard.record_access(Key { db, name: key, hash }, Use::Miss, None, now, &store.budget);
             store.events.tell(Classes::MISS, "keymiss", db, key);
             return None;
         };
         shard.stats.hits += 1;
-        shard.note_use(Key { db, name: key, hash }, Use::Hit, Some(handle), now, &store.budget);
+        shard.record_access(
+            Key { db, name: key, hash },
+            Use::Hit,
+            Some(handle),
+            now,
+            &store.budget,
+        );
         if !is_quiet {
             shard.touch(handle, Touch::Read, now, &store.budget);
         }

@@ -385,7 +385,7 @@ pub fn run(store: Store, ops: Vec<Op>) {
                 let key = key_bytes(key);
                 // As a batch of requests does; prefetching must be harmless in any state.
                 let hash = store.hash(&key);
-                let steps = [Ahead::Bucket, Ahead::Entry, Ahead::Overflow];
+                let steps = [PrefetchStage::Bucket, PrefetchStage::Entry, PrefetchStage::Overflow];
                 steps.iter().all(|&step| store.prefetch(hash, step));
                 let mut keyspace = store.lock_keys(db, now, [key.as_slice()].into_iter());
                 let got = keyspace.get(&key).map(|found| found.map(|string| string.to_vec()));

@@ -24,7 +24,7 @@ use super::tags::{TAGS, Tags};
 use super::upkeep::Upkeep;
 use super::usage::{Key, Usage, Use};
 use super::wheel::Wheel;
-use super::{Ahead, Budget, Policy};
+use super::{Budget, Policy, PrefetchStage};
 use std::sync::Arc;
 
 /// Maximum number of entries that one operation moves out of sparse runs.
@@ -213,20 +213,20 @@ impl Shard {
 
     /// Prefetches what a lookup of a key with this hash will need. Returns whether another step is useful.
     #[inline(always)]
-    pub(super) fn prefetch(&self, hash: u64, what: Ahead) -> bool {
+    pub(super) fn prefetch(&self, hash: u64, what: PrefetchStage) -> bool {
         match what {
-            Ahead::Bucket => {
+            PrefetchStage::Bucket => {
                 self.index.prefetch(hash);
                 true
             }
-            Ahead::Entry => match self.index.likely(hash) {
+            PrefetchStage::Entry => match self.index.likely(hash) {
                 Some(handle) => {
                     self.entries.arena.prefetch(handle);
                     false
                 }
                 None => self.index.prefetch_overflow(hash),
             },
-            Ahead::Overflow => {
+            PrefetchStage::Overflow => {
                 if let Some(handle) = self.index.likely_in_overflow(hash) {
                     self.entries.arena.prefetch(handle);
                 }

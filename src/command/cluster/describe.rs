@@ -8,7 +8,7 @@ use std::sync::Arc;
 const BUS_PORT_OFFSET: u32 = 10_000;
 
 /// A node's view of its cluster.
-pub(super) struct Picture {
+pub(super) struct Topology {
     view: Arc<View>,
     myself: NodeId,
     /// Whether this node holds a lease.
@@ -32,7 +32,7 @@ impl Node {
     }
 }
 
-impl Picture {
+impl Topology {
     /// Returns the current view of a node.
     pub(super) fn of(local: &ClusterHandle) -> Self {
         let view = local.view();
@@ -62,7 +62,7 @@ impl Picture {
         }
         let fence = local.fences.as_ref().map(|fences| fences.current());
         let serves = fence.is_some_and(|fence| fence.holds(now_ms()));
-        Picture { view, myself: local.id, serves, nodes }
+        Topology { view, myself: local.id, serves, nodes }
     }
 
     /// Returns a single server with all slots. This is how a coordinator appears to its clients.
@@ -72,7 +72,7 @@ impl Picture {
         let node = Node { member, runs: vec![(0, SLOTS as u16 - 1)], epoch: 1, is_down: false };
         let table = Table { epoch: 1, ..Table::default() };
         let view = Arc::new(View { table, ..View::default() });
-        Picture { view, myself: id, serves: true, nodes: vec![node] }
+        Topology { view, myself: id, serves: true, nodes: vec![node] }
     }
 
     /// Returns the id of this node.

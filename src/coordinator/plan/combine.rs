@@ -10,10 +10,10 @@ use std::collections::HashMap;
 /// The most memory that a value takes for each byte in the format of DUMP, roughly.
 const MEMORY_PER_BYTE: u64 = 4;
 
-/// Plans a request whose reply combines the values of its keys. If the keys lie on several nodes, fetches the values,
+/// Plans a request whose reply combines the values of its keys. If the keys are on several nodes, fetches the values,
 /// each once. A Larder node does not even encode one that is larger than `bytes_max`.
 pub(in crate::coordinator) fn combine(
-    place: impl Fn(u16) -> Result<usize, Stop>,
+    node_of: impl Fn(u16) -> Result<usize, Stop>,
     is_larder: impl Fn(usize) -> bool,
     bytes_max: u64,
     db: u8,
@@ -21,7 +21,8 @@ pub(in crate::coordinator) fn combine(
     args: Args<'_>,
 ) -> Result<Planned, Stop> {
     let keys: Vec<&[u8]> = found.row.keys.positions(args).map(|at| args.at(at)).collect();
-    let nodes: Vec<usize> = keys.iter().map(|key| place(slot_of(key))).collect::<Result<_, _>>()?;
+    let nodes: Vec<usize> =
+        keys.iter().map(|key| node_of(slot_of(key))).collect::<Result<_, _>>()?;
     let together = nodes.iter().all(|node| *node == nodes[0]);
     match found.row.run.combine {
         Some(combine) if !together => {
@@ -43,7 +44,7 @@ pub(in crate::coordinator) fn combine(
         }
         // A request without keys is invalid; any node can return the error.
         _ => {
-            let node = nodes.first().map_or_else(|| place(0), |node| Ok(*node))?;
+            let node = nodes.first().map_or_else(|| node_of(0), |node| Ok(*node))?;
             Ok(Planned::Parts(vec![Part::whole(node, db, args)], Join::Whole))
         }
     }

@@ -8,13 +8,13 @@ use crate::resp::{Args, ArgsBuf};
 use crate::store::SlotCursor;
 use bytes::Bytes;
 
-/// Plans a call of SCAN. `place` maps slots to nodes.
+/// Plans a call of SCAN. `node_of` maps slots to nodes.
 ///
 /// In a cluster, the cursor names a slot, and the call goes to its current owner (`command/slot_scan.rs`). In a fixed
 /// list, the cursor is that of a node, times [`NODES_MAX`], plus the index of the node.
 pub(in crate::coordinator) fn cursor(
     table: &SlotTable,
-    place: impl Fn(u16) -> Result<usize, Stop>,
+    node_of: impl Fn(u16) -> Result<usize, Stop>,
     db: u8,
     args: Args<'_>,
 ) -> Result<Planned, Stop> {
@@ -22,7 +22,7 @@ pub(in crate::coordinator) fn cursor(
     let mut words: Vec<&[u8]> = args.from(0).collect();
     if !table.is_fixed_list() {
         words.insert(0, b"LARDER");
-        let node = place(SlotCursor::slot_of(cursor))?;
+        let node = node_of(SlotCursor::slot_of(cursor))?;
         let part = Part::whole(node, db, ArgsBuf::build(&words).args());
         return Ok(Planned::Parts(vec![part], Join::Whole));
     }

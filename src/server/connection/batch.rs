@@ -31,7 +31,8 @@ impl Request {
         found.row.flags & (flag::FAST | flag::BRIEF) != 0 && self.decoded.length <= BRIEF_BYTES_MAX
     }
 
-    /// Returns whether one clock reading is enough for this request and the next one.
+    /// Returns whether one clock reading is enough for this request and the next one. A reading for each request would
+    /// take a tenth of their user time.
     pub(super) fn is_like(&self, next: &Request) -> bool {
         match (self.found, next.found) {
             (Some(found), Some(other)) => {

@@ -18,14 +18,14 @@ use std::task::{Context, Poll};
 impl<S: Service> Connection<S> {
     /// Handles a request to close or move. Returns whether the connection does so now.
     #[cold]
-    pub(super) fn answer_call(&mut self) -> bool {
-        self.session.client.assignment.take_call();
+    pub(super) fn handle_signal(&mut self) -> bool {
+        self.session.client.assignment.take_signal();
         if self.session.client.take_overdue() {
             self.close_if_idle();
         }
         let assignment = &self.session.client.assignment;
         if self.session.client.is_killed() {
-            assignment.call();
+            assignment.signal();
             return true;
         }
         let Some(next) = assignment.take_next() else { return false };
@@ -142,7 +142,7 @@ impl<S: Service> Future for Serving<S> {
         }
         let control = connection.session.is_control().then(|| connection.session.client.clone());
         let socket = control.as_ref().map(|client| client.standing.lock_socket());
-        connection.take_begun();
+        connection.take_partial();
         let Poll::Ready(ended) = connection.turn(cx) else {
             // An interrupted turn continues soon, so it keeps its buffers.
             if !std::mem::take(&mut connection.interrupted) {

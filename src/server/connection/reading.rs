@@ -31,7 +31,7 @@ const WAITING_AHEAD_BYTES_MAX: usize = 1 << 20;
 /// How long a client may leave replies unread once that limit is reached.
 const CLOSE_AFTER: Duration = Duration::from_secs(1);
 /// Longest beginning of a request that another thread may complete.
-const BEGUN_BYTES_MAX: usize = 8 * 1024;
+const PARTIAL_BYTES_MAX: usize = 8 * 1024;
 /// How long a closing connection stays open for a client that is still sending, after all replies are sent.
 const LINGER: Duration = Duration::from_secs(1);
 
@@ -243,27 +243,27 @@ impl<S: Service> Connection<S> {
             self.is_counted = !is_idle;
             self.count_held();
             if !self.input.is_empty() {
-                self.leave_begun();
+                self.stash_partial();
             }
         }
     }
 
     /// On a node, leaves the beginning of a short request with the client until more of it arrives. If a script blocks
     /// this worker, another thread can then reply to the request (`server/attendant.rs`).
-    fn leave_begun(&mut self) {
+    fn stash_partial(&mut self) {
         let waits = self.wait || self.starved || self.session.closing || self.paused.is_some();
         if waits || self.worker.server.store.is_none() || !self.replies.borrow().are_sent() {
             return;
         }
-        if let Some(begun) = self.input.take_short(BEGUN_BYTES_MAX) {
-            self.session.client.standing.leave_begun(begun);
+        if let Some(begun) = self.input.take_short(PARTIAL_BYTES_MAX) {
+            self.session.client.standing.stash_partial(begun);
         }
     }
 
-    /// Takes the input that [`Connection::leave_begun`] or the attendant has left, before a turn.
+    /// Takes the input that [`Connection::stash_partial`] or the attendant has left, before a turn.
     #[inline]
-    pub(super) fn take_begun(&mut self) {
-        if let Some(begun) = self.session.client.standing.take_begun() {
+    pub(super) fn take_partial(&mut self) {
+        if let Some(begun) = self.session.client.standing.take_partial() {
             // The attendant may have answered requests, and read further ones.
             self.decoder.rewind();
             self.input = Input::with(begun);

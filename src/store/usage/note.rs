@@ -17,7 +17,7 @@ impl Shard {
 
     /// Records an access to a key.
     #[inline(always)]
-    pub(in crate::store) fn note_use(
+    pub(in crate::store) fn record_access(
         &mut self,
         key: Key<'_>,
         what: Use,
@@ -71,7 +71,7 @@ impl Shard {
         now: u64,
         budget: &Budget,
     ) {
-        self.note_use(key, Use::Write, None, now, budget);
+        self.record_access(key, Use::Write, None, now, budget);
         self.noted_big = (0, 0);
         if self.parts.usage.is_big(bytes) {
             self.parts.usage.note_big(key, bytes);
@@ -88,7 +88,7 @@ impl Shard {
         now: u64,
         budget: &Budget,
     ) {
-        self.note_use(key, Use::Write, None, now, budget);
+        self.record_access(key, Use::Write, None, now, budget);
         let (hash, noted) = self.noted_big;
         let is_noted = hash == key.hash && bytes.abs_diff(noted) <= noted / 16;
         if !is_noted && self.parts.usage.is_big(bytes) {
