@@ -228,12 +228,7 @@ pub(super) fn slot_scan_walk(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
 ) -> Result<Box<dyn Walk>, Error> {
-    let cursor = scan_cursor(args.at(2))?;
-    let cluster = cx.server.member().filter(|_| cx.session.is_internal());
-    let scan = cluster.and_then(|cluster| SlotScan::new(cluster, cx.keyspace, cursor));
-    let scan = scan.ok_or(Error::new(
-        "ERR LARDER SCAN is for coordinators that joined the cluster of this node",
-    ))?;
+    let scan = SlotScan::new(cx, scan_cursor(args.at(2))?)?;
     Ok(Box::new(Scan::new(Position::Slots(scan), scan_options(args, 3)?)))
 }
 

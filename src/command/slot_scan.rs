@@ -4,9 +4,14 @@
 //! key, even if slots move meanwhile. A node continues up to the first slot that it does not serve, and the coordinator
 //! sends the next call to the owner of this slot (`coordinator/plan/walk.rs`).
 
+use super::row::Context;
 use crate::cluster::{ClusterHandle, Fence};
+use crate::resp::Error;
 use crate::store::{Keyspace, SlotCursor, Visitor};
 use std::sync::Arc;
+
+const NO_MEMBER: Error =
+    Error::new("ERR LARDER SCAN is for coordinators that joined the cluster of this node");
 
 /// One call of such a scan.
 pub(super) struct SlotScan {
@@ -18,15 +23,21 @@ pub(super) struct SlotScan {
 }
 
 impl SlotScan {
-    /// Begins a call. Returns `None` if this server is not a node of a cluster.
-    pub(super) fn new(
-        cluster: &Arc<ClusterHandle>,
-        keyspace: &Keyspace<'_>,
-        cursor: u64,
-    ) -> Option<Self> {
-        let fence = cluster.fences.as_ref()?.current();
-        let start = SlotCursor::decode(cursor, keyspace.store()?);
-        Some(SlotScan { cluster: cluster.clone(), fence, start, position: start })
+    /// Begins a call.
+    ///
+    /// # Errors
+    /// The client is not a coordinator of this node's cluster, or the node does not serve the slot of the cursor.
+    pub(super) fn new(cx: &Context<'_, '_>, cursor: u64) -> Result<Self, Error> {
+        let cluster = cx.server.member().filter(|_| cx.session.is_internal()).ok_or(NO_MEMBER)?;
+        let (fences, store) = cluster.fences.as_ref().zip(cx.keyspace.store()).ok_or(NO_MEMBER)?;
+        let (fence, slot) = (fences.current(), SlotCursor::slot_of(cursor));
+        if !fence.slots().has(slot) {
+            // With the same cursor as a reply, a client would call again and again while its coordinator is cut off.
+            let text = format!("TRYAGAIN Slot {slot} is between two nodes; nothing was executed");
+            return Err(Error::from(text));
+        }
+        let start = SlotCursor::decode(cursor, store);
+        Ok(SlotScan { cluster: cluster.clone(), fence, start, position: start })
     }
 
     /// Returns whether the next slot is one of another node, or there is none.
@@ -45,7 +56,10 @@ impl SlotScan {
     /// have been removed before they were visited.
     pub(super) fn cursor(&self, keyspace: &Keyspace<'_>) -> u64 {
         let current = self.cluster.fences.as_ref().map(|fences| fences.current());
-        let is_complete = current.is_some_and(|current| !self.fence.has_more_than(&current));
+        // It takes at least two tables to lose a slot and get it back.
+        let is_complete = current.is_some_and(|current| {
+            !self.fence.has_more_than(&current) && current.epoch() <= self.fence.epoch() + 1
+        });
         let next = if is_complete { self.position } else { self.start };
         keyspace.store().map_or(0, |store| next.encode(store))
     }

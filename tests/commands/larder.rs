@@ -149,6 +149,12 @@ fn copies_of_keys(cx: &mut Cx) {
     cx.arity("larder|keys", &["LARDER KEYS 0"]);
     cx.arity("larder|lost", &["LARDER LOST"]);
     cx.arity("larder|renew", &["LARDER RENEW"]);
+    // `cluster::scanning` tests this one.
+    cx.error(
+        "LARDER SCAN 0",
+        "ERR LARDER SCAN is for coordinators that joined the cluster of this node",
+    );
+    cx.arity("larder|scan", &["LARDER SCAN"]);
 }
 
 /// `regressions::n14` tests the effects of these commands.
