@@ -287,10 +287,8 @@ impl<'c, 'a, 's> Caller<'c, 'a, 's> {
         }
         self.lock(spec, args);
         if spec.has(flag::DENYOOM) {
-            let room = make_room(self.cx.keyspace, spec, args);
-            if !self.has_written && !self.flags.has(Flags::ALLOW_OOM) {
-                room?;
-            }
+            self.cx.keyspace.admits_all |= self.has_written || self.flags.has(Flags::ALLOW_OOM);
+            make_room(self.cx.keyspace, spec, args)?;
             self.cx.keyspace.admits_all = true;
         }
         if spec.has(flag::WRITE) && !self.has_written {
