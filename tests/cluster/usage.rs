@@ -92,12 +92,11 @@ fn the_most_frequently_used_keys_are_kept() {
 
 /// Previously, a key could only be put at either end of the eviction order, and one shard was copied after another.
 #[test]
-fn a_small_node_keeps_the_newest_keys_of_both() {
+fn keys_of_all_ages_are_merged_with_those_of_the_next_owner() {
     const CLASSES: usize = 10;
     let home = Home::new();
     let authority = home.coordinator(&[], &[]);
-    let node = |limit| home.node(&[&authority.control], &["--maxmemory", limit]);
-    let nodes = ["20mb", "2mb"].map(node).into();
+    let nodes = (0..2).map(|_| home.node(&[&authority.control], &["--maxmemory", "3mb"])).collect();
     let mut cluster = Cluster { coordinators: vec![authority], nodes, home };
     cluster.wait_settled(2);
     let mut conn = cluster.conn();
@@ -116,8 +115,8 @@ fn a_small_node_keeps_the_newest_keys_of_both() {
         let keys: Vec<_> = (class..KEYS).step_by(CLASSES).map(|key| format!("key:{key}")).collect();
         conn.cmd(&format!("EXISTS {}", keys.join(" "))).int() as usize * 100 / keys.len()
     };
-    // There is room for a little more than four classes.
+    // There is room for a little more than six classes.
     let percents: Vec<usize> = (0..CLASSES).map(kept).collect();
-    assert!(percents[..2].iter().all(|&percent| percent >= 97), "{percents:?}");
-    assert!(percents[7..].iter().all(|&percent| percent <= 10), "{percents:?}");
+    assert!(percents[..5].iter().all(|&percent| percent >= 97), "{percents:?}");
+    assert!(percents[8..].iter().all(|&percent| percent <= 10), "{percents:?}");
 }
