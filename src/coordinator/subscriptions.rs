@@ -177,7 +177,7 @@ fn publish(router: &Router, Message { channel, text, memory }: Message) {
     router.scatter(Sink::Nobody(Some(memory)), way, vec![Part::whole(node, 0, request.args())]);
 }
 
-/// Returns the node that owns the slot of a channel. Unlike [`Router::place`], this does not depend on requests that
+/// Returns the node that owns the slot of a channel. Unlike [`Router::node_of`], this does not depend on requests that
 /// wait for other slots and hold this one.
 fn owner(routes: &Routes, channel: &[u8]) -> Option<usize> {
     match routes.table().owner(slot_of(channel)) {
