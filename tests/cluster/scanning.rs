@@ -49,6 +49,9 @@ fn a_scan_of_a_collection_misses_nothing_when_the_key_moves() {
 #[test]
 fn a_scan_misses_no_key_when_slots_move() {
     let mut cluster = Cluster::start(2);
+    // This node joins last, so a scan in the order of nodes would visit it last.
+    cluster.add_node();
+    cluster.wait_settled(3);
     let mut conn = cluster.conn();
     // Half of them are in one slot, so that a scan is interrupted within a slot, too.
     for name in ["element:#", "element:{a}#"] {
@@ -80,14 +83,14 @@ fn a_scan_misses_no_key_when_slots_move() {
             assert_eq!(seen.len(), 2 * ELEMENTS, "{when}");
         }
     };
-    cluster.add_node();
-    cluster.wait_settled(3);
-    finish_all("a node has joined");
-    for leaving in 0..2 {
+    for leaving in [2, 0] {
         cluster.nodes[leaving].server.signal("TERM");
         assert!(cluster.nodes[leaving].server.wait_exit(LEAVE).success());
-        cluster.wait_settled(2 - leaving);
+        cluster.wait_settled(2);
         finish_all("a node has left");
+        cluster.add_node();
+        cluster.wait_settled(3);
+        finish_all("a node has joined");
     }
 }
 
