@@ -6,6 +6,7 @@ mod set;
 pub use set::SlotSet;
 
 use crc::crc16;
+use memchr::memchr;
 
 /// The number of slots.
 pub const SLOTS: usize = 16_384;
@@ -13,28 +14,13 @@ pub const SLOTS: usize = 16_384;
 /// Returns the slot of a key: the CRC16 of the key, or of the part between the first `{` and the next `}` if that is
 /// not empty. So keys with the same tag share a slot.
 pub fn slot_of(key: &[u8]) -> u16 {
-    let hashed = if has_brace(key) { tag(key).unwrap_or(key) } else { key };
-    crc16(hashed) % SLOTS as u16
-}
-
-/// Returns whether a key contains `{`. Most do not, so this compares eight bytes at a time: for short keys, that
-/// takes less than half the instructions of `contains`.
-#[inline]
-fn has_brace(key: &[u8]) -> bool {
-    const ONES: u64 = u64::MAX / 255;
-    let Some(last) = key.last_chunk::<8>() else { return key.contains(&b'{') };
-    let zero_bytes = |chunk: &[u8; 8]| {
-        // Mycroft's test for a zero byte (Warren, Hacker's Delight, 6-1).
-        let word = u64::from_ne_bytes(*chunk) ^ (ONES * u64::from(b'{'));
-        word.wrapping_sub(ONES) & !word & (ONES << 7)
-    };
-    key.as_chunks::<8>().0.iter().any(|chunk| zero_bytes(chunk) != 0) || zero_bytes(last) != 0
+    crc16(tag(key).unwrap_or(key)) % SLOTS as u16
 }
 
 fn tag(key: &[u8]) -> Option<&[u8]> {
-    let open = key.iter().position(|&b| b == b'{')?;
+    let open = memchr(b'{', key)?;
     let rest = &key[open + 1..];
-    let close = rest.iter().position(|&b| b == b'}')?;
+    let close = memchr(b'}', rest)?;
     (close > 0).then(|| &rest[..close])
 }
 
