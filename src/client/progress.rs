@@ -30,26 +30,31 @@ impl Progress {
         }
         let bar = Line::default().bar(f64::from(percent) / 100.0, BAR_WIDTH);
         let line = bar.add(Style::Plain, &format!("  {text}")).paint(false);
-        // The escape sequence erases the rest of the line.
-        let mut out = io::stdout().lock();
-        self.is_drawn = write!(out, "\r{line}\x1b[K").and_then(|()| out.flush()).is_ok();
+        self.is_drawn = draw(&line);
     }
 
-    /// Prints another line, below the bar.
+    /// Prints another line in place of the bar.
     pub(super) fn print(&mut self, line: &str) {
-        self.end();
+        self.erase();
         print_line(line);
     }
 
-    fn end(&mut self) {
+    /// Erases the bar. Copying often ends between two reports, so it would stay below 100 %.
+    fn erase(&mut self) {
         if std::mem::take(&mut self.is_drawn) {
-            print_line("");
+            draw("");
         }
     }
 }
 
+/// Replaces the current line of the terminal. Returns whether that has worked.
+fn draw(line: &str) -> bool {
+    let mut out = io::stdout().lock();
+    write!(out, "\r{line}\x1b[K").and_then(|()| out.flush()).is_ok()
+}
+
 impl Drop for Progress {
     fn drop(&mut self) {
-        self.end();
+        self.erase();
     }
 }
