@@ -61,6 +61,7 @@ mod zset_ranges;
 mod zsets;
 
 pub use crate::spec::{Apart, Group, KeyRange, Keys, Lock, Merge, Route, Touch, flag};
+pub(crate) use cluster::slot_is_moving;
 pub(crate) use config::changes as config_changes;
 pub(crate) use elements::scan_cursor;
 pub(crate) use glob::{Pattern as GlobPattern, matches as glob_matches};

@@ -161,7 +161,7 @@
 //!   consumer (`collections/stream/deliveries.rs`) are freed in steps. They count as used until then; if they are many,
 //!   a write that needs room frees a part of them before it evicts anything.
 //! - **An entry is one cell of an arena**, named by a 32-bit handle, and contains its links for eviction and expiry.
-//!   The index stores the handle and 8 bits of the hash. An item of 48 bytes therefore has an overhead of 26 bytes. As
+//!   The index stores the handle and 8 bits of the hash. An item of 48 bytes therefore has an overhead of 25 bytes. As
 //!   sizes drift, entries are moved out of sparse memory, a few per operation. Fragmentation that remains, also between
 //!   large values, is deducted from the limit.
 //! - **Entries are in huge pages** where the system has them. A separate thread clears the next one in advance

@@ -5,7 +5,7 @@ use super::options::{db, has_one_db, key};
 use super::row::Context;
 use super::row::Walk;
 use super::slot_scan::SlotScan;
-use super::walk::{Collect, Position, Random, Scan, at_once};
+use super::walk::{Collect, KeyScan, Position, Random, at_once};
 use crate::collections::Object;
 use crate::resp::{Args, Error, Reply, parse_int};
 use crate::state::Server;
@@ -207,7 +207,7 @@ pub(super) fn copy_growth(_: &Server, keyspace: &mut Keyspace<'_>, args: Args<'_
 }
 
 pub(super) fn keys_walk(_: &mut Context<'_, '_>, args: Args<'_>) -> Result<Box<dyn Walk>, Error> {
-    Ok(Box::new(Scan::new(Position::Store(Place::default()), Collect::keys(args.at(1)))))
+    Ok(Box::new(KeyScan::new(Position::Store(Place::default()), Collect::keys(args.at(1)))))
 }
 
 pub(super) fn keys(
@@ -220,7 +220,7 @@ pub(super) fn keys(
 
 pub(super) fn scan_walk(_: &mut Context<'_, '_>, args: Args<'_>) -> Result<Box<dyn Walk>, Error> {
     let position = Position::Store(Place::of_cursor(scan_cursor(args.at(1))?));
-    Ok(Box::new(Scan::new(position, scan_options(args, 2)?)))
+    Ok(Box::new(KeyScan::new(position, scan_options(args, 2)?)))
 }
 
 /// `LARDER SCAN cursor [option ...]`: SCAN in the order of slots, see [`SlotScan`].
@@ -229,7 +229,7 @@ pub(super) fn slot_scan_walk(
     args: Args<'_>,
 ) -> Result<Box<dyn Walk>, Error> {
     let scan = SlotScan::new(cx, scan_cursor(args.at(2))?)?;
-    Ok(Box::new(Scan::new(Position::Slots(scan), scan_options(args, 3)?)))
+    Ok(Box::new(KeyScan::new(Position::Slots(scan), scan_options(args, 3)?)))
 }
 
 pub(super) fn slot_scan(

@@ -4,6 +4,7 @@
 //! key, even if slots move meanwhile. A node continues up to the first slot that it does not serve, and the coordinator
 //! sends the next call to the owner of this slot (`coordinator/plan/walk.rs`).
 
+use super::cluster::slot_is_moving;
 use super::row::Context;
 use crate::cluster::{ClusterHandle, Fence};
 use crate::resp::Error;
@@ -32,9 +33,8 @@ impl SlotScan {
         let (fences, store) = cluster.fences.as_ref().zip(cx.keyspace.store()).ok_or(NO_MEMBER)?;
         let (fence, slot) = (fences.current(), SlotCursor::slot_of(cursor));
         if !fence.slots().has(slot) {
-            // With the same cursor as a reply, a client would call again and again while its coordinator is cut off.
-            let text = format!("TRYAGAIN Slot {slot} is between two nodes; nothing was executed");
-            return Err(Error::from(text));
+            // Returning the same cursor would make a client loop for as long as its coordinator is cut off.
+            return Err(slot_is_moving(slot));
         }
         let start = SlotCursor::decode(cursor, store);
         Ok(SlotScan { cluster: cluster.clone(), fence, start, position: start })

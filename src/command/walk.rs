@@ -45,16 +45,16 @@ impl Position {
 }
 
 /// KEYS and SCAN: visits keys until it has enough.
-pub(super) struct Scan {
+pub(super) struct KeyScan {
     position: Position,
     collect: Collect,
     /// The cursor for the reply, when it is done.
     cursor: u64,
 }
 
-impl Scan {
+impl KeyScan {
     pub(super) fn new(position: Position, collect: Collect) -> Self {
-        Scan { position, collect, cursor: 0 }
+        KeyScan { position, collect, cursor: 0 }
     }
 }
 
@@ -189,9 +189,9 @@ impl Visitor for Collect {
     }
 }
 
-impl Walk for Scan {
+impl Walk for KeyScan {
     fn step(&mut self, keyspace: &mut Keyspace<'_>) -> bool {
-        let Scan { position, collect, cursor } = self;
+        let KeyScan { position, collect, cursor } = self;
         (collect.steps, collect.before) = (MATCH_STEPS, collect.found.bytes());
         if !collect.undecided.is_empty() {
             collect.decide();

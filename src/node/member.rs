@@ -1,7 +1,7 @@
 //! A node as a member of a cluster: each batch of requests is checked against the worker's fence.
 
 use crate::cluster::{ClusterHandle, Entered, Fences, Refusal, now_ms, slot_of};
-use crate::command::{Found, Group, Route, flag};
+use crate::command::{Found, Group, Route, flag, slot_is_moving};
 use crate::resp::{Args, Error};
 use crate::server::Session;
 use std::sync::Arc;
@@ -257,13 +257,10 @@ impl Member {
     /// request.
     #[cold]
     fn refusal(&self, session: &Session, slot: u16, why: Refusal) -> Error {
-        let between = || {
-            Error::from(format!("TRYAGAIN Slot {slot} is between two nodes; nothing was executed"))
-        };
         match (why, session.is_internal()) {
             (Refusal::NoLease, true) => return NO_LEASE,
             (Refusal::NoLease, false) => return Error::CLUSTER_DOWN,
-            (Refusal::NotMine(_), true) => return between(),
+            (Refusal::NotMine(_), true) => return slot_is_moving(slot),
             (Refusal::NotMine(_), false) => {}
         }
         let view = self.local.view();
@@ -274,7 +271,7 @@ impl Member {
                 Error::from(format!("MOVED {slot} {host}:{port}"))
             }
             None if view.table.members.is_empty() => Error::CLUSTER_DOWN,
-            _ => between(),
+            _ => slot_is_moving(slot),
         }
     }
 }

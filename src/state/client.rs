@@ -74,7 +74,7 @@ pub struct Client {
     text_bytes: AtomicU32,
     /// Pushed data.
     mailbox: Mailbox,
-    /// Whether the last push has found earlier data there, until the connection has asked.
+    /// Whether the last push found earlier data there. [`Client::take_more_pushed`] resets it.
     has_several: AtomicBool,
     /// The size of the pushed data that the connection has taken since all of its output was sent, in bytes.
     taken: AtomicU64,

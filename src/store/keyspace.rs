@@ -35,7 +35,7 @@ use std::mem::ManuallyDrop;
 /// The locked shards of a store, a selected database, and the time.
 pub struct Keyspace<'a> {
     store: Option<&'a Store>,
-    /// The locked shards, by index. [`Keyspace::release`] drops them, without a look at the others.
+    /// The locked shards, by index. [`Keyspace::release`] drops them by the bit set, which is cheaper.
     guards: ManuallyDrop<[Option<MutexGuard<'a, Shard>>; SHARDS]>,
     /// The same as a bit set.
     locked: u32,

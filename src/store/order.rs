@@ -107,7 +107,7 @@ impl Order {
         entries.set_meta(handle, entries.meta(handle).in_list(list));
     }
 
-    /// Puts an entry that is in no list into that of `older`, as its newer neighbour.
+    /// Inserts an entry next to `older`, on its newer side. The entry must not be in a list.
     pub(super) fn insert_after(&mut self, entries: &mut Entries, older: u32, handle: u32) {
         self.settle(entries);
         let (list, newer) = (entries.meta(older).list(), entries.newer(older));
