@@ -3,21 +3,19 @@
 
 mod address;
 mod misuse;
+mod param;
 mod params;
 mod redis;
 mod value;
 
 pub(crate) use address::{canonical, check_address, port_of};
 pub(crate) use misuse::Misuse;
-pub use params::{
-    Access, BULK_BYTES_MAX, DEBUG_LOCAL, DEBUG_YES, Effect, Id, Kind, PARAMS, Param,
-    REQUEST_BYTES_MAX, Scope,
-};
+pub use param::{Access, BULK_BYTES_MAX, Effect, Id, Kind, Param, REQUEST_BYTES_MAX, Scope};
+pub use params::{DEBUG_LOCAL, DEBUG_YES, PARAMS};
 pub use value::{OutputLimit, format_size, parse_size};
 
 use value::Value;
 
-use crate::resp::parse_int;
 use crate::store::usage::{Separator, Settings};
 use crate::store::{Classes, Policy, Store};
 use anyhow::Context;
@@ -262,11 +260,6 @@ pub fn digest(bytes: &[u8]) -> [u8; 32] {
 
 fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-/// Parses an integer parameter.
-fn parse_number(text: &str) -> Option<i64> {
-    parse_int(text.as_bytes())
 }
 
 #[cfg(test)]

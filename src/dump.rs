@@ -4,16 +4,22 @@
 //! 7.4. All encodings of redis-server 2.6 to 8.0 can be read. Payloads are untrusted: reading one takes no more memory
 //! than its content can need, including compressed strings.
 
+mod kind;
+mod limits;
 mod lzf;
 mod packed;
 mod read;
+mod scalars;
 mod streams;
 #[cfg(test)]
 mod tests;
 mod values;
 mod write;
 
-use crate::collections::{Collection, Object, hash, zset};
+pub use limits::Limits;
+pub use read::Unreadable;
+
+use crate::collections::{Collection, Object};
 use crate::store::Value;
 use bytes::Bytes;
 use crc::{CRC_64_REDIS, Crc, Table};
@@ -28,56 +34,6 @@ const VERSION_MAX: u16 = 12;
 const LIBRARIES_BYTES_MAX: usize = 64 << 20;
 
 static CRC: Crc<u64, Table<16>> = Crc::<u64, Table<16>>::new(&CRC_64_REDIS);
-
-/// The encodings of values.
-mod kind {
-    pub(super) const STRING: u8 = 0;
-    pub(super) const LIST: u8 = 1;
-    pub(super) const SET: u8 = 2;
-    pub(super) const ZSET: u8 = 3;
-    pub(super) const HASH: u8 = 4;
-    pub(super) const ZSET_2: u8 = 5;
-    pub(super) const LIST_ZIPLIST: u8 = 10;
-    pub(super) const SET_INTSET: u8 = 11;
-    pub(super) const ZSET_ZIPLIST: u8 = 12;
-    pub(super) const HASH_ZIPLIST: u8 = 13;
-    pub(super) const LIST_QUICKLIST: u8 = 14;
-    pub(super) const STREAM: u8 = 15;
-    pub(super) const HASH_LISTPACK: u8 = 16;
-    pub(super) const ZSET_LISTPACK: u8 = 17;
-    pub(super) const LIST_QUICKLIST_2: u8 = 18;
-    pub(super) const STREAM_2: u8 = 19;
-    pub(super) const SET_LISTPACK: u8 = 20;
-    pub(super) const STREAM_3: u8 = 21;
-    pub(super) const HASH_EXPIRING: u8 = 24;
-    pub(super) const HASH_LISTPACK_EXPIRING: u8 = 25;
-    pub(super) const LIBRARY: u8 = 245;
-}
-
-/// The maximum size of a value, and the sizes up to which Redis would use compact encodings, which OBJECT ENCODING
-/// reports.
-#[derive(Clone, Copy)]
-pub struct Limits {
-    /// Size of a stream, in bytes. Compressed strings may take a quarter of it in total: the value contains them again.
-    pub bytes: usize,
-    /// Number of integers in a set.
-    pub intset: usize,
-    /// The sizes of a hash.
-    pub hash: hash::ListpackMax,
-    /// The sizes of a sorted set.
-    pub zset: zset::Limits,
-}
-
-impl Default for Limits {
-    fn default() -> Self {
-        Limits {
-            bytes: usize::MAX,
-            intset: 512,
-            hash: hash::ListpackMax { entries: 512, value: 64 },
-            zset: zset::Limits { entries: 128, value: 64 },
-        }
-    }
-}
 
 /// A decoded value.
 pub enum Decoded {
@@ -103,17 +59,6 @@ impl Decoded {
             Decoded::Object(object) => object.heap_bytes(),
         }
     }
-}
-
-/// Why a payload cannot be read.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Unreadable {
-    /// It is damaged, or has a later version.
-    Footer,
-    /// Its content is invalid, or has an unknown type.
-    Content,
-    /// Its compressed strings, or the stream that it describes, are too large.
-    TooLarge,
 }
 
 /// Encodes a value.
@@ -160,7 +105,7 @@ pub fn encode_libraries<'a>(codes: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
     let mut out = Vec::new();
     for code in codes {
         out.push(kind::LIBRARY);
-        write::string(&mut out, code);
+        scalars::string(&mut out, code);
     }
     out.extend_from_slice(&VERSION.to_le_bytes());
     let checksum = CRC.checksum(&out);

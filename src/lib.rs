@@ -71,7 +71,7 @@
 //!
 //! # Modules, from top to bottom
 //!
-//! Each module depends only on those below it. `tests/tidy/rooms.rs` checks that, and lists the remaining cycles.
+//! Each module depends only on those below it. `tests/tidy/rooms.rs` checks that, and that there is no cycle within one.
 //!
 //! - [`cli`] and `start`: `up | node | coordinator | cluster | client | stats`, and errors at start.
 //! - [`client`]: the interactive client, and statistics in the terminal.

@@ -10,6 +10,7 @@
 
 mod api;
 mod convert;
+mod digest;
 mod driver;
 mod engine;
 mod guard;
@@ -19,13 +20,15 @@ mod library;
 mod libs;
 mod loading;
 mod random;
+mod registered;
 mod run;
 mod running;
 mod stack;
 
+pub use digest::{Digest, digest, parse_digest};
 pub use engine::{Compiled, Engine, Invocation};
 pub use header::Flags;
-pub use known::{Digest, Script, Scripts, digest, parse_digest};
+pub use known::{Script, Scripts};
 pub use library::{Function, Libraries, Library, LibraryList, Metadata, Notice};
 pub use run::Host;
 pub use running::{Details, Running};

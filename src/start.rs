@@ -19,7 +19,7 @@ use anyhow::{Result, anyhow, bail};
 use clap::ArgMatches;
 use member::{InUp, Part};
 use signals::Signals;
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::process::ExitCode;
 use std::sync::Arc;
 
@@ -45,26 +45,6 @@ pub(crate) fn run(role: &str, matches: &ArgMatches) -> Result<ExitCode> {
         _ => (start_coordinator_alone(matches)?, Vec::new()),
     };
     Ok(if signals.wait(role, main, others) { ExitCode::SUCCESS } else { ExitCode::FAILURE })
-}
-
-/// Reports that a server is ready. `up` waits until all its nodes have their slots. A single member does not wait for
-/// that, because other members may not have been started yet.
-async fn say_ready(role: &str, main: &Server, others: &[Running]) {
-    let mut ready = "Ready.";
-    if role == "up" {
-        let nodes = others.iter().filter_map(|node| Some(node.server.local()?.id)).collect();
-        member::formed(main, nodes).await;
-        // Without -h, redis-cli connects to 127.0.0.1.
-        let ip = main.addr().map_or(Ipv4Addr::LOCALHOST.into(), |addr| addr.ip());
-        // `::` stands for the addresses of IPv6 only.
-        let ip = if ip == Ipv6Addr::UNSPECIFIED { Ipv6Addr::LOCALHOST.into() } else { ip };
-        let is_default = ip.is_unspecified() || ip == Ipv4Addr::LOCALHOST;
-        let host = if is_default { String::new() } else { format!("-h {ip} ") };
-        say(&format!("Connect with: redis-cli {host}-p {}", main.port()));
-    } else if main.local().is_some() {
-        ready = "Ready for connections; slots are served as the cluster assigns them.";
-    }
-    say(&format!("{ready} Stop with Ctrl-C, SIGTERM or SHUTDOWN."));
 }
 
 /// Returns an argument; empty if it was not given.

@@ -3,20 +3,17 @@
 use super::Options;
 use super::connection::Connection;
 use super::human;
-use super::paint::{self, Line, Look, Style};
+use super::overview::{ask, node_reports, short, wide_look};
+use super::paint::{self, Line, Style};
 use super::rebalance;
-use super::reply;
 use super::stats::json;
 use super::table::{Kind, Table};
 use super::voters;
-use crate::cluster::{Member, MemberState, MemberStatus, NodeId, Overview, Role, Status};
-use crate::report::{NodeReport, Report};
-use anyhow::{Context, Result, bail};
-use std::io::{self, IsTerminal, Write};
+use crate::cluster::{Member, MemberState, MemberStatus, Overview, Role, Status};
+use crate::report::NodeReport;
+use anyhow::{Context, Result};
+use std::io::{self, Write};
 use std::process::ExitCode;
-
-/// Wide enough for all columns.
-const WHOLE_WIDTH: usize = 200;
 
 /// Minimum and maximum width of the bar that shows how many keys have been copied.
 const BAR: (usize, usize) = (8, 24);
@@ -50,48 +47,6 @@ pub fn status(options: &Options, as_json: bool) -> Result<ExitCode> {
     });
     let code = super::exit_code(done)?;
     Ok(if is_well { code } else { ExitCode::from(NOT_SERVING) })
-}
-
-/// Returns the queried server's view of its cluster.
-pub(super) fn overview(connection: &mut Connection) -> Result<Overview> {
-    let told = ask(connection, &["LARDER", "CLUSTER"])?;
-    serde_json::from_str(&told).context("this version of larder does not understand its reply")
-}
-
-/// Sends a request that returns text.
-pub(super) fn ask(connection: &mut Connection, args: &[&str]) -> Result<String> {
-    let reply = connection.ask(args)?;
-    let text = String::from_utf8_lossy(reply.text().unwrap_or_default()).into_owned();
-    if reply.is_error() {
-        bail!("{}: {}", connection.addr(), paint::harmless(&reply::with_advice(&text)));
-    }
-    Ok(text)
-}
-
-/// Explains why a server has no status from the authority. `what` is what it does not know therefore.
-pub(super) fn no_status(overview: &Overview, what: &str) -> String {
-    let problem = paint::harmless(&overview.service.problem);
-    match overview.is_coordinator {
-        false => format!("a node does not know {what}: ask a coordinator"),
-        true if problem.is_empty() => format!("this coordinator does not know {what} yet"),
-        true => format!("this coordinator does not know {what} yet: {problem}"),
-    }
-}
-
-/// Returns the properties of standard output. For a file or pipe, lines are not limited to the width of a screen.
-pub(super) fn wide_look() -> Look {
-    let mut look = Look::of_stdout();
-    if !io::stdout().is_terminal() {
-        look.width = WHOLE_WIDTH;
-    }
-    look
-}
-
-/// Returns the statistics of each node, or nothing.
-pub(super) fn node_reports(connection: &mut Connection) -> Vec<NodeReport> {
-    let text = ask(connection, &["LARDER", "STATS", "JSON"]).ok();
-    let report: Option<Report> = text.and_then(|text| serde_json::from_str(&text).ok());
-    report.map(|report| report.nodes).unwrap_or_default()
 }
 
 fn show(connection: &mut Connection, overview: &Overview) -> Result<()> {
@@ -357,14 +312,10 @@ fn of_node(overview: &Overview) -> Table {
     table
 }
 
-/// Returns an id prefix, long enough for `larder cluster leave`.
-pub(super) fn short(id: NodeId) -> String {
-    id.to_string()[..8].to_owned()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cluster::NodeId;
     use crate::cluster::{ClusterHandle, Secret};
 
     #[test]

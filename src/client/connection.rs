@@ -8,10 +8,11 @@ use anyhow::{Result, anyhow, bail};
 use bytes::BytesMut;
 use redis_protocol::resp2::{encode, types::BytesFrame};
 
+use super::Options;
+use super::outcome::remark;
 use super::reply::{self, Received, Reply};
 use super::socket::{Socket, reason};
 use super::state::State;
-use super::{Options, remark};
 use crate::config::Misuse;
 
 pub(super) struct Connection {

@@ -1,10 +1,10 @@
 //! `larder cluster leave`: makes a node hand its slots to others and stop, and waits for that.
 
 use super::Options;
-use super::cluster::{ask, node_reports, overview};
 use super::connection::Connection;
 use super::human;
 use super::losses::Losses;
+use super::overview::{ask, node_reports, overview};
 use super::progress::Progress;
 use super::rebalance::{failure, is_stuck};
 use crate::cluster::{MemberState, NodeId, Overview};

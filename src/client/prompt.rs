@@ -10,7 +10,8 @@ use rustyline::{CompletionType, Config, Editor};
 
 use super::complete::Guide;
 use super::connection::Connection;
-use super::{Options, execute, help, is_word, paint, quote, style};
+use super::execute::{execute, is_word, style};
+use super::{Options, help, paint, quote};
 
 /// Reads and runs commands until the user leaves.
 pub(super) fn run(options: &Options) -> Result<bool> {

@@ -4,10 +4,10 @@
 //! copied: it makes the nodes retry at once.
 
 use super::Options;
-use super::cluster::{ask, no_status, node_reports, overview, short, wide_look};
 use super::connection::Connection;
 use super::human;
 use super::losses::Losses;
+use super::overview::{ask, no_status, node_reports, overview, short, wide_look};
 use super::paint::{self, Line, Style};
 use super::progress::Progress;
 use super::table::{Kind, Table};

@@ -1,8 +1,8 @@
 //! `larder cluster voters`: shows and changes the coordinators that decide on the slot table.
 
 use super::Options;
-use super::cluster::{ask, no_status, overview, short, wide_look};
 use super::connection::Connection;
+use super::overview::{ask, no_status, overview, short, wide_look};
 use super::paint::{self, Line, Style};
 use super::table::{Kind, Table};
 use crate::cluster::{GroupStatus, Overview, VoterStatus};

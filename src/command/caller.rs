@@ -1,6 +1,6 @@
 //! Executes the commands that a script calls. The shards that they use stay locked until the script ends.
 
-use super::lookup::{lookup, with_wrong_arity};
+use super::index::Index;
 use super::room::make_room;
 use super::row::Context;
 use crate::cluster::{Fence, SLOTS, slot_of};
@@ -36,12 +36,8 @@ const SEVERAL_SLOTS: Error =
 const LINKS_MS: u64 = 50;
 
 /// Shows a request that runs a script to monitors, before the commands that the script calls.
-pub(super) fn show_first(cx: &Context<'_, '_>, args: Args<'_>) {
-    if !cx.server.monitors.is_empty()
-        && let Ok(found) = lookup(args)
-    {
-        cx.server.show_from(&cx.session.client.addr, cx.session.db(), found.row, args);
-    }
+pub(super) fn show_first(cx: &Context<'_, '_>, spec: &Spec, args: Args<'_>) {
+    cx.server.show_from(&cx.session.client.addr, cx.session.db(), spec, args);
 }
 
 /// Adds a key to those that scripts have written. They may write the same keys any number of times, so duplicates are
@@ -58,6 +54,7 @@ fn note_written(written: &mut Vec<Vec<u8>>, key: Vec<u8>) {
 /// Executes the commands that a script calls.
 pub(super) struct Caller<'c, 'a, 's> {
     cx: &'c mut Context<'a, 's>,
+    index: &'static Index,
     stats: Option<&'a WorkerStats>,
     flags: Flags,
     read_only: bool,
@@ -97,11 +94,12 @@ impl<'c, 'a, 's> Caller<'c, 'a, 's> {
     #[inline(always)]
     pub(super) fn new(
         cx: &'c mut Context<'a, 's>,
-        (args, keys): (Args<'c>, usize),
+        index: &'static Index,
+        (spec, args, keys): (&Spec, Args<'c>, usize),
         function: Option<&'c str>,
         flags: Flags,
-        read_only: bool,
     ) -> Result<Self, Error> {
+        let read_only = spec.has(flag::READONLY);
         let fences = cx.server.member().and_then(|local| local.fences.as_ref());
         let fence = fences.map(|fences| fences.current());
         if !flags.has(Flags::UNDECLARED) {
@@ -148,6 +146,7 @@ impl<'c, 'a, 's> Caller<'c, 'a, 's> {
             slot: (fence.is_some() && keys > 0).then(|| slot_of(args.at(3))),
             slots: cx.session.slots.clone(),
             fence,
+            index,
             cx,
         })
     }
@@ -199,8 +198,8 @@ impl<'c, 'a, 's> Caller<'c, 'a, 's> {
     }
 
     fn execute(&mut self, args: Args<'_>, reply: &mut Reply<'_>) -> Result<(), Error> {
-        let Ok(found) = lookup(args) else {
-            let known = with_wrong_arity(args);
+        let Ok(found) = self.index.lookup(args) else {
+            let known = self.index.with_wrong_arity(args);
             if let (Some(known), Some(stats)) = (known, &self.stats) {
                 stats.rejected(known.id);
             }
@@ -314,7 +313,7 @@ impl Host for Caller<'_, '_, '_> {
     }
 
     fn knows(&self, args: Args<'_>) -> bool {
-        lookup(args).is_ok()
+        self.index.lookup(args).is_ok()
     }
 
     fn is_killed(&mut self) -> bool {

@@ -3,6 +3,7 @@
 use super::caller::{Caller, show_first};
 use super::engines::{keep_known, with_functions};
 use super::glob::Pattern;
+use super::index::Index;
 use super::row::Context;
 use super::scripts::{check_keys, with_node};
 use crate::dump;
@@ -14,42 +15,27 @@ use std::sync::atomic::AtomicU64;
 
 const NOT_FOUND: Error = Error::new("ERR Function not found");
 
-/// Calls a function.
-fn call(
+/// Calls a function, which may call the commands of `index`.
+pub(super) fn fcall(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
-    read_only: bool,
+    index: &'static Index,
 ) -> Result<(), Error> {
-    show_first(cx, args);
+    let row = index.lookup(args)?.row;
+    show_first(cx, row, args);
     let server = cx.server;
     let (library, place) = server.scripts.libraries.find(args.at(1)).ok_or(NOT_FOUND)?;
     let keys = parse_int(args.at(2)).ok_or(Error::new("ERR Bad number of keys provided"))?;
     let keys = check_keys(keys, args)?;
     with_functions(server, |engine| {
         let Function { name, flags, .. } = &library.functions[place];
-        let mut caller = Caller::new(cx, (args, keys), Some(name), *flags, read_only)?;
+        let mut caller = Caller::new(cx, index, (row, args, keys), Some(name), *flags)?;
         let call = Invocation { args, keys, proto: reply.proto };
         let result = engine.run_function((&library, place), &call, &mut caller, reply);
         caller.end(result.is_err() && engine.was_counted());
         result
     })
-}
-
-pub(super) fn fcall(
-    cx: &mut Context<'_, '_>,
-    args: Args<'_>,
-    reply: &mut Reply<'_>,
-) -> Result<(), Error> {
-    call(cx, args, reply, false)
-}
-
-pub(super) fn fcall_ro(
-    cx: &mut Context<'_, '_>,
-    args: Args<'_>,
-    reply: &mut Reply<'_>,
-) -> Result<(), Error> {
-    call(cx, args, reply, true)
 }
 
 /// Loads a library, but does not add it to those of the server.

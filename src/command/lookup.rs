@@ -1,69 +1,10 @@
-//! Finds the row of a command by its case-insensitive name.
+//! Finds the row of a request in the command table.
 
-use super::row::Command;
-use super::table::COMMANDS;
+use super::index::{Found, Numbered};
+use super::table::INDEX;
 use crate::resp::{Args, Error};
-use crate::spec::{Entry, Lock, flag};
+use crate::spec::Entry;
 use crate::state::Queue;
-use std::sync::LazyLock;
-
-/// A row, with data derived from its position in the table.
-pub struct Numbered {
-    /// Numbers commands and subcommands from 0, for statistics.
-    pub id: u16,
-    /// The row.
-    pub row: &'static Command,
-    /// `config|get` for a subcommand.
-    pub full_name: &'static str,
-    /// Whether a node needs only the lock of its first key to execute it.
-    pub is_single_key: bool,
-}
-
-impl Numbered {
-    fn new(id: u16, row: &'static Command, full_name: &'static str) -> Self {
-        let is_single_key = row.keys.is_one() && row.lock == Lock::Keys;
-        Numbered { id, row, full_name, is_single_key }
-    }
-}
-
-/// The row of a request.
-pub type Found = &'static Numbered;
-
-struct Index {
-    rows: Vec<Numbered>,
-    /// The rows without the functions that execute the commands.
-    entries: Vec<Entry>,
-    /// A hash table with open addressing: maps lower-case names of top-level commands to indexes of `rows`.
-    slots: Vec<u16>,
-}
-
-const EMPTY: u16 = u16::MAX;
-const SLOTS: usize = 1024;
-
-static INDEX: LazyLock<Index> = LazyLock::new(|| {
-    let mut index = Index { rows: Vec::new(), entries: Vec::new(), slots: vec![EMPTY; SLOTS] };
-    for row in COMMANDS {
-        let id = index.rows.len() as u16;
-        index.rows.push(Numbered::new(id, row, row.name));
-        let mut slot = hash(row.name.as_bytes());
-        while index.slots[slot % SLOTS] != EMPTY {
-            slot += 1;
-        }
-        index.slots[slot % SLOTS] = id;
-        for (subrow, id) in row.subcommands.iter().zip(id + 1..) {
-            // Leaked once per process: the table is static.
-            let full_name = format!("{}|{}", row.name, subrow.name).leak();
-            index.rows.push(Numbered::new(id, subrow, full_name));
-        }
-    }
-    index.entries = index.rows.iter().map(entry).collect();
-    index
-});
-
-fn entry(numbered: &Numbered) -> Entry {
-    let &Numbered { id, row, full_name, .. } = numbered;
-    Entry { id, spec: &row.spec, full_name, subcommands: row.subcommands.len() }
-}
 
 /// Returns every command and subcommand, by id.
 pub fn all() -> &'static [Numbered] {
@@ -107,112 +48,18 @@ impl Likely {
 ///
 /// Redis's text for an unknown command or subcommand, or for a wrong number of arguments.
 pub fn lookup(args: Args<'_>) -> Result<Found, Error> {
-    check(find(args.at(0)), args)
-}
-
-/// Checks a request whose name belongs to `found`. Returns the row of the command or subcommand.
-#[inline]
-fn check(found: Option<Found>, args: Args<'_>) -> Result<Found, Error> {
-    let found = found.ok_or_else(|| unknown_command(args))?;
-    if found.row.subcommands.is_empty() || args.len() == 1 {
-        return if found.row.accepts(args.len()) {
-            Ok(found)
-        } else {
-            Err(Error::arity(found.full_name))
-        };
-    }
-    let name = args.at(1);
-    let sub = found.row.subcommands.iter().zip(found.id + 1..);
-    match sub.into_iter().find(|(row, _)| row.name.as_bytes().eq_ignore_ascii_case(name)) {
-        Some((row, id)) if row.accepts(args.len()) => Ok(&INDEX.rows[id as usize]),
-        Some((_, id)) if !found.row.has(flag::LOOSE) => {
-            Err(Error::arity(INDEX.rows[id as usize].full_name))
-        }
-        _ => Err(unknown_subcommand(found.row, name)),
-    }
+    INDEX.lookup(args)
 }
 
 /// Returns the command of a request with a wrong number of arguments, which counts as a rejected call. A request
 /// without a known command or subcommand only counts as an error.
 pub(crate) fn with_wrong_arity(args: Args<'_>) -> Option<Found> {
-    let found = find(args.at(0))?;
-    let wrong = |found: &Found| !found.row.accepts(args.len());
-    if found.row.subcommands.is_empty() || args.len() == 1 {
-        return Some(found).filter(wrong);
-    }
-    let sub = found.row.subcommands.iter().zip(found.id + 1..);
-    let named = |row: &Command| row.name.as_bytes().eq_ignore_ascii_case(args.at(1));
-    sub.into_iter()
-        .find(|(row, _)| named(row))
-        .map(|(_, id)| &INDEX.rows[id as usize])
-        .filter(wrong)
+    INDEX.with_wrong_arity(args)
 }
 
 /// Finds a top-level command by its case-insensitive name.
 pub(crate) fn find(name: &[u8]) -> Option<Found> {
-    let mut slot = hash(name);
-    loop {
-        match INDEX.slots[slot % SLOTS] {
-            EMPTY => return None,
-            id => {
-                let found = &INDEX.rows[id as usize];
-                if found.row.name.as_bytes().eq_ignore_ascii_case(name) {
-                    return Some(found);
-                }
-            }
-        }
-        slot += 1;
-    }
-}
-
-/// Returns a hash of the name that does not depend on the case. Clients cannot add names, so they cannot cause
-/// collisions.
-fn hash(name: &[u8]) -> usize {
-    /// The bit that distinguishes lower case from upper case, in each byte.
-    const CASE: u64 = 0x2020_2020_2020_2020;
-    // The first and the last bytes, which overlap in a short name.
-    let (first, last) = if let (Some(first), Some(last)) =
-        (name.first_chunk::<8>(), name.last_chunk::<8>())
-    {
-        (u64::from_le_bytes(*first), u64::from_le_bytes(*last))
-    } else if let (Some(first), Some(last)) = (name.first_chunk::<4>(), name.last_chunk::<4>()) {
-        (u32::from_le_bytes(*first).into(), u32::from_le_bytes(*last).into())
-    } else {
-        (0, name.iter().fold(0, |bytes, byte| bytes << 8 | u64::from(*byte)))
-    };
-    let mixed = (first | CASE).wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ (last | CASE);
-    (mixed.wrapping_mul(0xff51_afd7_ed55_8ccd) >> 32) as usize % SLOTS
-}
-
-fn unknown_command(args: Args<'_>) -> Error {
-    let mut listed = Vec::new();
-    for arg in args.from(1) {
-        if listed.len() >= 128 {
-            break;
-        }
-        let room = 128 - listed.len();
-        listed.push(b'\'');
-        listed.extend_from_slice(shown(arg, room));
-        listed.extend_from_slice(b"' ");
-    }
-    let (name, with) = (shown(args.at(0), 128), b"', with args beginning with: ");
-    Error::from_parts(&[b"ERR unknown command '", name, with, &listed])
-}
-
-fn unknown_subcommand(container: &Command, name: &[u8]) -> Error {
-    let upper = container.name.to_uppercase();
-    let what: &[u8] = if container.has(flag::LOOSE) {
-        b"ERR unknown subcommand or wrong number of arguments for '"
-    } else {
-        b"ERR unknown subcommand '"
-    };
-    Error::from_parts(&[what, shown(name, 128), b"'. Try ", upper.as_bytes(), b" HELP."])
-}
-
-/// Returns the part of an argument that an error shows. In Redis, it is a C string, which ends at a NUL.
-fn shown(arg: &[u8], most: usize) -> &[u8] {
-    let arg = &arg[..arg.len().min(most)];
-    &arg[..arg.iter().position(|&b| b == 0).unwrap_or(arg.len())]
+    INDEX.find(name)
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 
 use super::caller::{Caller, show_first};
 use super::engines::with_scripts;
+use super::index::Index;
 use super::row::{Command, Context, Runs};
 use crate::resp::{Args, ArgsBuf, Error, Reply, parse_int};
 use crate::script::{Compiled, Engine, Flags, Invocation, Script, digest, parse_digest};
@@ -92,19 +93,21 @@ fn compiled(
     engine.compile(&*server.scripts.get(&digest, false).ok_or(NO_SCRIPT)?)
 }
 
-/// Runs the script whose text or digest is the first argument.
-fn run(
+/// Runs the script whose text or digest is the first argument. It may call the commands of `index`.
+pub(super) fn eval(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
-    (by_digest, read_only): (bool, bool),
+    index: &'static Index,
 ) -> Result<(), Error> {
-    show_first(cx, args);
+    let row = index.lookup(args)?.row;
+    let by_digest = row.run.runs != Some(Runs::Text);
+    show_first(cx, row, args);
     let keys = script_keys(args)?;
     let server = cx.server;
     with_scripts(server, |engine| {
         let script = compiled(server, engine, args.at(1), by_digest)?;
-        let mut caller = Caller::new(cx, (args, keys), None, script.flags, read_only)?;
+        let mut caller = Caller::new(cx, index, (row, args, keys), None, script.flags)?;
         let call = Invocation { args, keys, proto: reply.proto };
         let result = engine.run(script, &call, &mut caller, reply);
         caller.end(result.is_err() && engine.was_counted());
@@ -127,38 +130,6 @@ pub(super) fn check_keys(keys: i64, args: Args<'_>) -> Result<usize, Error> {
         return Err(Error::new("ERR Number of keys can't be greater than number of args"));
     }
     usize::try_from(keys).map_err(|_| Error::new("ERR Number of keys can't be negative"))
-}
-
-pub(super) fn eval(
-    cx: &mut Context<'_, '_>,
-    args: Args<'_>,
-    reply: &mut Reply<'_>,
-) -> Result<(), Error> {
-    run(cx, args, reply, (false, false))
-}
-
-pub(super) fn evalsha(
-    cx: &mut Context<'_, '_>,
-    args: Args<'_>,
-    reply: &mut Reply<'_>,
-) -> Result<(), Error> {
-    run(cx, args, reply, (true, false))
-}
-
-pub(super) fn eval_ro(
-    cx: &mut Context<'_, '_>,
-    args: Args<'_>,
-    reply: &mut Reply<'_>,
-) -> Result<(), Error> {
-    run(cx, args, reply, (false, true))
-}
-
-pub(super) fn evalsha_ro(
-    cx: &mut Context<'_, '_>,
-    args: Args<'_>,
-    reply: &mut Reply<'_>,
-) -> Result<(), Error> {
-    run(cx, args, reply, (true, true))
 }
 
 /// SCRIPT LOAD.

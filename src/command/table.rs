@@ -1,5 +1,6 @@
 //! The table of commands: one row each.
 
+use super::index::Index;
 use super::row::{Combine, Command, Follow, Growth, Handler, Run, Runs, Start, Wait};
 use super::streams::{self, groups, info, read};
 use super::{
@@ -15,6 +16,7 @@ use super::{zset_algebra, zset_ranges, zsets};
 use crate::resp::{Args, Error};
 use crate::spec::flag::*;
 use crate::spec::{Apart, Group, KeyRange, Keys, Lock, Merge, Route, Spec, Touch};
+use std::sync::LazyLock;
 
 const READ: u64 = READONLY | FAST;
 const UPDATE: u64 = WRITE | DENYOOM | FAST;
@@ -234,26 +236,22 @@ const fn script(
     more: u64,
     since: &'static str,
     summary: &'static str,
-    handler: Handler,
 ) -> Command {
     let flags = NO_SCRIPT | SKIP_MONITOR | OPTIONAL_KEYS | SLOW | VALUE | more;
     let syntax = "script numkeys [key [key ...]] [arg [arg ...]]";
     let about = (name, -3, flags, since, syntax, summary);
+    let handler: Handler = |cx, args, reply| scripts::eval(cx, args, reply, &INDEX);
     let command =
         row(about, Group::Scripting, Keys::COUNTED_SECOND, Route::OneSlot, Lock::All, handler);
     Command { run: Run { runs: Some(Runs::Text), ..command.run }, ..command }
 }
 
 /// Returns a command that calls a function.
-const fn function(
-    name: &'static str,
-    more: u64,
-    summary: &'static str,
-    handler: Handler,
-) -> Command {
-    let command = script(name, more, "7.0.0", summary, handler);
+const fn function(name: &'static str, more: u64, summary: &'static str) -> Command {
+    let command = script(name, more, "7.0.0", summary);
+    let handler: Handler = |cx, args, reply| functions::fcall(cx, args, reply, &INDEX);
     let syntax = "function numkeys [key [key ...]] [arg [arg ...]]";
-    let run = Run { runs: Some(Runs::Function), ..command.run };
+    let run = Run { handler, runs: Some(Runs::Function), ..command.run };
     Command { spec: Spec { syntax, ..command.spec }, run, ..command }
 }
 
@@ -615,12 +613,12 @@ pub static COMMANDS: &[Command] = &[
     local(("unwatch", 1, FAST | NO_SCRIPT, "2.2.0", "", "Forgets the watched keys."), Group::Transactions, transactions::unwatch),
     on(&[LOOK], row(("watch", -2, FAST | IMMEDIATE | NO_SCRIPT, "2.2.0", "key [key ...]", "Watches keys: the next EXEC executes nothing if one of them has changed."), Group::Transactions, Keys::ALL, Route::Watch, Lock::Keys, transactions::watch)),
 
-    on(&[MODIFY], script("eval", MAY_REPLICATE, "2.6.0", "Runs a script in Lua.", scripts::eval)),
-    on(&[GET], script("eval_ro", READONLY, "7.0.0", "Runs a script in Lua that only reads.", scripts::eval_ro)),
-    named(on(&[MODIFY], script("evalsha", MAY_REPLICATE, "2.6.0", "Runs a script that the server knows, named by its SHA-1 digest.", scripts::evalsha)), "EVAL"),
-    named(on(&[GET], script("evalsha_ro", READONLY, "7.0.0", "Runs a script that the server knows and that only reads.", scripts::evalsha_ro)), "EVAL_RO"),
-    on(&[MODIFY], function("fcall", MAY_REPLICATE, "Calls a function of a library.", functions::fcall)),
-    on(&[GET], function("fcall_ro", READONLY, "Calls a function of a library that only reads.", functions::fcall_ro)),
+    on(&[MODIFY], script("eval", MAY_REPLICATE, "2.6.0", "Runs a script in Lua.")),
+    on(&[GET], script("eval_ro", READONLY, "7.0.0", "Runs a script in Lua that only reads.")),
+    named(on(&[MODIFY], script("evalsha", MAY_REPLICATE, "2.6.0", "Runs a script that the server knows, named by its SHA-1 digest.")), "EVAL"),
+    named(on(&[GET], script("evalsha_ro", READONLY, "7.0.0", "Runs a script that the server knows and that only reads.")), "EVAL_RO"),
+    on(&[MODIFY], function("fcall", MAY_REPLICATE, "Calls a function of a library.")),
+    on(&[GET], function("fcall_ro", READONLY, "Calls a function of a library that only reads.")),
     container(("function", -2, 0, "7.0.0", "subcommand", "Manages the libraries of functions."), Group::Scripting, introspect::help, &[
         of_scripts(("delete", 3, NO_SCRIPT, "7.0.0", "library-name", "Deletes a library."), Route::LocalAndNodes(Merge::Own), functions::delete),
         local(("dump", 2, NO_SCRIPT, "7.0.0", "", "Returns all libraries in the format of Redis's snapshots, for RESTORE."), Group::Scripting, functions::dump),
@@ -690,3 +688,6 @@ pub static COMMANDS: &[Command] = &[
     local(("readonly", 1, SESSION, "3.0.0", "", "Accepted without effect on a cluster's nodes: there are no replicas."), Group::Cluster, cluster::accept),
     local(("readwrite", 1, SESSION, "3.0.0", "", "Accepted without effect on a cluster's nodes."), Group::Cluster, cluster::accept),
 ];
+
+/// The index of [`COMMANDS`].
+pub(super) static INDEX: LazyLock<Index> = LazyLock::new(|| Index::new(COMMANDS));

@@ -1,7 +1,7 @@
 //! Parameters of Redis 7.4 for features that Larder does not have. Tools set and read them, so CONFIG supports them,
 //! with the types, bounds and errors of Redis. A value that would enable a missing feature is refused with the reason.
 
-use super::params::{Access, Effect, Kind, Param, Scope};
+use super::param::{Access, Effect, Kind, Param, Scope};
 use super::value::{
     backlog_size, hostname, nothing_saved, oom_score_values, shutdown_options, title_template,
 };

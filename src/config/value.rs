@@ -1,6 +1,7 @@
 //! Parsing and formatting of parameter values, in the syntax of Redis.
 
-use super::{Kind, parse_number};
+use super::param::Kind;
+use crate::resp::parse_int;
 use crate::store::Classes;
 use crate::store::usage::Separator;
 
@@ -30,6 +31,11 @@ pub fn format_size(bytes: u64) -> String {
         }
     }
     format!("{bytes}b")
+}
+
+/// Parses an integer parameter.
+fn parse_number(text: &str) -> Option<i64> {
+    parse_int(text.as_bytes())
 }
 
 /// The value of a parameter.

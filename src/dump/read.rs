@@ -1,9 +1,19 @@
 //! Reads numbers and strings from a payload. A length that exceeds the payload is an error.
 
-use super::Unreadable;
 use super::lzf::decompress;
 use smallvec::SmallVec;
 use std::ops::Deref;
+
+/// Why a payload cannot be read.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Unreadable {
+    /// It is damaged, or has a later version.
+    Footer,
+    /// Its content is invalid, or has an unknown type.
+    Content,
+    /// Its compressed strings, or the stream that it describes, are too large.
+    TooLarge,
+}
 
 /// Encodings of a length, by the two highest bits of the first byte, or by all of them.
 const BITS_14: u8 = 1;

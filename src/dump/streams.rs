@@ -4,7 +4,7 @@
 //! id of an entry is stored as the difference to that of the listpack.
 
 use super::read::{Reader, Text};
-use super::write::{number, string};
+use super::scalars::{number, string};
 use super::{Unreadable, kind, packed};
 use crate::collections::Stream;
 use crate::collections::stream::{BlockLimits, GroupRef, Id, NewId};

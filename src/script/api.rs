@@ -1,7 +1,7 @@
 //! The table `redis` of scripts, and `math.random`.
 
 use super::convert::{push_error, push_reply};
-use super::known::{digest, hexadecimal};
+use super::digest::{digest, hexadecimal};
 use super::libs::text_max;
 use super::run::current;
 use super::stack::{Function, Kind, Stack};

@@ -1,7 +1,7 @@
 //! Converts replies to Lua values, and Lua values to replies.
 
 use super::libs::{step, text_max};
-use super::run::current;
+use super::run::{Level, current};
 use super::stack::{Kind, Stack};
 use crate::collections::double;
 use crate::resp::{Output, Proto, Reply, parse_int};
@@ -150,19 +150,6 @@ pub(super) fn push_error(lua: Stack, text: &[u8]) {
         lua.concat(2);
     }
     lua.raw_set_field(-2, "err");
-}
-
-/// The progress in writing a table, which is on the stack.
-#[derive(Clone, Copy)]
-pub(super) enum Level {
-    /// An array, with the next index.
-    Array(i32),
-    /// A map; the last key written is on the stack.
-    Map,
-    /// A map, with the value to write next and its key on the stack.
-    Value,
-    /// A set; only the keys are written.
-    Set,
 }
 
 /// Writes the top value as the script's result.

@@ -1,13 +1,15 @@
 //! A Lua state with its compiled scripts. Each worker has its own.
 
 use super::convert::push_error;
+use super::digest::{self, ByName};
 use super::driver::{conclude, drive};
 use super::guard::{protect, push_handler};
 use super::header::Flags;
-use super::known::{self, ByName, LastUse, Script, Scripts};
+use super::known::{LastUse, Script, Scripts};
 use super::library::{Function, Library};
 use super::libs;
 use super::loading;
+use super::registered;
 use super::run::{Host, Name, Run, Scratch, current, with_run};
 use super::stack::{Ended, GLOBALS, Kind, Stack};
 use crate::resp::{Args, Error, Proto, Reply};
@@ -47,7 +49,7 @@ pub struct Invocation<'a> {
 pub struct Compiled {
     /// Reference to its function.
     function: i32,
-    name: known::Name,
+    name: digest::Name,
     /// Its declared flags.
     pub flags: Flags,
 }
@@ -152,7 +154,7 @@ impl Engine {
 
     /// Returns a compiled script by its digest, in hexadecimal and lower case, if the server still knows it.
     pub fn known(&self, name: &[u8], scripts: &Scripts) -> Option<Compiled> {
-        let (compiled, last_use) = self.compiled.get(<&known::Name>::try_from(name).ok()?)?;
+        let (compiled, last_use) = self.compiled.get(<&digest::Name>::try_from(name).ok()?)?;
         last_use.note(scripts).then_some(*compiled)
     }
 
@@ -292,7 +294,7 @@ impl Engine {
             lua.raw_set_field(-2, "__index");
         };
         let (mut error, stack) = (Vec::new(), self.stack);
-        loading::begin();
+        registered::begin();
         let ended = stack.protect(&mut |lua| {
             find_in(lua, loading);
             let mut ended = lua.load(code, b"@user_function");
@@ -314,7 +316,7 @@ impl Engine {
         });
         let restored = stack.protect(&mut |lua| find_in(lua, globals));
         stack.set_hook(look, INSTRUCTIONS, false);
-        let registered = loading::end();
+        let registered = registered::end();
         if (ended, restored) != (Ended::Well, Ended::Well) {
             self.is_spent = true;
             return Err(OUT_OF_MEMORY);
@@ -423,7 +425,7 @@ extern "C-unwind" fn look(lua: Stack, _: *mut mlua::ffi::lua_Debug) {
             return;
         }
         "ERR Script killed by user with SCRIPT KILL..."
-    } else if loading::is_overdue() {
+    } else if registered::is_overdue() {
         "ERR FUNCTION LOAD timeout"
     } else {
         return;

@@ -5,7 +5,7 @@
 
 use super::run::current;
 use super::stack::{Ended, Function, GLOBALS, Kind, Stack, upvalue};
-use super::{api, loading};
+use super::{api, registered};
 use std::ffi::c_int;
 
 /// The error for an attempt to change a shared table.
@@ -320,7 +320,7 @@ extern "C-unwind" fn protected_call(lua: Stack) -> c_int {
 extern "C-unwind" fn handled_call(lua: Stack) -> c_int {
     extern "C-unwind" fn handle(lua: Stack) -> c_int {
         lua.set_top(1);
-        if !current().map_or_else(loading::is_overdue, |run| run.is_killed) {
+        if !current().map_or_else(registered::is_overdue, |run| run.is_killed) {
             lua.push_value(upvalue(1));
             lua.insert(1);
             lua.call(1, 1);

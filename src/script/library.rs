@@ -1,7 +1,7 @@
 //! The function libraries of a server.
 
+use super::digest::{Digest, digest};
 use super::header::{self, Flags};
-use super::known::{Digest, digest};
 use crate::resp::Error;
 use bytes::Bytes;
 use sha1::{Digest as _, Sha1};

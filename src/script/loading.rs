@@ -5,37 +5,9 @@ use super::convert::push_error;
 use super::guard::{push_shared, refuse_missing};
 use super::header::Flags;
 use super::library::{BYTES_MAX, Function, TOO_LARGE, is_name};
+use super::registered::LOADING;
 use super::stack::{Kind, Stack};
-use std::cell::RefCell;
 use std::ffi::c_int;
-use std::time::{Duration, Instant};
-
-/// Maximum time for loading a library.
-const TIMEOUT: Duration = Duration::from_millis(500);
-
-/// The functions registered by a library, with their references in Lua.
-pub(super) type Registered = Vec<(Function, i32)>;
-
-thread_local! {
-    static LOADING: RefCell<Option<(Registered, Instant)>> = const { RefCell::new(None) };
-}
-
-/// Begins loading a library.
-pub(super) fn begin() {
-    LOADING.set(Some((Vec::new(), Instant::now())));
-}
-
-/// Ends loading. Returns the registered functions.
-pub(super) fn end() -> Registered {
-    LOADING.take().map_or_else(Vec::new, |(registered, _)| registered)
-}
-
-/// Returns whether loading the current library takes too long.
-pub(super) fn is_overdue() -> bool {
-    LOADING.with_borrow(|loading| {
-        loading.as_ref().is_some_and(|(_, started)| started.elapsed() > TIMEOUT)
-    })
-}
 
 /// Pushes the globals for a library that is being loaded: only `redis`.
 pub(super) fn push_globals(lua: Stack) {

@@ -1,7 +1,6 @@
 //! The script that a worker is executing, as its functions access it.
 
-use super::convert::Level;
-use super::known;
+use super::digest;
 use super::random::Random;
 use crate::resp::{Args, Output, Proto};
 use std::cell::Cell;
@@ -23,7 +22,7 @@ pub trait Host {
 #[derive(Clone, Copy)]
 pub(super) enum Name<'a> {
     /// The digest of a script.
-    Script(known::Name),
+    Script(digest::Name),
     /// The name of a library function.
     Function(&'a str),
 }
@@ -90,6 +89,19 @@ impl Scratch {
         self.request.clear();
         self.request.shrink_to(REQUEST_KEPT);
     }
+}
+
+/// The progress in writing a table, which is on the stack.
+#[derive(Clone, Copy)]
+pub(super) enum Level {
+    /// An array, with the next index.
+    Array(i32),
+    /// A map; the last key written is on the stack.
+    Map,
+    /// A map, with the value to write next and its key on the stack.
+    Value,
+    /// A set; only the keys are written.
+    Set,
 }
 
 thread_local! {

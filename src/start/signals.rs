@@ -1,8 +1,10 @@
 //! Runs servers until a signal stops them.
 
-use super::say_ready;
-use crate::server::Running;
+use super::member;
+use crate::logging::say;
+use crate::server::{Running, Server};
 use anyhow::{Context, Result};
+use std::net::{Ipv4Addr, Ipv6Addr};
 use std::pin::pin;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
@@ -73,4 +75,24 @@ impl Signals {
         tracing::warn!("interrupted while stopping: exiting at once");
         std::process::exit(1);
     }
+}
+
+/// Reports that a server is ready. `up` waits until all its nodes have their slots. A single member does not wait for
+/// that, because other members may not have been started yet.
+async fn say_ready(role: &str, main: &Server, others: &[Running]) {
+    let mut ready = "Ready.";
+    if role == "up" {
+        let nodes = others.iter().filter_map(|node| Some(node.server.local()?.id)).collect();
+        member::formed(main, nodes).await;
+        // Without -h, redis-cli connects to 127.0.0.1.
+        let ip = main.addr().map_or(Ipv4Addr::LOCALHOST.into(), |addr| addr.ip());
+        // `::` stands for the addresses of IPv6 only.
+        let ip = if ip == Ipv6Addr::UNSPECIFIED { Ipv6Addr::LOCALHOST.into() } else { ip };
+        let is_default = ip.is_unspecified() || ip == Ipv4Addr::LOCALHOST;
+        let host = if is_default { String::new() } else { format!("-h {ip} ") };
+        say(&format!("Connect with: redis-cli {host}-p {}", main.port()));
+    } else if main.local().is_some() {
+        ready = "Ready for connections; slots are served as the cluster assigns them.";
+    }
+    say(&format!("{ready} Stop with Ctrl-C, SIGTERM or SHUTDOWN."));
 }

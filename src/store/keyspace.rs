@@ -1,6 +1,5 @@
 //! The shards that one command or transaction has locked, and the operations that handlers use.
 
-mod access;
 mod atomic;
 mod locks;
 mod moves;
@@ -11,12 +10,11 @@ mod slots;
 mod sums;
 mod walk;
 
-pub use access::{Access, Expiry, View};
-pub(super) use locks::Several;
 pub use locks::Wanted;
 pub use scan::SlotCursor;
 pub use walk::{Met, RandomKey, Visitor};
 
+use super::access::{Access, Expiry, View};
 use super::content::{Content, Input};
 use super::effect::Effect;
 use super::error::Error;
@@ -29,6 +27,7 @@ use super::value::{Form, Str};
 use super::{PrefetchStage, SHARDS, Shard, Store, indexes, shard_index};
 use atomic::Deferred;
 use bytes::BytesMut;
+use locks::Several;
 use parking_lot::MutexGuard;
 use std::mem::ManuallyDrop;
 
@@ -64,12 +63,7 @@ pub struct Keyspace<'a> {
 impl<'a> Keyspace<'a> {
     /// Creates a keyspace without locked shards. `several` must be given if it will wait for more than one.
     #[inline]
-    pub(super) fn new(
-        store: Option<&'a Store>,
-        several: Option<Several<'a>>,
-        db: u8,
-        now: u64,
-    ) -> Self {
+    fn new(store: Option<&'a Store>, several: Option<Several<'a>>, db: u8, now: u64) -> Self {
         Keyspace {
             store,
             guards: ManuallyDrop::new([const { None }; SHARDS]),
@@ -89,7 +83,7 @@ impl<'a> Keyspace<'a> {
 
     /// Adds a locked shard.
     #[inline]
-    pub(super) fn add(&mut self, index: usize, shard: MutexGuard<'a, Shard>) {
+    fn add(&mut self, index: usize, shard: MutexGuard<'a, Shard>) {
         self.guards[index] = Some(shard);
         self.locked |= 1 << index;
     }

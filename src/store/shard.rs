@@ -5,10 +5,12 @@ mod flush;
 mod objects;
 mod readers;
 mod room;
+mod sampling;
 mod sizes;
 
 pub(super) use change::changed;
 
+use super::access::View;
 use super::ages::Ages;
 use super::content::Content;
 use super::entry::Entries;
@@ -16,7 +18,6 @@ use super::events::{Classes, Events};
 use super::evict::{Eviction, Touch};
 use super::hash::KeyHasher;
 use super::index::{Hashes, Index};
-use super::keyspace::View;
 use super::large::Large;
 use super::pool::Pool;
 use super::reaper::Garbage;
@@ -24,7 +25,7 @@ use super::tags::{TAGS, Tags};
 use super::upkeep::Upkeep;
 use super::usage::{Key, Usage, Use};
 use super::wheel::Wheel;
-use super::{Budget, Policy, PrefetchStage};
+use super::{Budget, Policy};
 use std::sync::Arc;
 
 /// Maximum number of entries that one operation moves out of sparse runs.
@@ -38,6 +39,17 @@ const MOVES_PER_TICK: usize = 64;
 const WATCHED_PER_TICK: usize = 128;
 /// Maximum number of entries that a search for due ones moves within the wheel.
 const WHEEL_STEPS: usize = 256;
+
+/// What to prefetch for a lookup, in this order. Each step needs the data of the previous one.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum PrefetchStage {
+    /// The bucket of the key.
+    Bucket,
+    /// The entry, or the overflow bucket if the entry is not in the first one.
+    Entry,
+    /// The entry in the overflow bucket.
+    Overflow,
+}
 
 /// Counters of one database in one shard.
 #[derive(Clone, Copy, Default, Debug, PartialEq, Eq)]

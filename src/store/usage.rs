@@ -6,7 +6,6 @@
 mod big;
 mod curve;
 mod hot;
-mod note;
 mod prefix;
 
 pub use big::{BigKey, Size};

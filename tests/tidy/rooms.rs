@@ -32,34 +32,6 @@ const ROOMS: [&str; 24] = [
     "slot",
 ];
 
-/// Modules whose files are also checked among themselves. `coordinator` stands for `coordinator.rs` there, and
-/// `coordinator::plan` for `coordinator/plan.rs` with everything below it.
-const INSIDE: [&str; 11] = [
-    "cluster",
-    "collections",
-    "command",
-    "coordinator",
-    "inspect",
-    "membership",
-    "report",
-    "server",
-    "state",
-    "stats",
-    "store",
-];
-
-/// Dependencies that still close a circle. Those that no longer do must be removed here.
-const KNOWN: &[(&str, &str)] = &[
-    // A script is a command that executes commands.
-    ("command::caller", "command::lookup"),
-    ("store::shard", "store::evict"),
-    ("store", "store::keyspace"),
-    ("store::shard", "store::keyspace"),
-    ("store::usage", "store::shard"),
-    ("store", "store::shard"),
-    ("store::usage", "store"),
-];
-
 /// A source text as names, `::` and single characters, without comments, literals and test-only code.
 type Tokens = Vec<String>;
 
@@ -383,23 +355,12 @@ fn way(graph: &Graph, from: &str, to: &str) -> Option<Vec<String>> {
     None
 }
 
-/// Returns new circles, and known ones that no longer exist.
-fn check(graph: &Graph, known: &mut BTreeSet<(String, String)>) -> Vec<String> {
+/// Returns the circles of a graph.
+fn circles(graph: &Graph) -> Vec<String> {
     let mut complaints = Vec::new();
-    let mut rest = graph.clone();
-    for (from, to) in graph.iter().flat_map(|(from, all)| all.iter().map(move |to| (from, to))) {
-        if known.remove(&(from.clone(), to.clone())) {
-            rest.entry(from.clone()).or_default().remove(to);
-            if way(graph, to, from).is_none() {
-                complaints.push(format!(
-                    "{from} -> {to} closes no circle any more: take it out of KNOWN"
-                ));
-            }
-        }
-    }
     let mut told = BTreeSet::new();
-    for (from, to) in rest.iter().flat_map(|(from, all)| all.iter().map(move |to| (from, to))) {
-        if let Some(way) = way(&rest, to, from) {
+    for (from, to) in graph.iter().flat_map(|(from, all)| all.iter().map(move |to| (from, to))) {
+        if let Some(way) = way(graph, to, from) {
             let members: BTreeSet<String> = way.iter().cloned().collect();
             if told.insert(members) {
                 complaints.push(format!("circle: {from} -> {}", way.join(" -> ")));
@@ -412,29 +373,25 @@ fn check(graph: &Graph, known: &mut BTreeSet<(String, String)>) -> Vec<String> {
 #[test]
 fn modules_depend_on_what_is_below_them() {
     let all = dependencies();
-    let mut known: BTreeSet<(String, String)> =
-        KNOWN.iter().map(|(from, to)| ((*from).to_owned(), (*to).to_owned())).collect();
     let top = graph(&all, |name| name.first().cloned());
     let mut complaints = Vec::new();
     for (from, to) in top.iter().flat_map(|(from, all)| all.iter().map(move |to| (from, to))) {
         let place = |name: &str| ROOMS.iter().position(|room| *room == name);
-        let is_known = known.contains(&(from.clone(), to.clone()));
         match (place(from), place(to)) {
-            (Some(above), Some(below)) if above < below || is_known => {}
+            (Some(above), Some(below)) if above < below => {}
             (Some(_), Some(_)) => {
                 complaints.push(format!("{from} depends on {to}, which is above it"))
             }
             _ => complaints.push(format!("{from} or {to} is not in ROOMS")),
         }
     }
-    complaints.extend(check(&top, &mut known));
-    for room in INSIDE {
+    // Within a module, `coordinator` stands for `coordinator.rs`, and `coordinator::plan` for `coordinator/plan.rs` with
+    // everything below it.
+    for room in ROOMS.into_iter().filter(|room| *room != "node") {
         let short =
             |name: &Name| (name.first()? == room).then(|| name[..name.len().min(2)].join("::"));
-        complaints.extend(check(&graph(&all, short), &mut known));
+        complaints.extend(circles(&graph(&all, short)));
     }
-    complaints
-        .extend(known.iter().map(|(from, to)| format!("there is no {from} -> {to} in KNOWN")));
     report(&complaints);
 }
 

@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Error, Result};
 
 use super::super::connection::Connection;
+use super::super::outcome::remark;
 use super::super::paint::{self, Look};
-use super::super::remark;
 use super::live::{self, Live};
 use super::screen::{Screen, Wish};
 use super::source::{Answer, Source};

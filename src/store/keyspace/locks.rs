@@ -1,12 +1,12 @@
 //! Locks several shards together, and further ones for a script, which may use keys that it has not declared.
 
 use super::Keyspace;
-use crate::store::{ALL, Busy, indexes, shard_index};
+use crate::store::{ALL, Busy, Store, indexes, shard_index};
 use parking_lot::{RwLockReadGuard, RwLockWriteGuard};
 
 /// The right to lock several shards. It prevents deadlocks: requests that lock all necessary shards at once do so in
 /// index order, and a script, which may need further shards later, is the only one to wait while it holds any.
-pub(in crate::store) enum Several<'a> {
+pub(super) enum Several<'a> {
     /// For requests that lock their shards at once.
     Together(#[allow(dead_code, reason = "held, not read")] RwLockReadGuard<'a, ()>),
     /// For a script, which may lock further shards.
@@ -21,7 +21,7 @@ pub struct Wanted {
 }
 
 impl Wanted {
-    pub(in crate::store) fn of_shards(shards: u32) -> Self {
+    fn of_shards(shards: u32) -> Self {
         Wanted { shards, grows: false }
     }
 
@@ -53,17 +53,112 @@ impl Wanted {
         }
     }
 
-    pub(in crate::store) fn shards(self) -> u32 {
+    fn shards(self) -> u32 {
         self.shards
     }
 
-    pub(in crate::store) fn is_several(self) -> bool {
+    fn is_several(self) -> bool {
         self.shards.count_ones() > 1
     }
 
     /// Returns whether further shards may be locked later.
-    pub(in crate::store) fn grows(self) -> bool {
+    fn grows(self) -> bool {
         self.grows && self.shards != ALL
+    }
+}
+
+impl Store {
+    /// Locks the shards of `keys`.
+    pub fn lock_keys<'a, 'k>(
+        &'a self,
+        db: u8,
+        now: u64,
+        keys: impl Iterator<Item = &'k [u8]>,
+    ) -> Keyspace<'a> {
+        self.lock_set(db, now, self.shards_of(keys))
+    }
+
+    /// Returns the bit set of the shards of `keys`.
+    fn shards_of<'k>(&self, keys: impl Iterator<Item = &'k [u8]>) -> u32 {
+        keys.fold(0, |wanted, key| wanted | 1 << shard_index(self.hash(key)))
+    }
+
+    /// Locks the shards of `keys` for a request.
+    ///
+    /// # Errors
+    /// A script that has run for too long holds the locks.
+    pub fn request_keys<'a, 'k>(
+        &'a self,
+        db: u8,
+        now: u64,
+        keys: impl Iterator<Item = &'k [u8]>,
+    ) -> Result<Keyspace<'a>, Busy> {
+        self.request(Wanted::of_shards(self.shards_of(keys)), db, now)
+    }
+
+    /// Locks all shards for a request.
+    ///
+    /// # Errors
+    /// As [`Store::request_keys`].
+    pub fn request_all(&self, db: u8, now: u64) -> Result<Keyspace<'_>, Busy> {
+        self.request(Wanted::of_shards(ALL), db, now)
+    }
+
+    /// Locks no shard, for a request that locks some itself.
+    ///
+    /// # Errors
+    /// As [`Store::request_keys`].
+    pub fn request_each(&self, db: u8, now: u64) -> Result<Keyspace<'_>, Busy> {
+        drop(self.request_shard(0)?);
+        Ok(self.lock_none(db, now))
+    }
+
+    /// Locks shards for a request, or for several requests that are executed one after another. Each of them switches
+    /// to its key with [`Keyspace::turn_to`].
+    ///
+    /// # Errors
+    /// As [`Store::request_keys`].
+    pub fn request(&self, wanted: Wanted, db: u8, now: u64) -> Result<Keyspace<'_>, Busy> {
+        let mut keyspace = self.lock_none(db, now);
+        keyspace.lock(wanted)?;
+        Ok(keyspace)
+    }
+
+    /// Acquires the right to lock several shards for a request.
+    fn request_several(&self, wanted: Wanted) -> Result<Several<'_>, Busy> {
+        if wanted.grows() {
+            let lock = |time| self.several.try_write_for(time);
+            let locked = self.several.try_write();
+            locked.map_or_else(|| self.waits.wait_as_request(lock), Ok).map(Several::Alone)
+        } else {
+            let lock = |time| self.several.try_read_for(time);
+            let locked = self.several.try_read();
+            locked.map_or_else(|| self.waits.wait_as_request(lock), Ok).map(Several::Together)
+        }
+    }
+
+    /// Locks all shards.
+    pub fn lock_all(&self, db: u8, now: u64) -> Keyspace<'_> {
+        self.lock_set(db, now, ALL)
+    }
+
+    /// Locks no shard, for a command without keys.
+    #[inline]
+    pub fn lock_none(&self, db: u8, now: u64) -> Keyspace<'_> {
+        Keyspace::new(Some(self), None, db, now)
+    }
+
+    pub(in crate::store) fn lock_set(&self, db: u8, now: u64, shards: u32) -> Keyspace<'_> {
+        let several = Wanted::of_shards(shards).is_several().then(|| {
+            let locked = self.several.try_read();
+            let lock = |time| self.several.try_read_for(time);
+            Several::Together(locked.unwrap_or_else(|| self.waits.wait(lock)))
+        });
+        let mut keyspace = Keyspace::new(Some(self), several, db, now);
+        for index in indexes(shards) {
+            keyspace.add(index, self.lock_current(index));
+        }
+        keyspace
     }
 }
 
@@ -158,7 +253,7 @@ impl<'a> Keyspace<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::store::{Expiry, Policy, Store};
+    use crate::store::{Expiry, Policy};
     use std::thread;
 
     const KEYS: u8 = 40;

@@ -1,6 +1,6 @@
 //! How commands access keys, and what they see of them.
 
-use crate::store::value::{Form, Str, Value};
+use super::value::{Form, Str, Value};
 use bytes::Bytes;
 
 /// How a command accesses a key.
@@ -42,7 +42,7 @@ pub struct View<'a> {
     /// Bytes it takes, bookkeeping included.
     pub charged: usize,
     /// Bytes allocated beyond the length of the value.
-    pub(in crate::store) slack: usize,
+    pub(super) slack: usize,
     /// The form of its value.
     pub form: Form,
 }

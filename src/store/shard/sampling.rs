@@ -1,7 +1,8 @@
 //! Sampling of accesses in a shard.
 
-use super::{Found, Key, Use};
-use crate::store::{Budget, Shard};
+use super::Shard;
+use crate::store::Budget;
+use crate::store::usage::{Found, Key, Use};
 
 impl Shard {
     /// Counts an access, and returns whether it is to be sampled.

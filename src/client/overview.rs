@@ -1,0 +1,59 @@
+//! Queries and formats that the commands of `larder cluster` share.
+
+use super::connection::Connection;
+use super::paint::{self, Look};
+use super::reply;
+use crate::cluster::{NodeId, Overview};
+use crate::report::{NodeReport, Report};
+use anyhow::{Context, Result, bail};
+use std::io::{self, IsTerminal};
+
+/// Wide enough for all columns.
+const WHOLE_WIDTH: usize = 200;
+
+/// Returns the queried server's view of its cluster.
+pub(super) fn overview(connection: &mut Connection) -> Result<Overview> {
+    let told = ask(connection, &["LARDER", "CLUSTER"])?;
+    serde_json::from_str(&told).context("this version of larder does not understand its reply")
+}
+
+/// Sends a request that returns text.
+pub(super) fn ask(connection: &mut Connection, args: &[&str]) -> Result<String> {
+    let reply = connection.ask(args)?;
+    let text = String::from_utf8_lossy(reply.text().unwrap_or_default()).into_owned();
+    if reply.is_error() {
+        bail!("{}: {}", connection.addr(), paint::harmless(&reply::with_advice(&text)));
+    }
+    Ok(text)
+}
+
+/// Explains why a server has no status from the authority. `what` is what it does not know therefore.
+pub(super) fn no_status(overview: &Overview, what: &str) -> String {
+    let problem = paint::harmless(&overview.service.problem);
+    match overview.is_coordinator {
+        false => format!("a node does not know {what}: ask a coordinator"),
+        true if problem.is_empty() => format!("this coordinator does not know {what} yet"),
+        true => format!("this coordinator does not know {what} yet: {problem}"),
+    }
+}
+
+/// Returns the properties of standard output. For a file or pipe, lines are not limited to the width of a screen.
+pub(super) fn wide_look() -> Look {
+    let mut look = Look::of_stdout();
+    if !io::stdout().is_terminal() {
+        look.width = WHOLE_WIDTH;
+    }
+    look
+}
+
+/// Returns the statistics of each node, or nothing.
+pub(super) fn node_reports(connection: &mut Connection) -> Vec<NodeReport> {
+    let text = ask(connection, &["LARDER", "STATS", "JSON"]).ok();
+    let report: Option<Report> = text.and_then(|text| serde_json::from_str(&text).ok());
+    report.map(|report| report.nodes).unwrap_or_default()
+}
+
+/// Returns an id prefix, long enough for `larder cluster leave`.
+pub(super) fn short(id: NodeId) -> String {
+    id.to_string()[..8].to_owned()
+}

@@ -1,0 +1,52 @@
+//! The periodic work of a store.
+
+use super::{Policy, SHARDS, Store};
+
+/// Maximum number of expired keys that a tick frees in each shard. This limits how long the shard is locked.
+const EXPIRED_PER_TICK: usize = 64;
+/// Maximum number of keys that a tick evicts from each shard, after `maxmemory` was lowered.
+const EVICTED_PER_TICK: usize = 16;
+
+impl Store {
+    /// Frees a limited number of expired keys, evicts keys if the memory limit was lowered, and does a part of the
+    /// deferred work. Returns whether there is more to do at once.
+    pub fn tick(&self, now: u64, expire: bool) -> bool {
+        let (mut more, mut large, policy) = (false, 0, self.budget.policy());
+        let rearm = self.usage.take_rearm();
+        for index in 0..SHARDS {
+            let mut shard = self.lock(index);
+            shard.follow(policy, &self.budget);
+            if expire {
+                more |= shard.expire_due(now, EXPIRED_PER_TICK, &self.budget);
+                more |= shard.tend_collections(now, EXPIRED_PER_TICK, &self.budget);
+            }
+            more |= shard.tidy(&self.budget);
+            more |= shard.tidy_readers(&self.budget);
+            large += shard.large_bytes();
+            shard.tell_reads();
+            self.note_tail(index, &shard, now);
+            if rearm >> index & 1 == 1 {
+                shard.rearm();
+            }
+            self.unlock(shard);
+        }
+        let mut reclaim = self.reclaim.lock();
+        reclaim.note(large, &self.reaper);
+        drop(reclaim);
+        self.usage.fade(now);
+        if self.usage.is_confirmation_due(now) {
+            self.confirm_big_keys(now);
+        }
+        if policy != Policy::NoEviction {
+            // Evict evenly from all shards, so that none loses keys that are newer than those of others.
+            for _ in 0..EVICTED_PER_TICK {
+                if self.budget.excess(0) == 0 || self.lock_none(0, now).evict_from(u32::MAX, 0) == 0
+                {
+                    return more;
+                }
+            }
+            more = true;
+        }
+        more
+    }
+}
