@@ -28,7 +28,7 @@ fn key(number: u64) -> [u8; 16] {
 fn keyspace<'a>(store: &'a Store, key: &[u8], now: u64) -> Keyspace<'a> {
     let hash = store.hash(key);
     let mut keyspace = store.request(Wanted::of_key(hash), 0, now).expect("no script runs");
-    keyspace.remember(key, hash);
+    keyspace.set_key(key, hash);
     keyspace
 }
 

@@ -97,6 +97,7 @@
 //! - [`collections`]: lists, sets, hashes, sorted sets and streams as data structures.
 //! - `net`: the byte streams below all connections.
 //! - [`slot`]: the hash slots of keys.
+//! - `short`: compares and copies short byte strings.
 //!
 //! Handlers get the session and the state of their server. These know a command only by its [`spec::Spec`].
 //!
@@ -290,6 +291,7 @@ pub mod report;
 pub mod resp;
 pub mod script;
 pub mod server;
+mod short;
 pub mod slot;
 pub mod spec;
 mod start;

@@ -106,7 +106,7 @@ impl Node {
         }
         let is_good = Self::is_script(found) && held.turn_to_script(db, now, route_key);
         if let Some(key) = args.get(3).filter(|_| is_good && route_key != 0) {
-            held.remember(key, route_key);
+            held.set_key(key, route_key);
         }
         is_good
     }

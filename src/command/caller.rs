@@ -64,8 +64,6 @@ pub(super) struct Caller<'c, 'a, 's> {
     defers_eviction: bool,
     /// The request that runs the script, and the name if it is a function.
     request: Args<'c>,
-    /// The first key of the request, with its hash. Scripts mostly access this key.
-    first: Option<(&'c [u8], u64)>,
     function: Option<&'c str>,
     /// When the script started, or soon afterwards, and whether it has been reported as slow.
     started: Option<Timestamp>,
@@ -119,8 +117,7 @@ impl<'c, 'a, 's> Caller<'c, 'a, 's> {
             }
         }
         let first = if keys > 0 { Some(args.at(3)) } else { None };
-        let first = first.and_then(|key| Some((key, cx.keyspace.hash(key)?)));
-        if let Some((_, hash)) = first {
+        if let Some(hash) = first.and_then(|key| cx.keyspace.hash(key)) {
             // For a single request, only the bucket has been prefetched. The entry arrives while Lua starts.
             cx.keyspace.prefetch(hash, PrefetchStage::Entry);
         }
@@ -135,7 +132,6 @@ impl<'c, 'a, 's> Caller<'c, 'a, 's> {
             flags,
             has_written: false,
             request: args,
-            first,
             function,
             started: None,
             is_slow: false,
@@ -170,7 +166,7 @@ impl<'c, 'a, 's> Caller<'c, 'a, 's> {
             self.cx.session.set_db(db);
         }
         self.cx.keyspace.db = db;
-        self.cx.keyspace.forget_key();
+        self.cx.keyspace.clear_key();
     }
 
     /// Checks that this node serves the keys of a request, and that the script may access their slots.
@@ -245,9 +241,7 @@ impl<'c, 'a, 's> Caller<'c, 'a, 's> {
     /// Locks the keys of a command: only the first key of the script is locked from the beginning.
     fn lock(&mut self, spec: &Spec, args: Args<'_>) {
         let keyspace = &mut *self.cx.keyspace;
-        // The hash of a key is remembered by the address of the key. Scripts reuse the memory of their arguments, so
-        // another key may have this address now.
-        keyspace.forget_key();
+        keyspace.clear_key();
         // A subscriber on another worker gets a message at once. What it reads then must not precede the script's
         // later writes.
         let publishes = spec.has(flag::PUBSUB) || keyspace.has_notifications();
@@ -255,11 +249,10 @@ impl<'c, 'a, 's> Caller<'c, 'a, 's> {
             keyspace.include_all();
         } else if spec.keys.is_one() || (args.len() == 2 && !spec.keys.is_none()) {
             let key = args.at(1);
-            let first = self.first.filter(|(first, _)| *first == key);
-            if let Some(hash) = first.map(|(_, hash)| hash).or_else(|| keyspace.hash(key)) {
+            if let Some(hash) = keyspace.hash(key) {
                 keyspace.include(hash);
                 // Most commands look up their key more than once.
-                keyspace.remember(key, hash);
+                keyspace.set_key(key, hash);
             }
         } else if !keyspace.holds_all() {
             for at in spec.keys.positions(args) {

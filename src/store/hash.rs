@@ -12,6 +12,7 @@
 //! So all keys of a slot are in one shard, and in one table of its index. Consecutive slots are in different shards, as
 //! nodes own runs of slots.
 
+use crate::short;
 use crate::slot::{SLOTS, slot_of};
 use siphasher::sip::SipHasher13;
 use std::hash::{BuildHasher, RandomState};
@@ -19,6 +20,8 @@ use std::hash::{BuildHasher, RandomState};
 /// Where the slot begins, and its bits.
 const SLOT_AT: u32 = 32;
 const SLOT: u64 = (SLOTS as u64 - 1) << SLOT_AT;
+/// Longest [`KnownKey`], in bytes.
+const KNOWN_BYTES_MAX: usize = 128;
 
 /// Hashes keys; a copy gives the same hashes.
 #[derive(Clone)]
@@ -56,6 +59,33 @@ impl KeyHasher {
     }
 }
 
+/// A copy of a key with its hash. Comparing a key takes a fraction of the time to hash it.
+pub(super) struct KnownKey {
+    bytes: [u8; KNOWN_BYTES_MAX],
+    len: usize,
+    hash: u64,
+}
+
+impl KnownKey {
+    /// Matches no key.
+    pub(super) const NONE: Self = KnownKey { bytes: [0; _], len: usize::MAX, hash: 0 };
+
+    /// Replaces the key, unless the new one is too long.
+    #[inline]
+    pub(super) fn set(&mut self, key: &[u8], hash: u64) {
+        if let Some(bytes) = self.bytes.get_mut(..key.len()) {
+            short::copy(bytes, key);
+            (self.len, self.hash) = (key.len(), hash);
+        }
+    }
+
+    /// Returns the hash of `key` if it is the known one.
+    #[inline]
+    pub(super) fn hash_of(&self, key: &[u8]) -> Option<u64> {
+        short::equal(self.bytes.get(..self.len)?, key).then_some(self.hash)
+    }
+}
+
 /// Returns the slot that a hash contains.
 #[inline]
 pub(super) fn slot_in(hash: u64) -> u16 {
@@ -73,6 +103,22 @@ mod tests {
         assert_ne!(one.hash(b"key"), other.hash(b"key"));
         assert_ne!(one.hash(b"key"), one.hash(b"key\0"));
         assert_ne!(one.hash(b"12345678"), one.hash(b"123456780"));
+    }
+
+    /// Scripts reuse the memory of their arguments.
+    #[test]
+    fn a_key_is_known_by_its_bytes() {
+        let (mut known, mut buffer) = (KnownKey::NONE, *b"one");
+        assert_eq!(known.hash_of(b""), None);
+        known.set(&buffer, 1);
+        buffer.copy_from_slice(b"two");
+        assert_eq!(
+            [&buffer[..], b"one", b"on"].map(|key| known.hash_of(key)),
+            [None, Some(1), None]
+        );
+        let long = [b'x'; KNOWN_BYTES_MAX + 1];
+        known.set(&long, 2);
+        assert_eq!([&long[..], &long[1..]].map(|key| known.hash_of(key)), [None, None]);
     }
 
     #[test]

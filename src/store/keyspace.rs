@@ -20,6 +20,7 @@ use super::effect::Effect;
 use super::error::Error;
 use super::events::Classes;
 use super::evict::Touch;
+use super::hash::KnownKey;
 use super::reaper::Garbage;
 use super::shard::changed;
 use super::usage::{Key, Use};
@@ -40,8 +41,10 @@ pub struct Keyspace<'a> {
     locked: u32,
     /// The right to lock several; given back after they are unlocked.
     several: Option<Several<'a>>,
-    /// Address and length of the last key, and its hash: a command often uses the same key several times.
-    known: (*const u8, usize, u64),
+    /// The key of the current command, which often looks it up several times.
+    known: KnownKey,
+    /// Its hash, unless the command has several keys or none.
+    only_key: Option<u64>,
     /// What was evicted from other shards, to be freed when these are unlocked.
     garbage: Vec<Garbage>,
     /// When room was made last, some shards were skipped because others had locked them.
@@ -69,7 +72,8 @@ impl<'a> Keyspace<'a> {
             guards: ManuallyDrop::new([const { None }; SHARDS]),
             locked: 0,
             several,
-            known: (std::ptr::null(), 0, 0),
+            known: KnownKey::NONE,
+            only_key: None,
             garbage: Vec::new(),
             has_skipped: false,
             admits_all: false,
@@ -103,7 +107,7 @@ impl<'a> Keyspace<'a> {
     #[inline]
     pub fn turn_to(&mut self, db: u8, now: u64, key: &[u8], hash: u64) {
         (self.db, self.now) = (db, now);
-        self.remember(key, hash);
+        self.set_key(key, hash);
     }
 
     /// Unlocks all shards, then frees what takes long.
@@ -138,22 +142,22 @@ impl<'a> Keyspace<'a> {
         shard.is_some_and(|shard| shard.prefetch(hash, what))
     }
 
-    /// Returns the hash of a key, if this server has a store. The hash of the last key may be remembered.
+    /// Returns the hash of a key, if this server has a store.
+    #[inline]
     pub fn hash(&self, key: &[u8]) -> Option<u64> {
-        let (start, len, hash) = self.known;
-        let is_known = (start, len) == (key.as_ptr(), key.len());
-        debug_assert!(!is_known || self.store.is_none_or(|store| store.hash(key) == hash));
-        if is_known { Some(hash) } else { self.store.map(|store| store.hash(key)) }
+        self.known.hash_of(key).or_else(|| self.store.map(|store| store.hash(key)))
     }
 
-    /// Remembers the hash of a key, by the address of the key.
-    pub fn remember(&mut self, key: &[u8], hash: u64) {
-        self.known = (key.as_ptr(), key.len(), hash);
+    /// Switches to a command with only this key.
+    #[inline]
+    pub fn set_key(&mut self, key: &[u8], hash: u64) {
+        self.known.set(key, hash);
+        self.only_key = Some(hash);
     }
 
-    /// Forgets the remembered hash: another key may be at the same address now.
-    pub fn forget_key(&mut self) {
-        self.known = (std::ptr::null(), 0, 0);
+    /// Switches to a command that may write to all locked shards.
+    pub fn clear_key(&mut self) {
+        self.only_key = None;
     }
 
     /// Creates the keyspace of a server that holds no keys: a coordinator.

@@ -5,7 +5,7 @@ use super::{report, root, sources};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The top-level modules. Each depends only on those after it. `src/lib.rs` lists the same order.
-const ROOMS: [&str; 24] = [
+const ROOMS: [&str; 25] = [
     "cli",
     "start",
     "client",
@@ -30,6 +30,7 @@ const ROOMS: [&str; 24] = [
     "collections",
     "net",
     "slot",
+    "short",
 ];
 
 /// A source text as names, `::` and single characters, without comments, literals and test-only code.

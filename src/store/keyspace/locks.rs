@@ -195,7 +195,7 @@ impl<'a> Keyspace<'a> {
     pub fn turn_to_none(&mut self, db: u8, now: u64) {
         self.release();
         (self.db, self.now) = (db, now);
-        self.forget_key();
+        self.clear_key();
     }
 
     /// Switches to a script whose first key has this hash, or 0. Returns false if it needs other locks.
@@ -204,7 +204,7 @@ impl<'a> Keyspace<'a> {
         let is_good = self.holds_all() || (grows && hash != 0 && self.holds(hash));
         if is_good {
             (self.db, self.now) = (db, now);
-            self.forget_key();
+            self.clear_key();
         }
         is_good
     }

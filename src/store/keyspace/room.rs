@@ -238,7 +238,7 @@ impl Keyspace<'_> {
 
     /// Returns the shards that the current request uses; others may be locked for the rest of a batch.
     fn home(&self) -> u32 {
-        if self.known.0.is_null() { self.locked } else { 1 << shard_index(self.known.2) }
+        self.only_key.map_or(self.locked, |hash| 1 << shard_index(hash))
     }
 
     /// Ensures that a request which writes several keys, of `bytes` bytes in total, will find all the cells it needs:
@@ -247,7 +247,7 @@ impl Keyspace<'_> {
     fn find_cells(&mut self, bytes: usize) -> Result<(), Error> {
         let Some(store) = self.store else { return Ok(()) };
         let (home, now) = (self.home(), self.now);
-        let several = self.known.0.is_null();
+        let several = self.only_key.is_none();
         let shards = self.guards.iter_mut().enumerate();
         for shard in
             shards.filter_map(|(index, shard)| shard.as_mut().filter(|_| home >> index & 1 == 1))
