@@ -16,6 +16,7 @@ mod debug;
 mod dump;
 mod elements;
 mod engines;
+mod executor;
 mod expire;
 mod extended;
 mod flushing;
@@ -65,6 +66,7 @@ pub use crate::spec::{Apart, Group, KeyRange, Keys, Lock, Merge, Route, Touch, f
 pub(crate) use cluster::slot_is_moving;
 pub(crate) use config::changes as config_changes;
 pub(crate) use elements::scan_cursor;
+pub(crate) use executor::Actor;
 pub(crate) use glob::{Pattern as GlobPattern, matches as glob_matches};
 pub use index::Found;
 pub(crate) use latency::no_samples;

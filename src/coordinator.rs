@@ -290,8 +290,7 @@ impl Coordinator {
         let mut output = crate::resp::Output::default();
         let mut reply = Reply::new(&mut output, call.session.proto());
         let keyspace = &mut Keyspace::nowhere(call.session.db(), call.now);
-        let mut context = Context { server: call.server, session: call.session, keyspace };
-        (found.row.run.handler)(&mut context, args, &mut reply)?;
+        Context::new(call.server, call.session, keyspace).execute(found, args, &mut reply)?;
         Ok(output.take())
     }
 

@@ -40,8 +40,8 @@
 //! 3. `Connection::execute_batch` calls `Service::hold`: the node prefetches what the lookups will read. If one worker
 //!    serves all connections, it first locks the shards of all these keys; otherwise each request locks its own.
 //! 4. `dispatch` (`server/dispatch.rs`) checks the session: login, MULTI, subscriptions. In a cluster, `Node::execute`
-//!    (`node.rs`) checks that the node serves the key's slot (`node/member.rs`). Then it runs the handler of the row,
-//!    `get` in `command/strings.rs`.
+//!    (`node/service.rs`) checks that the node serves the key's slot (`node/member.rs`). `Context::execute`
+//!    (`command/executor.rs`) then runs the handler of the row, `get` in `command/strings.rs`.
 //! 5. `Keyspace::get` (`store/keyspace.rs`) finds the entry in the index of its shard and marks it as used. The handler
 //!    writes the value to the connection's [`server::Replies`].
 //! 6. `Service::may_reply` checks that the lease has not ended meanwhile, and the shards are unlocked.
@@ -119,8 +119,9 @@
 //! - **A command is one row**: name, arity, keys, flags, route, lock, handler, syntax, summary. Node, coordinator,
 //!   COMMAND, the client's help and the list in `docs/commands.md` are derived from it. Nothing else compares command
 //!   names.
-//! - **Requests, EXEC and scripts call the same handlers**, each with a [`command::Context`]. Handlers record no
-//!   effects, and need not be deterministic: while a slot moves, keys that change are sent again.
+//! - **One executor runs all handlers** (`command/executor.rs`): for requests, EXEC, scripts, blocked clients and
+//!   imports. The effects of a command are the keys that it has changed, not a command to replay. While a slot moves,
+//!   these keys are sent again, so SPOP and relative expiry times need no rewriting.
 //! - **Requests are decoded in batches**, and the data for their lookups is prefetched step by step for the whole
 //!   batch, so that cache misses overlap. That includes the elements of a large collection (`node/prefetch.rs`). If all
 //!   connections are on one worker, a node also locks the shards of a batch together.

@@ -10,7 +10,6 @@ use crate::script::{Details, Flags, Host};
 use crate::spec::{Spec, flag};
 use crate::stats::{Timestamp, WorkerStats};
 use crate::store::PrefetchStage;
-use std::collections::HashSet;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -38,17 +37,6 @@ const LINKS_MS: u64 = 50;
 /// Shows a request that runs a script to monitors, before the commands that the script calls.
 pub(super) fn show_first(cx: &Context<'_, '_>, spec: &Spec, args: Args<'_>) {
     cx.server.show_from(&cx.session.client.addr, cx.session.db(), spec, args);
-}
-
-/// Adds a key to those that scripts have written. They may write the same keys any number of times, so duplicates are
-/// removed whenever the list is full.
-fn note_written(written: &mut Vec<Vec<u8>>, key: Vec<u8>) {
-    if written.len() == written.capacity() {
-        let mut seen = HashSet::new();
-        written.retain(|key| seen.insert(key.clone()));
-        written.reserve(written.len().max(16));
-    }
-    written.push(key);
 }
 
 /// Executes the commands that a script calls.
@@ -211,30 +199,11 @@ impl<'c, 'a, 's> Caller<'c, 'a, 's> {
         let start = Timestamp::now();
         self.started.get_or_insert(start);
         let cx = &mut *self.cx;
-        cx.keyspace.db = cx.session.db();
-        let result = (found.row.run.handler)(cx, args, reply);
-        cx.session.note_read(cx.keyspace, &found.row.spec, args);
+        let result = cx.execute(found, args, reply);
         let end = Timestamp::now();
         self.is_due = end.ns_since(*self.checked.get_or_insert(start)) >= LINKS_MS * 1_000_000;
-        let ns = end.ns_since(start);
-        if let Some(stats) = &self.stats {
-            stats.executed(found.id, 1, ns, result.is_err().into());
-        }
-        if cx.server.may_be_slow(ns) {
-            cx.server.note_slow(ns, found.id, args, &cx.session.client);
-        }
+        cx.record(self.stats, (found, args), end.ns_since(start), result.is_err());
         cx.server.show_from("lua", cx.session.db(), found.row, args);
-        if found.row.has(flag::WRITE) && !cx.server.waiters.is_empty() {
-            let (waiters, written) = (&cx.server.waiters, &mut cx.session.written);
-            // The script has locked the keys, so nobody else can block on them before it ends.
-            let keys = found.row.keys.positions(args).map(|at| args.at(at));
-            let awaited = keys.filter(|key| waiters.next(key, None).is_some());
-            awaited.for_each(|key| note_written(written, key.to_vec()));
-            // SWAPDB can make any key appear.
-            if found.row.keys.is_none() {
-                waiters.keys().into_iter().for_each(|key| note_written(written, key));
-            }
-        }
         result
     }
 
@@ -279,6 +248,7 @@ impl<'c, 'a, 's> Caller<'c, 'a, 's> {
         }
         self.lock(spec, args);
         if spec.has(flag::DENYOOM) {
+            self.cx.keyspace.db = self.cx.session.db();
             self.cx.keyspace.admits_all |= self.has_written || self.flags.has(Flags::ALLOW_OOM);
             make_room(self.cx.keyspace, spec, args)?;
             self.cx.keyspace.admits_all = true;
@@ -339,20 +309,5 @@ impl Host for Caller<'_, '_, '_> {
             return true;
         }
         server.scripts.running.is_killed()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn keys_that_are_written_often_take_no_more_memory() {
-        let (mut written, keys) = (Vec::new(), [b"a", b"b", b"c"].map(|key| key.to_vec()));
-        for _ in 0..10_000 {
-            keys.iter().for_each(|key| note_written(&mut written, key.clone()));
-        }
-        assert!(written.len() < 100, "{} keys", written.len());
-        assert_eq!(written[..3], keys);
     }
 }

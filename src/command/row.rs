@@ -112,7 +112,7 @@ pub type Wait = fn(Args<'_>) -> Result<Option<Waits>, Error>;
 /// Returns how many bytes a command may write beyond the size of its arguments, without executing it.
 pub type Growth = fn(&Server, &mut Keyspace<'_>, Args<'_>) -> usize;
 
-/// The environment of a handler.
+/// The environment of handlers during one request, including its transaction or script: see `command/executor.rs`.
 pub struct Context<'a, 's> {
     /// The server it runs on.
     pub server: &'a Server,
@@ -120,9 +120,20 @@ pub struct Context<'a, 's> {
     pub session: &'a mut Session,
     /// The locked part of the store.
     pub keyspace: &'a mut Keyspace<'s>,
+    /// The written keys on which clients are blocked. These are served at the end of the request.
+    pub(crate) ready: Vec<Vec<u8>>,
 }
 
-impl Context<'_, '_> {
+impl<'a, 's> Context<'a, 's> {
+    /// Creates the environment of a request.
+    pub fn new(
+        server: &'a Server,
+        session: &'a mut Session,
+        keyspace: &'a mut Keyspace<'s>,
+    ) -> Self {
+        Context { server, session, keyspace, ready: Vec::new() }
+    }
+
     /// Returns the current time, in Unix milliseconds.
     pub fn now(&self) -> u64 {
         self.keyspace.now

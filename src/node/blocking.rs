@@ -4,9 +4,11 @@
 //! locks their other keys, such as the target of BLMOVE, but cannot wait for them: if another worker holds one, the
 //! request is told to retry by itself.
 
+use super::Node;
 use super::member::{LeaseGuard, Member};
-use super::{Node, following};
-use crate::command::{Context, Found, Group, Waits, all, entry_after, flag, group_name, settle};
+use crate::command::{
+    Actor, Context, Found, Group, Waits, all, entry_after, flag, group_name, settle,
+};
 use crate::resp::{Args, ArgsBuf, Error, Output, Proto, Reply, is_nothing};
 use crate::server::{Call, Outcome, Replies, Server, Session, sleep};
 use crate::state::{Awaited, BlockingRequest, Ended, Need, Place, Request, Waiter};
@@ -21,14 +23,12 @@ use std::time::Instant;
 
 /// Executes a request whose keys are locked. Returns `None` if there is nothing for it.
 fn attempt(
-    server: &Server,
-    session: &mut Session,
-    keyspace: &mut Keyspace<'_>,
+    cx: &mut Context<'_, '_>,
+    actor: Actor,
     (found, args, proto): (Found, Args<'_>, Proto),
 ) -> Result<Option<Output>, Error> {
     let mut output = Output::default();
-    let mut context = Context { server, session, keyspace };
-    (found.row.run.handler)(&mut context, args, &mut Reply::new(&mut output, proto))?;
+    cx.execute_as(actor, found, args, &mut Reply::new(&mut output, proto))?;
     let reply = output.take();
     output.extend_shared(&reply);
     Ok(Some(output).filter(|_| !is_nothing(&reply)))
@@ -67,28 +67,21 @@ fn enqueue(server: &Server, blocked: &Arc<Request>, db: u8) -> Box<[Place]> {
 /// Retries a blocked request. If the key has a value of another type, the request stays blocked, except for XREADGROUP:
 /// its group is gone. If the type is right, an error is the reply, for example if the target of BLMOVE has another type.
 ///
-/// If there is a reply, `reader` has read the keys once more: the write that served it has ended the tracking of the
-/// first read.
-fn retry(
-    server: &Server,
-    session: &mut Session,
-    keyspace: &mut Keyspace<'_>,
-    request: (Found, Args<'_>, Proto),
-    reader: Option<u32>,
-) -> Option<Output> {
-    let (found, args, proto) = request;
-    let reply = match attempt(server, session, keyspace, request) {
+/// A tracking client reads the keys once more: the write that serves it has ended the tracking of its first read.
+fn retry(cx: &mut Context<'_, '_>, blocked: &Request, args: Args<'_>) -> Option<Output> {
+    let (found, proto) = (command_of(blocked), blocked.proto);
+    let (_, is_quiet) = blocked.client.mode();
+    let actor = Actor { db: cx.keyspace.db, is_quiet, writer: 0, reader: blocked.reader };
+    let reply = match attempt(cx, actor, (found, args, proto)) {
         Err(error) if is_by_group(found) => error_reply(&error, proto),
         Err(error) => {
             let key = found.row.keys.first(args)?;
-            let has_come = keyspace.elements(key, found.row.group.kind()) > 0;
+            let has_come = cx.keyspace.elements(key, found.row.group.kind()) > 0;
             has_come.then(|| error_reply(&error, proto))?
         }
         Ok(reply) => reply?,
     };
-    if let Some(reader) = reader {
-        found.row.keys.positions(args).for_each(|at| keyspace.add_reader(args.at(at), reader));
-    }
+    blocked.client.note_served();
     Some(reply)
 }
 
@@ -156,20 +149,16 @@ impl Node {
         {
             return call.turn_away(error);
         }
-        let request = (found, args, proto);
-        keyspace.is_quiet = call.session.is_quiet;
-        following::begin(call.session, &mut keyspace);
-        let attempted = match is_behind_retry(server, &mut keyspace, found, args) {
+        let actor @ Actor { reader, .. } = Actor::of(call.session, found.row);
+        let mut cx = Context::new(server, call.session, &mut keyspace);
+        let attempted = match is_behind_retry(server, cx.keyspace, found, args) {
             true => Ok(None),
-            false => attempt(server, call.session, &mut keyspace, request),
+            false => attempt(&mut cx, actor, (found, args, proto)),
         };
         if let Ok(Some(_)) = attempted {
-            serve(server, call.session, &mut keyspace, [(found, args)].into_iter());
+            cx.signal_keys(found.row, args);
         }
-        call.session.note_read(&mut keyspace, &found.row.spec, args);
-        let caching = call.session.caching.as_ref();
-        let reader = caching.and_then(|caching| caching.reader(&found.row.spec));
-        following::finish(server, &mut keyspace);
+        finish(&mut cx);
         let reply = match attempted {
             Ok(Some(mut reply)) => {
                 drop(keyspace);
@@ -254,31 +243,26 @@ fn reduce<'r>(
     Some(Cow::Owned(request.for_keys(&streams.collect::<Vec<_>>())))
 }
 
-/// Serves the requests that are blocked on keys which these commands have written, in order of arrival. The keys are
-/// locked.
-pub(super) fn serve<'r>(
-    server: &Server,
-    session: &mut Session,
-    keyspace: &mut Keyspace<'_>,
-    written: impl Iterator<Item = (Found, Args<'r>)>,
-) {
-    let (db, mut ready, mut is_any) = (keyspace.db, VecDeque::new(), false);
+/// Ends a request while its keys are still locked: serves blocked clients, and sends invalidations.
+#[inline(always)]
+pub(super) fn finish(cx: &mut Context<'_, '_>) {
+    cx.keyspace.set_writer(0);
+    if !cx.ready.is_empty() {
+        serve(cx);
+    }
+    cx.server.tracking.tell_changes();
+}
+
+/// Serves the requests that are blocked on ready keys, in order of arrival.
+pub(super) fn serve(cx: &mut Context<'_, '_>) {
+    let (server, db) = (cx.server, cx.keyspace.db);
+    let mut ready = VecDeque::from(std::mem::take(&mut cx.ready));
     // The following changes are made for other clients.
-    keyspace.set_writer(0);
-    for (found, args) in written.filter(|(found, _)| found.row.has(flag::WRITE)) {
-        ready.extend(found.row.keys.positions(args).map(|at| args.at(at).to_vec()));
-        is_any |= found.row.keys.is_none();
-    }
-    // SWAPDB can make any key appear.
-    if is_any {
-        ready.extend(server.waiters.keys());
-    }
-    // Those of an earlier script are not locked any more.
-    let of_scripts = std::mem::take(&mut session.written);
-    ready.extend(of_scripts.into_iter().filter(|key| keyspace.holds_key(key)));
+    cx.keyspace.set_writer(0);
     while let Some(key) = ready.pop_front() {
         let mut last = None;
         while let Some((place, waiter)) = server.waiters.next(&key, last.as_ref()) {
+            let keyspace = &mut *cx.keyspace;
             keyspace.db = place.db();
             let elements = match place.need() {
                 Need::Elements(kind) => keyspace.elements(&key, *kind),
@@ -317,11 +301,7 @@ pub(super) fn serve<'r>(
                 waiter.ticket.call();
                 break;
             }
-            let request = (found, args, waiter.proto);
-            let served = waiter.ticket.serve(|| {
-                let reply = retry(server, session, keyspace, request, waiter.reader);
-                reply.inspect(|_| waiter.client.note_served())
-            });
+            let served = waiter.ticket.serve(|| retry(cx, &waiter, args));
             if served {
                 server.waiters.remove(&place);
             }
@@ -333,7 +313,7 @@ pub(super) fn serve<'r>(
             last = Some(place);
         }
     }
-    keyspace.db = db;
+    cx.keyspace.db = db;
 }
 
 /// A blocked request.
@@ -407,7 +387,7 @@ impl Waiting {
     /// Locks all keys of the request and retries it, if it is still blocked. Then serves the requests behind it. If the
     /// node does not serve the keys any more, the reply is the error for that, such as MOVED.
     fn try_again(&self) {
-        let Request { client, ticket, request, proto, reader, .. } = &*self.blocked;
+        let Request { client, ticket, request, proto, .. } = &*self.blocked;
         let (found, args) = (command_of(&self.blocked), request.args());
         let now = self.server.wall.ms(Timestamp::now());
         let mut session = Session::new(client.clone(), &self.server);
@@ -431,20 +411,13 @@ impl Waiting {
         }
         let keys = found.row.keys.positions(args).map(|at| args.at(at));
         let mut keyspace = self.store.lock_keys(self.db, now, keys);
-        let request = (found, args, *proto);
-        if !client.is_killed() {
-            let is_served = ticket.serve(|| {
-                let reply = retry(&self.server, &mut session, &mut keyspace, request, *reader);
-                reply.inspect(|_| client.note_served())
-            });
-            if is_served {
-                // The next write must not leave its element to this request, which does not retry any more.
-                self.leave_queues();
-            }
+        let mut cx = Context::new(&self.server, &mut session, &mut keyspace);
+        if !client.is_killed() && ticket.serve(|| retry(&mut cx, &self.blocked, args)) {
+            // The next write must not leave its element to this request, which does not retry any more.
+            self.leave_queues();
         }
-        let written = [(found, args)].into_iter();
-        serve(&self.server, &mut session, &mut keyspace, written);
-        self.server.tracking.tell_changes();
+        cx.signal_keys(found.row, args);
+        finish(&mut cx);
     }
 }
 

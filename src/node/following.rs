@@ -2,9 +2,9 @@
 //! read. Also records the changes for transfers of slots, and makes clients retry whose consumer group is lost.
 
 use crate::command::glob_matches;
-use crate::server::{Server, Session};
+use crate::server::Server;
 use crate::state::{Awaited, Changes, Channels, Need, Tracking, Waiter, Waiters};
-use crate::store::{Keyspace, Listener};
+use crate::store::Listener;
 use std::sync::Arc;
 
 /// Passes on the events of the store.
@@ -79,19 +79,4 @@ pub(super) fn tell_clients(server: &Server) {
         let (changes, waiters) = (server.changes.clone(), server.waiters.clone());
         store.events.tell_by(Teller { channels, tracking, changes, waiters });
     }
-}
-
-/// Begins a command of a client, or its transaction.
-#[inline]
-pub(super) fn begin(session: &Session, keyspace: &mut Keyspace<'_>) {
-    if session.caching.is_some() {
-        keyspace.set_writer(session.client.id);
-    }
-}
-
-/// Ends it, and sends the notifications.
-#[inline]
-pub(super) fn finish(server: &Server, keyspace: &mut Keyspace<'_>) {
-    keyspace.set_writer(0);
-    server.tracking.tell_changes();
 }

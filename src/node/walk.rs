@@ -15,8 +15,6 @@ use tokio::sync::Semaphore;
 
 /// The duration of a slice.
 const SLICE: Duration = Duration::from_micros(300);
-/// Maximum number of such commands that run at the same time on a worker, since each may hold a long reply.
-pub(super) const WALKS_MAX: usize = 4;
 
 impl Node {
     /// Executes a command in slices. If one slice suffices, the reply is written at once.
@@ -31,7 +29,7 @@ impl Node {
             return call.turn_away(call.server.scripts.running.busy());
         };
         let (server, session, keyspace) = (call.server, &mut *call.session, &mut keyspace);
-        let mut walk = match start(&mut Context { server, session, keyspace }, args) {
+        let mut walk = match start(&mut Context::new(server, session, keyspace), args) {
             Ok(walk) => walk,
             Err(error) => return call.refuse(error),
         };

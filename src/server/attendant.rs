@@ -261,7 +261,7 @@ fn answer(
     }
     let keyspace = &mut Keyspace::nowhere(session.db(), server.now_us() / 1000);
     let reply = &mut Reply::new(output, session.proto());
-    (found.row.run.handler)(&mut Context { server, session, keyspace }, args, reply)
+    Context::new(server, session, keyspace).execute(found, args, reply)
 }
 
 /// Returns whether a request is about a transaction, which waits for the end of the script as a whole. If its beginning

@@ -6,7 +6,6 @@ use crate::cluster::Challenge;
 use crate::resp::{Args, Error, Proto};
 use crate::spec::{LinkClass, Spec, flag};
 use crate::stats::now_us;
-use crate::store::Keyspace;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
@@ -72,8 +71,6 @@ pub struct Session {
     pub error_counted: bool,
     /// A script is running.
     pub in_script: bool,
-    /// The keys that its scripts have written while other clients were blocked on them.
-    pub(crate) written: Vec<Vec<u8>>,
     monitoring: bool,
     /// On a coordinator: shows it the commands of other coordinators' clients, until this is dropped.
     relays: Option<Box<oneshot::Sender<()>>>,
@@ -115,7 +112,6 @@ impl Session {
             in_exec: false,
             error_counted: false,
             in_script: false,
-            written: Vec::new(),
             monitoring: false,
             relays: None,
             subscriptions: None,
@@ -177,14 +173,6 @@ impl Session {
         if self.caching.take().is_some() {
             self.client.note_tracking(0, 0);
             server.tracking.remove(self.client.id);
-        }
-    }
-
-    /// Records the keys that a command has read, if CLIENT TRACKING requires it. Their shards must still be locked.
-    /// Commands within a script are recorded separately.
-    pub(crate) fn note_read(&self, keyspace: &mut Keyspace<'_>, spec: &Spec, args: Args<'_>) {
-        if let Some(reader) = self.caching.as_ref().and_then(|caching| caching.reader(spec)) {
-            spec.keys.positions(args).for_each(|at| keyspace.add_reader(args.at(at), reader));
         }
     }
 

@@ -236,6 +236,11 @@ impl Waiters {
         Some((place.clone()?, waiter.clone()))
     }
 
+    /// Returns whether a key has waiters.
+    pub fn contains(&self, key: &[u8]) -> bool {
+        self.queues().by_key.contains_key(key)
+    }
+
     /// Returns all keys with waiters.
     pub fn keys(&self) -> Vec<Vec<u8>> {
         self.queues().by_key.keys().cloned().collect()

@@ -388,7 +388,7 @@ fn modules_depend_on_what_is_below_them() {
     }
     // Within a module, `coordinator` stands for `coordinator.rs`, and `coordinator::plan` for `coordinator/plan.rs` with
     // everything below it.
-    for room in ROOMS.into_iter().filter(|room| *room != "node") {
+    for room in ROOMS {
         let short =
             |name: &Name| (name.first()? == room).then(|| name[..name.len().min(2)].join("::"));
         complaints.extend(circles(&graph(&all, short)));

@@ -41,9 +41,9 @@ fn push(server: &Server, key: &[u8]) {
     let mut session = Session::new(Client::inner(0), server);
     let store = server.store.as_ref().unwrap();
     let mut keyspace = store.lock_keys(0, 0, std::iter::once(key));
-    let request = (found, args.args(), Proto::Resp2);
-    attempt(server, &mut session, &mut keyspace, request).unwrap();
-    serve(server, &mut session, &mut keyspace, [(found, args.args())].into_iter());
+    let mut cx = Context::new(server, &mut session, &mut keyspace);
+    cx.execute(found, args.args(), &mut Reply::new(&mut Output::default(), Proto::Resp2)).unwrap();
+    finish(&mut cx);
 }
 
 /// Returns a node, its store, and a key that is in another shard than `list`.

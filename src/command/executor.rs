@@ -1,0 +1,148 @@
+//! Executes commands on a locked keyspace. Single requests, EXEC, scripts, retries of blocked requests and imports all
+//! reach their handlers through this module.
+//!
+//! The store itself reports changed keys, to WATCH, CLIENT TRACKING, keyspace notifications and moving slots. The
+//! executor adds what depends on the command: the keys that a tracking client has read, and those that blocked clients
+//! wait for.
+
+use super::index::Found;
+use super::row::Context;
+use crate::resp::{Args, Error, Reply};
+use crate::spec::{Spec, flag};
+use crate::state::Session;
+use crate::stats::WorkerStats;
+use std::collections::HashSet;
+
+/// The client for which a command is executed.
+#[derive(Clone, Copy)]
+pub(crate) struct Actor {
+    pub(crate) db: u8,
+    /// Its reads do not count as accesses (CLIENT NO-TOUCH).
+    pub(crate) is_quiet: bool,
+    /// Its id if it may not want invalidations for its own writes (NOLOOP); otherwise 0.
+    pub(crate) writer: u64,
+    /// Its number, if it tracks the keys of this command.
+    pub(crate) reader: Option<u32>,
+}
+
+impl Actor {
+    /// Returns the client of a session.
+    #[inline(always)]
+    pub(crate) fn of(session: &Session, spec: &Spec) -> Self {
+        let caching = session.caching.as_ref();
+        // A later command of a transaction may be CLIENT TRACKING.
+        let may_track = caching.is_some() || session.in_exec;
+        Actor {
+            db: session.db(),
+            is_quiet: session.is_quiet,
+            writer: if may_track { session.client.id } else { 0 },
+            reader: caching.and_then(|caching| caching.reader(spec)),
+        }
+    }
+}
+
+impl Context<'_, '_> {
+    /// Executes a command for the client of the session. Its keys must be locked.
+    ///
+    /// # Errors
+    /// That of the handler, which has not written a reply then.
+    #[inline(always)]
+    pub(crate) fn execute(
+        &mut self,
+        found: Found,
+        args: Args<'_>,
+        reply: &mut Reply<'_>,
+    ) -> Result<(), Error> {
+        let result = self.execute_as(Actor::of(self.session, found.row), found, args, reply);
+        self.signal_keys(found.row, args);
+        result
+    }
+
+    /// Executes a command for any client, and leaves [`Context::signal_keys`] to the caller.
+    ///
+    /// # Errors
+    /// As [`Context::execute`].
+    #[inline(always)]
+    pub(crate) fn execute_as(
+        &mut self,
+        actor: Actor,
+        found: Found,
+        args: Args<'_>,
+        reply: &mut Reply<'_>,
+    ) -> Result<(), Error> {
+        (self.keyspace.db, self.keyspace.is_quiet) = (actor.db, actor.is_quiet);
+        self.keyspace.set_writer(actor.writer);
+        let result = (found.row.run.handler)(self, args, reply);
+        if let Some(reader) = actor.reader {
+            self.track_keys(reader, found.row, args);
+        }
+        result
+    }
+
+    fn track_keys(&mut self, reader: u32, spec: &Spec, args: Args<'_>) {
+        spec.keys.positions(args).for_each(|at| self.keyspace.add_reader(args.at(at), reader));
+    }
+
+    /// Adds the keys of a write to the ready ones, if clients are blocked on them. They are locked, so no further client
+    /// can block on them meanwhile.
+    #[inline(always)]
+    pub(crate) fn signal_keys(&mut self, spec: &Spec, args: Args<'_>) {
+        // Imported keys are not served yet.
+        if spec.has(flag::WRITE) && !self.server.waiters.is_empty() && !self.session.is_import {
+            self.signal_awaited(spec, args);
+        }
+    }
+
+    fn signal_awaited(&mut self, spec: &Spec, args: Args<'_>) {
+        let (waiters, ready) = (&self.server.waiters, &mut self.ready);
+        let keys = spec.keys.positions(args).map(|at| args.at(at));
+        keys.filter(|key| waiters.contains(key)).for_each(|key| add_ready(ready, key.to_vec()));
+        // SWAPDB can make any key appear.
+        if spec.keys.is_none() {
+            waiters.keys().into_iter().for_each(|key| add_ready(ready, key));
+        }
+    }
+
+    /// Counts a command of a transaction or script that took `ns` nanoseconds, and logs it if that is slow.
+    #[inline]
+    pub(crate) fn record(
+        &self,
+        stats: Option<&WorkerStats>,
+        (found, args): (Found, Args<'_>),
+        ns: u64,
+        failed: bool,
+    ) {
+        if let Some(stats) = stats {
+            stats.executed(found.id, 1, ns, failed.into());
+        }
+        if self.server.may_be_slow(ns) {
+            self.server.note_slow(ns, found.id, args, &self.session.client);
+        }
+    }
+}
+
+/// Adds a key to the ready ones. A script may write the same keys any number of times, so duplicates are
+/// removed whenever the list is full.
+fn add_ready(ready: &mut Vec<Vec<u8>>, key: Vec<u8>) {
+    if ready.len() == ready.capacity() {
+        let mut seen = HashSet::new();
+        ready.retain(|key| seen.insert(key.clone()));
+        ready.reserve(ready.len().max(16));
+    }
+    ready.push(key);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_that_are_written_often_take_no_more_memory() {
+        let (mut written, keys) = (Vec::new(), [b"a", b"b", b"c"].map(|key| key.to_vec()));
+        for _ in 0..10_000 {
+            keys.iter().for_each(|key| add_ready(&mut written, key.clone()));
+        }
+        assert!(written.len() < 100, "{} keys", written.len());
+        assert_eq!(written[..3], keys);
+    }
+}

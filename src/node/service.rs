@@ -1,0 +1,193 @@
+//! The path of a batch of requests through a node.
+
+use super::member::LeaseGuard;
+use super::{Node, blocking, prefetch, transaction};
+use crate::command::{Context, Found, Group, flag, queued};
+use crate::resp::{Args, Error, Reply};
+use crate::server::{Call, Outcome, Queue, Service, Usage};
+use crate::stats::Event;
+use crate::store::{Keyspace, Policy, Wanted};
+
+/// State that is shared by the requests of a batch.
+pub struct Held<'a> {
+    /// The locked shards of the batch. Requests that need other shards unlock these first.
+    keyspace: Keyspace<'a>,
+    /// Whether other workers compete for these locks.
+    is_shared: bool,
+    guard: LeaseGuard<'a>,
+}
+
+impl Service for Node {
+    const USAGE: Usage = Usage::Keep;
+
+    type Held<'a> = Held<'a>;
+
+    /// Returns the hash of the first key, or 0 if there is none.
+    fn route_key(&self, found: Found, args: Args<'_>) -> u64 {
+        let key = if found.is_single_key { args.get(1) } else { found.row.keys.first(args) };
+        key.map_or(0, |key| self.store.hash(key))
+    }
+
+    #[inline(always)]
+    fn begin_batch(&self) -> Held<'_> {
+        let keyspace = self.store.lock_none(0, 0);
+        Held { keyspace, is_shared: !self.is_alone(), guard: LeaseGuard::default() }
+    }
+
+    fn hold<'a>(&'a self, held: &mut Held<'a>, batch: impl Iterator<Item = (Found, u64)> + Clone) {
+        // With several workers, a longer batch would block the others for too long, so each request locks its own
+        // shards.
+        let is_single = batch.size_hint().1 == Some(1);
+        let locks = !held.is_shared || is_single;
+        let mut wanted = Wanted::default();
+        for (found, route_key) in batch.clone().filter(|_| locks) {
+            if found.is_single_key {
+                wanted.add_key(route_key);
+            } else if Self::is_script(found) {
+                wanted.add_script(route_key);
+            }
+        }
+        // If the shards are busy, each request tries to lock its own.
+        held.keyspace.lock(wanted).ok();
+        // Often many requests in a row are for the same key. 0 stands for no key.
+        let mut last = 0;
+        let is_next = move |&key: &u64| std::mem::replace(&mut last, key) != key && key != 0;
+        let keys = batch.map(|(_, route_key)| route_key).filter(is_next);
+        if locks {
+            prefetch::keys(keys, is_single, |key, what| held.keyspace.prefetch(key, what));
+        } else {
+            prefetch::keys(keys, is_single, |key, what| self.store.prefetch(key, what));
+        }
+    }
+
+    fn prefetch_elements<'r>(
+        &self,
+        held: &Held<'_>,
+        (found, route_key): (Found, u64),
+        requests: impl Iterator<Item = Args<'r>>,
+    ) {
+        prefetch::elements(&held.keyspace, found, route_key, requests);
+    }
+
+    #[inline(never)]
+    fn execute<'a>(
+        &'a self,
+        Held { keyspace, is_shared, guard }: &mut Held<'a>,
+        call: &mut Call<'_>,
+        found: Found,
+        args: Args<'_>,
+        route_key: u64,
+    ) -> Outcome {
+        if let Some(member) = &self.member {
+            let admitted = if found.is_single_key {
+                member.admit_slot(guard, call.session, self.store.slot(route_key, args.at(1)))
+            } else {
+                if found.row.group == Group::Pubsub
+                    && let Some(relay) = &self.relay
+                    && let Some(outcome) = relay.execute(call, found, args)
+                {
+                    return outcome;
+                }
+                member.admit(guard, call.session, found, args)
+            };
+            if let Err(error) = admitted {
+                return call.turn_away(error);
+            }
+        }
+        let (server, now) = (call.server, call.now);
+        call.session.client.note_command(found.id);
+        if let Some(start) = found.row.run.walk {
+            keyspace.release();
+            return self.walk(call, found, args, start);
+        }
+        if found.row.run.wait.is_some() {
+            keyspace.release();
+            return self.execute_or_wait(call, found, args, route_key);
+        }
+        let (request, db) = ((found, &args, route_key), call.session.db());
+        let is_held = Self::turn_to(keyspace, request, db, now);
+        if !is_held && let Err(error) = self.lock_instead(keyspace, request, db, now) {
+            return call.turn_away(error);
+        }
+        let room = || self.make_room(keyspace, request, db, now);
+        let outcome = if found.row.has(flag::DENYOOM)
+            && let Err(error) = server.timed(Event::EvictionCycle, room)
+        {
+            call.refuse(error);
+            Outcome::Refused
+        } else {
+            run(call, keyspace, found, args)
+        };
+        if *is_shared || !is_held {
+            keyspace.release();
+        }
+        outcome
+    }
+
+    fn execute_queue<'a>(
+        &'a self,
+        Held { keyspace: held, guard, .. }: &mut Held<'a>,
+        call: &mut Call<'_>,
+        queue: Queue,
+    ) -> Outcome {
+        if let Some(member) = &self.member
+            && let Err(error) = member.admit_all(guard, call.session, queued(&queue))
+        {
+            return call.turn_away(error);
+        }
+        held.release();
+        transaction::execute(&self.store, call, &queue)
+    }
+
+    fn admit<'a>(
+        &'a self,
+        held: &mut Held<'a>,
+        call: &Call<'_>,
+        found: Found,
+        args: Args<'_>,
+    ) -> Result<(), Error> {
+        // A coordinator reads only the reply to EXEC. If a command were refused here, that reply would not contain the
+        // reason.
+        if let Some(member) = &self.member
+            && !call.session.is_internal()
+        {
+            member.check(&mut held.guard, call.session, std::iter::once((found, args)))?;
+        }
+        let (budget, may_write) = (&self.store.budget, found.row.has(flag::DENYOOM));
+        // The queue of a coordinator takes memory only briefly, because EXEC arrives together with it.
+        if !may_write && call.session.is_coordinator() {
+            return Ok(());
+        }
+        // As in Redis, no command at all is queued while more memory is used than allowed.
+        let bytes = if may_write { args.payload_len() } else { 0 };
+        let full = budget.policy() == Policy::NoEviction && budget.excess(bytes) > 0;
+        if full {
+            // Eviction cannot use shards that the batch has locked.
+            held.keyspace.release();
+            self.store.lock_none(0, call.now).free_room(bytes)?;
+        }
+        Ok(())
+    }
+
+    fn may_reply(&self, held: &Held<'_>) -> bool {
+        held.guard.may_reply()
+    }
+}
+
+/// Runs the handler of a request whose shards are locked, and serves or notifies the clients that it concerns.
+#[inline(always)]
+fn run(call: &mut Call<'_>, keyspace: &mut Keyspace<'_>, found: Found, args: Args<'_>) -> Outcome {
+    let (server, session) = (call.server, &mut *call.session);
+    let mut replies = call.replies.borrow_mut();
+    let reply = &mut Reply::new(replies.writer(), session.proto());
+    let mut cx = Context::new(server, session, keyspace);
+    let result = cx.execute(found, args, reply);
+    blocking::finish(&mut cx);
+    drop(replies);
+    let Err(error) = result else { return Outcome::Done { failed: false } };
+    // A handler that runs out of memory has changed nothing, so the request counts as refused. A script may have
+    // changed something.
+    let is_refused = error == Error::OOM && found.row.run.runs.is_none();
+    let outcome = call.refuse(error);
+    if is_refused { Outcome::Refused } else { outcome }
+}
