@@ -34,9 +34,9 @@
 //!
 //! 1. `Connection::turn` (`server/connection.rs`) reads from the socket into a buffer that all connections of the
 //!    worker share (`server/input.rs`).
-//! 2. `Connection::decode_batch` frames up to 16 requests ([`resp::Decoder`]), looks up the row of each command
-//!    (`command/lookup.rs`), and lets the node hash the key (`Service::route_key`). A request that begins like the
-//!    previous one is parsed from its second argument on, and has the same row.
+//! 2. `Connection::decode_batch` (`server/connection/executing.rs`) frames up to 16 requests ([`resp::Decoder`]), looks
+//!    up the row of each command (`command/lookup.rs`), and lets the node hash the key (`Service::route_key`). A request
+//!    that begins like the previous one is parsed from its second argument on, and has the same row.
 //! 3. `Connection::execute_batch` calls `Service::hold`: the node prefetches what the lookups will read. If one worker
 //!    serves all connections, it first locks the shards of all these keys; otherwise each request locks its own.
 //! 4. `dispatch` (`server/dispatch.rs`) checks the session: login, MULTI, subscriptions. In a cluster, `Node::execute`

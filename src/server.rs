@@ -33,7 +33,7 @@ pub(crate) use timers::{sleep, sleep_to_multiple, sleep_until, timeout};
 pub(crate) use crate::config::canonical;
 pub(crate) use crate::state::DENIED;
 pub use crate::state::{
-    Client, ClientMemory, Clients, Coordinators, Gate, Monitors, Queue, ReplyMode, Role, Server,
-    Session,
+    Client, ClientMemory, Clients, Coordinators, LeaseGate, Monitors, Queue, ReplyMode, Role,
+    Server, Session,
 };
 pub(crate) use crate::stats::now_us;

@@ -23,6 +23,7 @@ mod standing;
 mod ticket;
 mod topic;
 mod tracking;
+mod user;
 mod waiters;
 mod watching;
 
@@ -34,7 +35,7 @@ pub(crate) use changes::{Changed, Following, KEYS_MAX};
 pub use channels::{Channels, Subscriptions};
 pub use client::Client;
 pub use clients::Clients;
-pub use leases::{Coordinators, Gate};
+pub use leases::{Coordinators, LeaseGate};
 pub(crate) use logins::Logins;
 pub use memory::ClientMemory;
 pub use monitors::Monitors;
@@ -47,6 +48,7 @@ pub use ticket::{Ended, Ticket};
 pub(crate) use topic::is_of_events;
 pub use topic::{Subscription, Topic};
 pub use tracking::{Caching, CachingMode, Follower, Tracking};
+pub use user::User;
 pub use waiters::{Need, Notice, Place, Request, Waiter, Waiters};
 pub use watching::Watching;
 
@@ -99,6 +101,8 @@ pub struct Server {
     pub commands: &'static [Entry],
     /// The connections.
     pub clients: Clients,
+    /// The users that clients log in as.
+    pub(crate) users: user::Users,
     /// Failed logins of clients.
     pub(crate) logins: Logins,
     /// Clients that monitor the commands of others.
@@ -176,6 +180,7 @@ impl Server {
             store,
             commands,
             clients: Clients::default(),
+            users: user::Users::new(commands),
             logins: Logins::default(),
             monitors: Monitors::default(),
             channels,

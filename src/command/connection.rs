@@ -209,7 +209,7 @@ pub(super) fn hello(
     if let Some((user, password)) = credentials {
         authenticate(cx, user, password)?;
     }
-    if !cx.session.authenticated {
+    if !cx.session.is_authenticated() {
         if cx.session.is_restricted() {
             return Err(DENIED);
         }

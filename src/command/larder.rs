@@ -122,7 +122,7 @@ fn check_name(cx: &Context<'_, '_>, wanted: &str) -> Result<(), Error> {
         return Err(Error::new("ERR this server is a coordinator, not a node"));
     }
     // No password is set that could be misused, or the client has already given it.
-    if !cx.server.config.has_password() || cx.session.authenticated {
+    if !cx.server.config.has_password() || cx.session.is_authenticated() {
         return Ok(());
     }
     let own = &cx.session.client.laddr;
@@ -152,7 +152,7 @@ pub(super) fn prove(
         return Err(WRONGPASS);
     };
     if cx.server.local().is_some() {
-        cx.session.log_in_internal();
+        cx.session.log_in_internal(cx.server);
         if cx.server.role == Role::Coordinator {
             // The client is another coordinator. CLIENT LIST shows it among the clients.
             cx.session.client.set_name("larder-coordinator".to_owned());

@@ -4,7 +4,7 @@
 use super::Node;
 use crate::command::{Context, Found, Start, Walk, flag};
 use crate::resp::{Args, ArgsBuf, Output, Proto, Reply};
-use crate::server::{Call, Client, Gate, Outcome, Replies, Server};
+use crate::server::{Call, Client, LeaseGate, Outcome, Replies, Server};
 use crate::stats::{Timestamp, WorkerStats};
 use crate::store::{Keyspace, Store};
 use std::cell::RefCell;
@@ -91,7 +91,7 @@ struct UnderWay {
     stats: Arc<WorkerStats>,
     client: Arc<Client>,
     /// Set if the command came over a link of a coordinator, which may give it up meanwhile.
-    gate: Option<Arc<Gate>>,
+    gate: Option<Arc<LeaseGate>>,
     db: u8,
     proto: Proto,
     found: Found,

@@ -173,7 +173,8 @@ impl Visitor {
             // The client must read its replies first.
             return Ok(());
         }
-        let (held, room) = (self.input.len(), room(self.input.len(), self.session.authenticated));
+        let (held, room) =
+            (self.input.len(), room(self.input.len(), self.session.is_authenticated()));
         if room > 0 {
             self.input.resize(held + room, 0);
             let read = self.stream.read(&mut self.input[held..]);
@@ -188,7 +189,7 @@ impl Visitor {
         let (mut at, mut decoder) = (0, Decoder::default());
         while !self.session.closing && !self.session.is_paused() && self.output.len() < TOLD_BYTES {
             log_in_if_open(server, &mut self.session);
-            let limits = limits(server, self.session.authenticated, self.session.is_link());
+            let limits = limits(server, self.session.is_authenticated(), self.session.is_link());
             let decoded = decoder.decode(&self.input[at..], limits);
             let Some(decoded) = decoded.map_err(|_| ErrorKind::InvalidData)? else { break };
             let args = decoder.args(&self.input[at..], &decoded);
@@ -248,7 +249,7 @@ fn answer(
     (found, args): (Found, Args<'_>),
     output: &mut Output,
 ) -> Result<(), Error> {
-    if !session.authenticated && !found.row.has(flag::NO_AUTH) {
+    if !session.user.may_run(found.id) {
         return Err(if session.is_restricted() { DENIED } else { NOAUTH });
     }
     // A coordinator must be able to connect; otherwise its clients would not even see that the node is busy.
@@ -371,7 +372,7 @@ fn answer_all(
             if is_link {
                 session.stand_in(server.member().is_some());
             }
-            session.authenticated = is_known;
+            session.user = server.users.get(is_known);
             session.set_proto(client.proto());
             if is_transaction(args) {
                 let rest = &requests[at..];

@@ -2,6 +2,7 @@
 //! vectored write.
 
 mod batch;
+mod executing;
 mod moving;
 mod pause;
 mod reading;
@@ -10,16 +11,15 @@ mod writing;
 
 pub(super) use worker::Worker;
 
-use super::dispatch::{Call, Outcome, Service, dispatch, log_in_if_open, refuse_unknown};
+use super::dispatch::Service;
 use super::input::{Input, READ_BYTES};
-use super::{Replies, ReplyMode, Session};
+use super::{Replies, Session};
 use crate::command::Likely;
 use crate::config::Id;
 use crate::net::Stream;
-use crate::resp::{Decoder, Error, Output, Reply};
+use crate::resp::Decoder;
 use crate::stats::{Timestamp, WorkerStats};
-use batch::{BatchEnd, Progress, Request};
-use pause::{Pause, TURN_REQUESTS};
+use pause::Pause;
 use reading::{Source, Stall};
 use std::any::Any;
 use std::cell::RefCell;
@@ -32,16 +32,23 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::time::Sleep;
 
-/// Maximum number of requests that are decoded and prefetched together. Each needs a bit of a `u64`.
-const BATCH_MAX: usize = 16;
-/// After a batch has taken this long, a coordinator may have given up the rest of it.
-const LONG_BATCH_NS: u64 = 10_000_000;
 /// Maximum number of reads, and of bytes, per turn of a connection.
 const READS_PER_TURN: usize = 4;
 const BYTES_PER_TURN: usize = READ_BYTES;
 /// How long an idle connection waits during a shutdown for data that had already arrived: within this time the runtime
 /// polls the socket. The drain then wakes the connection.
 const FINAL_POLL: Duration = Duration::from_millis(1);
+
+/// What the next request of a connection waits for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Gate {
+    /// Nothing: it is executed when it arrives.
+    Open,
+    /// Room for its reply. The buffer may contain complete requests.
+    UntilRoom,
+    /// The replies to all earlier requests. If the client is blocked, that is until its ticket ends.
+    UntilAnswered,
+}
 
 /// A connection. Its task just fits into 640 bytes (see `benchmarks/conversations.py --blocked`).
 pub(super) struct Connection<S> {
@@ -55,10 +62,7 @@ pub(super) struct Connection<S> {
     decoder: Decoder,
     /// The row of the last request that was decoded.
     likely: Likely,
-    /// The buffer may contain complete requests that could not be executed for lack of room for their replies.
-    starved: bool,
-    /// The next request can only be executed once no reply is pending.
-    wait: bool,
+    gate: Gate,
     /// The client has closed its side of the connection.
     input_ended: bool,
     /// The client does not read its replies, and no more of its requests can be executed until it does.
@@ -107,14 +111,14 @@ impl<S: Service> Connection<S> {
         // Nobody else may reply before the requests in `rest` are executed.
         client.standing.note_work(!rest.is_empty());
         client.note_descriptor(stream.descriptor());
-        client.standing.note_login(session.authenticated);
+        client.standing.note_login(session.is_authenticated());
         client.assignment.settle(worker.index);
         let apart =
             client.is_inner().then(|| Arc::new(WorkerStats::new(worker.server.commands.len())));
         Connection {
             stats: apart.unwrap_or_else(|| worker.stats.clone()),
             // What was pushed meanwhile comes before the replies to the next requests.
-            wait: client.has_pushed(),
+            gate: if client.has_pushed() { Gate::UntilAnswered } else { Gate::Open },
             session,
             replies: Rc::new(RefCell::new(Replies::new(worker.coalescer.clone(), recent))),
             worker,
@@ -123,7 +127,6 @@ impl<S: Service> Connection<S> {
             input: Input::with(rest),
             decoder: Decoder::default(),
             likely: Likely::default(),
-            starved: false,
             input_ended: false,
             stall: None,
             discards: false,
@@ -169,7 +172,7 @@ impl<S: Service> Connection<S> {
                     self.abandon_wait();
                 }
                 let answered = self.replies.borrow().waiting() == 0;
-                let has_more = self.input.ahead() > 0 || self.wait;
+                let has_more = self.input.ahead() > 0 || self.gate == Gate::UntilAnswered;
                 let ends = self.session.closing || (self.input_ended && !has_more);
                 let is_monitor = self.session.is_monitoring();
                 self.quiet = flushed && answered && self.input.is_used_up() && !ends && !is_monitor;
@@ -178,7 +181,7 @@ impl<S: Service> Connection<S> {
                         // A client that sends a long request is not idle.
                         self.session.client.note_active();
                     }
-                    let more = executed || (self.starved && self.has_room());
+                    let more = executed || (self.gate == Gate::UntilRoom && self.has_room());
                     if flushed && more && !self.input.is_empty() {
                         // There may be more complete requests that were waiting for room.
                         continue;
@@ -238,259 +241,5 @@ impl<S: Service> Connection<S> {
     pub(super) fn has_room(&self) -> bool {
         let most = || self.worker.server.config.number(Id::PipelineMax) as usize;
         self.replies.borrow().has_room(most)
-    }
-
-    /// Decodes complete requests from `start` on, as many as may be executed together.
-    fn decode_batch(&mut self, batch: &mut Vec<Request>, start: usize) -> BatchEnd {
-        batch.clear();
-        let (bytes, limits) = (&*self.input, self.limits());
-        // The limits of later requests may depend on a login.
-        let most = if limits.authenticated { BATCH_MAX } else { 1 };
-        let mut at = start;
-        while batch.len() < most {
-            if at == bytes.len() {
-                return BatchEnd::Input;
-            }
-            let decoded = match self.decoder.decode(&bytes[at..], limits) {
-                Ok(Some(decoded)) => decoded,
-                Ok(None) => {
-                    self.check_incomplete(bytes.len() - at);
-                    return BatchEnd::Input;
-                }
-                Err(error) => return BatchEnd::Error(error),
-            };
-            let args = self.decoder.args(&bytes[at..], &decoded);
-            // An invalid request gets its error when it is executed.
-            let found = self.likely.lookup(args, decoded.is_alike);
-            let route_key = found.map_or(0, |found| self.worker.service.route_key(found, args));
-            batch.push(Request { at, decoded, found, route_key });
-            at += decoded.length;
-        }
-        BatchEnd::Full
-    }
-
-    /// Executes a batch while there is room for replies. Returns whether all of it was executed.
-    fn execute_batch(&mut self, batch: &[Request], progress: &mut Progress) -> bool {
-        if batch.is_empty() {
-            return true;
-        }
-        self.input.lend(batch[0].decoded.length, S::USAGE);
-        let worker = self.worker.clone();
-        let known = batch.iter().filter_map(|request| Some((request.found?, request.route_key)));
-        let mut held = worker.service.begin_batch();
-        worker.service.hold(&mut held, known);
-        self.prefetch_elements(&held, batch);
-        if progress.end == Timestamp::START {
-            // The clock is read while memory is fetched.
-            progress.end = Timestamp::now();
-            progress.now = worker.server.wall.ms(progress.end);
-        }
-        if !self.session.enter() {
-            self.session.close_unread();
-            return false;
-        }
-        let executed = self.execute_each(&worker, &mut held, batch, progress);
-        if progress.untimed > 0 {
-            self.read_clock(&worker, batch, progress, false);
-        }
-        self.session.leave();
-        if !worker.service.may_reply(&held) {
-            let client = self.session.client.addr.as_str();
-            tracing::debug!(client, "the lease ended before the reply: closed the connection");
-            // Replies that wait for that of another node are dropped with the connection.
-            self.replies.borrow_mut().ready = Output::default();
-            self.session.client.kill();
-            return false;
-        }
-        executed
-    }
-
-    fn execute_each<'a>(
-        &mut self,
-        worker: &'a Worker<S>,
-        held: &mut S::Held<'a>,
-        batch: &[Request],
-        progress: &mut Progress,
-    ) -> bool {
-        let server = &*worker.server;
-        let began = progress.end;
-        let is_seen = !server.monitors.is_empty() || self.session.client.is_tracking();
-        let mut is_held = server.pause.is_known();
-        let mut is_exact = server.wants_exact_times();
-        for (number, request) in batch.iter().enumerate() {
-            if self.session.closing {
-                return false;
-            }
-            if !self.has_room() {
-                self.starved = true;
-                return false;
-            }
-            if progress.end.ns_since(began) > LONG_BATCH_NS && !self.session.may_go_on() {
-                self.session.close_unread();
-                return false;
-            }
-            if is_held && self.is_postponed(request, progress.now) {
-                self.session.client.note_postponed(true);
-                self.wait = true;
-                return false;
-            }
-            let args = self.decoder.args(&self.input[request.at..], &request.decoded);
-            let end = request.at + request.decoded.length;
-            if args.is_empty() {
-                if self.session.reply_mode == ReplyMode::SkipNext {
-                    // In Redis an empty request counts as the one whose reply is skipped.
-                    self.session.reply_mode = ReplyMode::On;
-                }
-                progress.consumed = end;
-                continue;
-            }
-            let args = args.within(self.input.lent());
-            let mut call = Call {
-                server,
-                session: &mut self.session,
-                replies: &self.replies,
-                now: progress.now,
-                started: progress.end,
-                stats: &self.stats,
-                pending: &mut self.pending,
-            };
-            let outcome = match request.found {
-                Some(found) => {
-                    dispatch(&worker.service, held, &mut call, args, found, request.route_key)
-                }
-                None => refuse_unknown(&mut call, args),
-            };
-            let mut is_paused = false;
-            match (outcome, request.found) {
-                (Outcome::Wait, _) => {
-                    self.wait = true;
-                    return false;
-                }
-                (Outcome::Done { failed }, Some(found)) => {
-                    // After a failed login, execute nothing more until the reply may be sent.
-                    is_paused = failed && self.session.is_paused();
-                    (progress.untimed, progress.latest) = (progress.untimed + 1, number);
-                    let looked_at = worker.stats.is_looked_at();
-                    let alike = batch.get(number + 1).is_some_and(|next| request.is_like(next));
-                    if !alike || failed || looked_at || is_exact {
-                        let ns = self.read_clock(worker, batch, progress, failed);
-                        is_exact = server.wants_exact_times();
-                        is_held = server.pause.is_known();
-                        if looked_at {
-                            server.note_prefix(&worker.stats, ns, found.id, args);
-                        }
-                    }
-                }
-                _ if progress.untimed > 0 => {
-                    self.read_clock(worker, batch, progress, false);
-                }
-                _ => {}
-            }
-            if let Some(caching) = &mut self.session.caching
-                && self.session.queue.is_none()
-            {
-                caching.end_command(request.found.map_or("", |found| found.full_name));
-            }
-            let found = request.found.filter(|_| outcome != Outcome::Refused);
-            if is_seen || self.session.is_monitoring() {
-                if let Some(found) = found {
-                    server.show(&self.session, &found.row.spec, args);
-                }
-                if outcome != Outcome::UnderWay {
-                    // Right after the reply, a monitor sees its own command, and a client the invalidations by its own
-                    // write.
-                    self.take_pushed();
-                }
-            }
-            progress.last = found.map(|found| found.id).or(progress.last);
-            progress.consumed = end;
-            if outcome == Outcome::UnderWay {
-                self.wait = true;
-                return false;
-            }
-            if is_paused {
-                return false;
-            }
-        }
-        true
-    }
-
-    /// Executes the complete requests in the buffer while there is room for their replies. Returns whether any was
-    /// executed.
-    fn execute(&mut self) -> bool {
-        if self.wait && self.replies.borrow().waiting() > 0 {
-            return false;
-        }
-        // This must happen even without input, because requests that were read ahead are only taken afterwards.
-        if std::mem::take(&mut self.wait) {
-            self.session.client.note_postponed(false);
-            // Data that was pushed meanwhile is sent before the next replies.
-            self.take_pushed();
-        }
-        if self.input.is_empty() || self.session.closing {
-            return false;
-        }
-        self.starved = !self.has_room();
-        self.replies.borrow_mut().starved = self.starved;
-        if self.starved {
-            return false;
-        }
-        let worker = self.worker.clone();
-        let mut batch = std::mem::take(&mut *worker.batch.borrow_mut());
-        let mut progress = Progress {
-            consumed: 0,
-            last: None,
-            end: Timestamp::START,
-            untimed: 0,
-            latest: 0,
-            now: 0,
-        };
-        let mut turn = TURN_REQUESTS;
-        self.session.client.standing.reserve(true);
-        loop {
-            log_in_if_open(&worker.server, &mut self.session);
-            let authenticated = self.session.authenticated;
-            let end = self.decode_batch(&mut batch, progress.consumed);
-            let executed = self.execute_batch(&batch, &mut progress);
-            if !executed || self.session.closing {
-                // Requests that were decoded but not executed will be decoded again later.
-                self.decoder.rewind();
-                break;
-            }
-            if authenticated != self.session.authenticated {
-                // The limits have changed, so the rest must be decoded again.
-                self.decoder.rewind();
-                continue;
-            }
-            self.decoder.forget();
-            match end {
-                BatchEnd::Full if !authenticated => {
-                    turn -= 1;
-                    if turn == 0 {
-                        self.session.pause(worker.crowd.pause());
-                        break;
-                    }
-                }
-                BatchEnd::Full => {}
-                BatchEnd::Input => break,
-                BatchEnd::Error(error) => {
-                    let error = Error::from_parts(&[b"ERR Protocol error: ", &error.0]);
-                    let mut replies = self.replies.borrow_mut();
-                    Reply::new(replies.writer(), self.session.proto()).error(&error);
-                    self.stats.error(error.code());
-                    self.session.closing = true;
-                    progress.consumed = self.input.len();
-                    break;
-                }
-            }
-        }
-        self.session.client.standing.reserve(self.session.reply_mode != ReplyMode::On);
-        batch.clear();
-        *worker.batch.borrow_mut() = batch;
-        self.input.consume(progress.consumed);
-        if progress.consumed > 0 {
-            self.note_executed(&progress);
-        }
-        progress.consumed > 0
     }
 }

@@ -177,7 +177,8 @@ pub(super) fn dispatch<'a, S: Service>(
     route_key: u64,
 ) -> Outcome {
     let is_plain = found.row.flags & (flag::BARRIER | flag::PROTECTED | flag::REPLICAS) == 0;
-    if !(is_plain && call.session.is_unbound() && call.session.reply_mode == ReplyMode::On) {
+    let is_allowed = call.session.user.may_run(found.id) && call.session.is_unbound();
+    if !(is_plain && is_allowed && call.session.reply_mode == ReplyMode::On) {
         return check_and_dispatch(service, held, call, args, found, route_key);
     }
     let outcome = service.execute(held, call, found, args, route_key);
@@ -224,7 +225,7 @@ fn check_and_dispatch<'a, S: Service>(
 #[inline]
 pub(super) fn log_in_if_open(server: &Server, session: &mut Session) {
     let is_denied = || session.is_restricted() && server.config.is_on(Id::ProtectedMode);
-    if !session.authenticated && !is_denied() && !server.config.has_password() {
+    if !session.is_authenticated() && !is_denied() && !server.config.has_password() {
         session.log_in(server);
     }
 }
@@ -322,7 +323,7 @@ fn check_and_execute<'a, S: Service>(
 /// Returns why the client may not use a command now, if so.
 fn refusal(call: &Call<'_>, found: Found) -> Option<Error> {
     let (row, session) = (found.row, &*call.session);
-    if !session.authenticated && !row.has(flag::NO_AUTH) {
+    if !session.user.may_run(found.id) {
         Some(if session.is_restricted() { DENIED } else { NOAUTH })
     } else if !call.is_allowed(row) {
         Some(NO_DEBUG)

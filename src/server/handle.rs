@@ -34,7 +34,7 @@ impl Arrival {
             Arrival::New { stream, client, restricted } => {
                 let mut session = Session::new(client, server);
                 if restricted {
-                    session.restrict();
+                    session.restrict(server);
                 }
                 Moving { stream, session, rest: Vec::new(), recent: REPLY_BYTES_ASSUMED }
             }

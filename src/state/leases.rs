@@ -15,7 +15,7 @@
 //!    will be executed. If it cannot reconnect, it has the old connection closed through its control link
 //!    (`LARDER UNLINK`).
 //!
-//! Both wait for running batches: each batch of a link enters its [`Gate`], and closing the gate waits until the batch
+//! Both wait for running batches: each batch of a link enters its [`LeaseGate`], and closing the gate waits until the batch
 //! has left it.
 
 use super::Client;
@@ -67,7 +67,7 @@ impl Lease {
 }
 
 /// Guards the execution of batches of a link.
-pub struct Gate {
+pub struct LeaseGate {
     state: AtomicU8,
     lease: Arc<Lease>,
     term: u64,
@@ -75,7 +75,7 @@ pub struct Gate {
     names: [String; 2],
 }
 
-impl Gate {
+impl LeaseGate {
     /// Starts a batch, whose requests must all have been read. Returns false if it must not be executed.
     pub(crate) fn enter(&self) -> bool {
         // Either the thread that ends the lease sees that a batch is running, or this one sees that the lease has
@@ -119,7 +119,7 @@ impl Gate {
 struct Link {
     generation: u64,
     client: Arc<Client>,
-    gate: Arc<Gate>,
+    gate: Arc<LeaseGate>,
 }
 
 impl Link {
@@ -206,7 +206,7 @@ impl Coordinators {
         link: &str,
         generation: u64,
         client: &Arc<Client>,
-    ) -> Result<Arc<Gate>, Error> {
+    ) -> Result<Arc<LeaseGate>, Error> {
         check_name(link)?;
         let mut all = self.lock();
         let Coordinator { lease, links, .. } = all.get_mut(name).ok_or(NO_LEASE)?;
@@ -221,7 +221,7 @@ impl Coordinators {
         } else if links.len() >= LINKS_MAX {
             return Err(TOO_MANY);
         }
-        let gate = Arc::new(Gate {
+        let gate = Arc::new(LeaseGate {
             state: AtomicU8::new(EXECUTING),
             term: lease.term.load(SeqCst),
             lease: lease.clone(),
@@ -247,7 +247,7 @@ impl Coordinators {
     }
 
     /// Removes the link of a closed connection.
-    pub(crate) fn forget(&self, gate: &Arc<Gate>) {
+    pub(crate) fn forget(&self, gate: &Arc<LeaseGate>) {
         let ([name, link], mut all) = (&gate.names, self.lock());
         if let Some(links) = all.get_mut(name).map(|one| &mut one.links)
             && links.get(link).is_some_and(|opened| Arc::ptr_eq(&opened.gate, gate))
@@ -301,7 +301,7 @@ mod tests {
             name: &str,
             link: &str,
             generation: u64,
-        ) -> Result<(Arc<Client>, Arc<Gate>), Error> {
+        ) -> Result<(Arc<Client>, Arc<LeaseGate>), Error> {
             let client = self.clients.register(String::new(), String::new(), 0);
             let gate = self.coordinators.open(name, link, generation, &client)?;
             // Ends the batch that opened the link.
@@ -310,7 +310,7 @@ mod tests {
         }
     }
 
-    fn runs(gate: &Gate) -> bool {
+    fn runs(gate: &LeaseGate) -> bool {
         let entered = gate.enter();
         if entered {
             gate.leave();

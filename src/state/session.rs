@@ -1,7 +1,7 @@
 //! The session state of a connection.
 
 use super::logins::FAILURES_MAX;
-use super::{Caching, Client, Gate, Queue, Server, Subscriptions, Topic, Watching};
+use super::{Caching, Client, LeaseGate, Queue, Server, Subscriptions, Topic, User, Watching};
 use crate::cluster::Challenge;
 use crate::resp::{Args, Error, Proto};
 use crate::spec::{LinkClass, Spec, flag};
@@ -35,8 +35,8 @@ pub struct Session {
     pub client: Arc<Client>,
     proto: Proto,
     db: u8,
-    /// Whether it may send commands.
-    pub authenticated: bool,
+    /// Decides which commands it may send.
+    pub user: Arc<User>,
     /// Whether the client is a coordinator of the cluster.
     internal: bool,
     /// Whether it copies keys of slots that are moving to this node ([`crate::cluster::Imports`]).
@@ -78,7 +78,7 @@ pub struct Session {
     /// Not all commands are allowed: it is a monitor, or a RESP2 client with subscriptions.
     listens: bool,
     /// For a coordinator's link: the gate for each batch.
-    gate: Option<Arc<Gate>>,
+    gate: Option<Arc<LeaseGate>>,
     /// On a coordinator: pending replies come from links of this class.
     pub(crate) link_class: LinkClass,
     /// On a coordinator: pending replies come from the client's own links (CLIENT TRACKING).
@@ -93,7 +93,7 @@ impl Session {
         Session {
             proto: Proto::Resp2,
             db: 0,
-            authenticated: client.is_inner() || !server.config.has_password(),
+            user: server.users.get(client.is_inner() || !server.config.has_password()),
             internal: false,
             is_import: false,
             challenge: None,
@@ -129,8 +129,7 @@ impl Session {
         self.client.set_name(String::new());
         self.set_db(0);
         self.set_proto(Proto::Resp2);
-        self.authenticated = !server.config.has_password() && !self.restricted;
-        self.client.standing.note_login(self.authenticated);
+        self.set_user(server.users.get(!server.config.has_password() && !self.restricted));
         (self.internal, self.is_import) = (false, false);
         (self.challenge, self.coordinator, self.slots) = (None, None, None);
         self.client.standing.note_coordinator(false);
@@ -198,9 +197,9 @@ impl Session {
     }
 
     /// Logs in a coordinator of the cluster, after its proof.
-    pub(crate) fn log_in_internal(&mut self) {
-        (self.authenticated, self.internal) = (true, true);
-        self.client.standing.note_login(true);
+    pub(crate) fn log_in_internal(&mut self, server: &Server) {
+        self.internal = true;
+        self.set_user(server.users.get(true));
         self.client.note_coordinator();
     }
 
@@ -234,10 +233,20 @@ impl Session {
         self.coordinator.as_deref()
     }
 
+    /// Returns whether the client has logged in, or does not need to.
+    #[inline]
+    pub fn is_authenticated(&self) -> bool {
+        self.user.is_authenticated
+    }
+
+    fn set_user(&mut self, user: Arc<User>) {
+        self.client.standing.note_login(user.is_authenticated);
+        self.user = user;
+    }
+
     /// Logs in the default user.
     pub(crate) fn log_in(&mut self, server: &Server) {
-        self.authenticated = true;
-        self.client.standing.note_login(true);
+        self.set_user(server.users.get(true));
         if std::mem::take(&mut self.internal) {
             self.set_db(0);
             self.forget_routes(server);
@@ -282,9 +291,9 @@ impl Session {
     }
 
     /// Restricts it to coordinators (protected mode).
-    pub(crate) fn restrict(&mut self) {
-        (self.restricted, self.authenticated) = (true, false);
-        self.client.standing.note_login(false);
+    pub(crate) fn restrict(&mut self, server: &Server) {
+        self.restricted = true;
+        self.set_user(server.users.get(false));
     }
 
     /// Called when a coordinator sends no more requests: this node need not wait for its announcements any more.
@@ -299,11 +308,10 @@ impl Session {
         self.monitoring
     }
 
-    /// Returns whether nearly all commands are allowed: it is logged in, and not limited by MULTI, MONITOR or
-    /// subscriptions.
+    /// Returns whether its commands are not limited by MULTI, MONITOR or subscriptions.
     #[inline]
     pub(crate) fn is_unbound(&self) -> bool {
-        self.authenticated && self.queue.is_none() && !self.listens
+        self.queue.is_none() && !self.listens
     }
 
     /// Makes it a monitor.
@@ -386,7 +394,7 @@ impl Session {
     }
 
     /// Makes this a coordinator's link.
-    pub(crate) fn open_link(&mut self, gate: Arc<Gate>) {
+    pub(crate) fn open_link(&mut self, gate: Arc<LeaseGate>) {
         self.gate = Some(gate);
     }
 
@@ -405,7 +413,7 @@ impl Session {
     }
 
     /// Returns the gate for commands that continue after their batch.
-    pub(crate) fn gate(&self) -> Option<Arc<Gate>> {
+    pub(crate) fn gate(&self) -> Option<Arc<LeaseGate>> {
         self.gate.clone()
     }
 

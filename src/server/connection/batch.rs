@@ -1,7 +1,7 @@
 //! Batches of requests that a connection decodes and executes together.
 
-use super::Connection;
 use super::worker::Worker;
+use super::{Connection, Gate};
 use crate::command::{Found, flag};
 use crate::config::{Id, REQUEST_BYTES_MAX};
 use crate::resp::{Decoded, Limits, ProtocolError};
@@ -72,7 +72,7 @@ impl<S: Service> Connection<S> {
     /// Returns the limits for decoding its requests.
     #[inline]
     pub(super) fn limits(&self) -> Limits {
-        limits(&self.worker.server, self.session.authenticated, self.session.is_link())
+        limits(&self.worker.server, self.session.is_authenticated(), self.session.is_link())
     }
 
     /// Closes the connection if this many bytes of an incomplete request are too many.
@@ -107,7 +107,7 @@ impl<S: Service> Connection<S> {
         let (server, session) = (&self.worker.server, &self.session);
         let mut replies = self.replies.borrow_mut();
         replies.end_batch();
-        replies.starved = self.starved;
+        replies.starved = self.gate == Gate::UntilRoom;
         drop(replies);
         // Only empty or invalid requests leave the time unset.
         let now = if now == 0 { server.wall.ms(Timestamp::now()) } else { now };

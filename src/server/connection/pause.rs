@@ -43,7 +43,7 @@ pub(super) struct Pause {
 impl Pause {
     /// Begins a pause.
     fn begin(pause: Duration, session: &Session, crowd: &Crowd) -> Self {
-        let counts = !session.authenticated && !session.closing;
+        let counts = !session.is_authenticated() && !session.closing;
         let crowd = counts.then(|| crowd.clone());
         if let Some(Crowd(count)) = &crowd {
             count.set(count.get() + 1);
@@ -62,7 +62,7 @@ impl<S: Service> Connection<S> {
     /// do not: only clients are paused.
     #[cold]
     pub(super) fn is_postponed(&self, request: &Request, now: u64) -> bool {
-        let Some(found) = request.found.filter(|_| self.session.authenticated) else {
+        let Some(found) = request.found.filter(|_| self.session.is_authenticated()) else {
             return false;
         };
         let args = self.decoder.args(&self.input[request.at..], &request.decoded);

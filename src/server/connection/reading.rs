@@ -8,7 +8,7 @@
 //! A blocked client may wait for a very long time, and disconnect. To notice that, its input is read ahead as well.
 //! When the input ends, its further requests are dropped.
 
-use super::Connection;
+use super::{Connection, Gate};
 use crate::server::dispatch::Service;
 use crate::server::input::{Input, give_back, take};
 use crate::server::timers::sleep;
@@ -79,7 +79,7 @@ impl<S: Service> Connection<S> {
     /// Returns whether the client waits for a key, or for the end of CLIENT PAUSE.
     #[inline]
     pub(super) fn is_blocked(&self) -> bool {
-        self.wait && self.session.client.is_blocked()
+        self.gate == Gate::UntilAnswered && self.session.client.is_blocked()
     }
 
     /// Ends the wait of a blocked client whose input has ended, so that nothing more is popped for it. It may have closed
@@ -106,8 +106,8 @@ impl<S: Service> Connection<S> {
             return (has_room && !self.input_ended).then_some(Source::Ahead);
         }
         // If the last requests had room, so will those of one more read.
-        let flows = flushed && !self.wait && !self.starved && self.stall.is_none();
-        if flows || (!self.wait && self.has_room()) {
+        let flows = flushed && self.gate == Gate::Open && self.stall.is_none();
+        if flows || (self.gate != Gate::UntilAnswered && self.has_room()) {
             self.stall = None;
             if self.input.ahead() > 0 {
                 return Some(Source::Backlog);
@@ -138,7 +138,7 @@ impl<S: Service> Connection<S> {
 
     /// Returns whether to read ahead for a client that does not read its replies.
     fn ahead(&mut self, cx: &mut Context<'_>) -> Option<Source> {
-        let most = if self.session.authenticated {
+        let most = if self.session.is_authenticated() {
             AHEAD_BYTES_MAX
         } else {
             UNAUTHENTICATED_AHEAD_BYTES_MAX
@@ -251,7 +251,7 @@ impl<S: Service> Connection<S> {
     /// On a node, leaves the beginning of a short request with the client until more of it arrives. If a script blocks
     /// this worker, another thread can then reply to the request (`server/attendant.rs`).
     fn stash_partial(&mut self) {
-        let waits = self.wait || self.starved || self.session.closing || self.paused.is_some();
+        let waits = self.gate != Gate::Open || self.session.closing || self.paused.is_some();
         if waits || self.worker.server.store.is_none() || !self.replies.borrow().are_sent() {
             return;
         }

@@ -1,6 +1,6 @@
 //! Writes the replies of a connection.
 
-use super::Connection;
+use super::{Connection, Gate};
 use crate::config::Id;
 use crate::resp::Output;
 use crate::server::dispatch::Service;
@@ -109,7 +109,7 @@ impl<S: Service> Connection<S> {
         // In Redis the output of MONITOR counts as replies, whereas messages do not.
         if self.session.reply_mode == ReplyMode::Off && self.session.is_monitoring() {
             client.take_pushed(&mut Output::default());
-        } else if !self.wait || missing == 0 {
+        } else if self.gate != Gate::UntilAnswered || missing == 0 {
             client.take_pushed(replies.writer());
         } else if missing == 1 && client.is_waiting() {
             // All replies before that one are complete, and no later request has been executed.
