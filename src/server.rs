@@ -20,7 +20,7 @@ mod threads;
 mod timers;
 mod upkeep;
 
-pub use dispatch::{Call, Outcome, Service};
+pub use dispatch::{BATCH_MAX, Call, Outcome, Service};
 pub use handle::LoopbackConnector;
 pub use input::Usage;
 pub use listener::Listeners;

@@ -163,7 +163,7 @@ impl Store {
 
     /// Prefetches what a lookup of the key with this hash will need, unless its shard is locked. Returns whether
     /// another step is useful.
-    #[inline]
+    #[inline(always)]
     pub fn prefetch(&self, hash: u64, what: PrefetchStage) -> bool {
         self.shards[shard_index(hash)].try_lock().is_some_and(|shard| shard.prefetch(hash, what))
     }

@@ -1,6 +1,6 @@
 //! Expiry of keys.
 
-use super::options::{int, key};
+use super::options::{int, key, upper};
 use super::row::Context;
 use crate::resp::{Args, Error, Reply};
 use crate::store::{Access, Classes, Expiry};
@@ -22,7 +22,7 @@ impl Unit {
 
     /// Returns the unit that an option of SET or GETEX stands for; `None` if it is another option.
     pub(super) fn of_option(option: &[u8]) -> Option<Unit> {
-        match option.to_ascii_uppercase().as_slice() {
+        match upper(option).as_slice() {
             b"EX" => Some(Unit::SECONDS),
             b"PX" => Some(Unit::MILLISECONDS),
             b"EXAT" => Some(Unit::UNIX_SECONDS),
@@ -74,7 +74,7 @@ fn expire_by(
 ) -> Result<(), Error> {
     let (mut nx, mut xx, mut gt, mut lt) = (false, false, false, false);
     for option in args.from(3) {
-        match option.to_ascii_uppercase().as_slice() {
+        match upper(option).as_slice() {
             b"NX" => nx = true,
             b"XX" => xx = true,
             b"GT" => gt = true,

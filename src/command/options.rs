@@ -9,6 +9,13 @@ use crate::store::{Access, Keyspace, Str};
 use bytes::Bytes;
 use std::ops::RangeInclusive;
 
+/// Returns an argument in upper case, to be matched against the names of options. Allocates nothing for those.
+pub(super) fn upper(option: &[u8]) -> smallvec::SmallVec<[u8; 16]> {
+    let mut word = smallvec::SmallVec::from_slice(option);
+    word.make_ascii_uppercase();
+    word
+}
+
 /// Parses an integer.
 pub(super) fn int(arg: &[u8]) -> Result<i64, Error> {
     parse_int(arg).ok_or(Error::NOT_INTEGER)

@@ -1,7 +1,7 @@
 //! Setting strings: SET with its options, and its older variants.
 
 use super::expire::{Unit, change_expiry, expires_at, persist_key};
-use super::options::{key, string};
+use super::options::{key, string, upper};
 use super::row::Context;
 use crate::resp::{Args, Error, Reply};
 use crate::store::{Access, Classes, Expiry};
@@ -35,7 +35,7 @@ pub(super) fn set(
     let (mut condition, mut get, mut keep, mut time) = (Condition::Always, false, false, None);
     let mut at = 3;
     while let Some(option) = args.get(at) {
-        match option.to_ascii_uppercase().as_slice() {
+        match upper(option).as_slice() {
             b"NX" if condition != Condition::IfPresent => condition = Condition::IfAbsent,
             b"XX" if condition != Condition::IfAbsent => condition = Condition::IfPresent,
             b"GET" => get = true,

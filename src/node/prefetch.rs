@@ -10,25 +10,22 @@ const KEYS_MAX: usize = u64::BITS as usize;
 
 /// Prefetches what the requests for these keys will read, step by step, so that their cache misses overlap. A single
 /// one has nothing to overlap with after the first step.
-#[inline]
-pub(super) fn keys(
-    keys: impl Iterator<Item = u64> + Clone,
-    is_single: bool,
-    prefetch: impl Fn(u64, PrefetchStage) -> bool,
-) {
-    for key in keys.clone() {
-        prefetch(key, PrefetchStage::Bucket);
+#[inline(always)]
+pub(super) fn keys(hashes: &[u64], prefetch: impl Fn(u64, PrefetchStage) -> bool) {
+    for &hash in hashes {
+        prefetch(hash, PrefetchStage::Bucket);
     }
-    if is_single {
+    if hashes.len() == 1 {
         return;
     }
     // A bit for each key that may be in an overflow bucket.
     let mut over = 0u64;
-    for (number, key) in keys.clone().enumerate() {
-        over |= u64::from(prefetch(key, PrefetchStage::Entry)) << number;
+    for (number, &hash) in hashes.iter().enumerate() {
+        over |= u64::from(prefetch(hash, PrefetchStage::Entry)) << number;
     }
-    for (_, key) in keys.enumerate().filter(|(number, _)| over >> number & 1 == 1) {
-        prefetch(key, PrefetchStage::Overflow);
+    while over != 0 {
+        prefetch(hashes[over.trailing_zeros() as usize], PrefetchStage::Overflow);
+        over &= over - 1;
     }
 }
 
@@ -50,7 +47,7 @@ pub(super) fn lock_keys<'a, 'k>(
         }
     }
     let keyspace = store.request(wanted, db, now)?;
-    keys(first.iter().copied(), first.len() == 1, |hash, what| keyspace.prefetch(hash, what));
+    keys(&first, |hash, what| keyspace.prefetch(hash, what));
     Ok(keyspace)
 }
 

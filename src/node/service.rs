@@ -2,9 +2,9 @@
 
 use super::member::LeaseGuard;
 use super::{Node, blocking, prefetch, transaction};
-use crate::command::{Context, Found, Group, flag, queued};
+use crate::command::{Context, Found, Group, flag, queued, stored_bytes};
 use crate::resp::{Args, Error, Reply};
-use crate::server::{Call, Outcome, Queue, Service, Usage};
+use crate::server::{BATCH_MAX, Call, Outcome, Queue, Service, Usage};
 use crate::stats::Event;
 use crate::store::{Keyspace, Policy, Wanted};
 
@@ -34,30 +34,29 @@ impl Service for Node {
         Held { keyspace, is_shared: !self.is_alone(), guard: LeaseGuard::default() }
     }
 
-    fn hold<'a>(&'a self, held: &mut Held<'a>, batch: impl Iterator<Item = (Found, u64)> + Clone) {
-        // With several workers, a longer batch would block the others for too long, so each request locks its own
-        // shards.
-        let is_single = batch.size_hint().1 == Some(1);
-        let locks = !held.is_shared || is_single;
-        let mut wanted = Wanted::default();
-        for (found, route_key) in batch.clone().filter(|_| locks) {
+    fn hold<'a>(&'a self, held: &mut Held<'a>, batch: impl Iterator<Item = (Found, u64)>) {
+        let (mut wanted, mut hashes, mut count, mut last) =
+            (Wanted::default(), [0; BATCH_MAX], 0, 0);
+        for (found, route_key) in batch {
             if found.is_single_key {
                 wanted.add_key(route_key);
             } else if Self::is_script(found) {
                 wanted.add_script(route_key);
             }
+            // Often many requests in a row are for the same key. 0 stands for no key.
+            if route_key != last && route_key != 0 {
+                (hashes[count], last) = (route_key, route_key);
+                count += 1;
+            }
+        }
+        // With several workers, the shards of a whole batch would block the others for too long, so each request locks
+        // its own.
+        if held.is_shared && count > 1 {
+            return prefetch::keys(&hashes[..count], |key, what| self.store.prefetch(key, what));
         }
         // If the shards are busy, each request tries to lock its own.
         held.keyspace.lock(wanted).ok();
-        // Often many requests in a row are for the same key. 0 stands for no key.
-        let mut last = 0;
-        let is_next = move |&key: &u64| std::mem::replace(&mut last, key) != key && key != 0;
-        let keys = batch.map(|(_, route_key)| route_key).filter(is_next);
-        if locks {
-            prefetch::keys(keys, is_single, |key, what| held.keyspace.prefetch(key, what));
-        } else {
-            prefetch::keys(keys, is_single, |key, what| self.store.prefetch(key, what));
-        }
+        prefetch::keys(&hashes[..count], |key, what| held.keyspace.prefetch(key, what));
     }
 
     fn prefetch_elements<'r>(
@@ -109,10 +108,10 @@ impl Service for Node {
         if !is_held && let Err(error) = self.lock_instead(keyspace, request, db, now) {
             return call.turn_away(error);
         }
+        let needs_room =
+            found.row.has(flag::DENYOOM) && !keyspace.has_room(stored_bytes(found.row, args));
         let room = || self.make_room(keyspace, request, db, now);
-        let outcome = if found.row.has(flag::DENYOOM)
-            && let Err(error) = server.timed(Event::EvictionCycle, room)
-        {
+        let outcome = if needs_room && let Err(error) = server.timed(Event::EvictionCycle, room) {
             call.refuse(error);
             Outcome::Refused
         } else {

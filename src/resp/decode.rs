@@ -3,6 +3,7 @@
 //! which the recorded table in `tests/conformance` verifies.
 
 use super::{Args, parse_int};
+use crate::short;
 
 /// Longest inline request, and longest length line of a request, in bytes.
 const LINE_BYTES_MAX: usize = 64 * 1024;
@@ -99,7 +100,8 @@ impl Head {
 
     #[inline]
     fn begins(&self, buf: &[u8]) -> bool {
-        self.len > 0 && buf.starts_with(&self.bytes[..self.len])
+        self.len > 0
+            && buf.get(..self.len).is_some_and(|head| short::equal(head, &self.bytes[..self.len]))
     }
 }
 

@@ -22,6 +22,9 @@ const NO_DEBUG: Error = Error::new(
      connection, otherwise you need to set this option in the configuration file, and then restart the server.",
 );
 
+/// Maximum number of requests that are decoded and prefetched together.
+pub const BATCH_MAX: usize = 16;
+
 /// The outcome of a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Outcome {
@@ -55,13 +58,8 @@ pub trait Service: 'static {
     fn begin_batch(&self) -> Self::Held<'_>;
 
     /// Acquires what the requests of a batch need, such as locks, and prefetches the memory that they will read. There
-    /// are at most 64 requests.
-    fn hold<'a>(
-        &'a self,
-        _held: &mut Self::Held<'a>,
-        _batch: impl Iterator<Item = (Found, u64)> + Clone,
-    ) {
-    }
+    /// are at most [`BATCH_MAX`] requests.
+    fn hold<'a>(&'a self, _held: &mut Self::Held<'a>, _batch: impl Iterator<Item = (Found, u64)>) {}
 
     /// Prefetches more for requests of a batch that have the same command and routing key.
     fn prefetch_elements<'r>(

@@ -5,11 +5,11 @@
 //! [`Arena::next_to_move`] then names cells of the sparsest run, a few at a time, and once the last one has moved the
 //! run returns to the pool.
 
+mod cells;
 mod room;
 
 use super::classes::{CELL_BYTES, CELL_BYTES_MAX, CLASS_OF, CLASSES, UNIT, per_run};
 use super::pool::{Pool, RUN_BYTES, Run};
-use crate::collections::prefetch::prefetch;
 use std::sync::Arc;
 
 /// The null handle; zeroed memory holds only these.
@@ -99,44 +99,6 @@ impl Arena {
     /// Returns the size of all live cells, in bytes.
     pub(super) fn live(&self) -> usize {
         self.live
-    }
-
-    /// Returns the cell at `handle`, and what follows it in its run.
-    #[inline]
-    pub(super) fn cell(&self, handle: u32) -> &[u8] {
-        match &self.runs[(handle >> PLACE_BITS) as usize] {
-            Some(run) => &run[place(handle)..],
-            // A handle without a cell is a bug: the caller panics when it reads the empty slice.
-            None => &[],
-        }
-    }
-
-    /// Returns the same as [`Arena::cell`], for writing.
-    #[inline]
-    pub(super) fn cell_mut(&mut self, handle: u32) -> &mut [u8] {
-        match &mut self.runs[(handle >> PLACE_BITS) as usize] {
-            Some(run) => &mut run[place(handle)..],
-            None => &mut [],
-        }
-    }
-
-    /// Copies the first `bytes` of a cell to another.
-    pub(super) fn copy(&mut self, from: u32, to: u32, bytes: usize) {
-        let mut buffer = [0; CELL_BYTES_MAX];
-        buffer[..bytes].copy_from_slice(&self.cell(from)[..bytes]);
-        self.cell_mut(to)[..bytes].copy_from_slice(&buffer[..bytes]);
-    }
-
-    /// Fetches the first two cache lines of a cell.
-    #[inline]
-    pub(super) fn prefetch(&self, handle: u32) {
-        let cell = self.cell(handle);
-        if let Some(first) = cell.first() {
-            prefetch(first);
-        }
-        if let Some(second) = cell.get(64) {
-            prefetch(second);
-        }
     }
 
     /// Allocates a cell for `size` bytes, at most [`CELL_BYTES_MAX`].

@@ -22,8 +22,8 @@ use super::meta::{
 };
 use super::pool::Pool;
 use super::value::{Form, Str, Value};
-use crate::collections::prefetch::prefetch;
 use crate::collections::{Collection, Kind, Object, pack::PACKED_MAX};
+use crate::short;
 use bytes::Bytes;
 use smallvec::SmallVec;
 use std::sync::Arc;
@@ -44,27 +44,24 @@ impl Entries {
     }
 
     pub(super) fn meta(&self, handle: u32) -> Meta {
-        Meta(self.word(handle, META))
+        Meta(self.arena.word(handle, META))
     }
 
     pub(super) fn set_meta(&mut self, handle: u32, meta: Meta) {
-        self.set_word(handle, META, meta.0);
+        self.arena.set_word(handle, META, meta.0);
     }
 
     pub(super) fn newer(&self, handle: u32) -> u32 {
-        self.word(handle, NEWER)
+        self.arena.word(handle, NEWER)
     }
 
     pub(super) fn set_newer(&mut self, handle: u32, newer: u32) {
-        self.set_word(handle, NEWER, newer);
+        self.arena.set_word(handle, NEWER, newer);
     }
 
     /// Returns the neighbours of an entry in the order of eviction, the newer one first.
     pub(super) fn links(&self, handle: u32) -> (u32, u32) {
-        let mut bytes = [0; 8];
-        bytes.copy_from_slice(&self.arena.cell(handle)[NEWER..META]);
-        let both = u64::from_le_bytes(bytes);
-        (both as u32, (both >> 32) as u32)
+        (self.newer(handle), self.older(handle))
     }
 
     pub(super) fn set_links(&mut self, handle: u32, newer: u32, older: u32) {
@@ -75,29 +72,25 @@ impl Entries {
     /// Fetches the neighbours in the order of eviction.
     pub(super) fn prefetch_neighbours(&self, handle: u32) {
         let (newer, older) = self.links(handle);
-        for neighbour in [newer, older] {
-            // `NONE` has no cell.
-            if let Some(first) = self.arena.cell(neighbour).first() {
-                prefetch(first);
-            }
-        }
+        self.arena.prefetch_header(newer);
+        self.arena.prefetch_header(older);
     }
 
     pub(super) fn older(&self, handle: u32) -> u32 {
-        self.word(handle, OLDER)
+        self.arena.word(handle, OLDER)
     }
 
     pub(super) fn set_older(&mut self, handle: u32, older: u32) {
-        self.set_word(handle, OLDER, older);
+        self.arena.set_word(handle, OLDER, older);
     }
 
     /// Returns the access history of an entry: see [`super::stamp`].
     pub(super) fn stamp(&self, handle: u32) -> u32 {
-        self.word(handle, STAMP)
+        self.arena.word(handle, STAMP)
     }
 
     pub(super) fn set_stamp(&mut self, handle: u32, stamp: u32) {
-        self.set_word(handle, STAMP, stamp);
+        self.arena.set_word(handle, STAMP, stamp);
     }
 
     /// Returns how often an entry was used since it was last considered for eviction, up to 3.
@@ -127,19 +120,19 @@ impl Entries {
     }
 
     pub(super) fn wheel_next(&self, handle: u32) -> u32 {
-        self.word(handle, WHEEL_NEXT)
+        self.arena.word(handle, WHEEL_NEXT)
     }
 
     pub(super) fn set_wheel_next(&mut self, handle: u32, next: u32) {
-        self.set_word(handle, WHEEL_NEXT, next);
+        self.arena.set_word(handle, WHEEL_NEXT, next);
     }
 
     pub(super) fn wheel_before(&self, handle: u32) -> u32 {
-        self.word(handle, WHEEL_BEFORE)
+        self.arena.word(handle, WHEEL_BEFORE)
     }
 
     pub(super) fn set_wheel_before(&mut self, handle: u32, before: u32) {
-        self.set_word(handle, WHEEL_BEFORE, before);
+        self.arena.set_word(handle, WHEEL_BEFORE, before);
     }
 
     pub(super) fn key(&self, handle: u32) -> &[u8] {
@@ -217,7 +210,7 @@ impl Entries {
     }
 
     /// Unpacks a collection that is stored in its cell. Uses the memory of `buffer`.
-    #[inline]
+    #[inline(always)]
     pub(super) fn unpack(&self, handle: u32, buffer: &mut Vec<u8>) -> Option<Object> {
         let cell = self.arena.cell(handle);
         let meta = Meta::of(cell);
@@ -283,12 +276,13 @@ impl Entries {
     /// Returns whether an entry is that of this key.
     #[inline(always)]
     pub(super) fn is(&self, handle: u32, tag: u8, key: &[u8]) -> bool {
-        let cell = self.arena.cell(handle);
-        let meta = Meta::of(cell);
+        let meta = self.meta(handle);
         if meta.has_long_key() {
+            std::hint::cold_path();
             return meta.tag() == tag && self.key(handle) == key;
         }
-        meta.tag() == tag && &cell[meta.key_at()..meta.value_at()] == key
+        meta.tag() == tag
+            && short::equal(&self.arena.cell(handle)[meta.key_at()..meta.value_at()], key)
     }
 
     /// Returns the hash of an entry's key.
@@ -339,9 +333,9 @@ impl Entries {
     pub(super) fn create(&mut self, content: Content<'_>, stamp: u32) -> u32 {
         let meta = Meta::of_content(&content);
         let handle = self.arena.allocate(meta.len());
-        self.set_word(handle, NEWER, NONE);
-        self.set_word(handle, OLDER, NONE);
-        self.set_word(handle, STAMP, stamp);
+        self.arena.set_word(handle, NEWER, NONE);
+        self.arena.set_word(handle, OLDER, NONE);
+        self.arena.set_word(handle, STAMP, stamp);
         self.write(handle, meta, content);
         handle
     }
@@ -362,11 +356,15 @@ impl Entries {
         Ok(freed)
     }
 
-    /// Overwrites the value of an entry with a string, if the cell has the right size for it, the expiry time stays, and
+    /// Overwrites the value of an entry, if the cell has the right size for it, the expiry time stays, and
     /// no value is outside the cells, before and after. Then nothing else changes. Returns whether it has.
-    #[inline]
+    #[inline(always)]
     pub(super) fn overwrite(&mut self, handle: u32, content: &Content<'_>) -> bool {
-        let Input::Str { value, form: Form::Natural, .. } = &content.value else { return false };
+        let (what, value) = match &content.value {
+            Input::Str { value, form: Form::Natural, .. } => (None, &**value),
+            Input::Packed { what, bytes } => (Some(what.0), *bytes),
+            _ => return false,
+        };
         let (old, new) = (self.meta(handle), Meta::of_content(content));
         let is_in_cell = !old.is_large() && !new.is_large();
         let is_alike = old.is_plain() && new.is_plain()
@@ -375,7 +373,10 @@ impl Entries {
         if is_alike && fits {
             let cell = self.arena.cell_mut(handle);
             cell[META..STAMP].copy_from_slice(&new.in_list(old.list()).0.to_le_bytes());
-            cell[new.value_at()..new.len()].copy_from_slice(value);
+            if let Some(what) = what {
+                cell[new.value_at()] = what;
+            }
+            cell[new.len() - value.len()..new.len()].copy_from_slice(value);
         }
         is_alike && fits
     }
@@ -473,16 +474,6 @@ impl Entries {
     fn number(&self, handle: u32) -> u32 {
         let cell = self.arena.cell(handle);
         word(cell, Meta::of(cell).value_at())
-    }
-
-    #[inline]
-    fn word(&self, handle: u32, at: usize) -> u32 {
-        word(self.arena.cell(handle), at)
-    }
-
-    #[inline]
-    fn set_word(&mut self, handle: u32, at: usize, word: u32) {
-        self.arena.cell_mut(handle)[at..at + 4].copy_from_slice(&word.to_le_bytes());
     }
 }
 

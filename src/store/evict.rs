@@ -182,6 +182,24 @@ impl Eviction {
         now: u64,
         budget: &Budget,
     ) {
+        if self.policy == Policy::AllkeysLru && entries.meta(handle).list() == self.current() {
+            let before = entries.stamp(handle);
+            entries.set_stamp(handle, stamp::used(before, now));
+            return self.order.renew(entries, handle);
+        }
+        self.used_by_policy(entries, handle, touch, now, budget);
+    }
+
+    /// Does the same under any policy. Kept apart, so that the default one does not pay for the others.
+    #[inline(never)]
+    fn used_by_policy(
+        &mut self,
+        entries: &mut Entries,
+        handle: u32,
+        touch: Touch,
+        now: u64,
+        budget: &Budget,
+    ) {
         let before = entries.stamp(handle);
         let mut after = if self.policy.is_lfu() {
             stamp::counted(before, now, budget.decay(), fastrand::f64())

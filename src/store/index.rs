@@ -107,7 +107,7 @@ impl Index {
     }
 
     /// Returns the entry with this hash for which `is_it` returns true.
-    #[inline]
+    #[inline(always)]
     pub(super) fn find(&self, hash: u64, mut is_it: impl FnMut(u32) -> bool) -> Option<u32> {
         let tag = tag(hash);
         let mut name = self.home(hash);
@@ -191,7 +191,7 @@ impl Index {
     }
 
     /// Prefetches the bucket of a hash.
-    #[inline]
+    #[inline(always)]
     pub(super) fn prefetch(&self, hash: u64) {
         prefetch(self.bucket(self.home(hash)));
     }
@@ -203,7 +203,7 @@ impl Index {
     }
 
     /// Returns an entry of the first bucket that probably has this hash, by its tag.
-    #[inline]
+    #[inline(always)]
     pub(super) fn likely(&self, hash: u64) -> Option<u32> {
         likely(self.bucket(self.home(hash)), tag(hash))
     }

@@ -136,14 +136,14 @@ impl<'a> Keyspace<'a> {
 
     /// Prefetches what a lookup of the key with this hash will need, if its shard is locked. Returns whether another
     /// step is useful.
-    #[inline]
+    #[inline(always)]
     pub fn prefetch(&self, hash: u64, what: PrefetchStage) -> bool {
         let shard = self.guards[shard_index(hash)].as_ref();
         shard.is_some_and(|shard| shard.prefetch(hash, what))
     }
 
     /// Returns the hash of a key, if this server has a store.
-    #[inline]
+    #[inline(always)]
     pub fn hash(&self, key: &[u8]) -> Option<u64> {
         self.known.hash_of(key).or_else(|| self.store.map(|store| store.hash(key)))
     }
@@ -445,6 +445,7 @@ impl<'a> Keyspace<'a> {
     ///
     /// # Panics
     /// On a server without a store, which must not run handlers with keys.
+    #[inline(always)]
     fn prepare(&self, key: &[u8]) -> (&'a Store, u64, u8, u64) {
         #[allow(clippy::expect_used, reason = "a route that forgot to lock is a bug, not an input")]
         let (store, hash) =

@@ -154,6 +154,10 @@ impl Order {
     /// Makes an entry the newest of its list: prefetches its neighbours now, and relinks it later.
     #[inline]
     pub(super) fn renew(&mut self, entries: &mut Entries, handle: u32) {
+        // A hot key, or a command that reads before it writes.
+        if self.late[(self.first + LATE - 1) % LATE] == handle {
+            return;
+        }
         entries.prefetch_neighbours(handle);
         let late = std::mem::replace(&mut self.late[self.first], handle);
         self.first = (self.first + 1) % LATE;

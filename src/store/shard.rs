@@ -253,7 +253,7 @@ impl Shard {
     }
 
     /// Writes a key; `found` is its current entry, if any.
-    #[inline]
+    #[inline(always)]
     pub(super) fn set(
         &mut self,
         hash: u64,

@@ -23,23 +23,24 @@ pub(super) struct Request {
     pub(super) found: Option<Found>,
     /// Its routing key: see [`Service::route_key`].
     pub(super) route_key: u64,
+    /// The id of its command, if executing it always takes very little time.
+    brief: Option<u16>,
 }
 
 impl Request {
-    /// Returns whether executing it always takes very little time.
-    fn is_brief(&self, found: Found) -> bool {
-        found.row.flags & (flag::FAST | flag::BRIEF) != 0 && self.decoded.length <= BRIEF_BYTES_MAX
+    #[inline(always)]
+    pub(super) fn new(at: usize, decoded: Decoded, found: Option<Found>, route_key: u64) -> Self {
+        let is_brief = |found: &Found| {
+            found.row.flags & (flag::FAST | flag::BRIEF) != 0 && decoded.length <= BRIEF_BYTES_MAX
+        };
+        let brief = found.filter(is_brief).map(|found| found.id);
+        Request { at, decoded, found, route_key, brief }
     }
 
     /// Returns whether one clock reading is enough for this request and the next one. A reading for each request would
     /// take a tenth of their user time.
     pub(super) fn is_like(&self, next: &Request) -> bool {
-        match (self.found, next.found) {
-            (Some(found), Some(other)) => {
-                found.id == other.id && self.is_brief(found) && next.is_brief(other)
-            }
-            _ => false,
-        }
+        self.brief.is_some() && self.brief == next.brief
     }
 }
 
@@ -161,7 +162,7 @@ mod tests {
         args.args().encode_into(&mut bytes);
         let limits = Limits { bulk_max: 1 << 20, authenticated: true };
         let decoded = Decoder::default().decode(&bytes, limits).unwrap().unwrap();
-        Request { at: 0, decoded, found: lookup(args.args()).ok(), route_key: 0 }
+        Request::new(0, decoded, lookup(args.args()).ok(), 0)
     }
 
     #[test]

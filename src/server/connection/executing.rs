@@ -4,12 +4,12 @@ use super::batch::{BatchEnd, Progress, Request};
 use super::pause::TURN_REQUESTS;
 use super::{Connection, Gate, Worker};
 use crate::resp::{Error, Output, Reply};
-use crate::server::dispatch::{Call, Outcome, Service, dispatch, log_in_if_open, refuse_unknown};
+use crate::server::dispatch::{
+    BATCH_MAX, Call, Outcome, Service, dispatch, log_in_if_open, refuse_unknown,
+};
 use crate::state::ReplyMode;
 use crate::stats::Timestamp;
 
-/// Maximum number of requests that are decoded and prefetched together. Each needs a bit of a `u64`.
-const BATCH_MAX: usize = 16;
 /// After a batch has taken this long, a coordinator may have given up the rest of it.
 const LONG_BATCH_NS: u64 = 10_000_000;
 
@@ -37,7 +37,7 @@ impl<S: Service> Connection<S> {
             // An invalid request gets its error when it is executed.
             let found = self.likely.lookup(args, decoded.is_alike);
             let route_key = found.map_or(0, |found| self.worker.service.route_key(found, args));
-            batch.push(Request { at, decoded, found, route_key });
+            batch.push(Request::new(at, decoded, found, route_key));
             at += decoded.length;
         }
         BatchEnd::Full

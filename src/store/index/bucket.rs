@@ -46,23 +46,26 @@ pub(super) fn set_next(bucket: &mut Bucket, next: u32) {
     bucket[NEXT..].copy_from_slice(&next.to_le_bytes());
 }
 
-/// Returns the handles with this tag, possibly followed by false positives. For tag 0, these include free slots.
-#[inline]
+/// Returns the handles with this tag, and rarely others. For tag 0, these include unused positions.
+#[inline(always)]
 pub(super) fn matches(bucket: &Bucket, tag: u8) -> impl Iterator<Item = u32> {
-    const ONES: u128 = u128::MAX / 0xFF;
-    let tags = u128::from_le_bytes(bucket.as_chunks().0[TAGS / 16]);
-    let differences = tags ^ (ONES * u128::from(tag));
-    let mut found = differences.wrapping_sub(ONES) & !differences & (ONES << 7);
-    found &= (1 << (8 * SLOTS)) - 1;
+    const ONES: u64 = u64::MAX / 0xFF;
+    // Sets the highest bit of each byte that equals the tag (Mycroft's test for zero bytes).
+    let equal = |word: usize| {
+        let differences = u64::from_le_bytes(bucket.as_chunks().0[word]) ^ (ONES * u64::from(tag));
+        differences.wrapping_sub(ONES) & !differences & (ONES << 7)
+    };
+    // Bit 0 of each byte stands for one of the first eight tags, and bit 1 for one of the other four.
+    let mut found = equal(TAGS / 8) >> 7 | u64::from(equal(TAGS / 8 + 1) as u32 >> 6);
     std::iter::from_fn(move || {
-        let slot = (found != 0).then(|| found.trailing_zeros() as usize / 8)?;
+        let bit = (found != 0).then(|| found.trailing_zeros() as usize)?;
         found &= found - 1;
-        Some(handle_at(bucket, slot))
+        Some(handle_at(bucket, (bit / 8) | ((bit & 1) * 8)))
     })
 }
 
-/// Returns the first entry with this tag.
+/// Returns an entry with this tag.
 #[inline]
 pub(super) fn likely(bucket: &Bucket, tag: u8) -> Option<u32> {
-    matches(bucket, tag).next().filter(|&handle| handle != NONE)
+    matches(bucket, tag).find(|&handle| handle != NONE)
 }

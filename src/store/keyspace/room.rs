@@ -33,6 +33,13 @@ impl Keyspace<'_> {
         }
     }
 
+    /// Returns whether a write of `bytes` bytes fits without [`Keyspace::make_room`].
+    #[inline(always)]
+    pub fn has_room(&self, bytes: usize) -> bool {
+        self.store
+            .is_none_or(|store| !store.pool.is_crowded() && store.budget.excess(needed(bytes)) == 0)
+    }
+
     /// Checks that the collection of a key could grow by `bytes` if all other keys were evicted. Otherwise, they would be
     /// evicted in vain, and in the end the collection itself, to make room for its own write.
     ///

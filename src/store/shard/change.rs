@@ -48,7 +48,7 @@ impl Shard {
     }
 
     /// Replaces the value or expiry time of an existing key; it and other entries may move.
-    #[inline]
+    #[inline(always)]
     pub(in crate::store) fn replace(
         &mut self,
         hash: u64,
@@ -63,7 +63,7 @@ impl Shard {
     }
 
     /// Writes an existing key. To clients, this is no change.
-    #[inline]
+    #[inline(always)]
     fn rewrite(&mut self, hash: u64, handle: u32, content: Content<'_>, now: u64, budget: &Budget) {
         if !self.end_upkeep(handle) && self.entries.overwrite(handle, &content) {
             return self.rearrange();
@@ -71,6 +71,7 @@ impl Shard {
         self.rewrite_whole(hash, handle, content, now, budget);
     }
 
+    #[inline(never)]
     fn rewrite_whole(
         &mut self,
         hash: u64,
