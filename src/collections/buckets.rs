@@ -127,7 +127,7 @@ impl<R: Records> Buckets<R> {
     /// Prefetches the buckets of these hashes, step by step, if the table is large. Otherwise they are not computed.
     pub fn prefetch(&self, hashes: impl Iterator<Item = u64>) {
         // Below that, the caches save more than computing each hash twice would.
-        if self.heap <= 4 * CACHED_BYTES_MAX {
+        if self.heap <= CACHED_BYTES_MAX {
             return;
         }
         let numbers = hashes.map(|hash| self.number(hash));
@@ -336,9 +336,11 @@ impl<R: Records> Buckets<R> {
 
     fn edit(&mut self, number: usize, edit: impl FnOnce(&mut Vec<u8>)) {
         let bucket = &mut self.segments[number / SEGMENT][number % SEGMENT];
-        self.heap -= allocated(bucket.capacity());
+        let before = bucket.capacity();
         edit(bucket);
-        self.heap += allocated(bucket.capacity());
+        if bucket.capacity() != before {
+            self.heap = self.heap + allocated(bucket.capacity()) - allocated(before);
+        }
         self.records.changed(number, bucket);
     }
 

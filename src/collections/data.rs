@@ -109,6 +109,7 @@ impl<'a> Collection<'a> {
 
     /// Returns the upkeep that it needs next: when the first of its elements expires, or at once if removed ones are to
     /// be freed.
+    #[inline(always)]
     pub fn next_upkeep(&self) -> Option<Due> {
         let at_once = |garbage| Due { at: 0, garbage, is_expiry: false };
         match self {

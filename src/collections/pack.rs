@@ -8,6 +8,8 @@ pub const PACKED_MAX: usize = 1024;
 
 const TWO: u8 = 254;
 const EIGHT: u8 = 255;
+/// Elements of up to this many bytes, with their length, are skipped by [`skip_tiny`].
+const TINY_MAX: usize = 5;
 
 /// Returns the number of bytes that an element of this length takes.
 #[inline]
@@ -21,8 +23,10 @@ pub fn size_of(len: usize) -> usize {
 
 /// Appends an element.
 pub fn push(out: &mut Vec<u8>, element: &[u8]) {
-    let mut head = [0; 9];
-    out.extend_from_slice(length(&mut head, element.len()));
+    match element.len() {
+        len @ 0..254 => out.push(len as u8),
+        len => out.extend_from_slice(length(&mut [0; 9], len)),
+    }
     out.extend_from_slice(element);
 }
 
@@ -89,6 +93,9 @@ pub fn skip(bytes: &[u8], most: usize) -> (usize, usize) {
         if tries > 0 && head < TWO {
             let end = size.saturating_mul(most - count).saturating_add(start);
             let alike = &bytes[..end.min(bytes.len() + 1 - size)];
+            if size <= TINY_MAX && alike.len() > at + 128 {
+                at += skip_tiny(alike.get(at..).unwrap_or_default(), head);
+            }
             while alike.get(at) == Some(&head) {
                 at += size;
             }
@@ -99,6 +106,23 @@ pub fn skip(bytes: &[u8], most: usize) -> (usize, usize) {
         }
     }
     (count, at)
+}
+
+/// Skips leading elements of the length `len`, several with one comparison: a page has hundreds of them. Returns their
+/// total bytes. It may stop early.
+fn skip_tiny(bytes: &[u8], len: u8) -> usize {
+    let (mut lengths, mut step) = (0u128, 0);
+    while step < 16 {
+        lengths |= 1 << (8 * step);
+        step += 1 + usize::from(len);
+    }
+    let (mask, expected, mut at) = (lengths * 0xFF, lengths * u128::from(len), 0);
+    while let Some(word) = bytes.get(at..).and_then(<[u8]>::first_chunk)
+        && u128::from_le_bytes(*word) & mask == expected
+    {
+        at += step;
+    }
+    at
 }
 
 /// Inserts a gap of `len` bytes at `at`, and returns it to be filled.
@@ -231,6 +255,21 @@ mod tests {
         for most in 0..30 {
             let count = most.min(ends.len() - 1);
             assert_eq!(skip(&bytes, most), (count, ends[count]));
+        }
+    }
+
+    #[test]
+    fn long_runs_of_tiny_elements_are_skipped_exactly() {
+        for (len, odd) in (0..=TINY_MAX).flat_map(|len| (150..170).map(move |odd| (len, odd))) {
+            let (mut bytes, mut ends) = (Vec::new(), vec![0]);
+            for nth in 0..400 {
+                // The content looks like further lengths.
+                push(&mut bytes, &vec![len as u8; len + usize::from(nth == odd)]);
+                ends.push(bytes.len());
+            }
+            for most in 0..420 {
+                assert_eq!(skip(&bytes, most), (most.min(400), ends[most.min(400)]));
+            }
         }
     }
 

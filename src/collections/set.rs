@@ -5,6 +5,7 @@ mod tests;
 
 use super::buckets::{Buckets, Place, Records, Seed};
 use super::pack::{self, PACKED_MAX, allocated};
+use crate::short;
 use std::ops::Range;
 
 /// Flag: Redis would use a hash table, not an `intset`. It never converts back.
@@ -294,11 +295,10 @@ impl BigSet {
 
     /// Finds a member whose hash is known.
     fn find_hashed(&self, hash: u64, member: &[u8]) -> Option<Place> {
-        // Only members of the same length take as many bytes. Most of those differ in the last byte, which avoids
-        // comparing the rest. The record of the empty member is its length, 0.
-        let (size, last) = (pack::size_of(member.len()), member.last().copied().unwrap_or(0));
+        // Only members of the same length take as many bytes.
+        let size = pack::size_of(member.len());
         self.members.find(hash, |record| {
-            record.len() == size && record.last() == Some(&last) && record.ends_with(member)
+            record.len() == size && short::equal(member, &record[size - member.len()..])
         })
     }
 
@@ -332,7 +332,7 @@ fn element(record: &[u8]) -> &[u8] {
 fn find(bytes: &[u8], member: &[u8]) -> Result<Range<usize>, usize> {
     let (mut rest, mut len) = (bytes, 0);
     while let Some((element, after)) = pack::first(rest) {
-        if element == member {
+        if short::equal(member, element) {
             return Ok(bytes.len() - rest.len()..bytes.len() - after.len());
         }
         (rest, len) = (after, len + 1);

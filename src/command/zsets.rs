@@ -144,10 +144,13 @@ pub(super) fn zadd(
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
     let (add, start) = Add::parse(args)?;
-    let scores = args.from(start).step_by(2).map(double::parse);
-    let scores: smallvec::SmallVec<[f64; 8]> =
-        scores.collect::<Option<_>>().ok_or(Error::NOT_FLOAT)?;
-    add.run(cx, key(args), args.from(start + 1).step_by(2).zip(scores), reply)
+    let mut scores = smallvec::SmallVec::<[f64; 8]>::new();
+    for at in (start..args.len()).step_by(2) {
+        scores.push(double::parse(args.at(at)).ok_or(Error::NOT_FLOAT)?);
+    }
+    let members =
+        scores.iter().enumerate().map(|(nth, &score)| (args.at(start + 2 * nth + 1), score));
+    add.run(cx, key(args), members, reply)
 }
 
 pub(super) fn zincrby(

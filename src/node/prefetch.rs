@@ -65,6 +65,9 @@ pub(super) fn elements<'r>(
         // Values follow their fields, and members their scores. A wrong guess only costs time.
         let is_last = group != Group::Hash;
         let element = |args: Args<'r>| args.get(if is_last { (args.len() - 1).max(2) } else { 2 });
-        keyspace.prefetch_elements(hash, requests.filter_map(element));
+        let mut requests = requests.peekable();
+        if let Some(key) = requests.peek().map(|args| args.at(1)) {
+            keyspace.prefetch_elements(key, hash, requests.filter_map(element));
+        }
     }
 }

@@ -4,6 +4,7 @@ use super::deadlines::Deadlines;
 use super::entry::{self, Entry, earliest, first, name};
 use crate::collections::buckets::{Buckets, Place, Records, Seed};
 use crate::collections::pack::allocated;
+use crate::short;
 
 /// A large hash.
 #[derive(Clone)]
@@ -113,14 +114,9 @@ impl BigHash {
 
     /// Finds a field by its name, whose hash is known.
     fn find_hashed(&self, hash: u64, field: &[u8]) -> Option<Place> {
-        // Most other names differ in length or in the last byte, which avoids comparing the rest. The last byte of a
-        // short name is as far behind its length as the name is long; if it is empty, that is the length itself, 0.
-        let last = field.last().copied().unwrap_or(0);
         self.fields.find(hash, |record| match record {
             [len @ 0..254, rest @ ..] => {
-                usize::from(*len) == field.len()
-                    && record.get(field.len()) == Some(&last)
-                    && rest.starts_with(field)
+                usize::from(*len) == field.len() && short::equal(field, &rest[..field.len()])
             }
             _ => name(record) == field,
         })

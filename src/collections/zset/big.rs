@@ -80,11 +80,18 @@ pub struct BigZset {
     pub(super) index: Index,
     /// Members that were removed from the tree, but not yet from the index.
     pub(super) removed: Removed,
+    /// Whether more than [`TIES_MAX`] members ever had the same score. If not, the index has only hashes.
+    had_many_ties: bool,
 }
 
 impl BigZset {
     pub(super) fn new() -> Self {
-        BigZset { tree: Tree::default(), index: Index::new(), removed: Removed::default() }
+        BigZset {
+            tree: Tree::default(),
+            index: Index::new(),
+            removed: Removed::default(),
+            had_many_ties: false,
+        }
     }
 
     pub(super) fn len(&self) -> usize {
@@ -192,8 +199,8 @@ impl BigZset {
         let start = self.count_below(score);
         let mut tied = self.iter(start..self.len()).take_while(|&(_, other)| other == score);
         let Some((first, its)) = tied.next() else { return Ties::Few };
-        let place = self.removed.place_of(&self.index, first, its);
-        if place.is_some_and(|place| self.index.has_member(place)) {
+        let place = || self.removed.place_of(&self.index, first, its);
+        if self.had_many_ties && place().is_some_and(|place| self.index.has_member(place)) {
             return Ties::Many;
         }
         let count = 1 + tied.count();
@@ -203,6 +210,7 @@ impl BigZset {
     /// Converts the index records of members with the same score if there are too many.
     fn settle(&mut self, ties: Ties) {
         let Ties::TooMany(ranks) = ties else { return };
+        self.had_many_ties = true;
         for (member, score) in members(&self.tree, ranks) {
             if let Some(place) = self.removed.place_of(&self.index, member, score) {
                 self.index.replace(place, member, score, true);

@@ -5,6 +5,7 @@
 use super::super::buckets::{Buckets, Place, Records, Seed};
 use super::super::pack;
 use super::record::{self, Encoded, FREE};
+use crate::short;
 
 /// Bytes of a hash.
 const HASH: usize = size_of::<u32>();
@@ -31,7 +32,13 @@ impl Names {
 impl Records for Names {
     #[inline]
     fn first(&self, records: &[u8]) -> usize {
-        first(records).map_or(records.len(), |(.., rest)| records.len() - rest.len())
+        let score = record::score_len(records[0]);
+        score
+            + match records[score] {
+                _ if !has_member(records) => HASH,
+                len @ 0..254 => 1 + usize::from(len),
+                _ => pack::skip(&records[score..], 1).1,
+            }
     }
 
     /// Stops at a record that contains the member itself.
@@ -152,9 +159,12 @@ impl Index {
         let place = self.0.find(u64::from(hash), |record| {
             // Nearly all records are of other members; do not decode their scores.
             if has_member(record) {
-                (found, _) = record::score(record);
-                return record.ends_with(member)
-                    && matches!(first(record), Some((Name::Member(other), ..)) if other == member);
+                let name = pack::first(&record[record::score_len(record[0])..]);
+                let is_it = name.is_some_and(|(other, _)| short::equal(member, other));
+                if is_it {
+                    (found, _) = record::score(record);
+                }
+                return is_it;
             }
             if !record.ends_with(&hash.to_le_bytes()) {
                 return false;

@@ -102,8 +102,8 @@ pub(super) fn first(records: &[u8]) -> Option<(&[u8], f64, &[u8])> {
     Some((member, score, rest))
 }
 
-/// Skips at most `most` leading members, as long as `goes_on` returns true for their scores. Returns how many there were,
-/// and their total bytes.
+/// Skips at most `most` leading members, as long as `goes_on` returns true for their scores: it must do so for all up
+/// to some bound. Returns how many there were, and their total bytes.
 ///
 /// A record often has the same lengths as the one before. As long as they do, two bytes are compared instead of decoding
 /// the lengths, and the processor need not wait for them to find the next record.
@@ -122,6 +122,14 @@ pub(super) fn skip(records: &[u8], most: usize, goes_on: impl Fn(f64) -> bool) -
         else {
             continue;
         };
+        // Scores are in order, so that of the last of four decides for all.
+        while most - count >= 4
+            && let Some((four, after)) = rest.split_at_checked(4 * size)
+            && (0..4).all(|nth| four[nth * size] == head && four[nth * size + middle] == len)
+            && goes_on(value(head, &rest[3 * size + 1..]))
+        {
+            (count, rest) = (count + 4, after);
+        }
         while count < most
             && rest.len() >= size
             && rest[0] == head

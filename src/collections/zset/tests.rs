@@ -192,10 +192,11 @@ proptest! {
 
     #[test]
     fn skipping_is_stepping(
-        members in proptest::collection::vec((0..300usize, score()), 0..40),
+        mut members in proptest::collection::vec((0..300usize, prop_oneof![score(), 1.0..2.0]), 0..40),
         most in 0..50usize,
-        end in score(),
+        end in prop_oneof![score(), 1.0..2.0],
     ) {
+        members.sort_by(|one, other| one.1.total_cmp(&other.1));
         let mut bytes = Vec::new();
         for (len, score) in members {
             // Mostly the same length, so that records are alike.

@@ -64,16 +64,20 @@ impl Keyspace<'_> {
         shard.followers.watched.add(tag, key, watch);
     }
 
-    /// Prefetches what lookups of elements will read, if the key with this hash is likely to be a large collection.
+    /// Prefetches what lookups of elements will read, if this key is a large collection in any database.
     /// Does nothing if somebody else has locked its shard.
-    pub fn prefetch_elements<'e>(&self, hash: u64, elements: impl Iterator<Item = &'e [u8]>) {
+    pub fn prefetch_elements<'e>(
+        &self,
+        key: &[u8],
+        hash: u64,
+        elements: impl Iterator<Item = &'e [u8]>,
+    ) {
         let index = shard_index(hash);
         let own = self.guards[index].as_deref();
         let locked =
             self.store.filter(|_| own.is_none()).and_then(|store| store.shards[index].try_lock());
         if let Some(shard) = own.or(locked.as_deref())
-            && let Some(handle) =
-                shard.index.likely(hash).or_else(|| shard.index.likely_in_overflow(hash))
+            && let Some(handle) = shard.index.find(hash, |handle| shard.entries.key(handle) == key)
             && let Value::Collection(collection) = shard.entries.value(handle)
         {
             collection.prefetch(elements);
