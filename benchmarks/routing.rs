@@ -34,7 +34,7 @@ struct Member {
 }
 
 /// A member that a lookup has learned of.
-struct Heard {
+struct LastHeartbeat {
     member: usize,
     /// Number of members to ask one after another to reach it, including itself.
     hops: usize,
@@ -86,12 +86,12 @@ impl Network {
     /// Looks up the members closest to a key. Returns the result, and which members were asked.
     fn look_up<T: Clone + AsRef<[u8]>>(&mut self, who: usize, target: &KBucketKey<T>) -> Found {
         let own = self.members[who].peer;
-        let mut heard: BTreeMap<KBucketDistance, Heard> = BTreeMap::new();
+        let mut heard: BTreeMap<KBucketDistance, LastHeartbeat> = BTreeMap::new();
         let first: Vec<_> =
             self.members[who].kad.get_closest_local_peers(target).take(K_VALUE.get()).collect();
         for key in first {
             let member = self.numbers[key.preimage()];
-            heard.insert(key.distance(target), Heard { member, hops: 1, is_asked: false });
+            heard.insert(key.distance(target), LastHeartbeat { member, hops: 1, is_asked: false });
         }
         let (mut asked, mut rounds) = (Vec::new(), 0);
         loop {
@@ -112,7 +112,7 @@ impl Network {
                 let told: Vec<_> =
                     self.members[member].kad.find_closest_local_peers(target, &own).collect();
                 for peer in told {
-                    let found = Heard {
+                    let found = LastHeartbeat {
                         member: self.numbers[&peer.node_id],
                         hops: hops + 1,
                         is_asked: false,

@@ -134,7 +134,7 @@ fn client_options(matches: &ArgMatches) -> client::Options {
 }
 
 /// Returns the address of the server, and the requested view of its statistics.
-fn stats_view(matches: &ArgMatches) -> Result<(String, stats::View)> {
+fn stats_view(matches: &ArgMatches) -> Result<(String, stats::Selection)> {
     let mut addr = text(matches, "addr");
     let mut watch = None;
     if let Some(given) = matches.get_one::<String>("watch") {
@@ -151,7 +151,7 @@ fn stats_view(matches: &ArgMatches) -> Result<(String, stats::View)> {
     }
     let by = matches.get_one::<String>("by").and_then(|name| stats::By::named(name));
     let count = matches.get_one("count").copied();
-    Ok((addr, stats::View { by, watch, count, json: matches.get_flag("json") }))
+    Ok((addr, stats::Selection { by, watch, count, json: matches.get_flag("json") }))
 }
 
 fn is_given(matches: &ArgMatches, name: &str) -> bool {

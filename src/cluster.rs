@@ -46,7 +46,7 @@
 //!
 //! With the first table, an authority founds a cluster and gives it a random id ([`ClusterId`]). A member without a
 //! table belongs to no cluster. It joins that of the first authority that grants it something and has a table. From
-//! then on, it exchanges no messages with members of other clusters (`membership/standing.rs`). Only a node or a
+//! then on, it exchanges no messages with members of other clusters (`membership/affiliation.rs`). Only a node or a
 //! coordinator that has no table on disk can change to another cluster, by a restart.
 //!
 //! # Status for users
@@ -143,7 +143,7 @@ pub use roster::Roster;
 #[cfg(test)]
 pub(crate) use rules::take_out;
 pub use rules::{
-    DEBOUNCE_MAX_MS, DEBOUNCE_MS, FORGET_MS, GroupRule, HEARTBEAT_MS, HURRY_MS, LEASE_MS,
+    DEBOUNCE_MAX_MS, DEBOUNCE_MS, FORGET_MS, GroupRule, HEARTBEAT_GAP_MS, HEARTBEAT_MS, LEASE_MS,
     MARGIN_MS, PEERS_MAX, SILENT_MS, STALL_MS, STEP_MS, STEP_SLOTS, TICK_MS, holds,
 };
 pub use runs::Runs;
@@ -153,6 +153,6 @@ pub use status::{MemberState, MemberStatus, Overview, Status, View};
 pub use table::{ClusterId, Epoch, Member, NodeId, Slot, Table, Update};
 pub use versions::{Incompatible, LINK_PROTOCOL, MEMBER_PROTOCOL, Spoken, Versions};
 pub use voters::{
-    Candidate, Change as VotersChange, GroupStatus, Mark, Seat, VOTERS, VOTERS_MAX, Voter, VoterId,
-    VoterOrder, VoterStatus, Wishes, next_change,
+    Candidate, Change as VotersChange, GroupStatus, Mark, RaftMember, VOTERS, VOTERS_MAX, Voter,
+    VoterId, VoterOrder, VoterStatus, Wishes, next_change,
 };

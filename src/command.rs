@@ -71,7 +71,7 @@ pub(crate) use glob::{Pattern as GlobPattern, matches as glob_matches};
 pub use index::Found;
 pub(crate) use latency::no_samples;
 pub(crate) use leaving::{Caches, needs_authority, remove_node};
-pub use lookup::{Likely, all, entries, lookup};
+pub use lookup::{LastCommand, all, entries, lookup};
 pub(crate) use lookup::{find, queued, with_wrong_arity};
 pub(crate) use options::REPEATED_BYTES_MAX;
 pub(crate) use replicas::ReplicaWait;

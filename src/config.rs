@@ -268,8 +268,8 @@ mod tests {
 
     #[test]
     fn the_table_is_in_order_and_its_names_are_unique() {
-        for (place, param) in PARAMS.iter().enumerate() {
-            assert_eq!(param.index, place, "{}", param.name);
+        for (position, param) in PARAMS.iter().enumerate() {
+            assert_eq!(param.index, position, "{}", param.name);
             for name in param.names() {
                 let same = PARAMS.iter().flat_map(Param::names).filter(|other| *other == name);
                 assert_eq!(same.count(), 1, "{name}");

@@ -36,12 +36,12 @@ mod reply;
 mod router;
 mod routes;
 mod scripts;
+mod sent_scripts;
 mod settings;
 mod subscribing;
 mod subscriptions;
 #[cfg(test)]
 mod tests;
-mod told;
 mod tracker;
 mod tracking;
 mod transaction;
@@ -166,18 +166,18 @@ impl Coordinator {
                     let planned = self.router.plan(class, found, call.session.db(), args);
                     return self.run_plan(call, found, args, since, planned);
                 }
-                Err(error) => return call.turn_away(error),
+                Err(error) => return call.reject_request(error),
             }
         };
         let routes = self.router.routes();
         let node = match self.router.node_of(&routes, slot) {
             Ok(node) => node,
             Err(Stop::Wait) => return self.wait_for_one(call, found, args, since),
-            Err(Stop::Fail(error)) => return call.turn_away(error),
+            Err(Stop::Fail(error)) => return call.reject_request(error),
         };
         let link = routes.link(node, call.session.proto(), class);
         if !link.is_up() {
-            return call.turn_away(Error::CLUSTER_DOWN);
+            return call.reject_request(Error::CLUSTER_DOWN);
         }
         let place =
             call.replies.borrow_mut().reserve(args.payload_len(), found.row.is_reply_short(args));
@@ -235,12 +235,13 @@ impl Coordinator {
         since: Timestamp,
         planned: Result<Planned, Stop>,
     ) -> Outcome {
-        let done = planned
-            .and_then(|planned| self.carry_out(call, found, args, planned).map_err(Stop::Fail));
+        let done = planned.and_then(|planned| {
+            self.execute_planned(call, found, args, planned).map_err(Stop::Fail)
+        });
         match done {
             Ok(outcome) => outcome,
             Err(Stop::Wait) => self.wait_for_one(call, found, args, since),
-            Err(Stop::Fail(error)) if error == Error::CLUSTER_DOWN => call.turn_away(error),
+            Err(Stop::Fail(error)) if error == Error::CLUSTER_DOWN => call.reject_request(error),
             Err(Stop::Fail(error)) => call.refuse(error),
         }
     }
@@ -274,7 +275,7 @@ impl Coordinator {
     /// Makes the connection retry a request when the table changes, because one of its slots has no owner now.
     fn try_later(&self, call: &mut Call<'_>, since: Timestamp) -> Outcome {
         if self.router.is_overdue(since, Timestamp::now()) {
-            return call.turn_away(Error::CLUSTER_DOWN);
+            return call.reject_request(Error::CLUSTER_DOWN);
         }
         self.router.park(call.session.client.clone(), since);
         *call.pending = Some(Box::new(since));
@@ -295,7 +296,7 @@ impl Coordinator {
     }
 
     /// Executes a planned request: here, on nodes, or both.
-    fn carry_out(
+    fn execute_planned(
         &self,
         call: &mut Call<'_>,
         found: Found,
@@ -357,7 +358,7 @@ impl Coordinator {
             return self.subscribe(call, found, args);
         }
         if found.row.route == Route::Unsubscribe {
-            return self.tell_nodes(call, found, args);
+            return self.update_subscriptions(call, found, args);
         }
         if matches!(found.row.route, Route::OneSlot | Route::Channel) {
             return self.forward(call, found, args, route_key);

@@ -172,7 +172,7 @@
 //!   at a time. Later requests of the same client wait. Within EXEC they run as a whole.
 //! - **Statistics about keys are sampled** (`store/usage.rs`): one access in 256 for hot keys and counts by prefix; the
 //!   accesses to one key in 32, or fewer in a busy store, for the miss-ratio curve. Keys and bytes by prefix are
-//!   counted on request (`store/census.rs`). All of this takes about 2 % more instructions per request.
+//!   counted on request (`store/key_sample.rs`). All of this takes about 2 % more instructions per request.
 //! - **A member of a cluster stores keys by hash slot** (`store/hash.rs`): all keys of a slot are in one shard, and in
 //!   one table of its index (`store/index/groups.rs`). So the node lists, counts, copies and removes the keys of a slot
 //!   without visiting others. Those of slots that it has lost are hidden from KEYS, SCAN and DBSIZE until they are
@@ -245,7 +245,7 @@
 //! - **Neighbouring releases can be mixed.** Members, and coordinators with nodes, exchange the protocol versions that
 //!   they support and use the highest common one (`cluster/versions.rs`). Unknown fields are skipped.
 //! - **Clusters with the same key do not mix.** Each has a random id, and its members refuse those of others
-//!   (`membership/standing.rs`).
+//!   (`membership/affiliation.rs`).
 //! - **No reusable secret is sent to an unverified peer.** Coordinators and nodes prove a shared secret by challenge
 //!   and response (`cluster/proof.rs`), and members the cluster key (`membership/preface.rs`).
 //!

@@ -58,10 +58,10 @@ fn log_panics() {
         if !is_json() {
             print(panic);
         }
-        let place = panic.location().map(ToString::to_string);
+        let location = panic.location().map(ToString::to_string);
         tracing::error!(
             reason = panic.payload_as_str(),
-            place,
+            location,
             "this process ends because of a bug in Larder: start it again, and report this line"
         );
     }));

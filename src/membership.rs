@@ -15,7 +15,7 @@
 //! Each end of a connection first proves that it has the key that all members share (`membership/preface.rs`). Then the
 //! connection is encrypted twice: with that key, and by Noise, which also identifies the other end. Clusters that have
 //! the same key by mistake do not mix: each has an id, which its members say at the beginning of a connection and in
-//! every message, and they refuse those of other clusters (`membership/standing.rs`). A member listens for others on
+//! every message, and they refuse those of other clusters (`membership/affiliation.rs`). A member listens for others on
 //! one port, and joins through the address of any of them. Kademlia (`membership/network.rs`) tells it which members
 //! are coordinators. It keeps connections to them, which carry the heartbeats. A closed connection is noticed at once,
 //! silence after 1.5 s.
@@ -25,6 +25,7 @@
 //! informs the authority; and removes their keys. So moves cause no refused requests.
 
 mod address;
+mod affiliation;
 mod complaints;
 mod connections;
 mod coordinator;
@@ -48,7 +49,6 @@ mod settings;
 #[cfg(test)]
 mod simulation;
 mod socket;
-mod standing;
 mod steps;
 mod target;
 mod tasks;
@@ -65,7 +65,7 @@ use crate::cluster::{ClusterHandle, Identity, NodeId, Order, Table};
 use crate::server::Server;
 use anyhow::{Context, Result, anyhow};
 use connections::Connections;
-use group::{Group, Place};
+use group::{Group, VoterAddress};
 use libp2p::identity::Keypair;
 use network::Network;
 use std::net::SocketAddr;
@@ -123,10 +123,10 @@ impl Member {
     ) -> Result<(SocketAddr, JoinHandle<()>)> {
         let table = self.table()?;
         let known = self.settings.data.as_ref().map(DataDir::coordinators).transpose()?;
-        let place = Place { member: local.id, address: local.address.clone() };
+        let endpoint = VoterAddress { member: local.id, address: local.address.clone() };
         let is_alone = self.settings.kind == Kind::Authority;
         let group = self.settings.data.as_ref().filter(|_| self.settings.kind.coordinates());
-        let group = group.map(|data| Group::new(data, place, is_alone)).transpose()?;
+        let group = group.map(|data| Group::new(data, endpoint, is_alone)).transpose()?;
         let cluster = table.cluster.or_else(|| group.as_ref().and_then(Group::cluster));
         let (started, wait) = sync_channel(1);
         let thread = std::thread::Builder::new().name("membership".to_owned()).spawn(move || {

@@ -14,7 +14,7 @@ use crate::net::Stream;
 use crate::report::{Form, Report};
 use crate::resp::ArgsBuf;
 use crate::server::{
-    LoopbackConnector, Pending, PendingLimits, Place, Role, Running, Server, bind_tcp,
+    LoopbackConnector, Pending, PendingLimits, Registration, Role, Running, Server, bind_tcp,
 };
 use anyhow::{Context, Result, anyhow, bail};
 use bytes::{Bytes, BytesMut};
@@ -57,7 +57,7 @@ const ANSWER: Duration = Duration::from_secs(1);
 const ANSWER_MAX: Duration = Duration::from_secs(6);
 
 /// The sections of a coordinator's report that the metrics need. For none of them do nodes have to count their keys.
-const TOLD: [&str; 6] = ["server", "cluster", "traffic", "commands", "errors", "nodes"];
+const EXPORTED: [&str; 6] = ["server", "cluster", "traffic", "commands", "errors", "nodes"];
 
 const INDEX: &str = "Larder: metrics of this server
 
@@ -128,8 +128,8 @@ async fn accept(listener: TcpListener, source: Arc<Source>) -> Result<Infallible
     loop {
         match listener.accept().await {
             Ok((stream, peer)) => {
-                let (source, place) = (source.clone(), pending.enter(peer.ip()));
-                tokio::spawn(exchange(Stream::Tcp(stream), source, place));
+                let (source, registration) = (source.clone(), pending.enter(peer.ip()));
+                tokio::spawn(exchange(Stream::Tcp(stream), source, registration));
             }
             Err(error) => {
                 // Usually because no descriptors are left.
@@ -141,9 +141,9 @@ async fn accept(listener: TcpListener, source: Arc<Source>) -> Result<Infallible
 }
 
 /// Reads a request and answers it. Until the request is complete, the connection may be closed to make room for others.
-async fn exchange(stream: Stream, source: Arc<Source>, place: Place) {
-    let place = Mutex::new(Some(place));
-    let take = || place.lock().unwrap_or_else(PoisonError::into_inner);
+async fn exchange(stream: Stream, source: Arc<Source>, registration: Registration) {
+    let registration = Mutex::new(Some(registration));
+    let take = || registration.lock().unwrap_or_else(PoisonError::into_inner);
     let answer = service_fn(|request| {
         let source = source.clone();
         drop(take().take());
@@ -156,7 +156,7 @@ async fn exchange(stream: Stream, source: Arc<Source>, place: Place) {
         .max_buf_size(HEAD_BYTES_MAX)
         .serve_connection(TokioIo::new(stream), answer);
     let evicted = poll_fn(|cx| match &mut *take() {
-        Some(place) => place.poll_evicted(cx),
+        Some(registration) => registration.poll_evicted(cx),
         None => Poll::Pending,
     });
     let served = tokio::select! {
@@ -209,7 +209,7 @@ impl Source {
 
     async fn metrics(&self, format: Format) -> Response<Full<Bytes>> {
         // If the data of the keys or of the nodes is unavailable, that of the server itself is still useful.
-        let (report, has_keys) = match self.report(&TOLD).await {
+        let (report, has_keys) = match self.report(&EXPORTED).await {
             Ok(report) => (report, self.server.role == Role::Node),
             Err(error) => {
                 tracing::warn!("the metrics are incomplete: {error:#}");
@@ -225,7 +225,7 @@ impl Source {
 
     /// Returns why the server cannot serve, if it cannot. A coordinator needs at least one node that is up.
     async fn problem(&self) -> Result<Option<String>> {
-        let service = self.server.local().map(|local| local.service_report());
+        let service = self.server.cluster_handle().map(|local| local.service_report());
         if let Some(service) = service.filter(|service| !service.serving) {
             return Ok(Some(service.problem));
         }
@@ -238,7 +238,7 @@ impl Source {
 
     /// Returns what a coordinator of a cluster knows of the slot table. `None` for all other servers.
     fn table_state(&self) -> Option<TableState> {
-        let view = self.server.local()?.view();
+        let view = self.server.cluster_handle()?.view();
         let status = view.status.as_ref()?;
         let is_writable = status.unwritable.is_none();
         Some(TableState {
@@ -251,7 +251,7 @@ impl Source {
     /// Returns what is wrong although the server may serve, a sentence each. For example, a coordinator cannot connect
     /// to a node that is up, or cannot write its directory.
     fn flaws(&self) -> Vec<String> {
-        let Some(local) = self.server.local() else { return Vec::new() };
+        let Some(local) = self.server.cluster_handle() else { return Vec::new() };
         let (service, view) = (local.service_report(), local.view());
         let problem = (service.serving && !service.problem.is_empty()).then_some(service.problem);
         problem.into_iter().chain(view.status.iter().flat_map(Status::flaws)).collect()

@@ -52,11 +52,11 @@ impl Node {
         server: &Arc<Server>,
         worker: usize,
     ) -> Self {
-        following::tell_clients(server);
+        following::register_listener(server);
         let relay = |local| Relay::new(local, controls, server, worker);
         Node {
             store,
-            member: Member::of(server.local(), worker),
+            member: Member::of(server.cluster_handle(), worker),
             relay: server.member().map(relay),
             server: server.clone(),
             walks: Arc::new(Semaphore::new(WALKS_MAX)),
@@ -77,21 +77,21 @@ impl Node {
 
     /// Switches to a request if the batch has locked the shards that it needs. Returns whether it has.
     #[inline(always)]
-    fn turn_to(
+    fn switch_to(
         held: &mut Keyspace<'_>,
         (found, args, route_key): Request<'_>,
         db: u8,
         now: u64,
     ) -> bool {
         if found.is_single_key && held.holds(route_key) {
-            held.turn_to(db, now, args.at(1), route_key);
+            held.switch_to(db, now, args.at(1), route_key);
             return true;
         }
         if matches!(found.row.lock, Lock::None | Lock::Queue) {
-            held.turn_to_none(db, now);
+            held.switch_to_none(db, now);
             return true;
         }
-        let is_good = Self::is_script(found) && held.turn_to_script(db, now, route_key);
+        let is_good = Self::is_script(found) && held.switch_to_script(db, now, route_key);
         if let Some(key) = args.get(3).filter(|_| is_good && route_key != 0) {
             held.set_key(key, route_key);
         }
@@ -116,7 +116,7 @@ impl Node {
             return Ok(());
         }
         let locked = held.lock(Wanted::of_key(route_key));
-        held.turn_to(db, now, args.at(1), route_key);
+        held.switch_to(db, now, args.at(1), route_key);
         locked.map_err(|Busy| self.server.scripts.running.busy())
     }
 

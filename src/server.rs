@@ -25,7 +25,7 @@ pub use handle::LoopbackConnector;
 pub use input::Usage;
 pub use listener::Listeners;
 pub(crate) use listener::bind_tcp;
-pub(crate) use pending::{Pending, PendingLimits, Place};
+pub(crate) use pending::{Pending, PendingLimits, Registration};
 pub use replies::{PartReply, Replies};
 pub use threads::{Running, start};
 pub(crate) use timers::{sleep, sleep_to_multiple, sleep_until, timeout};

@@ -210,7 +210,7 @@ fn start_node(
         if !why.is_empty() {
             server.default_maxmemory.get_or_init(|| why);
         }
-        part.tell(&server);
+        part.attach(&server);
     }
     warn_if_open(&server, addr);
     let (controls, shared) = (Arc::<Controls>::default(), server.clone());
@@ -282,7 +282,7 @@ fn start_coordinator(
     }
     let server = Server::new(Role::Coordinator, config, None, workers, crate::command::entries());
     if let Some(part) = &part {
-        part.tell(&server);
+        part.attach(&server);
     }
     let table = Arc::new(table);
     let settings = Arc::new(Settings::List {
@@ -293,10 +293,11 @@ fn start_coordinator(
     warn_if_open(&server, addr);
     let (controls, shared) = (Arc::<Controls>::default(), server.clone());
     let nodes = table.is_fixed_list().then(|| table.nodes().join(" "));
-    let mut running = server::start(server, listeners, move |worker| match shared.local() {
-        Some(local) => Coordinator::of_cluster(local, &controls, &shared, worker),
-        None => Coordinator::new(table.clone(), &settings, &controls, &shared, worker),
-    })?;
+    let mut running =
+        server::start(server, listeners, move |worker| match shared.cluster_handle() {
+            Some(local) => Coordinator::of_cluster(local, &controls, &shared, worker),
+            None => Coordinator::new(table.clone(), &settings, &controls, &shared, worker),
+        })?;
     serve_metrics(metrics, &mut running)?;
     let control = part.map(|part| part.begin(&mut running)).transpose()?;
     tracing::info!(%addr, nodes = nodes.as_deref(), workers, "coordinator started");

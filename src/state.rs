@@ -298,13 +298,13 @@ impl Server {
     }
 
     /// Returns its interface to its cluster, if it is a member of one.
-    pub fn local(&self) -> Option<&Arc<ClusterHandle>> {
+    pub fn cluster_handle(&self) -> Option<&Arc<ClusterHandle>> {
         self.cluster.get()
     }
 
     /// Returns its interface to its cluster if it is a node. Clients then see a Redis Cluster.
     pub fn member(&self) -> Option<&Arc<ClusterHandle>> {
-        self.local().filter(|local| local.fences.is_some())
+        self.cluster_handle().filter(|local| local.fences.is_some())
     }
 
     /// Returns whether a client of a cluster's node gets the messages of a channel or pattern from all nodes. Keyspace
@@ -346,8 +346,8 @@ impl Server {
     /// Records the latency of a sampled command by the prefix of its first key.
     #[cold]
     pub(crate) fn note_prefix(&self, stats: &WorkerStats, ns: u64, command: u16, args: Args<'_>) {
-        let Some(store) = &self.store else { return stats.look_again(u32::MAX) };
-        stats.look_again(store.usage.stride());
+        let Some(store) = &self.store else { return stats.sample_after(u32::MAX) };
+        stats.sample_after(store.usage.stride());
         if store.usage.sampled() > 0 {
             let keys = self.commands[usize::from(command)].spec.keys;
             if let Some(key) = keys.first(args) {
@@ -385,7 +385,8 @@ impl Server {
     /// Asks the cluster to take over the slots of this node, which then stops. Returns false if it is not a node of a
     /// cluster, or is already stopping.
     pub fn leave(&self) -> bool {
-        let local = self.local().filter(|_| self.role == Role::Node && !self.is_stopping());
+        let local =
+            self.cluster_handle().filter(|_| self.role == Role::Node && !self.is_stopping());
         local.is_some_and(|local| local.order(Order::Leave(local.id)))
     }
 

@@ -92,16 +92,16 @@ impl WorkerStats {
     }
 
     /// Counts down to the next command whose latency is counted by key prefix, and returns whether this is the one. If
-    /// so, the worker must call [`WorkerStats::look_again`].
+    /// so, the worker must call [`WorkerStats::sample_after`].
     #[inline]
-    pub fn is_looked_at(&self) -> bool {
+    pub fn is_sample_due(&self) -> bool {
         let until = self.until.load(Relaxed) - 1;
         self.until.store(until, Relaxed);
         until == 0
     }
 
     /// Sets the number of commands until the next one whose latency is counted by key prefix.
-    pub fn look_again(&self, after: u32) {
+    pub fn sample_after(&self, after: u32) {
         self.until.store(after, Relaxed);
     }
 
@@ -255,7 +255,7 @@ impl Stats {
 
     /// Restarts the countdown to the next command whose latency is counted by key prefix.
     pub fn rearm(&self) {
-        self.workers.iter().for_each(|worker| worker.look_again(1));
+        self.workers.iter().for_each(|worker| worker.sample_after(1));
     }
 
     /// Resets the latencies by key prefix.

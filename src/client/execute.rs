@@ -26,10 +26,10 @@ pub(super) fn execute(
     }
     let for_people = style == Style::Pretty;
     let style = if format::is_text(args) { Style::Text } else { style };
-    let goes_on = ["subscribe", "psubscribe", "ssubscribe", "monitor"]
+    let continues = ["subscribe", "psubscribe", "ssubscribe", "monitor"]
         .iter()
         .any(|name| is_word(args, name.as_bytes()));
-    if goes_on && style == Style::Pretty {
+    if continues && style == Style::Pretty {
         writeln!(out, "Reading messages... (press Ctrl-C to quit)")?;
     }
     let (mut any, mut confirmed) = (false, 0);
@@ -39,7 +39,7 @@ pub(super) fn execute(
                 return Ok(true);
             }
             // Whoever reads messages must notice that no more will come.
-            let when = if any && goes_on { "" } else { " before it answered" };
+            let when = if any && continues { "" } else { " before it answered" };
             bail!("{} closed the connection{when}", connection.addr());
         };
         let text = format::reply(&reply, style);
@@ -57,7 +57,7 @@ pub(super) fn execute(
             confirmed += 1;
             confirmed + 1 >= args.len()
         } else {
-            !goes_on && !matches!(reply, Reply::Push(_))
+            !continues && !matches!(reply, Reply::Push(_))
         };
         if is_last || reply.is_error() {
             connection.note(args, &reply);

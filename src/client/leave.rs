@@ -14,7 +14,7 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 /// Pause between two checks of the node.
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The outcome of a departure.
 #[derive(Debug, Default, PartialEq)]
@@ -154,7 +154,7 @@ fn watch(connection: &mut Connection, id: &str, is_asked: bool, force: bool) -> 
         if is_stuck(changed.elapsed(), percent) {
             bail!("the node has not left yet; `larder cluster status` shows what it waits for");
         }
-        std::thread::sleep(LOOK_EVERY);
+        std::thread::sleep(CHECK_INTERVAL);
     }
 }
 

@@ -21,7 +21,7 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 /// Interval between queries of the cluster's status.
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// All nodes that are up send a heartbeat within this time.
 const HEARD: Duration = Duration::from_secs(3);
 /// A failure that is still reported this long after the request is a new one.
@@ -100,7 +100,7 @@ fn wait_for_nodes(connection: &mut Connection, wanted: usize) -> Result<()> {
                 MISSING.as_secs() / 60
             );
         }
-        std::thread::sleep(LOOK_EVERY);
+        std::thread::sleep(CHECK_INTERVAL);
     }
 }
 
@@ -143,7 +143,7 @@ fn news(connection: &mut Connection) -> Result<Overview> {
         if waited >= HEARD || !members.any(is_old) {
             return Ok(overview);
         }
-        std::thread::sleep(LOOK_EVERY / 4);
+        std::thread::sleep(CHECK_INTERVAL / 4);
     }
 }
 
@@ -320,7 +320,7 @@ fn watch(connection: &mut Connection, force: bool, lost: u32) -> Result<u32> {
                 silence.as_secs()
             );
         }
-        std::thread::sleep(LOOK_EVERY);
+        std::thread::sleep(CHECK_INTERVAL);
     }
 }
 

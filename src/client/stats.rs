@@ -23,7 +23,7 @@ use super::paint::{self, Look};
 
 /// The requested view of the statistics.
 #[derive(Debug, Clone, Default)]
-pub struct View {
+pub struct Selection {
     /// The breakdown; `None` for the overview.
     pub by: Option<By>,
     /// The interval at which to repeat; `None` for a single report.
@@ -62,7 +62,7 @@ impl By {
 /// # Errors
 ///
 /// The server cannot be reached, refuses the login or returns no statistics.
-pub fn run(options: &Options, view: &View) -> Result<ExitCode> {
+pub fn run(options: &Options, view: &Selection) -> Result<ExitCode> {
     let done = Connection::open(options).and_then(|connection| match view.watch {
         Some(interval) => watch::run(connection, view, interval),
         None => once(connection, view).map(|()| true),
@@ -70,7 +70,7 @@ pub fn run(options: &Options, view: &View) -> Result<ExitCode> {
     super::exit_code(done)
 }
 
-fn once(mut connection: Connection, view: &View) -> Result<()> {
+fn once(mut connection: Connection, view: &Selection) -> Result<()> {
     let answer = source::ask(&mut connection)?;
     let mut out = io::stdout().lock();
     if view.json {

@@ -43,14 +43,14 @@ impl Table {
         let widths = self.widths(&columns, width);
         let line = |style: Style, cell: &dyn Fn(usize) -> String| {
             let mut line = Line::default();
-            for (place, (&at, &width)) in columns.iter().zip(&widths).enumerate() {
+            for (index, (&at, &width)) in columns.iter().zip(&widths).enumerate() {
                 let text = shorten(&cell(at), width);
                 let left = width - text.width().min(width);
                 let (before, after) = match self.columns[at].1 {
                     Kind::Name(_) => (0, left),
                     Kind::Number => (left, 0),
                 };
-                let gap = if place == 0 { 0 } else { GAP };
+                let gap = if index == 0 { 0 } else { GAP };
                 line = line.add(Style::Plain, &" ".repeat(gap + before));
                 line = line.add(style, &text).add(Style::Plain, &" ".repeat(after));
             }

@@ -13,7 +13,7 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 /// Interval between queries of the voters.
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// Timeout of a change.
 const LONGEST: Duration = Duration::from_secs(15);
 
@@ -96,7 +96,7 @@ pub fn change(options: &Options, action: Action, names: &str) -> Result<ExitCode
                 let hint = group.rescue().unwrap_or_else(hint);
                 bail!("the change has not been made yet; {}", paint::harmless(&hint));
             }
-            std::thread::sleep(LOOK_EVERY);
+            std::thread::sleep(CHECK_INTERVAL);
         }
     }))
 }

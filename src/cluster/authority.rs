@@ -219,7 +219,7 @@ impl<T: TableAuthority> Authority<T> {
     }
 
     /// Stops granting and deciding, because another authority has been active for longer.
-    pub fn stand_down(&mut self, other: NodeId) {
+    pub fn step_down(&mut self, other: NodeId) {
         self.refused.get_or_insert((other, self.decider.table().epoch));
     }
 
@@ -278,14 +278,14 @@ impl<T: TableAuthority> Authority<T> {
             self.copied_ms.get_or_insert(now_ms);
         }
         let look = was_down || has_copied || heartbeat.leaving || !self.releases.is_empty();
-        if self.refused.is_none() && self.hear(now_ms, heartbeat) {
+        if self.refused.is_none() && self.record_heartbeat(now_ms, heartbeat) {
             self.waiting.insert(id, number);
         }
         self.run(now_ms, look)
     }
 
     /// Records a heartbeat. Returns whether to answer it.
-    fn hear(&mut self, now_ms: u64, heartbeat: Heartbeat) -> bool {
+    fn record_heartbeat(&mut self, now_ms: u64, heartbeat: Heartbeat) -> bool {
         let count = self.peers.len();
         let Some(peer) = self.peers.get_mut(&heartbeat.id) else {
             if count < PEERS_MAX {
@@ -314,7 +314,7 @@ impl<T: TableAuthority> Authority<T> {
         if heartbeat.copied != last.copied {
             peer.copied_ms = now_ms;
         }
-        peer.hear(now_ms, heartbeat);
+        peer.record_heartbeat(now_ms, heartbeat);
         true
     }
 
@@ -376,7 +376,7 @@ impl<T: TableAuthority> Authority<T> {
         let members = table.members.values().map(|member| member.id);
         let lost: Vec<NodeId> = members.filter(|&id| !is_new && self.is_lost(id, now_ms)).collect();
         let leaving = self.leaving(now_ms);
-        self.look_ahead(now_ms, &leaving);
+        self.plan_moves(now_ms, &leaving);
         let table = self.decider.table();
         let is_copied = |slot: u16, from: NodeId| {
             let peer = self.peers.get(&from).filter(|_| self.rules.copies);
@@ -413,7 +413,7 @@ impl<T: TableAuthority> Authority<T> {
     }
 
     /// Plans where slots will go, and informs their owners of changes, so that they copy the keys first.
-    fn look_ahead(&mut self, now_ms: u64, leaving: &[NodeId]) {
+    fn plan_moves(&mut self, now_ms: u64, leaving: &[NodeId]) {
         let table = self.decider.table();
         let moves = self.moves.of_table(table, leaving);
         let concerned = moves.changed(&self.moves, table);

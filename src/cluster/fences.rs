@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 /// Only publishing contends with the workers for these locks. Once it is done, no request that started under an older
 /// fence is in flight.
 pub struct Fences {
-    seats: Box<[Mutex<Arc<Fence>>]>,
+    by_worker: Box<[Mutex<Arc<Fence>>]>,
     /// The last published fence. Separate, because the caller of [`Fences::current`] may hold the lock of a worker.
     current: Mutex<Arc<Fence>>,
 }
@@ -18,23 +18,23 @@ impl Fences {
     /// Creates the fences of this many workers. They let nothing through.
     pub fn new(workers: usize) -> Self {
         let none = Arc::new(Fence::none());
-        let seats = (0..workers).map(|_| Mutex::new(none.clone())).collect();
-        Fences { seats, current: Mutex::new(none) }
+        let by_worker = (0..workers).map(|_| Mutex::new(none.clone())).collect();
+        Fences { by_worker, current: Mutex::new(none) }
     }
 
     /// Starts a batch of a worker, whose requests have all been read. The worker must not await anything until it ends.
     pub fn enter(&self, worker: usize) -> Entered<'_> {
-        Entered { fence: lock(&self.seats[worker]), now_ms: now_ms() }
+        Entered { fence: lock(&self.by_worker[worker]), now_ms: now_ms() }
     }
 
     /// Publishes a fence to all workers. When this returns, no request that started under an older one is in flight.
     pub fn publish(&self, fence: &Arc<Fence>) {
-        for seat in &self.seats {
-            *lock(seat) = fence.clone();
+        for own in &self.by_worker {
+            *lock(own) = fence.clone();
         }
         *lock(&self.current) = fence.clone();
         // A script may have taken the old fence from `current` meanwhile. It uses it only until the end of its batch.
-        self.seats.iter().for_each(|seat| drop(lock(seat)));
+        self.by_worker.iter().for_each(|own| drop(lock(own)));
     }
 
     /// Returns the last published fence.
@@ -64,8 +64,8 @@ impl Entered<'_> {
     }
 }
 
-fn lock(seat: &Mutex<Arc<Fence>>) -> MutexGuard<'_, Arc<Fence>> {
-    seat.lock().unwrap_or_else(PoisonError::into_inner)
+fn lock(own: &Mutex<Arc<Fence>>) -> MutexGuard<'_, Arc<Fence>> {
+    own.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

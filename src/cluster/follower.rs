@@ -7,7 +7,7 @@
 use super::fence::Refusal;
 use super::lease::Identity;
 use super::message::{Grant, Heartbeat, Role};
-use super::rules::{HEARTBEAT_MS, HURRY_MS, LEASE_MS, PEERS_MAX, RETURN_MS, SILENT_MS};
+use super::rules::{HEARTBEAT_GAP_MS, HEARTBEAT_MS, LEASE_MS, PEERS_MAX, RETURN_MS, SILENT_MS};
 use super::table::{Epoch, NodeId, Table};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,14 +27,14 @@ pub enum Route {
 #[cfg(test)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Retry {
-    /// Route it again, after the next change of the table or [`HURRY_MS`], until the maximum waiting time has passed.
+    /// Route it again, after the next change of the table or [`HEARTBEAT_GAP_MS`], until the maximum waiting time has passed.
     Again,
     /// `CLUSTERDOWN`.
     Fail,
 }
 
 /// The last heartbeat of a node.
-struct Heard {
+struct LastHeartbeat {
     incarnation: u64,
     beat: u64,
     epoch: Epoch,
@@ -53,7 +53,7 @@ pub struct Follower {
     granted_ms: u64,
     /// When the latest answered heartbeat was sent.
     answered_ms: u64,
-    heard: BTreeMap<NodeId, Heard>,
+    heard: BTreeMap<NodeId, LastHeartbeat>,
     /// Members whose connection to this process is closed.
     closed: BTreeSet<NodeId>,
     /// Members whose connection was found closed after a pause of this process. They may only have closed it for lack
@@ -182,7 +182,7 @@ impl Follower {
     /// Handles the authority's news of a change. Returns a heartbeat that asks for it, if one may be sent yet.
     pub fn news(&mut self, now_ms: u64, epoch: Epoch) -> Option<Heartbeat> {
         self.see(epoch);
-        self.next_ms = self.next_ms.min(self.sent_ms + HURRY_MS);
+        self.next_ms = self.next_ms.min(self.sent_ms + HEARTBEAT_GAP_MS);
         self.tick(now_ms)
     }
 
@@ -249,7 +249,8 @@ impl Follower {
             return false;
         }
         let before = last.map(|last| last.epoch);
-        let heard = Heard { incarnation, beat, epoch, address: address.clone(), at_ms: now_ms };
+        let heard =
+            LastHeartbeat { incarnation, beat, epoch, address: address.clone(), at_ms: now_ms };
         self.heard.insert(id, heard);
         self.unsure.remove(&id);
         self.closed.remove(&id) || before != Some(epoch)
@@ -450,7 +451,7 @@ mod tests {
         follower.heard(0, &Heartbeat { epoch: 900, ..heard.clone() });
         assert_eq!(follower.news(0, 900).unwrap().seen, 0);
         follower.grant(10, &grant(&table, vec![]));
-        assert_eq!(follower.news(HURRY_MS, 6).unwrap().seen, 6);
+        assert_eq!(follower.news(HEARTBEAT_GAP_MS, 6).unwrap().seen, 6);
     }
 
     #[test]
@@ -459,7 +460,7 @@ mod tests {
         let mut follower = Follower::new(identity, 0);
         assert!(follower.tick(0).is_some());
         assert!(follower.refused(1, Refusal::NotMine(3)) == (Retry::Again, None), "too soon");
-        assert!(follower.tick(HURRY_MS).is_some());
+        assert!(follower.tick(HEARTBEAT_GAP_MS).is_some());
         assert!(follower.tick(HEARTBEAT_MS).is_none());
         assert_eq!(follower.refused(1, Refusal::NotMine(0)), (Retry::Again, None));
         assert_eq!(follower.refused(1, Refusal::NoLease).0, Retry::Fail);

@@ -7,7 +7,7 @@
 
 use super::fence::Fence;
 use super::message::{Copied, Grant, Heartbeat, Move, Role};
-use super::rules::{HEARTBEAT_MS, HURRY_MS, LEASE_MS, Rules};
+use super::rules::{HEARTBEAT_GAP_MS, HEARTBEAT_MS, LEASE_MS, Rules};
 use super::runs::Runs;
 use super::table::{Epoch, NodeId, Slot, Table};
 use crate::slot::SLOTS;
@@ -151,25 +151,25 @@ impl Lease {
         if self.table.epoch > 0 {
             self.seen = self.seen.max(epoch);
         }
-        self.hurry(now_ms)
+        self.heartbeat_soon(now_ms)
     }
 
     /// Handles a coordinator's link that announces a table of this epoch.
     pub fn linked(&mut self, now_ms: u64, epoch: Epoch) -> Vec<Action> {
         // The coordinator may be of another cluster, which had a node here. So the authority is asked, but not told.
-        if epoch > self.table.epoch { self.hurry(now_ms) } else { Vec::new() }
+        if epoch > self.table.epoch { self.heartbeat_soon(now_ms) } else { Vec::new() }
     }
 
     /// Changes the memory that the node offers.
     pub fn resize(&mut self, now_ms: u64, capacity: u64) -> Vec<Action> {
         let is_same = std::mem::replace(&mut self.capacity, capacity) == capacity;
-        if is_same { Vec::new() } else { self.hurry(now_ms) }
+        if is_same { Vec::new() } else { self.heartbeat_soon(now_ms) }
     }
 
     /// Records whether keys of lost slots are still being removed.
     pub fn set_sweeping(&mut self, now_ms: u64, sweeping: bool) -> Vec<Action> {
         let is_same = std::mem::replace(&mut self.sweeping, sweeping) == sweeping;
-        if is_same { Vec::new() } else { self.hurry(now_ms) }
+        if is_same { Vec::new() } else { self.heartbeat_soon(now_ms) }
     }
 
     /// Records the progress of copying keys. Sends a heartbeat soon if the set of copied slots or of lost ones has
@@ -177,13 +177,13 @@ impl Lease {
     pub fn set_copied(&mut self, now_ms: u64, copied: Copied) -> Vec<Action> {
         let is_news = (&copied.slots, copied.lost) != (&self.copied.slots, self.copied.lost);
         self.copied = copied;
-        if is_news { self.hurry(now_ms) } else { Vec::new() }
+        if is_news { self.heartbeat_soon(now_ms) } else { Vec::new() }
     }
 
     /// Requests that the node's slots be given to others; [`Action::Left`] follows.
     pub fn leave(&mut self, now_ms: u64) -> Vec<Action> {
         self.leaving = true;
-        self.hurry(now_ms)
+        self.heartbeat_soon(now_ms)
     }
 
     /// Handles the authority's answer to a heartbeat.
@@ -230,7 +230,7 @@ impl Lease {
         }
         if self.gained().is_empty() {
             self.settled = epoch;
-            return self.hurry(now_ms);
+            return self.heartbeat_soon(now_ms);
         }
         for (run, since) in self.owned() {
             self.held.set(run, since);
@@ -314,9 +314,9 @@ impl Lease {
         taken
     }
 
-    /// Sends a heartbeat now, or [`HURRY_MS`] after the last one.
-    fn hurry(&mut self, now_ms: u64) -> Vec<Action> {
-        self.next_ms = self.next_ms.min(self.sent_ms + HURRY_MS);
+    /// Sends a heartbeat now, or [`HEARTBEAT_GAP_MS`] after the last one.
+    fn heartbeat_soon(&mut self, now_ms: u64) -> Vec<Action> {
+        self.next_ms = self.next_ms.min(self.sent_ms + HEARTBEAT_GAP_MS);
         self.tick(now_ms)
     }
 }

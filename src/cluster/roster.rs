@@ -68,10 +68,10 @@ impl Roster {
     ) -> bool {
         let heard_ms = |member: &MemberStatus| member.heard_ms.unwrap_or(u64::MAX);
         let is_replaced = all.iter().any(|other| {
-            let is_same_place = (other.role, &other.address) == (member.role, &member.address);
+            let is_same_address = (other.role, &other.address) == (member.role, &member.address);
             let is_later = other.state != MemberState::Down
                 || (heard_ms(other), other.id) < (heard_ms(member), member.id);
-            other.id != member.id && is_same_place && is_later
+            other.id != member.id && is_same_address && is_later
         });
         let is_old = self
             .nodes

@@ -10,7 +10,7 @@ pub const MARGIN_MS: u64 = 200;
 /// Interval between heartbeats of a member.
 pub const HEARTBEAT_MS: u64 = 500;
 /// Minimum interval between heartbeats that are sent early.
-pub const HURRY_MS: u64 = 5;
+pub const HEARTBEAT_GAP_MS: u64 = 5;
 /// A member that is silent for this long is considered frozen or cut off.
 pub const SILENT_MS: u64 = 1500;
 /// Interval between ticks of the authority.

@@ -84,8 +84,8 @@ impl<T: Copy + PartialEq> TryFrom<Vec<(u16, T)>> for Runs<T> {
     fn try_from(runs: Vec<(u16, T)>) -> Result<Self, Self::Error> {
         let starts = runs.first().is_some_and(|&(first, _)| first == 0);
         let ends = runs.last().is_some_and(|&(first, _)| first < END);
-        let goes_on = |pair: &[(u16, T)]| pair[0].0 < pair[1].0 && pair[0].1 != pair[1].1;
-        if starts && ends && runs.windows(2).all(goes_on) {
+        let continues = |pair: &[(u16, T)]| pair[0].0 < pair[1].0 && pair[0].1 != pair[1].1;
+        if starts && ends && runs.windows(2).all(continues) {
             Ok(Runs { runs })
         } else {
             Err("these are not runs of all slots, in order")

@@ -23,7 +23,7 @@ const PAUSE_MS: u64 = 2 * STALL_MS;
 /// How long a member may look for the authority after its start before this is logged.
 const START_MS: u64 = 5000;
 /// Minimum interval between checks by [`Monitor::look`] without news.
-const LOOK_MS: u64 = 50;
+const CHECK_INTERVAL_MS: u64 = 50;
 /// How long a node may be unreachable before this is reported. After a restart, links need a moment to connect.
 const UNREACHABLE_MS: u64 = 2000;
 
@@ -341,7 +341,7 @@ impl Monitor {
     }
 
     /// Checks whether a node serves. Its lease lasts until `lease_end_ms`.
-    pub fn look_as_node(&mut self, now_ms: u64, lease_end_ms: u64) -> Option<Change> {
+    pub fn check_as_node(&mut self, now_ms: u64, lease_end_ms: u64) -> Option<Change> {
         self.catch_up(now_ms);
         let before = (self.service.is_serving, self.service.since_ms);
         self.service.note_lease(now_ms, lease_end_ms);
@@ -349,8 +349,8 @@ impl Monitor {
     }
 
     /// Checks whether a coordinator serves. Determines the situation only if a check is due.
-    pub fn look(&mut self, now_ms: u64, situation: impl FnOnce() -> Situation) -> Option<Change> {
-        if !std::mem::take(&mut self.has_news) && now_ms < self.looked_ms + LOOK_MS {
+    pub fn check(&mut self, now_ms: u64, situation: impl FnOnce() -> Situation) -> Option<Change> {
+        if !std::mem::take(&mut self.has_news) && now_ms < self.looked_ms + CHECK_INTERVAL_MS {
             return None;
         }
         self.catch_up(now_ms);

@@ -74,8 +74,8 @@ impl SlotTable {
 
     /// Returns the slots of a node in a fixed list, given by its address.
     pub fn slots_of(&self, address: &str) -> Option<RangeInclusive<u16>> {
-        let place = self.addresses.iter().position(|known| known == address)?;
-        let is_own = |owner: &u16| usize::from(*owner) == place;
+        let index = self.addresses.iter().position(|known| known == address)?;
+        let is_own = |owner: &u16| usize::from(*owner) == index;
         let first = self.owners.iter().position(is_own)?;
         let last = self.owners.iter().rposition(is_own)?;
         Some(first as u16..=last as u16)
@@ -123,8 +123,8 @@ impl SlotTable {
             // The route is the same for all slots of a run.
             let owner = match route(run.start) {
                 Route::To(wanted) => {
-                    let place = members.iter().position(|&(&number, _)| number == wanted);
-                    place.map_or(NOBODY, |place| place as u16)
+                    let index = members.iter().position(|&(&number, _)| number == wanted);
+                    index.map_or(NOBODY, |index| index as u16)
                 }
                 Route::Wait => UNASSIGNED,
                 Route::Down => NOBODY,
@@ -155,8 +155,8 @@ impl SlotTable {
     }
 
     /// Returns the node at a position.
-    pub fn node(&self, place: usize) -> &Node {
-        &self.nodes[place]
+    pub fn node(&self, index: usize) -> &Node {
+        &self.nodes[index]
     }
 
     /// Returns the owner of a slot.
@@ -164,7 +164,7 @@ impl SlotTable {
         match self.owners[usize::from(slot)] {
             UNASSIGNED => Owner::Unassigned,
             NOBODY => Owner::Nobody,
-            place => Owner::Node(place.into()),
+            index => Owner::Node(index.into()),
         }
     }
 

@@ -55,7 +55,7 @@ pub struct Voter {
 
 /// A member of the Raft group: a voter, or a learner that is to become one.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Seat {
+pub struct RaftMember {
     /// The id of its log.
     pub id: VoterId,
     /// The coordinator.
@@ -109,8 +109,10 @@ pub struct Wishes {
 impl Wishes {
     /// Forgets what is done. A removed voter that is up is remembered until it reports that it was removed, since it would
     /// become one again at once. One that was down may be needed when it is back.
-    pub fn forget_done(&mut self, seats: &[Seat], candidates: &[Candidate]) {
-        let votes = |id: NodeId| seats.iter().any(|seat| seat.is_voter && seat.member == id);
+    pub fn forget_done(&mut self, raft_members: &[RaftMember], candidates: &[Candidate]) {
+        let votes = |id: NodeId| {
+            raft_members.iter().any(|raft_member| raft_member.is_voter && raft_member.member == id)
+        };
         let is_unaware = |id: NodeId| {
             candidates.iter().any(|one| one.is_up && !one.is_removed && one.member == id)
         };
@@ -158,23 +160,25 @@ const LAG_MAX: u64 = 8;
 /// Returns the next change, if one is needed. `own` is the leader.
 pub fn next_change(
     own: VoterId,
-    seats: &[Seat],
+    raft_members: &[RaftMember],
     candidates: &[Candidate],
     wishes: &Wishes,
 ) -> Option<Change> {
-    let voters: Vec<&Seat> = seats.iter().filter(|seat| seat.is_voter).collect();
+    let voters: Vec<&RaftMember> =
+        raft_members.iter().filter(|raft_member| raft_member.is_voter).collect();
     let next = next_voters(own, &voters, candidates, wishes)?;
-    let now: BTreeSet<VoterId> = voters.iter().map(|seat| seat.id).collect();
-    let learners = seats.iter().filter(|seat| !seat.is_voter);
+    let now: BTreeSet<VoterId> = voters.iter().map(|raft_member| raft_member.id).collect();
+    let learners = raft_members.iter().filter(|raft_member| !raft_member.is_voter);
     if next == now {
-        let unwanted = learners.map(|seat| seat.id).next();
+        let unwanted = learners.map(|raft_member| raft_member.id).next();
         return unwanted.map(Change::Forget);
     }
     for id in next.difference(&now) {
-        let Some(seat) = seats.iter().find(|seat| seat.id == *id) else {
+        let Some(raft_member) = raft_members.iter().find(|raft_member| raft_member.id == *id)
+        else {
             return Some(Change::Learn(*id));
         };
-        if seat.lag.is_none_or(|lag| lag > LAG_MAX) {
+        if raft_member.lag.is_none_or(|lag| lag > LAG_MAX) {
             return None;
         }
     }
@@ -184,43 +188,49 @@ pub fn next_change(
 /// Returns the voters that the group should have. None: it cannot be decided now.
 fn next_voters(
     own: VoterId,
-    voters: &[&Seat],
+    voters: &[&RaftMember],
     candidates: &[Candidate],
     wishes: &Wishes,
 ) -> Option<BTreeSet<VoterId>> {
-    let stays = |seat: &Seat| {
-        let candidate = candidates.iter().find(|candidate| candidate.id == seat.id);
+    let stays = |raft_member: &RaftMember| {
+        let candidate = candidates.iter().find(|candidate| candidate.id == raft_member.id);
         let is_up = candidate.is_some_and(|candidate| candidate.is_up && !candidate.is_leaving);
-        let leads = seat.id == own && candidate.is_none_or(|candidate| !candidate.is_leaving);
+        let leads =
+            raft_member.id == own && candidate.is_none_or(|candidate| !candidate.is_leaving);
         leads || is_up
     };
-    let has_left = |seat: &Seat| {
-        candidates.iter().any(|candidate| candidate.id == seat.id && candidate.is_leaving)
+    let has_left = |raft_member: &RaftMember| {
+        candidates.iter().any(|candidate| candidate.id == raft_member.id && candidate.is_leaving)
     };
     // The member has a new log, or another member has its address.
-    let is_replaced = |seat: &Seat| {
+    let is_replaced = |raft_member: &RaftMember| {
         let is_other = |other: &Candidate| {
-            other.id != seat.id && (other.member == seat.member || other.address == seat.address)
+            other.id != raft_member.id
+                && (other.member == raft_member.member || other.address == raft_member.address)
         };
-        !stays(seat) && candidates.iter().any(|other| other.is_up && is_other(other))
+        !stays(raft_member) && candidates.iter().any(|other| other.is_up && is_other(other))
     };
-    let is_removed = |seat: &Seat| wishes.removed.contains(&seat.member);
+    let is_removed = |raft_member: &RaftMember| wishes.removed.contains(&raft_member.member);
     // A voter that crashed may come back: it is replaced only when an operator names another coordinator.
-    let mut places = wishes.added.len();
-    let mut gives_way = |seat: &Seat| {
-        let is_gone = !stays(seat) && places > 0;
-        places -= usize::from(is_gone);
+    let mut vacancies = wishes.added.len();
+    let mut gives_way = |raft_member: &RaftMember| {
+        let is_gone = !stays(raft_member) && vacancies > 0;
+        vacancies -= usize::from(is_gone);
         is_gone
     };
     let mut next: Vec<VoterId> = Vec::new();
-    for seat in voters {
-        if !(is_removed(seat) || has_left(seat) || is_replaced(seat) || gives_way(seat)) {
-            next.push(seat.id);
+    for raft_member in voters {
+        if !(is_removed(raft_member)
+            || has_left(raft_member)
+            || is_replaced(raft_member)
+            || gives_way(raft_member))
+        {
+            next.push(raft_member.id);
         }
     }
-    let wanted = (voters.len().max(VOTERS) + places).min(VOTERS_MAX) | 1;
+    let wanted = (voters.len().max(VOTERS) + vacancies).min(VOTERS_MAX) | 1;
     let is_spare = |candidate: &&Candidate| {
-        let is_voter = voters.iter().any(|seat| seat.id == candidate.id);
+        let is_voter = voters.iter().any(|raft_member| raft_member.id == candidate.id);
         candidate.is_up && !candidate.is_leaving && !is_voter && !wishes.excludes(candidate)
     };
     let mut spares: Vec<&Candidate> = candidates.iter().filter(is_spare).collect();
@@ -230,21 +240,26 @@ fn next_voters(
     if next.len().is_multiple_of(2) && next.len() > kept {
         next.pop();
     }
-    let is_asked = voters.iter().any(|seat| is_removed(seat));
+    let is_asked = voters.iter().any(|raft_member| is_removed(raft_member));
     if is_asked && next.len() > VOTERS && next.len().is_multiple_of(2) {
         // Four voters are no safer than three. One that is down goes first.
-        let is_down = |id: VoterId| voters.iter().any(|seat| seat.id == id && !stays(seat));
+        let is_down = |id: VoterId| {
+            voters.iter().any(|raft_member| raft_member.id == id && !stays(raft_member))
+        };
         let last = next.iter().rposition(|&id| id != own && is_down(id));
         let last = last.or_else(|| next.iter().rposition(|&id| id != own));
         last.map(|at| next.remove(at));
     }
-    let now = || voters.iter().map(|seat| seat.id).collect::<BTreeSet<_>>();
+    let now = || voters.iter().map(|raft_member| raft_member.id).collect::<BTreeSet<_>>();
     if !next.len().is_multiple_of(2) && (next.len() >= voters.len() || next.len() >= VOTERS) {
         return Some(next.into_iter().collect());
     }
     // There are too few coordinators. The voters stay as they are while a majority of them is up.
-    let staying: Vec<VoterId> =
-        voters.iter().filter(|seat| stays(seat) && !is_removed(seat)).map(|seat| seat.id).collect();
+    let staying: Vec<VoterId> = voters
+        .iter()
+        .filter(|raft_member| stays(raft_member) && !is_removed(raft_member))
+        .map(|raft_member| raft_member.id)
+        .collect();
     if 2 * staying.len() > voters.len() && !is_asked {
         return Some(now());
     }

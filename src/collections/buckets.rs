@@ -50,7 +50,7 @@ pub trait Records {
 
 /// Where a record is, until the table changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Place {
+pub struct Location {
     bucket: usize,
     start: usize,
     end: usize,
@@ -116,7 +116,7 @@ impl<R: Records> Buckets<R> {
 
     /// Finds the record with this hash for which `is_it` returns true.
     #[inline]
-    pub fn find(&self, hash: u64, is_it: impl FnMut(&[u8]) -> bool) -> Option<Place> {
+    pub fn find(&self, hash: u64, is_it: impl FnMut(&[u8]) -> bool) -> Option<Location> {
         let bucket = self.number(hash);
         if self.heap > CACHED_BYTES_MAX {
             prefetch_all(self.bucket(bucket));
@@ -139,7 +139,7 @@ impl<R: Records> Buckets<R> {
 
     /// Finds a record in a bucket.
     #[inline]
-    pub fn find_in(&self, bucket: usize, is_it: impl FnMut(&[u8]) -> bool) -> Option<Place> {
+    pub fn find_in(&self, bucket: usize, is_it: impl FnMut(&[u8]) -> bool) -> Option<Location> {
         self.find_from(bucket, 0, is_it)
     }
 
@@ -149,7 +149,7 @@ impl<R: Records> Buckets<R> {
         bucket: usize,
         mut start: usize,
         mut is_it: impl FnMut(&[u8]) -> bool,
-    ) -> Option<Place> {
+    ) -> Option<Location> {
         let records = self.bucket(bucket);
         while start < records.len() {
             // Records often have the same length as the one before. As long as they do, the processor need not wait for
@@ -158,7 +158,7 @@ impl<R: Records> Buckets<R> {
             while start < records.len() && self.records.first(&records[start..]) == size {
                 let end = start + size;
                 if is_it(&records[start..end]) {
-                    return Some(Place { bucket, start, end });
+                    return Some(Location { bucket, start, end });
                 }
                 start = end;
             }
@@ -166,10 +166,10 @@ impl<R: Records> Buckets<R> {
         None
     }
 
-    /// Returns the record at a place.
+    /// Returns the record at a location.
     #[inline]
-    pub fn get(&self, place: Place) -> &[u8] {
-        &self.bucket(place.bucket)[place.range()]
+    pub fn get(&self, location: Location) -> &[u8] {
+        &self.bucket(location.bucket)[location.range()]
     }
 
     /// Inserts a new record: `write` appends its `size` bytes.
@@ -184,25 +184,25 @@ impl<R: Records> Buckets<R> {
     }
 
     /// Replaces a record by another with the same hash: `write` appends its `size` bytes.
-    pub fn replace(&mut self, place: Place, size: usize, write: impl FnOnce(&mut Vec<u8>)) {
-        self.edit(place.bucket, |bucket| {
-            bucket.drain(place.range());
+    pub fn replace(&mut self, location: Location, size: usize, write: impl FnOnce(&mut Vec<u8>)) {
+        self.edit(location.bucket, |bucket| {
+            bucket.drain(location.range());
             reserve(bucket, size);
             write(bucket);
             shrink(bucket);
         });
-        self.load = self.load + Self::weight(size) - Self::weight(place.range().len());
+        self.load = self.load + Self::weight(size) - Self::weight(location.range().len());
         self.settle();
     }
 
     /// Removes a record.
-    pub fn remove(&mut self, place: Place) {
-        self.edit(place.bucket, |bucket| {
-            bucket.drain(place.range());
+    pub fn remove(&mut self, location: Location) {
+        self.edit(location.bucket, |bucket| {
+            bucket.drain(location.range());
             shrink(bucket);
         });
         self.len -= 1;
-        self.load -= Self::weight(place.range().len());
+        self.load -= Self::weight(location.range().len());
         self.settle();
     }
 
@@ -260,7 +260,7 @@ impl<R: Records> Buckets<R> {
 
     /// Returns a random record. Each is as likely as any other, except that those of an overlong bucket share its chance.
     /// Such buckets exist if records were selected by a scan, which goes by the hash.
-    pub fn random(&self) -> Option<Place> {
+    pub fn random(&self) -> Option<Location> {
         if self.is_empty() {
             return None;
         }
@@ -270,14 +270,14 @@ impl<R: Records> Buckets<R> {
             let bucket = self.number(fastrand::u64(..));
             let mean = self.len >> self.depth(bucket);
             let most = mean + mean / 2 + 8;
-            let (drawn, mut places) = (fastrand::usize(..most), self.places(bucket));
-            if let Some(place) = places.nth(drawn) {
-                let len = drawn + 1 + places.count();
+            let (drawn, mut locations) = (fastrand::usize(..most), self.locations(bucket));
+            if let Some(location) = locations.nth(drawn) {
+                let len = drawn + 1 + locations.count();
                 let is_overlong = len > most;
                 return if is_overlong {
-                    self.places(bucket).nth(fastrand::usize(..len))
+                    self.locations(bucket).nth(fastrand::usize(..len))
                 } else {
-                    Some(place)
+                    Some(location)
                 };
             }
         }
@@ -326,11 +326,11 @@ impl<R: Records> Buckets<R> {
         })
     }
 
-    fn places(&self, bucket: usize) -> impl Iterator<Item = Place> {
+    fn locations(&self, bucket: usize) -> impl Iterator<Item = Location> {
         self.iter_bucket(bucket).scan(0, move |end, record| {
             let start = *end;
             *end += record.len();
-            Some(Place { bucket, start, end: *end })
+            Some(Location { bucket, start, end: *end })
         })
     }
 
@@ -453,7 +453,7 @@ impl<R: Records> Buckets<R> {
     }
 }
 
-impl Place {
+impl Location {
     fn range(self) -> Range<usize> {
         self.start..self.end
     }

@@ -23,16 +23,16 @@ const EARTH_RADIUS: f64 = 6_372_797.560_856;
 const MAP_RADIUS: f64 = 20_037_726.37;
 const RADIANS: f64 = std::f64::consts::PI / 180.0;
 
-/// A place on the earth, in degrees.
+/// A point on the earth, in degrees.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Place {
+pub struct Point {
     /// From -180 to 180, eastwards.
     pub longitude: f64,
     /// From -85 to 85 or so, northwards.
     pub latitude: f64,
 }
 
-/// The area of a search around a place, in metres.
+/// The area of a search around a point, in metres.
 #[derive(Clone, Copy, Debug)]
 pub enum Shape {
     /// Everything within a distance.
@@ -49,15 +49,15 @@ pub enum Shape {
     },
 }
 
-impl Place {
-    /// Returns the place with these coordinates, if a score can have them.
+impl Point {
+    /// Returns the point with these coordinates, if a score can have them.
     pub fn new(longitude: f64, latitude: f64) -> Option<Self> {
         let is_within = |value, (min, max)| min <= value && value <= max;
         (is_within(longitude, LONGITUDES) && is_within(latitude, LATITUDES))
-            .then_some(Place { longitude, latitude })
+            .then_some(Point { longitude, latitude })
     }
 
-    /// Returns the place of a score: the centre of its rectangle.
+    /// Returns the point of a score: the centre of its rectangle.
     pub fn of_score(score: f64) -> Self {
         // Scores that are no geohash are converted as in Redis on x86-64.
         let is_beyond = score >= 2f64.powi(64);
@@ -68,7 +68,7 @@ impl Place {
         });
         let middle =
             |(min, max): (f64, f64), all: (f64, f64)| ((min + max) / 2.0).clamp(all.0, all.1);
-        Place {
+        Point {
             longitude: middle(cell.longitudes(), LONGITUDES),
             latitude: middle(cell.latitudes(), LATITUDES),
         }
@@ -76,13 +76,13 @@ impl Place {
 
     /// Returns its score.
     pub fn score(self) -> f64 {
-        Cell::of_place(self, LATITUDES, STEPS_MAX).bits() as f64
+        Cell::of_point(self, LATITUDES, STEPS_MAX).bits() as f64
     }
 
     /// Returns its standard geohash of eleven letters: see <https://en.wikipedia.org/wiki/Geohash>.
     pub fn letters(self) -> [u8; 11] {
         const LETTERS: &[u8; 32] = b"0123456789bcdefghjkmnpqrstuvwxyz";
-        let bits = Cell::of_place(self, (-90.0, 90.0), STEPS_MAX).bits();
+        let bits = Cell::of_point(self, (-90.0, 90.0), STEPS_MAX).bits();
         // The bits are enough for ten and a half letters. Redis writes a zero for the last one.
         std::array::from_fn(|at| match at {
             10 => b'0',
@@ -90,8 +90,8 @@ impl Place {
         })
     }
 
-    /// Returns the distance to another place, in metres.
-    pub fn distance(self, other: Place) -> f64 {
+    /// Returns the distance to another point, in metres.
+    pub fn distance(self, other: Point) -> f64 {
         let across = ((other.longitude * RADIANS - self.longitude * RADIANS) / 2.0).sin();
         if across == 0.0 {
             return self.distance_north(other);
@@ -103,15 +103,15 @@ impl Place {
         2.0 * EARTH_RADIUS * share.sqrt().min(1.0).asin()
     }
 
-    /// Returns how far north or south another place is, in metres.
-    fn distance_north(self, other: Place) -> f64 {
+    /// Returns how far north or south another point is, in metres.
+    fn distance_north(self, other: Point) -> f64 {
         EARTH_RADIUS * (other.latitude * RADIANS - self.latitude * RADIANS).abs()
     }
 
-    /// Returns the distance to another place, if that is inside a shape around this one.
-    pub fn distance_within(self, shape: Shape, other: Place) -> Option<f64> {
+    /// Returns the distance to another point, if that is inside a shape around this one.
+    pub fn distance_within(self, shape: Shape, other: Point) -> Option<f64> {
         if let Shape::Box { width, height } = shape {
-            let beside = Place { longitude: self.longitude, ..other };
+            let beside = Point { longitude: self.longitude, ..other };
             if other.distance_north(self) > height / 2.0 || other.distance(beside) > width / 2.0 {
                 return None;
             }
@@ -121,7 +121,7 @@ impl Place {
         is_within.then_some(distance)
     }
 
-    /// Returns the half-open score ranges that cover a shape around this place.
+    /// Returns the half-open score ranges that cover a shape around this point.
     pub fn ranges(self, shape: Shape) -> SmallVec<[(f64, f64); 9]> {
         let (width, height, reach) = match shape {
             Shape::Circle { radius } => (radius, radius, radius),
@@ -140,9 +140,9 @@ impl Place {
             west: self.longitude - east,
             east: self.longitude + east,
         };
-        let mut cell = Cell::of_place(self, LATITUDES, steps(reach, self.latitude));
+        let mut cell = Cell::of_point(self, LATITUDES, steps(reach, self.latitude));
         if cell.steps > 1 && !bounds.are_around(cell) {
-            cell = Cell::of_place(self, LATITUDES, cell.steps - 1);
+            cell = Cell::of_point(self, LATITUDES, cell.steps - 1);
         }
         let mut found = SmallVec::new();
         for (x, y) in AROUND {
@@ -215,11 +215,11 @@ struct Cell {
 }
 
 impl Cell {
-    /// Returns the rectangle that contains a place, in a world between these two latitudes.
-    fn of_place(place: Place, latitudes: (f64, f64), steps: u32) -> Self {
+    /// Returns the rectangle that contains a point, in a world between these two latitudes.
+    fn of_point(point: Point, latitudes: (f64, f64), steps: u32) -> Self {
         let count = (1u64 << steps) as f64;
         let nth = |value: f64, (min, max): (f64, f64)| ((value - min) / (max - min) * count) as u32;
-        Cell { x: nth(place.longitude, LONGITUDES), y: nth(place.latitude, latitudes), steps }
+        Cell { x: nth(point.longitude, LONGITUDES), y: nth(point.latitude, latitudes), steps }
     }
 
     /// Returns the rectangle of a score.

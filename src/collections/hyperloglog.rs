@@ -115,7 +115,7 @@ impl<'a> SketchRef<'a> {
     /// The HyperLogLog is damaged.
     pub fn grows_by(self, mark: Mark) -> Result<bool, Damaged> {
         let rank = if self.is_dense() {
-            let (at, shift) = place(mark.register);
+            let (at, shift) = offset(mark.register);
             (triple(&self.0[at..]) >> shift) as u8 & 0x3f
         } else {
             sparse::find(self.0, mark.register).ok_or(Damaged)?.rank
@@ -163,7 +163,7 @@ impl<'a> SketchRef<'a> {
 }
 
 /// Returns the offset of the three bytes that contain a dense register, and its shift in them.
-fn place(register: usize) -> (usize, usize) {
+fn offset(register: usize) -> (usize, usize) {
     (HEADER + register / 4 * 3, register % 4 * 6)
 }
 
@@ -261,14 +261,14 @@ impl Sketch {
 
 /// Stores an estimate in a string, valid until an element is added.
 pub fn keep_estimate(sketch: &mut [u8], estimate: u64) {
-    if let Some(place) = sketch.get_mut(ESTIMATE) {
-        place.copy_from_slice(&estimate.to_le_bytes());
+    if let Some(offset) = sketch.get_mut(ESTIMATE) {
+        offset.copy_from_slice(&estimate.to_le_bytes());
     }
 }
 
 /// Sets a dense register.
 fn set_dense(bytes: &mut [u8], mark: Mark) {
-    let (at, shift) = place(mark.register);
+    let (at, shift) = offset(mark.register);
     let four = triple(&bytes[at..]) & !(0x3f << shift) | u32::from(mark.rank) << shift;
     bytes[at..at + 3].copy_from_slice(&four.to_le_bytes()[..3]);
 }

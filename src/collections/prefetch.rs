@@ -19,10 +19,10 @@ pub(super) fn prefetch_all<T>(slice: &[T]) {
     }
 }
 
-/// Fetches the cache line at the start of `place`.
+/// Fetches the cache line at the start of `target`.
 #[inline]
-pub(crate) fn prefetch<T: ?Sized>(place: &T) {
-    prefetch_line(std::ptr::from_ref(place).cast());
+pub(crate) fn prefetch<T: ?Sized>(target: &T) {
+    prefetch_line(std::ptr::from_ref(target).cast());
 }
 
 /// Fetches cache lines from an address on, which need not be valid.
@@ -38,16 +38,16 @@ pub(crate) fn prefetch_lines(address: usize, lines: usize) {
     reason = "measured: without it a pipelined GET of 100,000 keys takes half as long again"
 )]
 #[inline]
-fn prefetch_line(place: *const i8) {
+fn prefetch_line(target: *const i8) {
     #[cfg(target_arch = "x86_64")]
     // SAFETY: a prefetch reads and writes nothing the program can see, and does not fault; SSE is part of x86-64.
     unsafe {
         use std::arch::x86_64::{_MM_HINT_T0, _mm_prefetch};
-        _mm_prefetch::<_MM_HINT_T0>(place);
+        _mm_prefetch::<_MM_HINT_T0>(target);
     }
     #[cfg(not(target_arch = "x86_64"))]
     {
         // A hint only: other processors work without it.
-        let _ = place;
+        let _ = target;
     }
 }

@@ -3,7 +3,7 @@
 #[cfg(test)]
 mod tests;
 
-use super::buckets::{Buckets, Place, Records, Seed};
+use super::buckets::{Buckets, Location, Records, Seed};
 use super::pack::{self, PACKED_MAX, allocated};
 use crate::short;
 use std::ops::Range;
@@ -120,8 +120,8 @@ impl Set {
                 pack::remove(bytes, range);
             }
             Set::Big(big) => {
-                let Some(place) = big.find(member) else { return false };
-                big.members.remove(place);
+                let Some(location) = big.find(member) else { return false };
+                big.members.remove(location);
             }
         }
         true
@@ -130,9 +130,9 @@ impl Set {
     /// Removes a random member, each as likely as any other, and returns it.
     pub fn pop(&mut self) -> Option<Vec<u8>> {
         if let Set::Big(big) = self {
-            let place = big.members.random()?;
-            let member = element(big.members.get(place)).to_vec();
-            big.members.remove(place);
+            let location = big.members.random()?;
+            let member = element(big.members.get(location)).to_vec();
+            big.members.remove(location);
             return Some(member);
         }
         let member = self.as_ref().random()?.to_vec();
@@ -289,12 +289,12 @@ impl BigSet {
     }
 
     #[inline]
-    fn find(&self, member: &[u8]) -> Option<Place> {
+    fn find(&self, member: &[u8]) -> Option<Location> {
         self.find_hashed(self.hash(member), member)
     }
 
     /// Finds a member whose hash is known.
-    fn find_hashed(&self, hash: u64, member: &[u8]) -> Option<Place> {
+    fn find_hashed(&self, hash: u64, member: &[u8]) -> Option<Location> {
         // Only members of the same length take as many bytes.
         let size = pack::size_of(member.len());
         self.members.find(hash, |record| {

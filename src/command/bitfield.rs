@@ -200,7 +200,7 @@ pub(super) fn bitfield(
         (changed, Effect::of(changed))
     })?;
     if changed {
-        cx.keyspace.tell(Classes::STRING, "setbit", key(args));
+        cx.keyspace.notify(Classes::STRING, "setbit", key(args));
     }
     Ok(())
 }

@@ -51,7 +51,7 @@ pub(super) fn setbit(
         ((old, is_changed), Effect::of(is_changed))
     })?;
     if is_changed {
-        cx.keyspace.tell(Classes::STRING, "setbit", key(args));
+        cx.keyspace.notify(Classes::STRING, "setbit", key(args));
     }
     reply.int(i64::from(old));
     Ok(())
@@ -239,13 +239,13 @@ pub(super) fn bitop(
     let result = Bytes::from(operation.of(&strings));
     if result.is_empty() {
         if cx.keyspace.remove(args.at(2)) {
-            cx.keyspace.tell(Classes::GENERIC, "del", args.at(2));
+            cx.keyspace.notify(Classes::GENERIC, "del", args.at(2));
         }
     } else {
         cx.keyspace.make_room(result.len())?;
         let form = Form::raw(result.len());
         cx.keyspace.put_as(args.at(2), (&result).into(), Expiry::Never, form)?;
-        cx.keyspace.tell(Classes::STRING, "set", args.at(2));
+        cx.keyspace.notify(Classes::STRING, "set", args.at(2));
     }
     reply.int(result.len() as i64);
     Ok(())

@@ -40,7 +40,7 @@ pub(super) fn show_first(cx: &Context<'_, '_>, spec: &Spec, args: Args<'_>) {
 }
 
 /// Executes the commands that a script calls.
-pub(super) struct Caller<'c, 'a, 's> {
+pub(super) struct ScriptHost<'c, 'a, 's> {
     cx: &'c mut Context<'a, 's>,
     index: &'static Index,
     stats: Option<&'a WorkerStats>,
@@ -71,7 +71,7 @@ pub(super) struct Caller<'c, 'a, 's> {
     slot: Option<u16>,
 }
 
-impl<'c, 'a, 's> Caller<'c, 'a, 's> {
+impl<'c, 'a, 's> ScriptHost<'c, 'a, 's> {
     /// Starts a script.
     ///
     /// # Errors
@@ -113,7 +113,7 @@ impl<'c, 'a, 's> Caller<'c, 'a, 's> {
         let worker = cx.session.client.assignment.worker();
         let before = (cx.session.db(), std::mem::replace(&mut cx.session.in_exec, true));
         cx.session.in_script = true;
-        Ok(Caller {
+        Ok(ScriptHost {
             defers_eviction: cx.keyspace.defer_eviction(),
             stats: worker.map(|worker| &**cx.server.stats.worker(worker)),
             read_only: read_only || flags.has(Flags::NO_WRITES),
@@ -263,7 +263,7 @@ impl<'c, 'a, 's> Caller<'c, 'a, 's> {
     }
 }
 
-impl Host for Caller<'_, '_, '_> {
+impl Host for ScriptHost<'_, '_, '_> {
     fn call(&mut self, args: Args<'_>, proto: Proto, reply: &mut Output) -> bool {
         let mut reply = Reply::new(reply, proto);
         if let Err(error) = self.execute(args, &mut reply) {
@@ -302,7 +302,7 @@ impl Host for Caller<'_, '_, '_> {
         {
             // From here on, no other request can lock a shard.
             self.cx.keyspace.include_all();
-            attendant.look(&self.cx.session.client, is_busy);
+            attendant.poll_clients(&self.cx.session.client, is_busy);
             self.is_attended = true;
         }
         if is_busy && server.is_stopping() {

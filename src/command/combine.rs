@@ -40,12 +40,12 @@ pub(super) fn fewer_values<'v, 'a>(
     if values.len() <= FEW {
         return Cow::Borrowed(values);
     }
-    let place = |value: &Option<Value<'a>>| value.as_ref().map(place);
+    let identity_of = |value: &Option<Value<'a>>| value.as_ref().map(identity);
     let mut left: HashMap<_, usize> = HashMap::new();
-    values.iter().for_each(|value| *left.entry(place(value)).or_default() += 1);
+    values.iter().for_each(|value| *left.entry(identity_of(value)).or_default() += 1);
     left.values_mut().for_each(|count| *count = needed(*count));
     let is_needed = |value: &Option<Value<'a>>| {
-        let left = left.get_mut(&place(value)).filter(|left| **left > 0);
+        let left = left.get_mut(&identity_of(value)).filter(|left| **left > 0);
         left.map(|left| *left -= 1).is_some()
     };
     Cow::Owned(values.iter().copied().filter(is_needed).collect())
@@ -53,7 +53,7 @@ pub(super) fn fewer_values<'v, 'a>(
 
 /// Returns where a string, a set or a sorted set is stored, and its length there: no two have both in common, unless
 /// they are equal.
-pub(super) fn place(value: &Value<'_>) -> (*const u8, usize) {
+pub(super) fn identity(value: &Value<'_>) -> (*const u8, usize) {
     match value {
         Value::Str(string) => (string.as_ptr(), string.len()),
         Value::Collection(Collection::Set(SetRef::Big(set))) => (from_ref(*set).cast(), 0),
@@ -80,9 +80,9 @@ mod tests {
         let values = [&sets[..], &[None, string]].concat();
         assert_eq!(distinct_values(&values.repeat(4)).len(), 16);
         let distinct = distinct_values(&values.repeat(5)).into_owned();
-        let places = |values: &[Option<Value<'_>>]| -> Vec<_> {
-            values.iter().map(|value| value.as_ref().map(place)).collect()
+        let identities = |values: &[Option<Value<'_>>]| -> Vec<_> {
+            values.iter().map(|value| value.as_ref().map(identity)).collect()
         };
-        assert_eq!(places(&distinct), places(&values));
+        assert_eq!(identities(&distinct), identities(&values));
     }
 }

@@ -23,9 +23,9 @@ pub(super) fn move_key(
     cx.keyspace.db = source;
     let moved = is_free && cx.keyspace.move_to(key(args), target)?;
     if moved {
-        cx.keyspace.tell(Classes::GENERIC, "move_from", key(args));
+        cx.keyspace.notify(Classes::GENERIC, "move_from", key(args));
         cx.keyspace.db = target;
-        cx.keyspace.tell(Classes::GENERIC, "move_to", key(args));
+        cx.keyspace.notify(Classes::GENERIC, "move_to", key(args));
         cx.keyspace.db = source;
     }
     reply.int(moved.into());

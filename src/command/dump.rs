@@ -1,7 +1,7 @@
 //! DUMP and RESTORE: values in the format of Redis's RDB files.
 
 use super::hashes::listpack_max;
-use super::keys::{is_replaced, tell_replaced};
+use super::keys::{is_replaced, notify_replaced};
 use super::larder::number;
 use super::options::{int, key};
 use super::row::Context;
@@ -115,7 +115,7 @@ pub(super) fn restore(
     })?;
     if expires_at > 0 && expires_at <= cx.now() {
         if cx.keyspace.remove(key) {
-            cx.keyspace.tell(Classes::GENERIC, "del", key);
+            cx.keyspace.notify(Classes::GENERIC, "del", key);
         }
         reply.ok();
         return Ok(());
@@ -131,8 +131,8 @@ pub(super) fn restore(
         Decoded::Object(object) => cx.keyspace.put_object(key, object, expires_at)?,
     }
     cx.keyspace.note_uses(key, options.idle_s, options.frequency);
-    tell_replaced(cx, is_replaced, key);
-    cx.keyspace.tell(Classes::GENERIC, "restore", key);
+    notify_replaced(cx, is_replaced, key);
+    cx.keyspace.notify(Classes::GENERIC, "restore", key);
     reply.ok();
     Ok(())
 }

@@ -49,7 +49,7 @@ pub(super) fn expires_at(number: &[u8], unit: Unit, now: u64, name: &str) -> Res
 pub(super) fn change_expiry(cx: &mut Context<'_, '_>, key: &[u8], at: u64) -> Result<(), Error> {
     cx.keyspace.expire(key, Expiry::At(at))?;
     let event = if at <= cx.now() { "del" } else { "expire" };
-    cx.keyspace.tell(Classes::GENERIC, event, key);
+    cx.keyspace.notify(Classes::GENERIC, event, key);
     Ok(())
 }
 
@@ -59,7 +59,7 @@ pub(super) fn persist_key(cx: &mut Context<'_, '_>, key: &[u8]) -> Result<bool, 
     let expires = view.is_some_and(|view| view.expires_at.is_some());
     if expires {
         cx.keyspace.expire(key, Expiry::Never)?;
-        cx.keyspace.tell(Classes::GENERIC, "persist", key);
+        cx.keyspace.notify(Classes::GENERIC, "persist", key);
     }
     Ok(expires)
 }

@@ -1,6 +1,6 @@
 //! FUNCTION, FCALL and FCALL_RO.
 
-use super::caller::{Caller, show_first};
+use super::caller::{ScriptHost, show_first};
 use super::engines::{keep_known, with_functions};
 use super::glob::Pattern;
 use super::index::Index;
@@ -25,14 +25,14 @@ pub(super) fn fcall(
     let row = index.lookup(args)?.row;
     show_first(cx, row, args);
     let server = cx.server;
-    let (library, place) = server.scripts.libraries.find(args.at(1)).ok_or(NOT_FOUND)?;
+    let (library, position) = server.scripts.libraries.find(args.at(1)).ok_or(NOT_FOUND)?;
     let keys = parse_int(args.at(2)).ok_or(Error::new("ERR Bad number of keys provided"))?;
     let keys = check_keys(keys, args)?;
     with_functions(server, |engine| {
-        let Function { name, flags, .. } = &library.functions[place];
-        let mut caller = Caller::new(cx, index, (row, args, keys), Some(name), *flags)?;
+        let Function { name, flags, .. } = &library.functions[position];
+        let mut caller = ScriptHost::new(cx, index, (row, args, keys), Some(name), *flags)?;
         let call = Invocation { args, keys, proto: reply.proto };
-        let result = engine.run_function((&library, place), &call, &mut caller, reply);
+        let result = engine.run_function((&library, position), &call, &mut caller, reply);
         caller.end(result.is_err() && engine.was_counted());
         result
     })

@@ -3,16 +3,16 @@
 use super::options::key;
 use super::row::Context;
 use super::zsets::Add;
-use crate::collections::geohash::Place;
+use crate::collections::geohash::Point;
 use crate::collections::{Zset, ZsetRef, double};
 use crate::resp::{Args, Error, Reply};
 use smallvec::SmallVec;
 
 /// Parses a position.
-pub(super) fn place(longitude: &[u8], latitude: &[u8]) -> Result<Place, Error> {
+pub(super) fn point(longitude: &[u8], latitude: &[u8]) -> Result<Point, Error> {
     let number = |text| double::parse(text).ok_or(Error::NOT_FLOAT);
     let (longitude, latitude) = (number(longitude)?, number(latitude)?);
-    Place::new(longitude, latitude).ok_or_else(|| {
+    Point::new(longitude, latitude).ok_or_else(|| {
         let text = format!("ERR invalid longitude,latitude pair {longitude:.6},{latitude:.6}");
         Error::from(text)
     })
@@ -37,15 +37,15 @@ pub(super) fn distance(reply: &mut Reply<'_>, distance: f64) {
 }
 
 /// Replies with longitude and latitude.
-pub(super) fn coordinates(reply: &mut Reply<'_>, place: Place) {
+pub(super) fn coordinates(reply: &mut Reply<'_>, point: Point) {
     reply.array(2);
-    reply.coordinate(place.longitude);
-    reply.coordinate(place.latitude);
+    reply.coordinate(point.longitude);
+    reply.coordinate(point.latitude);
 }
 
 /// Returns the position of a member.
-pub(super) fn place_of(zset: ZsetRef<'_>, member: &[u8]) -> Option<Place> {
-    zset.score(member).map(Place::of_score)
+pub(super) fn point_of(zset: ZsetRef<'_>, member: &[u8]) -> Option<Point> {
+    zset.score(member).map(Point::of_score)
 }
 
 pub(super) fn geoadd(
@@ -67,8 +67,8 @@ pub(super) fn geoadd(
     if count == 0 || !count.is_multiple_of(3) || (add.if_absent && add.if_present) {
         return Err(Error::SYNTAX);
     }
-    let places = (start..args.len()).step_by(3).map(|at| place(args.at(at), args.at(at + 1)));
-    let scores = places.map(|place| place.map(Place::score));
+    let points = (start..args.len()).step_by(3).map(|at| point(args.at(at), args.at(at + 1)));
+    let scores = points.map(|point| point.map(Point::score));
     let scores = scores.collect::<Result<SmallVec<[f64; 8]>, _>>()?;
     add.run(cx, key(args), args.from(start + 2).step_by(3).zip(scores), reply)
 }
@@ -81,8 +81,8 @@ pub(super) fn geopos(
     let zset = cx.keyspace.read::<Zset>(key(args))?;
     reply.array(args.len() - 2);
     for member in args.from(2) {
-        match zset.and_then(|zset| place_of(zset, member)) {
-            Some(place) => coordinates(reply, place),
+        match zset.and_then(|zset| point_of(zset, member)) {
+            Some(point) => coordinates(reply, point),
             None => reply.null_array(),
         }
     }
@@ -97,8 +97,8 @@ pub(super) fn geohash(
     let zset = cx.keyspace.read::<Zset>(key(args))?;
     reply.array(args.len() - 2);
     for member in args.from(2) {
-        match zset.and_then(|zset| place_of(zset, member)) {
-            Some(place) => reply.bulk(&place.letters()),
+        match zset.and_then(|zset| point_of(zset, member)) {
+            Some(point) => reply.bulk(&point.letters()),
             None => reply.null(),
         }
     }
@@ -115,8 +115,8 @@ pub(super) fn geodist(
     }
     let unit = args.get(4).map_or(Ok(1.0), unit)?;
     let zset = cx.keyspace.read::<Zset>(key(args))?;
-    let place = |at| zset.and_then(|zset| place_of(zset, args.at(at)));
-    match place(2).zip(place(3)) {
+    let point = |at| zset.and_then(|zset| point_of(zset, args.at(at)));
+    match point(2).zip(point(3)) {
         Some((from, to)) => distance(reply, from.distance(to) / unit),
         None => reply.null(),
     }

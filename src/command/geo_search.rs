@@ -1,11 +1,11 @@
 //! Searches for positions within a circle or a rectangle.
 
-use super::geo::{coordinates, distance, place, place_of, unit};
+use super::geo::{coordinates, distance, point, point_of, unit};
 use super::options::int;
 use super::row::Context;
 use super::zset_ranges::store;
 use super::zsets::limits;
-use crate::collections::geohash::{Place, Shape};
+use crate::collections::geohash::{Point, Shape};
 use crate::collections::zset::ScoreEnd;
 use crate::collections::{Zset, ZsetRef, double};
 use crate::resp::{Args, Error, Reply};
@@ -27,14 +27,14 @@ enum Form {
 #[derive(Clone, Copy, PartialEq)]
 enum Start {
     Member,
-    Place,
+    Point,
 }
 
 /// The parsed arguments of a search.
 struct Wanted<'a> {
     start: Option<Start>,
     /// Also `None` if the key of the member does not exist.
-    centre: Option<Place>,
+    centre: Option<Point>,
     shape: Option<Shape>,
     /// The unit of distances, in metres.
     unit: f64,
@@ -57,7 +57,7 @@ struct Wanted<'a> {
 struct Found<'a> {
     member: &'a [u8],
     score: f64,
-    place: Place,
+    point: Point,
     /// In metres.
     distance: f64,
 }
@@ -81,14 +81,14 @@ impl<'a> Wanted<'a> {
         };
         let mut at = match form {
             Form::AroundPlace { .. } => {
-                wanted.start_at(Start::Place, args, 2, zset)?;
-                wanted.look_around(args, 4)?;
+                wanted.start_at(Start::Point, args, 2, zset)?;
+                wanted.parse_radius(args, 4)?;
                 6
             }
             Form::AroundMember { .. } => {
                 if zset.is_some() {
                     wanted.start_at(Start::Member, args, 2, zset)?;
-                    wanted.look_around(args, 3)?;
+                    wanted.parse_radius(args, 3)?;
                 }
                 5
             }
@@ -137,24 +137,24 @@ impl<'a> Wanted<'a> {
                 return Ok(1);
             }
             b"STOREDIST" if form == Form::SearchAndStore => self.keeps_distance = true,
-            b"FROMMEMBER" if behind >= 1 && searches && self.start != Some(Start::Place) => {
+            b"FROMMEMBER" if behind >= 1 && searches && self.start != Some(Start::Point) => {
                 self.start_at(Start::Member, args, at + 1, zset)?;
                 return Ok(1);
             }
             b"FROMLONLAT" if behind >= 2 && searches && self.start != Some(Start::Member) => {
-                self.start_at(Start::Place, args, at + 1, zset)?;
+                self.start_at(Start::Point, args, at + 1, zset)?;
                 return Ok(2);
             }
             b"BYRADIUS"
                 if behind >= 2 && searches && !matches!(self.shape, Some(Shape::Box { .. })) =>
             {
-                self.look_around(args, at + 1)?;
+                self.parse_radius(args, at + 1)?;
                 return Ok(2);
             }
             b"BYBOX"
                 if behind >= 3 && searches && !matches!(self.shape, Some(Shape::Circle { .. })) =>
             {
-                self.look_in_box(args, at + 1)?;
+                self.parse_box(args, at + 1)?;
                 return Ok(3);
             }
             _ => return Err(Error::SYNTAX),
@@ -173,15 +173,15 @@ impl<'a> Wanted<'a> {
         const UNKNOWN: Error = Error::new("ERR could not decode requested zset member");
         self.start = Some(start);
         self.centre = match (start, zset) {
-            (Start::Place, _) => Some(place(args.at(at), args.at(at + 1))?),
-            (Start::Member, Some(zset)) => Some(place_of(zset, args.at(at)).ok_or(UNKNOWN)?),
+            (Start::Point, _) => Some(point(args.at(at), args.at(at + 1))?),
+            (Start::Member, Some(zset)) => Some(point_of(zset, args.at(at)).ok_or(UNKNOWN)?),
             (Start::Member, None) => None,
         };
         Ok(())
     }
 
     /// Parses a radius and its unit at `at`.
-    fn look_around(&mut self, args: Args<'_>, at: usize) -> Result<(), Error> {
+    fn parse_radius(&mut self, args: Args<'_>, at: usize) -> Result<(), Error> {
         let radius = double::parse(args.at(at)).ok_or(Error::new("ERR need numeric radius"))?;
         if radius < 0.0 {
             return Err(Error::new("ERR radius cannot be negative"));
@@ -192,7 +192,7 @@ impl<'a> Wanted<'a> {
     }
 
     /// Parses width, height and their unit at `at`.
-    fn look_in_box(&mut self, args: Args<'_>, at: usize) -> Result<(), Error> {
+    fn parse_box(&mut self, args: Args<'_>, at: usize) -> Result<(), Error> {
         let number = |text, error| double::parse(text).ok_or(error);
         let width = number(args.at(at), Error::new("ERR need numeric width"))?;
         let height = number(args.at(at + 1), Error::new("ERR need numeric height"))?;
@@ -242,9 +242,9 @@ impl<'a> Wanted<'a> {
         let members =
             ranges.flat_map(|(min, max)| zset.iter(zset.by_score(end(min, false), end(max, true))));
         let found = members.filter_map(|(member, score)| {
-            let place = Place::of_score(score);
-            let distance = centre.distance_within(shape, place)?;
-            Some(Found { member, score, place, distance })
+            let point = Point::of_score(score);
+            let distance = centre.distance_within(shape, point)?;
+            Some(Found { member, score, point, distance })
         });
         let most = self.count.filter(|_| self.any).unwrap_or(usize::MAX);
         let mut found: Vec<_> = found.take(most).collect();
@@ -276,7 +276,7 @@ impl<'a> Wanted<'a> {
                 reply.int(found.score as i64);
             }
             if self.with_place {
-                coordinates(reply, found.place);
+                coordinates(reply, found.point);
             }
         }
     }

@@ -158,11 +158,11 @@ impl Pattern {
         }
         if progress.part == self.segments.len() + 1 {
             // It must match the end of the text.
-            let place = text.len() - count;
-            if place < progress.text {
+            let offset = text.len() - count;
+            if offset < progress.text {
                 return Some(false);
             }
-            (progress.pattern, progress.text, progress.part) = (start, place, progress.part + 1);
+            (progress.pattern, progress.text, progress.part) = (start, offset, progress.part + 1);
         }
         self.run(progress, self.bytes.len(), text, steps)
     }

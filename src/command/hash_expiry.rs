@@ -128,7 +128,7 @@ pub(super) fn hpersist(
     };
     let done = cx.keyspace.try_update_existing(key(args), persist)?;
     if done.iter().flatten().any(|code| *code == DONE) {
-        cx.keyspace.tell(Classes::HASH, "hpersist", key(args));
+        cx.keyspace.notify(Classes::HASH, "hpersist", key(args));
     }
     let done = done.unwrap_or_else(|| vec![NO_FIELD; fields.len()]);
     reply.array(done.len());
@@ -188,9 +188,9 @@ fn expire(
     let done = cx.keyspace.try_update_existing(key(args), expire)?;
     let codes = || done.iter().flatten();
     if codes().any(|code| *code == DELETED) {
-        cx.keyspace.tell_taken(Classes::HASH, "hdel", key(args));
+        cx.keyspace.notify_removed(Classes::HASH, "hdel", key(args));
     } else if codes().any(|code| *code == DONE) {
-        cx.keyspace.tell(Classes::HASH, "hexpire", key(args));
+        cx.keyspace.notify(Classes::HASH, "hexpire", key(args));
     }
     let done = done.unwrap_or_else(|| vec![NO_FIELD; fields.len()]);
     reply.array(done.len());
@@ -281,7 +281,7 @@ pub(super) fn hgetdel(
         removed
     })?;
     if removed {
-        cx.keyspace.tell_taken(Classes::HASH, "hdel", key(args));
+        cx.keyspace.notify_removed(Classes::HASH, "hdel", key(args));
     }
     Ok(())
 }
@@ -331,7 +331,7 @@ pub(super) fn hgetex(
         event.is_some()
     })?;
     if let Some(event) = event {
-        cx.keyspace.tell_taken(Classes::HASH, event, key(args));
+        cx.keyspace.notify_removed(Classes::HASH, event, key(args));
     }
     Ok(())
 }
@@ -378,10 +378,10 @@ pub(super) fn hsetex(
         (true, Effect::Value)
     })?;
     if done {
-        cx.keyspace.tell(Classes::HASH, "hset", key(args));
+        cx.keyspace.notify(Classes::HASH, "hset", key(args));
         match time {
-            Some(at) if at <= now => cx.keyspace.tell_taken(Classes::HASH, "hdel", key(args)),
-            Some(_) => cx.keyspace.tell(Classes::HASH, "hexpire", key(args)),
+            Some(at) if at <= now => cx.keyspace.notify_removed(Classes::HASH, "hdel", key(args)),
+            Some(_) => cx.keyspace.notify(Classes::HASH, "hexpire", key(args)),
             None => {}
         }
     }

@@ -33,7 +33,7 @@ fn set_pairs(cx: &mut Context<'_, '_>, args: Args<'_>, name: &str) -> Result<usi
         let pairs = args.from(2).step_by(2).zip(args.from(3).step_by(2));
         pairs.filter(|(field, value)| hash.set(entry(field, value), now, most)).count()
     })?;
-    cx.keyspace.tell(Classes::HASH, "hset", key(args));
+    cx.keyspace.notify(Classes::HASH, "hset", key(args));
     Ok(added)
 }
 
@@ -68,7 +68,7 @@ pub(super) fn hsetnx(
         (is_new, Effect::of(is_new))
     })?;
     if is_new {
-        cx.keyspace.tell(Classes::HASH, "hset", key(args));
+        cx.keyspace.notify(Classes::HASH, "hset", key(args));
     }
     reply.int(is_new.into());
     Ok(())
@@ -127,7 +127,7 @@ pub(super) fn hdel(
     };
     let removed = cx.keyspace.try_update_existing(key(args), remove)?.unwrap_or(0);
     if removed > 0 {
-        cx.keyspace.tell_taken(Classes::HASH, "hdel", key(args));
+        cx.keyspace.notify_removed(Classes::HASH, "hdel", key(args));
     }
     reply.int(removed as i64);
     Ok(())
@@ -252,7 +252,7 @@ pub(super) fn hincrby(
         let new = new.ok_or(Error::new("ERR increment or decrement would overflow"))?;
         Ok((new.to_string(), new))
     })?;
-    cx.keyspace.tell(Classes::HASH, "hincrby", key(args));
+    cx.keyspace.notify(Classes::HASH, "hincrby", key(args));
     reply.int(new);
     Ok(())
 }
@@ -272,7 +272,7 @@ pub(super) fn hincrbyfloat(
         let new = new.ok_or(Error::new("ERR increment would produce NaN or Infinity"))?;
         Ok((new.clone(), new))
     })?;
-    cx.keyspace.tell(Classes::HASH, "hincrbyfloat", key(args));
+    cx.keyspace.notify(Classes::HASH, "hincrbyfloat", key(args));
     reply.bulk(new.as_bytes());
     Ok(())
 }

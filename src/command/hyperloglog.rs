@@ -70,7 +70,7 @@ pub(super) fn pfadd(
         new.add(mark, max)?;
     }
     put(cx, key(args), new)?;
-    cx.keyspace.tell(Classes::STRING, "pfadd", key(args));
+    cx.keyspace.notify(Classes::STRING, "pfadd", key(args));
     reply.int(1);
     Ok(())
 }
@@ -131,7 +131,7 @@ pub(super) fn pfmerge(
     let mut new = copy(cx, key(args))?.unwrap_or_default();
     new.replace(&registers, (!any_dense).then(|| sparse_max(cx)));
     put(cx, key(args), new)?;
-    cx.keyspace.tell(Classes::STRING, "pfadd", key(args));
+    cx.keyspace.notify(Classes::STRING, "pfadd", key(args));
     reply.ok();
     Ok(())
 }

@@ -82,7 +82,7 @@ pub(super) fn keys(
     let mut refused = BytesMut::new();
     for (hash, copy) in copies {
         let StringCopy { name, value, expires_at, idle_s, frequency } = copy;
-        keyspace.turn_to(db, now, name, hash);
+        keyspace.switch_to(db, now, name, hash);
         let expiry = if expires_at == 0 { Expiry::Never } else { Expiry::At(expires_at) };
         if expires_at > 0 && expires_at <= now {
             continue;

@@ -9,7 +9,7 @@ use super::walk::{Collect, KeyScan, Position, Random, at_once};
 use crate::collections::Object;
 use crate::resp::{Args, Error, Reply, parse_int};
 use crate::state::Server;
-use crate::store::{Access, Classes, Expiry, Form, Keyspace, Place, Str, Value};
+use crate::store::{Access, Classes, Expiry, Form, Keyspace, ScanCursor, Str, Value};
 use bytes::Bytes;
 
 /// The integers that Redis shares among keys, and the reference count that it reports for them.
@@ -24,7 +24,7 @@ pub(super) fn del(
     let mut deleted = 0;
     for key in args.from(1) {
         if cx.keyspace.remove(key) {
-            cx.keyspace.tell(Classes::GENERIC, "del", key);
+            cx.keyspace.notify(Classes::GENERIC, "del", key);
             deleted += 1;
         }
     }
@@ -70,22 +70,22 @@ fn rename_key(cx: &mut Context<'_, '_>, from: &[u8], to: &[u8]) -> Result<bool, 
     let is_replaced = is_replaced(cx, to);
     let renamed = cx.keyspace.rename(from, to)?;
     if renamed && from != to {
-        tell_replaced(cx, is_replaced, to);
-        cx.keyspace.tell(Classes::GENERIC, "rename_from", from);
-        cx.keyspace.tell(Classes::GENERIC, "rename_to", to);
+        notify_replaced(cx, is_replaced, to);
+        cx.keyspace.notify(Classes::GENERIC, "rename_from", from);
+        cx.keyspace.notify(Classes::GENERIC, "rename_to", to);
     }
     Ok(renamed)
 }
 
 /// Returns whether a key exists that is about to be replaced. Always returns false if events for new keys are disabled.
 pub(super) fn is_replaced(cx: &mut Context<'_, '_>, key: &[u8]) -> bool {
-    cx.keyspace.tells(Classes::NEW) && cx.keyspace.contains(key)
+    cx.keyspace.notifies(Classes::NEW) && cx.keyspace.contains(key)
 }
 
 /// Publishes the event for a new key that replaces another. Redis does so too, since it removes the old one first.
-pub(super) fn tell_replaced(cx: &Context<'_, '_>, is_replaced: bool, key: &[u8]) {
+pub(super) fn notify_replaced(cx: &Context<'_, '_>, is_replaced: bool, key: &[u8]) {
     if is_replaced {
-        cx.keyspace.tell(Classes::NEW, "new", key);
+        cx.keyspace.notify(Classes::NEW, "new", key);
     }
 }
 
@@ -193,8 +193,8 @@ pub(super) fn copy(
         None => Ok(false),
     };
     if copied == Ok(true) {
-        tell_replaced(cx, is_replaced, target);
-        cx.keyspace.tell(Classes::GENERIC, "copy_to", target);
+        notify_replaced(cx, is_replaced, target);
+        cx.keyspace.notify(Classes::GENERIC, "copy_to", target);
     }
     cx.keyspace.db = source_db;
     reply.int(i64::from(copied?));
@@ -207,7 +207,7 @@ pub(super) fn copy_growth(_: &Server, keyspace: &mut Keyspace<'_>, args: Args<'_
 }
 
 pub(super) fn keys_walk(_: &mut Context<'_, '_>, args: Args<'_>) -> Result<Box<dyn Walk>, Error> {
-    Ok(Box::new(KeyScan::new(Position::Store(Place::default()), Collect::keys(args.at(1)))))
+    Ok(Box::new(KeyScan::new(Position::Store(ScanCursor::default()), Collect::keys(args.at(1)))))
 }
 
 pub(super) fn keys(
@@ -219,7 +219,7 @@ pub(super) fn keys(
 }
 
 pub(super) fn scan_walk(_: &mut Context<'_, '_>, args: Args<'_>) -> Result<Box<dyn Walk>, Error> {
-    let position = Position::Store(Place::of_cursor(scan_cursor(args.at(1))?));
+    let position = Position::Store(ScanCursor::of_cursor(scan_cursor(args.at(1))?));
     Ok(Box::new(KeyScan::new(position, scan_options(args, 2)?)))
 }
 

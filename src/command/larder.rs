@@ -103,7 +103,7 @@ pub(super) fn challenge(
 /// Checks that this server is the one that a coordinator wants to reach. If not, somebody may be relaying a challenge
 /// that was meant for another node.
 fn check_name(cx: &Context<'_, '_>, wanted: &str) -> Result<(), Error> {
-    let own = cx.server.local().map(|local| local.id.to_string());
+    let own = cx.server.cluster_handle().map(|local| local.id.to_string());
     if own.as_deref() == Some(wanted) {
         return Ok(());
     }
@@ -142,7 +142,7 @@ pub(super) fn prove(
         return Err(Error::new("ERR LARDER PROVE without LARDER CHALLENGE"));
     };
     let coordinator = challenge.coordinator().to_owned();
-    let secret = match cx.server.local() {
+    let secret = match cx.server.cluster_handle() {
         Some(local) => local.secret.clone(),
         None => Secret::of_password(cx.server.config.password_digest().as_ref()),
     };
@@ -151,7 +151,7 @@ pub(super) fn prove(
         cx.session.note_failed_login(cx.server);
         return Err(WRONGPASS);
     };
-    if cx.server.local().is_some() {
+    if cx.server.cluster_handle().is_some() {
         cx.session.log_in_internal(cx.server);
         if cx.server.role == Role::Coordinator {
             // The client is another coordinator. CLIENT LIST shows it among the clients.
@@ -289,7 +289,7 @@ pub(super) fn cluster(
     _: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    let local = cx.server.local().ok_or(NO_MEMBER)?;
+    let local = cx.server.cluster_handle().ok_or(NO_MEMBER)?;
     let text = serde_json::to_string(&Overview::of(local));
     reply.bulk(text.map_err(|_| Error::new("ERR the overview cannot be written"))?.as_bytes());
     Ok(())
@@ -302,7 +302,7 @@ pub(super) fn rebalance(
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    let local = cx.server.local().ok_or(NO_MEMBER)?;
+    let local = cx.server.cluster_handle().ok_or(NO_MEMBER)?;
     let is_forced = match args.len() {
         2 => false,
         3 if args.is(2, "FORCE") => true,

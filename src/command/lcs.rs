@@ -11,8 +11,8 @@ const CELL: u64 = 4;
 #[derive(Default)]
 struct Options {
     length: bool,
-    places: bool,
-    lengths_of_places: bool,
+    with_indexes: bool,
+    with_lengths: bool,
     length_min: usize,
 }
 
@@ -21,11 +21,11 @@ impl Options {
         let (mut options, mut at) = (Options::default(), 3);
         while at < args.len() {
             if args.is(at, "IDX") {
-                options.places = true;
+                options.with_indexes = true;
             } else if args.is(at, "LEN") {
                 options.length = true;
             } else if args.is(at, "WITHMATCHLEN") {
-                options.lengths_of_places = true;
+                options.with_lengths = true;
             } else if args.is(at, "MINMATCHLEN") && at + 1 < args.len() {
                 options.length_min = usize::try_from(int(args.at(at + 1))?).unwrap_or(0);
                 at += 1;
@@ -34,7 +34,7 @@ impl Options {
             }
             at += 1;
         }
-        if options.length && options.places {
+        if options.length && options.with_indexes {
             return Err(Error::new(
                 "ERR If you want both the length and indexes, please just use IDX.",
             ));
@@ -127,7 +127,7 @@ pub(super) fn lcs(
         return Ok(());
     }
     let mut pieces = table.pieces(a, b);
-    if !options.places {
+    if !options.with_indexes {
         let pieces = pieces.iter().rev().map(|piece| &a[piece.starts.0..][..piece.len]);
         reply.bulk(&pieces.collect::<Vec<_>>().concat());
         return Ok(());
@@ -137,13 +137,13 @@ pub(super) fn lcs(
     reply.bulk(b"matches");
     reply.array(pieces.len());
     for Piece { starts, len } in pieces {
-        reply.array(2 + usize::from(options.lengths_of_places));
+        reply.array(2 + usize::from(options.with_lengths));
         for start in [starts.0, starts.1] {
             reply.array(2);
             reply.int(start as i64);
             reply.int((start + len - 1) as i64);
         }
-        if options.lengths_of_places {
+        if options.with_lengths {
             reply.int(len as i64);
         }
     }

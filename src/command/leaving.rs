@@ -70,7 +70,8 @@ pub(crate) fn remove_node(
     caches: Option<&Caches>,
 ) -> Result<(), Error> {
     let is_forced = is_forced(args)?;
-    let local = server.local().ok_or(Error::new("ERR this server is not a cluster member"))?;
+    let local =
+        server.cluster_handle().ok_or(Error::new("ERR this server is not a cluster member"))?;
     // Locked until the end, so that two requests at the same time cannot remove the last two nodes.
     let mut leavers = local.leavers.lock();
     let (view, now) = (local.view(), now_ms());

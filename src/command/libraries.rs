@@ -53,7 +53,7 @@ pub(crate) fn read<'a>(words: impl Iterator<Item = &'a [u8]>) -> Result<Vec<Noti
 }
 
 /// Builds the request that sends a node the notices about all libraries.
-pub(crate) fn tell(server: &Server) -> ArgsBuf {
+pub(crate) fn notices_request(server: &Server) -> ArgsBuf {
     let words: Vec<_> = server.scripts.libraries.notices().iter().flat_map(words).collect();
     let request = [&b"LARDER"[..], b"LIBRARIES"].into_iter();
     ArgsBuf::build(&request.chain(words.iter().map(|word| &word[..])).collect::<Vec<_>>())

@@ -12,15 +12,15 @@ const LEAST: Error = Error::new(
 );
 
 /// Publishes the event for a push.
-fn tell_pushed(cx: &Context<'_, '_>, end: End, key: &[u8]) {
+fn notify_pushed(cx: &Context<'_, '_>, end: End, key: &[u8]) {
     let event = if end == End::Left { "lpush" } else { "rpush" };
-    cx.keyspace.tell(Classes::LIST, event, key);
+    cx.keyspace.notify(Classes::LIST, event, key);
 }
 
 /// Publishes the event for a pop.
-fn tell_popped(cx: &mut Context<'_, '_>, end: End, key: &[u8]) {
+fn notify_popped(cx: &mut Context<'_, '_>, end: End, key: &[u8]) {
     let event = if end == End::Left { "lpop" } else { "rpop" };
-    cx.keyspace.tell_taken(Classes::LIST, event, key);
+    cx.keyspace.notify_removed(Classes::LIST, event, key);
 }
 
 fn push(
@@ -39,7 +39,7 @@ fn push(
         cx.keyspace.update_existing(key(args), push)?
     };
     if len.is_some() {
-        tell_pushed(cx, end, key(args));
+        notify_pushed(cx, end, key(args));
     }
     reply.int(len.unwrap_or(0) as i64);
     Ok(())
@@ -92,7 +92,7 @@ fn pop(
     let Some(count) = args.get(2) else {
         let pop = |list: &mut List| list.pop(end, 1, |element| reply.bulk(element));
         match cx.keyspace.update_existing(key(args), pop)? {
-            Some(_) => tell_popped(cx, end, key(args)),
+            Some(_) => notify_popped(cx, end, key(args)),
             None => reply.null(),
         }
         return Ok(());
@@ -108,7 +108,7 @@ fn pop(
     };
     cx.keyspace.discard(popped);
     if count > 0 {
-        tell_popped(cx, end, key(args));
+        notify_popped(cx, end, key(args));
     }
     Ok(())
 }
@@ -156,7 +156,7 @@ pub(super) fn pop_first(
             list.pop(end, 1, |element| reply.bulk(element));
         };
         if cx.keyspace.update_existing(key, pop)?.is_some() {
-            tell_popped(cx, end, key);
+            notify_popped(cx, end, key);
             return Ok(());
         }
     }
@@ -180,7 +180,7 @@ pub(super) fn lmpop(
         };
         if let Some(popped) = cx.keyspace.update_existing(key, pop)? {
             cx.keyspace.discard(popped);
-            tell_popped(cx, end, key);
+            notify_popped(cx, end, key);
             return Ok(());
         }
     }
@@ -216,7 +216,7 @@ pub(super) fn lrange(
 }
 
 /// Converts an index, which counts from the end if negative, to a position. Returns `None` if it is out of range.
-fn place(index: i64, len: usize) -> Option<usize> {
+fn position(index: i64, len: usize) -> Option<usize> {
     let at = if index < 0 { index + len as i64 } else { index };
     usize::try_from(at).ok().filter(|&at| at < len)
 }
@@ -231,7 +231,7 @@ pub(super) fn lindex(
         reply.null();
         return Ok(());
     };
-    match place(index?, list.len()).and_then(|at| list.get(at)) {
+    match position(index?, list.len()).and_then(|at| list.get(at)) {
         Some(element) => reply.bulk(element),
         None => reply.null(),
     }
@@ -245,9 +245,9 @@ pub(super) fn lset(
 ) -> Result<(), Error> {
     let index = int(args.at(2));
     let list = cx.keyspace.find::<List>(key(args))?.ok_or(Error::NO_SUCH_KEY)?;
-    let at = place(index?, list.len()).ok_or(Error::new("ERR index out of range"))?;
+    let at = position(index?, list.len()).ok_or(Error::new("ERR index out of range"))?;
     cx.keyspace.update(key(args), |list: &mut List| list.set(at, args.at(3)))?;
-    cx.keyspace.tell(Classes::LIST, "lset", key(args));
+    cx.keyspace.notify(Classes::LIST, "lset", key(args));
     reply.ok();
     Ok(())
 }
@@ -270,7 +270,7 @@ pub(super) fn linsert(
     };
     let len = cx.keyspace.try_update_existing(key(args), insert)?;
     if len.flatten().is_some() {
-        cx.keyspace.tell(Classes::LIST, "linsert", key(args));
+        cx.keyspace.notify(Classes::LIST, "linsert", key(args));
     }
     reply.int(len.map_or(0, |len| len.unwrap_or(-1)));
     Ok(())
@@ -293,7 +293,7 @@ pub(super) fn lrem(
     };
     let removed = cx.keyspace.try_update_existing(key(args), remove)?.unwrap_or(0);
     if removed > 0 {
-        cx.keyspace.tell_taken(Classes::LIST, "lrem", key(args));
+        cx.keyspace.notify_removed(Classes::LIST, "lrem", key(args));
     }
     reply.int(removed as i64);
     Ok(())
@@ -310,7 +310,7 @@ pub(super) fn ltrim(
     })?;
     if let Some(rest) = rest {
         cx.keyspace.discard(rest);
-        cx.keyspace.tell_taken(Classes::LIST, "ltrim", key(args));
+        cx.keyspace.notify_removed(Classes::LIST, "ltrim", key(args));
     }
     reply.ok();
     Ok(())
@@ -414,8 +414,8 @@ fn transfer(
     if source != target {
         cx.keyspace.update(target, |list: &mut List| list.push(to, [taken.as_slice()]))?;
     }
-    tell_pushed(cx, to, target);
-    tell_popped(cx, from, source);
+    notify_pushed(cx, to, target);
+    notify_popped(cx, from, source);
     reply.bulk(&taken);
     Ok(())
 }

@@ -24,9 +24,9 @@ pub fn entries() -> &'static [Entry] {
 /// The row of the previous request of a connection, since the next one often has the same. Measured at pipeline 64,
 /// together with a cheaper clock reading: 4 % fewer instructions.
 #[derive(Default)]
-pub struct Likely(Option<Found>);
+pub struct LastCommand(Option<Found>);
 
-impl Likely {
+impl LastCommand {
     /// Returns the row of a request if it is valid, as [`lookup`] does. `is_alike` says whether the name and the number
     /// of arguments are the same as in the previous request.
     #[inline]
@@ -80,21 +80,21 @@ mod tests {
             &[b"", b"k"],
             &[b"config"],
         ];
-        let look = |request: &[&[u8]], likely: &mut Likely, is_alike| {
-            likely.lookup(ArgsBuf::build(request).args(), is_alike).map(|found| found.id)
+        let look = |request: &[&[u8]], last_command: &mut LastCommand, is_alike| {
+            last_command.lookup(ArgsBuf::build(request).args(), is_alike).map(|found| found.id)
         };
         for request in requests {
-            let alone = look(request, &mut Likely::default(), false);
+            let alone = look(request, &mut LastCommand::default(), false);
             for before in requests {
-                let mut likely = Likely::default();
-                look(before, &mut likely, false);
+                let mut last_command = LastCommand::default();
+                look(before, &mut last_command, false);
                 let is_alike = (before[0], before.len()) == (request[0], request.len());
                 assert_eq!(
-                    look(request, &mut likely, is_alike),
+                    look(request, &mut last_command, is_alike),
                     alone,
                     "{request:?} after {before:?}"
                 );
-                assert_eq!(look(request, &mut likely, true), alone, "{request:?} again");
+                assert_eq!(look(request, &mut last_command, true), alone, "{request:?} again");
             }
         }
     }

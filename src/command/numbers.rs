@@ -19,7 +19,7 @@ fn add(
     let new = old.checked_add(by).ok_or(Error::new("ERR increment or decrement would overflow"))?;
     let mut text = itoa::Buffer::new();
     cx.keyspace.put(key(args), text.format(new).as_bytes().into(), Expiry::Keep)?;
-    cx.keyspace.tell(Classes::STRING, "incrby", key(args));
+    cx.keyspace.notify(Classes::STRING, "incrby", key(args));
     reply.int(new);
     Ok(())
 }
@@ -74,7 +74,7 @@ pub(super) fn incrbyfloat(
     // Redis does not store the result as an integer even if it is one.
     let form = if parse_int(text.as_bytes()).is_some() { Form::Embedded } else { Form::Natural };
     cx.keyspace.put_as(key(args), text.as_bytes().into(), Expiry::Keep, form)?;
-    cx.keyspace.tell(Classes::STRING, "incrbyfloat", key(args));
+    cx.keyspace.notify(Classes::STRING, "incrbyfloat", key(args));
     reply.bulk(text.as_bytes());
     Ok(())
 }

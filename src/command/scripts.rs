@@ -1,6 +1,6 @@
 //! EVAL and its variants, and SCRIPT.
 
-use super::caller::{Caller, show_first};
+use super::caller::{ScriptHost, show_first};
 use super::engines::with_scripts;
 use super::index::Index;
 use super::row::{Command, Context, Runs};
@@ -58,7 +58,7 @@ pub(crate) fn may_write(server: &Server, row: &Command, args: Args<'_>) -> bool 
     let flags = match row.run.runs {
         Some(Runs::Function) => {
             let function = server.scripts.libraries.find(args.at(1));
-            function.map(|(library, place)| library.functions[place].flags)
+            function.map(|(library, position)| library.functions[position].flags)
         }
         Some(runs) => script_named(server, runs, args).map(|script| script.flags),
         None => None,
@@ -107,7 +107,7 @@ pub(super) fn eval(
     let server = cx.server;
     with_scripts(server, |engine| {
         let script = compiled(server, engine, args.at(1), by_digest)?;
-        let mut caller = Caller::new(cx, index, (row, args, keys), None, script.flags)?;
+        let mut caller = ScriptHost::new(cx, index, (row, args, keys), None, script.flags)?;
         let call = Invocation { args, keys, proto: reply.proto };
         let result = engine.run(script, &call, &mut caller, reply);
         caller.end(result.is_err() && engine.was_counted());

@@ -81,8 +81,8 @@ fn apply_set(
             // The time is in the past, so the key expires at once.
             Expiry::At(at) if at <= cx.now() => {
                 cx.keyspace.remove(key);
-                tell_set(cx, key, expiry);
-                cx.keyspace.tell(Classes::EXPIRED, "expired", key);
+                notify_set(cx, key, expiry);
+                cx.keyspace.notify(Classes::EXPIRED, "expired", key);
             }
             _ => put(cx, key, args, 2, expiry)?,
         }
@@ -225,15 +225,15 @@ fn put(
         Some(shared) => cx.keyspace.put(key, (&shared).into(), expiry)?,
         None => cx.keyspace.put(key, args.at(value).into(), expiry)?,
     }
-    tell_set(cx, key, expiry);
+    notify_set(cx, key, expiry);
     Ok(())
 }
 
 /// Publishes the events for a key that was set, possibly with an expiry time.
-fn tell_set(cx: &Context<'_, '_>, key: &[u8], expiry: Expiry) {
-    cx.keyspace.tell(Classes::STRING, "set", key);
+fn notify_set(cx: &Context<'_, '_>, key: &[u8], expiry: Expiry) {
+    cx.keyspace.notify(Classes::STRING, "set", key);
     if matches!(expiry, Expiry::At(_)) {
-        cx.keyspace.tell(Classes::GENERIC, "expire", key);
+        cx.keyspace.notify(Classes::GENERIC, "expire", key);
     }
 }
 

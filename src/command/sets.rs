@@ -29,7 +29,7 @@ pub(super) fn sadd(
     };
     let added = cx.keyspace.try_update(key(args), add)?;
     if added > 0 {
-        cx.keyspace.tell(Classes::SET, "sadd", key(args));
+        cx.keyspace.notify(Classes::SET, "sadd", key(args));
     }
     reply.int(added as i64);
     Ok(())
@@ -46,7 +46,7 @@ pub(super) fn srem(
     };
     let removed = cx.keyspace.try_update_existing(key(args), remove)?.unwrap_or(0);
     if removed > 0 {
-        cx.keyspace.tell_taken(Classes::SET, "srem", key(args));
+        cx.keyspace.notify_removed(Classes::SET, "srem", key(args));
     }
     reply.int(removed as i64);
     Ok(())
@@ -110,13 +110,13 @@ pub(super) fn smove(
     cx.keyspace.check_update::<Set>(target)?;
     if is_there && source != target {
         cx.keyspace.update(source, |set: &mut Set| set.remove(member))?;
-        cx.keyspace.tell_taken(Classes::SET, "srem", source);
+        cx.keyspace.notify_removed(Classes::SET, "srem", source);
         let add = |set: &mut Set| {
             let is_new = set.add(member, most);
             (is_new, Effect::of(is_new))
         };
         if cx.keyspace.try_update(target, add)? {
-            cx.keyspace.tell(Classes::SET, "sadd", target);
+            cx.keyspace.notify(Classes::SET, "sadd", target);
         }
     }
     reply.int(is_there.into());
@@ -132,7 +132,7 @@ pub(super) fn spop(
         match cx.keyspace.update_existing(key(args), Set::pop)?.flatten() {
             Some(member) => {
                 reply.bulk(&member);
-                cx.keyspace.tell_taken(Classes::SET, "spop", key(args));
+                cx.keyspace.notify_removed(Classes::SET, "spop", key(args));
             }
             None => reply.null(),
         }
@@ -151,7 +151,7 @@ pub(super) fn spop(
         // All members are popped, so remove the key: its memory is freed in the background.
         smembers(cx, args, reply)?;
         if cx.keyspace.remove(key(args)) {
-            cx.keyspace.tell_taken(Classes::SET, "spop", key(args));
+            cx.keyspace.notify_removed(Classes::SET, "spop", key(args));
         }
         return Ok(());
     }
@@ -162,7 +162,7 @@ pub(super) fn spop(
     })?;
     cx.keyspace.discard(popped);
     if count > 0 {
-        cx.keyspace.tell(Classes::SET, "spop", key(args));
+        cx.keyspace.notify(Classes::SET, "spop", key(args));
     }
     Ok(())
 }
@@ -380,9 +380,9 @@ fn store(
             Algebra::Union => "sunionstore",
             Algebra::Difference => "sdiffstore",
         };
-        cx.keyspace.tell(Classes::SET, event, target);
+        cx.keyspace.notify(Classes::SET, event, target);
     } else if cx.keyspace.remove(target) {
-        cx.keyspace.tell(Classes::GENERIC, "del", target);
+        cx.keyspace.notify(Classes::GENERIC, "del", target);
     }
     reply.int(len as i64);
     Ok(())

@@ -243,7 +243,7 @@ fn sort(
         texts.extend_from_slice(text);
         texts.len() - text.len()..texts.len()
     };
-    let weight = |(place, element): (i64, Element)| {
+    let weight = |(index, element): (i64, Element)| {
         let weight = by.read(keyspace, &element, |value| {
             value.map(|text| match text.len() {
                 ..LONG_WEIGHT => copy(&text),
@@ -251,7 +251,7 @@ fn sort(
             })
         });
         // Elements with equal weights keep their order, even if it is reversed for the weights.
-        ((weight, if options.descending { -place } else { place }), element)
+        ((weight, if options.descending { -index } else { index }), element)
     };
     let weighed = (0..).zip(elements).map(weight).collect();
     let text = |weight: &Option<Range<usize>>| weight.clone().map(|range| &texts[range]);
@@ -322,9 +322,9 @@ pub(super) fn sort_key(
     }
     if len > 0 {
         put_result(cx, target, list.into_object())?;
-        cx.keyspace.tell(Classes::LIST, "sortstore", target);
+        cx.keyspace.notify(Classes::LIST, "sortstore", target);
     } else if cx.keyspace.remove(target) {
-        cx.keyspace.tell(Classes::GENERIC, "del", target);
+        cx.keyspace.notify(Classes::GENERIC, "del", target);
     }
     reply.int(len as i64);
     Ok(())

@@ -116,7 +116,7 @@ pub(super) fn xadd(
             return Ok(());
         }
     }
-    cx.keyspace.tell(Classes::STREAM, "xadd", key(args));
+    cx.keyspace.notify(Classes::STREAM, "xadd", key(args));
     after_trim(cx, args, trimmed, rest);
     Ok(())
 }
@@ -143,7 +143,7 @@ fn after_trim(cx: &mut Context<'_, '_>, args: Args<'_>, trimmed: usize, rest: Op
         cx.keyspace.discard(rest);
     }
     if trimmed > 0 {
-        cx.keyspace.tell(Classes::STREAM, "xtrim", key(args));
+        cx.keyspace.notify(Classes::STREAM, "xtrim", key(args));
     }
 }
 
@@ -164,7 +164,7 @@ pub(super) fn xdel(
     })?;
     let deleted = deleted.unwrap_or(0);
     if deleted > 0 {
-        cx.keyspace.tell(Classes::STREAM, "xdel", key(args));
+        cx.keyspace.notify(Classes::STREAM, "xdel", key(args));
     }
     reply.int(deleted as i64);
     Ok(())
@@ -257,7 +257,7 @@ pub(super) fn xsetid(
         (set, Effect::of_state(set.is_ok()))
     };
     cx.keyspace.try_update_existing(key(args), set)?.ok_or(Error::NO_SUCH_KEY)??;
-    cx.keyspace.tell(Classes::STREAM, "xsetid", key(args));
+    cx.keyspace.notify(Classes::STREAM, "xsetid", key(args));
     reply.ok();
     Ok(())
 }

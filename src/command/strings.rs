@@ -46,7 +46,7 @@ pub(super) fn getdel(
         None => reply.null(),
     }
     if cx.keyspace.remove(key(args)) {
-        cx.keyspace.tell(Classes::GENERIC, "del", key(args));
+        cx.keyspace.notify(Classes::GENERIC, "del", key(args));
     }
     Ok(())
 }
@@ -94,7 +94,7 @@ pub(super) fn append(
         // Creates the string as SET does, so that OBJECT ENCODING is the same.
         cx.keyspace.put(key(args), added.into(), Expiry::Never)?;
     }
-    cx.keyspace.tell(Classes::STRING, "append", key(args));
+    cx.keyspace.notify(Classes::STRING, "append", key(args));
     reply.int(new_len as i64);
     Ok(())
 }
@@ -133,7 +133,7 @@ pub(super) fn setrange(
         }
         bytes[offset..end].copy_from_slice(new);
     })?;
-    cx.keyspace.tell(Classes::STRING, "setrange", key(args));
+    cx.keyspace.notify(Classes::STRING, "setrange", key(args));
     reply.int(new_len as i64);
     Ok(())
 }

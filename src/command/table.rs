@@ -113,7 +113,7 @@ const fn reading(command: Command, merge: Merge) -> Command {
 }
 
 /// The keys of GEORADIUS and of GEORADIUSBYMEMBER.
-const AROUND_PLACE: Keys = Keys::new(&[
+const AROUND_POINT: Keys = Keys::new(&[
     KeyRange::At { first: 1, last: 1, step: 1 },
     KeyRange::Option("STORE", 6),
     KeyRange::Option("STOREDIST", 6),
@@ -445,7 +445,7 @@ pub static COMMANDS: &[Command] = &[
     on(&[GET], keyed(("geodist", -4, READONLY | VALUE, "3.2.0", "key member1 member2 [M | KM | FT | MI]", "Returns the distance between two places."), Group::Geo, Keys::ONE, geo::geodist)),
     on(&[GET], keyed(("geohash", -2, READONLY | VALUE, "3.2.0", "key [member [member ...]]", "Returns places as geohashes of 11 letters."), Group::Geo, Keys::ONE, geo::geohash)),
     on(&[GET], keyed(("geopos", -2, READONLY | VALUE, "3.2.0", "key [member [member ...]]", "Returns the longitude and latitude of places."), Group::Geo, Keys::ONE, geo::geopos)),
-    on(&[GET, PUT, PUT], keyed(("georadius", -6, WRITE | DENYOOM | VALUE | SLOW, "3.2.0", "key longitude latitude radius <M | KM | FT | MI> [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT count [ANY]] [ASC | DESC] [STORE key] [STOREDIST key]", "Finds the places around a point; the old form of GEOSEARCH and GEOSEARCHSTORE."), Group::Geo, AROUND_PLACE, geo_search::georadius)),
+    on(&[GET, PUT, PUT], keyed(("georadius", -6, WRITE | DENYOOM | VALUE | SLOW, "3.2.0", "key longitude latitude radius <M | KM | FT | MI> [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT count [ANY]] [ASC | DESC] [STORE key] [STOREDIST key]", "Finds the places around a point; the old form of GEOSEARCH and GEOSEARCHSTORE."), Group::Geo, AROUND_POINT, geo_search::georadius)),
     on(&[GET], keyed(("georadius_ro", -6, READONLY | VALUE | SLOW, "3.2.10", "key longitude latitude radius <M | KM | FT | MI> [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT count [ANY]] [ASC | DESC]", "Finds the places around a point; the old form of GEOSEARCH."), Group::Geo, Keys::ONE, geo_search::georadius_ro)),
     on(&[GET, PUT, PUT], keyed(("georadiusbymember", -5, WRITE | DENYOOM | VALUE | SLOW, "3.2.0", "key member radius <M | KM | FT | MI> [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT count [ANY]] [ASC | DESC] [STORE key] [STOREDIST key]", "Finds the places around another one; the old form of GEOSEARCH and GEOSEARCHSTORE."), Group::Geo, AROUND_MEMBER, geo_search::georadiusbymember)),
     on(&[GET], keyed(("georadiusbymember_ro", -5, READONLY | VALUE | SLOW, "3.2.10", "key member radius <M | KM | FT | MI> [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT count [ANY]] [ASC | DESC]", "Finds the places around another one; the old form of GEOSEARCH."), Group::Geo, Keys::ONE, geo_search::georadiusbymember_ro)),

@@ -13,7 +13,8 @@ pub(super) fn change(
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    let local = cx.server.local().ok_or(Error::new("ERR this server is not a cluster member"))?;
+    let local =
+        cx.server.cluster_handle().ok_or(Error::new("ERR this server is not a cluster member"))?;
     let names = String::from_utf8_lossy(args.at(3));
     let view = local.view();
     if view.status.is_none() && local.fences.is_none() {

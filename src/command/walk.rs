@@ -5,7 +5,7 @@ use super::glob::{Pattern, Progress};
 use super::row::{Context, Start, Walk};
 use super::slot_scan::SlotScan;
 use crate::resp::{Args, Error, Output, Reply};
-use crate::store::{Keyspace, Met, Place, RandomKey, SHARDS, Str, Visitor};
+use crate::store::{Keyspace, RandomKey, SHARDS, ScanCursor, Str, Visited, Visitor};
 use bytes::{BufMut, Bytes, BytesMut};
 
 /// Maximum number of pattern matching steps in one step of a walk: about 0.1 ms.
@@ -30,7 +30,7 @@ pub(super) fn at_once(
 /// Where KEYS or SCAN continues.
 pub(super) enum Position {
     /// In the order of this store.
-    Store(Place),
+    Store(ScanCursor),
     /// In the order of slots.
     Slots(SlotScan),
 }
@@ -38,7 +38,7 @@ pub(super) enum Position {
 impl Position {
     fn is_end(&self) -> bool {
         match self {
-            Position::Store(place) => place.is_end(),
+            Position::Store(scan_at) => scan_at.is_end(),
             Position::Slots(scan) => scan.is_over(),
         }
     }
@@ -162,7 +162,7 @@ impl Collect {
 }
 
 impl Visitor for Collect {
-    fn visit(&mut self, met: Met<'_>) {
+    fn visit(&mut self, met: Visited<'_>) {
         self.met += 1;
         let kind = met.value.kind().name().as_bytes();
         if self.kind.as_ref().is_some_and(|wanted| !wanted.eq_ignore_ascii_case(kind)) {
@@ -182,7 +182,7 @@ impl Visitor for Collect {
         }
     }
 
-    fn goes_on(&mut self, passed: usize) -> bool {
+    fn continues(&mut self, passed: usize) -> bool {
         self.passed += passed;
         let full = self.found.bytes() - self.before >= STEP_BYTES;
         !full && !self.is_enough() && self.undecided.is_empty()
@@ -197,14 +197,14 @@ impl Walk for KeyScan {
             collect.decide();
         } else if !collect.is_enough() {
             match position {
-                Position::Store(place) => keyspace.visit(place, collect),
+                Position::Store(scan_at) => keyspace.visit(scan_at, collect),
                 Position::Slots(scan) => scan.visit(keyspace, collect),
             }
         }
         let is_done = collect.undecided.is_empty() && (position.is_end() || collect.is_enough());
         if is_done {
             *cursor = match position {
-                Position::Store(place) => place.cursor(),
+                Position::Store(scan_at) => scan_at.cursor(),
                 Position::Slots(scan) => scan.cursor(keyspace),
             };
         }

@@ -1,6 +1,6 @@
 //! Unions, intersections and differences of sorted sets and of sets. Members of sets have the score 1.
 
-use super::combine::{FEW, distinct_values, here, place};
+use super::combine::{FEW, distinct_values, here, identity};
 use super::options::{int, limit};
 use super::row::Context;
 use super::zset_ranges::store;
@@ -140,7 +140,7 @@ pub(super) fn only_in_first<'a>(sources: &[Source<'a>]) -> Vec<(&'a [u8], f64)> 
     if others.len() > FEW {
         // Those of keys that the request names repeatedly.
         let mut seen = HashSet::new();
-        others.retain(|other| seen.insert(other.value().as_ref().map(place)));
+        others.retain(|other| seen.insert(other.value().as_ref().map(identity)));
     }
     let total: usize = others.iter().map(|other| other.len()).sum();
     // A member that is in another source is found after half of them, on average.

@@ -213,9 +213,9 @@ pub(super) fn store(
     let len = zset.as_ref().len();
     if len > 0 {
         put_result(cx, target, zset.into_object())?;
-        cx.keyspace.tell(Classes::ZSET, event, target);
+        cx.keyspace.notify(Classes::ZSET, event, target);
     } else if cx.keyspace.remove(target) {
-        cx.keyspace.tell(Classes::GENERIC, "del", target);
+        cx.keyspace.notify(Classes::GENERIC, "del", target);
     }
     reply.int(len as i64);
     Ok(())
@@ -268,7 +268,7 @@ fn remove(
             By::Score => "zremrangebyscore",
             By::Member => "zremrangebylex",
         };
-        cx.keyspace.tell_taken(Classes::ZSET, event, key(args));
+        cx.keyspace.notify_removed(Classes::ZSET, event, key(args));
     }
     reply.int(removed.unwrap_or(0) as i64);
     Ok(())

@@ -126,7 +126,7 @@ impl Add {
         })?;
         if added + changed > 0 {
             let event = if self.increment { "zincr" } else { "zadd" };
-            cx.keyspace.tell(Classes::ZSET, event, key);
+            cx.keyspace.notify(Classes::ZSET, event, key);
         }
         match last {
             Some(score) if self.increment && score.is_nan() => return Err(NOT_A_NUMBER),
@@ -176,7 +176,7 @@ pub(super) fn zincrby(
         return Err(NOT_A_NUMBER);
     }
     if changed {
-        cx.keyspace.tell(Classes::ZSET, "zincr", key(args));
+        cx.keyspace.notify(Classes::ZSET, "zincr", key(args));
     }
     reply.double(new);
     Ok(())
@@ -193,7 +193,7 @@ pub(super) fn zrem(
     };
     let removed = cx.keyspace.try_update_existing(key(args), remove)?.unwrap_or(0);
     if removed > 0 {
-        cx.keyspace.tell_taken(Classes::ZSET, "zrem", key(args));
+        cx.keyspace.notify_removed(Classes::ZSET, "zrem", key(args));
     }
     reply.int(removed as i64);
     Ok(())
@@ -301,9 +301,9 @@ pub(super) fn in_order<'a>(
 }
 
 /// Publishes the event for a pop.
-fn tell_popped(cx: &mut Context<'_, '_>, greatest: bool, key: &[u8]) {
+fn notify_popped(cx: &mut Context<'_, '_>, greatest: bool, key: &[u8]) {
     let event = if greatest { "zpopmax" } else { "zpopmin" };
-    cx.keyspace.tell_taken(Classes::ZSET, event, key);
+    cx.keyspace.notify_removed(Classes::ZSET, event, key);
 }
 
 fn pop(
@@ -333,7 +333,7 @@ fn pop(
         ((), Effect::of(count > 0))
     })?;
     match popped {
-        Some(()) if count > 0 => tell_popped(cx, greatest, key(args)),
+        Some(()) if count > 0 => notify_popped(cx, greatest, key(args)),
         Some(()) => {}
         None => reply.array(0),
     }
@@ -376,7 +376,7 @@ pub(super) fn pop_first(
             zset.remove_range(ranks);
         })?;
         if popped.is_some() {
-            tell_popped(cx, greatest, key);
+            notify_popped(cx, greatest, key);
             return Ok(());
         }
     }
@@ -410,7 +410,7 @@ pub(super) fn zmpop(
             zset.remove_range(ranks);
         })?;
         if popped.is_some() {
-            tell_popped(cx, greatest, key);
+            notify_popped(cx, greatest, key);
             return Ok(());
         }
     }

@@ -55,7 +55,7 @@ pub(super) fn parse(kind: &Kind, text: &str) -> Result<Value, String> {
             _ => Err("argument must be 'yes' or 'no'".to_owned()),
         },
         Kind::Choice(names) => match names.iter().position(|n| n.eq_ignore_ascii_case(text)) {
-            Some(place) => Ok(place as u64),
+            Some(index) => Ok(index as u64),
             None => Err(format!("argument(s) must be one of the following: {}", names.join(", "))),
         },
         Kind::Size { min, max } => {

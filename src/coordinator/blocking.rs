@@ -52,7 +52,7 @@ impl Coordinator {
         if request.numbers().len() == 1
             && let Err(error) = one_slot(found, request.args())
         {
-            return Some(call.turn_away(error));
+            return Some(call.reject_request(error));
         }
         let held = args.payload_len() + Waits::KEY_BYTES * request.numbers().len();
         let awaited = match found.row.group {

@@ -301,7 +301,7 @@ impl Control {
         *is_over = self.is_abandoned();
         if *is_over {
             // Before the lock is released, since a new control link to this node may start then.
-            self.tell(None);
+            self.report_down(None);
         }
         *is_over
     }
@@ -332,7 +332,7 @@ impl Control {
 
     fn give_up(&self, error: &anyhow::Error) {
         let reason: Arc<str> = Arc::from(format!("{error:#}"));
-        self.tell(Some(reason.clone()));
+        self.report_down(Some(reason.clone()));
         self.status.send_modify(|status| {
             *status = Status { state: State::Down, term: status.term + 1, reason };
         });
@@ -344,13 +344,13 @@ impl Control {
             std::mem::replace(&mut status.state, state) != state
         });
         if is_new {
-            self.tell(None);
+            self.report_down(None);
         }
     }
 
     /// Tells the membership why a cluster's node is down, or that it is not.
-    fn tell(&self, reason: Option<Arc<str>>) {
-        if let (Some(id), Some(local)) = (self.id, self.server.local()) {
+    fn report_down(&self, reason: Option<Arc<str>>) {
+        if let (Some(id), Some(local)) = (self.id, self.server.cluster_handle()) {
             local.note_failure(id, &self.addr, reason);
         }
     }

@@ -102,8 +102,8 @@ impl Coordinator {
                 self.router.park(call.session.client.clone(), since);
                 return hold(call, queue, Pending::Slots { since });
             }
-            Err(Stop::Wait) => return call.turn_away(Error::CLUSTER_DOWN),
-            Err(Stop::Fail(error)) => return call.turn_away(error),
+            Err(Stop::Wait) => return call.reject_request(Error::CLUSTER_DOWN),
+            Err(Stop::Fail(error)) => return call.reject_request(error),
         };
         let is_quiet = call.session.is_quiet;
         let way = Way { proto: call.session.proto(), class, started: since, is_quiet };
@@ -116,7 +116,7 @@ impl Coordinator {
             Self::add_checks(lanes, &mut transaction, &mut parts);
         }
         // A client that watches keys has its own connections to their nodes, where this may come too late.
-        self.router.tell_libraries(&parts, way, &queue);
+        self.router.send_libraries(&parts, way, &queue);
         let one_by_one =
             lanes.is_some() || (parts.len() > 1 && self.may_refuse(&parts, call.started));
         if !one_by_one && !transaction.has_local() {

@@ -64,14 +64,14 @@ impl<'a> Failure<'a> {
         if parts.iter().all(|part| part.fate == Fate::NotExecuted) {
             return first();
         }
-        let told: Vec<String> = parts.iter().map(Part::tell).collect();
+        let told: Vec<String> = parts.iter().map(Part::describe).collect();
         let text = format!("ERR EXEC may be applied in part: {}", told.join("; "));
         encode_error(&Error::from(text))
     }
 }
 
 impl Part<'_> {
-    fn tell(&self) -> String {
+    fn describe(&self) -> String {
         let (commands, node) = (self.commands_text(), self.node);
         let why = self.error.as_deref().map_or("it was not sent".to_owned(), reason);
         match self.fate {

@@ -10,7 +10,7 @@ use tokio::sync::{mpsc, oneshot};
 const ASKED_MAX: usize = 4;
 
 /// A batch of requests.
-pub(super) struct Asked {
+pub(super) struct Batch {
     pub(super) requests: BytesMut,
     /// The number of replies.
     pub(super) count: usize,
@@ -18,17 +18,17 @@ pub(super) struct Asked {
 }
 
 /// Creates the channel to a connection.
-pub(super) fn channel() -> (mpsc::Sender<Asked>, mpsc::Receiver<Asked>) {
+pub(super) fn channel() -> (mpsc::Sender<Batch>, mpsc::Receiver<Batch>) {
     mpsc::channel(ASKED_MAX)
 }
 
 /// Unused connections to a node, for the next clients.
 #[derive(Default)]
-pub(super) struct Kept(RefCell<Vec<(Proto, mpsc::Sender<Asked>)>>);
+pub(super) struct Kept(RefCell<Vec<(Proto, mpsc::Sender<Batch>)>>);
 
 impl Kept {
     /// Takes the open connection that was used last.
-    pub(super) fn take(&self, proto: Proto) -> Option<mpsc::Sender<Asked>> {
+    pub(super) fn take(&self, proto: Proto) -> Option<mpsc::Sender<Batch>> {
         let mut all = self.0.borrow_mut();
         loop {
             let at = all.iter().rposition(|(of, _)| *of == proto)?;
@@ -40,7 +40,7 @@ impl Kept {
     }
 
     /// Keeps a connection. Returns the receiver of its next requests.
-    pub(super) fn add(&self, proto: Proto) -> mpsc::Receiver<Asked> {
+    pub(super) fn add(&self, proto: Proto) -> mpsc::Receiver<Batch> {
         let mut all = self.0.borrow_mut();
         // Those that nobody has used for long are closed, the first ones first.
         if all.first().is_some_and(|(_, asked)| asked.is_closed()) {

@@ -14,7 +14,7 @@ use super::carrier::pass_on;
 use super::control::Control;
 use super::gather::{Gather, Sink};
 use super::handshake::{Opening, connect, within};
-use super::kept::{Asked, Kept, channel};
+use super::kept::{Batch, Kept, channel};
 use super::reply::{MAY_HAVE_RUN, NodeReply};
 use super::router::Router;
 use crate::cluster::Epoch;
@@ -49,7 +49,7 @@ pub(super) struct Lanes {
 pub(super) struct Lane {
     /// The node's index in the table.
     pub(super) node: usize,
-    asked: mpsc::Sender<Asked>,
+    asked: mpsc::Sender<Batch>,
     /// The protocol version of the last request.
     proto: Cell<Proto>,
 }
@@ -87,7 +87,7 @@ impl Lane {
         let (answer, receiver) = oneshot::channel();
         let count = count + 1 + usize::from(turns);
         // If this fails, the connection is closed, and the receiver gets an error.
-        self.asked.try_send(Asked { requests: out, count, answer }).ok();
+        self.asked.try_send(Batch { requests: out, count, answer }).ok();
         receiver
     }
 }
@@ -118,14 +118,14 @@ struct Line {
     kept: Weak<Kept>,
     proto: Proto,
     /// From the current client.
-    requests: mpsc::Receiver<Asked>,
+    requests: mpsc::Receiver<Batch>,
 }
 
 impl Line {
     /// Serves clients one after another. When the connection has ended, serves the last one until it drops the lane.
     async fn run(mut self) {
         let has_client = self.converse().await;
-        while has_client && let Some(Asked { answer, .. }) = self.requests.recv().await {
+        while has_client && let Some(Batch { answer, .. }) = self.requests.recv().await {
             drop(answer.send(Ok(CHANGED)));
         }
     }
@@ -152,7 +152,7 @@ impl Line {
             Ok(connected) => connected,
             Err(error) => {
                 tracing::debug!(node = control.addr, "cannot connect for a client: {error:#}");
-                if let Some(Asked { answer, .. }) = self.requests.recv().await {
+                if let Some(Batch { answer, .. }) = self.requests.recv().await {
                     answer.send(Err(Error::CLUSTER_DOWN)).ok();
                 }
                 return true;
@@ -185,7 +185,7 @@ impl Line {
                 _ = control.given_up(backend.term) => return has_client,
                 () = sleep(KEPT_FOR), if !has_client => return false,
             };
-            let Some(Asked { requests, count, mut answer }) = asked else {
+            let Some(Batch { requests, count, mut answer }) = asked else {
                 let is_clean = has_client
                     && tokio::select! {
                         is_clean = socket.clean(proto) => is_clean,
@@ -199,7 +199,7 @@ impl Line {
             has_client = true;
             if router.routes().table().epoch() != epoch {
                 // It was routed by a table that the node does not know yet.
-                next = Some(Asked { requests, count, answer });
+                next = Some(Batch { requests, count, answer });
                 continue;
             }
             if answer.is_closed() {

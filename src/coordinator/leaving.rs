@@ -39,7 +39,7 @@ impl Coordinator {
         found: Found,
         args: Args<'_>,
     ) -> Outcome {
-        let local = call.server.local().cloned();
+        let local = call.server.cluster_handle().cloned();
         let is_pending = call.pending.is_some();
         let Some(local) = local.filter(|local| is_pending || needs_authority(local, args)) else {
             return self.run_plan(call, found, args, call.started, Ok(Planned::Local));

@@ -126,7 +126,7 @@ async fn try_exchange(peer: &Peer) -> Result<()> {
     let node = Node { addr: &peer.addr, id: peer.id };
     let mut stream = connect_control(node, &peer.settings).await?;
     let mut request = BytesMut::new();
-    libraries::tell(&peer.server).args().encode_into(&mut request);
+    libraries::notices_request(&peer.server).args().encode_into(&mut request);
     let reply = converse(&mut stream, &request, 1).await?.swap_remove(0);
     let refused = || anyhow!("it answers: {}", String::from_utf8_lossy(&reply).trim_end());
     let found = elements(&reply).ok_or_else(refused)?;

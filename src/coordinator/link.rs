@@ -18,7 +18,7 @@ use super::handshake::{Backend, Databases, Opening, connect, within};
 use super::plan::Envelope;
 use super::queue::{Expected, InFlight};
 use super::reply::MAY_HAVE_RUN;
-use super::told::Told;
+use super::sent_scripts::SentScripts;
 use super::tracker::Tracker;
 use crate::cluster::Epoch;
 use crate::command::{Found, flag};
@@ -104,7 +104,7 @@ pub(super) struct Link {
     /// The epoch of the table by which requests are routed.
     epoch: Cell<Epoch>,
     /// The scripts and libraries that the node knows.
-    told: RefCell<Told>,
+    sent_scripts: RefCell<SentScripts>,
     /// Notified when the link is retired, or when the node is reported to be back.
     news: Notify,
 }
@@ -134,7 +134,7 @@ impl Link {
             databases: Cell::new(u8::MAX),
             out_of_range: RefCell::new(Error::DB_INDEX),
             epoch: Cell::new(0),
-            told: RefCell::default(),
+            sent_scripts: RefCell::default(),
             news: Notify::new(),
         })
     }
@@ -189,11 +189,11 @@ impl Link {
     }
 
     /// Returns the scripts and libraries that the node knows.
-    pub(super) fn told(&self) -> RefMut<'_, Told> {
+    pub(super) fn sent_scripts(&self) -> RefMut<'_, SentScripts> {
         if self.wire.refused_script.take() {
-            self.told.take();
+            self.sent_scripts.take();
         }
-        self.told.borrow_mut()
+        self.sent_scripts.borrow_mut()
     }
 
     /// Returns whether the node has recently refused a request for lack of memory.
@@ -304,7 +304,7 @@ impl Link {
     /// Handles a new connection, which has announced the epoch that `Queue::begin` returned.
     fn come_up(&self, backend: Backend) {
         self.is_larder.set(backend.is_larder);
-        self.told.take();
+        self.sent_scripts.take();
         let Databases { count, refusal } = backend.databases;
         self.databases.set(count);
         self.out_of_range.replace(refusal.clone());
@@ -412,13 +412,13 @@ impl Link {
                     let began = Timestamp::now();
                     if let Some(tracker) = self.wire.tracker.as_ref().filter(|_| self.was_missed())
                     {
-                        tracker.tell_all();
+                        tracker.invalidate_all();
                     }
                     let ended = serve(&self.wire, stream).await;
                     watch.abort();
                     if let Some(tracker) = self.wire.tracker.as_ref().filter(|_| !self.is_retired())
                     {
-                        tracker.tell_all();
+                        tracker.invalidate_all();
                     }
                     if server.is_stopping() {
                         self.state.set(State::Down);

@@ -89,7 +89,7 @@ impl Coordinator {
 fn has_others(router: &Router) -> bool {
     let routes = router.routes();
     let mut nodes = 0..routes.table().nodes().len();
-    router.server().local().is_some() || nodes.any(|node| routes.is_larder(node))
+    router.server().cluster_handle().is_some() || nodes.any(|node| routes.is_larder(node))
 }
 
 /// Asks others for a script.
@@ -148,7 +148,7 @@ impl Search {
 
     /// Asks the other coordinators of the cluster, one after another. All together get `patience`.
     async fn ask_coordinators(&self, patience: Duration) {
-        let Some(local) = self.router.server().local() else { return };
+        let Some(local) = self.router.server().cluster_handle() else { return };
         let request: Vec<&[u8]> = self.request.args().from(0).collect();
         let mut connections = self.router.lookups.coordinators.lock().await;
         let peers = peers(local).unwrap_or_default();

@@ -232,8 +232,8 @@ fn report(
 ) -> Option<()> {
     let read = |reply: &[u8]| serde_json::from_slice::<Report>(text(reply)?).ok();
     let answer = |addr: &String| {
-        let place = addrs.iter().position(|asked| asked == addr)?;
-        replies.get(place)?.as_ref().ok()
+        let index = addrs.iter().position(|asked| asked == addr)?;
+        replies.get(index)?.as_ref().ok()
     };
     let node = |Shown { addr, down_s, problem }: &Shown| {
         let answer = answer(addr);

@@ -65,7 +65,7 @@ impl Coordinator {
     ) -> Outcome {
         // `MONITOR CLUSTER`, but `CLIENT LIST CLUSTER`.
         let at = 1 + usize::from(found.full_name.contains('|'));
-        let Some(local) = call.server.local().filter(|_| args.is(at, "CLUSTER")) else {
+        let Some(local) = call.server.cluster_handle().filter(|_| args.is(at, "CLUSTER")) else {
             return self.run_plan(call, found, args, call.started, Ok(Planned::Local));
         };
         let words: Vec<&[u8]> = args.from(0).take(at).chain(args.from(at + 1)).collect();

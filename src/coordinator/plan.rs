@@ -258,10 +258,10 @@ impl Nodes<'_> {
     /// Returns the nodes that are up. Of two members with the same address, only one exists: it has replaced the other.
     fn asked(&self) -> Vec<usize> {
         let mut asked: Vec<usize> = Vec::new();
-        for &place in &self.up {
-            let addr = &self.table.nodes()[place];
+        for &index in &self.up {
+            let addr = &self.table.nodes()[index];
             if asked.iter().all(|&other| self.table.nodes()[other] != *addr) {
-                asked.push(place);
+                asked.push(index);
             }
         }
         asked
@@ -368,7 +368,7 @@ mod tests {
 
     fn node_of(slot: u16) -> Result<usize, Stop> {
         match table().owner(slot) {
-            Owner::Node(place) => Ok(place),
+            Owner::Node(index) => Ok(index),
             _ => Err(Stop::Wait),
         }
     }

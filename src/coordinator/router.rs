@@ -137,7 +137,7 @@ impl Router {
     pub(super) fn forget_all(&self) {
         if let Some(tracker) = &self.tracker {
             tracker.note_request();
-            tracker.tell_all();
+            tracker.invalidate_all();
         }
     }
 
@@ -151,7 +151,7 @@ impl Router {
     }
 
     /// Fails requests that have waited too long for a slot.
-    pub(super) async fn tend(&self) {
+    pub(super) async fn expire_waiting(&self) {
         let allowed = || Duration::from_millis(self.server.config.number(Id::BackendTimeoutMs));
         loop {
             self.waiting.overdue(allowed).await;
@@ -214,7 +214,7 @@ impl Router {
             return Err(Stop::Wait);
         }
         match routes.table().owner(slot) {
-            Owner::Node(place) => Ok(place),
+            Owner::Node(position) => Ok(position),
             Owner::Unassigned => Err(Stop::Wait),
             Owner::Nobody => Err(Stop::Fail(Error::CLUSTER_DOWN)),
         }
@@ -331,15 +331,15 @@ impl Router {
     /// Returns the nodes that are down, according to the authority or to the links.
     fn down_nodes(&self, routes: &Routes) -> Vec<Shown> {
         let mut down: Vec<Shown> = Vec::new();
-        if let Some(local) = self.server.local() {
+        if let Some(local) = self.server.cluster_handle() {
             down.extend(local.view().down_nodes(now_ms()).into_iter().map(|(addr, ms)| Shown {
                 addr: addr.to_owned(),
                 down_s: ms.unwrap_or(0) / 1000,
                 problem: String::new(),
             }));
         }
-        for (place, addr) in routes.table().nodes().iter().enumerate() {
-            let Some(problem) = routes.control(place).down() else { continue };
+        for (position, addr) in routes.table().nodes().iter().enumerate() {
+            let Some(problem) = routes.control(position).down() else { continue };
             match down.iter_mut().find(|node| node.addr == *addr) {
                 Some(node) => node.problem = problem.to_string(),
                 None => {
@@ -426,14 +426,14 @@ impl Router {
     }
 
     /// Sends the nodes of a transaction the libraries that they may not have, if it calls functions.
-    pub(super) fn tell_libraries(&self, parts: &[Part], way: Way, queue: &Queue) {
+    pub(super) fn send_libraries(&self, parts: &[Part], way: Way, queue: &Queue) {
         let routes = self.routes();
         let calls = |found: &Found| found.row.run.runs == Some(Runs::Function);
         for (_, args) in queued(queue).filter(|(found, _)| calls(found)) {
             for part in parts {
                 let link = routes.link(part.node, way.proto, way.class);
                 let link_to = (link, routes.is_larder(part.node));
-                scripts::tell_libraries(&self.server, link_to, args);
+                scripts::send_libraries(&self.server, link_to, args);
             }
         }
     }

@@ -50,8 +50,8 @@ impl Links {
 }
 
 /// Identifies the links to a node. A node that returns with another address gets new ones.
-fn key(table: &SlotTable, place: usize) -> (Option<NodeId>, &str) {
-    (table.node(place).id, &table.nodes()[place])
+fn key(table: &SlotTable, index: usize) -> (Option<NodeId>, &str) {
+    (table.node(index).id, &table.nodes()[index])
 }
 
 impl Routes {
@@ -83,9 +83,9 @@ impl Routes {
         let old = std::mem::replace(&mut self.table, table);
         let links = self.links.drain(..).enumerate();
         let mut links: HashMap<_, _> =
-            links.map(|(place, links)| (key(&old, place), links)).collect();
-        for place in 0..self.table.nodes().len() {
-            let key = key(&self.table, place);
+            links.map(|(index, links)| (key(&old, index), links)).collect();
+        for index in 0..self.table.nodes().len() {
+            let key = key(&self.table, index);
             let new = || {
                 let control = control(key.0, key.1);
                 let of = |class| {
@@ -101,7 +101,7 @@ impl Routes {
             };
             let links = links.remove(&key).unwrap_or_else(new);
             for link in links.all() {
-                link.adopt(self.table.epoch(), self.table.node(place).is_down);
+                link.adopt(self.table.epoch(), self.table.node(index).is_down);
             }
             // This link also shows whether the node is up; the others connect on demand.
             match tracker {
@@ -116,7 +116,7 @@ impl Routes {
         links.values().for_each(Links::retire);
         // No node will report changes of keys that have moved.
         if let Some(tracker) = tracker.filter(|_| !old.nodes().is_empty()) {
-            tracker.tell_all();
+            tracker.invalidate_all();
         }
     }
 
@@ -129,7 +129,7 @@ impl Routes {
     /// Returns the current index of a node of another table, if it is still there.
     pub(super) fn index_of(&self, table: &SlotTable, node: usize) -> Option<usize> {
         let wanted = key(table, node);
-        (0..self.links.len()).find(|&place| key(&self.table, place) == wanted)
+        (0..self.links.len()).find(|&index| key(&self.table, index) == wanted)
     }
 
     /// Returns the control link to a node.

@@ -44,43 +44,43 @@ pub(super) fn prepare(
 ) -> Option<ArgsBuf> {
     let runs = found.row.run.runs?;
     if runs == Runs::Function {
-        tell_libraries(server, (link, is_larder), args);
+        send_libraries(server, (link, is_larder), args);
         return None;
     }
     let script = script?;
-    if link.told().add(script.digest, server.scripts.flushes()) {
+    if link.sent_scripts().add(script.digest, server.scripts.flushes()) {
         return None;
     }
     // A node forgets scripts that were sent by EVAL only when there are many others.
     if server.scripts.is_loaded(&script.digest) {
-        tell(link, &ArgsBuf::build(&[b"SCRIPT", b"LOAD", &script.text]));
+        send_unanswered(link, &ArgsBuf::build(&[b"SCRIPT", b"LOAD", &script.text]));
     }
     with_text(runs, args, &script)
 }
 
 /// Sends the libraries that a node may not have, before a request that calls a function: the node may have joined or
 /// restarted after they were loaded. `args` is that request.
-pub(super) fn tell_libraries(
+pub(super) fn send_libraries(
     server: &Server,
     (link, is_larder): (&Rc<Link>, bool),
     args: Args<'_>,
 ) {
     if is_larder {
         let changes = server.scripts.libraries.changes();
-        if std::mem::replace(&mut link.told().libraries, changes) != changes {
-            tell(link, &libraries::tell(server));
+        if std::mem::replace(&mut link.sent_scripts().libraries, changes) != changes {
+            send_unanswered(link, &libraries::notices_request(server));
         }
     } else if let Some((library, _)) = server.scripts.libraries.find(args.at(1))
-        && link.told().add_library(library.number)
+        && link.sent_scripts().add_library(library.number)
     {
         // A redis-server does not know which version is newer. Without REPLACE it keeps the one that it has, which
         // another coordinator may have loaded.
-        tell(link, &ArgsBuf::build(&[b"FUNCTION", b"LOAD", &library.code]));
+        send_unanswered(link, &ArgsBuf::build(&[b"FUNCTION", b"LOAD", &library.code]));
     }
 }
 
 /// Sends a request and ignores the reply.
-fn tell(link: &Rc<Link>, request: &ArgsBuf) {
+fn send_unanswered(link: &Rc<Link>, request: &ArgsBuf) {
     link.send(Envelope::single(0), Timestamp::now(), Target::Discard, |out| {
         request.args().encode_into(out.buffer());
     });

@@ -25,22 +25,27 @@ impl Coordinator {
                 return self.try_later(call, since);
             }
             if needs_all && !routes.are_all_up(Class::Fast) {
-                return call.turn_away(Error::CLUSTER_DOWN);
+                return call.reject_request(Error::CLUSTER_DOWN);
             }
             for name in args.from(1).filter(|_| !is_pattern) {
                 match self.router.node_of(&routes, slot_of(name)) {
                     Ok(node) if routes.is_up(node) => {}
-                    Err(Stop::Fail(error)) => return call.turn_away(error),
+                    Err(Stop::Fail(error)) => return call.reject_request(error),
                     Err(Stop::Wait) => return self.try_later(call, since),
-                    Ok(_) => return call.turn_away(Error::CLUSTER_DOWN),
+                    Ok(_) => return call.reject_request(Error::CLUSTER_DOWN),
                 }
             }
         }
-        self.tell_nodes(call, found, args)
+        self.update_subscriptions(call, found, args)
     }
 
     /// Changes the client's subscriptions. Replies when the nodes are up to date, so that PUBLISH counts the client.
-    pub(super) fn tell_nodes(&self, call: &mut Call<'_>, found: Found, args: Args<'_>) -> Outcome {
+    pub(super) fn update_subscriptions(
+        &self,
+        call: &mut Call<'_>,
+        found: Found,
+        args: Args<'_>,
+    ) -> Outcome {
         let subscriptions = named(call.session, found, args);
         let reply = match self.run_here(call, found, args) {
             Ok(reply) => reply,

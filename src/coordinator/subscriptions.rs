@@ -82,7 +82,7 @@ pub(super) async fn follow(router: Rc<Router>, server: Arc<Server>) {
             follow_one(&router, &server, &mut lines, topic, name);
         }
         for Unconfirmed { subscriptions, sender } in news.waiting {
-            let asked = Rc::new(Asked(Some(sender)));
+            let asked = Rc::new(Confirmation(Some(sender)));
             for subscription in &subscriptions {
                 lines.iter().for_each(|line| line.confirm(subscription, &asked));
             }
@@ -195,9 +195,9 @@ fn sources(routes: &Routes, (topic, name): &Subscription) -> Range<usize> {
 }
 
 /// A client that waits for nodes to confirm its subscriptions. It is notified when the last reference is dropped.
-struct Asked(Option<oneshot::Sender<()>>);
+struct Confirmation(Option<oneshot::Sender<()>>);
 
-impl Drop for Asked {
+impl Drop for Confirmation {
     fn drop(&mut self) {
         if let Some(sender) = self.0.take() {
             // The client may have disconnected.
@@ -208,7 +208,7 @@ impl Drop for Asked {
 
 /// What a node has been told about a subscription.
 #[derive(Default)]
-struct Told {
+struct Announced {
     /// The number of clients, or `None` after the end of the subscription.
     audience: Option<u64>,
     /// The number of requests so far, and of their replies.
@@ -217,7 +217,7 @@ struct Told {
     /// Whether the node was busy, so that it has to be told again.
     is_refused: bool,
     /// Clients that wait for replies, each with the number of the request.
-    asked: VecDeque<(u64, Rc<Asked>)>,
+    asked: VecDeque<(u64, Rc<Confirmation>)>,
 }
 
 /// A request without a reply.
@@ -231,7 +231,7 @@ struct Sent {
 struct Line {
     control: Arc<Control>,
     server: Arc<Server>,
-    told: RefCell<HashMap<Subscription, Told>>,
+    told: RefCell<HashMap<Subscription, Announced>>,
     /// In order. The node replies to each request exactly once.
     sent: RefCell<VecDeque<Sent>>,
     /// What the node has refused because it was busy, and when to repeat it.
@@ -311,7 +311,7 @@ impl Line {
     }
 
     /// Notifies a waiting client when the node knows the current state of a subscription.
-    fn confirm(&self, subscription: &Subscription, asked: &Rc<Asked>) {
+    fn confirm(&self, subscription: &Subscription, asked: &Rc<Confirmation>) {
         if let Some(told) = self.told.borrow_mut().get_mut(subscription)
             && (told.is_refused || told.answered < told.sent)
         {

@@ -67,21 +67,21 @@ impl Tracker {
             Some(keys) => {
                 let keys: Vec<&[u8]> =
                     keys.into_iter().filter_map(|range| text(&list[range])).collect();
-                self.tell(&keys);
+                self.invalidate(&keys);
             }
-            None => self.tell_all(),
+            None => self.invalidate_all(),
         }
     }
 
     /// Notifies the client that these keys may have changed.
-    pub(super) fn tell(&self, keys: &[&[u8]]) {
-        self.follower.borrow().tell(Some(keys));
+    pub(super) fn invalidate(&self, keys: &[&[u8]]) {
+        self.follower.borrow().invalidate(Some(keys));
     }
 
     /// Notifies the client that any key may have changed. Does so only once if each node reports a flush.
-    pub(super) fn tell_all(&self) {
+    pub(super) fn invalidate_all(&self) {
         if !self.knows_nothing.replace(!self.broadcasts) {
-            self.follower.borrow().tell(None);
+            self.follower.borrow().invalidate(None);
         }
     }
 

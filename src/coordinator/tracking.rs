@@ -134,13 +134,13 @@ impl Coordinator {
         tokio::task::spawn_local(async move {
             tokio::select! {
                 _ = over => {}
-                () = links.tend() => {}
+                () = links.expire_waiting() => {}
             }
             router.remove_own(client, &links);
         });
         if before.is_some() {
             // Changes of keys that were read on the old links are no longer reported.
-            tracker.tell_all();
+            tracker.invalidate_all();
         }
         tracker.broadcasts.then(|| (own, ArgsBuf::build(&[b"PING"])))
     }
@@ -160,7 +160,7 @@ impl Coordinator {
         let own = (has_keys && !waits).then(|| self.own_for(call, writes)).flatten();
         let is_local =
             matches!(found.row.route, Route::Local | Route::Coordinators(_) | Route::Authority);
-        if !is_local && !Self::turn_to(call, own.is_some()) {
+        if !is_local && !Self::switch_to(call, own.is_some()) {
             return Outcome::Wait;
         }
         match own {
@@ -184,7 +184,7 @@ impl Coordinator {
         // Reads on the connections that watch keys (WATCH) are not tracked. Nor are those on the shared links, even if
         // a command in the queue asks for it, since the nodes execute their parts first.
         let is_untracked = reads && (turns || own.is_none() || lanes(call.session).is_some());
-        if call.pending.is_none() && !Self::turn_to(call, own.is_some()) {
+        if call.pending.is_none() && !Self::switch_to(call, own.is_some()) {
             call.session.queue = Some(Box::new(queue));
             return Outcome::Wait;
         }
@@ -225,7 +225,7 @@ impl Coordinator {
     }
 
     /// Switches between the client's own and the shared links. Returns false while replies on the others are pending.
-    fn turn_to(call: &mut Call<'_>, own: bool) -> bool {
+    fn switch_to(call: &mut Call<'_>, own: bool) -> bool {
         if call.session.uses_own_links != own {
             if call.replies.borrow().waiting() > 0 {
                 return false;

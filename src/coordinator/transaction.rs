@@ -164,7 +164,7 @@ pub(super) fn plan(
                 let mut sources = Vec::with_capacity(parts.len());
                 for mut part in parts {
                     let known = groups.iter().position(|group| group.node == part.node);
-                    let place = known.unwrap_or(groups.len());
+                    let index = known.unwrap_or(groups.len());
                     if known.is_none() {
                         let first = PredictedSession { db: part.db, proto: first.proto };
                         groups.push(Group {
@@ -177,12 +177,12 @@ pub(super) fn plan(
                             scripts: HashSet::new(),
                         });
                     }
-                    let group = &mut groups[place];
+                    let group = &mut groups[index];
                     if !is_flushed && let Some(request) = group.with_text(server, found, args) {
                         part = Part::whole(part.node, part.db, request.args());
                     }
                     let element = group.push(&mut part, proto);
-                    sources.push(Source { part: place, element, keys: part.keys });
+                    sources.push(Source { part: index, element, keys: part.keys });
                 }
                 Origin::Nodes { sources, join, own }
             }

@@ -62,7 +62,7 @@ impl Coordinator {
             let node = match self.router.node_of(&routes, slot_of(key)) {
                 Ok(node) => node,
                 Err(Stop::Wait) => return self.try_later(call, since),
-                Err(Stop::Fail(error)) => return call.turn_away(error),
+                Err(Stop::Fail(error)) => return call.reject_request(error),
             };
             match by_node.iter_mut().find(|(known, _)| *known == node) {
                 Some((_, keys)) => keys.push(key),

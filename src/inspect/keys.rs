@@ -1,4 +1,4 @@
-//! The part of a node's report about its keys: access statistics, and the results of a census.
+//! The part of a node's report about its keys: access statistics, and the results of a sample.
 
 use crate::report::{
     Ages, BigKey, Curve, CurvePoint, Form, HotKey, KEYS_MAX, Latency, PrefixReport, Prefixes,
@@ -37,8 +37,8 @@ impl Report {
         if !form.wants(&["prefixes", "types", "big-keys"]) {
             return;
         }
-        let census = store.census(server.now_us() / 1000);
-        let big = census.biggest.iter().take(KEYS_MAX).map(|big| BigKey {
+        let key_sample = store.sample_keys(server.now_us() / 1000);
+        let big = key_sample.biggest.iter().take(KEYS_MAX).map(|big| BigKey {
             key: shown(&big.key),
             db: big.db,
             bytes: big.size.bytes,
@@ -47,7 +47,7 @@ impl Report {
             ..BigKey::default()
         });
         self.big_keys = big.collect();
-        let types = census.types.into_iter().map(|(kind, (keys, bytes))| TypeReport {
+        let types = key_sample.types.into_iter().map(|(kind, (keys, bytes))| TypeReport {
             r#type: kind.name().to_owned(),
             keys: keys.round() as u64,
             bytes: bytes.round() as u64,
@@ -56,7 +56,7 @@ impl Report {
         self.types.sort_by_key(|report| std::cmp::Reverse(report.bytes));
 
         let mut prefixes: HashMap<Vec<u8>, PrefixReport> = HashMap::new();
-        let sizes = census.prefixes.into_iter().chain([(OTHER.to_vec(), census.other)]);
+        let sizes = key_sample.prefixes.into_iter().chain([(OTHER.to_vec(), key_sample.other)]);
         for (prefix, (keys, bytes)) in sizes.filter(|(_, (keys, _))| *keys > 0.0) {
             let report = prefixes.entry(prefix).or_default();
             (report.keys, report.bytes) = (keys.round() as u64, bytes.round() as u64);
@@ -74,7 +74,7 @@ impl Report {
             .into_iter()
             .map(|(prefix, report)| PrefixReport { prefix: shown(&prefix), ..report })
             .collect();
-        self.prefixes = Prefixes { sampled, exact: census.exact, list };
+        self.prefixes = Prefixes { sampled, exact: key_sample.exact, list };
         self.prefixes.bound();
     }
 }

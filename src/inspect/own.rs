@@ -17,7 +17,7 @@ impl Report {
         if let Some(store) = server.store.as_ref().filter(|_| form.wants(&OF_KEYS)) {
             let budget = &store.budget;
             let mut keyspace = store.lock_none(0, server.now_us() / 1000);
-            keyspace.tell_reads();
+            keyspace.report_reads();
             let (stats, dbs, ages) = (keyspace.stats(), keyspace.shown_db_stats(), keyspace.ages());
             drop(keyspace);
             report.cache = Cache {
@@ -55,7 +55,7 @@ impl Report {
         let sum_us = commands.iter().map(|command| command.latency.sum_us).sum();
         Report {
             server: answering(server),
-            cluster: server.local().map(|local| local.service_report()),
+            cluster: server.cluster_handle().map(|local| local.service_report()),
             traffic: traffic(server),
             latency: Latency { sum_us, ..Latency::new(server.stats.latency(), 0) },
             commands,

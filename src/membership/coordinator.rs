@@ -11,7 +11,7 @@ use super::connections::{Channel, Connections, Event};
 use super::disk::DataDir;
 use super::duplicate::Duplicate;
 use super::group::{Group, Leader};
-use super::service::{tell_service, tell_spoken};
+use super::service::{publish_service, publish_versions};
 use super::settings::{Kind, Settings};
 use super::tasks::{sleep, timeout};
 use super::wire::{Answer, Origin, Request};
@@ -125,7 +125,7 @@ impl<N: Connections> Driver<N> {
 
     /// Handles the next event, or returns without one when `end` is ready.
     async fn turn(&mut self, end: impl Future<Output = ()>) {
-        self.look();
+        self.check_service();
         let decides = self.decides.as_ref().map_or(u64::MAX, |decides| decides.next_ms);
         let group =
             self.group.as_ref().map_or(u64::MAX, |group| self.voters_ms.min(group.next_ms()));
@@ -172,11 +172,11 @@ impl<N: Connections> Driver<N> {
 
     fn tick(&mut self) {
         let now = now_ms();
-        self.look_at_group(now);
+        self.check_group(now);
         if let Some(decides) = self.decides.as_mut().filter(|decides| now >= decides.next_ms) {
             decides.next_ms = now + TICK_MS;
-            decides.look_at_ports(now, &self.local);
-            decides.journal.look_at_coordinators(now, self.local.id, decides.authority.peers());
+            decides.check_ports(now, &self.local);
+            decides.journal.check_coordinators(now, self.local.id, decides.authority.peers());
             let actions = decides.authority.tick(now);
             self.act(actions);
         }
@@ -217,7 +217,7 @@ impl<N: Connections> Driver<N> {
             }
             Event::Answered(id, Answer::Grant(grant, origin)) => {
                 let now = now_ms();
-                self.look_at_origin(now, &origin);
+                self.check_origin(now, &origin);
                 self.give_way(&origin);
                 self.monitor.granted(now, id, &origin.address);
                 self.status = origin.status.map(|status| (status, now)).or(self.status.take());
@@ -225,7 +225,7 @@ impl<N: Connections> Driver<N> {
             }
             Event::Answered(id, answer @ (Answer::Noted | Answer::Duplicate(_))) => {
                 self.monitor.answered(now_ms(), id);
-                self.duplicate.look(now_ms(), &answer, &self.server);
+                self.duplicate.check(now_ms(), &answer, &self.server);
             }
             Event::Answered(id, Answer::Group(number, text)) => {
                 self.monitor.answered(now_ms(), id);
@@ -277,7 +277,7 @@ impl<N: Connections> Driver<N> {
         self.monitor.sighted(now, &heartbeat);
         if let Some(group) = &self.group {
             heartbeat.voter.iter().for_each(|voter| group.heard(voter));
-            self.sightings.hear(now_ms(), &heartbeat);
+            self.sightings.record_heartbeat(now_ms(), &heartbeat);
         }
         let Some(decides) = &mut self.decides else {
             self.network.answer(channel, Answer::Noted);
@@ -301,7 +301,7 @@ impl<N: Connections> Driver<N> {
         let actions = decides.authority.heartbeat(now_ms(), heartbeat);
         if is_new {
             // `larder up` is not ready before its nodes have joined.
-            decides.look_at_ports(now, &self.local);
+            decides.check_ports(now, &self.local);
         }
         self.act(actions);
         if is_news || begins_to_leave {
@@ -346,10 +346,10 @@ impl<N: Connections> Driver<N> {
     }
 
     /// Checks whether this coordinator serves, and publishes the result.
-    fn look(&mut self) {
+    fn check_service(&mut self) {
         let (now, follower) = (now_ms(), &self.follower);
         let (status, decides, local) = (&self.status, &self.decides, &self.local);
-        let change = self.monitor.look(now, || {
+        let change = self.monitor.check(now, || {
             let table = follower.table();
             let starts_ms =
                 status.as_ref().map_or(0, |(status, at_ms)| at_ms + status.starts_in_ms);
@@ -365,8 +365,8 @@ impl<N: Connections> Driver<N> {
                 unreachable: local.unreachable(),
             }
         });
-        tell_service(&self.local, &self.monitor, change);
-        tell_spoken(&self.local, self.network.spoken());
+        publish_service(&self.local, &self.monitor, change);
+        publish_versions(&self.local, self.network.spoken());
     }
 
     /// Publishes the routes to the workers if they have changed, and the current view for status commands.

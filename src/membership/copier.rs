@@ -214,7 +214,7 @@ impl Copier {
     }
 
     /// Sets whether the remaining time is short. If so, slots that are not copied yet move without their keys.
-    pub(super) fn hurry(&mut self, hurries: bool) {
+    pub(super) fn set_urgent(&mut self, hurries: bool) {
         self.hurries = hurries;
     }
 
@@ -298,7 +298,7 @@ impl Copier {
         let task = thread.tasks.spawn(async move {
             if let Err(error) = transfer.run().await {
                 tracing::info!("copying keys to {name} has failed: {error:#}");
-                transfer.tell(|progress| progress.failure = format!("{error:#}"));
+                transfer.report(|progress| progress.failure = format!("{error:#}"));
             }
             drop(transfer);
             news.notify_one();

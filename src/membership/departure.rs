@@ -52,7 +52,7 @@ impl Departure {
     }
 
     /// Returns the time left. A period without a lease is forgotten when the node has one again.
-    pub(super) fn look(&mut self, now_ms: u64, has_lease: bool, has_slots: bool) -> Time {
+    pub(super) fn time_left(&mut self, now_ms: u64, has_lease: bool, has_slots: bool) -> Time {
         if has_lease {
             self.unleased_ms = None;
         } else {
@@ -85,24 +85,24 @@ mod tests {
         // The lease lapses twice: the only coordinator is restarted.
         for lapse in [10_000, 20_000] {
             for now in (lapse..lapse + UNLEASED_MS).step_by(500) {
-                assert_eq!(departure.look(now, false, true), Time::Enough, "{now}");
+                assert_eq!(departure.time_left(now, false, true), Time::Enough, "{now}");
             }
-            assert_eq!(departure.look(lapse + UNLEASED_MS, true, true), Time::Enough);
+            assert_eq!(departure.time_left(lapse + UNLEASED_MS, true, true), Time::Enough);
         }
-        assert_eq!(departure.look(59_999, true, true), Time::Enough);
-        assert_eq!(departure.look(60_000, true, true), Time::Short);
+        assert_eq!(departure.time_left(59_999, true, true), Time::Enough);
+        assert_eq!(departure.time_left(60_000, true, true), Time::Short);
         departure.note_pause(2000);
-        assert_eq!(departure.look(61_999, true, true), Time::Enough);
-        assert_eq!(departure.look(67_000, true, true), Time::Over);
+        assert_eq!(departure.time_left(61_999, true, true), Time::Enough);
+        assert_eq!(departure.time_left(67_000, true, true), Time::Over);
     }
 
     #[test]
     fn a_node_without_a_lease_does_not_wait_for_long() {
         for (has_slots, most) in [(true, UNLEASED_MS), (false, EMPTY_MS)] {
             let mut departure = Departure::new(0, 0, 100 << 30);
-            assert_eq!(departure.look(100, false, has_slots), Time::Enough);
-            assert_eq!(departure.look(99 + most, false, has_slots), Time::Enough);
-            assert_eq!(departure.look(100 + most, false, has_slots), Time::Over);
+            assert_eq!(departure.time_left(100, false, has_slots), Time::Enough);
+            assert_eq!(departure.time_left(99 + most, false, has_slots), Time::Enough);
+            assert_eq!(departure.time_left(100 + most, false, has_slots), Time::Over);
         }
     }
 }

@@ -16,7 +16,7 @@ use tokio::time::timeout;
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// How often a member with a coordinator looks for more.
-const LOOK_AGAIN: Duration = Duration::from_secs(5);
+const RECHECK_AFTER: Duration = Duration::from_secs(5);
 /// A coordinator that has been lost for this long, while others were connected, is no longer dialled.
 const FORGOTTEN: Duration = Duration::from_secs(600);
 /// Maximum interval at which a coordinator dials a lost one, apart from the pause between attempts. The lost one may be
@@ -112,7 +112,7 @@ impl Discovery {
         // The first coordinator may have no other member to look for.
         let has_all = has_coordinator || (self.is_coordinator && self.named.is_empty());
         let is_settled = has_all && !has_lost;
-        self.pause = if is_settled { LOOK_AGAIN } else { (2 * self.pause).min(PAUSE_MAX) };
+        self.pause = if is_settled { RECHECK_AFTER } else { (2 * self.pause).min(PAUSE_MAX) };
         self.next = Instant::now() + self.pause.mul_f64(0.5 + fastrand::f64());
         addresses.extend(lost);
         addresses.retain(|address| !self.own.contains(address));
@@ -166,7 +166,7 @@ impl Discovery {
             self.coordinators.insert(peer, Coordinator { addresses, lost: None, dialled: None });
         } else if self.coordinators.values().all(|known| known.lost.is_some()) {
             // It may know a coordinator.
-            self.hurry();
+            self.retry_soon();
         }
     }
 
@@ -174,7 +174,7 @@ impl Discovery {
     pub(super) fn lost(&mut self, peer: &PeerId) {
         if let Some(known) = self.coordinators.get_mut(peer) {
             (known.lost, known.dialled) = (Some(Instant::now()), None);
-            self.hurry();
+            self.retry_soon();
         }
     }
 
@@ -183,7 +183,7 @@ impl Discovery {
         self.coordinators.retain(|peer, known| !is_meant(peer, &known.addresses));
     }
 
-    fn hurry(&mut self) {
+    fn retry_soon(&mut self) {
         self.pause = PAUSE_MIN;
         self.next = self.next.min(Instant::now() + PAUSE_MIN.mul_f64(fastrand::f64()));
     }

@@ -26,7 +26,7 @@ impl Duplicate {
     }
 
     /// Stops the server if the authority keeps reporting another process with the same id.
-    pub(super) fn look(&mut self, now_ms: u64, answer: &Answer, server: &Server) {
+    pub(super) fn check(&mut self, now_ms: u64, answer: &Answer, server: &Server) {
         let Answer::Duplicate(address) = answer else { return };
         if self.is_sure(now_ms) && !server.is_stopping() {
             let data = &self.data;

@@ -30,7 +30,7 @@ mod types;
 pub(super) use home::{Stored, stored};
 #[cfg(test)]
 pub(super) use runtime::{Paused, exchange_pause};
-pub(super) use types::{Leader, Place};
+pub(super) use types::{Leader, VoterAddress};
 
 use super::connections::Channel;
 use super::disk::DataDir;
@@ -100,7 +100,7 @@ enum Happened {
 struct Running {
     raft: Raft,
     tables: watch::Receiver<Arc<Table>>,
-    metrics: watch::Receiver<RaftServerMetrics<VoterId, Place>>,
+    metrics: watch::Receiver<RaftServerMetrics<VoterId, VoterAddress>>,
 }
 
 enum Phase {
@@ -117,7 +117,7 @@ enum Phase {
 /// A coordinator's membership in the group, or its readiness to join one.
 pub(super) struct Group {
     home: Home,
-    place: Place,
+    endpoint: VoterAddress,
     marks: Marks,
     phase: Phase,
     happened: (mpsc::Sender<Happened>, mpsc::Receiver<Happened>),
@@ -143,8 +143,8 @@ impl Group {
     ///
     /// # Errors
     /// Its log cannot be read, or is damaged.
-    pub(super) fn new(data: &DataDir, place: Place, is_alone: bool) -> Result<Self> {
-        let mut home = Home::open(data, place.member)?;
+    pub(super) fn new(data: &DataDir, endpoint: VoterAddress, is_alone: bool) -> Result<Self> {
+        let mut home = Home::open(data, endpoint.member)?;
         if is_alone && home.group() != 0 {
             // The process ended before it could mark the file as superseded.
             home = home.renew()?;
@@ -161,7 +161,7 @@ impl Group {
         }
         Ok(Group {
             home,
-            place,
+            endpoint,
             marks: Marks::default(),
             phase,
             happened: mpsc::channel(HAPPENED_MAX),
@@ -182,7 +182,7 @@ impl Group {
     /// # Errors
     /// It cannot be written. The file remains valid.
     pub(super) fn found(&mut self, data: &DataDir, table: &Table) -> Result<()> {
-        self.home.found(self.place.clone(), table)?;
+        self.home.found(self.endpoint.clone(), table)?;
         let opened = self.home.read()?;
         data.supersede_table()?;
         self.open(opened);
@@ -475,7 +475,9 @@ impl Group {
 }
 
 /// Waits until the metrics change. Returns false if the Raft node has stopped.
-async fn changed(metrics: Option<&mut watch::Receiver<RaftServerMetrics<VoterId, Place>>>) -> bool {
+async fn changed(
+    metrics: Option<&mut watch::Receiver<RaftServerMetrics<VoterId, VoterAddress>>>,
+) -> bool {
     match metrics {
         Some(metrics) => metrics.changed().await.is_ok(),
         None => std::future::pending().await,

@@ -25,7 +25,7 @@ impl Journal {
     }
 
     /// Logs which of the other coordinators are no longer heard, and which have returned.
-    pub(super) fn look_at_coordinators(
+    pub(super) fn check_coordinators(
         &mut self,
         now_ms: u64,
         own: NodeId,

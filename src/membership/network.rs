@@ -3,12 +3,12 @@
 mod drivers;
 
 use super::address::{host_and_port, in_words, multiaddr, socket_addr};
+use super::affiliation::{Affiliation, Own};
 use super::complaints::Complaints;
 use super::connections::{Channel, Connections, Event};
 use super::discovery::Discovery;
 use super::preface::Failure;
 use super::settings::{Kind, Settings};
-use super::standing::{Own, Standing};
 use super::transport::{self, Behaviour, BehaviourEvent};
 use super::wire::{Request, SentAnswer, SentRequest, is_credible, node_id};
 use crate::cluster::{self, NodeId};
@@ -65,7 +65,7 @@ pub(super) struct Network {
     /// Coordinators that are being dialled after a lookup.
     looked_up: BTreeSet<PeerId>,
     kind: Kind,
-    standing: Own,
+    affiliation: Own,
     complaints: Complaints,
     pending: Pending,
     /// When evicted connections were last counted.
@@ -96,14 +96,14 @@ impl Network {
         let kind = settings.kind;
         let has_names = !settings.join.is_empty() || !known.is_empty();
         let is_joining = has_names && kind != Kind::Authority;
-        let standing = if is_joining { Standing::Joining } else { Standing::Free };
-        let standing = Own::new(standing);
+        let affiliation = if is_joining { Affiliation::Joining } else { Affiliation::Free };
+        let affiliation = Own::new(affiliation);
         let pending = Pending::new(PENDING);
         // Members that return must get through at once, even if many others connect.
         let named = settings.join.iter().chain(&known).filter_map(|name| name.parse().ok());
         let named = named.map(|addr: SocketAddr| addr.ip());
         named.chain(hosts).for_each(|ip| pending.know(ip));
-        let mut swarm = transport::swarm(settings, pair, pending.clone(), standing.clone())?;
+        let mut swarm = transport::swarm(settings, pair, pending.clone(), affiliation.clone())?;
         let addr = settings.control;
         let taken = || {
             format!(
@@ -121,7 +121,7 @@ impl Network {
             discovery: Discovery::new(settings.join.clone(), known, kind),
             looked_up: BTreeSet::new(),
             kind,
-            standing,
+            affiliation,
             complaints: Complaints::new(settings.key.fingerprint()),
             pending,
             counted: Instant::now(),
@@ -170,18 +170,18 @@ impl Network {
     fn say_what_is_odd(&mut self) {
         if self.alone_at.is_some_and(|at| at <= Instant::now()) {
             self.alone_at = None;
-            match self.standing.get() {
+            match self.affiliation.get() {
                 // It has no slot table yet.
-                Standing::Joining if self.knows_authority() => {
+                Affiliation::Joining if self.knows_authority() => {
                     self.alone_at = Some(Instant::now() + ALONE);
                 }
                 // Other coordinators may have lost the authority, too. It may look for this member.
-                Standing::Joining => self.standing.set(Standing::Free),
-                Standing::Free if self.contacts.is_empty() => tracing::warn!(
+                Affiliation::Joining => self.affiliation.set(Affiliation::Free),
+                Affiliation::Free if self.contacts.is_empty() => tracing::warn!(
                     "this node was started without --join, and no member has joined it: it serves nothing until it \
                      is connected to a coordinator"
                 ),
-                Standing::Free | Standing::In(_) => {}
+                Affiliation::Free | Affiliation::In(_) => {}
             }
         }
         if self.counted.elapsed() >= EVICTIONS_EVERY {
@@ -212,7 +212,7 @@ impl Network {
     }
 
     /// Dials known addresses that are due, and looks up coordinators.
-    fn seek_others(&mut self) {
+    fn discover(&mut self) {
         let has_coordinator = !self.coordinators().is_empty();
         let addresses = self.discovery.due(has_coordinator);
         self.dial_all(addresses);
@@ -377,7 +377,7 @@ impl Network {
             request_response::Message::Request { request, .. } => request.cluster,
             request_response::Message::Response { response, .. } => response.cluster,
         };
-        if self.standing.cluster().zip(theirs).is_some_and(|(own, theirs)| own != theirs) {
+        if self.affiliation.cluster().zip(theirs).is_some_and(|(own, theirs)| own != theirs) {
             self.part_from(peer);
             return None;
         }

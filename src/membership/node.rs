@@ -7,7 +7,7 @@ use super::disk::DataDir;
 use super::duplicate::Duplicate;
 use super::network::Network;
 use super::removal::remove_keys;
-use super::service::{Lapse, tell_clients, tell_service, tell_spoken, warn_of_default};
+use super::service::{Lapse, notify_clients, publish_service, publish_versions, warn_of_default};
 use super::steps::{Step, prolong};
 use super::wire::{Answer, Origin, Request};
 use crate::cluster::{
@@ -116,7 +116,7 @@ impl Driver {
         let (server, local) = (self.server.clone(), self.local.clone());
         while !server.is_stopping() {
             self.advance();
-            self.tell();
+            self.publish_status();
             let (now, links) = (now_ms(), self.waits_for_links());
             // The copier does nothing before the links are ready.
             let next = links.map_or_else(|| self.copier.next_ms(), |(_, deadline)| deadline);
@@ -138,7 +138,7 @@ impl Driver {
                         if self.published.has_more_than(&fence) {
                             // Requests that are blocked on keys of lost slots must retry, and are then redirected.
                             server.waiters.call();
-                            tell_clients(&server, fence.slots());
+                            notify_clients(&server, fence.slots());
                         }
                         self.published = fence;
                     }
@@ -172,7 +172,7 @@ impl Driver {
             }
             Event::Answered(id, answer) => {
                 self.monitor.answered(now, id);
-                self.duplicate.look(now, &answer, &self.server);
+                self.duplicate.check(now, &answer, &self.server);
                 Vec::new()
             }
             Event::Coordinator(id) => {
@@ -258,14 +258,14 @@ impl Driver {
     }
 
     /// Stops the server when the time has expired in which other nodes could take over the slots.
-    fn look_at_departure(&mut self, now: u64, gap: u64) {
+    fn check_departure(&mut self, now: u64, gap: u64) {
         let (has_lease, has_slots) = (self.lease.fence().holds(now), self.has_slots());
         let Some(departure) = &mut self.departure else { return };
         if gap >= LEASE_MS {
             departure.note_pause(gap);
         }
-        let time = departure.look(now, has_lease, has_slots);
-        self.copier.hurry(time != Time::Enough);
+        let time = departure.time_left(now, has_lease, has_slots);
+        self.copier.set_urgent(time != Time::Enough);
         if time == Time::Over && !self.server.is_stopping() {
             if has_slots {
                 tracing::warn!(
@@ -312,7 +312,7 @@ impl Driver {
         let now = now_ms();
         // Other nodes could not take over slots while this process was paused, so that time does not count.
         let gap = now.saturating_sub(std::mem::replace(&mut self.last_ms, now));
-        self.look_at_departure(now, gap);
+        self.check_departure(now, gap);
         while let Some(step) = self.steps.front() {
             match step {
                 Step::Links(epoch, deadline) if now < *deadline => {
@@ -379,7 +379,7 @@ impl Driver {
             self.steps.pop_front();
         }
         self.copier.advance(now);
-        self.look_at_imports();
+        self.check_imports();
         let actions = self.lease.set_copied(now, self.copier.copied());
         self.act(actions);
         // CONFIG SET may have changed it.
@@ -426,7 +426,7 @@ impl Driver {
     }
 
     /// Admits connections that copy keys to this node, and gives up copies that will never be completed.
-    fn look_at_imports(&mut self) {
+    fn check_imports(&mut self) {
         let (imports, table) = (&self.local.imports, self.lease.table());
         let own = table.number(self.local.id);
         let is_there = |client: u64| self.server.clients.find(client).is_some();
@@ -452,16 +452,16 @@ impl Driver {
     }
 
     /// Publishes the newest table and the status of this node.
-    fn tell(&mut self) {
+    fn publish_status(&mut self) {
         if let Some(contacts) = self.network.contacts() {
             self.local.contacts.send_replace(contacts);
         }
         if let Some(fences) = &self.local.fences {
             let now = now_ms();
-            let change = self.monitor.look_as_node(now, fences.current().until_ms());
-            self.lapse.look(now, change.as_ref(), &self.server);
-            tell_service(&self.local, &self.monitor, change);
-            tell_spoken(&self.local, self.network.spoken());
+            let change = self.monitor.check_as_node(now, fences.current().until_ms());
+            self.lapse.check(now, change.as_ref(), &self.server);
+            publish_service(&self.local, &self.monitor, change);
+            publish_versions(&self.local, self.network.spoken());
         }
         let table = self.lease.table();
         let before = self.local.view();

@@ -16,7 +16,7 @@ use tokio::time::sleep;
 const STEP: Duration = Duration::from_micros(200);
 const PAUSE: Duration = Duration::from_millis(1);
 /// Interval at which the load is measured.
-const LOOK_EVERY: Duration = Duration::from_millis(5);
+const CHECK_INTERVAL: Duration = Duration::from_millis(5);
 /// How long copying is slow after requests have needed the CPU, unless they end. At full speed, it delays them until the
 /// load is measured again, so this must be long enough that far less than one request in a hundred is concerned.
 const SLOW_FOR: Duration = Duration::from_secs(5);
@@ -39,13 +39,13 @@ pub(super) struct Pace {
 impl Pace {
     /// Begins slowly, until the load is known.
     pub(super) fn new(now: Instant) -> Self {
-        Pace { step: now, looked: now, waited: waited(), slow_until: now + LOOK_EVERY }
+        Pace { step: now, looked: now, waited: waited(), slow_until: now + CHECK_INTERVAL }
     }
 
     /// Returns whether to pause, as requests need the CPU. `stats` are those of this node.
     pub(super) fn is_pause_due(&mut self, stats: &Stats, now: Instant) -> bool {
         let elapsed = now.duration_since(self.looked);
-        if elapsed >= LOOK_EVERY {
+        if elapsed >= CHECK_INTERVAL {
             let before = std::mem::replace(&mut self.waited, waited());
             let waited = self.waited.zip(before).map(|(now, before)| now.saturating_sub(before));
             let requests = stats.latest_rate();
@@ -123,7 +123,7 @@ mod tests {
         assert!(pace.is_pause_due(&stats, begin + STEP), "the load is not known yet");
         pace.pause().await;
         assert!(pace.step >= begin + PAUSE);
-        let later = pace.step + LOOK_EVERY;
+        let later = pace.step + CHECK_INTERVAL;
         assert!(!pace.is_pause_due(&stats, later), "nobody sends requests");
     }
 }

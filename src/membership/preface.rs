@@ -11,7 +11,7 @@
 //! Future releases keep this format. `versions` are the lowest and the highest version of the member protocol that an
 //! end supports. After both have proved the key, they need a common one (`cluster/versions.rs`). `more` is a length,
 //! and words separated by spaces. Older releases skip those that they do not know. So far, they name the cluster
-//! (`membership/standing.rs`), which must not be another one.
+//! (`membership/affiliation.rs`), which must not be another one.
 //!
 //! The preface distinguishes connections to members with another key, to members of another cluster, to a port for
 //! clients, to the member itself, and to other servers. Until a member has proved the key, it takes one of a limited
@@ -19,7 +19,7 @@
 //! follows is encrypted with the same key and by Noise.
 
 use super::ClusterKey;
-use super::standing::{Own, Standing};
+use super::affiliation::{Affiliation, Own};
 use crate::cluster::{MEMBER_PROTOCOL, Versions};
 use crate::server::Pending;
 use hmac::{Hmac, KeyInit, Mac};
@@ -137,19 +137,19 @@ pub(super) struct Preface {
     key: [u8; 64],
     instance: [u8; INSTANCE_BYTES],
     pending: Pending,
-    standing: Own,
+    affiliation: Own,
 }
 
 impl Preface {
     /// # Errors
     /// The system provides no random numbers.
-    pub(super) fn new(key: &ClusterKey, pending: Pending, standing: Own) -> io::Result<Self> {
+    pub(super) fn new(key: &ClusterKey, pending: Pending, affiliation: Own) -> io::Result<Self> {
         let digest =
             Sha256::new().chain_update(b"larder member\0").chain_update(key.bytes()).finalize();
         // HMAC pads a key that is shorter than a block of the hash with zeros.
         let mut block = [0; 64];
         block[..digest.len()].copy_from_slice(&digest);
-        Ok(Preface { key: block, instance: random()?, pending, standing })
+        Ok(Preface { key: block, instance: random()?, pending, affiliation })
     }
 
     /// Proves the key on a new connection, and verifies the other end's proof.
@@ -160,20 +160,20 @@ impl Preface {
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
-        let mut place = match &end {
+        let mut registration = match &end {
             ConnectedPoint::Listener { send_back_addr, .. } => {
                 let ip = super::address::socket_addr(send_back_addr).map(|addr| addr.ip());
                 Some(self.pending.enter(ip.unwrap_or(IpAddr::from([0, 0, 0, 0]))))
             }
             ConnectedPoint::Dialer { .. } => None,
         };
-        let shown = match &mut place {
+        let shown = match &mut registration {
             None => timeout(LIMIT, self.show(&mut socket, true, || {})).await,
-            Some(place) => {
-                let mark = place.marker();
+            Some(registration) => {
+                let mark = registration.marker();
                 tokio::select! {
                     shown = timeout(LIMIT, self.show(&mut socket, false, mark)) => shown,
-                    () = place.evicted() => return Err(Failure::Evicted.into()),
+                    () = registration.evicted() => return Err(Failure::Evicted.into()),
                 }
             }
         };
@@ -185,9 +185,9 @@ impl Preface {
     }
 
     /// Returns the first message.
-    fn hello(&self, standing: Standing) -> io::Result<Vec<u8>> {
+    fn hello(&self, affiliation: Affiliation) -> io::Result<Vec<u8>> {
         let Versions { lowest, highest } = MEMBER_PROTOCOL;
-        let more = standing.wire() + LATER;
+        let more = affiliation.wire() + LATER;
         Ok([
             &MAGIC[..],
             &lowest.to_be_bytes(),
@@ -204,8 +204,8 @@ impl Preface {
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
-        let standing = self.standing.get();
-        let own = self.hello(standing)?;
+        let affiliation = self.affiliation.get();
+        let own = self.hello(affiliation)?;
         socket.write_all(&own).await?;
         socket.flush().await?;
         let mut theirs = vec![0; HELLO_BYTES];
@@ -249,8 +249,9 @@ impl Preface {
         let mut shown = [0; 32];
         match socket.read_exact(&mut shown).await {
             Ok(()) if shown.ct_eq(&wanted).into() => {
-                let other = Standing::parse(&theirs[HELLO_BYTES..]);
-                let (dialer, listener) = if dials { (standing, other) } else { (other, standing) };
+                let other = Affiliation::parse(&theirs[HELLO_BYTES..]);
+                let (dialer, listener) =
+                    if dials { (affiliation, other) } else { (other, affiliation) };
                 let version = MEMBER_PROTOCOL.common(versions);
                 let mismatch = version.is_none().then_some(Failure::OtherVersion(versions));
                 let failure = mismatch.or_else(|| obstacle(dialer, listener));
@@ -273,10 +274,12 @@ const LATER: &str = if cfg!(feature = "next-protocol") {
 };
 
 /// Returns why two members must not be connected, if there is a reason. Both ends come to the same result.
-fn obstacle(dialer: Standing, listener: Standing) -> Option<Failure> {
+fn obstacle(dialer: Affiliation, listener: Affiliation) -> Option<Failure> {
     match (dialer, listener) {
-        (Standing::In(one), Standing::In(other)) if one != other => Some(Failure::OtherCluster),
-        (Standing::In(_), Standing::Joining) => Some(Failure::Joining),
+        (Affiliation::In(one), Affiliation::In(other)) if one != other => {
+            Some(Failure::OtherCluster)
+        }
+        (Affiliation::In(_), Affiliation::Joining) => Some(Failure::Joining),
         _ => None,
     }
 }
@@ -296,15 +299,15 @@ mod tests {
 
     #[test]
     fn members_of_different_clusters_are_not_connected() {
-        let [one, other] = [3, 4].map(|id| Standing::In(ClusterId(id)));
+        let [one, other] = [3, 4].map(|id| Affiliation::In(ClusterId(id)));
         assert_eq!(obstacle(one, other), Some(Failure::OtherCluster));
         // A new member connects to those that it is to join, but others do not connect to it.
-        assert_eq!(obstacle(Standing::Joining, one), None);
-        assert_eq!(obstacle(one, Standing::Joining), Some(Failure::Joining));
-        for standing in [Standing::Free, Standing::Joining] {
-            assert_eq!(obstacle(standing, Standing::Joining), None);
+        assert_eq!(obstacle(Affiliation::Joining, one), None);
+        assert_eq!(obstacle(one, Affiliation::Joining), Some(Failure::Joining));
+        for affiliation in [Affiliation::Free, Affiliation::Joining] {
+            assert_eq!(obstacle(affiliation, Affiliation::Joining), None);
             assert_eq!(
-                (obstacle(Standing::Free, standing), obstacle(one, Standing::Free)),
+                (obstacle(Affiliation::Free, affiliation), obstacle(one, Affiliation::Free)),
                 (None, None)
             );
         }

@@ -1,7 +1,7 @@
 //! Whether the keys of slots that move fit into the memory of their next owner.
 
 use crate::cluster::{SlotSet, slot_of};
-use crate::store::{DATABASES, Met, Place, Store, Value, Visitor};
+use crate::store::{DATABASES, ScanCursor, Store, Value, Visited, Visitor};
 use std::collections::HashSet;
 use std::hash::BuildHasher;
 use tokio::task::yield_now;
@@ -52,7 +52,7 @@ struct Sizes {
 }
 
 impl Visitor for Sizes {
-    fn visit(&mut self, met: Met<'_>) {
+    fn visit(&mut self, met: Visited<'_>) {
         let name = &met.key;
         let charged = met.view().charged;
         let bytes = match &met.value {
@@ -63,7 +63,7 @@ impl Visitor for Sizes {
         self.bytes += bytes as u64;
     }
 
-    fn goes_on(&mut self, _: usize) -> bool {
+    fn continues(&mut self, _: usize) -> bool {
         true
     }
 }
@@ -74,9 +74,9 @@ pub(super) async fn bytes_of(store: &Store, slots: &SlotSet) -> u64 {
     let counts = store.lock_none(0, now_ms()).db_stats();
     let mut sizes = Sizes { bytes: 0 };
     for db in 0..DATABASES as u8 {
-        let mut place = Place::default();
-        while counts[usize::from(db)].keys > 0 && !place.is_end() {
-            store.lock_none(db, now_ms()).visit_slots(&mut place, slots, &mut sizes);
+        let mut scan_at = ScanCursor::default();
+        while counts[usize::from(db)].keys > 0 && !scan_at.is_end() {
+            store.lock_none(db, now_ms()).visit_slots(&mut scan_at, slots, &mut sizes);
             yield_now().await;
         }
     }

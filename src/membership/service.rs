@@ -15,8 +15,8 @@ const LAPSE_MS: u64 = 5000;
 pub(super) struct Lapse(Option<u64>);
 
 impl Lapse {
-    /// Informs the clients of the node if it has no lease. `change` is the last result of [`Monitor::look_as_node`].
-    pub(super) fn look(&mut self, now_ms: u64, change: Option<&Change>, server: &Server) {
+    /// Informs the clients of the node if it has no lease. `change` is the last result of [`Monitor::check_as_node`].
+    pub(super) fn check(&mut self, now_ms: u64, change: Option<&Change>, server: &Server) {
         if change == Some(&Change::Stopped) {
             // Another node may serve the slots, and clients that track keys here would not be told.
             server.tracking.note_flush();
@@ -39,7 +39,7 @@ impl Lapse {
 }
 
 /// Publishes whether this member serves, and logs changes.
-pub(super) fn tell_service(local: &ClusterHandle, monitor: &Monitor, change: Option<Change>) {
+pub(super) fn publish_service(local: &ClusterHandle, monitor: &Monitor, change: Option<Change>) {
     local.service.send_replace(monitor.service().clone());
     match change {
         Some(Change::Stopped | Change::Unreachable) => {
@@ -54,7 +54,7 @@ pub(super) fn tell_service(local: &ClusterHandle, monitor: &Monitor, change: Opt
 }
 
 /// Informs the clients of a node that other nodes may now change keys, and publish messages, of all slots but `served`.
-pub(super) fn tell_clients(server: &Server, served: &SlotSet) {
+pub(super) fn notify_clients(server: &Server, served: &SlotSet) {
     // Clients may have read keys of the other slots until now.
     server.tracking.note_flush();
     note_closed(server.channels.close_unserved(|channel| served.has(slot_of(channel))));
@@ -67,7 +67,7 @@ fn note_closed(closed: usize) {
 }
 
 /// Publishes the protocol versions of the other members.
-pub(super) fn tell_spoken(local: &ClusterHandle, spoken: Spoken) {
+pub(super) fn publish_versions(local: &ClusterHandle, spoken: Spoken) {
     local.spoken.send_if_modified(|shown| {
         let is_new = *shown != spoken;
         if is_new {
@@ -120,9 +120,9 @@ mod tests {
         server.relayed.add(Topic::Channel, b"news", &clients[1]);
         server.relayed.add(Topic::Pattern, b"n*", &clients[2]);
         let mut lapse = Lapse::default();
-        lapse.look(0, Some(&Change::Stopped), &server);
+        lapse.check(0, Some(&Change::Stopped), &server);
         assert!(!clients.iter().any(|client| client.is_killed()));
-        lapse.look(LAPSE_MS, None, &server);
+        lapse.check(LAPSE_MS, None, &server);
         assert!(clients.iter().all(|client| client.is_killed()));
     }
 }

@@ -10,7 +10,7 @@ use crate::net::Stream;
 use crate::resp::encode as encode_request;
 use crate::server::Server;
 use crate::stats::Stats;
-use crate::store::{Access, Met, Place, Store, Value, Visitor};
+use crate::store::{Access, ScanCursor, Store, Value, Visited, Visitor};
 use anyhow::{Context, Result, bail};
 use bytes::BytesMut;
 use std::collections::VecDeque;
@@ -141,7 +141,7 @@ impl Target {
         store: &Store,
         db: u8,
         slots: &SlotSet,
-        place: &mut Place,
+        scan_at: &mut ScanCursor,
         seen: &mut u64,
     ) -> Vec<Vec<u8>> {
         if self.copies_db != db {
@@ -150,7 +150,7 @@ impl Target {
         }
         let mut strings = Strings { copies: &mut self.copies, others: Vec::new(), seen };
         // This includes hidden keys: after a table has taken the slots, their last changes must still be sent.
-        store.lock_none(db, now_ms()).visit_slots(place, slots, &mut strings);
+        store.lock_none(db, now_ms()).visit_slots(scan_at, slots, &mut strings);
         let others = strings.others;
         if !self.copies.is_empty() {
             self.databases |= 1 << db;
@@ -236,13 +236,13 @@ impl Target {
         let replies = timeout(time, self.replies.next(&mut self.stream, sent.len())).await??;
         self.steps.fetch_add(1, Relaxed);
         for (sent, reply) in sent.into_iter().zip(&replies) {
-            self.look_at(&sent, reply)?;
+            self.record_refused(&sent, reply)?;
         }
         Ok(())
     }
 
     /// Records the keys for which the next owner has no memory.
-    fn look_at(&mut self, sent: &Sent, reply: &[u8]) -> Result<()> {
+    fn record_refused(&mut self, sent: &Sent, reply: &[u8]) -> Result<()> {
         match sent {
             Sent::Key(key) if reply.starts_with(b"-OOM") => self.refused.insert(*key),
             _ if reply.starts_with(b"-") => {
@@ -371,7 +371,7 @@ struct Strings<'a> {
 }
 
 impl Visitor for Strings<'_> {
-    fn visit(&mut self, met: Met<'_>) {
+    fn visit(&mut self, met: Visited<'_>) {
         *self.seen += 1;
         let name = &met.key;
         match &met.value {
@@ -385,7 +385,7 @@ impl Visitor for Strings<'_> {
         }
     }
 
-    fn goes_on(&mut self, _: usize) -> bool {
+    fn continues(&mut self, _: usize) -> bool {
         self.copies.len() < COPIES_BYTES && self.others.len() < BATCH_KEYS
     }
 }
@@ -421,11 +421,11 @@ mod tests {
             slots.insert(slot_of(name)..slot_of(name) + 1);
         }
         let (mut copies, mut others, mut seen) = (BytesMut::new(), Vec::new(), 0);
-        let mut place = Place::default();
-        while !place.is_end() {
+        let mut scan_at = ScanCursor::default();
+        while !scan_at.is_end() {
             let (copies, seen) = (&mut copies, &mut seen);
             let mut strings = Strings { copies, others: Vec::new(), seen };
-            store.lock_none(3, NOW).visit_slots(&mut place, &slots, &mut strings);
+            store.lock_none(3, NOW).visit_slots(&mut scan_at, &slots, &mut strings);
             others.append(&mut strings.others);
         }
         let expires_at = NOW + 1;
@@ -453,9 +453,9 @@ mod tests {
     #[tokio::test(flavor = "current_thread")]
     async fn a_later_change_is_sent_after_the_copy() {
         let (mut target, _peer, store) = connect().await;
-        let (slots, mut place) = (SlotSet::all(), Place::default());
-        while !place.is_end() {
-            let others = target.put_strings(&store, 3, &slots, &mut place, &mut 0);
+        let (slots, mut scan_at) = (SlotSet::all(), ScanCursor::default());
+        while !scan_at.is_end() {
+            let others = target.put_strings(&store, 3, &slots, &mut scan_at, &mut 0);
             assert!(others.is_empty());
         }
         assert_eq!((target.unsent.len(), target.databases), (0, 1 << 3), "more strings may follow");

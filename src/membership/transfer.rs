@@ -12,7 +12,7 @@ use crate::config::Id;
 use crate::coordinator::{Member, connect_member};
 use crate::server::Server;
 use crate::state::{Changed, Following, KEYS_MAX};
-use crate::store::{Classes, DATABASES, Place, Store};
+use crate::store::{Classes, DATABASES, ScanCursor, Store};
 use anyhow::{Result, anyhow, bail, ensure};
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
@@ -222,7 +222,7 @@ impl Transfer {
                     let took = start.elapsed();
                     pause = (took * CHANGES_SHARE).clamp(CHANGES_EVERY, CHANGES_EVERY_MAX);
                     self.rest.note_room(target.lacks_room(), Instant::now())?;
-                    self.look(took);
+                    self.update_readiness(took);
                 }
             }
         }
@@ -240,7 +240,7 @@ impl Transfer {
     }
 
     /// Updates whether slots can be handed over. `took` is the time that sending the last changes took.
-    fn look(&mut self, took: Duration) {
+    fn update_readiness(&mut self, took: Duration) {
         let now = Instant::now();
         let lag = took + self.rest.hot.lag(now);
         let (is_ready, obstacle) = (self.rest.is_ready(lag, now), self.rest.obstacle(lag));
@@ -254,7 +254,7 @@ impl Transfer {
             state == (true, is_ready, &obstacle, &too_long)
         };
         if !is_same {
-            self.tell(|progress| {
+            self.report(|progress| {
                 (progress.is_complete, progress.is_ready, progress.percent) = (true, is_ready, 100);
                 (progress.obstacle, progress.too_long) = (obstacle, too_long);
             });
@@ -262,7 +262,7 @@ impl Transfer {
     }
 
     /// Changes the reported progress, and notifies the copier.
-    pub(super) fn tell(&self, change: impl FnOnce(&mut Progress)) {
+    pub(super) fn report(&self, change: impl FnOnce(&mut Progress)) {
         self.progress.send_modify(change);
         self.news.notify_one();
     }
@@ -310,9 +310,9 @@ impl Transfer {
 
     /// Hands slots over without their keys, to a next owner that cannot receive copies.
     async fn hand_over_nothing(&mut self) -> Result<()> {
-        self.tell(|progress| (progress.is_complete, progress.is_ready) = (true, true));
+        self.report(|progress| (progress.is_complete, progress.is_ready) = (true, true));
         while self.taken.recv().await.is_some() {
-            self.tell(|progress| progress.handed_over += 1);
+            self.report(|progress| progress.handed_over += 1);
         }
         Ok(())
     }
@@ -325,7 +325,7 @@ impl Transfer {
         let counts = self.store.lock_none(0, now_ms()).db_stats();
         let all = self.store.lock_none(0, now_ms()).keys_of(&slots);
         for db in 0..DATABASES as u8 {
-            let mut places: VecDeque<Place> = Place::of_each_shard().collect();
+            let mut places: VecDeque<ScanCursor> = ScanCursor::of_each_shard().collect();
             while counts[usize::from(db)].keys > 0 && !places.is_empty() {
                 if !self.taken.is_empty() {
                     let percent = self.progress.borrow().percent;
@@ -334,7 +334,7 @@ impl Transfer {
                         percent,
                         "the time is over: only a part of the keys is copied"
                     );
-                    self.tell(|progress| progress.is_partial = true);
+                    self.report(|progress| progress.is_partial = true);
                     return Ok(());
                 }
                 self.copy_next(db, &slots, &mut places, &mut seen, target).await?;
@@ -363,18 +363,18 @@ impl Transfer {
         &mut self,
         db: u8,
         slots: &SlotSet,
-        places: &mut VecDeque<Place>,
+        places: &mut VecDeque<ScanCursor>,
         seen: &mut u64,
         target: &mut Target,
     ) -> Result<()> {
-        let Some(mut place) = places.pop_front() else { return Ok(()) };
-        for name in target.put_strings(&self.store, db, slots, &mut place, seen) {
+        let Some(mut scan_at) = places.pop_front() else { return Ok(()) };
+        for name in target.put_strings(&self.store, db, slots, &mut scan_at, seen) {
             let put = target.put(&self.store, db, &name, true);
             self.note_length(db, &name, &put);
             target.send_if_full().await?;
         }
-        if !place.is_end() {
-            places.push_back(place);
+        if !scan_at.is_end() {
+            places.push_back(scan_at);
         }
         target.send_if_full().await?;
         self.steps.fetch_add(1, Relaxed);
@@ -459,7 +459,7 @@ impl Transfer {
         target.renew(db).await?;
         // Large values that still exist are found again.
         self.rest.too_long.retain(|(of, name), _| *of != db || !slots.has(slot_of(name)));
-        let mut places: VecDeque<Place> = Place::of_each_shard().collect();
+        let mut places: VecDeque<ScanCursor> = ScanCursor::of_each_shard().collect();
         let is_empty = self.filled() >> db & 1 == 0;
         while !is_empty && !places.is_empty() {
             self.copy_next(db, slots, &mut places, &mut 0, target).await?;

@@ -1,10 +1,10 @@
 //! The protocol stack of a member: TCP, the preface, encryption by the cluster's key, Noise, yamux; on top, Kademlia,
 //! and requests with answers.
 
+use super::affiliation::Own;
 use super::preface::Preface;
 use super::settings::{Kind, Settings};
 use super::socket::{NewPorts, Socket};
-use super::standing::Own;
 use super::wire::{SentAnswer, SentRequest};
 use crate::cluster::MEMBER_PROTOCOL;
 use crate::net::Stream;
@@ -58,10 +58,10 @@ pub(super) fn swarm(
     settings: &Settings,
     pair: Keypair,
     pending: Pending,
-    standing: Own,
+    affiliation: Own,
 ) -> Result<Swarm<Behaviour>> {
     let (kind, shared) = (settings.kind, settings.key.shared());
-    let preface = Preface::new(&settings.key, pending, standing).context("no random numbers")?;
+    let preface = Preface::new(&settings.key, pending, affiliation).context("no random numbers")?;
     let mut swarm = SwarmBuilder::with_existing_identity(pair)
         .with_tokio()
         .with_other_transport(|pair| {

@@ -141,13 +141,13 @@ impl Node {
         let (server, proto, db) = (call.server, call.session.proto(), call.session.db());
         let mut keyspace = match self.lock(found, args, route_key, db, call.now) {
             Ok(keyspace) => keyspace,
-            Err(busy) => return call.turn_away(busy),
+            Err(busy) => return call.reject_request(busy),
         };
         if found.row.has(flag::DENYOOM)
             && let Err(error) =
                 self.make_room(&mut keyspace, (found, &args, route_key), db, call.now)
         {
-            return call.turn_away(error);
+            return call.reject_request(error);
         }
         let actor @ Actor { reader, .. } = Actor::of(call.session, found.row);
         let mut cx = Context::new(server, call.session, &mut keyspace);
@@ -250,7 +250,7 @@ pub(super) fn finish(cx: &mut Context<'_, '_>) {
     if !cx.ready.is_empty() {
         serve(cx);
     }
-    cx.server.tracking.tell_changes();
+    cx.server.tracking.send_invalidations();
 }
 
 /// Serves the requests that are blocked on ready keys, in order of arrival.
@@ -286,7 +286,7 @@ pub(super) fn serve(cx: &mut Context<'_, '_>) {
                     if matches!(place.need(), Need::Notice(_)) {
                         server.waiters.offer(&place, elements);
                     }
-                    last = Some(place.behind_its_like());
+                    last = Some(place.behind_same_interest());
                     continue;
                 }
             };

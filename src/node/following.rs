@@ -8,14 +8,14 @@ use crate::store::Listener;
 use std::sync::Arc;
 
 /// Passes on the events of the store.
-struct Teller {
+struct Notifier {
     channels: Arc<Channels>,
     tracking: Arc<Tracking>,
     changes: Arc<Changes>,
     waiters: Arc<Waiters>,
 }
 
-impl Listener for Teller {
+impl Listener for Notifier {
     fn publish(&self, channel: &[u8], message: &[u8]) {
         self.channels.publish(channel, message, glob_matches);
     }
@@ -59,7 +59,7 @@ impl Listener for Teller {
             {
                 request.ticket.call();
             }
-            last = Some(if is_lost { place } else { place.behind_its_like() });
+            last = Some(if is_lost { place } else { place.behind_same_interest() });
         }
     }
 
@@ -73,10 +73,10 @@ impl Listener for Teller {
 }
 
 /// Registers the listener that notifies the clients of a server.
-pub(super) fn tell_clients(server: &Server) {
+pub(super) fn register_listener(server: &Server) {
     if let Some(store) = &server.store {
         let (channels, tracking) = (server.channels.clone(), server.tracking.clone());
         let (changes, waiters) = (server.changes.clone(), server.waiters.clone());
-        store.events.tell_by(Teller { channels, tracking, changes, waiters });
+        store.events.set_listener(Notifier { channels, tracking, changes, waiters });
     }
 }

@@ -91,7 +91,7 @@ impl Relay {
         // Slots may have moved without this node knowing, so messages could be missed.
         if found.row.route == Route::Subscribe && !self.local.has_lease() {
             *call.pending = None;
-            return Some(call.turn_away(Error::CLUSTER_DOWN));
+            return Some(call.reject_request(Error::CLUSTER_DOWN));
         }
         Some(self.coordinator().execute_by_links(call, found, args, 0))
     }

@@ -90,7 +90,7 @@ impl Service for Node {
                 member.admit(guard, call.session, found, args)
             };
             if let Err(error) = admitted {
-                return call.turn_away(error);
+                return call.reject_request(error);
             }
         }
         let (server, now) = (call.server, call.now);
@@ -104,9 +104,9 @@ impl Service for Node {
             return self.execute_or_wait(call, found, args, route_key);
         }
         let (request, db) = ((found, &args, route_key), call.session.db());
-        let is_held = Self::turn_to(keyspace, request, db, now);
+        let is_held = Self::switch_to(keyspace, request, db, now);
         if !is_held && let Err(error) = self.lock_instead(keyspace, request, db, now) {
-            return call.turn_away(error);
+            return call.reject_request(error);
         }
         let needs_room =
             found.row.has(flag::DENYOOM) && !keyspace.has_room(stored_bytes(found.row, args));
@@ -132,7 +132,7 @@ impl Service for Node {
         if let Some(member) = &self.member
             && let Err(error) = member.admit_all(guard, call.session, queued(&queue))
         {
-            return call.turn_away(error);
+            return call.reject_request(error);
         }
         held.release();
         transaction::execute(&self.store, call, &queue)

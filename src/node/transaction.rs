@@ -28,14 +28,14 @@ pub(super) fn execute(store: &Store, call: &mut Call<'_>, queue: &Queue) -> Outc
         store.request_keys(db, now, keys.chain(watched.map(|(_, key)| key.as_slice())))
     };
     let Ok(mut keyspace) = locked else {
-        return call.turn_away(server.scripts.running.busy().aborting_exec());
+        return call.reject_request(server.scripts.running.busy().aborting_exec());
     };
     // This comes first, as it may evict a watched key.
     let sizes = write_sizes(server, call.session, queue, &mut keyspace);
     if !sizes.is_empty() {
         let room = || keyspace.make_room_for_all(sizes.into_iter());
         if let Err(error) = server.timed(Event::EvictionCycle, room) {
-            return call.turn_away(Error::from(error).aborting_exec());
+            return call.reject_request(Error::from(error).aborting_exec());
         }
     }
     keyspace.defer_eviction();

@@ -26,7 +26,7 @@ impl Node {
         start: Start,
     ) -> Outcome {
         let Ok(mut keyspace) = self.store.request_each(call.session.db(), call.now) else {
-            return call.turn_away(call.server.scripts.running.busy());
+            return call.reject_request(call.server.scripts.running.busy());
         };
         let (server, session, keyspace) = (call.server, &mut *call.session, &mut keyspace);
         let mut walk = match start(&mut Context::new(server, session, keyspace), args) {
@@ -65,7 +65,7 @@ impl Node {
 /// Sends the notifications of a command that has ended. After FLUSHDB, also makes blocked requests retry, since their
 /// consumer groups may no longer exist.
 fn note_flush(server: &Server, found: Found) {
-    server.tracking.tell_changes();
+    server.tracking.send_invalidations();
     if found.row.has(flag::WRITE) && !server.waiters.is_empty() {
         server.waiters.call();
     }

@@ -111,12 +111,12 @@ impl<'a> Args<'a> {
         }
     }
 
-    /// Appends a request with the arguments at these places to an output. Large ones are not copied if the request was
+    /// Appends a request with the arguments at these positions to an output. Large ones are not copied if the request was
     /// read into its own buffer.
-    pub fn forward_some(&self, places: &[usize], out: &mut Output) {
+    pub fn forward_some(&self, positions: &[usize], out: &mut Output) {
         let own = self.own.filter(|_| self.raw);
-        put_header(out.buffer(), b'*', places.len());
-        for &at in places {
+        put_header(out.buffer(), b'*', positions.len());
+        for &at in positions {
             let arg = self.at(at);
             put_header(out.buffer(), b'$', arg.len());
             match own {

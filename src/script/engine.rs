@@ -117,7 +117,7 @@ impl Engine {
             return Err(Error::new("ERR cannot run scripts: there is not enough memory"));
         }
         lua.set_memory_limit(memory).map_err(failed)?;
-        stack.set_hook(look, INSTRUCTIONS, false);
+        stack.set_hook(interrupt_hook, INSTRUCTIONS, false);
         stack.push_kept(handler);
         let (compiled, scratch) = (ByName::default(), Scratch::default());
         Ok(Engine {
@@ -265,7 +265,7 @@ impl Engine {
     /// Its library could not be loaded, or it ended with an error.
     pub fn run_function(
         &mut self,
-        (library, place): (&Library, usize),
+        (library, index): (&Library, usize),
         call: &Invocation<'_>,
         host: &mut dyn Host,
         reply: &mut Reply<'_>,
@@ -275,7 +275,7 @@ impl Engine {
             let start = memchr::memchr(b'\n', &library.code).unwrap_or(0);
             self.load(library.number, &library.code[start..])?;
         }
-        let name = library.functions[place].name.as_str();
+        let name = library.functions[index].name.as_str();
         let known = self.loaded.get(&library.number).and_then(|functions| functions.get(name));
         let function = *known.ok_or(Error::new("ERR Function not found"))?;
         self.run_kept(function, Name::Function(name), call, host, reply)
@@ -315,7 +315,7 @@ impl Engine {
             }
         });
         let restored = stack.protect(&mut |lua| find_in(lua, globals));
-        stack.set_hook(look, INSTRUCTIONS, false);
+        stack.set_hook(interrupt_hook, INSTRUCTIONS, false);
         let registered = registered::end();
         if (ended, restored) != (Ended::Well, Ended::Well) {
             self.is_spent = true;
@@ -378,7 +378,7 @@ impl Engine {
             ended
         });
         if run.is_killed {
-            stack.set_hook(look, INSTRUCTIONS, false);
+            stack.set_hook(interrupt_hook, INSTRUCTIONS, false);
         }
         if run.tuned_collector {
             stack.restart_collector();
@@ -418,7 +418,7 @@ const OUT_OF_MEMORY: Error =
 
 /// Ends a killed script, or a library that takes too long to load. If the code catches the error, the next line raises
 /// it again.
-extern "C-unwind" fn look(lua: Stack, _: *mut mlua::ffi::lua_Debug) {
+extern "C-unwind" fn interrupt_hook(lua: Stack, _: *mut mlua::ffi::lua_Debug) {
     let text = if let Some(run) = current() {
         run.is_killed = run.is_killed || run.host.is_killed();
         if !run.is_killed {
@@ -430,7 +430,7 @@ extern "C-unwind" fn look(lua: Stack, _: *mut mlua::ffi::lua_Debug) {
     } else {
         return;
     };
-    lua.set_hook(look, 0, true);
+    lua.set_hook(interrupt_hook, 0, true);
     push_error(lua, text.as_bytes());
     lua.raise();
 }

@@ -362,10 +362,10 @@ pub(super) extern "C-unwind" fn explain(lua: Stack) -> c_int {
         lua.pop(1);
         return 1;
     }
-    if let Some(place) = lua.place() {
-        lua.push_bytes(place.source.to_bytes());
+    if let Some(site) = lua.call_site() {
+        lua.push_bytes(site.source.to_bytes());
         lua.raw_set_field(1, "source");
-        lua.push_number(place.line as f64);
+        lua.push_number(site.line as f64);
         lua.raw_set_field(1, "line");
     }
     1

@@ -264,12 +264,12 @@ impl Libraries {
         let stamp = state.next_stamp();
         for library in new {
             let same = next.iter().position(|other| other.name == library.name);
-            if let Some(place) = same {
+            if let Some(index) = same {
                 if !replaces {
                     let text = format!("ERR Library {} already exists", library.name);
                     return Err(Error::from(text));
                 }
-                next.remove(place);
+                next.remove(index);
             }
             if let Some(function) = next.iter().find_map(|other| library.clashes(other)) {
                 let text = format!("ERR Function {} already exists", function.name);

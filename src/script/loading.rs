@@ -83,7 +83,7 @@ fn arrange(lua: Stack) -> Result<(), &'static str> {
         }
         let is =
             |name: &str| lua.bytes(-2).is_some_and(|key| key.eq_ignore_ascii_case(name.as_bytes()));
-        let place = if is("function_name") {
+        let index = if is("function_name") {
             if !is_string(lua, -1) {
                 return Err(
                     "ERR function_name argument given to redis.register_function must be a string",
@@ -114,7 +114,7 @@ fn arrange(lua: Stack) -> Result<(), &'static str> {
         } else {
             return Err("ERR unknown argument given to redis.register_function");
         };
-        lua.replace(place);
+        lua.replace(index);
     }
     if lua.kind(NAME) == Kind::Nil {
         return Err("ERR redis.register_function must get a function name argument");

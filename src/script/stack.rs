@@ -60,7 +60,7 @@ pub(super) enum Ended {
 }
 
 /// Where a function was called from.
-pub(super) struct Place {
+pub(super) struct CallSite {
     /// The name of the chunk.
     pub(super) source: &'static CStr,
     /// The line.
@@ -440,7 +440,7 @@ impl Stack {
     }
 
     /// Returns where an error was raised, for an error handler. For a C function, this is the location of its caller.
-    pub(super) fn place(self) -> Option<Place> {
+    pub(super) fn call_site(self) -> Option<CallSite> {
         // SAFETY: as above; the name of a chunk lives as long as its function, which is on the stack.
         unsafe {
             let mut info: ffi::lua_Debug = std::mem::zeroed();
@@ -453,7 +453,7 @@ impl Stack {
                     break;
                 }
             }
-            Some(Place { source: CStr::from_ptr(info.source), line: info.currentline.into() })
+            Some(CallSite { source: CStr::from_ptr(info.source), line: info.currentline.into() })
         }
     }
 

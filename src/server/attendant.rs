@@ -25,13 +25,13 @@ const PAUSE: Duration = Duration::from_millis(5);
 /// After a check the script runs for this many times as long.
 const SHARE: u32 = 10;
 /// Number of new bytes of a client's requests that one check looks at, unless it is within a long one.
-const LOOK_BYTES: usize = 16 * 1024;
+const POLL_BYTES: usize = 16 * 1024;
 /// Longest request that gets a reply; a longer one waits for the end of the script. Those on the link that all clients
 /// of a coordinator need, for fast commands, are shorter.
 const LONG_BYTES_MAX: usize = 2 << 20;
 /// After this many bytes of replies, the rest of a client's requests wait for the next check: each may be much shorter
 /// than its reply.
-const TOLD_BYTES: usize = 64 * 1024;
+const REPLY_BYTES: usize = 64 * 1024;
 /// Maximum number of new clients served before the script has ended.
 const VISITORS_MAX: usize = 1_000;
 
@@ -91,7 +91,7 @@ impl Attendant {
 }
 
 impl Attend for Attendant {
-    fn look(&self, running: &Client, is_busy: bool) {
+    fn poll_clients(&self, running: &Client, is_busy: bool) {
         let Some(server) = &self.server.upgrade() else { return };
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         let start = Instant::now();
@@ -99,7 +99,7 @@ impl Attend for Attendant {
             return;
         }
         if is_busy && let Some(store) = &server.store {
-            store.waits.turn_requests_away();
+            store.waits.reject_requests();
         }
         // Returns whether a worker is blocked until the script has ended.
         let is_blocked = |worker: usize| {
@@ -125,7 +125,7 @@ impl Attend for Attendant {
             let is_asked = is_busy || client.standing.is_coordinator();
             if is_left && is_asked && client.id != running.id {
                 // If the connection is closed, it will notice by itself.
-                tell(server, &client, is_busy).ok();
+                reply_for(server, &client, is_busy).ok();
             }
         }
         state.next = Some(Instant::now() + PAUSE.max(start.elapsed() * SHARE));
@@ -187,7 +187,8 @@ impl Visitor {
             }
         }
         let (mut at, mut decoder) = (0, Decoder::default());
-        while !self.session.closing && !self.session.is_paused() && self.output.len() < TOLD_BYTES {
+        while !self.session.closing && !self.session.is_paused() && self.output.len() < REPLY_BYTES
+        {
             log_in_if_open(server, &mut self.session);
             let limits = limits(server, self.session.is_authenticated(), self.session.is_link());
             let decoded = decoder.decode(&self.input[at..], limits);
@@ -230,14 +231,14 @@ impl Visitor {
 
 /// Returns how many more bytes to look at, after `held` that have been read but not answered.
 fn room(held: usize, authenticated: bool) -> usize {
-    let most = if authenticated { LONG_BYTES_MAX } else { LOOK_BYTES };
-    held.max(LOOK_BYTES).min(most.saturating_sub(held))
+    let most = if authenticated { LONG_BYTES_MAX } else { POLL_BYTES };
+    held.max(POLL_BYTES).min(most.saturating_sub(held))
 }
 
 /// Charges a client for the input that is kept until the next check, instead of the `held` bytes before.
 fn hold(server: &Server, client: &Client, input: &mut Vec<u8>, held: usize) {
     input.shrink_to_fit();
-    if held.max(input.len()) > LOOK_BYTES && client.note_held(input.len() as u64) {
+    if held.max(input.len()) > POLL_BYTES && client.note_held(input.len() as u64) {
         server.evict_clients();
     }
 }
@@ -319,7 +320,7 @@ pub(super) fn has_input(client: &Client) -> bool {
 }
 
 /// Replies to the requests of a client whose own worker is blocked, or whose connection locks the socket in its turns.
-pub(super) fn tell(server: &Server, client: &Arc<Client>, is_busy: bool) -> io::Result<()> {
+pub(super) fn reply_for(server: &Server, client: &Arc<Client>, is_busy: bool) -> io::Result<()> {
     let Some(_socket) = client.standing.try_lock_socket() else { return Ok(()) };
     if client.is_killed() {
         // It may have been evicted for this memory, which its blocked worker cannot free.
@@ -336,7 +337,7 @@ pub(super) fn tell(server: &Server, client: &Arc<Client>, is_busy: bool) -> io::
     let seen = held + neighbour.peek(&mut input[held..]).unwrap_or(0);
     let (answered, mut output) = answer_all(server, client, &input[..seen], is_busy);
     // The rest of a long request may not fit into the socket before its beginning is read.
-    let is_long = is_busy && answered == 0 && seen >= LOOK_BYTES;
+    let is_long = is_busy && answered == 0 && seen >= POLL_BYTES;
     let end = if is_long { seen } else { answered.max(held) };
     let received = neighbour.receive(&mut input[held..end]);
     input.truncate(held + *received.as_ref().unwrap_or(&0));
@@ -362,7 +363,7 @@ fn answer_all(
 ) -> (usize, Output) {
     let (mut at, mut output, mut decoder) = (0, Output::default(), Decoder::default());
     let (is_known, is_link) = (client.standing.is_logged_in(), client.standing.is_coordinator());
-    while output.len() < TOLD_BYTES
+    while output.len() < REPLY_BYTES
         && let Ok(Some(decoded)) =
             decoder.decode(&requests[at..], limits(server, is_known, is_link))
     {

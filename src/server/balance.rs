@@ -177,7 +177,7 @@ impl Balancer {
     }
 
     /// Measures the load since the last call, and moves connections if useful. To be called about ten times a second.
-    pub(super) fn look(&mut self, server: &Server) {
+    pub(super) fn rebalance(&mut self, server: &Server) {
         let workers = self.handles.len();
         if workers == 1 {
             return;

@@ -59,7 +59,7 @@ impl Coalescer {
     }
 
     /// Wakes clients that have waited long enough.
-    pub(super) async fn tend(self: Rc<Self>) {
+    pub(super) async fn wake_overdue(self: Rc<Self>) {
         loop {
             self.some.notified().await;
             loop {
@@ -105,7 +105,7 @@ mod tests {
             if complete {
                 batch.set(0);
             }
-            let tend = coalescer.clone().tend();
+            let tend = coalescer.clone().wake_overdue();
             assert!(tokio::time::timeout(50 * ROUND, tend).await.is_err());
             assert_eq!((wakes.0.load(Relaxed), batch.get()), (expected, 0));
         }

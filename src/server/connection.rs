@@ -14,7 +14,7 @@ pub(super) use worker::Worker;
 use super::dispatch::Service;
 use super::input::{Input, READ_BYTES};
 use super::{Replies, Session};
-use crate::command::Likely;
+use crate::command::LastCommand;
 use crate::config::Id;
 use crate::net::Stream;
 use crate::resp::Decoder;
@@ -61,7 +61,7 @@ pub(super) struct Connection<S> {
     input: Input,
     decoder: Decoder,
     /// The row of the last request that was decoded.
-    likely: Likely,
+    last_command: LastCommand,
     gate: Gate,
     /// The client has closed its side of the connection.
     input_ended: bool,
@@ -126,7 +126,7 @@ impl<S: Service> Connection<S> {
             quiet: rest.is_empty(),
             input: Input::with(rest),
             decoder: Decoder::default(),
-            likely: Likely::default(),
+            last_command: LastCommand::default(),
             input_ended: false,
             stall: None,
             discards: false,

@@ -153,7 +153,7 @@ impl Call<'_> {
     }
 
     /// Replies with the reason why the request cannot be executed now.
-    pub fn turn_away(&mut self, error: Error) -> Outcome {
+    pub fn reject_request(&mut self, error: Error) -> Outcome {
         self.refuse(with_node(error, self.session));
         Outcome::Refused
     }
@@ -359,7 +359,7 @@ fn reject(call: &mut Call<'_>, args: Args<'_>, mut error: Error) -> Outcome {
     } else if let Some(queue) = &mut call.session.queue {
         queue.aborted = true;
     }
-    call.turn_away(error)
+    call.reject_request(error)
 }
 
 fn enqueue(

@@ -4,7 +4,7 @@
 //! down, so it would fail all requests that wait for the command. A separate thread therefore looks at the connections
 //! that the heartbeats arrive on. If one has been waiting since the last look, it replies in place of the worker.
 
-use super::attendant::{has_input, tell};
+use super::attendant::{has_input, reply_for};
 use super::{Server, timers};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -32,7 +32,7 @@ async fn watch(server: Weak<Server>) {
         controls.retain(|client| has_input(client));
         for client in controls.iter().filter(|client| waiting.contains(&client.id)) {
             // If the connection is closed, its worker will notice.
-            tell(&server, client, false).ok();
+            reply_for(&server, client, false).ok();
         }
         waiting = controls.iter().map(|client| client.id).collect();
     }

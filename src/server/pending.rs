@@ -1,7 +1,7 @@
 //! Limits connections whose peers have not authenticated or requested anything yet: silent ones must not keep others
 //! out.
 //!
-//! Each such connection holds a [`Place`]. When one address, or all unknown addresses together, exceed their limit, a
+//! Each such connection holds a [`Registration`]. When one address, or all unknown addresses together, exceed their limit, a
 //! connection is evicted: the oldest that has been silent for a while, or else the oldest of all. It is simply closed;
 //! a well-behaved peer sends its first bytes at once, and is done before it becomes old.
 
@@ -39,7 +39,7 @@ pub(crate) struct Pending {
 struct Inner {
     last: u64,
     /// In order of arrival.
-    places: BTreeMap<u64, Waiting>,
+    registrations: BTreeMap<u64, Waiting>,
     known: BTreeSet<IpAddr>,
     evicted: u64,
 }
@@ -66,16 +66,18 @@ impl Pending {
     }
 
     /// Adds a connection, and evicts one if there are too many.
-    pub(crate) fn enter(&self, ip: IpAddr) -> Place {
+    pub(crate) fn enter(&self, ip: IpAddr) -> Registration {
         let ip = ip.to_canonical();
         let (evict, evicted) = oneshot::channel();
         let mut inner = self.lock();
         inner.last += 1;
         let id = inner.last;
-        inner.places.insert(id, Waiting { ip, since: Instant::now(), has_sent: false, evict });
+        inner
+            .registrations
+            .insert(id, Waiting { ip, since: Instant::now(), has_sent: false, evict });
         inner.keep_to(self.limits, ip);
         drop(inner);
-        Place { pending: self.clone(), id, evicted }
+        Registration { pending: self.clone(), id, evicted }
     }
 
     /// Returns the number of connections evicted since the last call.
@@ -91,13 +93,18 @@ impl Pending {
 impl Inner {
     /// Enforces the limits after `ip` has got another connection.
     fn keep_to(&mut self, limits: PendingLimits, ip: IpAddr) {
-        if self.count(|place| place.ip == ip) > limits.of_address {
+        if self.count(|registration| registration.ip == ip) > limits.of_address {
             self.evict(ip, limits.grace);
-        } else if self.count(|place| !self.known.contains(&place.ip)) > limits.of_strangers {
+        } else if self.count(|registration| !self.known.contains(&registration.ip))
+            > limits.of_strangers
+        {
             // Evict from the address with the most connections.
             let mut counts = BTreeMap::<IpAddr, usize>::new();
-            let strangers = self.places.values().filter(|place| !self.known.contains(&place.ip));
-            strangers.for_each(|place| *counts.entry(place.ip).or_default() += 1);
+            let strangers = self
+                .registrations
+                .values()
+                .filter(|registration| !self.known.contains(&registration.ip));
+            strangers.for_each(|registration| *counts.entry(registration.ip).or_default() += 1);
             if let Some((most, _)) = counts.into_iter().max_by_key(|(_, count)| *count) {
                 self.evict(most, limits.grace);
             }
@@ -105,36 +112,38 @@ impl Inner {
     }
 
     fn count(&self, is_meant: impl Fn(&Waiting) -> bool) -> usize {
-        self.places.values().filter(|place| is_meant(place)).count()
+        self.registrations.values().filter(|registration| is_meant(registration)).count()
     }
 
     fn evict(&mut self, ip: IpAddr, grace: Duration) {
-        let of_ip = self.places.iter().filter(|(_, place)| place.ip == ip);
-        let is_idle = |place: &Waiting| !place.has_sent && place.since.elapsed() >= grace;
-        let first = of_ip.min_by_key(|(id, place)| (!is_idle(place), **id));
+        let of_ip = self.registrations.iter().filter(|(_, registration)| registration.ip == ip);
+        let is_idle = |registration: &Waiting| {
+            !registration.has_sent && registration.since.elapsed() >= grace
+        };
+        let first = of_ip.min_by_key(|(id, registration)| (!is_idle(registration), **id));
         let Some(id) = first.map(|(&id, _)| id) else { return };
-        if let Some(place) = self.places.remove(&id) {
+        if let Some(registration) = self.registrations.remove(&id) {
             self.evicted += 1;
             // Its connection may just have ended.
-            place.evict.send(()).ok();
+            registration.evict.send(()).ok();
         }
     }
 }
 
 /// The registration of a connection, which ends when this is dropped.
-pub(crate) struct Place {
+pub(crate) struct Registration {
     pending: Pending,
     id: u64,
     evicted: oneshot::Receiver<()>,
 }
 
-impl Place {
+impl Registration {
     /// Returns a function to be called when the peer has sent something.
     pub(crate) fn marker(&self) -> impl Fn() + Send + use<> {
         let (pending, id) = (self.pending.clone(), self.id);
         move || {
-            if let Some(place) = pending.lock().places.get_mut(&id) {
-                place.has_sent = true;
+            if let Some(registration) = pending.lock().registrations.get_mut(&id) {
+                registration.has_sent = true;
             }
         }
     }
@@ -150,9 +159,9 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for Registration {
     fn drop(&mut self) {
-        self.pending.lock().places.remove(&self.id);
+        self.pending.lock().registrations.remove(&self.id);
     }
 }
 
@@ -167,27 +176,27 @@ mod tests {
         [127, 0, 0, last].into()
     }
 
-    fn is_evicted(place: &mut Place) -> bool {
-        place.evicted.try_recv().is_ok()
+    fn is_evicted(registration: &mut Registration) -> bool {
+        registration.evicted.try_recv().is_ok()
     }
 
     #[test]
     fn the_oldest_silent_connection_of_an_address_gives_way() {
         let pending = Pending::new(LIMITS);
-        let mut places: Vec<Place> = (0..3).map(|_| pending.enter(ip(1))).collect();
-        places[0].marker()();
+        let mut registrations: Vec<Registration> = (0..3).map(|_| pending.enter(ip(1))).collect();
+        registrations[0].marker()();
         let mut other = pending.enter(ip(2));
-        places.push(pending.enter(ip(1)));
-        let evicted: Vec<bool> = places.iter_mut().map(is_evicted).collect();
+        registrations.push(pending.enter(ip(1)));
+        let evicted: Vec<bool> = registrations.iter_mut().map(is_evicted).collect();
         assert_eq!(evicted, [false, true, false, false]);
         // If all have sent something, the oldest is evicted.
-        places[2].marker()();
-        places[3].marker()();
+        registrations[2].marker()();
+        registrations[3].marker()();
         let mut last = pending.enter(ip(1));
         assert!(is_evicted(&mut last), "it is the only silent one");
         last = pending.enter(ip(1));
         last.marker()();
-        assert!(!is_evicted(&mut places[0]));
+        assert!(!is_evicted(&mut registrations[0]));
         assert!(is_evicted(&mut last));
         assert!(!is_evicted(&mut other));
         assert_eq!(pending.take_evicted(), 3);
@@ -197,10 +206,10 @@ mod tests {
     #[test]
     fn a_new_connection_is_given_time_to_send() {
         let pending = Pending::new(PendingLimits { grace: Duration::from_secs(1000), ..LIMITS });
-        let mut places: Vec<Place> = (0..3).map(|_| pending.enter(ip(1))).collect();
-        places.iter().for_each(|place| place.marker()());
-        places.push(pending.enter(ip(1)));
-        let evicted: Vec<bool> = places.iter_mut().map(is_evicted).collect();
+        let mut registrations: Vec<Registration> = (0..3).map(|_| pending.enter(ip(1))).collect();
+        registrations.iter().for_each(|registration| registration.marker()());
+        registrations.push(pending.enter(ip(1)));
+        let evicted: Vec<bool> = registrations.iter_mut().map(is_evicted).collect();
         assert_eq!(
             evicted,
             [true, false, false, false],
@@ -212,9 +221,9 @@ mod tests {
     fn who_has_most_gives_way_to_others_and_known_addresses_to_nobody() {
         let pending = Pending::new(LIMITS);
         pending.know(ip(9));
-        let mut known: Vec<Place> = (0..3).map(|_| pending.enter(ip(9))).collect();
-        let mut many: Vec<Place> = (0..3).map(|_| pending.enter(ip(1))).collect();
-        let mut few: Vec<Place> = (2..5).map(|last| pending.enter(ip(last))).collect();
+        let mut known: Vec<Registration> = (0..3).map(|_| pending.enter(ip(9))).collect();
+        let mut many: Vec<Registration> = (0..3).map(|_| pending.enter(ip(1))).collect();
+        let mut few: Vec<Registration> = (2..5).map(|last| pending.enter(ip(last))).collect();
         let evicted: Vec<bool> = many.iter_mut().map(is_evicted).collect();
         assert_eq!(evicted, [true, false, false]);
         assert!(!known.iter_mut().chain(&mut few).any(is_evicted));

@@ -7,7 +7,7 @@ use super::balance::Balancer;
 use super::connection::Worker;
 use super::handle::{LoopbackConnector, WorkerHandle};
 use super::timers::{self, sleep, timeout};
-use super::upkeep::{tend, upkeep};
+use super::upkeep::{maintain_store, upkeep};
 use super::{Listeners, Server, Service, heartbeats, moderation};
 use crate::stats::add;
 use anyhow::{Context, Result};
@@ -97,12 +97,12 @@ where
             runtime.block_on(async move {
                 let handle = handles[index].clone();
                 let worker = Worker::new(server, index, handles.clone(), make(index));
-                tokio::task::spawn_local(worker.coalescer.clone().tend());
+                tokio::task::spawn_local(worker.coalescer.clone().wake_overdue());
                 if let Some(listeners) = listeners {
                     let balancer = Balancer::new(handles.clone());
                     tokio::task::spawn_local(accept(worker.server.clone(), listeners, handles));
                     tokio::task::spawn_local(upkeep(worker.server.clone(), balancer));
-                    tokio::task::spawn_local(tend(worker.server.clone()));
+                    tokio::task::spawn_local(maintain_store(worker.server.clone()));
                 }
                 work(worker, handle).await;
             });

@@ -28,7 +28,7 @@ pub(super) async fn upkeep(server: Arc<Server>, mut balancer: Balancer) {
         ticks.tick().await;
         server.wall.set();
         server.stats.sample();
-        balancer.look(&server);
+        balancer.rebalance(&server);
         if server.pause.is_over(server.now_us() / 1000) {
             server.end_pause();
         }
@@ -88,14 +88,14 @@ fn is_idle_stranger(client: &Client, now: u64) -> bool {
 
 /// Frees expired keys when they are due, evicts after the limit was lowered, does deferred work of the store, and
 /// offers elements to other clients of coordinators if nobody has popped them.
-pub(super) async fn tend(server: Arc<Server>) {
+pub(super) async fn maintain_store(server: Arc<Server>) {
     let Some(store) = server.store.clone() else { return };
-    let (mut used, mut looked_at) = (0, Instant::now());
+    let (mut used, mut is_sampled) = (0, Instant::now());
     let mut idle = interval(Duration::from_millis(IDLE_TICK_MS));
     loop {
         let now = server.now_us() / 1000;
-        if looked_at.elapsed().as_millis() as u64 >= TICK_MS {
-            looked_at = Instant::now();
+        if is_sampled.elapsed().as_millis() as u64 >= TICK_MS {
+            is_sampled = Instant::now();
             // Entirely free pages soon return to the system, but holes between used memory do not.
             let full = store.budget.is_nearly_full();
             let (allocated, active, _) = if full { process::allocator() } else { (0, 0, 0) };
@@ -103,7 +103,7 @@ pub(super) async fn tend(server: Arc<Server>) {
         }
         let active = server.active_expire.load(Relaxed);
         let more = server.timed(Event::ExpireCycle, || store.tick(now, active));
-        server.tracking.tell_changes();
+        server.tracking.send_invalidations();
         if !server.waiters.is_empty() {
             server.waiters.offer_again(&store, now, Instant::now());
         }

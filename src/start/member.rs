@@ -128,7 +128,7 @@ impl Part {
     }
 
     /// Gives the server access to its cluster. Must be called before the server listens.
-    pub(super) fn tell(&self, server: &Server) {
+    pub(super) fn attach(&self, server: &Server) {
         server.cluster.get_or_init(|| self.local.clone());
     }
 
@@ -204,7 +204,7 @@ fn names(text: &str) -> Vec<String> {
 /// Waits until all nodes of `up` are in the slot table, all slots are served, and none is about to move. What clients
 /// store from then on is kept.
 pub(super) async fn formed(coordinator: &Server, nodes: Vec<NodeId>) {
-    let Some(local) = coordinator.local() else { return };
+    let Some(local) = coordinator.cluster_handle() else { return };
     let mut view = local.view.subscribe();
     let mut next = Instant::now() + STILL_WAITING;
     while !has_formed(local, &nodes) {

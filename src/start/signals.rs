@@ -82,7 +82,8 @@ impl Signals {
 async fn say_ready(role: &str, main: &Server, others: &[Running]) {
     let mut ready = "Ready.";
     if role == "up" {
-        let nodes = others.iter().filter_map(|node| Some(node.server.local()?.id)).collect();
+        let nodes =
+            others.iter().filter_map(|node| Some(node.server.cluster_handle()?.id)).collect();
         member::formed(main, nodes).await;
         // Without -h, redis-cli connects to 127.0.0.1.
         let ip = main.addr().map_or(Ipv4Addr::LOCALHOST.into(), |addr| addr.ip());
@@ -91,7 +92,7 @@ async fn say_ready(role: &str, main: &Server, others: &[Running]) {
         let is_default = ip.is_unspecified() || ip == Ipv4Addr::LOCALHOST;
         let host = if is_default { String::new() } else { format!("-h {ip} ") };
         say(&format!("Connect with: redis-cli {host}-p {}", main.port()));
-    } else if main.local().is_some() {
+    } else if main.cluster_handle().is_some() {
         ready = "Ready for connections; slots are served as the cluster assigns them.";
     }
     say(&format!("{ready} Stop with Ctrl-C, SIGTERM or SHUTDOWN."));

@@ -61,7 +61,7 @@ impl Assignment {
     }
 
     /// Restores an order that could not be followed yet, unless there is a newer one.
-    pub(crate) fn put_off(&self, worker: usize) {
+    pub(crate) fn postpone(&self, worker: usize) {
         let worker = u16::try_from(worker).unwrap_or(NONE);
         // If this fails, the newer order has signalled as well.
         self.next.compare_exchange(NONE, worker, Relaxed, Relaxed).ok();

@@ -6,7 +6,7 @@ use super::client::Client;
 pub(crate) trait Attend: Send + Sync {
     /// Checks for new requests of clients; `running` is the one that runs the script. Before the server counts as busy,
     /// only answers the heartbeats of coordinators.
-    fn look(&self, running: &Client, is_busy: bool);
+    fn poll_clients(&self, running: &Client, is_busy: bool);
 
     /// Called when the script has ended.
     fn end(&self);

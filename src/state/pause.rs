@@ -15,9 +15,9 @@ impl Pause {
     /// Starts a pause, or extends the current one. Never makes it shorter or less strict.
     pub(crate) fn begin(&self, until: u64, is_whole: bool, now: u64) {
         let before = self.until.load(Relaxed);
-        let goes_on = before > now;
-        self.is_whole.store(is_whole || goes_on && self.is_whole.load(Relaxed), Relaxed);
-        self.until.store(until.max(if goes_on { before } else { 0 }), Relaxed);
+        let continues = before > now;
+        self.is_whole.store(is_whole || continues && self.is_whole.load(Relaxed), Relaxed);
+        self.until.store(until.max(if continues { before } else { 0 }), Relaxed);
     }
 
     /// Ends it.

@@ -298,7 +298,7 @@ impl Session {
 
     /// Called when a coordinator sends no more requests: this node need not wait for its announcements any more.
     pub(crate) fn forget_routes(&self, server: &Server) {
-        if let Some(local) = server.local() {
+        if let Some(local) = server.cluster_handle() {
             local.forget(self.client.id);
         }
     }
@@ -408,7 +408,7 @@ impl Session {
     }
 
     /// Returns whether the rest of a long batch may still be executed.
-    pub(crate) fn may_go_on(&self) -> bool {
+    pub(crate) fn may_continue(&self) -> bool {
         self.gate.as_ref().is_none_or(|gate| gate.is_valid())
     }
 

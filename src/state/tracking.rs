@@ -38,7 +38,7 @@ impl Follower {
     }
 
     /// Notifies the client that keys have changed; `None` means any key.
-    pub(crate) fn tell(&self, keys: Option<&[&[u8]]>) {
+    pub(crate) fn invalidate(&self, keys: Option<&[&[u8]]>) {
         let mut output = Output::default();
         let target = match &self.redirect {
             Some(other) if other.has_left() => {
@@ -241,7 +241,7 @@ impl Tracking {
         };
         let is_own = follower.skips_own && follower.client.id == writer;
         if !is_own {
-            follower.tell(Some(&[key]));
+            follower.invalidate(Some(&[key]));
         }
         is_own
     }
@@ -249,7 +249,7 @@ impl Tracking {
     /// Notifies a client that any key may have changed.
     pub(crate) fn invalidate_all(&self, reader: u32) {
         if let Some(follower) = lock(&self.followers).all.get(&reader) {
-            follower.tell(None);
+            follower.invalidate(None);
         }
     }
 
@@ -269,14 +269,14 @@ impl Tracking {
 
     /// Sends notifications of the recorded changes.
     #[inline]
-    pub(crate) fn tell_changes(&self) {
+    pub(crate) fn send_invalidations(&self) {
         if self.has_changes.load(Relaxed) {
-            self.tell_noted();
+            self.send_recorded();
         }
     }
 
     #[cold]
-    fn tell_noted(&self) {
+    fn send_recorded(&self) {
         self.has_changes.store(false, Relaxed);
         let Changes { all, keys } = std::mem::take(&mut *lock(&self.changes));
         let followers: Vec<_> = {
@@ -286,7 +286,7 @@ impl Tracking {
         };
         for follower in followers {
             if all {
-                follower.tell(None);
+                follower.invalidate(None);
             }
             for prefix in follower.prefixes.iter().flatten() {
                 let its =
@@ -295,7 +295,7 @@ impl Tracking {
                     its.filter(|(_, writer)| !follower.skips_own || **writer != follower.client.id);
                 let keys: Vec<&[u8]> = told.map(|(key, _)| key.as_slice()).collect();
                 if !keys.is_empty() {
-                    follower.tell(Some(&keys));
+                    follower.invalidate(Some(&keys));
                 }
             }
         }

@@ -44,7 +44,7 @@ pub struct Notice {
 
 impl Notice {
     /// Notifies the coordinator that the key exists.
-    pub fn tell(&self) {
+    pub fn notify(&self) {
         self.client.push(b"+READY ", format!("{}\r\n", self.number).as_bytes());
     }
 }
@@ -115,13 +115,13 @@ impl Place {
     }
 
     /// Returns the place behind all waiters with the same database and need.
-    pub fn behind_its_like(&self) -> Self {
+    pub fn behind_same_interest(&self) -> Self {
         self.at(u64::MAX)
     }
 
     /// Returns the places in a queue of all waiters with the same database and need.
-    fn its_like(&self, queue: u64) -> Range<PlaceIn> {
-        (queue, Some(self.at(0)))..(queue, Some(self.behind_its_like()))
+    fn same_interest(&self, queue: u64) -> Range<PlaceIn> {
+        (queue, Some(self.at(0)))..(queue, Some(self.behind_same_interest()))
     }
 }
 
@@ -170,7 +170,7 @@ impl Queues {
         if self.waiters.range(all_in(queue.number)).next().is_none() {
             self.by_key.remove(place.key());
         } else if !queue.offers.is_empty()
-            && self.waiters.range(place.its_like(queue.number)).next().is_none()
+            && self.waiters.range(place.same_interest(queue.number)).next().is_none()
         {
             queue.offers.remove(&place.interest);
         }
@@ -215,7 +215,8 @@ impl Waiters {
             Place { interest, order: again.map_or(NEWCOMER + queues.arrivals, by_number) };
         let new = Queue { number: queues.arrivals, offers: BTreeMap::new(), is_offered: false };
         let queue = queues.by_key.entry(key.to_vec()).or_insert(new).number;
-        if let Some(((_, Some(other)), _)) = queues.waiters.range(place.its_like(queue)).next() {
+        if let Some(((_, Some(other)), _)) = queues.waiters.range(place.same_interest(queue)).next()
+        {
             place.interest = other.interest.clone();
         }
         if let Waiter::Notice(notice) = &waiter {
@@ -263,7 +264,7 @@ impl Waiters {
         let groups: Vec<_> = queues.notices.values().filter(is_of_group).cloned().collect();
         let told = groups.iter().map(|place| queues.remove(place)).collect();
         drop(queues);
-        self.tell(told);
+        self.send_notices(told);
     }
 
     /// Offers the elements of a key to coordinators whose clients have the same database and need as this place: each
@@ -295,7 +296,7 @@ impl Waiters {
             *offer = Offer { open: 0, misses: (offer.misses + 1).min(DOUBLINGS_MAX) };
         }
         let all =
-            queues.waiters.range(place.its_like(number)).filter_map(|((_, at), _)| at.clone());
+            queues.waiters.range(place.same_interest(number)).filter_map(|((_, at), _)| at.clone());
         let mut places: Vec<Place> = all.filter(|at| at.order != LAST).take(count).collect();
         offer.open = elements.min(offer.open + places.len());
         let is_popped = matches!(place.need(), Need::Notice(Awaited::Elements(_)));
@@ -313,7 +314,7 @@ impl Waiters {
             queues.offered.push_back((Instant::now() + PATIENCE, key.to_vec()));
         }
         drop(locked);
-        self.tell(told);
+        self.send_notices(told);
     }
 
     /// Returns whether clients of coordinators were notified of all `elements` of a key, and are about to pop them. The
@@ -326,11 +327,11 @@ impl Waiters {
     }
 
     /// Sends notices that were removed from their queues.
-    fn tell(&self, removed: Vec<Option<Waiter>>) {
+    fn send_notices(&self, removed: Vec<Option<Waiter>>) {
         for waiter in removed {
             self.note_removed(waiter.is_some());
             if let Some(Waiter::Notice(notice)) = waiter {
-                notice.tell();
+                notice.notify();
             }
         }
     }
@@ -372,7 +373,7 @@ impl Waiters {
                 let mut keyspace = store.lock_keys(place.db(), now, std::iter::once(key));
                 self.notify(&place, awaited.clients(&mut keyspace, key), is_late);
             }
-            last = Some(place.behind_its_like());
+            last = Some(place.behind_same_interest());
         }
     }
 

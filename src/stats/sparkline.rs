@@ -11,8 +11,8 @@ pub(super) fn render(points: &[(u64, String)], columns: usize, rows: usize) -> S
     let steps = (STEPS.len() * rows) as u64;
     let height = |value: u64| ((value - low) * steps / (high - low).max(1)).min(steps - 1);
     let mut out = String::new();
-    for (place, range) in points.chunks(columns).enumerate() {
-        if place > 0 {
+    for (index, range) in points.chunks(columns).enumerate() {
+        if index > 0 {
             out.push('\n');
         }
         for row in (0..rows).rev() {

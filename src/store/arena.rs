@@ -17,7 +17,7 @@ pub(super) const NONE: u32 = 0;
 /// Handles from here on are not cells: the timing wheel uses them for its slots.
 pub(super) const RESERVED: u32 = 0xFFFF_F000;
 /// Bits of a handle that hold the offset within the run.
-const PLACE_BITS: u32 = (RUN_BYTES / UNIT).ilog2();
+const OFFSET_BITS: u32 = (RUN_BYTES / UNIT).ilog2();
 /// Offset and value of the mark of a free cell. No entry has these bytes there: see `entry::Meta`.
 const MARK_AT: usize = 8;
 const FREE: [u8; 4] = [0xFF; 4];
@@ -72,7 +72,7 @@ pub(super) struct Arena {
     held: usize,
     leaving: Option<Leaving>,
     /// Waste at which to look for a sparse run again, after none was found.
-    look_again_at: usize,
+    retry_at: usize,
     /// Maximum length of `runs`.
     most: u32,
     /// Whether the arena is nearly full, as last reported to the pool.
@@ -90,7 +90,7 @@ impl Arena {
             live: 0,
             held: 0,
             leaving: None,
-            look_again_at: 0,
+            retry_at: 0,
             most: room::RUNS_MAX,
             crowded: false,
         }
@@ -128,15 +128,15 @@ impl Arena {
         self.classes[usize::from(class)].used += 1;
         self.live += bytes;
         self.settle(number);
-        number << PLACE_BITS | (usize::from(cell) * bytes / UNIT) as u32
+        number << OFFSET_BITS | (usize::from(cell) * bytes / UNIT) as u32
     }
 
     /// Frees a cell.
     pub(super) fn free(&mut self, handle: u32) {
-        let number = handle >> PLACE_BITS;
+        let number = handle >> OFFSET_BITS;
         let meta = &mut self.metas[number as usize];
         let bytes = usize::from(CELL_BYTES[usize::from(meta.class)]);
-        let next = std::mem::replace(&mut meta.free, (place(handle) / bytes) as u16 + 1);
+        let next = std::mem::replace(&mut meta.free, (offset(handle) / bytes) as u16 + 1);
         meta.used -= 1;
         self.classes[usize::from(meta.class)].used -= 1;
         self.live -= bytes;
@@ -148,13 +148,13 @@ impl Arena {
 
     /// Returns the size of the cell at `handle`, in bytes.
     pub(super) fn size(&self, handle: u32) -> usize {
-        let class = self.metas[(handle >> PLACE_BITS) as usize].class;
+        let class = self.metas[(handle >> OFFSET_BITS) as usize].class;
         usize::from(CELL_BYTES[usize::from(class)])
     }
 
     /// Returns whether free cells take more memory than is tolerated.
     pub(super) fn is_wasteful(&self) -> bool {
-        self.waste() > self.tolerated() && self.waste() >= self.look_again_at
+        self.waste() > self.tolerated() && self.waste() >= self.retry_at
     }
 
     /// Returns whether free cells exceed the tolerated memory by a quarter, because moving cells does not keep up.
@@ -186,8 +186,8 @@ impl Arena {
             }
             self.leaving = Some(Leaving { cell: leaving.cell + 1, ..leaving });
             let bytes = usize::from(CELL_BYTES[usize::from(meta.class)]);
-            let place = usize::from(leaving.cell) * bytes / UNIT;
-            let handle = leaving.run << PLACE_BITS | place as u32;
+            let offset = usize::from(leaving.cell) * bytes / UNIT;
+            let handle = leaving.run << OFFSET_BITS | offset as u32;
             if self.cell(handle)[MARK_AT..MARK_AT + FREE.len()] != FREE {
                 return Some(handle);
             }
@@ -252,10 +252,10 @@ impl Arena {
             self.classes[index].levels.iter().copied().find(|&run| run != NONE)
         });
         let Some(run) = run else {
-            self.look_again_at = self.waste() + 4 * RUN_BYTES;
+            self.retry_at = self.waste() + 4 * RUN_BYTES;
             return None;
         };
-        self.look_again_at = 0;
+        self.retry_at = 0;
         self.unlist(run);
         self.metas[run as usize].level = LEAVING;
         let leaving = Leaving { run, cell: 0 };
@@ -332,8 +332,8 @@ impl Arena {
     }
 }
 
-fn place(handle: u32) -> usize {
-    (handle & ((1 << PLACE_BITS) - 1)) as usize * UNIT
+fn offset(handle: u32) -> usize {
+    (handle & ((1 << OFFSET_BITS) - 1)) as usize * UNIT
 }
 
 #[cfg(test)]
@@ -371,7 +371,7 @@ mod tests {
                 let at = cells.iter().position(|&(handle, _)| handle == old).unwrap();
                 let size = cells[at].1;
                 let new = arena.allocate(size);
-                prop_assert_ne!(new >> PLACE_BITS, old >> PLACE_BITS);
+                prop_assert_ne!(new >> OFFSET_BITS, old >> OFFSET_BITS);
                 arena.copy(old, new, size);
                 fill(&mut arena, new, size);
                 arena.free(old);

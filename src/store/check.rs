@@ -106,12 +106,12 @@ impl Shard {
             handle = entries.newer(handle);
         }
         // Entries that were used, but not moved to the newest end yet.
-        for handle in self.eviction.order.late() {
-            if let Some(late) = name(handle)
+        for handle in self.eviction.order.deferred() {
+            if let Some(deferred) = name(handle)
                 && entries.meta(handle).list() == self.eviction.current()
             {
-                order.retain(|other| *other != late);
-                order.push(late);
+                order.retain(|other| *other != deferred);
+                order.push(deferred);
             }
         }
         (order, all)

@@ -76,7 +76,7 @@ mod tests {
             stream.log.add(NewId::Exactly(Id::new(1, 1)), fields, 0, limits).unwrap();
         };
         keyspace.update(b"stream", add).unwrap();
-        store.events.tell_by(told.clone());
+        store.events.set_listener(told.clone());
         store.events.want(crate::store::Interest::Copies, true);
         let changes = keyspace.stats().changes;
         for (effect, expected) in

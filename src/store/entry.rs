@@ -241,7 +241,11 @@ impl Entries {
 
     /// Prepares a collection for writing: packs it if it fits into a cell even with an expiry time; otherwise takes it,
     /// and stores it outside.
-    pub(super) fn place<'a>(&mut self, key: &[u8], object: &'a mut Option<Object>) -> Input<'a> {
+    pub(super) fn prepare_object<'a>(
+        &mut self,
+        key: &[u8],
+        object: &'a mut Option<Object>,
+    ) -> Input<'a> {
         let is_packed = object.as_ref().and_then(|object| object.as_ref().packed()).is_some_and(
             |(.., bytes)| {
                 let cell = HEADER_BYTES + EXPIRY_BYTES + key.len() + 1 + bytes.len();

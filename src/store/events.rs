@@ -175,7 +175,7 @@ pub struct Events {
 
 impl Events {
     /// Sets the listener. Only the first call has an effect.
-    pub fn tell_by(&self, listener: impl Listener + 'static) {
+    pub fn set_listener(&self, listener: impl Listener + 'static) {
         self.listener.get_or_init(|| Box::new(listener));
     }
 
@@ -258,7 +258,7 @@ impl Events {
 
     /// Publishes an event of a key, if its class is enabled. The loss of a key is reported in any case.
     #[inline]
-    pub(super) fn tell(&self, class: Classes, event: &str, db: u8, key: &[u8]) {
+    pub(super) fn notify(&self, class: Classes, event: &str, db: u8, key: &[u8]) {
         if self.wants(class) {
             self.publish(event, db, key);
         }

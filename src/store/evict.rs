@@ -33,7 +33,7 @@ const SMALL_PART: usize = 10;
 /// Highest use count of a key.
 const USES_MAX: u8 = 3;
 /// Keys that one eviction examines before it takes the next one unconditionally.
-const LOOKS_MAX: usize = 64;
+const PROBES_MAX: usize = 64;
 /// If fewer than one in this many keys expire, a policy for those finds them by their expiry time.
 const RARE: usize = 128;
 
@@ -270,7 +270,7 @@ impl Eviction {
         self.order.settle(entries);
         if budget.policy().is_volatile() && !self.policy.is_volatile() {
             // The configured policy waits for the previous change, but the keys that it protects must stay already.
-            return wheel.soonest(entries, LOOKS_MAX);
+            return wheel.soonest(entries, PROBES_MAX);
         }
         let victim = match self.policy {
             Policy::AllkeysLru
@@ -296,7 +296,7 @@ impl Eviction {
             }
         };
         // Soon after a change of the policy, most keys that expire may not be in its list yet.
-        let expires_soonest = || wheel.soonest(entries, LOOKS_MAX);
+        let expires_soonest = || wheel.soonest(entries, PROBES_MAX);
         victim.or_else(|| self.policy.is_volatile().then(expires_soonest).flatten())
     }
 
@@ -334,7 +334,7 @@ impl Eviction {
 
     fn oldest(&mut self, entries: &mut Entries) -> Option<u32> {
         // Keys that have not been moved yet are older than those that have.
-        for _ in 0..LOOKS_MAX {
+        for _ in 0..PROBES_MAX {
             let former = [self.former(), list::SMALL].map(|list| self.order.ends(list).oldest);
             let Some(handle) = former.into_iter().find(|&handle| handle != NONE) else { break };
             if self.wants(entries, handle) {
@@ -350,7 +350,7 @@ impl Eviction {
     fn quickly_demoted(&mut self, entries: &mut Entries) -> Option<u32> {
         for looks in 0.. {
             let (small, main) = (self.order.ends(list::SMALL), self.order.ends(self.current()));
-            let last_look = looks >= LOOKS_MAX;
+            let last_look = looks >= PROBES_MAX;
             if small.len > 0
                 && (main.len == 0 || small.bytes * SMALL_PART >= small.bytes + main.bytes)
             {
@@ -392,7 +392,7 @@ impl Eviction {
         }
         let (mut best, mut seen) = (None, 0);
         // Whole buckets: their keys have only hash bits in common, and are found together.
-        for _ in 0..LOOKS_MAX {
+        for _ in 0..PROBES_MAX {
             index.visit_random(
                 |bound| fastrand::u32(..bound),
                 |handle| {

@@ -144,7 +144,7 @@ impl Index {
     /// If it is not in the index, which is then corrupt.
     pub(super) fn remove(&mut self, hash: u64, handle: u32) {
         let home = self.home(hash);
-        let (name, slot) = self.place(home, handle);
+        let (name, slot) = self.locate(home, handle);
         // The last entry of the chain fills the gap.
         let (mut last, mut before) = (name, None);
         while let Some(next) = next(self.bucket(last)) {
@@ -186,7 +186,7 @@ impl Index {
     /// # Panics
     /// As `remove`.
     pub(super) fn replace(&mut self, hash: u64, old: u32, new: u32) {
-        let (name, slot) = self.place(self.home(hash), old);
+        let (name, slot) = self.locate(self.home(hash), old);
         set(self.bucket_mut(name), slot, new, tag(hash));
     }
 
@@ -337,7 +337,7 @@ impl Index {
     }
 
     /// Returns the bucket and the slot of an entry, given the first bucket of its chain.
-    fn place(&self, mut name: u32, handle: u32) -> (u32, usize) {
+    fn locate(&self, mut name: u32, handle: u32) -> (u32, usize) {
         loop {
             let bucket = self.bucket(name);
             if let Some(slot) = (0..SLOTS).find(|&slot| handle_at(bucket, slot) == handle) {

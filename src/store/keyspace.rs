@@ -7,12 +7,12 @@ mod objects;
 mod room;
 mod scan;
 mod slots;
-mod sums;
+mod totals;
 mod walk;
 
 pub use locks::Wanted;
 pub use scan::SlotCursor;
-pub use walk::{Met, RandomKey, Visitor};
+pub use walk::{RandomKey, Visited, Visitor};
 
 use super::access::{Access, Expiry, View};
 use super::content::{Content, Input};
@@ -105,7 +105,7 @@ impl<'a> Keyspace<'a> {
 
     /// Switches to another request for one key, whose shard is locked and whose hash is known.
     #[inline]
-    pub fn turn_to(&mut self, db: u8, now: u64, key: &[u8], hash: u64) {
+    pub fn switch_to(&mut self, db: u8, now: u64, key: &[u8], hash: u64) {
         (self.db, self.now) = (db, now);
         self.set_key(key, hash);
     }
@@ -179,7 +179,7 @@ impl<'a> Keyspace<'a> {
         if !matches!(access, Access::Write | Access::Measure) {
             let what = if found.is_some() { Use::Hit } else { Use::Miss };
             if what == Use::Miss && access != Access::Inspect {
-                store.events.tell(Classes::MISS, "keymiss", db, key);
+                store.events.notify(Classes::MISS, "keymiss", db, key);
             }
             *match what {
                 Use::Hit => &mut shard.stats.hits,
@@ -233,7 +233,7 @@ impl<'a> Keyspace<'a> {
         let Some(handle) = shard.find(hash, db, key, now, &store.budget) else {
             shard.stats.misses += 1;
             shard.record_access(Key { db, name: key, hash }, Use::Miss, None, now, &store.budget);
-            store.events.tell(Classes::MISS, "keymiss", db, key);
+            store.events.notify(Classes::MISS, "keymiss", db, key);
             return None;
         };
         shard.stats.hits += 1;
@@ -286,7 +286,7 @@ impl<'a> Keyspace<'a> {
         let crowded = store.pool.is_crowded();
         let shard = self.shard(hash);
         if crowded {
-            shard.relieve(now, budget);
+            shard.free_runs(now, budget);
         }
         let found = shard.find(hash, db, key, now, budget);
         let expires_at = match (expiry, found) {
@@ -339,7 +339,7 @@ impl<'a> Keyspace<'a> {
         let crowded = store.pool.is_crowded();
         let shard = self.shard(hash);
         if crowded {
-            shard.relieve(now, budget);
+            shard.free_runs(now, budget);
         }
         let found = shard.find(hash, db, key, now, budget);
         if crowded && !shard.has_cell_for_change(found, key, new_len) {
@@ -373,7 +373,7 @@ impl<'a> Keyspace<'a> {
         let crowded = store.pool.is_crowded();
         let shard = self.shard(hash);
         if crowded {
-            shard.relieve(now, budget);
+            shard.free_runs(now, budget);
         }
         let Some(handle) = shard.find(hash, db, key, now, budget) else { return Ok(false) };
         if crowded && !shard.has_cell_for_expiry(handle, expiry) {
@@ -414,30 +414,30 @@ impl<'a> Keyspace<'a> {
 
     /// Returns whether events of a class are published. If not, callers need not determine which events there are.
     #[inline]
-    pub fn tells(&self, class: Classes) -> bool {
+    pub fn notifies(&self, class: Classes) -> bool {
         self.store.is_some_and(|store| store.events.wants(class))
     }
 
     /// Returns whether events of any class are published.
     #[inline]
     pub fn has_notifications(&self) -> bool {
-        self.tells(Classes::BY_KEY) || self.tells(Classes::BY_EVENT)
+        self.notifies(Classes::BY_KEY) || self.notifies(Classes::BY_EVENT)
     }
 
     /// Publishes an event of a key, if its class is enabled.
     #[inline]
-    pub fn tell(&self, class: Classes, event: &str, key: &[u8]) {
+    pub fn notify(&self, class: Classes, event: &str, key: &[u8]) {
         if let Some(store) = self.store {
-            store.events.tell(class, event, self.db, key);
+            store.events.notify(class, event, self.db, key);
         }
     }
 
     /// Publishes that elements were removed from a collection, and that the key was deleted if none are left.
     #[inline]
-    pub fn tell_taken(&mut self, class: Classes, event: &str, key: &[u8]) {
-        self.tell(class, event, key);
-        if self.tells(Classes::GENERIC) && !self.contains(key) {
-            self.tell(Classes::GENERIC, "del", key);
+    pub fn notify_removed(&mut self, class: Classes, event: &str, key: &[u8]) {
+        self.notify(class, event, key);
+        if self.notifies(Classes::GENERIC) && !self.contains(key) {
+            self.notify(Classes::GENERIC, "del", key);
         }
     }
 

@@ -161,7 +161,7 @@ fn requests_that_share_their_locks_evict_where_they_write() {
         let hash = store.hash(&key);
         assert!(batch.holds(hash));
         let before = batch.stats_of(hash).evicted;
-        batch.turn_to(0, 1000, &key, hash);
+        batch.switch_to(0, 1000, &key, hash);
         batch.make_room(key.len() + len).unwrap();
         at_home += batch.stats_of(hash).evicted - before;
         batch.put(&key, value[..len].into(), Expiry::Never).unwrap();

@@ -26,7 +26,7 @@ pub(super) struct Ends {
 }
 
 /// Number of deferred promotions.
-const LATE: usize = 4;
+const DEFERRED: usize = 4;
 
 /// The lists of a shard.
 ///
@@ -36,7 +36,7 @@ const LATE: usize = 4;
 pub(super) struct Order {
     lists: [Ends; list::COUNT],
     /// Ring of the entries to be promoted, and the index of the first.
-    late: [u32; LATE],
+    deferred: [u32; DEFERRED],
     first: usize,
 }
 
@@ -48,23 +48,23 @@ impl Order {
 
     /// Returns the entries whose promotion is deferred, oldest first.
     #[cfg(any(test, fuzzing))]
-    pub(super) fn late(&self) -> impl Iterator<Item = u32> {
-        let in_order = (0..LATE).map(|nth| self.late[(self.first + nth) % LATE]);
+    pub(super) fn deferred(&self) -> impl Iterator<Item = u32> {
+        let in_order = (0..DEFERRED).map(|nth| self.deferred[(self.first + nth) % DEFERRED]);
         in_order.filter(|&handle| handle != NONE)
     }
 
     /// Applies deferred promotions. Must be called before other code changes links or handles of entries.
     #[inline]
     pub(super) fn settle(&mut self, entries: &mut Entries) {
-        if self.late != [NONE; LATE] {
+        if self.deferred != [NONE; DEFERRED] {
             self.settle_all(entries);
         }
     }
 
     fn settle_all(&mut self, entries: &mut Entries) {
-        for _ in 0..LATE {
-            let handle = std::mem::replace(&mut self.late[self.first], NONE);
-            self.first = (self.first + 1) % LATE;
+        for _ in 0..DEFERRED {
+            let handle = std::mem::replace(&mut self.deferred[self.first], NONE);
+            self.first = (self.first + 1) % DEFERRED;
             if handle != NONE {
                 self.make_newest(entries, handle);
             }
@@ -155,14 +155,14 @@ impl Order {
     #[inline]
     pub(super) fn renew(&mut self, entries: &mut Entries, handle: u32) {
         // A hot key, or a command that reads before it writes.
-        if self.late[(self.first + LATE - 1) % LATE] == handle {
+        if self.deferred[(self.first + DEFERRED - 1) % DEFERRED] == handle {
             return;
         }
         entries.prefetch_neighbours(handle);
-        let late = std::mem::replace(&mut self.late[self.first], handle);
-        self.first = (self.first + 1) % LATE;
-        if late != NONE {
-            self.make_newest(entries, late);
+        let deferred = std::mem::replace(&mut self.deferred[self.first], handle);
+        self.first = (self.first + 1) % DEFERRED;
+        if deferred != NONE {
+            self.make_newest(entries, deferred);
         }
     }
 
@@ -188,7 +188,7 @@ impl Order {
 
     /// Updates the neighbours of an entry that has moved to another cell.
     pub(super) fn moved(&mut self, entries: &mut Entries, old: u32, new: u32) {
-        debug_assert!(self.late == [NONE; LATE], "promotions are still deferred");
+        debug_assert!(self.deferred == [NONE; DEFERRED], "promotions are still deferred");
         let list = entries.meta(new).list();
         if list == list::NONE {
             return;

@@ -32,7 +32,7 @@ use std::sync::Arc;
 const MOVES_PER_OPERATION: usize = 16;
 /// Factor by which this limit is raised while compaction does not keep up, for example after a large value has evicted
 /// many small ones.
-const HURRY: usize = 8;
+const CATCH_UP_FACTOR: usize = 8;
 /// Entries that one tick moves out of sparse runs, and relists after a change of policy.
 const MOVES_PER_TICK: usize = 64;
 /// Watched keys that one tick looks at, to forget watches that have ended.
@@ -109,7 +109,7 @@ pub struct Shard {
     /// Accesses until the next one is sampled.
     pub(super) until: u32,
     /// Hits and misses already reported to the miss-ratio curve, or to be left out of it.
-    pub(super) told_reads: (u64, u64),
+    pub(super) reported_reads: (u64, u64),
     /// Values that take long to free, kept until the shard is unlocked.
     pub(super) garbage: Vec<Garbage>,
     /// Buffer for changing packed collections, reused to avoid allocations.
@@ -154,7 +154,7 @@ impl Shard {
             dead: flush::Dead::default(),
             ages: Ages::default(),
             until: parts.usage.stride(),
-            told_reads: (0, 0),
+            reported_reads: (0, 0),
             garbage: Vec::new(),
             buffer: Vec::new(),
             parts,
@@ -185,8 +185,8 @@ impl Shard {
     #[cold]
     fn remove_expired(&mut self, handle: u32, hash: u64, db: u8, key: &[u8], budget: &Budget) {
         self.stats.expired += 1;
-        self.by_nobody(|shard| shard.remove(handle, Some(hash), budget));
-        self.parts.events.tell(Classes::EXPIRED, "expired", db, key);
+        self.as_server(|shard| shard.remove(handle, Some(hash), budget));
+        self.parts.events.notify(Classes::EXPIRED, "expired", db, key);
     }
 
     /// Returns the value and metadata of an entry.
@@ -289,16 +289,16 @@ impl Shard {
         }
         self.stats.changes += 1;
         self.settle(budget);
-        self.tell(Classes::NEW, "new", content.tag, content.key);
+        self.notify(Classes::NEW, "new", content.tag, content.key);
     }
 
     /// Publishes an event of a key, if its class is enabled.
     #[inline]
-    pub(super) fn tell(&self, class: Classes, event: &str, tag: u8, key: &[u8]) {
+    pub(super) fn notify(&self, class: Classes, event: &str, tag: u8, key: &[u8]) {
         if self.parts.events.wants(class)
             && let Some(db) = self.tags.db(tag)
         {
-            self.parts.events.tell(class, event, db, key);
+            self.parts.events.notify(class, event, db, key);
         }
     }
 
@@ -339,12 +339,12 @@ impl Shard {
         eviction.evicted(entries, handle, hash);
         self.stats.evicted += 1;
         self.ages.record(super::stamp::idle_s(self.entries.stamp(handle), now));
-        if self.is_looked_at() {
+        if self.is_sample_due() {
             let name = self.entries.key(handle);
             self.parts.usage.count(Key { db, name, hash }, Use::Evicted);
         }
-        self.parts.events.tell(Classes::EVICTED, "evicted", db, self.entries.key(handle));
-        self.by_nobody(|shard| shard.remove(handle, Some(hash), budget));
+        self.parts.events.notify(Classes::EVICTED, "evicted", db, self.entries.key(handle));
+        self.as_server(|shard| shard.remove(handle, Some(hash), budget));
         true
     }
 
@@ -383,8 +383,8 @@ impl Shard {
             return self.remove_dead(handle, hash, budget);
         };
         self.stats.expired += 1;
-        self.parts.events.tell(Classes::EXPIRED, "expired", db, self.entries.key(handle));
-        self.by_nobody(|shard| shard.remove(handle, None, budget));
+        self.parts.events.notify(Classes::EXPIRED, "expired", db, self.entries.key(handle));
+        self.as_server(|shard| shard.remove(handle, None, budget));
     }
 
     /// Returns when `expire_due` will next have something to do, in milliseconds.
@@ -448,7 +448,7 @@ impl Shard {
         self.eviction.proceed(&mut self.entries, &self.index, MOVES_PER_OPERATION);
         let arena = &self.entries.arena;
         if arena.is_wasteful() {
-            let hurry = if arena.is_very_wasteful() { HURRY } else { 1 };
+            let hurry = if arena.is_very_wasteful() { CATCH_UP_FACTOR } else { 1 };
             self.compact(MOVES_PER_OPERATION * hurry);
         }
     }

@@ -15,17 +15,17 @@ const MOVES_PER_STEP: usize = 64;
 /// The position of a walk. No key is visited twice, and every key that exists throughout is visited, even if the index
 /// grows or shrinks meanwhile: positions refer to hashes, not to buckets.
 #[derive(Clone, Copy, Default)]
-pub struct Place {
+pub struct ScanCursor {
     shard: usize,
     position: u32,
     /// The walk ends with its current shard.
     is_of_one_shard: bool,
 }
 
-impl Place {
+impl ScanCursor {
     /// Returns the position of a SCAN cursor, which is below 2^36.
     pub fn of_cursor(cursor: u64) -> Self {
-        Place::at(usize::try_from(cursor >> 32).unwrap_or(SHARDS), cursor as u32)
+        ScanCursor::at(usize::try_from(cursor >> 32).unwrap_or(SHARDS), cursor as u32)
     }
 
     /// Returns the SCAN cursor of the position, which is 0 at the end.
@@ -35,17 +35,17 @@ impl Place {
 
     /// Returns the beginnings of walks over one shard each.
     pub fn of_each_shard() -> impl Iterator<Item = Self> {
-        (0..SHARDS).map(|shard| Place { shard, position: 0, is_of_one_shard: true })
+        (0..SHARDS).map(|shard| ScanCursor { shard, position: 0, is_of_one_shard: true })
     }
 
     /// Returns the beginning of a shard.
     pub(super) fn start_of(shard: usize) -> Self {
-        Place::at(shard, 0)
+        ScanCursor::at(shard, 0)
     }
 
     /// Returns a position in a shard.
     pub(super) fn at(shard: usize, position: u32) -> Self {
-        Place { shard, position, is_of_one_shard: false }
+        ScanCursor { shard, position, is_of_one_shard: false }
     }
 
     /// Returns the position within the current shard.
@@ -60,7 +60,7 @@ impl Place {
 
     /// Returns a random position in a shard.
     pub(super) fn at_random(shard: usize) -> Self {
-        Place::at(shard, fastrand::u32(..))
+        ScanCursor::at(shard, fastrand::u32(..))
     }
 
     /// Returns whether there is nothing more to visit.
@@ -96,7 +96,7 @@ impl Place {
 
     /// Advances to the next shard, or to the end.
     fn end_shard(&mut self) {
-        *self = Place::start_of(if self.is_of_one_shard { SHARDS } else { self.shard + 1 });
+        *self = ScanCursor::start_of(if self.is_of_one_shard { SHARDS } else { self.shard + 1 });
     }
 }
 
@@ -114,23 +114,23 @@ impl<'a> Limit<'a> {
         Limit { slots, by_slot: store.hasher.is_by_slot() }
     }
 
-    /// Advances to the next slot of the limit, unless the place is in one.
-    pub(super) fn seek(self, place: &mut Place) {
+    /// Advances to the next slot of the limit, unless the cursor is in one.
+    pub(super) fn seek(self, scan_at: &mut ScanCursor) {
         let Some(slots) = self.slots.filter(|_| self.by_slot) else { return };
-        while !place.is_end() {
-            let slot = slot_at(place.shard, place.position);
+        while !scan_at.is_end() {
+            let slot = slot_at(scan_at.shard, scan_at.position);
             match slots.next_by::<SHARDS>(slot) {
                 Some(next) if next == slot => return,
                 Some(next) => {
-                    place.position = position_of(next);
+                    scan_at.position = position_of(next);
                     return;
                 }
-                None => place.end_shard(),
+                None => scan_at.end_shard(),
             }
         }
     }
 
-    /// Returns whether a key at a place within the limit is in one of the slots.
+    /// Returns whether a key at a cursor within the limit is in one of the slots.
     #[inline]
     pub(super) fn has(self, key: &[u8]) -> bool {
         self.by_slot || self.slots.is_none_or(|slots| slots.has(slot_of(key)))
@@ -155,14 +155,14 @@ pub struct Sweep {
     slots: SlotSet,
     /// The only database that it concerns, if there is one.
     db: Option<u8>,
-    place: Place,
+    scan_at: ScanCursor,
     removed: u64,
 }
 
 impl Sweep {
     /// Creates a sweep that has not begun yet.
     pub fn new(slots: SlotSet) -> Self {
-        Sweep { slots, db: None, place: Place::default(), removed: 0 }
+        Sweep { slots, db: None, scan_at: ScanCursor::default(), removed: 0 }
     }
 
     /// Limits the sweep to one database.
@@ -174,15 +174,15 @@ impl Sweep {
     /// Continues for less than 0.1 ms, with one shard locked. Returns whether there is more to do. The caller must hold
     /// no shard lock.
     pub fn step(&mut self, store: &Store) -> bool {
-        let Sweep { slots, db: only, place, removed } = self;
+        let Sweep { slots, db: only, scan_at, removed } = self;
         let limit = Limit::new(store, Some(slots));
-        limit.seek(place);
-        if place.is_end() {
+        limit.seek(scan_at);
+        if scan_at.is_end() {
             return false;
         }
-        let (mut shard, here) = (store.lock_current(place.shard), place.shard);
+        let (mut shard, here) = (store.lock_current(scan_at.shard), scan_at.shard);
         for _ in 0..BUCKETS_PER_STEP {
-            place.bucket(&mut shard, |shard, handle| {
+            scan_at.bucket(&mut shard, |shard, handle| {
                 let name = shard.entries.key(handle);
                 if let Some(db) = shard.tags.db(shard.entries.meta(handle).tag())
                     && only.is_none_or(|only| only == db)
@@ -196,22 +196,22 @@ impl Sweep {
                     *removed += 1;
                 }
             });
-            limit.seek(place);
-            if place.shard != here {
+            limit.seek(scan_at);
+            if scan_at.shard != here {
                 break;
             }
         }
         store.unlock(shard);
-        !place.is_end()
+        !scan_at.is_end()
     }
 
     /// Fills the holes that the last steps have left, for less than 0.1 ms. Returns whether there is more to do. Otherwise,
     /// [`Store::tick`] does that, at full speed and on a worker. The caller must hold no shard lock.
     pub fn compact(&self, store: &Store) -> bool {
-        if self.place.is_end() {
+        if self.scan_at.is_end() {
             return false;
         }
-        let mut shard = store.lock_current(self.place.shard);
+        let mut shard = store.lock_current(self.scan_at.shard);
         let moved = shard.compact(MOVES_PER_STEP);
         shard.charge(&store.budget);
         store.unlock(shard);

@@ -18,12 +18,12 @@ impl Store {
             shard.follow(policy, &self.budget);
             if expire {
                 more |= shard.expire_due(now, EXPIRED_PER_TICK, &self.budget);
-                more |= shard.tend_collections(now, EXPIRED_PER_TICK, &self.budget);
+                more |= shard.maintain_collections(now, EXPIRED_PER_TICK, &self.budget);
             }
             more |= shard.tidy(&self.budget);
             more |= shard.tidy_readers(&self.budget);
             large += shard.large_bytes();
-            shard.tell_reads();
+            shard.report_reads();
             self.note_tail(index, &shard, now);
             if rearm >> index & 1 == 1 {
                 shard.rearm();

@@ -100,7 +100,7 @@ impl Tracked {
             self.crowds.insert(hash, listed.into_iter().collect());
         }
         match self.crowds.get_mut(&hash) {
-            Some(crowd) => self.crowded += usize::from(crowd.insert(reader)),
+            Some(throttled) => self.crowded += usize::from(throttled.insert(reader)),
             None => self.list(hash, reader),
         }
     }
@@ -114,20 +114,20 @@ impl Tracked {
     /// Returns whether a key with this half of a hash has readers.
     #[inline]
     pub(super) fn has(&self, half: u32) -> bool {
-        self.may_have(half) && self.places(half).any(|at| self.slots[at][0] == half)
+        self.may_have(half) && self.positions(half).any(|at| self.slots[at][0] == half)
     }
 
     /// Calls `tell` for each reader of a key, and removes the readers for which it returns false.
-    pub(super) fn tell(&mut self, hash: u64, mut tell: impl FnMut(u32) -> bool) {
+    pub(super) fn notify(&mut self, hash: u64, mut tell: impl FnMut(u32) -> bool) {
         let listed = self.listed(hash);
         if listed.is_empty() {
             return;
         }
         let mut kept = 0;
-        if let Some(crowd) = self.crowds.get_mut(&hash) {
-            self.crowded -= crowd.len();
-            crowd.retain(|&reader| tell(reader));
-            kept = crowd.len();
+        if let Some(throttled) = self.crowds.get_mut(&hash) {
+            self.crowded -= throttled.len();
+            throttled.retain(|&reader| tell(reader));
+            kept = throttled.len();
             self.crowded += kept;
             self.disperse(hash);
         } else {
@@ -154,8 +154,10 @@ impl Tracked {
             };
             let (hash, mut reader) = (whole(slot), slot[2]);
             if reader == MANY {
-                let crowd = self.crowds.get(&hash);
-                reader = crowd.and_then(|crowd| crowd.range(from..).next().copied()).unwrap_or(0);
+                let throttled = self.crowds.get(&hash);
+                reader = throttled
+                    .and_then(|throttled| throttled.range(from..).next().copied())
+                    .unwrap_or(0);
             }
             let goes = reader != 0 && is_gone(reader);
             self.next = match slot[2] {
@@ -200,10 +202,10 @@ impl Tracked {
 
     /// Removes a reader that has gone.
     fn remove(&mut self, hash: u64, reader: u32) {
-        if let Some(crowd) = self.crowds.get_mut(&hash) {
-            self.crowded -= usize::from(crowd.remove(&reader));
+        if let Some(throttled) = self.crowds.get_mut(&hash) {
+            self.crowded -= usize::from(throttled.remove(&reader));
             // If a few are left, they stay there: `remove_gone` might miss new slots.
-            if crowd.is_empty() {
+            if throttled.is_empty() {
                 self.crowds.remove(&hash);
                 self.unlist(hash, MANY);
                 // Another key may have moved to this slot.
@@ -220,12 +222,12 @@ impl Tracked {
 
     /// Gives the readers of a key slots of their own if few are left.
     fn disperse(&mut self, hash: u64) {
-        if self.crowds.get(&hash).is_some_and(|crowd| crowd.len() <= FEW / 2)
-            && let Some(crowd) = self.crowds.remove(&hash)
+        if self.crowds.get(&hash).is_some_and(|throttled| throttled.len() <= FEW / 2)
+            && let Some(throttled) = self.crowds.remove(&hash)
         {
-            self.crowded -= crowd.len();
+            self.crowded -= throttled.len();
             self.unlist(hash, MANY);
-            crowd.into_iter().for_each(|reader| self.list(hash, reader));
+            throttled.into_iter().for_each(|reader| self.list(hash, reader));
         }
     }
 
@@ -237,7 +239,7 @@ impl Tracked {
 
     /// Returns the readers in the slots of a key; [`MANY`] stands for those in a set.
     fn listed(&self, hash: u64) -> SmallVec<[u32; FEW]> {
-        let slots = self.places(hash as u32).map(|at| self.slots[at]);
+        let slots = self.positions(hash as u32).map(|at| self.slots[at]);
         slots.filter(|slot| slot[..2] == halves(hash)).map(|slot| slot[2]).collect()
     }
 
@@ -249,7 +251,7 @@ impl Tracked {
 
     /// Returns the slots in use from the home of a hash up to the next free one.
     #[inline]
-    fn places(&self, half: u32) -> impl Iterator<Item = usize> {
+    fn positions(&self, half: u32) -> impl Iterator<Item = usize> {
         let home = self.home(half);
         let all = (home..self.slots.len()).chain(0..home);
         all.take_while(|&at| self.slots[at][2] != 0)
@@ -285,7 +287,7 @@ impl Tracked {
     /// Removes a slot.
     fn unlist(&mut self, hash: u64, reader: u32) {
         let [low, high] = halves(hash);
-        let found = self.places(low).find(|&at| self.slots[at] == [low, high, reader]);
+        let found = self.positions(low).find(|&at| self.slots[at] == [low, high, reader]);
         let Some(mut free) = found else { return };
         self.used -= 1;
         // Entries that were displaced by it move up.
@@ -309,7 +311,7 @@ impl Tracked {
         self.slots[free] = Slot::default();
         // Other keys may have the same mark.
         let home = self.home(low);
-        let halves = self.places(low).map(|at| self.slots[at][0]);
+        let halves = self.positions(low).map(|at| self.slots[at][0]);
         let marks = halves.filter(|&half| self.home(half) == home).map(mark);
         self.filter[home] = marks.fold(0, |marks, mark| marks | mark);
     }
@@ -346,7 +348,7 @@ mod tests {
                 let mut told = Vec::new();
                 let has_half = model.iter().any(|(other, _)| *other as u32 == hash as u32);
                 assert_eq!(tracked.has(hash as u32), has_half);
-                tracked.tell(hash, |reader| {
+                tracked.notify(hash, |reader| {
                     told.push(reader);
                     is_kept(reader)
                 });
@@ -367,7 +369,7 @@ mod tests {
             model.iter().map(|(hash, _)| hash).collect::<BTreeSet<_>>().len()
         );
         while let Some((hash, _)) = tracked.any() {
-            tracked.tell(hash, |_| false);
+            tracked.notify(hash, |_| false);
         }
         assert!((tracked.keys(), tracked.readers()) == (0, 0) && tracked.absent.is_empty());
         tracked.shrink();
@@ -384,7 +386,7 @@ mod tests {
         assert!(tracked.slots.len() <= 2 * SLOTS_MIN && tracked.readers() == 100_000);
         assert!(tracked.bytes() <= 24 * 100_000);
         let mut told = 0;
-        tracked.tell(7, |_| {
+        tracked.notify(7, |_| {
             told += 1;
             false
         });
@@ -402,7 +404,7 @@ mod tests {
         let others: Vec<u64> = (0..20_000).map(|_| random.u64(..)).collect();
         assert!(passed(&tracked, &others) < others.len() / 19);
         let (gone, kept) = hashes.split_at(20_000);
-        gone.iter().for_each(|&hash| tracked.tell(hash, |_| false));
+        gone.iter().for_each(|&hash| tracked.notify(hash, |_| false));
         assert!(passed(&tracked, gone) < gone.len() / 19);
         assert_eq!(passed(&tracked, kept), kept.len());
     }

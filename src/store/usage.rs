@@ -25,7 +25,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 const HOT_HALF_LIFE_MS: u64 = 60_000;
 const CURVE_HALF_LIFE_MS: u64 = 600_000;
 /// Accesses after which a shard checks again whether sampling is enabled.
-const LOOK_AGAIN: u32 = 1 << 16;
+const RECHECK_AFTER: u32 = 1 << 16;
 /// Minimum number of reads of tracked keys for a curve.
 const SAMPLED_MIN: f64 = 100.0;
 /// Largest factor by which the misses of the sample are corrected.
@@ -179,7 +179,7 @@ impl Usage {
     /// align with a pattern.
     pub fn stride(&self) -> u32 {
         match self.sampled() {
-            0 => LOOK_AGAIN,
+            0 => RECHECK_AFTER,
             mean => fastrand::u32(1..mean.saturating_mul(2)),
         }
     }
@@ -315,7 +315,7 @@ impl Usage {
     pub(super) fn fade(&self, now: u64) {
         let mut seen = self.seen();
         let ms = now.saturating_sub(std::mem::replace(&mut seen.relieved_ms, now));
-        seen.curve.relieve(ms);
+        seen.curve.limit_rate(ms);
         self.follow(&seen);
         let is_due = |last: &mut u64, half_life: u64| {
             // The clock may have been set back.

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::{Duration, Instant};
 
 /// Shards are normally not locked for longer than this.
-const MOMENT: Duration = Duration::from_millis(1);
+const SHORT_WAIT: Duration = Duration::from_millis(1);
 /// Interval at which a waiting request checks whether it may continue to wait.
 const STEP: Duration = Duration::from_millis(5);
 
@@ -47,7 +47,7 @@ impl Waits {
     /// Waits for a lock. `lock` tries to acquire it for a given time.
     #[cold]
     pub(super) fn wait<G>(&self, lock: impl Fn(Duration) -> Option<G>) -> G {
-        lock(MOMENT).unwrap_or_else(|| {
+        lock(SHORT_WAIT).unwrap_or_else(|| {
             let worker = WORKER.get();
             self.others.fetch_or(worker, SeqCst);
             let guard = loop {
@@ -82,7 +82,7 @@ impl Waits {
         if self.is_busy.load(SeqCst) {
             return Err(Busy);
         }
-        if let Some(guard) = lock(MOMENT) {
+        if let Some(guard) = lock(SHORT_WAIT) {
             return Ok(guard);
         }
         let worker = WORKER.get();
@@ -100,10 +100,10 @@ impl Waits {
     }
 
     /// Makes all requests stop waiting, and returns when they have. The caller must hold the locks of all shards.
-    pub fn turn_requests_away(&self) {
+    pub fn reject_requests(&self) {
         self.is_busy.store(true, SeqCst);
         while self.requests.load(SeqCst) != 0 {
-            std::thread::sleep(MOMENT);
+            std::thread::sleep(SHORT_WAIT);
         }
     }
 
@@ -130,7 +130,7 @@ mod tests {
         let start = Instant::now();
         while !what() {
             assert!(start.elapsed() < Duration::from_secs(20), "it takes too long");
-            thread::sleep(MOMENT);
+            thread::sleep(SHORT_WAIT);
         }
     }
 
@@ -150,7 +150,7 @@ mod tests {
                 drop(waits.wait(lock));
             });
             wait_until(|| waits.blocks(1) && waits.blocks(2));
-            waits.turn_requests_away();
+            waits.reject_requests();
             assert!(!request.join().unwrap());
             assert!(!waits.blocks(1) && waits.blocks(2) && !other.is_finished());
             assert!(!begin(1), "it does not even begin to wait");
@@ -161,7 +161,7 @@ mod tests {
             other.join().unwrap();
             assert!(request.join().unwrap());
         });
-        assert!(waits.waited_ns() >= 2 * MOMENT.as_nanos() as u64);
+        assert!(waits.waited_ns() >= 2 * SHORT_WAIT.as_nanos() as u64);
         assert!((0..64).all(|worker| !waits.blocks(worker)));
     }
 }

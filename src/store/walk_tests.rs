@@ -129,11 +129,11 @@ fn a_random_key_of_a_small_database_is_found_among_many() {
 struct Count(HashSet<Vec<u8>>);
 
 impl Visitor for Count {
-    fn visit(&mut self, met: Met<'_>) {
+    fn visit(&mut self, met: Visited<'_>) {
         assert!(self.0.insert(met.key.to_vec()), "a key is met once");
     }
 
-    fn goes_on(&mut self, _: usize) -> bool {
+    fn continues(&mut self, _: usize) -> bool {
         true
     }
 }
@@ -143,9 +143,9 @@ fn a_visit_has_one_shard_locked_and_meets_every_key_that_stays_once() {
     let store = Store::new(0, Policy::AllkeysLru);
     (0..20_000).for_each(|key| put(&store, 0, &key.to_string(), "x"));
     put(&store, 0, &"long".repeat(1000), "x");
-    let (mut place, mut count, mut next) = (Place::default(), Count(HashSet::new()), 20_000);
-    while !place.is_end() {
-        store.lock_none(0, 1000).visit(&mut place, &mut count);
+    let (mut scan_at, mut count, mut next) = (ScanCursor::default(), Count(HashSet::new()), 20_000);
+    while !scan_at.is_end() {
+        store.lock_none(0, 1000).visit(&mut scan_at, &mut count);
         // The index grows and shrinks meanwhile.
         if next < 60_000 {
             (next..next + 100).for_each(|key| put(&store, 1, &key.to_string(), "x"));
@@ -182,9 +182,9 @@ fn hidden_keys_are_not_met() {
 fn hides_keys(store: &Store) {
     (0..2000).for_each(|key| put(store, 0, &format!("key:{key}"), "x"));
     let met = |store: &Store| {
-        let (mut place, mut count) = (Place::default(), Count(HashSet::new()));
-        while !place.is_end() {
-            store.lock_none(0, 1000).visit(&mut place, &mut count);
+        let (mut scan_at, mut count) = (ScanCursor::default(), Count(HashSet::new()));
+        while !scan_at.is_end() {
+            store.lock_none(0, 1000).visit(&mut scan_at, &mut count);
         }
         count.0.len()
     };

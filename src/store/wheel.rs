@@ -48,7 +48,7 @@ impl Wheel {
             self.now = now / TICK_MS;
         }
         self.len += 1;
-        self.place(entries, handle);
+        self.schedule(entries, handle);
     }
 
     /// Removes an entry.
@@ -100,7 +100,7 @@ impl Wheel {
                 return None;
             }
             self.unlink(entries, handle);
-            self.place(entries, handle);
+            self.schedule(entries, handle);
             *steps -= 1;
         }
         None
@@ -114,9 +114,9 @@ impl Wheel {
             let (slot, _) = self.first_slot(level)?;
             Some(self.firsts[level * SLOTS + slot])
         });
-        let looked_at =
+        let is_sampled =
             firsts.flat_map(|first| chain(first, |handle| entries.wheel_next(handle)).take(most));
-        looked_at.min_by_key(|&handle| entries.expires_at(handle))
+        is_sampled.min_by_key(|&handle| entries.expires_at(handle))
     }
 
     /// Returns the number of entries.
@@ -211,7 +211,7 @@ impl Wheel {
         found
     }
 
-    fn place(&mut self, entries: &mut Entries, handle: u32) {
+    fn schedule(&mut self, entries: &mut Entries, handle: u32) {
         let tick = entries.expires_at(handle).div_ceil(TICK_MS).clamp(self.now, TICK_MAX);
         let level = level(self.now, tick);
         let slot = (tick >> (DIGIT_BITS as usize * level)) as usize % SLOTS;

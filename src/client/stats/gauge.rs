@@ -10,13 +10,13 @@ const BLOCKS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█
 pub(super) struct Gauge {
     pub(super) label: String,
     pub(super) value: String,
-    pub(super) picture: Picture,
+    pub(super) chart: Chart,
     pub(super) note: String,
     pub(super) style: Style,
 }
 
 /// The graph next to a value.
-pub(super) enum Picture {
+pub(super) enum Chart {
     /// No graph; the note takes its place.
     None,
     /// A fraction from 0 to 1.
@@ -27,8 +27,8 @@ pub(super) enum Picture {
 }
 
 impl Gauge {
-    pub(super) fn new(label: &str, value: String, picture: Picture, note: String) -> Gauge {
-        Gauge { label: label.to_owned(), value, picture, note, style: Style::Strong }
+    pub(super) fn new(label: &str, value: String, chart: Chart, note: String) -> Gauge {
+        Gauge { label: label.to_owned(), value, chart, note, style: Style::Strong }
     }
 }
 
@@ -36,17 +36,17 @@ impl Gauge {
 pub(super) fn lines(gauges: &[Gauge], width: usize) -> Vec<Line> {
     // Fixed widths, so that the layout does not change with each sample.
     let (label, value) = (9, 9);
-    let picture = picture_width(width);
+    let chart = picture_width(width);
     let line = |gauge: &Gauge| {
         let mut line = Line::of(Style::Plain, &gauge.label);
         let missing = value - gauge.value.chars().count().min(value);
         line = line.to(label + GAP + missing).add(gauge.style, &gauge.value);
         line = line.to(label + GAP + value + GAP);
-        line = match &gauge.picture {
-            Picture::None => line,
-            Picture::Bar(part) => line.bar(*part, picture).add(Style::Plain, "  "),
-            Picture::Samples { samples, from, to } => line
-                .add(Style::Graph, &sparkline(samples, *from, *to, picture))
+        line = match &gauge.chart {
+            Chart::None => line,
+            Chart::Bar(part) => line.bar(*part, chart).add(Style::Plain, "  "),
+            Chart::Samples { samples, from, to } => line
+                .add(Style::Graph, &sparkline(samples, *from, *to, chart))
                 .add(Style::Plain, "  "),
         };
         let style = if gauge.style == Style::Bad { Style::Bad } else { Style::Plain };
@@ -92,8 +92,8 @@ mod tests {
     #[test]
     fn columns_stand_below_each_other() {
         let gauges = [
-            Gauge::new("hit ratio", "0.500".into(), Picture::Bar(0.5), "5 hits, 5 misses".into()),
-            Gauge::new("keys", "1,234,567".into(), Picture::None, "12 of them expire".into()),
+            Gauge::new("hit ratio", "0.500".into(), Chart::Bar(0.5), "5 hits, 5 misses".into()),
+            Gauge::new("keys", "1,234,567".into(), Chart::None, "12 of them expire".into()),
         ];
         let text: Vec<String> = lines(&gauges, 40).iter().map(|line| line.paint(false)).collect();
         assert_eq!(text[0], "hit ratio      0.500  ██████░░░░░░  5 hits, 5 misses");

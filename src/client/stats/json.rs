@@ -40,8 +40,8 @@ fn write(value: &Value, depth: usize, out: &mut String) {
         flat => return *out += &flat.to_string(),
     };
     out.push(open);
-    for (place, (name, value)) in items.into_iter().enumerate() {
-        let comma = if place == 0 { "" } else { "," };
+    for (index, (name, value)) in items.into_iter().enumerate() {
+        let comma = if index == 0 { "" } else { "," };
         *out += &format!("{comma}\n{:1$}{name}", "", (depth + 1) * 2);
         write(value, depth + 1, out);
     }

@@ -8,7 +8,7 @@ use anyhow::Result;
 use super::super::human::{bytes, long_count, rate, ratio};
 use super::super::paint::{Line, Style};
 use super::By;
-use super::gauge::{self, Gauge, Picture};
+use super::gauge::{self, Chart, Gauge};
 use super::interval::Interval;
 use super::tables::time;
 use super::view::{self, details, head};
@@ -114,17 +114,17 @@ impl Live {
             self.last.as_ref().map_or_else(|| unknown.to_owned(), tell)
         };
         let (limit, of) = view::limit(cache);
-        let memory = self.picture(width, |sample| Some(sample.memory));
+        let memory = self.chart(width, |sample| Some(sample.memory));
         let memory = if limit.is_some() { memory.in_tenths() } else { memory.above_zero() };
-        let ratios = self.picture(width, |sample| sample.hit_ratio).in_tenths();
-        let ops = self.picture(width, |sample| sample.ops).above_zero();
-        let times = self.picture(width, |sample| sample.p99).above_zero();
+        let ratios = self.chart(width, |sample| sample.hit_ratio).in_tenths();
+        let ops = self.chart(width, |sample| sample.ops).above_zero();
+        let times = self.chart(width, |sample| sample.p99).above_zero();
         let mut gauges = vec![
             Gauge::new("ops/s", told(commands, "-"), ops, told(bytes_moved, "")),
             Gauge::new("hit ratio", told(hit_ratio, "-"), ratios, told(hits_and_misses, "")),
             Gauge::new("p99", told(p99, "-"), times, told(other_times, "")),
             Gauge::new("memory", bytes(cache.used_bytes), memory, of),
-            Gauge::new("keys", long_count(cache.keys), Picture::None, told(keys_gone, "")),
+            Gauge::new("keys", long_count(cache.keys), Chart::None, told(keys_gone, "")),
         ];
         gauges.extend(view::moves(&self.report));
         gauges.extend(self.last.iter().flat_map(|last| view::troubles(&last.report)));
@@ -132,7 +132,7 @@ impl Live {
     }
 
     /// Returns the samples that fit into a graph. Only these determine its scale.
-    fn picture(&self, width: usize, figure: fn(&Sample) -> Option<f64>) -> Samples {
+    fn chart(&self, width: usize, figure: fn(&Sample) -> Option<f64>) -> Samples {
         let old = self.samples.len().saturating_sub(gauge::picture_width(width));
         let shown = self.samples.iter().skip(old);
         Samples(shown.map(|sample| figure(sample.as_ref()?)).collect())
@@ -144,17 +144,17 @@ struct Samples(Vec<Option<f64>>);
 
 impl Samples {
     /// Scales from 0 to the maximum.
-    fn above_zero(self) -> Picture {
+    fn above_zero(self) -> Chart {
         let top = self.0.iter().flatten().copied().fold(0.0, f64::max);
-        Picture::Samples { samples: self.0, from: 0.0, to: top }
+        Chart::Samples { samples: self.0, from: 0.0, to: top }
     }
 
     /// Scales between multiples of 0.1, so that changes between 0.8 and 0.9 remain visible.
-    fn in_tenths(self) -> Picture {
+    fn in_tenths(self) -> Chart {
         let known = || self.0.iter().flatten().copied();
         let from = (known().fold(1.0, f64::min) * 10.0).floor().min(9.0) / 10.0;
         let to = (known().fold(0.0, f64::max) * 10.0).ceil() / 10.0;
-        Picture::Samples { samples: self.0, from, to }
+        Chart::Samples { samples: self.0, from, to }
     }
 }
 

@@ -3,7 +3,7 @@
 use super::super::human::{bytes, count, duration, long_count, percent, ratio, thousands};
 use super::super::paint::{Line, Style, harmless, sentence, wrap};
 use super::By;
-use super::gauge::{self, Gauge, Picture};
+use super::gauge::{self, Chart, Gauge};
 use super::tables::{self, time};
 use crate::report::{Cache, Curve, CurvePoint, Report};
 
@@ -83,13 +83,11 @@ fn gauges(report: &Report) -> Vec<Gauge> {
     let (cache, latency) = (&report.cache, &report.latency);
     let reads = cache.hits.saturating_add(cache.misses);
     let hits = match reads {
-        0 => {
-            Gauge::new("hit ratio", "-".to_owned(), Picture::None, "no key was read yet".to_owned())
-        }
+        0 => Gauge::new("hit ratio", "-".to_owned(), Chart::None, "no key was read yet".to_owned()),
         _ => Gauge::new(
             "hit ratio",
             ratio(cache.hits, reads),
-            Picture::Bar(cache.hits as f64 / reads as f64),
+            Chart::Bar(cache.hits as f64 / reads as f64),
             format!("{} hits, {} misses", count(cache.hits), count(cache.misses)),
         ),
     };
@@ -104,12 +102,12 @@ fn gauges(report: &Report) -> Vec<Gauge> {
     let mut gauges = vec![
         hits,
         memory(cache),
-        Gauge::new("keys", long_count(cache.keys), Picture::None, expire),
-        Gauge::new("ops/s", count(report.traffic.commands_per_s), Picture::None, times.join(", ")),
+        Gauge::new("keys", long_count(cache.keys), Chart::None, expire),
+        Gauge::new("ops/s", count(report.traffic.commands_per_s), Chart::None, times.join(", ")),
         Gauge::new(
             "evicted",
             count(cache.evicted),
-            Picture::None,
+            Chart::None,
             format!("{} expired", count(cache.expired)),
         ),
     ];
@@ -124,12 +122,12 @@ pub(super) fn moves(report: &Report) -> Option<Gauge> {
     let percent = cluster.copied_percent.unwrap_or(0);
     let (slots, part) = (thousands(cluster.slots_to_move), f64::from(percent) / 100.0);
     let note = format!("slots, {percent}% of their keys copied");
-    Some(Gauge::new("to move", slots, Picture::Bar(part), note))
+    Some(Gauge::new("to move", slots, Chart::Bar(part), note))
 }
 
 fn memory(cache: &Cache) -> Gauge {
     let (part, note) = limit(cache);
-    Gauge::new("memory", bytes(cache.used_bytes), part.map_or(Picture::None, Picture::Bar), note)
+    Gauge::new("memory", bytes(cache.used_bytes), part.map_or(Chart::None, Chart::Bar), note)
 }
 
 /// Returns the used fraction of the limit, and a description of the limit.
@@ -153,7 +151,7 @@ pub(super) fn troubles(report: &Report) -> Vec<Gauge> {
             errors.iter().map(|(code, number)| format!("{code} {}", count(**number))).collect();
         gauges.push(Gauge {
             style: Style::Bad,
-            ..Gauge::new("errors", count(total), Picture::None, codes.join(", "))
+            ..Gauge::new("errors", count(total), Chart::None, codes.join(", "))
         });
     }
     let traffic = &report.traffic;
@@ -161,7 +159,7 @@ pub(super) fn troubles(report: &Report) -> Vec<Gauge> {
         let note = format!("clients, as there may be {}", thousands(traffic.clients_max));
         gauges.push(Gauge {
             style: Style::Bad,
-            ..Gauge::new("refused", count(traffic.connections_rejected), Picture::None, note)
+            ..Gauge::new("refused", count(traffic.connections_rejected), Chart::None, note)
         });
     }
     gauges
@@ -205,7 +203,7 @@ fn curve(curve: &Curve, width: usize) -> Vec<Line> {
         let (ratio, note) = (format!("{:.3}", point.hit_ratio), bytes(point.bytes) + now);
         Gauge {
             style,
-            ..Gauge::new(&format!("{}x", point.times), ratio, Picture::Bar(point.hit_ratio), note)
+            ..Gauge::new(&format!("{}x", point.times), ratio, Chart::Bar(point.hit_ratio), note)
         }
     };
     let gauges: Vec<Gauge> = curve.points.iter().map(gauge).collect();

@@ -13,7 +13,7 @@ use super::super::paint::{self, Look};
 use super::live::{self, Live};
 use super::screen::{Screen, Wish};
 use super::source::{Answer, Source};
-use super::{By, View, json, view};
+use super::{By, Selection, json, view};
 
 /// Lines between two headings.
 const LINES: usize = 20;
@@ -24,7 +24,7 @@ const PATIENCE: Duration = Duration::from_millis(50);
 type Sample = (Instant, Result<Answer>);
 
 /// Watches until the user leaves or the count is reached. Returns whether the last request succeeded.
-pub(super) fn run(connection: Connection, view: &View, interval: Duration) -> Result<bool> {
+pub(super) fn run(connection: Connection, view: &Selection, interval: Duration) -> Result<bool> {
     let mut source = Source::new(connection);
     // An initial error is reported as without `--watch`.
     let first = source.ask()?;

@@ -49,7 +49,7 @@ impl<T: TableAuthority> Authority<T> {
     }
 
     /// Returns whether a node that wants to leave is the only one, so that nobody can take over its slots.
-    pub(super) fn goes_last(&self, id: NodeId, now_ms: u64) -> bool {
+    pub(super) fn is_last_node(&self, id: NodeId, now_ms: u64) -> bool {
         let table = self.decider.table();
         let is_only_member = table.members.len() == 1 && table.number(id).is_some();
         is_only_member && self.wants_to_leave(id) && !self.is_any_waiting(now_ms)

@@ -43,7 +43,7 @@ impl Peer {
     }
 
     /// Records a heartbeat that has just arrived.
-    pub(super) fn hear(&mut self, now_ms: u64, heartbeat: Heartbeat) {
+    pub(super) fn record_heartbeat(&mut self, now_ms: u64, heartbeat: Heartbeat) {
         self.heartbeat = heartbeat;
         self.heard_ms = now_ms;
         self.quiet_from_ms = self.quiet_from_ms.max(now_ms);

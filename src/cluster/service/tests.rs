@@ -60,7 +60,7 @@ impl Coordinator {
     }
 
     fn look(&mut self, now_ms: u64) {
-        let change = self.monitor.look(now_ms, || situation(&self.owners));
+        let change = self.monitor.check(now_ms, || situation(&self.owners));
         self.changes.extend(change);
     }
 
@@ -153,7 +153,7 @@ fn a_node_that_is_up_but_unreachable() {
         let node = is_unreachable.then_some(Unreachable { id: NODE, address, reason });
         let unreachable = node.into_iter().collect();
         let change =
-            monitor.look(now_ms, || Situation { unreachable, ..situation(&[(NODE, false)]) });
+            monitor.check(now_ms, || Situation { unreachable, ..situation(&[(NODE, false)]) });
         (change, monitor.service().report(now_ms, UNIX_S))
     };
     // Links may need a moment to connect, more than once.
@@ -178,18 +178,18 @@ fn a_node_that_is_up_but_unreachable() {
 fn an_authority_that_grants_nothing() {
     let mut monitor = Monitor::new(0);
     monitor.granted(0, AUTHORITY, "h:1");
-    monitor.look(100, || Situation { starts_ms: 1700, ..situation(&[(NODE, false)]) });
+    monitor.check(100, || Situation { starts_ms: 1700, ..situation(&[(NODE, false)]) });
     let problem = |monitor: &Monitor, now_ms| monitor.service().report(now_ms, UNIX_S).problem;
     let want = "the authority at h:1 has just started, and grants leases in 2 s: nothing is served";
     assert_eq!(problem(&monitor, 100), want);
     for now_ms in (200..4000).step_by(100) {
         monitor.answered(now_ms, AUTHORITY);
-        monitor.look(now_ms, || situation(&[(NODE, false)]));
+        monitor.check(now_ms, || situation(&[(NODE, false)]));
     }
     assert!(
         problem(&monitor, 4000).starts_with("the authority at h:1 responds, but grants no lease")
     );
-    monitor.look(4100, || Situation { refuses: true, ..situation(&[(NODE, false)]) });
+    monitor.check(4100, || Situation { refuses: true, ..situation(&[(NODE, false)]) });
     assert!(problem(&monitor, 4100).starts_with("this authority refuses to decide: nothing has"));
 }
 
@@ -200,12 +200,12 @@ fn an_authority_that_refuses_while_leases_last() {
     monitor.granted(0, AUTHORITY, "h:1");
     monitor.sighted(100, &heartbeat(NODE, 900));
     let refuses = || Situation { refuses: true, ..situation(&[(NODE, false)]) };
-    monitor.look(100, refuses);
+    monitor.check(100, refuses);
     let report = monitor.service().report(100, UNIX_S);
     assert!(report.serving, "{report:?}");
     let want = "this authority refuses to decide: nodes serve only until their leases end";
     assert_eq!(report.problem, want);
-    monitor.look(1100, refuses);
+    monitor.check(1100, refuses);
     let report = monitor.service().report(2100, UNIX_S);
     assert!(!report.serving, "{report:?}");
     let want =
@@ -216,24 +216,24 @@ fn an_authority_that_refuses_while_leases_last() {
 #[test]
 fn a_node_serves_while_it_has_a_lease() {
     let mut monitor = Monitor::new(0);
-    assert_eq!(monitor.look_as_node(100, 0), None);
+    assert_eq!(monitor.check_as_node(100, 0), None);
     monitor.granted(500, AUTHORITY, "h:1");
-    assert_eq!(monitor.look_as_node(500, 500 + LEASE_MS), None);
+    assert_eq!(monitor.check_as_node(500, 500 + LEASE_MS), None);
     assert!(monitor.service().report(500, UNIX_S).serving);
-    assert_eq!(monitor.look_as_node(1000, 2000), None);
-    assert_eq!(monitor.look_as_node(1500, 2000), None);
+    assert_eq!(monitor.check_as_node(1000, 2000), None);
+    assert_eq!(monitor.check_as_node(1500, 2000), None);
     // The report is correct even without another check.
     let mut service = monitor.service().clone();
     service.note_lease(5000, 2000);
     let want = "the authority at h:1 has not been heard for 4 s: nothing has been served since 13:40:02 UTC (3 s ago)";
     assert_eq!(service.report(5000, UNIX_S).problem, want);
-    assert_eq!(monitor.look_as_node(2000, 2000), Some(Change::Stopped));
-    assert_eq!(monitor.look_as_node(2500, 2000), None);
+    assert_eq!(monitor.check_as_node(2000, 2000), Some(Change::Stopped));
+    assert_eq!(monitor.check_as_node(2500, 2000), None);
     monitor.answered(2600, AUTHORITY);
-    assert_eq!(monitor.look_as_node(2600, 2000), None);
+    assert_eq!(monitor.check_as_node(2600, 2000), None);
     let report = monitor.service().report(2600, UNIX_S);
     assert!(report.problem.starts_with("the authority at h:1 responds, but grants no lease: "));
-    assert_eq!(monitor.look_as_node(3000, 4500), Some(Change::Resumed(1000)));
+    assert_eq!(monitor.check_as_node(3000, 4500), Some(Change::Resumed(1000)));
 }
 
 #[test]
@@ -241,8 +241,8 @@ fn a_lease_that_ends_before_the_silence_is_long_is_not_refused() {
     let mut monitor = Monitor::new(0);
     // The reply took 600 ms. The lease counts from the request, so it ends that much before the silence is long enough.
     monitor.granted(1000, AUTHORITY, "h:1");
-    assert_eq!(monitor.look_as_node(1000, 1900), None);
-    assert_eq!(monitor.look_as_node(1950, 1900), Some(Change::Stopped));
+    assert_eq!(monitor.check_as_node(1000, 1900), None);
+    assert_eq!(monitor.check_as_node(1950, 1900), Some(Change::Stopped));
     let report = monitor.service().report(1950, UNIX_S);
     assert!(
         report.problem.starts_with("the authority at h:1 has not been heard for "),

@@ -50,12 +50,12 @@ impl World {
     pub(super) fn coordinate(&mut self, process: usize) {
         let now_ms = self.local_ms(process);
         if let Some(heartbeat) = self.coordinator(process).follower.tick(now_ms) {
-            self.tell_authority(process, heartbeat);
+            self.send_to_authority(process, heartbeat);
         }
         self.with_authority(process, |authority, now_ms| authority.tick(now_ms));
     }
 
-    fn tell_authority(&mut self, process: usize, heartbeat: Heartbeat) {
+    fn send_to_authority(&mut self, process: usize, heartbeat: Heartbeat) {
         if let Some(head) = self.current[0] {
             self.send(process, head, Packet::Control(Message::Heartbeat(heartbeat)));
         }
@@ -146,7 +146,7 @@ impl World {
         let follower = &mut self.coordinator(process).follower;
         let (heartbeat, next_ms) = (follower.news(now_ms, epoch), follower.next_ms());
         if let Some(heartbeat) = heartbeat {
-            self.tell_authority(process, heartbeat);
+            self.send_to_authority(process, heartbeat);
         }
         self.wake(process, next_ms);
     }
@@ -245,7 +245,7 @@ impl World {
         let has_waited = pending.begin + WAIT_US <= self.now;
         let (retry, heartbeat) = self.coordinator(process).follower.refused(now_ms, refusal);
         if let Some(heartbeat) = heartbeat {
-            self.tell_authority(process, heartbeat);
+            self.send_to_authority(process, heartbeat);
         }
         match retry {
             Retry::Again if !has_waited => self.again(process, op),

@@ -201,8 +201,8 @@ fn a_rolled_back_file_is_refused() {
     let refused = SEEDS.filter(|&seed| {
         let world = run(seed, config.clone(), &[(0, resize), (3 * SECOND, Fault::RollBack)]);
         // If the restored file is the newest one, the cluster continues.
-        let goes_on = answered(&world, then(seed) + 6 * SECOND..u64::MAX).any(is_served);
-        assert_eq!(world.refused_at.is_none(), goes_on);
+        let continues = answered(&world, then(seed) + 6 * SECOND..u64::MAX).any(is_served);
+        assert_eq!(world.refused_at.is_none(), continues);
         world.refused_at.is_some()
     });
     // With the others, the newest table happened to be in the file.

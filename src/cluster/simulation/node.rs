@@ -106,7 +106,7 @@ impl World {
         let now_ms = self.local_ms(process);
         for action in act(&mut self.node(process).lease, now_ms) {
             match action {
-                NodeAction::Send(heartbeat) => self.tell_coordinators(process, heartbeat),
+                NodeAction::Send(heartbeat) => self.send_to_coordinators(process, heartbeat),
                 NodeAction::Publish(fence) => self.node(process).fence = fence,
                 NodeAction::Copy(moves) => {
                     // It may never end.

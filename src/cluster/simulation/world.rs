@@ -1,7 +1,8 @@
 //! The world: hosts, their processes, a network, a disk, and the queue of events.
 
 use super::super::{
-    Authority, FileAuthority, HURRY_MS, Heartbeat, Identity, NodeId, STEP_SLOTS, TICK_MS, Table,
+    Authority, FileAuthority, HEARTBEAT_GAP_MS, Heartbeat, Identity, NodeId, STEP_SLOTS, TICK_MS,
+    Table,
 };
 use super::Message;
 pub(super) use super::config::Config;
@@ -267,7 +268,7 @@ impl World {
     /// Schedules a tick at a time by the process's own clock.
     pub(super) fn wake(&mut self, process: usize, next_ms: u64) {
         let wait_ms = next_ms.saturating_sub(self.local_ms(process));
-        if (1..=HURRY_MS).contains(&wait_ms) {
+        if (1..=HEARTBEAT_GAP_MS).contains(&wait_ms) {
             self.after(wait_ms * 1000, Event::Wake { process });
         }
     }
@@ -365,7 +366,7 @@ impl World {
         back
     }
 
-    pub(super) fn tell_coordinators(&mut self, process: usize, heartbeat: Heartbeat) {
+    pub(super) fn send_to_coordinators(&mut self, process: usize, heartbeat: Heartbeat) {
         for host in 0..2 {
             if let Some(to) = self.current[host] {
                 self.send(process, to, Packet::Control(Message::Heartbeat(heartbeat.clone())));

@@ -6,8 +6,8 @@ fn member(number: u8) -> NodeId {
     NodeId([number; 20])
 }
 
-fn seat(number: u8) -> Seat {
-    Seat {
+fn raft_member(number: u8) -> RaftMember {
+    RaftMember {
         id: number.into(),
         member: member(number),
         address: format!("h:{number}"),
@@ -47,8 +47,8 @@ fn without(numbers: &[u8]) -> Wishes {
 
 /// The next change that leader 1 makes to voters with these numbers.
 fn next(voters: &[u8], candidates: &[Candidate]) -> Option<Change> {
-    let seats: Vec<Seat> = voters.iter().map(|&number| seat(number)).collect();
-    next_change(1, &seats, candidates, &Wishes::default())
+    let raft_members: Vec<RaftMember> = voters.iter().map(|&number| raft_member(number)).collect();
+    next_change(1, &raft_members, candidates, &Wishes::default())
 }
 
 #[test]
@@ -57,17 +57,25 @@ fn three_are_a_group_and_two_are_not() {
     assert_eq!(next(&[1], &[candidate(1), candidate(2)]), None);
     let three = [1, 2, 3].map(candidate);
     assert_eq!(next(&[1], &three), Some(Change::Learn(2)));
-    let learner = |number, lag| Seat { is_voter: false, lag, ..seat(number) };
-    let change = |seats: &[Seat]| next_change(1, seats, &three, &Wishes::default());
-    assert_eq!(change(&[seat(1), learner(2, None)]), None, "nobody knows whether it is there");
-    assert_eq!(change(&[seat(1), learner(2, Some(1))]), Some(Change::Learn(3)));
-    assert_eq!(change(&[seat(1), learner(2, Some(1)), learner(3, Some(90))]), None);
-    assert_eq!(change(&[seat(1), learner(2, Some(1)), learner(3, Some(0))]), vote([1, 2, 3]));
+    let learner = |number, lag| RaftMember { is_voter: false, lag, ..raft_member(number) };
+    let change =
+        |raft_members: &[RaftMember]| next_change(1, raft_members, &three, &Wishes::default());
+    assert_eq!(
+        change(&[raft_member(1), learner(2, None)]),
+        None,
+        "nobody knows whether it is there"
+    );
+    assert_eq!(change(&[raft_member(1), learner(2, Some(1))]), Some(Change::Learn(3)));
+    assert_eq!(change(&[raft_member(1), learner(2, Some(1)), learner(3, Some(90))]), None);
+    assert_eq!(
+        change(&[raft_member(1), learner(2, Some(1)), learner(3, Some(0))]),
+        vote([1, 2, 3])
+    );
     // A fourth coordinator stays outside the group.
     assert_eq!(next(&[1, 2, 3], &[1, 2, 3, 4].map(candidate)), None);
-    let seats = [seat(1), seat(2), seat(3), learner(4, Some(0))];
+    let raft_members = [raft_member(1), raft_member(2), raft_member(3), learner(4, Some(0))];
     assert_eq!(
-        next_change(1, &seats, &[1, 2, 3, 4].map(candidate), &Wishes::default()),
+        next_change(1, &raft_members, &[1, 2, 3, 4].map(candidate), &Wishes::default()),
         Some(Change::Forget(4))
     );
 }
@@ -91,10 +99,10 @@ fn who_left_in_order_is_replaced() {
 fn who_is_gone_is_replaced_when_that_is_sure_or_wanted() {
     let here = [candidate(1), candidate(2), down(3), candidate(4)];
     assert_eq!(next(&[1, 2, 3], &here), None, "it may come back");
-    let seats = [1, 2, 3].map(seat);
-    assert_eq!(next_change(1, &seats, &here, &without(&[3])), Some(Change::Learn(4)));
+    let raft_members = [1, 2, 3].map(raft_member);
+    assert_eq!(next_change(1, &raft_members, &here, &without(&[3])), Some(Change::Learn(4)));
     let wishes = Wishes { added: vec![member(4)], ..Wishes::default() };
-    assert_eq!(next_change(1, &seats, &here, &wishes), Some(Change::Learn(4)));
+    assert_eq!(next_change(1, &raft_members, &here, &wishes), Some(Change::Learn(4)));
     // The member has returned with another log, or another one has its address.
     let lost = Candidate { id: 9, ..candidate(3) };
     assert_eq!(next(&[1, 2, 3], &[candidate(1), candidate(2), lost]), Some(Change::Learn(9)));
@@ -105,21 +113,21 @@ fn who_is_gone_is_replaced_when_that_is_sure_or_wanted() {
 #[test]
 fn people_can_have_one_or_five() {
     let all = [1, 2, 3, 4, 5].map(candidate);
-    let (three, wishes) = ([1, 2, 3].map(seat), |added: &[u8]| Wishes {
+    let (three, wishes) = ([1, 2, 3].map(raft_member), |added: &[u8]| Wishes {
         added: added.iter().map(|&number| member(number)).collect(),
         ..Wishes::default()
     });
     assert_eq!(next_change(1, &three, &all, &wishes(&[4, 5])), Some(Change::Learn(4)));
-    let learners = [4, 5].map(|number| Seat { is_voter: false, ..seat(number) });
-    let seats = [&three[..], &learners[..]].concat();
-    assert_eq!(next_change(1, &seats, &all, &wishes(&[4, 5])), vote([1, 2, 3, 4, 5]));
+    let learners = [4, 5].map(|number| RaftMember { is_voter: false, ..raft_member(number) });
+    let raft_members = [&three[..], &learners[..]].concat();
+    assert_eq!(next_change(1, &raft_members, &all, &wishes(&[4, 5])), vote([1, 2, 3, 4, 5]));
     // Two voters would remain, so one decides alone.
     assert_eq!(next_change(1, &three, &all[..3], &without(&[3])), vote([1]));
 }
 
 #[test]
 fn three_of_five_remain_when_one_is_removed() {
-    let (five, all) = ([1, 2, 3, 4, 5].map(seat), [1, 2, 3, 4, 5].map(candidate));
+    let (five, all) = ([1, 2, 3, 4, 5].map(raft_member), [1, 2, 3, 4, 5].map(candidate));
     assert_eq!(next_change(1, &five, &all, &without(&[2])), vote([1, 3, 4]));
     assert_eq!(next_change(5, &five, &all, &without(&[2])), vote([1, 3, 5]), "the leader stays");
     let here = [candidate(1), candidate(2), down(3), candidate(4), candidate(5)];
@@ -134,20 +142,20 @@ fn three_of_five_remain_when_one_is_removed() {
 fn a_voter_that_was_removed_while_it_was_down_may_come_back() {
     let here = [candidate(1), candidate(2), down(3)];
     let mut wishes = without(&[3]);
-    assert_eq!(next_change(1, &[1, 2, 3].map(seat), &here, &wishes), vote([1]));
-    wishes.forget_done(&[1, 2, 3].map(seat), &here);
+    assert_eq!(next_change(1, &[1, 2, 3].map(raft_member), &here, &wishes), vote([1]));
+    wishes.forget_done(&[1, 2, 3].map(raft_member), &here);
     assert_eq!(wishes, without(&[3]), "it is not done yet");
-    wishes.forget_done(&[seat(1)], &here);
+    wishes.forget_done(&[raft_member(1)], &here);
     let back = [1, 2, 3].map(candidate);
-    assert_eq!(next_change(1, &[seat(1)], &back, &wishes), Some(Change::Learn(2)));
+    assert_eq!(next_change(1, &[raft_member(1)], &back, &wishes), Some(Change::Learn(2)));
 }
 
 #[test]
 fn a_wish_that_cannot_be_granted_is_forgotten() {
-    let (seats, here) = ([1, 2, 3].map(seat), [1, 2, 3, 4].map(candidate));
+    let (raft_members, here) = ([1, 2, 3].map(raft_member), [1, 2, 3, 4].map(candidate));
     for (added, left) in [(vec![member(4)], 1), (vec![member(4), member(5)], 0)] {
         let mut wishes = Wishes { added, ..Wishes::default() };
-        wishes.forget_done(&seats, &here);
+        wishes.forget_done(&raft_members, &here);
         assert_eq!(wishes.added.len(), left);
     }
 }
@@ -158,15 +166,15 @@ fn a_voter_that_was_removed_while_it_was_up_stays_away() {
     let aware = [candidate(1), candidate(2), Candidate { is_removed: true, ..candidate(3) }];
     let mut wishes = without(&[3]);
     for here in [&unaware, &aware] {
-        wishes.forget_done(&[seat(1)], here);
-        assert_eq!(next_change(1, &[seat(1)], here, &wishes), None);
+        wishes.forget_done(&[raft_member(1)], here);
+        assert_eq!(next_change(1, &[raft_member(1)], here, &wishes), None);
         assert!(wishes.advice(1, here).unwrap().contains("voters add h:3 h:3`"));
         assert_eq!(wishes.advice(3, here), None);
     }
     // Another leader, which knows of no wish, does not make it a voter either.
     assert_eq!(wishes, Wishes::default());
     let added = Wishes { added: vec![member(3)], ..Wishes::default() };
-    assert_eq!(next_change(1, &[seat(1)], &aware, &added), Some(Change::Learn(2)));
+    assert_eq!(next_change(1, &[raft_member(1)], &aware, &added), Some(Change::Learn(2)));
     assert_eq!(added.advice(1, &aware), None);
 }
 

@@ -42,7 +42,7 @@ fn element(number: u32, size: usize) -> Vec<u8> {
     element
 }
 
-fn find(table: &Table, number: u32) -> Option<Place> {
+fn find(table: &Table, number: u32) -> Option<Location> {
     let wanted = number.to_le_bytes();
     table.find(table.records().seed.hash(&wanted), |record| name(record) == wanted)
 }
@@ -52,14 +52,14 @@ fn set(table: &mut Table, element: &[u8]) {
     let size = pack::size_of(element.len());
     let write = |out: &mut Vec<u8>| pack::push(out, element);
     match find(table, number) {
-        Some(place) => table.replace(place, size, write),
+        Some(location) => table.replace(location, size, write),
         None => table.insert(table.records().seed.hash(&number.to_le_bytes()), size, write),
     }
 }
 
 fn remove(table: &mut Table, number: u32) -> bool {
-    let place = find(table, number);
-    place.inspect(|&place| table.remove(place)).is_some()
+    let location = find(table, number);
+    location.inspect(|&location| table.remove(location)).is_some()
 }
 
 /// Checks the counters of the table.
@@ -94,7 +94,7 @@ proptest! {
     ) {
         let (mut table, mut model) = (table(), HashMap::new());
         for (kind, number, size) in operations {
-            let found = find(&table, number).map(|place| pack::first(table.get(place)).unwrap().0);
+            let found = find(&table, number).map(|location| pack::first(table.get(location)).unwrap().0);
             prop_assert_eq!(found, model.get(&number).map(Vec::as_slice));
             if kind > 1 {
                 set(&mut table, &element(number, size));
@@ -206,8 +206,8 @@ fn every_record_is_as_likely_as_any_other() {
         (0..len).for_each(|number| set(&mut table, &element(number, 12)));
         let mut drawn: HashMap<Vec<u8>, usize> = HashMap::new();
         for _ in 0..len as usize * EACH {
-            let place = table.random().unwrap();
-            *drawn.entry(name(table.get(place)).to_vec()).or_default() += 1;
+            let location = table.random().unwrap();
+            *drawn.entry(name(table.get(location)).to_vec()).or_default() += 1;
         }
         // Seven standard deviations.
         assert_eq!(drawn.len(), len as usize);

@@ -2,7 +2,7 @@
 
 use super::deadlines::Deadlines;
 use super::entry::{self, Entry, earliest, first, name};
-use crate::collections::buckets::{Buckets, Place, Records, Seed};
+use crate::collections::buckets::{Buckets, Location, Records, Seed};
 use crate::collections::pack::allocated;
 use crate::short;
 
@@ -72,10 +72,10 @@ impl BigHash {
             self.fields.records_mut().deadlines.get_or_insert_with(Deadlines::new);
         }
         let hash = self.fields.records().seed.hash(entry.field);
-        let place = self.find_hashed(hash, entry.field);
-        let replaced = place.map(|place| self.expires_at(place));
-        match place {
-            Some(place) => self.fields.replace(place, entry.size(), |out| entry.write(out)),
+        let location = self.find_hashed(hash, entry.field);
+        let replaced = location.map(|location| self.expires_at(location));
+        match location {
+            Some(location) => self.fields.replace(location, entry.size(), |out| entry.write(out)),
             None => self.fields.insert(hash, entry.size(), |out| entry.write(out)),
         }
         self.forget_deadlines();
@@ -84,9 +84,9 @@ impl BigHash {
 
     /// Removes a field. Returns its expiry time, if it existed.
     pub(super) fn remove(&mut self, field: &[u8]) -> Option<Option<u64>> {
-        let place = self.find(field)?;
-        let expires_at = self.expires_at(place);
-        self.fields.remove(place);
+        let location = self.find(field)?;
+        let expires_at = self.expires_at(location);
+        self.fields.remove(location);
         self.forget_deadlines();
         Some(expires_at)
     }
@@ -96,8 +96,8 @@ impl BigHash {
         let deadlines = self.fields.records().deadlines.as_ref();
         let Some((_, bucket)) = deadlines.and_then(Deadlines::first) else { return false };
         let is_due = |record: &[u8]| first(record).is_some_and(|(entry, _)| entry.is_due(now));
-        let Some(place) = self.fields.find_in(bucket, is_due) else { return false };
-        self.fields.remove(place);
+        let Some(location) = self.fields.find_in(bucket, is_due) else { return false };
+        self.fields.remove(location);
         self.forget_deadlines();
         true
     }
@@ -108,12 +108,12 @@ impl BigHash {
     }
 
     #[inline]
-    fn find(&self, field: &[u8]) -> Option<Place> {
+    fn find(&self, field: &[u8]) -> Option<Location> {
         self.find_hashed(self.fields.records().seed.hash(field), field)
     }
 
     /// Finds a field by its name, whose hash is known.
-    fn find_hashed(&self, hash: u64, field: &[u8]) -> Option<Place> {
+    fn find_hashed(&self, hash: u64, field: &[u8]) -> Option<Location> {
         self.fields.find(hash, |record| match record {
             [len @ 0..254, rest @ ..] => {
                 usize::from(*len) == field.len() && short::equal(field, &rest[..field.len()])
@@ -123,12 +123,12 @@ impl BigHash {
     }
 
     #[inline]
-    fn entry(&self, place: Place) -> Option<Entry<'_>> {
-        first(self.fields.get(place)).map(|(entry, _)| entry)
+    fn entry(&self, location: Location) -> Option<Entry<'_>> {
+        first(self.fields.get(location)).map(|(entry, _)| entry)
     }
 
-    fn expires_at(&self, place: Place) -> Option<u64> {
-        self.entry(place)?.expires_at
+    fn expires_at(&self, location: Location) -> Option<u64> {
+        self.entry(location)?.expires_at
     }
 
     /// Drops the deadlines when there are no more.

@@ -60,11 +60,11 @@ impl<T> Names<T> {
 
     /// Returns the number of a name.
     pub(super) fn find(&self, name: &[u8]) -> Option<u64> {
-        self.place(name).ok().map(|at| self.order[at])
+        self.index(name).ok().map(|at| self.order[at])
     }
 
     /// Returns the index of a name in `order`, or where to insert it.
-    fn place(&self, name: &[u8]) -> Result<usize, usize> {
+    fn index(&self, name: &[u8]) -> Result<usize, usize> {
         let compare = |&number: &u64| self.get(number).map_or(&[][..], |it| it.0).cmp(name);
         // Usually the last one while a payload of DUMP is read: it has the names in order, and there may be millions.
         match (self.order.len().checked_sub(1), self.order.last().map(compare)) {
@@ -76,7 +76,7 @@ impl<T> Names<T> {
 
     /// Adds an item and returns its number, unless the name is taken.
     pub(super) fn add(&mut self, name: &[u8], thing: T, heap: &mut usize) -> Option<u64> {
-        let at = self.place(name).err()?;
+        let at = self.index(name).err()?;
         let number = self.given;
         self.given += 1;
         self.things.insert(number, Named { name: name.into(), thing }, heap);
@@ -88,7 +88,7 @@ impl<T> Names<T> {
 
     /// Removes an item.
     pub(super) fn remove(&mut self, name: &[u8], heap: &mut usize) -> Option<T> {
-        let number = self.order.remove(self.place(name).ok()?);
+        let number = self.order.remove(self.index(name).ok()?);
         if self.order.len() <= self.order.capacity() / 4 {
             *heap -= self.order_bytes();
             self.order.shrink_to(self.order.len() * 2);

@@ -26,7 +26,7 @@ struct Run<K, V> {
 
 impl<K: Copy + Ord, V> Run<K, V> {
     /// Returns the index of `key`, or where to insert it.
-    fn place(&self, key: K) -> usize {
+    fn index(&self, key: K) -> usize {
         self.items.partition_point(|item| item.0 < key)
     }
 
@@ -85,7 +85,7 @@ impl<K: Copy + Ord, V> Runs<K, V> {
 
     pub(super) fn get(&self, key: K) -> Option<&V> {
         let run = self.runs.get(self.run_of(key))?;
-        run.items.get(run.place(key)).filter(|item| item.0 == key).map(|item| &item.1)
+        run.items.get(run.index(key)).filter(|item| item.0 == key).map(|item| &item.1)
     }
 
     pub(super) fn get_mut(&mut self, key: K) -> Option<&mut V> {
@@ -145,12 +145,12 @@ impl<K: Copy + Ord, V> Runs<K, V> {
             at = self.run_of(key);
         }
         let Some(run) = self.runs.get_mut(at) else { return };
-        let place = run.place(key);
+        let index = run.index(key);
         run.change(heap, |items| {
             if items.len() == items.capacity() {
                 items.reserve_exact(items.len().clamp(1, Self::MAX - items.len()));
             }
-            items.insert(place, (key, value));
+            items.insert(index, (key, value));
         });
         self.len += 1;
     }
@@ -159,7 +159,7 @@ impl<K: Copy + Ord, V> Runs<K, V> {
     fn add_run(&mut self, at: usize, key: K, heap: &mut usize) {
         let mut added = Run { first: key, items: Vec::new() };
         // Keys that are added in order leave full runs, others half-full ones.
-        if let Some(run) = self.runs.get_mut(at).filter(|run| run.place(key) < Self::MAX) {
+        if let Some(run) = self.runs.get_mut(at).filter(|run| run.index(key) < Self::MAX) {
             let half = run.change(heap, |items| items.split_off(Self::MAX / 2));
             added.change(heap, |items| *items = half);
         }
@@ -175,10 +175,10 @@ impl<K: Copy + Ord, V> Runs<K, V> {
     pub(super) fn remove(&mut self, key: K, heap: &mut usize) -> Option<V> {
         let at = self.run_of(key);
         let run = self.runs.get_mut(at)?;
-        let place = run.place(key);
-        run.items.get(place).filter(|item| item.0 == key)?;
+        let index = run.index(key);
+        run.items.get(index).filter(|item| item.0 == key)?;
         let (_, value) = run.change(heap, |items| {
-            let removed = items.remove(place);
+            let removed = items.remove(index);
             if items.len() <= items.capacity() / 4 {
                 items.shrink_to(items.capacity() / 2);
             }

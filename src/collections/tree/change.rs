@@ -24,7 +24,7 @@ pub(super) fn insert<L: Layout>(
         *count += 1;
         *key = below[0].key;
         if below.len() > L::FAN {
-            relieve::<L>(children, at, heap);
+            rebalance::<L>(children, at, heap);
         }
     } else {
         insert_in_page::<L>(children, at, offset, record, heap);
@@ -128,7 +128,7 @@ fn roomy_neighbour<L: Layout>(children: &Children<L::Key>, at: usize) -> Option<
 
 /// Moves children of an overfull node to a neighbour, or to a new node. At the edges the new node gets only a few, as
 /// further insertions will likely go there.
-fn relieve<L: Layout>(nodes: &mut Children<L::Key>, at: usize, heap: &mut usize) {
+fn rebalance<L: Layout>(nodes: &mut Children<L::Key>, at: usize, heap: &mut usize) {
     let size = nodes[at].size();
     if let Some(neighbour) = roomy_neighbour::<L>(nodes, at) {
         let left = at.min(neighbour);
@@ -246,7 +246,7 @@ pub(super) fn grow<L: Layout>(root: &mut Children<L::Key>, heap: &mut usize) {
         let mut top = Child { count: 0, key, below: Below::Node(mem::take(root)) };
         top.recount();
         insert_child(root, 0, top, heap);
-        relieve::<L>(root, 0, heap);
+        rebalance::<L>(root, 0, heap);
     }
 }
 

@@ -7,7 +7,7 @@
 //! A range of members is removed from the tree at once, however long it is. Removing them from the index as well would
 //! take too long, so their records stay there for a while: see `zset/removed.rs`.
 
-use super::super::buckets::Place;
+use super::super::buckets::Location;
 use super::super::pack::allocated;
 use super::super::tree::{Layout, Position, Tree};
 use super::index::{Index, Name};
@@ -39,7 +39,7 @@ impl Layout for Sorted {
         record::skip(bytes, most, |_| true)
     }
 
-    /// Skips lower scores only: [`BigZset::place`] has to see the members with an equal one.
+    /// Skips lower scores only: [`BigZset::insert_in_tree`] has to see the members with an equal one.
     #[inline]
     fn skip_lower(bytes: &[u8], (order, _): Self::Key) -> (usize, usize) {
         record::skip(bytes, usize::MAX, |score| record::order(score) < order)
@@ -57,7 +57,7 @@ impl Layout for Sorted {
 /// A member that was found, with its place in the index and, if known, its position in the tree.
 #[derive(Clone, Copy)]
 pub(super) struct Found {
-    place: Place,
+    location: Location,
     pub(super) score: f64,
     position: Option<Position>,
 }
@@ -122,17 +122,17 @@ impl BigZset {
     /// Finds a member.
     pub(super) fn find(&self, member: &[u8]) -> Option<Found> {
         if !self.removed.is_empty()
-            && let Some((place, score)) = self.index.find_named(member)
+            && let Some((location, score)) = self.index.find_named(member)
         {
             let position = self.search(member, score).ok()?;
-            return Some(Found { place, score, position: Some(position) });
+            return Some(Found { location, score, position: Some(position) });
         }
         let mut position = None;
-        let (place, score) = self.index.find(member, |score| {
+        let (location, score) = self.index.find(member, |score| {
             position = self.search(member, score).ok();
             position.is_some()
         })?;
-        Some(Found { place, score, position })
+        Some(Found { location, score, position })
     }
 
     fn position(&self, member: &[u8], found: &Found) -> Option<Position> {
@@ -150,7 +150,7 @@ impl BigZset {
         if !self.removed.is_empty() {
             self.forget(member);
         }
-        let ties = self.place(member, score);
+        let ties = self.insert_in_tree(member, score);
         self.index.insert(member, score, ties == Ties::Many);
         self.settle(ties);
     }
@@ -160,8 +160,8 @@ impl BigZset {
         if let Some(position) = self.position(member, found) {
             self.tree.remove(&position);
         }
-        let ties = self.place(member, score);
-        self.index.replace(found.place, member, score, ties == Ties::Many);
+        let ties = self.insert_in_tree(member, score);
+        self.index.replace(found.location, member, score, ties == Ties::Many);
         self.settle(ties);
     }
 
@@ -170,11 +170,11 @@ impl BigZset {
         if let Some(position) = self.position(member, found) {
             self.tree.remove(&position);
         }
-        self.index.remove(found.place);
+        self.index.remove(found.location);
     }
 
     /// Inserts a member into the tree.
-    fn place(&mut self, member: &[u8], score: f64) -> Ties {
+    fn insert_in_tree(&mut self, member: &[u8], score: f64) -> Ties {
         let (mut is_tied, mut is_last) = (false, true);
         let (Ok(position) | Err(position)) = self.tree.find(record::key(member, score), |record| {
             let Some((other, its, _)) = record::first(record) else { return Ordering::Greater };
@@ -199,8 +199,9 @@ impl BigZset {
         let start = self.count_below(score);
         let mut tied = self.iter(start..self.len()).take_while(|&(_, other)| other == score);
         let Some((first, its)) = tied.next() else { return Ties::Few };
-        let place = || self.removed.place_of(&self.index, first, its);
-        if self.had_many_ties && place().is_some_and(|place| self.index.has_member(place)) {
+        let location = || self.removed.location_of(&self.index, first, its);
+        if self.had_many_ties && location().is_some_and(|location| self.index.has_member(location))
+        {
             return Ties::Many;
         }
         let count = 1 + tied.count();
@@ -212,8 +213,8 @@ impl BigZset {
         let Ties::TooMany(ranks) = ties else { return };
         self.had_many_ties = true;
         for (member, score) in members(&self.tree, ranks) {
-            if let Some(place) = self.removed.place_of(&self.index, member, score) {
-                self.index.replace(place, member, score, true);
+            if let Some(location) = self.removed.location_of(&self.index, member, score) {
+                self.index.replace(location, member, score, true);
             }
         }
     }

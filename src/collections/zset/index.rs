@@ -2,7 +2,7 @@
 //!
 //! A record is a score, followed by 32 bits of the member's hash or the member; a free bit of the score says which.
 
-use super::super::buckets::{Buckets, Place, Records, Seed};
+use super::super::buckets::{Buckets, Location, Records, Seed};
 use super::super::pack;
 use super::record::{self, Encoded, FREE};
 use crate::short;
@@ -153,10 +153,10 @@ impl Index {
         &self,
         member: &[u8],
         mut has_score: impl FnMut(f64) -> bool,
-    ) -> Option<(Place, f64)> {
+    ) -> Option<(Location, f64)> {
         let hash = self.hash(member);
         let mut found = 0.0;
-        let place = self.0.find(u64::from(hash), |record| {
+        let location = self.0.find(u64::from(hash), |record| {
             // Nearly all records are of other members; do not decode their scores.
             if has_member(record) {
                 let name = pack::first(&record[record::score_len(record[0])..]);
@@ -172,7 +172,7 @@ impl Index {
             (found, _) = record::score(record);
             has_score(found)
         })?;
-        Some((place, found))
+        Some((location, found))
     }
 
     /// Prefetches what lookups of these members will read.
@@ -181,23 +181,23 @@ impl Index {
     }
 
     /// Finds a record that contains the member itself.
-    pub(super) fn find_named(&self, member: &[u8]) -> Option<(Place, f64)> {
-        let place = self.0.find(
+    pub(super) fn find_named(&self, member: &[u8]) -> Option<(Location, f64)> {
+        let location = self.0.find(
             u64::from(self.hash(member)),
             |record| matches!(first(record), Some((Name::Member(other), ..)) if other == member),
         )?;
-        Some((place, record::score(self.0.get(place)).0))
+        Some((location, record::score(self.0.get(location)).0))
     }
 
     /// Finds the record of a member with this score. If the index has only hashes for two members with equal hashes and
     /// scores, their records are equal, and either may be returned.
-    pub(super) fn find_with_score(&self, member: &[u8], score: f64) -> Option<Place> {
-        self.find(member, |other| other.to_bits() == score.to_bits()).map(|(place, _)| place)
+    pub(super) fn find_with_score(&self, member: &[u8], score: f64) -> Option<Location> {
+        self.find(member, |other| other.to_bits() == score.to_bits()).map(|(location, _)| location)
     }
 
-    /// Returns whether the record at a place contains the member itself.
-    pub(super) fn has_member(&self, place: Place) -> bool {
-        has_member(self.0.get(place))
+    /// Returns whether the record at a location contains the member itself.
+    pub(super) fn has_member(&self, location: Location) -> bool {
+        has_member(self.0.get(location))
     }
 
     /// Inserts a new member: itself, or as its hash.
@@ -207,13 +207,13 @@ impl Index {
     }
 
     /// Replaces the record of a member.
-    pub(super) fn replace(&mut self, place: Place, member: &[u8], score: f64, itself: bool) {
+    pub(super) fn replace(&mut self, location: Location, member: &[u8], score: f64, itself: bool) {
         let entry = Entry::new(self.hash(member), member, score, itself);
-        self.0.replace(place, entry.size(), |records| entry.write(records));
+        self.0.replace(location, entry.size(), |records| entry.write(records));
     }
 
-    pub(super) fn remove(&mut self, place: Place) {
-        self.0.remove(place);
+    pub(super) fn remove(&mut self, location: Location) {
+        self.0.remove(location);
     }
 
     /// Visits the next records after a cursor: see [`Buckets::scan`].

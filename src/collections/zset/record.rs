@@ -102,17 +102,17 @@ pub(super) fn first(records: &[u8]) -> Option<(&[u8], f64, &[u8])> {
     Some((member, score, rest))
 }
 
-/// Skips at most `most` leading members, as long as `goes_on` returns true for their scores: it must do so for all up
+/// Skips at most `most` leading members, as long as `continues` returns true for their scores: it must do so for all up
 /// to some bound. Returns how many there were, and their total bytes.
 ///
 /// A record often has the same lengths as the one before. As long as they do, two bytes are compared instead of decoding
 /// the lengths, and the processor need not wait for them to find the next record.
 #[inline]
-pub(super) fn skip(records: &[u8], most: usize, goes_on: impl Fn(f64) -> bool) -> (usize, usize) {
+pub(super) fn skip(records: &[u8], most: usize, continues: impl Fn(f64) -> bool) -> (usize, usize) {
     let (mut count, mut rest) = (0, records);
     while count < most
         && let Some((member, its, after)) = first(rest)
-        && goes_on(its)
+        && continues(its)
     {
         let (head, middle, size) = (rest[0], score_len(rest[0]), rest.len() - after.len());
         (count, rest) = (count + 1, after);
@@ -126,7 +126,7 @@ pub(super) fn skip(records: &[u8], most: usize, goes_on: impl Fn(f64) -> bool) -
         while most - count >= 4
             && let Some((four, after)) = rest.split_at_checked(4 * size)
             && (0..4).all(|nth| four[nth * size] == head && four[nth * size + middle] == len)
-            && goes_on(value(head, &rest[3 * size + 1..]))
+            && continues(value(head, &rest[3 * size + 1..]))
         {
             (count, rest) = (count + 4, after);
         }
@@ -134,7 +134,7 @@ pub(super) fn skip(records: &[u8], most: usize, goes_on: impl Fn(f64) -> bool) -
             && rest.len() >= size
             && rest[0] == head
             && rest[middle] == len
-            && goes_on(value(head, &rest[1..]))
+            && continues(value(head, &rest[1..]))
         {
             (count, rest) = (count + 1, &rest[size..]);
         }

@@ -5,7 +5,7 @@
 //! does not have. No member is both in the tree and among the removed ones, so its record can be identified even if
 //! hashes are equal.
 
-use super::super::buckets::Place;
+use super::super::buckets::Location;
 use super::super::pack::allocated;
 use super::super::tree::Tree;
 use super::big::{BigZset, Sorted, members, search};
@@ -38,18 +38,18 @@ impl Removed {
         !self.0.is_empty()
     }
 
-    /// Returns the place in the index of a member with this score, which is in the set or among the removed ones.
-    pub(super) fn place_of(&self, index: &Index, member: &[u8], score: f64) -> Option<Place> {
+    /// Returns the location in the index of a member with this score, which is in the set or among the removed ones.
+    pub(super) fn location_of(&self, index: &Index, member: &[u8], score: f64) -> Option<Location> {
         // Otherwise, members with the same score all have records of the same kind.
         let named = if self.is_empty() { None } else { index.find_named(member) };
-        named.map(|(place, _)| place).or_else(|| index.find_with_score(member, score))
+        named.map(|(location, _)| location).or_else(|| index.find_with_score(member, score))
     }
 
     /// Removes the members in a range of ranks of a tree from the index.
     fn remove_from_index(&self, index: &mut Index, tree: &Tree<Sorted>, ranks: Range<usize>) {
         for (member, score) in members(tree, ranks) {
-            if let Some(place) = self.place_of(index, member, score) {
-                index.remove(place);
+            if let Some(location) = self.location_of(index, member, score) {
+                index.remove(location);
             }
         }
     }
@@ -87,11 +87,11 @@ impl BigZset {
                 |score| removed.iter().any(|range| search(range, member, score).is_ok());
             found = self.index.find(member, is_removed);
         }
-        let Some((place, score)) = found else { return };
+        let Some((location, score)) = found else { return };
         for range in removed {
             if let Ok(position) = search(range, member, score) {
                 range.remove(&position);
-                self.index.remove(place);
+                self.index.remove(location);
                 return;
             }
         }

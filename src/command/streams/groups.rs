@@ -77,7 +77,7 @@ pub(in super::super) fn create(
     if !cx.keyspace.try_update(key, add)? {
         return Err(Error::new("BUSYGROUP Consumer Group name already exists"));
     }
-    cx.keyspace.tell(Classes::STREAM, "xgroup-create", key);
+    cx.keyspace.notify(Classes::STREAM, "xgroup-create", key);
     reply.ok();
     Ok(())
 }
@@ -104,7 +104,7 @@ pub(in super::super) fn setid(
         }
         ((), Effect::State)
     })?;
-    cx.keyspace.tell(Classes::STREAM, "xgroup-setid", args.at(2));
+    cx.keyspace.notify(Classes::STREAM, "xgroup-setid", args.at(2));
     reply.ok();
     Ok(())
 }
@@ -130,7 +130,7 @@ pub(in super::super) fn destroy(
     reply.int(i64::from(removed.is_some()));
     if let Some(group) = removed {
         cx.keyspace.discard(group);
-        cx.keyspace.tell(Classes::STREAM, "xgroup-destroy", args.at(2));
+        cx.keyspace.notify(Classes::STREAM, "xgroup-destroy", args.at(2));
     }
     Ok(())
 }
@@ -152,7 +152,7 @@ pub(super) fn change_group(
         (is_added, Effect::of_state(is_changed || is_added))
     })?;
     if added == Some(true) {
-        cx.keyspace.tell(Classes::STREAM, "xgroup-createconsumer", key);
+        cx.keyspace.notify(Classes::STREAM, "xgroup-createconsumer", key);
     }
     Ok(())
 }
@@ -186,7 +186,7 @@ pub(in super::super) fn delconsumer(
     })?;
     let pending = removed.flatten();
     if pending.is_some() {
-        cx.keyspace.tell(Classes::STREAM, "xgroup-delconsumer", args.at(2));
+        cx.keyspace.notify(Classes::STREAM, "xgroup-delconsumer", args.at(2));
     }
     reply.int(pending.unwrap_or(0) as i64);
     Ok(())

@@ -101,7 +101,7 @@ impl Waiting {
         if let Some(tracker) = self.router.tracker().filter(|tracker| !tracker.broadcasts) {
             let request = &self.blocked.request;
             let keys: Vec<&[u8]> = request.numbers().map(|stream| request.key(stream)).collect();
-            tracker.tell(&keys);
+            tracker.invalidate(&keys);
         }
     }
 }

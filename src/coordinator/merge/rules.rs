@@ -94,7 +94,7 @@ fn elements_of(reply: &[u8]) -> Option<Vec<&[u8]>> {
 /// [`Merge::ByKey`]: puts the elements of all arrays into the order of the request's `total` keys. `keys` lists the
 /// indexes of each reply's keys among them.
 pub(super) fn by_key(total: usize, keys: &[Vec<u32>], replies: &[NodeReply]) -> Option<Output> {
-    let mut places: Vec<Option<(&Bytes, Range<usize>)>> = vec![None; total];
+    let mut positions: Vec<Option<(&Bytes, Range<usize>)>> = vec![None; total];
     for (reply, ordinals) in replies.iter().zip(keys) {
         let reply = reply.as_ref().ok()?;
         let found = elements(reply)?;
@@ -102,12 +102,12 @@ pub(super) fn by_key(total: usize, keys: &[Vec<u32>], replies: &[NodeReply]) -> 
             return None;
         }
         for (range, &ordinal) in found.into_iter().zip(ordinals) {
-            *places.get_mut(ordinal as usize)? = Some((reply, range));
+            *positions.get_mut(ordinal as usize)? = Some((reply, range));
         }
     }
     let mut out = Output::default();
     header(out.buffer(), b'*', total as i64);
-    for (reply, range) in places.into_iter().flatten() {
+    for (reply, range) in positions.into_iter().flatten() {
         out.extend_part(reply, &reply[range]);
     }
     Some(out)
@@ -449,7 +449,7 @@ mod tests {
             String::from_utf8(out.to_vec()).unwrap()
         };
         let all = run(usize::MAX, [10, 10]);
-        let places: Vec<_> = [
+        let positions: Vec<_> = [
             "*4\r\n",
             ":5003\r\n:30\r\n",
             ":7008\r\n:30\r\n",
@@ -459,7 +459,7 @@ mod tests {
         .iter()
         .map(|part| all.find(part).unwrap())
         .collect();
-        assert!(places.is_sorted(), "{all}");
+        assert!(positions.is_sorted(), "{all}");
         assert!(all.contains("$5\r\nc@x:1\r\n") && all.contains("$5\r\nc@y:1\r\n"), "{all}");
         assert!(!all.contains(":30000009"), "{all}");
         for (count, limits) in [(2, [10, 10]), (10, [1, 2])] {

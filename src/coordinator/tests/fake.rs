@@ -49,7 +49,7 @@ impl Link {
     }
 
     /// Waits for a request, and returns its position in the log.
-    pub(super) fn place_of(&self, request: &str) -> usize {
+    pub(super) fn position_of(&self, request: &str) -> usize {
         let mut found = None;
         wait_for(request, || {
             found = self.log().iter().position(|line| line == request);

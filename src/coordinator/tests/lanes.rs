@@ -118,7 +118,7 @@ fn a_broken_connection_is_closed_at_the_node_by_a_new_one() {
     fake.holds_keys.store(true, SeqCst);
     fake.holds_openings.store(true, SeqCst);
     client.send(&["EXEC"]);
-    link.place_of("KEYS *");
+    link.position_of("KEYS *");
     link.cut();
     let is_next = |other: &Arc<Link>| !Arc::ptr_eq(other, &link) && name(other) == name(&link);
     wait_for("a new connection with this name", || fake.links().iter().any(is_next));

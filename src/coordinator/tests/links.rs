@@ -101,12 +101,12 @@ fn links_to_nodes_that_are_gone_end() {
     // Requests that are in flight when the node leaves get their replies.
     bench.fakes[0].holds.store(true, SeqCst);
     client.send(&["SET k 1"]);
-    first.place_of("SET k 1");
+    first.position_of("SET k 1");
     bench.table.members.remove(&0);
     bench.publish(&[(0..16384, Some(1))]);
-    second.place_of(&format!("LARDER EPOCH {}", bench.epoch()));
+    second.position_of(&format!("LARDER EPOCH {}", bench.epoch()));
     client.send(&["GET k"]);
-    second.place_of("GET k");
+    second.position_of("GET k");
     assert!(!first.is_closed());
     bench.fakes[0].holds.store(false, SeqCst);
     assert_eq!(client.reply(), "+OK");
@@ -119,11 +119,11 @@ fn links_to_nodes_that_are_gone_end() {
     bench.publish(&[]);
     wait_for("the link to end", || second.is_closed());
     assert_eq!(client.ask("SET k 2"), "+OK");
-    moved.link(0).place_of("SET k 2");
+    moved.link(0).position_of("SET k 2");
     // Links that hang or never came up also end.
     moved.holds.store(true, SeqCst);
     client.send(&["GET k"]);
-    moved.link(0).place_of("GET k");
+    moved.link(0).position_of("GET k");
     let never = Fake::start(3, &bench.world);
     never.holds.store(true, SeqCst);
     let number = bench.table.admit(Member { id: id(3), address: never.addr.clone(), capacity: 1 });

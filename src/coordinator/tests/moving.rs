@@ -107,7 +107,7 @@ fn requests_wait_for_an_owner_and_go_in_order() {
     assert_eq!(replies(&mut client, 6), want);
     assert_eq!(client.ask("GET other"), "$3 new");
     let link = bench.fakes[1].link(0);
-    assert!(link.place_of("SET k 1") < link.place_of("GET k"));
+    assert!(link.position_of("SET k 1") < link.position_of("GET k"));
     // Requests that depend on each other through several keys keep waiting if a new table changes nothing.
     bench.give("k", None);
     bench.settle();
@@ -214,9 +214,9 @@ fn transactions_wait_as_a_whole() {
     assert_eq!(client.reply(), "*5 +OK +OK +OK +PONG *2 $1 1 $1 2");
     assert_eq!(replies(&mut client, 2), ["$1 1", "+OK"]);
     let log = link.log();
-    let exec = link.place_of("EXEC");
+    let exec = link.position_of("EXEC");
     assert_eq!(log[exec - 4..exec], ["MULTI", "SET other 1", "SELECT 3", "MGET other"]);
-    assert!(exec < link.place_of("GET other"));
+    assert!(exec < link.position_of("GET other"));
     assert_eq!(log[exec + 1..], ["SELECT 3", "GET other", "SET free x"]);
     let sent = bench.fakes[1].link(0).log();
     let exec = sent.iter().position(|line| line == "EXEC").unwrap();

@@ -31,8 +31,11 @@ fn a_slow_command_keeps_nobody_else_waiting() {
     let (fast, apart) = (fake.link(0).log(), fake.link(1).log());
     assert!(fast.contains(&"GET k".to_owned()) && !fast.contains(&"KEYS *".to_owned()));
     assert!(apart.contains(&"KEYS *".to_owned()) && !apart.contains(&"GET k".to_owned()));
-    let place = |start: &str| apart.iter().position(|line| line.starts_with(start));
-    assert!(place("LARDER EPOCH ").is_some_and(|epoch| Some(epoch) < place("KEYS *")), "{apart:?}");
+    let position_of = |start: &str| apart.iter().position(|line| line.starts_with(start));
+    assert!(
+        position_of("LARDER EPOCH ").is_some_and(|epoch| Some(epoch) < position_of("KEYS *")),
+        "{apart:?}"
+    );
 }
 
 #[test]
@@ -76,7 +79,7 @@ fn transactions_and_blocking_reads_with_large_replies_keep_nobody_else_waiting()
     assert_eq!(client.ask("XREAD BLOCK 0 STREAMS s 0"), "+OK");
     let fast = bench.fakes[0].link(0).log();
     assert!(fast.iter().all(|line| line != "EXEC" && !line.starts_with("XREAD")));
-    bench.fakes[0].link(1).place_of("XREAD STREAMS s 0");
+    bench.fakes[0].link(1).position_of("XREAD STREAMS s 0");
 }
 
 /// Previously, the connection was closed while its last request waited, if the end of the input had been read ahead.

@@ -80,7 +80,7 @@ impl Decides {
     }
 
     /// Has a worker connect to the nodes that want to join, and tells the authority the results so far.
-    pub(super) fn look_at_ports(&mut self, now_ms: u64, local: &ClusterHandle) {
+    pub(super) fn check_ports(&mut self, now_ms: u64, local: &ClusterHandle) {
         let newcomers = self.authority.newcomers(now_ms);
         local.ports.send_if_modified(|ports| {
             ports.as_mut().is_some_and(|ports| ports.set_nodes(newcomers))
@@ -288,7 +288,7 @@ impl<N: Connections> Driver<N> {
             return self.network.ask(id, Request::Rival(have, mine));
         }
         if let Some(decides) = &mut self.decides {
-            decides.authority.stand_down(id);
+            decides.authority.step_down(id);
         }
         tracing::error!(
             member = %id,

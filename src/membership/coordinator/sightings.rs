@@ -1,7 +1,8 @@
 //! The members whose heartbeats a coordinator receives. It needs them when it becomes the leader.
 
 use crate::cluster::{
-    Candidate, FORGET_MS, Heartbeat, NodeId, PEERS_MAX, Role, SILENT_MS, STALL_MS, Seat, VoterId,
+    Candidate, FORGET_MS, Heartbeat, NodeId, PEERS_MAX, RaftMember, Role, SILENT_MS, STALL_MS,
+    VoterId,
 };
 use std::collections::BTreeMap;
 
@@ -44,7 +45,7 @@ impl Sightings {
         }
     }
 
-    pub(super) fn hear(&mut self, now_ms: u64, heartbeat: &Heartbeat) {
+    pub(super) fn record_heartbeat(&mut self, now_ms: u64, heartbeat: &Heartbeat) {
         self.catch_up(now_ms);
         let is_new = !self.members.contains_key(&heartbeat.id);
         if is_new && self.members.len() >= PEERS_MAX {
@@ -91,13 +92,13 @@ impl Sightings {
     }
 
     /// Replaces the addresses of voters in the log, which are those at which they joined, with the last ones known.
-    pub(super) fn locate(&self, mut seats: Vec<Seat>) -> Vec<Seat> {
-        for seat in &mut seats {
-            if let Some(sighting) = self.members.get(&seat.member) {
-                seat.address.clone_from(&sighting.heartbeat.address);
+    pub(super) fn locate(&self, mut raft_members: Vec<RaftMember>) -> Vec<RaftMember> {
+        for raft_member in &mut raft_members {
+            if let Some(sighting) = self.members.get(&raft_member.member) {
+                raft_member.address.clone_from(&sighting.heartbeat.address);
             }
         }
-        seats
+        raft_members
     }
 
     /// Returns the address of a coordinator with the log of another group: it can never be a voter of this one.
@@ -141,7 +142,7 @@ mod tests {
         let identity = Identity { id, incarnation: 1, address: "h:1".to_owned() };
         let heartbeat = Follower::new(identity, 0).tick(0).unwrap();
         let mut sightings = Sightings::default();
-        sightings.hear(10_000, &heartbeat);
+        sightings.record_heartbeat(10_000, &heartbeat);
         sightings.catch_up(10_500);
         sightings.catch_up(70_500);
         assert!(sightings.is_up(70_500, id));

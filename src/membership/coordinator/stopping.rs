@@ -4,7 +4,7 @@ use super::super::connections::Connections;
 use super::super::group::Group;
 use super::super::tasks::sleep;
 use super::Driver;
-use crate::cluster::{Candidate, Seat, TICK_MS, VoterId, VoterOrder, now_ms};
+use crate::cluster::{Candidate, RaftMember, TICK_MS, VoterId, VoterOrder, now_ms};
 use std::time::Duration;
 
 /// A stopping voter waits at least this long after it has told the others. So of two that stop together, at least one
@@ -13,7 +13,7 @@ const HEAR_MS: u64 = 100;
 /// Maximum time for which it waits until the others can decide without it.
 const LEAVE_MS: u64 = 2500;
 /// Interval between its checks of the voters meanwhile.
-const LOOK_MS: u64 = 20;
+const CHECK_INTERVAL_MS: u64 = 20;
 /// Time for a stopping leader to renew all leases. A heartbeat may wait up to two ticks until the next confirmation of
 /// the leadership begins.
 const RENEW_MS: u64 = 3 * TICK_MS;
@@ -29,8 +29,8 @@ impl<N: Connections> Driver<N> {
         self.send(heartbeat);
         while now_ms() < began + HEAR_MS || now_ms() < began + LEAVE_MS && !self.others_suffice() {
             // To replace several voters, a leader needs a step for each.
-            self.voters_ms = self.voters_ms.min(now_ms() + LOOK_MS);
-            self.turn(sleep(Duration::from_millis(LOOK_MS))).await;
+            self.voters_ms = self.voters_ms.min(now_ms() + CHECK_INTERVAL_MS);
+            self.turn(sleep(Duration::from_millis(CHECK_INTERVAL_MS))).await;
         }
         self.pass_leadership_on().await;
         if let Some(decides) = self.decides.as_mut().filter(|decides| decides.leader.is_some()) {
@@ -45,17 +45,21 @@ impl<N: Connections> Driver<N> {
     /// Returns whether the other voters have a majority without this one, or there is nobody to wait for.
     fn others_suffice(&self) -> bool {
         let Some(group) = &self.group else { return true };
-        let (now, own, Some(seats)) = (now_ms(), group.voter().id, group.seats()) else {
+        let (now, own, Some(raft_members)) = (now_ms(), group.voter().id, group.raft_members())
+        else {
             return false;
         };
         // Halfway through a change, decisions need a majority of the old voters, and one of the new.
         if group.is_changing() || group.unfinished().is_some() {
             return false;
         }
-        let mut others = self.candidates(now, &seats);
+        let mut others = self.candidates(now, &raft_members);
         others.retain(|one| one.id != own && !one.is_leaving);
-        let voters: Vec<VoterId> =
-            seats.iter().filter(|seat| seat.is_voter).map(|seat| seat.id).collect();
+        let voters: Vec<VoterId> = raft_members
+            .iter()
+            .filter(|raft_member| raft_member.is_voter)
+            .map(|raft_member| raft_member.id)
+            .collect();
         let staying = others.iter().filter(|one| one.is_up && voters.contains(&one.id)).count();
         // A coordinator that has just started can become a voter in a moment.
         let is_last = !others.iter().any(|one| self.sightings.is_up(now, one.member));
@@ -64,13 +68,14 @@ impl<N: Connections> Driver<N> {
 
     /// Makes another voter the leader, if one is up.
     async fn pass_leadership_on(&mut self) {
-        let seats = self.group.as_ref().and_then(Group::seats).unwrap_or_default();
-        let candidates = self.candidates(now_ms(), &seats);
-        let stays = |seat: &&Seat| {
-            let is_other = |one: &Candidate| one.id == seat.id && one.is_up && !one.is_leaving;
-            seat.is_voter && candidates.iter().any(is_other)
+        let raft_members = self.group.as_ref().and_then(Group::raft_members).unwrap_or_default();
+        let candidates = self.candidates(now_ms(), &raft_members);
+        let stays = |raft_member: &&RaftMember| {
+            let is_other =
+                |one: &Candidate| one.id == raft_member.id && one.is_up && !one.is_leaving;
+            raft_member.is_voter && candidates.iter().any(is_other)
         };
-        let Some(next) = seats.iter().find(stays) else { return };
+        let Some(next) = raft_members.iter().find(stays) else { return };
         self.wish(VoterOrder { promoted: Some(next.member), ..VoterOrder::default() });
         while self.promotion.is_some() {
             self.turn(sleep(Duration::from_millis(10))).await;

@@ -2,19 +2,19 @@
 //! replaces voters.
 
 use super::super::connections::{Channel, Connections};
-use super::super::group::{Event, Group, Leader, Place};
+use super::super::group::{Event, Group, Leader, VoterAddress};
 use super::super::journal::Journal;
 use super::super::wire::{Answer, Frame, Origin, Request};
 use super::Driver;
 use super::authority::Decides;
 use crate::cluster::{
-    Authority, Candidate, Decider, GroupAuthority, GroupStatus, NodeId, SILENT_MS, STEP_SLOTS,
-    Seat, Table, TableAuthority, VOTERS, VoterId, VoterOrder, VoterStatus, VotersChange,
+    Authority, Candidate, Decider, GroupAuthority, GroupStatus, NodeId, RaftMember, SILENT_MS,
+    STEP_SLOTS, Table, TableAuthority, VOTERS, VoterId, VoterOrder, VoterStatus, VotersChange,
     next_change, now_ms,
 };
 
 /// Interval between checks of the voters.
-const LOOK_MS: u64 = 200;
+const CHECK_INTERVAL_MS: u64 = 200;
 /// Pause after a group could not be founded, for instance because the disk is full.
 const FOUND_AGAIN_MS: u64 = 10_000;
 /// A single voter that has started less than this time ago waits for older leases to expire, like a single authority.
@@ -57,7 +57,7 @@ impl<N: Connections> Driver<N> {
 
     /// Reports if another group decides than the one whose log is in the data directory: this coordinator can never
     /// vote in it.
-    pub(super) fn look_at_origin(&mut self, now: u64, origin: &Origin) {
+    pub(super) fn check_origin(&mut self, now: u64, origin: &Origin) {
         let own = self.own_group();
         if own == 0 || origin.group == own {
             self.others_decide = None;
@@ -124,7 +124,7 @@ impl<N: Connections> Driver<N> {
             Event::Written(leader, is_decided) => {
                 self.decided(leader, |tables| tables.written(is_decided));
             }
-            Event::Changed => self.look_at_leader(),
+            Event::Changed => self.check_leader(),
         }
     }
 
@@ -140,7 +140,7 @@ impl<N: Connections> Driver<N> {
     }
 
     /// Checks whether this coordinator is the leader.
-    fn look_at_leader(&mut self) {
+    fn check_leader(&mut self) {
         let Some(group) = &self.group else { return };
         let leading = group.leading();
         if leading == self.led {
@@ -222,28 +222,28 @@ impl<N: Connections> Driver<N> {
     }
 
     /// Does periodic work.
-    pub(super) fn look_at_group(&mut self, now: u64) {
+    pub(super) fn check_group(&mut self, now: u64) {
         self.sightings.catch_up(now);
         let Some(group) = &mut self.group else { return };
         group.tick(now);
         if now < self.voters_ms {
             return;
         }
-        self.voters_ms = now + LOOK_MS;
-        self.look_at_leader();
+        self.voters_ms = now + CHECK_INTERVAL_MS;
+        self.check_leader();
         self.let_elect(now);
         self.promote(now);
         if self.decides.as_ref().is_some_and(|decides| decides.is_alone) {
             self.found_group(now);
         } else if self.led.is_some() && self.promotion.is_none() {
-            self.look_at_voters(now);
+            self.check_voters(now);
         }
     }
 
     /// Returns the coordinators that are or can be voters, including this one.
-    pub(super) fn candidates(&self, now: u64, seats: &[Seat]) -> Vec<Candidate> {
+    pub(super) fn candidates(&self, now: u64, raft_members: &[RaftMember]) -> Vec<Candidate> {
         let Some(voter) = self.group.as_ref().map(Group::voter) else { return Vec::new() };
-        let voters: Vec<VoterId> = seats.iter().map(|seat| seat.id).collect();
+        let voters: Vec<VoterId> = raft_members.iter().map(|raft_member| raft_member.id).collect();
         let mut candidates = self.sightings.candidates(now, voter.group, &voters);
         candidates.push(Candidate {
             id: voter.id,
@@ -289,30 +289,30 @@ impl<N: Connections> Driver<N> {
     }
 
     /// Starts the next change of the voters, if one is needed.
-    fn look_at_voters(&mut self, now: u64) {
+    fn check_voters(&mut self, now: u64) {
         let group = self.group.as_ref().filter(|group| !group.is_changing());
-        let Some(seats) = group.and_then(Group::seats) else { return };
-        let seats = self.sightings.locate(seats);
-        let candidates = self.candidates(now, &seats);
+        let Some(raft_members) = group.and_then(Group::raft_members) else { return };
+        let raft_members = self.sightings.locate(raft_members);
+        let candidates = self.candidates(now, &raft_members);
         let Some(group) = &mut self.group else { return };
         let own = group.voter().id;
-        if !seats.iter().any(|seat| seat.id == own) {
+        if !raft_members.iter().any(|raft_member| raft_member.id == own) {
             // A leader that has removed itself steps down a moment later, and must not change anything until then.
             return;
         }
-        let wanted = next_change(own, &seats, &candidates, &self.wishes);
+        let wanted = next_change(own, &raft_members, &candidates, &self.wishes);
         let Some(change) = group.unfinished().or(wanted) else {
-            return self.wishes.forget_done(&seats, &candidates);
+            return self.wishes.forget_done(&raft_members, &candidates);
         };
-        let place = |id: VoterId| {
+        let endpoint = |id: VoterId| {
             let candidate = candidates.iter().find(|candidate| candidate.id == id)?;
-            Some(Place { member: candidate.member, address: candidate.address.clone() })
+            Some(VoterAddress { member: candidate.member, address: candidate.address.clone() })
         };
         let mut new = None;
         match &change {
-            VotersChange::Learn(id) => new = place(*id),
+            VotersChange::Learn(id) => new = endpoint(*id),
             VotersChange::Vote(voters) if !group.is_blocked() => {
-                let addresses = voters.iter().filter_map(|&id| Some(place(id)?.address));
+                let addresses = voters.iter().filter_map(|&id| Some(endpoint(id)?.address));
                 let voters = addresses.collect::<Vec<_>>().join(", ");
                 tracing::info!(voters, "changing the coordinators that decide on the slot table");
             }
@@ -341,10 +341,15 @@ impl<N: Connections> Driver<N> {
             self.wishes.added.retain(|&id| id != removed);
             self.wishes.removed.insert(removed);
         }
-        let seats = self.group.as_ref().and_then(Group::seats).unwrap_or_default();
-        let is_meant = |seat: &&Seat| seat.is_voter && Some(seat.member) == promoted;
-        let seat = seats.iter().find(is_meant).filter(|seat| seat.member != self.local.id);
-        if let Some(&Seat { id, member, .. }) = seat {
+        let raft_members = self.group.as_ref().and_then(Group::raft_members).unwrap_or_default();
+        let is_meant = |raft_member: &&RaftMember| {
+            raft_member.is_voter && Some(raft_member.member) == promoted
+        };
+        let raft_member = raft_members
+            .iter()
+            .find(is_meant)
+            .filter(|raft_member| raft_member.member != self.local.id);
+        if let Some(&RaftMember { id, member, .. }) = raft_member {
             // Leases cannot be renewed during the election.
             let actions = decides.authority.renew();
             self.act(actions);
@@ -391,20 +396,21 @@ impl<N: Connections> Driver<N> {
     pub(super) fn group_status(&self, now: u64) -> Option<GroupStatus> {
         let decides = self.decides.as_ref()?;
         let group = self.group.as_ref()?;
-        let seats = if decides.is_alone { None } else { group.seats() };
-        let seats = self.sightings.locate(seats.unwrap_or_default());
-        let candidates = self.candidates(now, &seats);
+        let raft_members = if decides.is_alone { None } else { group.raft_members() };
+        let raft_members = self.sightings.locate(raft_members.unwrap_or_default());
+        let candidates = self.candidates(now, &raft_members);
         let is_up = |id: VoterId| candidates.iter().any(|one| one.id == id && one.is_up);
-        let status = |seat: &Seat| VoterStatus {
-            member: seat.member,
-            address: seat.address.clone(),
-            is_leader: seat.member == self.local.id,
-            is_voter: seat.is_voter,
-            is_up: is_up(seat.id),
-            is_failing: !is_up(seat.id) && self.sightings.is_failing(now, seat.member),
-            lag: seat.lag,
+        let status = |raft_member: &RaftMember| VoterStatus {
+            member: raft_member.member,
+            address: raft_member.address.clone(),
+            is_leader: raft_member.member == self.local.id,
+            is_voter: raft_member.is_voter,
+            is_up: is_up(raft_member.id),
+            is_failing: !is_up(raft_member.id)
+                && self.sightings.is_failing(now, raft_member.member),
+            lag: raft_member.lag,
         };
-        let voters: Vec<VoterStatus> = seats.iter().map(status).collect();
+        let voters: Vec<VoterStatus> = raft_members.iter().map(status).collect();
         let count = voters.iter().filter(|voter| voter.is_voter).count();
         let others =
             candidates.iter().filter(|one| one.is_up && one.member != self.local.id).count();

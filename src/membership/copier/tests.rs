@@ -110,7 +110,7 @@ async fn a_part_of_the_keys_is_handed_over_if_time_is_short() {
         let mut copier = copier();
         let (mut asked, told) = run(&mut copier);
         told.send_modify(|progress| progress.percent = percent);
-        copier.hurry(hurries);
+        copier.set_urgent(hurries);
         assert_eq!(copier.hand_over(&vec![(0..9, 7)], 0), is_told);
         assert_eq!(asked.try_recv().is_ok(), is_told);
     }

@@ -3,7 +3,7 @@
 use super::super::disk::{self, DataDir};
 use super::log::{Log, forget_leading};
 use super::machine::Machine;
-use super::types::{Entry, LogId, Place, Proposal, mark};
+use super::types::{Entry, LogId, Proposal, VoterAddress, mark};
 use crate::cluster::{ClusterId, GroupRule, Mark, NodeId, Table, VoterId, holds};
 use anyhow::{Context, Result, bail};
 use openraft::entry::RaftPayload;
@@ -133,9 +133,9 @@ impl Home {
 
     /// Founds a group with this voter and the table from the file. The file remains valid until it is marked as
     /// superseded.
-    pub(super) fn found(&mut self, place: Place, table: &Table) -> Result<()> {
+    pub(super) fn found(&mut self, endpoint: VoterAddress, table: &Table) -> Result<()> {
         let first = CommittedLeaderId::new(0, 0);
-        let voters = BTreeMap::from([(self.id(), place)]);
+        let voters = BTreeMap::from([(self.id(), endpoint)]);
         let membership = openraft::Membership::from(voters);
         let proposal = Proposal { leader: first, expected: 0, update: table.update_since(0) };
         let payloads = [EntryPayload::Membership(membership), EntryPayload::Normal(proposal)];
@@ -296,8 +296,8 @@ mod tests {
             let mut home = Home::open(&data, member).unwrap();
             home.join(7).unwrap();
             Log::create(&home.path.join(LOG), indexes.into_iter().map(entry).collect()).unwrap();
-            let place = Place { member, ..Place::default() };
-            let voter = Group::new(&data, place, false).unwrap().voter();
+            let endpoint = VoterAddress { member, ..VoterAddress::default() };
+            let voter = Group::new(&data, endpoint, false).unwrap().voter();
             assert_eq!((voter.id == home.id(), voter.group == 7), (is_whole, is_whole));
         }
     }
@@ -321,7 +321,7 @@ mod tests {
     fn a_log_that_fails_again_later_is_reported_again() {
         let dir = tempfile::tempdir().unwrap();
         let data = DataDir::open(dir.path().to_str().unwrap()).unwrap();
-        let mut group = Group::new(&data, Place::default(), false).unwrap();
+        let mut group = Group::new(&data, VoterAddress::default(), false).unwrap();
         let path = dir.path().join("lines");
         let file = std::sync::Arc::new(std::fs::File::create(&path).unwrap());
         let subscriber = tracing_subscriber::fmt().with_writer(file).finish();

@@ -1,9 +1,9 @@
 //! The leader's part of [`Group`].
 
 use super::super::tasks::{sleep, timeout};
-use super::types::{Call, Leader, LogId, Place, Proposal, Raft};
+use super::types::{Call, Leader, LogId, Proposal, Raft, VoterAddress};
 use super::{ANSWER, Event, Group, Happened, Phase, Running};
-use crate::cluster::{Epoch, GroupRule, NodeId, Seat, Update, VoterId, VotersChange, holds};
+use crate::cluster::{Epoch, GroupRule, NodeId, RaftMember, Update, VoterId, VotersChange, holds};
 use openraft::error::{CheckIsLeaderError, RaftError};
 use openraft::{ChangeMembers, ServerState};
 use std::collections::BTreeSet;
@@ -80,7 +80,7 @@ impl Group {
     }
 
     /// Returns the current voters and learners, or `None` if the Raft node does not run.
-    pub(in crate::membership) fn seats(&self) -> Option<Vec<Seat>> {
+    pub(in crate::membership) fn raft_members(&self) -> Option<Vec<RaftMember>> {
         let Phase::Running(running) = &self.phase else { return None };
         let metrics = running.raft.metrics().borrow().clone();
         let membership = metrics.membership_config.membership();
@@ -93,13 +93,13 @@ impl Group {
             let matched = (*metrics.replication.as_ref()?.get(&id)?)?;
             Some(next(metrics.last_log_index).saturating_sub(matched.index + 1))
         };
-        let seat = |(&id, place): (&VoterId, &Place)| {
+        let raft_member = |(&id, endpoint): (&VoterId, &VoterAddress)| {
             // The log has the addresses at which voters joined. This one may have moved since.
-            let place = if id == self.home.id() { &self.place } else { place };
-            let (member, address) = (place.member, place.address.clone());
-            Seat { id, member, address, is_voter: voters.contains(&id), lag: lag(id) }
+            let endpoint = if id == self.home.id() { &self.endpoint } else { endpoint };
+            let (member, address) = (endpoint.member, endpoint.address.clone());
+            RaftMember { id, member, address, is_voter: voters.contains(&id), lag: lag(id) }
         };
-        Some(membership.nodes().map(seat).collect())
+        Some(membership.nodes().map(raft_member).collect())
     }
 
     /// Returns the second half of a change of the voters that a previous leader did not finish.
@@ -110,15 +110,19 @@ impl Group {
         sets.get(1).filter(|_| !self.is_changing).cloned().map(VotersChange::Vote)
     }
 
-    /// Starts to change the membership. `place` is that of a new learner.
-    pub(in crate::membership) fn change(&mut self, change: VotersChange, place: Option<Place>) {
+    /// Starts to change the membership. `endpoint` is that of a new learner.
+    pub(in crate::membership) fn change(
+        &mut self,
+        change: VotersChange,
+        endpoint: Option<VoterAddress>,
+    ) {
         let Some(raft) = self.raft() else { return };
         self.is_changing = true;
         self.spawn(async move {
             let changed = async {
                 match change {
                     VotersChange::Learn(id) => {
-                        raft.add_learner(id, place.unwrap_or_default(), false).await
+                        raft.add_learner(id, endpoint.unwrap_or_default(), false).await
                     }
                     VotersChange::Forget(id) => {
                         raft.change_membership(ChangeMembers::RemoveNodes([id].into()), true).await

@@ -2,7 +2,7 @@
 //! members, and the requests of others.
 
 use super::super::tasks::timeout;
-use super::types::{Call, Place, Raft, Return, Tables, Vote, mark};
+use super::types::{Call, Raft, Return, Tables, Vote, VoterAddress, mark};
 use super::{Frame, Happened};
 use crate::cluster::{Mark, NodeId, VoterId};
 use openraft::error::{Fatal, RPCError, RaftError, ReplicationClosed, StreamingError, Unreachable};
@@ -61,8 +61,8 @@ impl Lines {
 impl RaftNetworkFactory<Tables> for Lines {
     type Network = Line;
 
-    async fn new_client(&mut self, voter: VoterId, place: &Place) -> Line {
-        self.to(voter, place.member)
+    async fn new_client(&mut self, voter: VoterId, endpoint: &VoterAddress) -> Line {
+        self.to(voter, endpoint.member)
     }
 }
 
@@ -96,7 +96,7 @@ impl Line {
     }
 }
 
-type RpcError = RPCError<VoterId, Place, RaftError<VoterId>>;
+type RpcError = RPCError<VoterId, VoterAddress, RaftError<VoterId>>;
 
 impl RaftNetwork<Tables> for Line {
     async fn append_entries(

@@ -152,7 +152,7 @@ impl Machine {
         state.table.cluster
     }
 
-    fn tell(&self) {
+    fn publish(&self) {
         self.table.send_replace(Arc::new(self.state.table.clone()));
     }
 }
@@ -170,7 +170,7 @@ impl RaftStateMachine<Tables> for Machine {
         I::IntoIter: OptionalSend,
     {
         let done = entries.into_iter().map(|entry| self.state.apply(entry)).collect();
-        self.tell();
+        self.publish();
         Ok(done)
     }
 
@@ -192,7 +192,7 @@ impl RaftStateMachine<Tables> for Machine {
         kept.map_err(|error| StorageIOError::write_snapshot(Some(meta.signature()), &error))?;
         let (last, membership) = (meta.last_log_id, meta.last_membership.clone());
         self.state = State { last, membership, table: *table };
-        self.tell();
+        self.publish();
         Ok(())
     }
 

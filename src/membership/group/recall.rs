@@ -67,7 +67,7 @@ impl Recall {
 #[cfg(test)]
 mod tests {
     use super::super::home::Home;
-    use super::super::types::Place;
+    use super::super::types::VoterAddress;
     use super::*;
     use crate::cluster::Table;
     use crate::membership::DataDir;
@@ -79,7 +79,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let data = DataDir::open(dir.path().to_str().unwrap()).unwrap();
         let mut home = Home::open(&data, MEMBER).unwrap();
-        home.found(Place::default(), &Table::default()).unwrap();
+        home.found(VoterAddress::default(), &Table::default()).unwrap();
         let mut opened = home.read().unwrap();
         opened.others = others.iter().map(|&id| (id, MEMBER)).collect();
         Recall::new(opened)

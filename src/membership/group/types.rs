@@ -15,7 +15,7 @@ openraft::declare_raft_types!(
         D = Proposal,
         R = bool,
         NodeId = VoterId,
-        Node = Place,
+        Node = VoterAddress,
         Entry = openraft::Entry<Tables>,
         SnapshotData = Table,
         AsyncRuntime = Patient,
@@ -28,12 +28,12 @@ pub(super) type Vote = openraft::Vote<VoterId>;
 /// A leadership: term and voter.
 pub(in crate::membership) type Leader = CommittedLeaderId<VoterId>;
 pub(super) type StorageError = openraft::StorageError<VoterId>;
-pub(super) type Membership = openraft::StoredMembership<VoterId, Place>;
-pub(super) type Meta = SnapshotMeta<VoterId, Place>;
+pub(super) type Membership = openraft::StoredMembership<VoterId, VoterAddress>;
+pub(super) type Meta = SnapshotMeta<VoterId, VoterAddress>;
 
 /// The coordinator of a log.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(in crate::membership) struct Place {
+pub(in crate::membership) struct VoterAddress {
     pub(in crate::membership) member: NodeId,
     /// Where it listens for RESP.
     pub(in crate::membership) address: String,
@@ -71,7 +71,7 @@ impl Call {
             let leader = vote.leader_id();
             leader.node_id == from && leader.term < TERM_MAX
         };
-        let is_possible = |membership: &openraft::Membership<VoterId, Place>| {
+        let is_possible = |membership: &openraft::Membership<VoterId, VoterAddress>| {
             let has_place = |id| membership.get_node(&id).is_some();
             membership.voter_ids().next().is_some() && membership.voter_ids().all(has_place)
         };
@@ -140,7 +140,7 @@ mod tests {
         let mut call = append(7, &[5]);
         let Call::Append(request) = &mut call else { panic!() };
         // This type cannot represent a voter without an address, but a peer can send one.
-        let whole = openraft::Membership::from(BTreeMap::from([(7, Place::default())]));
+        let whole = openraft::Membership::from(BTreeMap::from([(7, VoterAddress::default())]));
         let text = serde_json::to_string(&whole).unwrap();
         for (text, is_sound) in [(text.clone(), true), (text.replace("[[7]]", "[[8]]"), false)] {
             let membership = serde_json::from_str(&text).unwrap();

@@ -1,8 +1,8 @@
 //! The interface of the network for the drivers of nodes and coordinators.
 
+use super::super::affiliation::Affiliation;
 use super::super::connections::{Channel, Connections, Event};
 use super::super::settings::Kind;
-use super::super::standing::Standing;
 use super::super::wire::{Answer, Request, SentAnswer, SentRequest};
 use super::{Contact, EVICTIONS_EVERY, Network};
 use crate::cluster::{ClusterId, NodeId, Spoken};
@@ -20,8 +20,10 @@ impl Connections for Network {
     }
 
     fn belong(&mut self, cluster: Option<ClusterId>) {
-        let Some(cluster) = cluster.filter(|_| self.standing.cluster() != cluster) else { return };
-        self.standing.set(Standing::In(cluster));
+        let Some(cluster) = cluster.filter(|_| self.affiliation.cluster() != cluster) else {
+            return;
+        };
+        self.affiliation.set(Affiliation::In(cluster));
         // Some connections may lead to members of other clusters, which now close them.
         for id in self.contacts.keys().copied().collect::<Vec<_>>() {
             self.ask(id, Request::Empty);
@@ -45,7 +47,7 @@ impl Connections for Network {
 
     fn ask(&mut self, id: NodeId, request: Request) {
         if let Some(contact) = self.contacts.get(&id) {
-            let sent = SentRequest { cluster: self.standing.cluster(), request };
+            let sent = SentRequest { cluster: self.affiliation.cluster(), request };
             self.swarm.behaviour_mut().talk.send_request(&contact.peer, sent);
         }
     }
@@ -61,7 +63,7 @@ impl Connections for Network {
         match channel {
             // The sender may be gone, and will notice that itself.
             Channel::Member(channel) => {
-                let sent = SentAnswer { cluster: self.standing.cluster(), answer };
+                let sent = SentAnswer { cluster: self.affiliation.cluster(), answer };
                 drop(self.swarm.behaviour_mut().talk.send_response(channel, sent));
             }
             #[cfg(test)]
@@ -82,7 +84,7 @@ impl Connections for Network {
                     }
                 }
                 found = self.discovery.resolved() => self.dial_all(found),
-                () = tokio::time::sleep(pause) => self.seek_others(),
+                () = tokio::time::sleep(pause) => self.discover(),
                 () = tokio::time::sleep_until(alone_at.into()) => {}
             }
         }

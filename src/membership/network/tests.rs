@@ -47,7 +47,7 @@ async fn a_member_that_finds_no_authority_can_be_found() {
     let (mut node, _) = start(&key, Kind::Node, vec![address.to_string()]);
     let waiting = async {
         while !matches!(node.next().await, Event::Coordinator(_)) {}
-        while node.standing.get() != Standing::Free {
+        while node.affiliation.get() != Affiliation::Free {
             drop(timeout(Duration::from_millis(100), node.next()).await);
         }
     };

@@ -52,7 +52,7 @@ impl Audit {
     }
 
     /// Checks that no two nodes serve the same slot.
-    pub(super) fn look(&mut self) {
+    pub(super) fn check_owners(&mut self) {
         if let Some(slot) = self.slots.iter().copied().find(|&slot| self.owners(slot) > 1) {
             self.note(|| format!("two nodes serve slot {slot}"));
         }
@@ -115,12 +115,12 @@ impl Audit {
             });
         }
         if !self.tables.contains_key(&epoch) {
-            self.look_for_majority(epoch, leader);
+            self.check_majority(epoch, leader);
         }
     }
 
     /// Checks that a majority of the voters has a table on disk.
-    fn look_for_majority(&mut self, epoch: Epoch, leader: &str) {
+    fn check_majority(&mut self, epoch: Epoch, leader: &str) {
         if self.lost_us.is_some_and(|at| executor::now_us() < at + LOST_US) {
             return;
         }

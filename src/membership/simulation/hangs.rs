@@ -5,7 +5,7 @@ use super::network::Back;
 use super::terms::{in_process, lead, open};
 use crate::cluster::{NodeId, Table};
 use crate::membership::connections::Channel;
-use crate::membership::group::{Event, Group, Place};
+use crate::membership::group::{Event, Group, VoterAddress};
 use crate::membership::tasks::{sleep, timeout};
 use crate::membership::wire::{Answer, Frame};
 use std::time::Duration;
@@ -37,8 +37,9 @@ fn requests_do_not_pile_up_while_the_disk_hangs() {
     executor::begin(0);
     let refused = in_process(async move {
         let data = open(&path);
-        let place = Place { member: NodeId([1; 20]), address: "10.0.0.1:6379".to_owned() };
-        let mut group = Group::new(&data, place, true).unwrap();
+        let endpoint =
+            VoterAddress { member: NodeId([1; 20]), address: "10.0.0.1:6379".to_owned() };
+        let mut group = Group::new(&data, endpoint, true).unwrap();
         group.found(&data, &table(5)).unwrap();
         let leader = lead(&mut group).await;
         executor::slow(executor::current(), 0, 1 << 40);

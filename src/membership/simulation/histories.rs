@@ -18,7 +18,7 @@ const SETTLED_US: u64 = 12_000_000;
 /// They must be served for this long to count.
 const SURE_US: u64 = 2_500_000;
 /// Interval between checks.
-const LOOK_US: u64 = 50_000;
+const CHECK_INTERVAL_US: u64 = 50_000;
 
 /// Maximum time that others use a busy processor after each step.
 const BUSY_US: u64 = 12_000;
@@ -45,7 +45,7 @@ fn directory() -> tempfile::TempDir {
 /// Runs until a group of coordinators decides.
 fn form(world: &World) {
     while !world.is_formed() && executor::now_us() < FORMED_US {
-        executor::run(executor::now_us() + LOOK_US);
+        executor::run(executor::now_us() + CHECK_INTERVAL_US);
     }
     if !world.is_formed() {
         world.audit.borrow_mut().note(|| "the group has not formed".to_owned());
@@ -65,7 +65,7 @@ fn happen(seed: u64, dir: &Path, plan: Plan) -> History {
         executor::run(quiet_us);
         let (mut now, mut since) = (quiet_us, None);
         while now < quiet_us + SETTLED_US && world.audit.borrow().wrong.is_none() {
-            now += LOOK_US;
+            now += CHECK_INTERVAL_US;
             executor::run(now);
             let is_served = world.audit.borrow().is_served();
             since = is_served.then(|| since.unwrap_or(now));
@@ -203,8 +203,8 @@ fn a_leader_that_leaves_in_order_is_not_missed() {
         world.stop(world.leader());
         let mut missed_us = 0;
         for _ in 0..400 {
-            executor::run(executor::now_us() + LOOK_US / 5);
-            missed_us += if world.audit.borrow().is_served() { 0 } else { LOOK_US / 5 };
+            executor::run(executor::now_us() + CHECK_INTERVAL_US / 5);
+            missed_us += if world.audit.borrow().is_served() { 0 } else { CHECK_INTERVAL_US / 5 };
         }
         let leaders = world.net.borrow().led_us.len();
         executor::end();
@@ -304,9 +304,9 @@ fn without_a_majority_nobody_is_shown_as_the_leader() {
             // Another one is elected and ends. Then the former leader finds out that it was deposed.
             last = leader;
             executor::freeze(world.process(last).unwrap(), 2_800_000);
-            let run_while = |goes_on: &dyn Fn() -> bool| {
+            let run_while = |continues: &dyn Fn() -> bool| {
                 let end_us = executor::now_us() + 5_000_000;
-                while goes_on() && executor::now_us() < end_us {
+                while continues() && executor::now_us() < end_us {
                     executor::run(executor::now_us() + 1000);
                 }
             };

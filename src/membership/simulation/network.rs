@@ -118,12 +118,12 @@ pub(super) fn join(net: &Shared, process: Process, id: NodeId, kind: Kind) -> En
 pub(super) fn leave(net: &Shared, process: Process) {
     let Some(gone) = net.borrow_mut().members.remove(&process) else { return };
     for contact in gone.contacts.values() {
-        tell_closed(net, process, gone.id, contact);
+        notify_closed(net, process, gone.id, contact);
     }
 }
 
 /// Notifies the other end that a connection is closed.
-fn tell_closed(net: &Shared, from: Process, id: NodeId, contact: &Contact) {
+fn notify_closed(net: &Shared, from: Process, id: NodeId, contact: &Contact) {
     let (net, other, line) = (net.clone(), contact.process, contact.line);
     let is_cut = |net: &Net| net.members.get(&other).is_none_or(|other| net.is_cut(id, other.id));
     if is_cut(&net.borrow()) {
@@ -236,7 +236,7 @@ impl Endpoint {
         mute.into_iter().for_each(|id| own.take(None, Event::Closed(id)));
         drop(all);
         for contact in closed {
-            tell_closed(&self.net, self.process, own_id, &contact);
+            notify_closed(&self.net, self.process, own_id, &contact);
             dial(&self.net, self.process, contact.process, executor::random(DIAL_US));
         }
     }

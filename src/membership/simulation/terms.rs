@@ -4,7 +4,7 @@
 use super::executor;
 use crate::cluster::{GroupRule, NodeId, Table, now_ms, take_out};
 use crate::membership::DataDir;
-use crate::membership::group::{Event, Group, Leader, Place};
+use crate::membership::group::{Event, Group, Leader, VoterAddress};
 use std::cell::RefCell;
 use std::future::Future;
 use std::path::Path;
@@ -42,11 +42,11 @@ pub(super) async fn lead(group: &mut Group) -> Leader {
 /// Returns whether a confirmation and a table count that the leader requested before its last election.
 fn late_requests(without: Option<GroupRule>) -> (bool, bool) {
     let dir = tempfile::tempdir().unwrap();
-    let place = Place { member: NodeId([1; 20]), address: "10.0.0.1:6379".to_owned() };
+    let endpoint = VoterAddress { member: NodeId([1; 20]), address: "10.0.0.1:6379".to_owned() };
     let table = |epoch| Table { epoch, ..Table::default() };
     take_out(without);
     executor::begin(0);
-    let (path, own) = (dir.path().to_owned(), place.clone());
+    let (path, own) = (dir.path().to_owned(), endpoint.clone());
     let first = in_process(async move {
         let data = open(&path);
         let mut group = Group::new(&data, own, true).unwrap();
@@ -55,7 +55,7 @@ fn late_requests(without: Option<GroupRule>) -> (bool, bool) {
     });
     let path = dir.path().to_owned();
     let count = in_process(async move {
-        let mut group = Group::new(&open(&path), place, false).unwrap();
+        let mut group = Group::new(&open(&path), endpoint, false).unwrap();
         assert_ne!(lead(&mut group).await, first, "it was elected again");
         group.confirm(first, 1);
         group.propose(first, 5, table(6).update_since(5));

@@ -10,7 +10,7 @@ use crate::cluster::{
 use crate::config::Config as Parameters;
 use crate::membership::connections::{Connections, Event};
 use crate::membership::coordinator::Driver;
-use crate::membership::group::{self, Group, Place};
+use crate::membership::group::{self, Group, VoterAddress};
 use crate::membership::settings::{Kind, Settings};
 use crate::membership::tasks::sleep;
 use crate::membership::wire::{Answer, Request};
@@ -193,8 +193,8 @@ impl World {
         // The first coordinator is always started as the authority.
         let decides = !data.is_in_group().unwrap() && (host == 0 || table.is_some());
         let kind = if decides { Kind::Authority } else { Kind::Coordinator };
-        let place = Place { member: identity.id, address: identity.address.clone() };
-        let group = Group::new(&data, place, decides).unwrap();
+        let endpoint = VoterAddress { member: identity.id, address: identity.address.clone() };
+        let group = Group::new(&data, endpoint, decides).unwrap();
         let server = Server::new(
             Role::Coordinator,
             Parameters::default(),
@@ -310,7 +310,7 @@ impl World {
                     audit.belongs_to(lease.table().cluster);
                 }
             }
-            audit.look();
+            audit.check_owners();
         }
     }
 

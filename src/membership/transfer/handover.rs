@@ -66,7 +66,7 @@ impl Transfer {
         }
         // The copies of all other slots were removed as well.
         self.rest.databases |= renewed;
-        self.tell(|progress| progress.handed_over += 1);
+        self.report(|progress| progress.handed_over += 1);
         reported
     }
 

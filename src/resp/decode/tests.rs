@@ -122,10 +122,10 @@ proptest! {
         for request in &requests {
             crate::resp::args::encode(&mut wire, request.iter().map(Vec::as_slice));
         }
-        let mut places: Vec<usize> = cuts.iter().map(|cut| cut.index(wire.len() + 1)).collect();
-        places.extend([0, wire.len()]);
-        places.sort_unstable();
-        let pieces: Vec<&[u8]> = places.windows(2).map(|w| &wire[w[0]..w[1]]).collect();
+        let mut positions: Vec<usize> = cuts.iter().map(|cut| cut.index(wire.len() + 1)).collect();
+        positions.extend([0, wire.len()]);
+        positions.sort_unstable();
+        let pieces: Vec<&[u8]> = positions.windows(2).map(|w| &wire[w[0]..w[1]]).collect();
         let ours = decode_all(&pieces).unwrap();
 
         let mut theirs = Vec::new();

@@ -39,7 +39,7 @@ impl Request {
 
     /// Returns whether one clock reading is enough for this request and the next one. A reading for each request would
     /// take a tenth of their user time.
-    pub(super) fn is_like(&self, next: &Request) -> bool {
+    pub(super) fn shares_timing(&self, next: &Request) -> bool {
         self.brief.is_some() && self.brief == next.brief
     }
 }
@@ -168,11 +168,17 @@ mod tests {
     #[test]
     fn short_requests_of_one_command_of_constant_time_are_alike() {
         let (get, set) = (request(&[b"GET", b"a"]), request(&[b"set", b"a", b"b"]));
-        assert!(get.is_like(&request(&[b"get", b"b"])) && set.is_like(&set));
-        assert!(!get.is_like(&set), "another command");
+        assert!(get.shares_timing(&request(&[b"get", b"b"])) && set.shares_timing(&set));
+        assert!(!get.shares_timing(&set), "another command");
         let long = request(&[b"SET", b"a", &[b'x'; BRIEF_BYTES_MAX]]);
-        assert!(!set.is_like(&long) && !long.is_like(&set), "a long one may evict many keys");
+        assert!(
+            !set.shares_timing(&long) && !long.shares_timing(&set),
+            "a long one may evict many keys"
+        );
         let (unknown, keys) = (request(&[b"nothing"]), request(&[b"KEYS", b"*"]));
-        assert!(!unknown.is_like(&unknown) && !keys.is_like(&keys), "none, or one that takes long");
+        assert!(
+            !unknown.shares_timing(&unknown) && !keys.shares_timing(&keys),
+            "none, or one that takes long"
+        );
     }
 }

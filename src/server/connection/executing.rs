@@ -35,7 +35,7 @@ impl<S: Service> Connection<S> {
             };
             let args = self.decoder.args(&bytes[at..], &decoded);
             // An invalid request gets its error when it is executed.
-            let found = self.likely.lookup(args, decoded.is_alike);
+            let found = self.last_command.lookup(args, decoded.is_alike);
             let route_key = found.map_or(0, |found| self.worker.service.route_key(found, args));
             batch.push(Request::new(at, decoded, found, route_key));
             at += decoded.length;
@@ -99,7 +99,7 @@ impl<S: Service> Connection<S> {
                 self.gate = Gate::UntilRoom;
                 return false;
             }
-            if progress.end.ns_since(began) > LONG_BATCH_NS && !self.session.may_go_on() {
+            if progress.end.ns_since(began) > LONG_BATCH_NS && !self.session.may_continue() {
                 self.session.close_unread();
                 return false;
             }
@@ -144,13 +144,14 @@ impl<S: Service> Connection<S> {
                     // After a failed login, execute nothing more until the reply may be sent.
                     is_paused = failed && self.session.is_paused();
                     (progress.untimed, progress.latest) = (progress.untimed + 1, number);
-                    let looked_at = worker.stats.is_looked_at();
-                    let alike = batch.get(number + 1).is_some_and(|next| request.is_like(next));
-                    if !alike || failed || looked_at || is_exact {
+                    let is_sampled = worker.stats.is_sample_due();
+                    let alike =
+                        batch.get(number + 1).is_some_and(|next| request.shares_timing(next));
+                    if !alike || failed || is_sampled || is_exact {
                         let ns = self.read_clock(worker, batch, progress, failed);
                         is_exact = server.wants_exact_times();
                         is_held = server.pause.is_known();
-                        if looked_at {
+                        if is_sampled {
                             server.note_prefix(&worker.stats, ns, found.id, args);
                         }
                     }
@@ -243,7 +244,7 @@ impl<S: Service> Connection<S> {
                 BatchEnd::Full if !authenticated => {
                     turn -= 1;
                     if turn == 0 {
-                        self.session.pause(worker.crowd.pause());
+                        self.session.pause(worker.throttled.pause());
                         break;
                     }
                 }

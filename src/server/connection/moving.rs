@@ -44,7 +44,7 @@ impl<S: Service> Connection<S> {
         }
         if !self.may_move() {
             // Try again at the next turn.
-            assignment.put_off(next);
+            assignment.postpone(next);
             return false;
         }
         self.moves_to = Some(next as u16);

@@ -25,9 +25,9 @@ const PAUSE_MAX: Duration = Duration::from_millis(500);
 
 /// Number of throttled connections of a worker.
 #[derive(Clone, Default)]
-pub(super) struct Crowd(Rc<Cell<u32>>);
+pub(super) struct Throttled(Rc<Cell<u32>>);
 
-impl Crowd {
+impl Throttled {
     /// Returns how long to pause another connection.
     pub(super) fn pause(&self) -> Duration {
         (PAUSE * (self.0.get() + 1)).min(PAUSE_MAX)
@@ -37,18 +37,18 @@ impl Crowd {
 /// A pause that has begun.
 pub(super) struct Pause {
     timer: Pin<Box<Sleep>>,
-    crowd: Option<Crowd>,
+    throttled: Option<Throttled>,
 }
 
 impl Pause {
     /// Begins a pause.
-    fn begin(pause: Duration, session: &Session, crowd: &Crowd) -> Self {
+    fn begin(pause: Duration, session: &Session, throttled: &Throttled) -> Self {
         let counts = !session.is_authenticated() && !session.closing;
-        let crowd = counts.then(|| crowd.clone());
-        if let Some(Crowd(count)) = &crowd {
+        let throttled = counts.then(|| throttled.clone());
+        if let Some(Throttled(count)) = &throttled {
             count.set(count.get() + 1);
         }
-        Pause { timer: Box::pin(sleep(pause)), crowd }
+        Pause { timer: Box::pin(sleep(pause)), throttled }
     }
 
     /// Ready when the pause is over.
@@ -76,7 +76,7 @@ impl<S: Service> Connection<S> {
     /// Begins the pause that the last requests have caused, if any.
     pub(super) fn begins_pause(&mut self) -> bool {
         let Some(pause) = self.session.take_pause() else { return false };
-        self.paused = Some(Box::new(Pause::begin(pause, &self.session, &self.worker.crowd)));
+        self.paused = Some(Box::new(Pause::begin(pause, &self.session, &self.worker.throttled)));
         self.quiet = false;
         true
     }
@@ -96,7 +96,7 @@ impl<S: Service> Connection<S> {
 
 impl Drop for Pause {
     fn drop(&mut self) {
-        if let Some(Crowd(count)) = &self.crowd {
+        if let Some(Throttled(count)) = &self.throttled {
             count.set(count.get().saturating_sub(1));
         }
     }

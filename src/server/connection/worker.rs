@@ -3,7 +3,7 @@
 use super::Connection;
 use super::batch::Request;
 use super::moving::Serving;
-use super::pause::Crowd;
+use super::pause::Throttled;
 use crate::server::coalesce::Coalescer;
 use crate::server::dispatch::Service;
 use crate::server::handle::{Arrival, Moving, WorkerHandle};
@@ -30,7 +30,7 @@ pub(in crate::server) struct Worker<S> {
     /// The batch of the connection that is executing.
     pub(super) batch: RefCell<Vec<Request>>,
     /// Throttled connections without a login.
-    pub(super) crowd: Crowd,
+    pub(super) throttled: Throttled,
 }
 
 impl<S: Service> Worker<S> {
@@ -50,7 +50,7 @@ impl<S: Service> Worker<S> {
             read_buffer: RefCell::default(),
             coalescer: Rc::default(),
             batch: RefCell::default(),
-            crowd: Crowd::default(),
+            throttled: Throttled::default(),
         })
     }
 

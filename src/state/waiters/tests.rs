@@ -35,8 +35,8 @@ fn waiters_are_found_in_order() {
     assert!(places(&waiters, b"k").iter().eq(all));
     assert!(Arc::ptr_eq(&first.interest, &second.interest));
     let behind = |place: &Place| waiters.next(b"k", Some(place)).map(|(place, _)| place);
-    assert_eq!(behind(&first.behind_its_like()).as_ref(), Some(&first_group));
-    assert_eq!(behind(&first_group.behind_its_like()).as_ref(), Some(&second_group));
+    assert_eq!(behind(&first.behind_same_interest()).as_ref(), Some(&first_group));
+    assert_eq!(behind(&first_group.behind_same_interest()).as_ref(), Some(&second_group));
     waiters.remove(&second);
     waiters.remove(&second);
     assert_eq!(behind(&first).as_ref(), Some(&first_group));

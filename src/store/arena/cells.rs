@@ -1,6 +1,6 @@
 //! Reads and writes the cell that a handle names.
 
-use super::{Arena, CELL_BYTES_MAX, PLACE_BITS, RUN_BYTES, UNIT, place};
+use super::{Arena, CELL_BYTES_MAX, OFFSET_BITS, RUN_BYTES, UNIT, offset};
 use crate::collections::prefetch::prefetch_lines;
 
 /// Returns the index in its run of the word at an offset of a cell. No cell wraps around; the remainder only saves the
@@ -14,8 +14,8 @@ impl Arena {
     /// Returns the cell at `handle`, and what follows it in its run.
     #[inline]
     pub(in crate::store) fn cell(&self, handle: u32) -> &[u8] {
-        match &self.runs[(handle >> PLACE_BITS) as usize] {
-            Some(run) => &run[place(handle)..],
+        match &self.runs[(handle >> OFFSET_BITS) as usize] {
+            Some(run) => &run[offset(handle)..],
             None => no_cell(),
         }
     }
@@ -23,8 +23,8 @@ impl Arena {
     /// Returns the same as [`Arena::cell`], for writing.
     #[inline]
     pub(in crate::store) fn cell_mut(&mut self, handle: u32) -> &mut [u8] {
-        match &mut self.runs[(handle >> PLACE_BITS) as usize] {
-            Some(run) => &mut run[place(handle)..],
+        match &mut self.runs[(handle >> OFFSET_BITS) as usize] {
+            Some(run) => &mut run[offset(handle)..],
             None => no_cell(),
         }
     }
@@ -39,14 +39,14 @@ impl Arena {
     /// Returns the word at an offset of a cell, which must be a multiple of four bytes.
     #[inline(always)]
     pub(in crate::store) fn word(&self, handle: u32, at: usize) -> u32 {
-        let Some(run) = &self.runs[(handle >> PLACE_BITS) as usize] else { no_cell() };
+        let Some(run) = &self.runs[(handle >> OFFSET_BITS) as usize] else { no_cell() };
         u32::from_le_bytes(run.as_chunks().0[word_index(handle, at)])
     }
 
     /// Writes such a word.
     #[inline(always)]
     pub(in crate::store) fn set_word(&mut self, handle: u32, at: usize, word: u32) {
-        let Some(run) = &mut self.runs[(handle >> PLACE_BITS) as usize] else { no_cell() };
+        let Some(run) = &mut self.runs[(handle >> OFFSET_BITS) as usize] else { no_cell() };
         run.as_chunks_mut().0[word_index(handle, at)] = word.to_le_bytes();
     }
 
@@ -65,8 +65,8 @@ impl Arena {
     /// Returns the address of a cell, which is invalid if the handle has none.
     #[inline(always)]
     fn address(&self, handle: u32) -> usize {
-        let run = self.runs[(handle >> PLACE_BITS) as usize].as_ref();
-        run.map_or(0, |run| run.as_ptr().addr()) + place(handle)
+        let run = self.runs[(handle >> OFFSET_BITS) as usize].as_ref();
+        run.map_or(0, |run| run.as_ptr().addr()) + offset(handle)
     }
 }
 

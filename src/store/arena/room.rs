@@ -2,11 +2,11 @@
 //! works, and no request fails for lack of a cell while entries can be evicted.
 
 use super::{Arena, NONE, RESERVED, RUN_BYTES};
-use crate::store::arena::PLACE_BITS;
+use crate::store::arena::OFFSET_BITS;
 use crate::store::classes::{CLASS_OF, CLASSES, UNIT};
 
 /// Number of runs that handles can address, including run 0, which is never used.
-pub(super) const RUNS_MAX: u32 = RESERVED >> PLACE_BITS;
+pub(super) const RUNS_MAX: u32 = RESERVED >> OFFSET_BITS;
 /// Fraction of the runs that is kept free.
 const FREE_PART: u32 = 16;
 

@@ -114,7 +114,7 @@ impl Store {
     }
 
     /// Locks shards for a request, or for several requests that are executed one after another. Each of them switches
-    /// to its key with [`Keyspace::turn_to`].
+    /// to its key with [`Keyspace::switch_to`].
     ///
     /// # Errors
     /// As [`Store::request_keys`].
@@ -164,7 +164,7 @@ impl Store {
 
 impl<'a> Keyspace<'a> {
     /// Locks shards for a request, or for several requests that are executed one after another. Each of them switches
-    /// to its key with [`Keyspace::turn_to`]. No shard may be locked yet.
+    /// to its key with [`Keyspace::switch_to`]. No shard may be locked yet.
     ///
     /// # Errors
     /// A script that has run for too long holds the locks. Then no shard is locked.
@@ -192,14 +192,14 @@ impl<'a> Keyspace<'a> {
 
     /// Switches to a request that needs no shard.
     #[inline]
-    pub fn turn_to_none(&mut self, db: u8, now: u64) {
+    pub fn switch_to_none(&mut self, db: u8, now: u64) {
         self.release();
         (self.db, self.now) = (db, now);
         self.clear_key();
     }
 
     /// Switches to a script whose first key has this hash, or 0. Returns false if it needs other locks.
-    pub fn turn_to_script(&mut self, db: u8, now: u64, hash: u64) -> bool {
+    pub fn switch_to_script(&mut self, db: u8, now: u64, hash: u64) -> bool {
         let grows = matches!(self.several, Some(Several::Alone(_)));
         let is_good = self.holds_all() || (grows && hash != 0 && self.holds(hash));
         if is_good {

@@ -27,7 +27,7 @@ impl Keyspace<'_> {
         let (store, hash, home, now) = self.prepare(to);
         let (budget, crowded) = (&store.budget, store.pool.is_crowded());
         if crowded {
-            self.shard(hash).relieve(now, budget);
+            self.shard(hash).free_runs(now, budget);
         }
         let Some(view) = self.view(from, Access::Write) else { return Ok(false) };
         if (home, from) == (db, to) {
@@ -59,7 +59,7 @@ impl Keyspace<'_> {
             }
             Taken::Collection(Some(object)) => {
                 self.db = db;
-                self.place_object(to, object, expires_at);
+                self.store_object(to, object, expires_at);
                 self.db = home;
             }
             Taken::Collection(None) => {}

@@ -165,7 +165,7 @@ impl Keyspace<'_> {
         let crowded = store.pool.is_crowded();
         let shard = self.shard(hash);
         if crowded {
-            shard.relieve(now, budget);
+            shard.free_runs(now, budget);
         }
         let mut found = shard.find(hash, db, key, now, budget);
         let name = Name { hash, tag: shard.tags.of(db), key };
@@ -240,17 +240,17 @@ impl Keyspace<'_> {
         let (store, hash, _, now) = self.prepare(key);
         if store.pool.is_crowded() {
             let shard = self.shard(hash);
-            shard.relieve(now, &store.budget);
+            shard.free_runs(now, &store.budget);
             if !shard.has_cell_for_collection() {
                 return Err(Error::ShardFull);
             }
         }
-        self.place_object(key, object, expiry);
+        self.store_object(key, object, expiry);
         Ok(())
     }
 
     /// Does the same as [`Keyspace::put_object`], if there is a cell for the collection.
-    pub(super) fn place_object(&mut self, key: &[u8], object: Object, expiry: u64) {
+    pub(super) fn store_object(&mut self, key: &[u8], object: Object, expiry: u64) {
         let (store, hash, db, now) = self.prepare(key);
         let shard = self.shard(hash);
         let found = shard.find(hash, db, key, now, &store.budget);

@@ -259,7 +259,7 @@ impl Keyspace<'_> {
         for shard in
             shards.filter_map(|(index, shard)| shard.as_mut().filter(|_| home >> index & 1 == 1))
         {
-            shard.relieve(now, &store.budget);
+            shard.free_runs(now, &store.budget);
             if shard.is_exhausted() || (several && !shard.can_take(bytes)) {
                 return Err(Error::ShardFull);
             }

@@ -5,7 +5,7 @@ use super::walk::visit_bucket;
 use super::{Keyspace, Visitor};
 use crate::slot::SLOTS;
 use crate::store::index::{POSITION_IN_SLOT_BITS, position_of};
-use crate::store::sweep::{BUCKETS_PER_STEP, Place};
+use crate::store::sweep::{BUCKETS_PER_STEP, ScanCursor};
 use crate::store::{SHARDS, Store};
 
 /// Where the mark of a cursor begins, and its number of random bits.
@@ -69,18 +69,18 @@ impl Keyspace<'_> {
             if shard.index.len_of(slot)? == 0 {
                 return None;
             }
-            let mut place = Place::at(here, first | cursor.position);
+            let mut scan_at = ScanCursor::at(here, first | cursor.position);
             for _ in 0..BUCKETS_PER_STEP {
-                let passed = visit_bucket(store, shard, &mut place, (db, now), |_| true, visitor);
-                let goes_on = visitor.goes_on(passed);
-                if place.slot() != Some(slot) {
+                let passed = visit_bucket(store, shard, &mut scan_at, (db, now), |_| true, visitor);
+                let continues = visitor.continues(passed);
+                if scan_at.slot() != Some(slot) {
                     return None;
                 }
-                if !goes_on {
+                if !continues {
                     break;
                 }
             }
-            Some(place.position() - first)
+            Some(scan_at.position() - first)
         });
         *cursor = match position.flatten() {
             Some(position) => SlotCursor { slot, position },
@@ -92,7 +92,7 @@ impl Keyspace<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::store::{Expiry, Met, Policy};
+    use crate::store::{Expiry, Policy, Visited};
     use proptest::prelude::*;
     use std::collections::HashSet;
 
@@ -100,11 +100,11 @@ mod tests {
     struct Names(Vec<Vec<u8>>);
 
     impl Visitor for Names {
-        fn visit(&mut self, met: Met<'_>) {
+        fn visit(&mut self, met: Visited<'_>) {
             self.0.push(met.key.to_vec());
         }
 
-        fn goes_on(&mut self, _: usize) -> bool {
+        fn continues(&mut self, _: usize) -> bool {
             false
         }
     }

@@ -1,10 +1,10 @@
 //! The keys of one hash slot. On a store by slot, these take time proportional to their number, on others to that of all
 //! keys.
 
-use super::{Keyspace, Met, Visitor};
+use super::{Keyspace, Visited, Visitor};
 use crate::slot::SlotSet;
 use crate::store::SHARDS;
-use crate::store::sweep::Place;
+use crate::store::sweep::ScanCursor;
 
 /// Collects names of keys.
 struct Names {
@@ -13,13 +13,13 @@ struct Names {
 }
 
 impl Visitor for Names {
-    fn visit(&mut self, met: Met<'_>) {
+    fn visit(&mut self, met: Visited<'_>) {
         if self.keys.len() < self.most {
             self.keys.push(met.key.to_vec());
         }
     }
 
-    fn goes_on(&mut self, _: usize) -> bool {
+    fn continues(&mut self, _: usize) -> bool {
         self.keys.len() < self.most
     }
 }
@@ -28,11 +28,11 @@ impl Visitor for Names {
 struct Count(u64);
 
 impl Visitor for Count {
-    fn visit(&mut self, _: Met<'_>) {
+    fn visit(&mut self, _: Visited<'_>) {
         self.0 += 1;
     }
 
-    fn goes_on(&mut self, _: usize) -> bool {
+    fn continues(&mut self, _: usize) -> bool {
         true
     }
 }
@@ -71,9 +71,9 @@ impl Keyspace<'_> {
         if self.store.is_none() || !self.shows(slot) {
             return;
         }
-        let (slots, mut place) = (SlotSet::of(slot), Place::default());
-        while !place.is_end() && more(visitor) {
-            self.visit_slots(&mut place, &slots, visitor);
+        let (slots, mut scan_at) = (SlotSet::of(slot), ScanCursor::default());
+        while !scan_at.is_end() && more(visitor) {
+            self.visit_slots(&mut scan_at, &slots, visitor);
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use super::{Keyspace, View};
 use crate::slot::{SlotSet, slot_of};
-use crate::store::sweep::{BUCKETS_PER_STEP, Limit, Place};
+use crate::store::sweep::{BUCKETS_PER_STEP, Limit, ScanCursor};
 use crate::store::value::{Str, Value};
 use crate::store::{Budget, SHARDS, Shard, Store};
 use smallvec::SmallVec;
@@ -13,7 +13,7 @@ const DRAWS_MAX: usize = 64;
 const CANDIDATES: usize = 16;
 
 /// A key that a walk visits.
-pub struct Met<'a> {
+pub struct Visited<'a> {
     /// Its name.
     pub key: Str<'a>,
     /// Its value.
@@ -24,7 +24,7 @@ pub struct Met<'a> {
     budget: &'a Budget,
 }
 
-impl<'a> Met<'a> {
+impl<'a> Visited<'a> {
     /// Returns its value and metadata.
     pub fn view(&self) -> View<'a> {
         self.shard.view(self.handle, self.now, self.budget)
@@ -34,25 +34,25 @@ impl<'a> Met<'a> {
 /// Receives the keys of a walk.
 pub trait Visitor {
     /// Called for each key.
-    fn visit(&mut self, met: Met<'_>);
+    fn visit(&mut self, met: Visited<'_>);
 
     /// Returns whether to visit another bucket. `passed` is the number of entries in the last one, of all databases,
     /// plus one.
-    fn goes_on(&mut self, passed: usize) -> bool;
+    fn continues(&mut self, passed: usize) -> bool;
 }
 
 /// Visits the wanted keys of a database in the next bucket, and advances. Returns the argument for
-/// [`Visitor::goes_on`].
+/// [`Visitor::continues`].
 pub(super) fn visit_bucket(
     store: &Store,
     shard: &mut Shard,
-    place: &mut Place,
+    scan_at: &mut ScanCursor,
     (db, now): (u8, u64),
     is_wanted: impl Fn(&[u8]) -> bool,
     visitor: &mut impl Visitor,
 ) -> usize {
     let mut passed = 1;
-    place.bucket(shard, |shard, handle| {
+    scan_at.bucket(shard, |shard, handle| {
         let (shard, budget) = (&*shard, &store.budget);
         passed += 1;
         if shard.is_in(handle, db, now) && is_wanted(shard.entries.key(handle)) {
@@ -61,7 +61,7 @@ pub(super) fn visit_bucket(
                 None => Str::Slice(shard.entries.key(handle)),
             };
             let value = shard.entries.value(handle);
-            visitor.visit(Met { key, value, shard, handle, now, budget });
+            visitor.visit(Visited { key, value, shard, handle, now, budget });
         }
     });
     passed
@@ -71,11 +71,11 @@ pub(super) fn visit_bucket(
 struct Names<'a>(&'a mut Vec<Vec<u8>>);
 
 impl Visitor for Names<'_> {
-    fn visit(&mut self, met: Met<'_>) {
+    fn visit(&mut self, met: Visited<'_>) {
         self.0.push(met.key.to_vec());
     }
 
-    fn goes_on(&mut self, _: usize) -> bool {
+    fn continues(&mut self, _: usize) -> bool {
         self.0.len() < CANDIDATES
     }
 }
@@ -84,9 +84,9 @@ impl Visitor for Names<'_> {
 pub struct RandomKey {
     /// Shards that have keys of the database and have not been searched.
     shards: Vec<usize>,
-    place: Option<Place>,
+    scan_at: Option<ScanCursor>,
     /// Where it began in the current shard, and whether it has wrapped around since.
-    begin: Place,
+    begin: ScanCursor,
     wrapped: bool,
     found: Vec<Vec<u8>>,
 }
@@ -110,36 +110,41 @@ impl Keyspace<'_> {
 
     /// Visits the keys of the database in the next few buckets, with one shard locked for less than 0.1 ms. Hidden keys
     /// are skipped.
-    pub fn visit(&mut self, place: &mut Place, visitor: &mut impl Visitor) {
+    pub fn visit(&mut self, scan_at: &mut ScanCursor, visitor: &mut impl Visitor) {
         let shown = self.store.and_then(|store| store.events.hidden.shown());
-        self.visit_some(place, shown.as_deref(), visitor);
+        self.visit_some(scan_at, shown.as_deref(), visitor);
     }
 
     /// Does the same with only the keys of some hash slots, even if they are hidden. On a store by slot, it takes time
     /// proportional to their number.
-    pub fn visit_slots(&mut self, place: &mut Place, slots: &SlotSet, visitor: &mut impl Visitor) {
-        self.visit_some(place, Some(slots), visitor);
+    pub fn visit_slots(
+        &mut self,
+        scan_at: &mut ScanCursor,
+        slots: &SlotSet,
+        visitor: &mut impl Visitor,
+    ) {
+        self.visit_some(scan_at, Some(slots), visitor);
     }
 
     fn visit_some(
         &mut self,
-        place: &mut Place,
+        scan_at: &mut ScanCursor,
         slots: Option<&SlotSet>,
         visitor: &mut impl Visitor,
     ) {
         let Some(store) = self.store else { return };
         let limit = Limit::new(store, slots);
-        limit.seek(place);
-        if place.is_end() {
+        limit.seek(scan_at);
+        if scan_at.is_end() {
             return;
         }
-        let (db, now, here) = (self.db, self.now, place.shard());
+        let (db, now, here) = (self.db, self.now, scan_at.shard());
         self.with_shard(here, |store, shard| {
             for _ in 0..BUCKETS_PER_STEP {
                 let is_wanted = |key: &[u8]| limit.has(key);
-                let passed = visit_bucket(store, shard, place, (db, now), is_wanted, visitor);
-                limit.seek(place);
-                if !visitor.goes_on(passed) || place.shard() != here {
+                let passed = visit_bucket(store, shard, scan_at, (db, now), is_wanted, visitor);
+                limit.seek(scan_at);
+                if !visitor.continues(passed) || scan_at.shard() != here {
                     break;
                 }
             }
@@ -195,8 +200,8 @@ impl Keyspace<'_> {
         }
         RandomKey {
             shards: weighed.into_iter().map(|(index, _)| index).collect(),
-            place: None,
-            begin: Place::default(),
+            scan_at: None,
+            begin: ScanCursor::default(),
             wrapped: false,
             found: Vec::new(),
         }
@@ -206,7 +211,7 @@ impl Keyspace<'_> {
     pub fn search(&mut self, random: &mut RandomKey) -> Option<Option<Vec<u8>>> {
         let Some(&index) = random.shards.last() else { return Some(None) };
         let (db, now) = (self.db, self.now);
-        let Some(mut place) = random.place else {
+        let Some(mut scan_at) = random.scan_at else {
             // Random buckets soon find a key, unless the database is a small part of the store.
             let shown = self.store.and_then(|store| store.events.hidden.shown());
             let is_shown = |key: &[u8]| shown.as_ref().is_none_or(|shown| shown.has(slot_of(key)));
@@ -223,25 +228,25 @@ impl Keyspace<'_> {
             if let Some(key) = drawn.flatten() {
                 return Some(Some(key));
             }
-            random.begin = Place::at_random(index);
-            (random.place, random.wrapped) = (Some(random.begin), false);
+            random.begin = ScanCursor::at_random(index);
+            (random.scan_at, random.wrapped) = (Some(random.begin), false);
             return None;
         };
-        self.visit(&mut place, &mut Names(&mut random.found));
+        self.visit(&mut scan_at, &mut Names(&mut random.found));
         let mut whole_turn = false;
-        if place.shard() != index {
+        if scan_at.shard() != index {
             // The search may have begun in the last bucket, so that no later position exists.
             whole_turn = random.wrapped;
-            (place, random.wrapped) = (Place::start_of(index), true);
+            (scan_at, random.wrapped) = (ScanCursor::start_of(index), true);
         }
-        random.place = Some(place);
-        whole_turn |= random.wrapped && place.cursor() >= random.begin.cursor();
+        random.scan_at = Some(scan_at);
+        whole_turn |= random.wrapped && scan_at.cursor() >= random.begin.cursor();
         if !whole_turn && random.found.len() < CANDIDATES {
             return None;
         }
         if random.found.is_empty() {
             random.shards.pop();
-            random.place = None;
+            random.scan_at = None;
             return None;
         }
         Some(fastrand::choice(std::mem::take(&mut random.found)))

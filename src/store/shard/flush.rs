@@ -60,7 +60,7 @@ impl Shard {
                 budget.note_garbage(old.charged_garbage, 0);
                 self.stats = old.stats;
                 self.ages = old.ages.clone();
-                self.told_reads = old.told_reads;
+                self.reported_reads = old.reported_reads;
                 self.garbage = std::mem::take(&mut old.garbage);
                 // The watches name databases by the tags that these have now.
                 std::mem::swap(&mut self.tags, &mut old.tags);

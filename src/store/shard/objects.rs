@@ -102,7 +102,7 @@ impl Shard {
     ) {
         let (Name { hash, tag, key }, next) = (name, object.as_ref().next_upkeep());
         let mut object = Some(object);
-        let value = self.entries.place(key, &mut object);
+        let value = self.entries.prepare_object(key, &mut object);
         let content = Content { tag, key, value, expires_at };
         match found {
             Some(handle) => self.replace(hash, handle, content, now, budget),
@@ -149,8 +149,8 @@ impl Shard {
     pub(in crate::store) fn clean(&mut self, now: u64, budget: &Budget) -> bool {
         let is_due = self.upkeep.next_time().is_some_and(|time| time <= now);
         if is_due {
-            self.by_nobody(|shard| {
-                shard.tend_collections(now, CLEANED_MAX, budget);
+            self.as_server(|shard| {
+                shard.maintain_collections(now, CLEANED_MAX, budget);
             });
         }
         is_due
@@ -158,7 +158,7 @@ impl Shard {
 
     /// Removes expired fields of hashes, and a part of what was removed from a sorted set or from the groups of a
     /// stream; from at most `most` keys. Returns whether there may be more.
-    pub(in crate::store) fn tend_collections(
+    pub(in crate::store) fn maintain_collections(
         &mut self,
         now: u64,
         most: usize,
@@ -210,7 +210,7 @@ impl Shard {
         if !is_due || !self.entries.arena.has_free_runs() {
             return Some(handle);
         }
-        self.by_nobody(|shard| {
+        self.as_server(|shard| {
             shard.expire_fields(name, handle, now, EXPIRED_BEFORE_CHANGE_MAX, budget);
         });
         self.index.find(name.hash, |handle| self.entries.is(handle, name.tag, name.key))
@@ -232,9 +232,9 @@ impl Shard {
         });
         let Some(((fields, left), _)) = expired else { return false };
         self.stats.expired_fields += fields as u64;
-        self.tell(Classes::HASH, "hexpired", name.tag, name.key);
+        self.notify(Classes::HASH, "hexpired", name.tag, name.key);
         if left == 0 {
-            self.tell(Classes::GENERIC, "del", name.tag, name.key);
+            self.notify(Classes::GENERIC, "del", name.tag, name.key);
         }
         true
     }

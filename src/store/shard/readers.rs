@@ -15,7 +15,7 @@ use std::sync::atomic::Ordering::Relaxed;
 /// together, however many there are.
 const FORGOTTEN_PER_TICK: usize = 256;
 /// Number of readers that one tick looks at, if some have gone.
-const LOOKED_AT_PER_TICK: usize = 256;
+const CHECKED_PER_TICK: usize = 256;
 /// The names of tracked keys that do not exist may take the memory limit divided by this: eviction does not free them.
 const ABSENT_SHARE: u64 = 4;
 
@@ -57,7 +57,7 @@ impl Followers {
         {
             let writer = self.writer;
             self.change(parts, |tracked| {
-                tracked.tell(hash, |reader| listener.invalidate(reader, key, writer));
+                tracked.notify(hash, |reader| listener.invalidate(reader, key, writer));
             });
         }
     }
@@ -152,7 +152,7 @@ impl Shard {
             let mut is_complete = false;
             self.followers.change(&self.parts, |tracked| {
                 is_complete =
-                    tracked.remove_gone(LOOKED_AT_PER_TICK, |reader| !listener.tracks(reader));
+                    tracked.remove_gone(CHECKED_PER_TICK, |reader| !listener.tracks(reader));
             });
             if is_complete {
                 self.followers.searched[0] = self.followers.searched[1];
@@ -182,7 +182,7 @@ impl Shard {
                 .find(hash, |handle| self.parts.hasher.hash(self.entries.key(handle)) == hash);
             let name = absent.or_else(|| found.map(|handle| self.entries.key(handle).into()));
             self.followers.change(&self.parts, |tracked| {
-                tracked.tell(hash, |reader| {
+                tracked.notify(hash, |reader| {
                     told += 1;
                     match &name {
                         Some(name) => drop(listener.invalidate(reader, name, 0)),
@@ -196,7 +196,7 @@ impl Shard {
     }
 
     /// Runs a change by the server itself, not by a client.
-    pub(super) fn by_nobody(&mut self, change: impl FnOnce(&mut Shard)) {
+    pub(super) fn as_server(&mut self, change: impl FnOnce(&mut Shard)) {
         let writer = std::mem::take(&mut self.followers.writer);
         change(self);
         self.followers.writer = writer;
@@ -232,7 +232,7 @@ mod tests {
     #[test]
     fn tracked_keys_take_memory_until_their_readers_have_gone() {
         let (store, are_there) = (Store::new(0, Policy::NoEviction), Arc::new(true.into()));
-        store.events.tell_by(Clients(Arc::clone(&are_there)));
+        store.events.set_listener(Clients(Arc::clone(&are_there)));
         store.events.want(Interest::Reads, true);
         let before = store.budget.used();
         for reader in 1..=20 {

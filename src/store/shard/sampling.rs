@@ -7,7 +7,7 @@ use crate::store::usage::{Found, Key, Use};
 impl Shard {
     /// Counts an access, and returns whether it is to be sampled.
     #[inline]
-    pub(in crate::store) fn is_looked_at(&mut self) -> bool {
+    pub(in crate::store) fn is_sample_due(&mut self) -> bool {
         self.until -= 1;
         if self.until > 0 {
             return false;
@@ -26,7 +26,7 @@ impl Shard {
         now: u64,
         budget: &Budget,
     ) {
-        self.note_look(key, what);
+        self.sample_access(key, what);
         if self.parts.usage.is_tracked(key.hash) {
             self.track(key, what, handle, now, budget);
         }
@@ -34,16 +34,16 @@ impl Shard {
 
     /// Records a peek at a key, which neither the policies nor the curve count as an access.
     pub(in crate::store) fn note_peek(&mut self, key: Key<'_>, what: Use) {
-        self.note_look(key, what);
+        self.sample_access(key, what);
         *match what {
-            Use::Hit => &mut self.told_reads.0,
-            _ => &mut self.told_reads.1,
+            Use::Hit => &mut self.reported_reads.0,
+            _ => &mut self.reported_reads.1,
         } += 1;
     }
 
     #[inline]
-    fn note_look(&mut self, key: Key<'_>, what: Use) {
-        if self.is_looked_at() {
+    fn sample_access(&mut self, key: Key<'_>, what: Use) {
+        if self.is_sample_due() {
             self.parts.usage.count(key, what);
         }
     }
@@ -104,9 +104,9 @@ impl Shard {
     }
 
     /// Reports the reads since the last call.
-    pub(in crate::store) fn tell_reads(&mut self) {
+    pub(in crate::store) fn report_reads(&mut self) {
         let now = (self.stats.hits, self.stats.misses);
-        let (hits, misses) = std::mem::replace(&mut self.told_reads, now);
+        let (hits, misses) = std::mem::replace(&mut self.reported_reads, now);
         self.parts.usage.add_reads(now.0 - hits, now.1 - misses);
     }
 }

@@ -64,7 +64,7 @@ pub(super) struct Curve {
     order: Order,
     /// Keys with an expiry time, ordered by it.
     expiring: BTreeSet<(u64, u64)>,
-    /// Uses since the last [`Curve::relieve`].
+    /// Uses since the last [`Curve::limit_rate`].
     uses: u64,
     /// Keys have been dropped because they were out of reach.
     overflowed: bool,
@@ -214,7 +214,7 @@ impl Curve {
     }
 
     /// Tracks fewer keys if they were used too often in the last milliseconds.
-    pub(super) fn relieve(&mut self, ms: u64) {
+    pub(super) fn limit_rate(&mut self, ms: u64) {
         let uses = std::mem::take(&mut self.uses);
         if uses * 1000 > USES_PER_SECOND_MAX * ms && self.keys.len() > KEYS_MIN {
             self.narrow();

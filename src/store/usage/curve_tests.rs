@@ -152,11 +152,11 @@ fn fewer_keys_are_tracked_where_they_are_used_too_often() {
         curve.renew(mix(id) >> 6, &found(0), 0, 0);
     }
     let (keys, threshold) = (curve.tracked(), curve.threshold());
-    curve.relieve(1_000);
+    curve.limit_rate(1_000);
     assert_eq!((curve.tracked(), curve.threshold()), (keys, threshold), "4,000 a second are few");
     for _ in 0..100 {
         (0..4_000).for_each(|id| curve.read(mix(id) >> 6, None, 0, 0));
-        curve.relieve(100);
+        curve.limit_rate(100);
     }
     assert!((KEYS_MIN * 7 / 8..=KEYS_MIN).contains(&curve.tracked()), "{}", curve.tracked());
 }

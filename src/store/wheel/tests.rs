@@ -192,10 +192,10 @@ fn those_that_expire_first_go_first_before_a_boundary() {
                 wheel.insert(&mut entries, handle, now);
             }
         }
-        for place in 0..900 {
+        for index in 0..900 {
             let handle = wheel.soonest(&entries, 64).unwrap();
             let units = (entries.expires_at(handle) - now) / unit;
-            assert_eq!(units, [64, 640, 6400][place / 300], "level {level}, {place}");
+            assert_eq!(units, [64, 640, 6400][index / 300], "level {level}, {index}");
             wheel.remove(&mut entries, handle);
         }
     }

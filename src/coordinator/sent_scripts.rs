@@ -8,7 +8,7 @@ const REMEMBERED_MAX: usize = 10_000;
 
 /// The scripts and libraries that a node has received since its link connected.
 #[derive(Default)]
-pub(super) struct Told {
+pub(super) struct SentScripts {
     scripts: HashSet<Digest>,
     /// This server's count of script flushes at that time.
     flushes: u64,
@@ -18,7 +18,7 @@ pub(super) struct Told {
     single: HashSet<u64>,
 }
 
-impl Told {
+impl SentScripts {
     /// Adds a library. Returns whether it had not been sent yet.
     pub(super) fn add_library(&mut self, number: u64) -> bool {
         if self.single.len() >= REMEMBERED_MAX {

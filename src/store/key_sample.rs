@@ -1,4 +1,4 @@
-//! A census of the keys: totals by prefix and by type, and the biggest keys. Large stores are only sampled.
+//! A sample of the keys: totals by prefix and by type, and the biggest keys. Small stores are counted exactly.
 
 use super::usage::{BigKey, Key, Size};
 use super::{SHARDS, Shard, Store, Value};
@@ -10,9 +10,9 @@ const KEYS_PER_SHARD: usize = 512;
 /// Maximum number of prefixes counted separately; the rest are added up.
 const PREFIXES_MAX: usize = 1024;
 
-/// What a census has found.
+/// What a sample has found.
 #[derive(Default, Debug)]
-pub struct Census {
+pub struct KeySample {
     /// Whether every key was visited.
     pub exact: bool,
     /// By prefix: keys and the bytes they are charged, estimated from the sample.
@@ -25,7 +25,7 @@ pub struct Census {
     pub biggest: Vec<BigKey>,
 }
 
-impl Census {
+impl KeySample {
     fn add_type(&mut self, kind: Kind, (keys, bytes): (f64, f64)) {
         match self.types.iter_mut().find(|(known, _)| *known == kind) {
             Some((_, sum)) => *sum = (sum.0 + keys, sum.1 + bytes),
@@ -35,32 +35,33 @@ impl Census {
 }
 
 impl Store {
-    /// Takes a census. Locks one shard after another, so the caller must hold no shard lock. `now` is in milliseconds
+    /// Takes a sample. Locks one shard after another, so the caller must hold no shard lock. `now` is in milliseconds
     /// since 1970.
-    pub fn census(&self, now: u64) -> Census {
+    pub fn sample_keys(&self, now: u64) -> KeySample {
         let separator = self.usage.separator();
-        let mut census = Census { exact: true, ..Census::default() };
+        let mut key_sample = KeySample { exact: true, ..KeySample::default() };
         // First, so that deleted keys do not keep others out.
         self.confirm_big_keys(now);
         let mut big: Vec<(u64, u8, Vec<u8>)> = Vec::new();
         for index in 0..SHARDS {
             let shard = self.lock(index);
             let (visited, whole) = sample(&shard);
-            census.exact &= whole;
+            key_sample.exact &= whole;
             let each = if whole { 1.0 } else { shard.index.len() as f64 / visited.len() as f64 };
             for handle in visited.into_iter().filter(|handle| shard.is_live(*handle, now)) {
                 let Some(db) = shard.tags.db(shard.entries.meta(handle).tag()) else { continue };
                 let (key, bytes) = (shard.entries.key(handle), shard.entries.charge(handle));
-                census.add_type(shard.entries.value(handle).kind(), (each, each * bytes as f64));
+                key_sample
+                    .add_type(shard.entries.value(handle).kind(), (each, each * bytes as f64));
                 let prefix = separator.prefix_of(key);
-                let known =
-                    census.prefixes.len() < PREFIXES_MAX || census.prefixes.contains_key(prefix);
+                let known = key_sample.prefixes.len() < PREFIXES_MAX
+                    || key_sample.prefixes.contains_key(prefix);
                 let sum = if !known {
-                    &mut census.other
-                } else if let Some(sum) = census.prefixes.get_mut(prefix) {
+                    &mut key_sample.other
+                } else if let Some(sum) = key_sample.prefixes.get_mut(prefix) {
                     sum
                 } else {
-                    census.prefixes.entry(prefix.to_vec()).or_default()
+                    key_sample.prefixes.entry(prefix.to_vec()).or_default()
                 };
                 sum.0 += each;
                 sum.1 += each * bytes as f64;
@@ -77,8 +78,8 @@ impl Store {
             }
         }
         self.confirm_big_keys(now);
-        census.biggest = self.usage.big_keys();
-        census
+        key_sample.biggest = self.usage.big_keys();
+        key_sample
     }
 
     /// Removes big keys that no longer exist, and updates the sizes of the others.

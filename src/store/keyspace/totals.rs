@@ -114,15 +114,15 @@ impl Keyspace<'_> {
     }
 
     /// Reports the reads so far to the miss-ratio curve.
-    pub fn tell_reads(&mut self) {
-        self.each_mut(Shard::tell_reads);
+    pub fn report_reads(&mut self) {
+        self.each_mut(Shard::report_reads);
     }
 
     /// Sets the counters to zero.
     pub fn reset_stats(&mut self) {
         self.each_mut(|shard| {
             shard.stats = ShardStats { changes: shard.stats.changes, ..ShardStats::default() };
-            (shard.ages, shard.told_reads) = (Ages::default(), (0, 0));
+            (shard.ages, shard.reported_reads) = (Ages::default(), (0, 0));
         });
         if let Some(store) = self.store {
             store.usage.reset();

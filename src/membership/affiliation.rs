@@ -10,7 +10,7 @@ const JOINING: &str = "joining";
 
 /// What a member says about its cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Standing {
+pub(super) enum Affiliation {
     /// It has no cluster yet, or one that an earlier release has founded.
     Free,
     /// It has no cluster yet, and is to join that of the members named by `--join`. Members of other clusters may still
@@ -20,13 +20,13 @@ pub(super) enum Standing {
     In(ClusterId),
 }
 
-impl Standing {
+impl Affiliation {
     /// Returns the text that is sent.
     pub(super) fn wire(self) -> String {
         match self {
-            Standing::Free => String::new(),
-            Standing::Joining => JOINING.to_owned(),
-            Standing::In(cluster) => format!("{CLUSTER}{cluster}"),
+            Affiliation::Free => String::new(),
+            Affiliation::Joining => JOINING.to_owned(),
+            Affiliation::In(cluster) => format!("{CLUSTER}{cluster}"),
         }
     }
 
@@ -36,35 +36,35 @@ impl Standing {
         let mut words = text.split(' ');
         let cluster = words.clone().find_map(|word| word.strip_prefix(CLUSTER)?.parse().ok());
         match cluster {
-            Some(cluster) => Standing::In(cluster),
-            None if words.any(|word| word == JOINING) => Standing::Joining,
-            None => Standing::Free,
+            Some(cluster) => Affiliation::In(cluster),
+            None if words.any(|word| word == JOINING) => Affiliation::Joining,
+            None => Affiliation::Free,
         }
     }
 }
 
 /// The standing of this process. Its connections share it.
 #[derive(Clone)]
-pub(super) struct Own(Arc<Mutex<Standing>>);
+pub(super) struct Own(Arc<Mutex<Affiliation>>);
 
 impl Own {
-    pub(super) fn new(standing: Standing) -> Self {
-        Own(Arc::new(Mutex::new(standing)))
+    pub(super) fn new(affiliation: Affiliation) -> Self {
+        Own(Arc::new(Mutex::new(affiliation)))
     }
 
-    pub(super) fn get(&self) -> Standing {
+    pub(super) fn get(&self) -> Affiliation {
         *self.0.lock()
     }
 
-    pub(super) fn set(&self, standing: Standing) {
-        *self.0.lock() = standing;
+    pub(super) fn set(&self, affiliation: Affiliation) {
+        *self.0.lock() = affiliation;
     }
 
     /// Returns the cluster, if there is one.
     pub(super) fn cluster(&self) -> Option<ClusterId> {
         match self.get() {
-            Standing::In(cluster) => Some(cluster),
-            Standing::Free | Standing::Joining => None,
+            Affiliation::In(cluster) => Some(cluster),
+            Affiliation::Free | Affiliation::Joining => None,
         }
     }
 }
@@ -75,11 +75,12 @@ mod tests {
 
     #[test]
     fn is_read_as_it_is_written() {
-        for standing in [Standing::Free, Standing::Joining, Standing::In(ClusterId(7))] {
-            let text = standing.wire();
-            assert_eq!(Standing::parse(text.as_bytes()), standing);
-            assert_eq!(Standing::parse(format!("{text} later=1").as_bytes()), standing);
+        for affiliation in [Affiliation::Free, Affiliation::Joining, Affiliation::In(ClusterId(7))]
+        {
+            let text = affiliation.wire();
+            assert_eq!(Affiliation::parse(text.as_bytes()), affiliation);
+            assert_eq!(Affiliation::parse(format!("{text} later=1").as_bytes()), affiliation);
         }
-        assert_eq!(Standing::parse(b"cluster=7 \xFF"), Standing::Free);
+        assert_eq!(Affiliation::parse(b"cluster=7 \xFF"), Affiliation::Free);
     }
 }
