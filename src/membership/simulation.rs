@@ -9,6 +9,7 @@
 //! start with an older copy of it. Nodes restart, freeze and offer more memory, so that slots move. Meanwhile:
 //!
 //! - no two nodes may serve the same slot;
+//! - no node may have an overwritten value in a slot that it serves, although keys move with their slots;
 //! - no table may be used before a majority of the voters has it, be forgotten, or differ between members;
 //! - no leader may grant a lease for a heartbeat that was sent after the next leader's first grant;
 //! - no log may be used that was lost or is an older copy.
@@ -20,6 +21,7 @@ mod executor;
 mod fault;
 mod hangs;
 mod histories;
+mod keys;
 mod network;
 pub(super) mod tasks;
 mod terms;

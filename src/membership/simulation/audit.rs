@@ -1,6 +1,7 @@
 //! The checks during a history.
 
 use super::executor::{self, Process};
+use super::keys::Keys;
 use crate::cluster::{ClusterId, Epoch, Fence, Grant, Table};
 use crate::membership::group::{self, Stored};
 use std::collections::BTreeMap;
@@ -17,6 +18,7 @@ pub(super) struct Audit {
     pub(super) slots: Vec<u16>,
     /// The fence of each node's process.
     pub(super) fences: BTreeMap<Process, Arc<Fence>>,
+    pub(super) keys: Keys,
     /// When heartbeats were sent, by sender and its own clock.
     sent: BTreeMap<(Process, u64), u64>,
     tables: BTreeMap<Epoch, Table>,
@@ -55,6 +57,17 @@ impl Audit {
     pub(super) fn check_owners(&mut self) {
         if let Some(slot) = self.slots.iter().copied().find(|&slot| self.owners(slot) > 1) {
             self.note(|| format!("two nodes serve slot {slot}"));
+        }
+    }
+
+    /// Reads and writes the keys that a node serves.
+    pub(super) fn use_keys(&mut self, process: Process) {
+        let Some(fence) = self.fences.get(&process) else { return };
+        let now_ms = executor::local_ms(process);
+        let mut served =
+            self.slots.iter().copied().filter(|&slot| fence.check(slot, now_ms).is_ok());
+        if let Some(slot) = served.find(|&slot| self.keys.overwrite(process, slot)) {
+            self.note(|| format!("a stale value is served in slot {slot}"));
         }
     }
 

@@ -34,6 +34,8 @@ struct History {
     settled_us: u64,
     tables: usize,
     leaders: usize,
+    /// Keys that moved with their slots, and those of them whose move saw an election.
+    moved: (usize, usize),
     trace: u64,
 }
 
@@ -84,6 +86,7 @@ fn happen(seed: u64, dir: &Path, plan: Plan) -> History {
     if let Ok(audit) = world.audit.try_borrow() {
         history.wrong = history.wrong.or(audit.wrong.clone());
         history.tables = audit.tables();
+        history.moved = (audit.keys.moved, audit.keys.moved_through_election);
     }
     if let Ok(net) = world.net.try_borrow() {
         history.wrong = history.wrong.or(net.wrong.clone());
@@ -102,6 +105,8 @@ struct Tally {
     wrong: Vec<(u64, String)>,
     tables: usize,
     leaders: usize,
+    /// Keys that moved with their slots, and those of them whose move saw an election.
+    moved: (usize, usize),
     settled_us: Vec<u64>,
 }
 
@@ -114,7 +119,7 @@ impl Tally {
         };
         format!(
             "{name:<12} {} histories, {} wrong, {} leaders, {} tables, all served again after {} ms, 99 % {} ms, at most {} ms; \
-             first: {:?}",
+             {} keys moved, {} through an election; first: {:?}",
             self.histories,
             self.wrong.len(),
             self.leaders,
@@ -122,6 +127,8 @@ impl Tally {
             at(50),
             at(99),
             at(100),
+            self.moved.0,
+            self.moved.1,
             self.wrong.first(),
         )
     }
@@ -147,6 +154,7 @@ fn histories(from: u64, count: u64, without: Option<GroupRule>, plan: Plan) -> T
     for (seed, history) in all {
         tally.histories += 1;
         tally.tables += history.tables;
+        tally.moved = (tally.moved.0 + history.moved.0, tally.moved.1 + history.moved.1);
         tally.leaders += history.leaders;
         tally.settled_us.push(history.settled_us);
         tally.wrong.extend(history.wrong.map(|wrong| (seed, wrong)));
@@ -186,6 +194,16 @@ fn coordinators_decide_as_one() {
     println!("{}, in {:.1} s", tally.line("all rules"), begin.elapsed().as_secs_f64());
     assert_eq!(tally.wrong, [], "LARDER_GROUP_SEED runs one of them");
     assert!(tally.leaders as u64 > count, "leaders change");
+    assert!(count < 300 || tally.moved.1 > 0, "keys move while leaders change");
+}
+
+#[test]
+fn stale_values_are_found_if_moves_have_no_tickets() {
+    let tally = histories(0, 100, None, |world, nodes| {
+        world.audit.borrow_mut().keys.ignores_tickets = true;
+        world.plan(nodes)
+    });
+    assert!(tally.wrong.iter().any(|(_, wrong)| wrong.contains("stale")), "{:?}", tally.wrong);
 }
 
 #[test]

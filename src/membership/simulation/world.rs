@@ -102,6 +102,11 @@ impl World {
         (0..COORDINATORS).find(|&host| leader.as_ref() == Some(&address(host))).unwrap_or(0)
     }
 
+    /// Returns the latest term in which a leader has granted, or 0.
+    fn term(&self) -> u64 {
+        self.net.borrow().led_us.last_key_value().map_or(0, |(&term, _)| term)
+    }
+
     /// Returns whether all slots are served and three voters decide.
     pub(super) fn is_formed(&self) -> bool {
         let has_leader = self.audit.borrow().is_served() && !self.net.borrow().led_us.is_empty();
@@ -249,7 +254,10 @@ impl World {
             if let Some(at) = later.iter().position(|(due, _)| *due <= now) {
                 steps += 1;
                 actions.extend(match later.remove(at).1 {
-                    Later::Settled(epoch) => lease.settled(now, epoch),
+                    Later::Settled(epoch) => {
+                        self.audit.borrow_mut().keys.settle(process, epoch, self.term());
+                        lease.settled(now, epoch)
+                    }
                     Later::Copied(slots) => {
                         lease.set_copied(now, Copied { slots, steps, ..Copied::default() })
                     }
@@ -290,16 +298,23 @@ impl World {
             for action in actions {
                 match action {
                     NodeAction::Send(heartbeat) => self.send(process, &mut network, heartbeat),
-                    NodeAction::Settle(epoch, _) => {
+                    NodeAction::Settle(epoch, emptied) => {
+                        self.audit.borrow_mut().keys.of(process).settling = Some((epoch, emptied));
                         later.push((now + executor::random(0..4), Later::Settled(epoch)));
                     }
                     NodeAction::Copy(moves) => {
+                        if !moves.is_empty() {
+                            self.audit.borrow_mut().keys.of(process).copying_term = self.term();
+                        }
                         later.push((now + executor::random(0..100), Later::Copied(moves)));
                     }
                     NodeAction::Publish(fence) => {
                         self.audit.borrow_mut().fences.insert(process, fence);
                     }
-                    NodeAction::HandOver(_) | NodeAction::Left => {}
+                    NodeAction::HandOver(taken) => {
+                        self.audit.borrow_mut().keys.of(process).leaving.extend(taken);
+                    }
+                    NodeAction::Left => {}
                 }
             }
             let mut audit = self.audit.borrow_mut();
@@ -311,6 +326,7 @@ impl World {
                 }
             }
             audit.check_owners();
+            audit.use_keys(process);
         }
     }
 
