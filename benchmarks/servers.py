@@ -264,5 +264,6 @@ class Fleet:
     def parameters(self, workers=None, memory=True):
         """Returns the arguments of every Larder server. A coordinator stores nothing, so it has no memory limit.
 
-        0 workers selects the default: as many as the load requires, at most one per core."""
-        return ["--workers", self.workers if workers is None else workers, *(["--maxmemory", 0] if memory else [])]
+        0 workers selects the default: as many as the load requires, at most one per core. Any other number is fixed."""
+        workers = self.workers if workers is None else workers
+        return ["--workers", workers, *(["--workers-min", workers] if workers > 1 else []), *(["--maxmemory", 0] if memory else [])]

@@ -1,12 +1,13 @@
 #!/usr/bin/env python3
-"""Compares servers that choose their number of workers, which is the default, with servers that have one.
+"""Compares servers that choose their number of workers, which is the default, with servers that have a fixed number.
 
 usage: benchmarks/workers.py LARDER [PART ...]
 
   heavy   50 connections send BITCOUNT over values of 1 MB: how soon a second worker is used, what it gains, and how
           soon it is dropped after the load
   matrix  GETs of 1, 50 and 1,000 connections at pipelines of 1, 16 and 64: throughput and CPU time of a node, of a
-          coordinator, and of a coordinator with two nodes"""
+          coordinator, and of a coordinator with two nodes
+  eight   instructions of a request with eight workers in use, beside one, at 50 and 400 connections"""
 
 import re
 import resource
@@ -18,12 +19,14 @@ import time
 from pathlib import Path
 
 import load
+from costs import callgrind, count_instructions
 from load import Load, redis_benchmark
 from servers import BenchError, Fleet
 from store import Client
 
 ROUNDS = 3
-TURN_SECONDS = 1
+MATRIX_ROUNDS = 5
+TURN_SECONDS = 0.6
 HEAVY_SECONDS = 4
 LIMIT_SECONDS = 60
 CONNECTIONS = (1, 50, 1000)
@@ -70,41 +73,65 @@ def heavy(make_fleet):
     print(f"BITCOUNT: a second worker after {spread:.1f} s, {ratio:.2f} times the throughput; dropped {gathered:.1f} s after the load.")
 
 
-def compare(default, single, asked):
-    """Returns the throughput and the CPU time of a request with default settings, divided by those with one worker."""
+def compare(sides, asked):
+    """Returns a cell of the table. The sides have the default, one worker and two workers."""
     batch = asked.connections * asked.pipeline
-    rate, _ = measure(single, asked, max(2 * batch, 4000 * asked.pipeline))
+    rate, _ = measure(sides[1], asked, max(2 * batch, 4000 * asked.pipeline))
     requests = max(2, round(rate * TURN_SECONDS / batch)) * batch
-    rounds = [[measure(side, asked, requests) for side in (default, single)] for _ in range(ROUNDS)]
-    return [statistics.median(ours[at] / theirs[at] for ours, theirs in rounds) for at in (0, 1)]
+    rounds = [[measure(side, asked, requests) for side in sides] for _ in range(MATRIX_ROUNDS)]
+
+    def ratios(one, other):
+        return [statistics.median(turns[one][at] / turns[other][at] for turns in rounds) for at in (0, 1)]
+
+    # Two workers are better if they serve clearly more, or as much for less CPU time.
+    throughput, cpu = ratios(2, 1)
+    best = 2 if throughput > 1.1 or (throughput > 1 and cpu < 1) else 1
+    return "{:.2f} / {:.2f}".format(*ratios(0, best)) + " *" * (best == 2)
 
 
 def matrix(make_fleet):
-    """Prints a table of the default divided by one worker."""
+    """Prints a table of the default divided by the better of one and two workers; a star marks two."""
     print("| throughput / CPU | connections |", " | ".join(f"pipeline {pipeline}" for pipeline in load.PIPELINES), "|")
     print("| --- | ---: |" + " ---: |" * len(load.PIPELINES))
     for name, start in load.COMPARISONS.items():
-        with make_fleet() as fleet:
-            default, _, single = start(fleet, with_single=True)
-            for side in (default, single):
+        with make_fleet() as default, make_fleet(1) as one, make_fleet(2) as two:
+            sides = [start(fleet)[0] for fleet in (default, one, two)]
+            for side in sides:
                 side.front.wait_for_backends()
                 load.fill(side)
             for connections in CONNECTIONS:
-                loads = [Load(("-t", "get"), pipeline, connections) for pipeline in load.PIPELINES]
-                cells = ["{:.2f} / {:.2f}".format(*compare(default, single, asked)) for asked in loads]
+                cells = [compare(sides, Load(("-t", "get"), pipeline, connections)) for pipeline in load.PIPELINES]
                 print(f"| {name} | {connections:,} |", " | ".join(cells), "|", flush=True)
+
+
+def eight(make_fleet):
+    """Prints a table of the instructions of a node with one worker, and how many more it takes with eight."""
+    columns = [(command, pipeline) for pipeline in (1, 16) for command in load.COMMANDS]
+    print("| connections |", " | ".join(f"{command.upper()}, pipeline {pipeline}" for command, pipeline in columns), "|")
+    print("| ---: |" + " ---: |" * len(columns))
+    with make_fleet() as fleet:
+        nodes = [fleet.node(workers=workers, under=callgrind(fleet)) for workers in (1, 8)]
+        for node in nodes:
+            redis_benchmark(node.port, Load(("-t", "set"), 16, keys=20_000), 200_000, LIMIT_SECONDS)
+        for connections in (50, 400):
+            cells = []
+            for command, pipeline in columns:
+                asked = Load(("-t", command), pipeline, connections, keys=20_000)
+                one, many = (count_instructions(node, asked, 64_000) for node in nodes)
+                cells.append(f"{one:,.0f}, {(many / one - 1) * 100:+.1f} %")
+            print(f"| {connections} |", " | ".join(cells), "|", flush=True)
 
 
 def main():
     """Prints the selected parts."""
-    parts = {"heavy": heavy, "matrix": matrix}
+    parts = {"heavy": heavy, "matrix": matrix, "eight": eight}
     if len(sys.argv) < 2 or not set(sys.argv[2:]) <= set(parts):
         sys.exit(__doc__)
     most = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
     with tempfile.TemporaryDirectory() as folder:
         for name in sys.argv[2:] or parts:
-            parts[name](lambda: Fleet(Path(sys.argv[1]).resolve(), Path(folder), 0))
+            parts[name](lambda workers=0: Fleet(Path(sys.argv[1]).resolve(), Path(folder), workers))
 
 
 if __name__ == "__main__":

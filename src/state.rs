@@ -173,6 +173,7 @@ impl Server {
             Role::Node => Arc::new(Channels::new(false)),
             Role::Coordinator => relayed.clone(),
         };
+        let workers_min = workers.min(config.number(Id::WorkersMin) as usize);
         let server = Arc::new(Server {
             role,
             config,
@@ -202,7 +203,7 @@ impl Server {
                 .map(|_| char::from(b"0123456789abcdef"[fastrand::usize(..16)]))
                 .collect(),
             workers,
-            in_use: AtomicUsize::new(1),
+            in_use: AtomicUsize::new(workers_min),
             moved: AtomicU64::new(0),
             active_expire: AtomicBool::new(true),
             default_maxmemory: OnceLock::new(),

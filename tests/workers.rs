@@ -208,6 +208,23 @@ fn a_server_begins_with_one_worker() {
 }
 
 #[test]
+fn connections_gather_on_no_fewer_workers_than_the_minimum() {
+    let servers = ["1", "3"].map(|least| Server::node(&["--workers", "4", "--workers-min", least]));
+    let [mut free, mut bound] = servers.each_ref().map(|server| Conn::tcp(&server.addr));
+    assert_eq!(info(&mut bound, "workers_in_use"), 3);
+    for conn in [&mut bound, &mut free] {
+        conn.cmd("DEBUG MOVE-CLIENTS");
+    }
+    // The server without a minimum shows how long it takes to drop workers.
+    for workers in [3, 2, 1] {
+        wait_for("a worker is dropped", Duration::from_secs(20), || {
+            info(&mut free, "workers_in_use") <= workers
+        });
+    }
+    assert_eq!(info(&mut bound, "workers_in_use"), 3);
+}
+
+#[test]
 fn polls_are_not_delayed_for_a_client_that_waits_for_each_reply() {
     let server = Server::node(&["--workers", "1", "--poll-interval-us", "1000"]);
     let mut conn = server.conn();

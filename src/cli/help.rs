@@ -45,7 +45,7 @@ const GROUPS: [Group; 8] = [
     Group {
         heading: "Network",
         common: &[Id::Workers, Id::Maxclients, Id::Unixsocket],
-        more: &[Id::PollIntervalUs, Id::Unixsocketperm, Id::Timeout, Id::TcpKeepalive, Id::TcpBacklog],
+        more: &[Id::WorkersMin, Id::PollIntervalUs, Id::Unixsocketperm, Id::Timeout, Id::TcpKeepalive, Id::TcpBacklog],
     },
     Group {
         heading: "Limits of a request",

@@ -16,6 +16,7 @@ pub enum Id {
     TcpKeepalive,
     TcpBacklog,
     Workers,
+    WorkersMin,
     PollIntervalUs,
     Unixsocket,
     Unixsocketperm,

@@ -105,6 +105,8 @@ const OWN: &[Param] = &[
         "Maximum number of connections that wait to be accepted"),
     start(Id::Workers, "workers", Kind::Number { min: 0, max: 256 }, "0", Scope::Server,
         "Maximum number of worker threads\nA server uses as few of them as the load needs. Default: one for each core; with `up` one for each server."),
+    start(Id::WorkersMin, "workers-min", Kind::Number { min: 1, max: 256 }, "1", Scope::Server,
+        "Number of worker threads that are always used\nAt most `workers`. With more than one, a burst need not wait for connections to spread, but each request takes more CPU time."),
     run_time(Id::PollIntervalUs, "poll-interval-us", Kind::Number { min: 0, max: 1000 }, "150", Scope::Server,
         "How long a busy worker may collect requests; 0 disables this\nIn microseconds. With many active connections, a worker polls for input at most once in this time. That saves CPU time, but a request may wait this much longer, at a coordinator twice. A worker with little load or few connections never waits."),
     start(Id::Unixsocket, "unixsocket", Kind::Text, "", Scope::Server,

@@ -14,6 +14,7 @@
 
 use super::Server;
 use super::handle::WorkerHandle;
+use crate::config::Id;
 use rustix::time::{ClockId, clock_gettime};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -202,6 +203,7 @@ impl Balancer {
         match self.policy.decide(&load, workers) {
             Decision::Stay => {}
             Decision::Spread { from, to } => spread(server, from, to),
+            Decision::Gather { .. } if in_use as u64 <= server.config.number(Id::WorkersMin) => {}
             Decision::Gather { to } => gather(server, in_use - 1, to),
         }
     }
