@@ -15,12 +15,11 @@ fn a_leader_with_a_full_disk_costs_no_write() {
     cluster.add_node();
     cluster.add_node();
     cluster.coordinators.push(cluster.home.coordinator(&[&join], &[]));
-    let Some(program) = cluster.home.use_small_disks() else {
+    if !cluster.home.use_small_disks() {
         println!("SKIPPED: this system allows no file systems to be mounted here");
         return;
-    };
+    }
     cluster.coordinators.push(cluster.home.coordinator(&[&join], &[]));
-    cluster.home.program = program;
     cluster.wait_settled(2);
     wait_voters(&cluster, 3, None);
     let addr = cluster.coordinators[2].server.addr.clone();

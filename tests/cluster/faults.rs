@@ -1,12 +1,13 @@
 //! Random faults under load, reproducible by a seed: no read returns a value that was overwritten before the read
 //! began, and no acknowledged write is lost, except on nodes that died or were frozen for long. One cluster has a
-//! single coordinator that decides, the other one a group of three, whose members also change.
+//! single coordinator that decides, the other one a group of three, whose members also change. The disks of
+//! coordinators run full, if this system permits mounting small ones.
 //!
 //! `LARDER_HISTORY_SECONDS=600 LARDER_HISTORY_SEED=7 tests/run cluster::faults` sets the duration, and repeats the same
 //! faults. What the clients do between them depends on the machine, too.
 
 use super::group::{knows_voters, wait_voters};
-use super::harness::{AGREE, Cluster, Member, wait_settled_for};
+use super::harness::{AGREE, Cluster, Home, Member, wait_settled_for};
 use super::history::{Loss, now};
 use super::load::{KEYS, List, Load, Target, from_environment};
 use super::losses::{Losses, unserved};
@@ -32,6 +33,8 @@ const COORDINATORS_MAX: usize = 5;
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Repair {
     Thaw,
+    /// The disk of the coordinator is full: make room on it.
+    FreeDisk,
     /// The member was killed, or asked to stop: restart it.
     Restart,
     /// The member was killed, and its directory is lost: restart it as a new one.
@@ -63,12 +66,15 @@ struct Faults {
     began: Instant,
     /// Whether several coordinators vote.
     is_group: bool,
+    has_small_disks: bool,
 }
 
 impl Faults {
     /// Starts a cluster with this number of coordinators.
     fn new(seed: u64, coordinators: usize) -> Faults {
-        let mut cluster = Cluster::start_with(3, coordinators - 1);
+        let mut home = Home::new();
+        let has_small_disks = home.use_small_disks();
+        let mut cluster = Cluster::start_in(home, 3, coordinators - 1);
         let is_group = coordinators >= VOTERS;
         if is_group {
             wait_voters(&cluster, VOTERS, None);
@@ -90,6 +96,7 @@ impl Faults {
             cluster,
             began: Instant::now(),
             is_group,
+            has_small_disks,
         }
     }
 
@@ -132,6 +139,7 @@ impl Faults {
                 let number = self.random.usize(..self.coordinators.len());
                 let repair = match self.random.u8(..10) {
                     0 | 1 if self.can_lose_a_directory() => Repair::Renew,
+                    2 | 9 if self.has_small_disks => Repair::FreeDisk,
                     0..5 => Repair::Thaw,
                     _ => Repair::Restart,
                 };
@@ -184,9 +192,13 @@ impl Faults {
                 server.signal("TERM");
                 "leaves"
             }
+            Repair::FreeDisk => {
+                patient.member.fill_disk();
+                "has a full disk"
+            }
             Repair::Vote => return,
         };
-        let addr = server.addr.clone();
+        let addr = patient.member.server.addr.clone();
         patient.repair = Some((repair, Instant::now() + pause));
         if repair == Repair::Replace {
             self.doors.lock().unwrap().retain(|other| *other != addr);
@@ -209,10 +221,9 @@ impl Faults {
         let now = Instant::now();
         let mut said = Vec::new();
         for patient in self.nodes.iter_mut().chain(&mut self.coordinators) {
-            let Some((repair, due)) = patient.repair.filter(|(_, due)| all || *due <= now) else {
+            let Some((repair, _)) = patient.repair.filter(|(_, due)| all || *due <= now) else {
                 continue;
             };
-            let _ = due;
             match repair {
                 Repair::Thaw => patient.member.server.thaw(),
                 Repair::Restart if !all && patient.member.server.alive() => continue,
@@ -233,6 +244,9 @@ impl Faults {
                 Repair::Vote if !all && !knows_voters(&patient.member, VOTERS) => {
                     patient.repair = Some((Repair::Vote, now + LOOK_EVERY));
                     continue;
+                }
+                Repair::FreeDisk => {
+                    std::fs::remove_file(format!("{}/filler", patient.member.data)).unwrap();
                 }
                 Repair::Vote => {}
                 // This takes a while. The result is checked below.

@@ -2,9 +2,10 @@
 
 use crate::util::{Conn, Server, Value, larder, larder_of};
 use serde_json::Value as Json;
-use std::io::Write;
+use std::io::{Read, Write};
 use std::path::PathBuf;
-use std::process::Command;
+use std::process::{Child, Command, Stdio};
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
@@ -18,12 +19,38 @@ pub struct Home {
     pub dir: TempDir,
     /// The program with which members are started.
     pub program: String,
+    disks: Option<Mutex<Vec<SmallDisk>>>,
+}
+
+/// A file system of 1 MB. It is mounted in the namespace of a process that ends with the test, and outlives members.
+struct SmallDisk {
+    holder: Child,
+    path: String,
+}
+
+impl SmallDisk {
+    fn mount(directory: &str) -> Option<SmallDisk> {
+        let script = "mount -t tmpfs -o size=1m tmpfs \"$0\" && echo && exec cat";
+        let mut command = Command::new("unshare");
+        command.args(["--mount", "sh", "-c", script, directory]);
+        let holder = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().ok()?;
+        let mut disk = SmallDisk { path: format!("/proc/{}/root{directory}", holder.id()), holder };
+        disk.holder.stdout.take()?.read_exact(&mut [0]).ok()?;
+        Some(disk)
+    }
+}
+
+impl Drop for SmallDisk {
+    fn drop(&mut self) {
+        // This closes its input first.
+        self.holder.wait().ok();
+    }
 }
 
 impl Home {
     pub fn new() -> Home {
         let program = env!("CARGO_BIN_EXE_larder").to_owned();
-        let home = Home { dir: tempfile::tempdir().unwrap(), program };
+        let home = Home { dir: tempfile::tempdir().unwrap(), program, disks: None };
         let made = larder(&["cluster", "keygen", &home.key()]).output().unwrap();
         assert!(made.status.success(), "{made:?}");
         home
@@ -40,8 +67,14 @@ impl Home {
     /// Returns the command line of a member. Its directory is named by `role` and a number.
     fn args(&self, role: &str, join: &[&str], extra: &[&str]) -> Vec<String> {
         let number = std::fs::read_dir(self.dir.path()).unwrap().count();
-        let data = self.path(&format!("{role}-{number}"));
+        let mut data = self.path(&format!("{role}-{number}"));
         std::fs::create_dir(&data).unwrap();
+        if let Some(disks) = self.disks.as_ref().filter(|_| role == "coordinator") {
+            let disk = SmallDisk::mount(&data).unwrap();
+            data = format!("{}/data", disk.path);
+            std::fs::create_dir(&data).unwrap();
+            disks.lock().unwrap().push(disk);
+        }
         let (key, join) = (self.key(), join.join(","));
         let mut args = vec![role, "127.0.0.1:0", "--cluster-addr", "127.0.0.1:0"];
         args.extend(["--cluster-key-file", &key, "--data-dir", &data]);
@@ -65,26 +98,11 @@ impl Home {
         Member::start(&self.program, self.args("node", join, extra))
     }
 
-    /// Lets all further members start with a small file system of their own for their directory. It is empty again
-    /// after a restart. Returns the program that is used otherwise, or `None` if this system does not permit it.
-    pub fn use_small_disks(&mut self) -> Option<String> {
-        let mount = "mount -t tmpfs -o size=1m tmpfs";
-        let mut test = Command::new("unshare");
-        test.args(["--mount", "sh", "-c", &format!("{mount} \"$0\""), &self.path("")]);
-        if !test.output().is_ok_and(|output| output.status.success()) {
-            return None;
-        }
-        // The eighth argument is the directory, see `args`.
-        let script = format!(
-            "#!/bin/sh\nexec unshare --mount sh -c '{mount} \"$8\" && exec {} \"$@\"' sh \"$@\"\n",
-            self.program
-        );
-        // Another process writes the script: one that this process has just written may count as busy.
-        let path = self.path("on-small-disk");
-        let write = "printf %s \"$1\" > \"$0\" && chmod 755 \"$0\"";
-        let written = Command::new("sh").args(["-c", write, &path, &script]).status();
-        assert!(written.unwrap().success());
-        Some(std::mem::replace(&mut self.program, path))
+    /// Lets all further coordinators have their directory on a small file system of their own. Returns false if this
+    /// system does not permit it.
+    pub fn use_small_disks(&mut self) -> bool {
+        self.disks = SmallDisk::mount(&self.path("")).map(|_| Mutex::default());
+        self.disks.is_some()
     }
 
     /// Starts a new node that listens for clients at the address of a former one.
@@ -150,9 +168,8 @@ impl Member {
 
     /// Fills the file system of a member that was started on a small one. Returns the file to remove afterwards.
     pub fn fill_disk(&self) -> PathBuf {
-        // The file system of the process is accessible through `/proc`.
-        let root = format!("/proc/{}/root{}", self.server.pid(), self.data);
-        let filler = PathBuf::from(root).join("filler");
+        assert!(self.data.starts_with("/proc/"), "{} is not on a small disk", self.data);
+        let filler = PathBuf::from(&self.data).join("filler");
         let mut file = std::fs::File::create(&filler).unwrap();
         let mut size = 256 << 10;
         while size > 0 {
@@ -233,7 +250,11 @@ impl Cluster {
 
     /// Starts a cluster with additional coordinators that follow the authority.
     pub fn start_with(nodes: usize, followers: usize) -> Cluster {
-        let home = Home::new();
+        Cluster::start_in(Home::new(), nodes, followers)
+    }
+
+    /// The same with a prepared home.
+    pub fn start_in(home: Home, nodes: usize, followers: usize) -> Cluster {
         let authority = home.coordinator(&[], &[]);
         let mut cluster = Cluster { coordinators: vec![authority], nodes: Vec::new(), home };
         for _ in 0..nodes {

@@ -117,12 +117,11 @@ fn a_directory_that_is_gone_is_reported_before_a_slot_has_to_move() {
 #[test]
 fn a_full_disk_is_waited_for() {
     let mut home = Home::new();
-    let Some(program) = home.use_small_disks() else {
+    if !home.use_small_disks() {
         println!("SKIPPED: this system allows no file systems to be mounted here");
         return;
-    };
+    }
     let member = home.coordinator(&[], &["--metrics", "127.0.0.1:0"]);
-    home.program = program;
     let filler = member.fill_disk();
     let node = home.node(&[&member.control], &[]);
     let authority = &member.server;
