@@ -37,10 +37,25 @@ pub(crate) fn make_room(
     spec: &Spec,
     args: Args<'_>,
 ) -> Result<(), Error> {
-    use Group::{Geo, Hash, List, Set, SortedSet, Stream};
     let bytes = stored_bytes(spec, args);
+    check_growth(keyspace, spec, args, bytes)?;
+    keyspace.make_room(bytes)
+}
+
+/// Checks that the collection that a write adds to, if any, need not be evicted to make room for `bytes`.
+///
+/// # Errors
+/// As [`Keyspace::check_growth`].
+#[inline]
+pub(crate) fn check_growth(
+    keyspace: &mut Keyspace<'_>,
+    spec: &Spec,
+    args: Args<'_>,
+    bytes: usize,
+) -> Result<(), Error> {
+    use Group::{Geo, Hash, List, Set, SortedSet, Stream};
     if matches!(spec.group, List | Set | Hash | SortedSet | Stream | Geo) && spec.keys.is_one() {
         keyspace.check_growth(args.at(1), bytes)?;
     }
-    keyspace.make_room(bytes)
+    Ok(())
 }

@@ -1,12 +1,14 @@
 //! Executes a transaction (EXEC) on a node.
 
 use super::blocking;
-use crate::command::{Context, PredictedSession, REPEATED_BYTES_MAX, flag, queued, stored_bytes};
+use crate::command::{
+    Context, PredictedSession, REPEATED_BYTES_MAX, check_growth, flag, queued, stored_bytes,
+};
 use crate::resp::{Error, Reply};
 use crate::server::{Call, Outcome, Queue, Server, Session};
 use crate::state::Watching;
 use crate::stats::{Event, Timestamp, WorkerStats};
-use crate::store::{Keyspace, Store};
+use crate::store::{self, Keyspace, Store};
 use smallvec::SmallVec;
 
 /// The error for the rest of a transaction whose reply has become too large.
@@ -31,12 +33,9 @@ pub(super) fn execute(store: &Store, call: &mut Call<'_>, queue: &Queue) -> Outc
         return call.reject_request(server.scripts.running.busy().aborting_exec());
     };
     // This comes first, as it may evict a watched key.
-    let sizes = write_sizes(server, call.session, queue, &mut keyspace);
-    if !sizes.is_empty() {
-        let room = || keyspace.make_room_for_all(sizes.into_iter());
-        if let Err(error) = server.timed(Event::EvictionCycle, room) {
-            return call.reject_request(Error::from(error).aborting_exec());
-        }
+    let room = || make_room(server, call.session, queue, &mut keyspace);
+    if let Err(error) = server.timed(Event::EvictionCycle, room) {
+        return call.reject_request(Error::from(error).aborting_exec());
     }
     keyspace.defer_eviction();
     if let Some(Watching { watch, keys, .. }) = watching.as_deref() {
@@ -111,25 +110,34 @@ fn execute_each(
     }
 }
 
-/// Estimates how many bytes each command of a transaction will write at most: the size of its arguments, and how much a
-/// value may grow beyond that. Leaves out commands that need no memory.
-fn write_sizes(
+/// Makes room for what the commands of a transaction will write at most: their arguments, and how much a value may grow
+/// beyond those.
+fn make_room(
     server: &Server,
     session: &Session,
     queue: &Queue,
     keyspace: &mut Keyspace<'_>,
-) -> SmallVec<[(usize, usize); 16]> {
+) -> Result<(), store::Error> {
     let mut predicted = PredictedSession { db: session.db(), proto: session.proto() };
-    let mut sizes = SmallVec::new();
+    let mut sizes = SmallVec::<[(usize, usize); 16]>::new();
+    // After a DEL or an LTRIM, the size of a collection is not known any more.
+    let (mut total, mut may_have_shrunk) = (0, false);
     for (found, args) in queued(queue) {
         if let Some(follow) = found.row.run.follow {
             follow(server, args, &mut predicted);
         }
-        if found.row.has(flag::DENYOOM) {
-            keyspace.db = predicted.db;
-            let growth = found.row.run.growth.map_or(0, |growth| growth(server, keyspace, args));
-            sizes.push((stored_bytes(&found.row.spec, args), growth));
+        if !found.row.has(flag::DENYOOM) {
+            may_have_shrunk |= found.row.has(flag::WRITE) || found.row.run.runs.is_some();
+            continue;
+        }
+        keyspace.db = predicted.db;
+        let bytes = stored_bytes(found.row, args);
+        sizes
+            .push((bytes, found.row.run.growth.map_or(0, |growth| growth(server, keyspace, args))));
+        total += bytes;
+        if !may_have_shrunk {
+            check_growth(keyspace, found.row, args, total)?;
         }
     }
-    sizes
+    if sizes.is_empty() { Ok(()) } else { keyspace.make_room_for_all(sizes.into_iter()) }
 }

@@ -82,3 +82,23 @@ fn a_collection_that_fills_the_memory_is_kept() {
         }
     }
 }
+
+/// Previously, a transaction did not check this at all, and a script did so in the database from before its SELECT.
+#[test]
+fn transactions_and_scripts_keep_a_collection_that_fills_the_memory() {
+    let node = node("allkeys-lru");
+    let (mut conn, element) = (node.conn(), "x".repeat(100_000));
+    let push = format!("RPUSH large {element}");
+    conn.cmd("SELECT 1");
+    let len = (0..100).find(|_| is_oom(&conn.cmd(&push))).unwrap();
+
+    let script = b"redis.call('SELECT', 1) return redis.call('RPUSH', KEYS[1], ARGV[1])";
+    let reply = node.conn().args(&[b"EVAL", script, b"1", b"large", element.as_bytes()]);
+    assert!(matches!(&reply, Value::Error(text) if text.contains("OOM")), "{reply:?}");
+    let [.., reply] = ["MULTI", &push, "EXEC"].map(|line| conn.cmd(line));
+    assert!(matches!(&reply, Value::Error(text) if text.contains("OOM")), "{reply:?}");
+    assert_eq!(conn.cmd("LLEN large"), Value::Int(len));
+
+    let [.., len] = ["MULTI", "DEL large", &push, "EXEC", "LLEN large"].map(|line| conn.cmd(line));
+    assert_eq!(len, Value::Int(1), "it can still be replaced");
+}
