@@ -103,6 +103,7 @@ impl Node {
     /// # Errors
     ///
     /// As [`Node::lock`].
+    #[inline(always)]
     fn lock_instead<'a>(
         &'a self,
         held: &mut Keyspace<'a>,
@@ -115,7 +116,7 @@ impl Node {
             *held = self.lock(found, *args, route_key, db, now)?;
             return Ok(());
         }
-        let locked = held.lock(Wanted::of_key(route_key));
+        let locked = held.lock_key(route_key);
         held.switch_to(db, now, args.at(1), route_key);
         locked.map_err(|Busy| self.server.scripts.running.busy())
     }

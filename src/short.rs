@@ -21,6 +21,14 @@ fn have_equal_ends<const N: usize>(one: &[u8], other: &[u8]) -> bool {
     one.last_chunk::<N>() == other.last_chunk() && one.first_chunk::<N>() == other.first_chunk()
 }
 
+/// Returns a function that tells whether a string equals `wanted`, for a search through many that do not. Most of those
+/// are rejected by their last two bytes; with one, a tenth of all numbered names would pass.
+#[inline(always)]
+pub(crate) fn matcher(wanted: &[u8]) -> impl Fn(&[u8]) -> bool {
+    let end = wanted.last_chunk::<2>().copied().unwrap_or_default();
+    move |other| other.last_chunk().is_none_or(|its| *its == end) && equal(wanted, other)
+}
+
 /// Copies a string.
 ///
 /// # Panics
@@ -54,11 +62,11 @@ mod tests {
             let mut to = vec![0; from.len()];
             copy(&mut to, &from);
             assert_eq!(to, from);
-            assert!(equal(&to, &from));
+            assert!(equal(&to, &from) && matcher(&to)(&from));
             for at in 0..from.len() {
                 assert!(!equal(&to[..at], &from) && !equal(&from, &to[..at]));
                 to[at] = 0;
-                assert!(!equal(&to, &from), "byte {at} of {len}");
+                assert!(!equal(&to, &from) && !matcher(&to)(&from), "byte {at} of {len}");
                 to[at] = from[at];
             }
         }

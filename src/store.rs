@@ -186,7 +186,7 @@ impl Store {
         shard.try_lock().unwrap_or_else(|| self.waits.wait(|time| shard.try_lock_for(time)))
     }
 
-    #[inline]
+    #[inline(always)]
     fn request_shard(&self, index: usize) -> Result<MutexGuard<'_, Shard>, Busy> {
         let shard = &self.shards[index];
         let wait = || self.waits.wait_as_request(|time| shard.try_lock_for(time));

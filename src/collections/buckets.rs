@@ -147,20 +147,25 @@ impl<R: Records> Buckets<R> {
     fn find_from(
         &self,
         bucket: usize,
-        mut start: usize,
+        start: usize,
         mut is_it: impl FnMut(&[u8]) -> bool,
     ) -> Option<Location> {
         let records = self.bucket(bucket);
-        while start < records.len() {
+        let mut rest = &records[start..];
+        while !rest.is_empty() {
             // Records often have the same length as the one before. As long as they do, the processor need not wait for
             // each length to find the next record.
-            let size = self.records.first(&records[start..]);
-            while start < records.len() && self.records.first(&records[start..]) == size {
-                let end = start + size;
-                if is_it(&records[start..end]) {
-                    return Some(Location { bucket, start, end });
+            let size = self.records.first(rest);
+            loop {
+                let (record, after) = rest.split_at(size);
+                if is_it(record) {
+                    let end = records.len() - after.len();
+                    return Some(Location { bucket, start: end - size, end });
                 }
-                start = end;
+                rest = after;
+                if rest.is_empty() || self.records.first(rest) != size {
+                    break;
+                }
             }
         }
         None

@@ -296,10 +296,10 @@ impl BigSet {
     /// Finds a member whose hash is known.
     fn find_hashed(&self, hash: u64, member: &[u8]) -> Option<Location> {
         // Only members of the same length take as many bytes.
+        let is_member = short::matcher(member);
         let size = pack::size_of(member.len());
-        self.members.find(hash, |record| {
-            record.len() == size && short::equal(member, &record[size - member.len()..])
-        })
+        self.members
+            .find(hash, |record| record.len() == size && is_member(&record[size - member.len()..]))
     }
 
     /// Inserts a new member, whose hash is known.

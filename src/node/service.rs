@@ -52,11 +52,19 @@ impl Service for Node {
         // With several workers, the shards of a whole batch would block the others for too long, so each request locks
         // its own.
         if held.is_shared && count > 1 {
-            return prefetch::keys(&hashes[..count], |key, what| self.store.prefetch(key, what));
+            return prefetch::keys(
+                &hashes[..count],
+                #[inline(always)]
+                |key, what| self.store.prefetch(key, what),
+            );
         }
         // If the shards are busy, each request tries to lock its own.
         held.keyspace.lock(wanted).ok();
-        prefetch::keys(&hashes[..count], |key, what| held.keyspace.prefetch(key, what));
+        prefetch::keys(
+            &hashes[..count],
+            #[inline(always)]
+            |key, what| held.keyspace.prefetch(key, what),
+        );
     }
 
     fn prefetch_elements<'r>(

@@ -113,6 +113,13 @@ impl<'a> Keyspace<'a> {
     /// Unlocks all shards, then frees what takes long.
     #[inline(always)]
     pub fn release(&mut self) {
+        // Mostly, one shard is locked and has nothing to free.
+        if self.locked.is_power_of_two() {
+            let guard = &mut self.guards[self.locked.trailing_zeros() as usize % SHARDS];
+            if let Some(mut shard) = guard.take_if(|shard| shard.garbage.is_empty()) {
+                (shard.followers.writer, self.locked) = (0, 0);
+            }
+        }
         if self.locked != 0 || self.several.is_some() || !self.garbage.is_empty() {
             self.unlock();
         }
@@ -464,7 +471,6 @@ impl<'a> Keyspace<'a> {
 }
 
 impl Drop for Keyspace<'_> {
-    #[inline]
     fn drop(&mut self) {
         self.release();
     }

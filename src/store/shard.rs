@@ -174,7 +174,11 @@ impl Shard {
         budget: &Budget,
     ) -> Option<u32> {
         let tag = self.tags.of(db);
-        let handle = self.index.find(hash, |handle| self.entries.is(handle, tag, key))?;
+        let handle = self.index.find(
+            hash,
+            #[inline(always)]
+            |handle| self.entries.is(handle, tag, key),
+        )?;
         if self.entries.meta(handle).expires() && !self.is_live(handle, now) {
             self.remove_expired(handle, hash, db, key, budget);
             return None;

@@ -114,9 +114,10 @@ impl BigHash {
 
     /// Finds a field by its name, whose hash is known.
     fn find_hashed(&self, hash: u64, field: &[u8]) -> Option<Location> {
+        let is_field = short::matcher(field);
         self.fields.find(hash, |record| match record {
             [len @ 0..254, rest @ ..] => {
-                usize::from(*len) == field.len() && short::equal(field, &rest[..field.len()])
+                usize::from(*len) == field.len() && is_field(&rest[..field.len()])
             }
             _ => name(record) == field,
         })

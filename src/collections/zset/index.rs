@@ -155,12 +155,13 @@ impl Index {
         mut has_score: impl FnMut(f64) -> bool,
     ) -> Option<(Location, f64)> {
         let hash = self.hash(member);
-        let mut found = 0.0;
+        let (is_member, mut found) = (short::matcher(member), 0.0);
         let location = self.0.find(u64::from(hash), |record| {
             // Nearly all records are of other members; do not decode their scores.
             if has_member(record) {
-                let name = pack::first(&record[record::score_len(record[0])..]);
-                let is_it = name.is_some_and(|(other, _)| short::equal(member, other));
+                let start = record.len().saturating_sub(member.len());
+                let is_it = is_member(&record[start..])
+                    && record.len() == record::score_len(record[0]) + pack::size_of(member.len());
                 if is_it {
                     (found, _) = record::score(record);
                 }

@@ -185,6 +185,18 @@ impl<'a> Keyspace<'a> {
         Ok(())
     }
 
+    /// Does the same for a request with one key. With several workers, nearly every request does this.
+    ///
+    /// # Errors
+    /// As [`Keyspace::lock`].
+    #[inline(always)]
+    pub fn lock_key(&mut self, hash: u64) -> Result<(), Busy> {
+        if let Some(store) = self.store {
+            self.add(shard_index(hash), store.request_shard(shard_index(hash))?);
+        }
+        Ok(())
+    }
+
     /// Returns whether all shards are locked.
     pub fn holds_all(&self) -> bool {
         self.locked == ALL
