@@ -75,7 +75,7 @@ pub use lookup::{LastCommand, all, entries, lookup};
 pub(crate) use lookup::{find, queued, with_wrong_arity};
 pub(crate) use options::REPEATED_BYTES_MAX;
 pub(crate) use replicas::ReplicaWait;
-pub(crate) use room::{check_growth, make_room, stored_bytes};
+pub(crate) use room::{adds_elements, make_room, stored_bytes};
 pub use row::{
     Check, Combine, Command, Context, Follow, Growth, Handler, PredictedSession, Run, Runs, Start,
     Wait, Waits, Walk,

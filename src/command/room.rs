@@ -1,7 +1,7 @@
 //! Estimates the memory that a write needs, before it is executed.
 
 use crate::resp::Args;
-use crate::spec::{Group, Spec};
+use crate::spec::{Group, Spec, flag};
 use crate::store::{Error, Keyspace};
 
 /// With at most this many arguments, the overhead of their elements hardly matters.
@@ -38,24 +38,17 @@ pub(crate) fn make_room(
     args: Args<'_>,
 ) -> Result<(), Error> {
     let bytes = stored_bytes(spec, args);
-    check_growth(keyspace, spec, args, bytes)?;
+    if adds_elements(spec) {
+        keyspace.check_growth(args.at(1), bytes)?;
+    }
     keyspace.make_room(bytes)
 }
 
-/// Checks that the collection that a write adds to, if any, need not be evicted to make room for `bytes`.
-///
-/// # Errors
-/// As [`Keyspace::check_growth`].
+/// Returns whether a command may add to the collection of its only key.
 #[inline]
-pub(crate) fn check_growth(
-    keyspace: &mut Keyspace<'_>,
-    spec: &Spec,
-    args: Args<'_>,
-    bytes: usize,
-) -> Result<(), Error> {
+pub(crate) fn adds_elements(spec: &Spec) -> bool {
     use Group::{Geo, Hash, List, Set, SortedSet, Stream};
-    if matches!(spec.group, List | Set | Hash | SortedSet | Stream | Geo) && spec.keys.is_one() {
-        keyspace.check_growth(args.at(1), bytes)?;
-    }
-    Ok(())
+    matches!(spec.group, List | Set | Hash | SortedSet | Stream | Geo)
+        && spec.keys.is_one()
+        && spec.has(flag::DENYOOM)
 }

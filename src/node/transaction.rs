@@ -2,14 +2,16 @@
 
 use super::blocking;
 use crate::command::{
-    Context, PredictedSession, REPEATED_BYTES_MAX, check_growth, flag, queued, stored_bytes,
+    Context, PredictedSession, REPEATED_BYTES_MAX, adds_elements, flag, queued, stored_bytes,
 };
-use crate::resp::{Error, Reply};
+use crate::resp::{Args, Error, Reply};
 use crate::server::{Call, Outcome, Queue, Server, Session};
+use crate::spec::Spec;
 use crate::state::Watching;
 use crate::stats::{Event, Timestamp, WorkerStats};
 use crate::store::{self, Keyspace, Store};
 use smallvec::SmallVec;
+use std::collections::HashMap;
 
 /// The error for the rest of a transaction whose reply has become too large.
 const NOT_EXECUTED: Error = Error::new(
@@ -120,24 +122,40 @@ fn make_room(
 ) -> Result<(), store::Error> {
     let mut predicted = PredictedSession { db: session.db(), proto: session.proto() };
     let mut sizes = SmallVec::<[(usize, usize); 16]>::new();
-    // After a DEL or an LTRIM, the size of a collection is not known any more.
-    let (mut total, mut may_have_shrunk) = (0, false);
+    let mut growth = keyspace.has_large_shard().then(Growth::new);
     for (found, args) in queued(queue) {
         if let Some(follow) = found.row.run.follow {
             follow(server, args, &mut predicted);
         }
-        if !found.row.has(flag::DENYOOM) {
-            may_have_shrunk |= found.row.has(flag::WRITE) || found.row.run.runs.is_some();
-            continue;
-        }
         keyspace.db = predicted.db;
-        let bytes = stored_bytes(found.row, args);
-        sizes
-            .push((bytes, found.row.run.growth.map_or(0, |growth| growth(server, keyspace, args))));
-        total += bytes;
-        if !may_have_shrunk {
-            check_growth(keyspace, found.row, args, total)?;
+        if found.row.has(flag::DENYOOM) {
+            let beyond = found.row.run.growth.map_or(0, |growth| growth(server, keyspace, args));
+            sizes.push((stored_bytes(found.row, args), beyond));
+        }
+        // A script or a flush may shrink any collection.
+        growth.take_if(|_| found.row.lock.is_whole() && !found.row.has(flag::READONLY));
+        if let Some(growth) = growth.as_mut().filter(|_| found.row.has(flag::WRITE)) {
+            check_growth(growth, keyspace, found.row, args)?;
         }
     }
     if sizes.is_empty() { Ok(()) } else { keyspace.make_room_for_all(sizes.into_iter()) }
+}
+
+/// The bytes that a transaction adds to each collection, by database and key; `None` once it may have shrunk.
+type Growth<'a> = HashMap<(u8, &'a [u8]), Option<usize>>;
+
+/// Checks that the next write of a transaction does not make its own collection too large for the memory.
+fn check_growth<'a>(
+    growth: &mut Growth<'a>,
+    keyspace: &mut Keyspace<'_>,
+    spec: &Spec,
+    args: Args<'a>,
+) -> Result<(), store::Error> {
+    if !adds_elements(spec) {
+        growth.extend(spec.keys.positions(args).map(|at| ((keyspace.db, args.at(at)), None)));
+    } else if let Some(bytes) = growth.entry((keyspace.db, args.at(1))).or_insert(Some(0)) {
+        *bytes += stored_bytes(spec, args);
+        keyspace.check_growth(args.at(1), *bytes)?;
+    }
+    Ok(())
 }

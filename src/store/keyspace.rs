@@ -99,6 +99,7 @@ impl<'a> Keyspace<'a> {
     }
 
     /// Returns whether the shard of a key is locked.
+    #[cfg(test)]
     pub fn holds_key(&self, key: &[u8]) -> bool {
         self.store.is_some_and(|store| self.holds(store.hash(key)))
     }
@@ -293,7 +294,7 @@ impl<'a> Keyspace<'a> {
         let crowded = store.pool.is_crowded();
         let shard = self.shard(hash);
         if crowded {
-            shard.free_runs(now, budget);
+            shard.reclaim_runs(now, budget);
         }
         let found = shard.find(hash, db, key, now, budget);
         let expires_at = match (expiry, found) {
@@ -346,7 +347,7 @@ impl<'a> Keyspace<'a> {
         let crowded = store.pool.is_crowded();
         let shard = self.shard(hash);
         if crowded {
-            shard.free_runs(now, budget);
+            shard.reclaim_runs(now, budget);
         }
         let found = shard.find(hash, db, key, now, budget);
         if crowded && !shard.has_cell_for_change(found, key, new_len) {
@@ -380,7 +381,7 @@ impl<'a> Keyspace<'a> {
         let crowded = store.pool.is_crowded();
         let shard = self.shard(hash);
         if crowded {
-            shard.free_runs(now, budget);
+            shard.reclaim_runs(now, budget);
         }
         let Some(handle) = shard.find(hash, db, key, now, budget) else { return Ok(false) };
         if crowded && !shard.has_cell_for_expiry(handle, expiry) {

@@ -452,8 +452,8 @@ impl Shard {
         self.eviction.proceed(&mut self.entries, &self.index, MOVES_PER_OPERATION);
         let arena = &self.entries.arena;
         if arena.is_wasteful() {
-            let hurry = if arena.is_very_wasteful() { CATCH_UP_FACTOR } else { 1 };
-            self.compact(MOVES_PER_OPERATION * hurry);
+            let factor = if arena.is_very_wasteful() { CATCH_UP_FACTOR } else { 1 };
+            self.compact(MOVES_PER_OPERATION * factor);
         }
     }
 

@@ -100,7 +100,7 @@ impl Tracked {
             self.crowds.insert(hash, listed.into_iter().collect());
         }
         match self.crowds.get_mut(&hash) {
-            Some(throttled) => self.crowded += usize::from(throttled.insert(reader)),
+            Some(crowd) => self.crowded += usize::from(crowd.insert(reader)),
             None => self.list(hash, reader),
         }
     }
@@ -117,22 +117,22 @@ impl Tracked {
         self.may_have(half) && self.positions(half).any(|at| self.slots[at][0] == half)
     }
 
-    /// Calls `tell` for each reader of a key, and removes the readers for which it returns false.
-    pub(super) fn notify(&mut self, hash: u64, mut tell: impl FnMut(u32) -> bool) {
+    /// Calls `notify` for each reader of a key, and removes the readers for which it returns false.
+    pub(super) fn notify(&mut self, hash: u64, mut notify: impl FnMut(u32) -> bool) {
         let listed = self.listed(hash);
         if listed.is_empty() {
             return;
         }
         let mut kept = 0;
-        if let Some(throttled) = self.crowds.get_mut(&hash) {
-            self.crowded -= throttled.len();
-            throttled.retain(|&reader| tell(reader));
-            kept = throttled.len();
+        if let Some(crowd) = self.crowds.get_mut(&hash) {
+            self.crowded -= crowd.len();
+            crowd.retain(|&reader| notify(reader));
+            kept = crowd.len();
             self.crowded += kept;
             self.disperse(hash);
         } else {
             for reader in listed {
-                if tell(reader) {
+                if notify(reader) {
                     kept += 1;
                 } else {
                     self.unlist(hash, reader);
@@ -154,10 +154,8 @@ impl Tracked {
             };
             let (hash, mut reader) = (whole(slot), slot[2]);
             if reader == MANY {
-                let throttled = self.crowds.get(&hash);
-                reader = throttled
-                    .and_then(|throttled| throttled.range(from..).next().copied())
-                    .unwrap_or(0);
+                let crowd = self.crowds.get(&hash);
+                reader = crowd.and_then(|crowd| crowd.range(from..).next().copied()).unwrap_or(0);
             }
             let goes = reader != 0 && is_gone(reader);
             self.next = match slot[2] {
@@ -202,10 +200,10 @@ impl Tracked {
 
     /// Removes a reader that has gone.
     fn remove(&mut self, hash: u64, reader: u32) {
-        if let Some(throttled) = self.crowds.get_mut(&hash) {
-            self.crowded -= usize::from(throttled.remove(&reader));
+        if let Some(crowd) = self.crowds.get_mut(&hash) {
+            self.crowded -= usize::from(crowd.remove(&reader));
             // If a few are left, they stay there: `remove_gone` might miss new slots.
-            if throttled.is_empty() {
+            if crowd.is_empty() {
                 self.crowds.remove(&hash);
                 self.unlist(hash, MANY);
                 // Another key may have moved to this slot.
@@ -222,12 +220,12 @@ impl Tracked {
 
     /// Gives the readers of a key slots of their own if few are left.
     fn disperse(&mut self, hash: u64) {
-        if self.crowds.get(&hash).is_some_and(|throttled| throttled.len() <= FEW / 2)
-            && let Some(throttled) = self.crowds.remove(&hash)
+        if self.crowds.get(&hash).is_some_and(|crowd| crowd.len() <= FEW / 2)
+            && let Some(crowd) = self.crowds.remove(&hash)
         {
-            self.crowded -= throttled.len();
+            self.crowded -= crowd.len();
             self.unlist(hash, MANY);
-            throttled.into_iter().for_each(|reader| self.list(hash, reader));
+            crowd.into_iter().for_each(|reader| self.list(hash, reader));
         }
     }
 

@@ -114,9 +114,9 @@ impl Wheel {
             let (slot, _) = self.first_slot(level)?;
             Some(self.firsts[level * SLOTS + slot])
         });
-        let is_sampled =
+        let candidates =
             firsts.flat_map(|first| chain(first, |handle| entries.wheel_next(handle)).take(most));
-        is_sampled.min_by_key(|&handle| entries.expires_at(handle))
+        candidates.min_by_key(|&handle| entries.expires_at(handle))
     }
 
     /// Returns the number of entries.

@@ -95,7 +95,7 @@ fn transactions_and_scripts_keep_a_collection_that_fills_the_memory() {
     let script = b"redis.call('SELECT', 1) return redis.call('RPUSH', KEYS[1], ARGV[1])";
     let reply = node.conn().args(&[b"EVAL", script, b"1", b"large", element.as_bytes()]);
     assert!(matches!(&reply, Value::Error(text) if text.contains("OOM")), "{reply:?}");
-    let [.., reply] = ["MULTI", &push, "EXEC"].map(|line| conn.cmd(line));
+    let [.., reply] = ["MULTI", "DEL other", &push, "EXEC"].map(|line| conn.cmd(line));
     assert!(matches!(&reply, Value::Error(text) if text.contains("OOM")), "{reply:?}");
     assert_eq!(conn.cmd("LLEN large"), Value::Int(len));
 

@@ -27,7 +27,7 @@ impl Keyspace<'_> {
         let (store, hash, home, now) = self.prepare(to);
         let (budget, crowded) = (&store.budget, store.pool.is_crowded());
         if crowded {
-            self.shard(hash).free_runs(now, budget);
+            self.shard(hash).reclaim_runs(now, budget);
         }
         let Some(view) = self.view(from, Access::Write) else { return Ok(false) };
         if (home, from) == (db, to) {

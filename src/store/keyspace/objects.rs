@@ -165,7 +165,7 @@ impl Keyspace<'_> {
         let crowded = store.pool.is_crowded();
         let shard = self.shard(hash);
         if crowded {
-            shard.free_runs(now, budget);
+            shard.reclaim_runs(now, budget);
         }
         let mut found = shard.find(hash, db, key, now, budget);
         let name = Name { hash, tag: shard.tags.of(db), key };
@@ -240,7 +240,7 @@ impl Keyspace<'_> {
         let (store, hash, _, now) = self.prepare(key);
         if store.pool.is_crowded() {
             let shard = self.shard(hash);
-            shard.free_runs(now, &store.budget);
+            shard.reclaim_runs(now, &store.budget);
             if !shard.has_cell_for_collection() {
                 return Err(Error::ShardFull);
             }

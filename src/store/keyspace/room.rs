@@ -40,6 +40,12 @@ impl Keyspace<'_> {
             .is_none_or(|store| !store.pool.is_crowded() && store.budget.excess(needed(bytes)) == 0)
     }
 
+    /// Returns whether a locked shard takes half of the memory limit, as it does with a collection that large.
+    pub fn has_large_shard(&self) -> bool {
+        let limit = self.store.map_or(0, |store| store.budget.limit());
+        limit > 0 && self.guards.iter().flatten().any(|shard| shard.charged as u64 >= limit / 2)
+    }
+
     /// Checks that the collection of a key could grow by `bytes` if all other keys were evicted. Otherwise, they would be
     /// evicted in vain, and in the end the collection itself, to make room for its own write.
     ///
@@ -259,7 +265,7 @@ impl Keyspace<'_> {
         for shard in
             shards.filter_map(|(index, shard)| shard.as_mut().filter(|_| home >> index & 1 == 1))
         {
-            shard.free_runs(now, &store.budget);
+            shard.reclaim_runs(now, &store.budget);
             if shard.is_exhausted() || (several && !shard.can_take(bytes)) {
                 return Err(Error::ShardFull);
             }

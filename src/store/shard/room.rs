@@ -31,7 +31,7 @@ impl Shard {
     /// Removes a few entries if the arena is nearly full and the policy permits it, and compacts the others so that
     /// whole runs become free.
     #[cold]
-    pub(in crate::store) fn free_runs(&mut self, now: u64, budget: &Budget) {
+    pub(in crate::store) fn reclaim_runs(&mut self, now: u64, budget: &Budget) {
         for _ in 0..EVICTIONS_MAX {
             if !self.entries.arena.wants_relief() || !self.free_one(now, budget) {
                 break;
