@@ -234,7 +234,7 @@ fn of_evictions() {
     assert_eq!(number(&report, "/ages/count"), evicted);
     let aged = number(&report, "/ages/sum_s");
     assert!(aged >= 10_000.0, "5,000 keys were at least 2 seconds old: {aged}");
-    // A store that is too large for a complete census only has estimates.
+    // A store that is too large for a complete count only has estimates.
     assert_eq!(report["prefixes"]["exact"], false);
     let new = named(&report, "/prefixes/list", "prefix", "new");
     let keys = new["keys"].as_f64().unwrap() / number(&report, "/cache/keys");

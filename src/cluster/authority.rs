@@ -277,11 +277,11 @@ impl<T: TableAuthority> Authority<T> {
         if has_copied {
             self.copied_ms.get_or_insert(now_ms);
         }
-        let look = was_down || has_copied || heartbeat.leaving || !self.releases.is_empty();
+        let check_ms = was_down || has_copied || heartbeat.leaving || !self.releases.is_empty();
         if self.refused.is_none() && self.record_heartbeat(now_ms, heartbeat) {
             self.waiting.insert(id, number);
         }
-        self.run(now_ms, look)
+        self.run(now_ms, check_ms)
     }
 
     /// Records a heartbeat. Returns whether to answer it.
@@ -318,14 +318,14 @@ impl<T: TableAuthority> Authority<T> {
         true
     }
 
-    /// Does whatever is due. `look` says whether to check if the table has to change.
-    fn run(&mut self, now_ms: u64, mut look: bool) -> Vec<Action> {
+    /// Does whatever is due. `check_ms` says whether to check if the table has to change.
+    fn run(&mut self, now_ms: u64, mut check_ms: bool) -> Vec<Action> {
         if self.refused.is_some() {
             self.waiting.clear();
             return std::mem::take(&mut self.actions);
         }
         loop {
-            if std::mem::take(&mut look) {
+            if std::mem::take(&mut check_ms) {
                 self.mark_down(now_ms);
                 self.propose(now_ms);
             }
@@ -334,7 +334,7 @@ impl<T: TableAuthority> Authority<T> {
                 Some(Decision::Decided) => {
                     self.retry_pause_ms = RETRY_MIN_MS;
                     self.decided();
-                    look = true;
+                    check_ms = true;
                 }
                 Some(Decision::Dropped) => {
                     self.proposal = None;

@@ -22,7 +22,7 @@ use std::sync::Arc;
 const PAUSE_MS: u64 = 2 * STALL_MS;
 /// How long a member may look for the authority after its start before this is logged.
 const START_MS: u64 = 5000;
-/// Minimum interval between checks by [`Monitor::look`] without news.
+/// Minimum interval between checks by [`Monitor::check`] without news.
 const CHECK_INTERVAL_MS: u64 = 50;
 /// How long a node may be unreachable before this is reported. After a restart, links need a moment to connect.
 const UNREACHABLE_MS: u64 = 2000;
@@ -284,7 +284,7 @@ impl Monitor {
         &self.service
     }
 
-    /// Records that the situation for [`Monitor::look`] may have changed.
+    /// Records that the situation for [`Monitor::check`] may have changed.
     pub fn note_news(&mut self) {
         self.has_news = true;
     }

@@ -126,7 +126,7 @@ pub(super) struct Copier {
     /// The node is leaving.
     is_leaving: bool,
     /// The node must stop soon: slots that are not copied yet move without their keys.
-    hurries: bool,
+    is_urgent: bool,
     /// For the transfers: slots stay if there is no memory for their keys.
     must_fit: Arc<AtomicBool>,
     steps: Arc<AtomicU64>,
@@ -148,7 +148,7 @@ impl Copier {
             hand_over_by_ms: None,
             forced_ms: None,
             is_leaving: false,
-            hurries: false,
+            is_urgent: false,
             must_fit: Arc::default(),
             steps: Arc::default(),
             lost: Arc::default(),
@@ -210,12 +210,12 @@ impl Copier {
 
     /// Returns whether the slots of an aim may move without their keys.
     fn gives_up(&self, aim: &Aim) -> bool {
-        self.hurries || self.is_forced() && aim.failures.reason.is_some()
+        self.is_urgent || self.is_forced() && aim.failures.reason.is_some()
     }
 
     /// Sets whether the remaining time is short. If so, slots that are not copied yet move without their keys.
-    pub(super) fn set_urgent(&mut self, hurries: bool) {
-        self.hurries = hurries;
+    pub(super) fn set_urgent(&mut self, is_urgent: bool) {
+        self.is_urgent = is_urgent;
     }
 
     /// Starts the transfers that are due, and removes those that have failed.
@@ -369,7 +369,7 @@ impl Copier {
                 let own = among(taken, &running.slots);
                 let Progress { is_complete, percent, .. } = *running.progress.borrow();
                 // If time is short, a part of the keys is better than none.
-                let has_keys = is_complete || self.hurries && percent > 0;
+                let has_keys = is_complete || self.is_urgent && percent > 0;
                 if has_keys && !own.is_empty() && running.taken.try_send(own).is_ok() {
                     running.told += 1;
                     rest = rest.without(&running.slots);

@@ -325,8 +325,8 @@ impl Transfer {
         let counts = self.store.lock_none(0, now_ms()).db_stats();
         let all = self.store.lock_none(0, now_ms()).keys_of(&slots);
         for db in 0..DATABASES as u8 {
-            let mut places: VecDeque<ScanCursor> = ScanCursor::of_each_shard().collect();
-            while counts[usize::from(db)].keys > 0 && !places.is_empty() {
+            let mut cursors: VecDeque<ScanCursor> = ScanCursor::of_each_shard().collect();
+            while counts[usize::from(db)].keys > 0 && !cursors.is_empty() {
                 if !self.taken.is_empty() {
                     let percent = self.progress.borrow().percent;
                     tracing::warn!(
@@ -337,7 +337,7 @@ impl Transfer {
                     self.report(|progress| progress.is_partial = true);
                     return Ok(());
                 }
-                self.copy_next(db, &slots, &mut places, &mut seen, target).await?;
+                self.copy_next(db, &slots, &mut cursors, &mut seen, target).await?;
                 target.give_way(&self.server.stats).await?;
                 ensure!(!target.lacks_room(), NO_ROOM);
                 self.progress.send_if_modified(|progress| {
@@ -357,24 +357,24 @@ impl Transfer {
 
     /// Sends the next keys of some slots. Adds the number of visited keys to `seen`.
     ///
-    /// `places` has the position in each shard that is not done, and the shards take turns. A full node evicts mostly
+    /// `cursors` has the position in each shard that is not done, and the shards take turns. A full node evicts mostly
     /// from the shard that a key goes to, so it would otherwise keep all keys of the first shards, even unused ones.
     async fn copy_next(
         &mut self,
         db: u8,
         slots: &SlotSet,
-        places: &mut VecDeque<ScanCursor>,
+        cursors: &mut VecDeque<ScanCursor>,
         seen: &mut u64,
         target: &mut Target,
     ) -> Result<()> {
-        let Some(mut scan_at) = places.pop_front() else { return Ok(()) };
+        let Some(mut scan_at) = cursors.pop_front() else { return Ok(()) };
         for name in target.put_strings(&self.store, db, slots, &mut scan_at, seen) {
             let put = target.put(&self.store, db, &name, true);
             self.note_length(db, &name, &put);
             target.send_if_full().await?;
         }
         if !scan_at.is_end() {
-            places.push_back(scan_at);
+            cursors.push_back(scan_at);
         }
         target.send_if_full().await?;
         self.steps.fetch_add(1, Relaxed);
@@ -459,10 +459,10 @@ impl Transfer {
         target.renew(db).await?;
         // Large values that still exist are found again.
         self.rest.too_long.retain(|(of, name), _| *of != db || !slots.has(slot_of(name)));
-        let mut places: VecDeque<ScanCursor> = ScanCursor::of_each_shard().collect();
+        let mut cursors: VecDeque<ScanCursor> = ScanCursor::of_each_shard().collect();
         let is_empty = self.filled() >> db & 1 == 0;
-        while !is_empty && !places.is_empty() {
-            self.copy_next(db, slots, &mut places, &mut 0, target).await?;
+        while !is_empty && !cursors.is_empty() {
+            self.copy_next(db, slots, &mut cursors, &mut 0, target).await?;
         }
         target.settle().await
     }

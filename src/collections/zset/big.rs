@@ -54,7 +54,7 @@ impl Layout for Sorted {
     }
 }
 
-/// A member that was found, with its place in the index and, if known, its position in the tree.
+/// A member that was found, with its location in the index and, if known, its position in the tree.
 #[derive(Clone, Copy)]
 pub(super) struct Found {
     location: Location,
