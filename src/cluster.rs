@@ -64,7 +64,8 @@
 //! 1. *table*: a node serves only slots from a table that came with a lease from the authority.
 //! 2. *drop*: if the `since` of a slot differs from the one under which the node last held it, the node drops all of
 //!    its keys before serving it. *ticket*: except if the last owner has copied them here, and lost the slot in exactly
-//!    the epoch that the table names.
+//!    the epoch that the table names. A ticket is used only once: a node accepts no copies for its own slots, and none
+//!    after a restart until it knows which those are.
 //! 3. *lease*, *from_send*, *recheck*: a lease ends 1.5 s after the node *sent* the heartbeat that it answers. The node
 //!    checks it before executing, by a clock reading that may be slightly old, and before replying, by a later one. The
 //!    second check uses the fence under which the request started. Renewals extend an older fence too, unless it has

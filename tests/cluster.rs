@@ -33,6 +33,7 @@ mod rebalancing;
 mod replacing;
 mod scanning;
 mod scripts;
+mod tickets;
 mod usage;
 mod versions;
 mod waiting;

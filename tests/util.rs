@@ -13,7 +13,7 @@ mod value;
 
 pub use backend::backend;
 pub use conn::{Conn, request};
-pub use login::introduce;
+pub use login::{introduce, prove};
 pub use value::{Value, ok};
 
 use std::io::{BufRead, BufReader, Read};

@@ -145,6 +145,13 @@ impl Lease {
         self.table.epoch > 0 && self.fence.holds(now_ms)
     }
 
+    /// Returns the slots for which the node must refuse copies: its own ones, and all until it has a table. An earlier
+    /// process may have served any of them, while their last owner still repeats its handover with a valid ticket.
+    pub fn closed_to_imports(&self) -> Vec<Range<u16>> {
+        let all = (self.table.epoch == 0).then_some(0..SLOTS as u16);
+        self.slots_of(&self.table).into_iter().map(|(run, _)| run).chain(all).collect()
+    }
+
     /// Handles the news that the authority has a table of this epoch, or another change.
     pub fn news(&mut self, now_ms: u64, epoch: Epoch) -> Vec<Action> {
         // Without a table, the node may still join another cluster than that of the sender.

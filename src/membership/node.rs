@@ -443,8 +443,7 @@ impl Driver {
         for slots in [&self.closing, self.last.slots(), self.published.slots()] {
             taken.add(slots);
         }
-        let owned = own.into_iter().flat_map(|number| table.owned_by(number));
-        owned.for_each(|(run, _)| taken.insert(run));
+        self.lease.closed_to_imports().into_iter().for_each(|run| taken.insert(run));
         let is_refused = !imports.admit(&taken);
         self.is_sweep_urgent.fetch_or(is_refused && !self.dirty.is_empty(), Relaxed);
         self.hide();

@@ -12,7 +12,8 @@ const LOST_ONE_IN: u64 = 5;
 /// Slots, each with the epoch in which it was taken from its owner: the ticket of that move.
 type Taken = Vec<(Range<u16>, Epoch)>;
 
-/// A key that its owner has handed over. It is offered to all nodes forever, so only the ticket protects them.
+/// A key that its owner has handed over. It is offered to all nodes forever, as if the owner never got a reply.
+#[derive(Clone, Copy)]
 struct Handover {
     ticket: Epoch,
     value: u64,
@@ -24,6 +25,7 @@ struct Handover {
 #[derive(Default)]
 pub(super) struct Node {
     values: BTreeMap<u16, u64>,
+    copies: BTreeMap<u16, Handover>,
     /// The term in which it last began to copy.
     pub(super) copying_term: u64,
     /// The slots to hand over when the next table takes effect.
@@ -61,6 +63,15 @@ impl Keys {
         self.of(process).values.insert(slot, last + 1).is_some_and(|value| value != last)
     }
 
+    /// Copies the keys that were handed over to a node, except for the slots that it has `closed`.
+    pub(super) fn offer(&mut self, process: Process, closed: &[Range<u16>]) {
+        let open = self
+            .handed_over
+            .iter()
+            .filter(|(slot, _)| !closed.iter().any(|run| run.contains(slot)));
+        self.nodes.entry(process).or_default().copies.extend(open);
+    }
+
     /// Hands over, drops and imports keys before the table of `epoch` takes effect on a node.
     pub(super) fn settle(&mut self, process: Process, epoch: Epoch, term: u64) {
         let node = self.nodes.entry(process).or_default();
@@ -74,8 +85,8 @@ impl Keys {
             }
             let Some(ticket) = ticket_of(&emptied, slot) else { continue };
             node.values.remove(&slot);
-            let is_valid = |copy: &&Handover| copy.ticket == ticket || self.ignores_tickets;
-            if let Some(copy) = self.handed_over.get(&slot).filter(is_valid) {
+            let is_valid = |copy: &Handover| copy.ticket == ticket || self.ignores_tickets;
+            if let Some(copy) = node.copies.remove(&slot).filter(is_valid) {
                 node.values.insert(slot, copy.value);
                 self.moved += 1;
                 // Before the first leader, the authority is a file.

@@ -286,6 +286,7 @@ impl World {
                                 continue;
                             }
                             authority = Some((from, origin.group, origin.term));
+                            self.audit.borrow_mut().keys.offer(process, &lease.closed_to_imports());
                             lease.grant(now, &grant)
                         }
                         Event::Coordinator(_) => lease.news(now_ms(), 0),
