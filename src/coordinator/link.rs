@@ -144,6 +144,11 @@ impl Link {
         !matches!(self.state.get(), State::Down | State::Retired) && !self.is_known_down.get()
     }
 
+    /// Returns whether it has a connection.
+    pub(super) fn is_connected(&self) -> bool {
+        self.state.get() == State::Up
+    }
+
     /// Adopts another table, which says whether the node is down. Announces it immediately even if there is nothing
     /// else to send, since the node may be waiting for the announcement.
     pub(super) fn adopt(&self, epoch: Epoch, is_down: bool) {

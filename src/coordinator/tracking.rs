@@ -6,6 +6,9 @@
 //!
 //! When such a connection breaks, its node goes down or slots move, changes may be missed. Then the client is notified
 //! that everything may have changed.
+//!
+//! PING makes a round trip on these connections. So, as in Redis, its reply follows the invalidations of all writes that
+//! were acknowledged before it was sent.
 
 use super::Coordinator;
 use super::gather::{Caller, Sink};
@@ -20,12 +23,16 @@ use crate::resp::{Args, ArgsBuf, Error, Proto};
 use crate::server::{Call, Outcome, Queue};
 use crate::state::Caching;
 use crate::stats::Timestamp;
+use std::cell::Cell;
 use std::rc::Rc;
 use tokio::sync::oneshot;
 
 const NO_PUSHES: Error = Error::new(
     "ERR the nodes behind this coordinator are no Larder nodes: they tell only RESP3 clients what changes (HELLO 3)",
 );
+
+/// Whether all nodes have replied to the PINGs for a client.
+type Pinged = Rc<Cell<bool>>;
 
 impl Coordinator {
     /// Executes CLIENT TRACKING.
@@ -45,7 +52,7 @@ impl Coordinator {
         };
         // All changes after the reply are reported.
         let caller = Caller::reserve(call, found.id, args.payload_len(), true);
-        let asked = self.ask_nodes(&own, Way::of(&caller, Class::Fast), &request);
+        let asked = self.ask_nodes(&own, Way::of(&caller, Class::Fast), &request, |_| true);
         tokio::task::spawn_local(async move {
             for answer in asked {
                 // If one fails, the client is notified when its node is back.
@@ -87,7 +94,7 @@ impl Coordinator {
             started: call.started,
             is_quiet: false,
         };
-        let asked = self.ask_nodes(&own, way, &request);
+        let asked = self.ask_nodes(&own, way, &request, |_| true);
         tokio::task::spawn_local(async move {
             for answer in asked {
                 drop(answer.await);
@@ -96,15 +103,47 @@ impl Coordinator {
         });
     }
 
-    /// Sends a request to all nodes on a client's own links. Returns the pending replies.
+    /// Returns whether a PING must wait for invalidations that nodes may have sent. If so, the client is woken when they
+    /// have arrived.
+    fn awaits_invalidations(&self, call: &mut Call<'_>) -> bool {
+        if let Some(pending) = call.pending.as_ref() {
+            return pending.downcast_ref::<Pinged>().is_some_and(|pinged| !pinged.get());
+        }
+        let Some(own) = self.router.own(call.session.client.id) else { return false };
+        let (request, mut asked) = (ArgsBuf::build(&[b"PING"]), Vec::new());
+        // The client may have read keys before HELLO changed the version.
+        for proto in [Proto::Resp2, Proto::Resp3] {
+            let way = Way { proto, class: Class::Fast, started: call.started, is_quiet: false };
+            let is_used = |node| own.routes().link(node, proto, Class::Fast).is_connected();
+            asked.extend(self.ask_nodes(&own, way, &request, is_used));
+        }
+        if asked.is_empty() {
+            return false;
+        }
+        let (pinged, client) = (Pinged::default(), call.session.client.clone());
+        *call.pending = Some(Box::new(pinged.clone()));
+        tokio::task::spawn_local(async move {
+            for reply in asked {
+                // A link that breaks invalidates all keys.
+                drop(reply.await);
+            }
+            pinged.set(true);
+            client.wake();
+        });
+        true
+    }
+
+    /// Sends a request to the selected nodes that are up, on a client's own links. Returns the pending replies.
     fn ask_nodes(
         &self,
         own: &Rc<Router>,
         way: Way,
         request: &ArgsBuf,
+        is_selected: impl Fn(usize) -> bool,
     ) -> Vec<oneshot::Receiver<NodeReply>> {
         let routes = self.router.routes();
-        let up = (0..routes.table().nodes().len()).filter(|&node| routes.is_up(node));
+        let up = (0..routes.table().nodes().len())
+            .filter(|&node| routes.is_up(node) && is_selected(node));
         up.map(|node| {
             let (sender, receiver) = oneshot::channel();
             let part = Part::whole(node, 0, request.args());
@@ -153,6 +192,9 @@ impl Coordinator {
         args: Args<'_>,
         route_key: u64,
     ) -> Outcome {
+        if found.full_name == "ping" && self.awaits_invalidations(call) {
+            return Outcome::Wait;
+        }
         let has_keys = matches!(found.row.route, Route::OneSlot | Route::Split(_) | Route::Combine);
         let writes = found.row.has(flag::WRITE);
         // Blocking on a key may ask for its type, which must not count as a read.

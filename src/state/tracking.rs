@@ -7,7 +7,8 @@ use crate::spec::{Group, Spec, flag};
 use crate::store::{Events, Interest};
 use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// The channel on which RESP2 clients receive the notifications that are redirected to them.
@@ -270,15 +271,16 @@ impl Tracking {
     /// Sends notifications of the recorded changes.
     #[inline]
     pub(crate) fn send_invalidations(&self) {
-        if self.has_changes.load(Relaxed) {
+        if self.has_changes.load(Acquire) {
             self.send_recorded();
         }
     }
 
     #[cold]
     fn send_recorded(&self) {
-        self.has_changes.store(false, Relaxed);
-        let Changes { all, keys } = std::mem::take(&mut *lock(&self.changes));
+        // These may include changes of other workers, which must not reply until the notifications are pushed.
+        let mut changes = lock(&self.changes);
+        let Changes { all, keys } = std::mem::take(&mut *changes);
         let followers: Vec<_> = {
             let followers = lock(&self.followers);
             let told = if all { &followers.all } else { &followers.broadcasts };
@@ -299,5 +301,6 @@ impl Tracking {
                 }
             }
         }
+        self.has_changes.store(false, Release);
     }
 }

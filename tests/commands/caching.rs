@@ -1,9 +1,9 @@
-//! Cases of CLIENT CACHING, which selects the reads that CLIENT TRACKING follows.
+//! Cases of CLIENT CACHING, which selects the reads that CLIENT TRACKING follows, and of PING with tracking.
 
 use super::tracking::{told, told_nothing, tracking};
-use super::{Cx, cases, simple};
+use super::{Cx, Value, cases, simple};
 
-cases!(run_private: opt_in, opt_out, next_requests);
+cases!(run_private: opt_in, opt_out, next_requests, ping_follows_invalidations);
 
 fn opt_in(cx: &mut Cx) {
     let mut conn = tracking(cx, "OPTIN");
@@ -50,4 +50,19 @@ fn next_requests(cx: &mut Cx) {
     }
     cx.get("SET {t}a 1");
     told_nothing(cx, &mut conn, "CLIENT ID");
+}
+
+/// Clients use PING to find out that their cache is up to date.
+fn ping_follows_invalidations(cx: &mut Cx) {
+    for options in ["", "BCAST"] {
+        let mut conn = tracking(cx, options);
+        for _ in 0..500 {
+            conn.cmd(&cx.key("GET {t}a"));
+            cx.get("INCR {t}a");
+            let got = [conn.cmd("PING"), conn.read()];
+            if !matches!(got[0], Value::Push(_)) || got[1] != simple("PONG") {
+                return cx.fail("PING", got, "an invalidation, then PONG");
+            }
+        }
+    }
 }

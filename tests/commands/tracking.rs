@@ -28,8 +28,8 @@ pub fn told(cx: &mut Cx, conn: &mut Conn, line: &str, keys: &[&str]) {
     }
 }
 
-/// Expects that a connection has no message: its next reply is that to PING. With a coordinator, messages of nodes
-/// arrive independently of replies, so wait for them first.
+/// Expects that a connection has no message: its next reply is that to PING. With a coordinator, those that
+/// another client redirects to it arrive independently of replies, so wait for them first.
 pub fn told_nothing(cx: &mut Cx, conn: &mut Conn, line: &str) {
     if cx.role == Role::Coordinator {
         std::thread::sleep(Duration::from_millis(30));

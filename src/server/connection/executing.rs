@@ -200,9 +200,9 @@ impl<S: Service> Connection<S> {
             }
             self.gate = Gate::Open;
             self.session.client.note_postponed(false);
-            // Data that was pushed meanwhile is sent before the next replies.
-            self.take_pushed();
         }
+        // A reply must not overtake messages that were pushed before its request was read.
+        self.take_pushed();
         if self.input.is_empty() || self.session.closing {
             return false;
         }
