@@ -1,11 +1,14 @@
 #!/usr/bin/env python3
 """Compares the CPU time per request of a Larder node and redis-server, for commands of every type.
 
-usage: benchmarks/command_cpu.py LARDER [WORD ...]    only the cases whose name contains one of the words
+usage: benchmarks/command_cpu.py LARDER BENCH-TOOL [WORD ...]    only the cases whose name contains one of the words
 
 Both servers have their default settings and take turns. The first cases are the default ones of redis-benchmark. The others run
 commands on one key with a million elements, and on 100,000 small keys. Each figure is the CPU time of the Larder node divided by
-that of redis-server: the median of three pairs of turns. The time of redis-server is in brackets."""
+that of redis-server: the median of nine pairs of turns. The time of redis-server is in brackets.
+
+For the default cases, so is the floor: the same ratio for a server that only reads requests and replies PONG (floor.rs). BENCH-TOOL
+is what `cargo build --release --example bench-tool` builds."""
 
 import statistics
 import sys
@@ -13,10 +16,10 @@ import tempfile
 from pathlib import Path
 
 from load import Load, redis_benchmark
-from servers import BenchError, Fleet
+from servers import HOST, BenchError, Fleet, free_ports
 
-ROUNDS = 3
-SECONDS = 1  # Duration of a turn.
+ROUNDS = 9
+SECONDS = 1 / 3  # Duration of a turn.
 BIG, SMALL = 1_000_000, 100_000
 N = "__rand_int__"
 LONG = 10**9  # Random numbers below this rarely repeat.
@@ -84,8 +87,8 @@ def requests_of_turn(server, command, pipeline, numbers):
     return max(1, round(rate * SECONDS / 1000)) * 1000
 
 
-def compare(larder, case, pipeline):
-    """Returns the ratio of the CPU time per request, and that of redis-server in microseconds."""
+def compare(larder, program, case, pipeline):
+    """Returns a cell of the table."""
     _, command, fill, numbers = case
     with tempfile.TemporaryDirectory() as folder, Fleet(larder, Path(folder), 0) as fleet:
         sides = [fleet.node(), fleet.redis()]
@@ -93,17 +96,19 @@ def compare(larder, case, pipeline):
             if fill:
                 send(server, fill[0], 64, fill[1], numbers)
         requests = requests_of_turn(sides[1], command, pipeline, numbers)
-        ratios, theirs = [], []
-        for _ in range(ROUNDS):
-            mine, other = (send(server, command, pipeline, requests, numbers)[0] for server in sides)
-            ratios.append(mine / other)
-            theirs.append(other / requests * 1e6)
-        return statistics.median(ratios), statistics.median(theirs)
+        if case in DEFAULT:
+            port = free_ports(1)
+            sides.append(fleet.run("floor", [program, "floor", f"{HOST}:{port}"], port))
+        rounds = [[send(server, command, pipeline, requests, numbers)[0] for server in sides] for _ in range(ROUNDS)]
+        ratios = [statistics.median(cpu[at] / cpu[1] for cpu in rounds) for at in range(len(sides))]
+        micros = statistics.median(cpu[1] for cpu in rounds) / requests * 1e6
+        floor = f"; floor {ratios[2]:.2f}" if case in DEFAULT else ""
+        return f"{ratios[0]:.2f} ({micros:.1f} µs{floor})"
 
 
 def main():
     """Prints a table for each group."""
-    larder, words = Path(sys.argv[1]).resolve(), sys.argv[2:]
+    larder, program, words = Path(sys.argv[1]).resolve(), Path(sys.argv[2]).resolve(), sys.argv[3:]
     for group, (cases, pipelines) in GROUPS.items():
         chosen = [case for case in cases if not words or any(word in f"{case[0]} {group}" for word in words)]
         if not chosen:
@@ -111,12 +116,12 @@ def main():
         heads = ["no pipelining" if pipeline == 1 else f"pipeline {pipeline}" for pipeline in pipelines]
         print(f"\n| {group} | {' | '.join(heads)} |\n| --- |{' ---: |' * len(heads)}", flush=True)
         for case in chosen:
-            found = [compare(larder, case, pipeline) for pipeline in pipelines]
-            print(f"| {case[0]} | " + " | ".join(f"{ratio:.2f} ({us:.1f} µs)" for ratio, us in found) + " |", flush=True)
+            found = [compare(larder, program, case, pipeline) for pipeline in pipelines]
+            print(f"| {case[0]} | " + " | ".join(found) + " |", flush=True)
 
 
 if __name__ == "__main__":
-    if len(sys.argv) < 2:
+    if len(sys.argv) < 3:
         sys.exit(__doc__)
     try:
         main()

@@ -2,7 +2,7 @@
 """Compares Larder and redis-server for subscribers, blocked clients and client-side caches.
 
 Measured are a node, and a coordinator with two nodes, whose CPU time and memory are added up. All servers have their
-default settings and take turns. The table has Larder's figures divided by those of redis-server, each the median of three
+default settings and take turns. The table has Larder's figures divided by those of redis-server, each the median of seven
 pairs of turns, and the figures of redis-server. Cells with a unit are figures themselves."""
 
 import argparse
@@ -147,7 +147,8 @@ class Conversations:
 
     def count(self, server):
         """Returns the instructions of a GET and of a SET."""
-        requests = 2_000 if self.smoke else 50_000
+        # With fewer requests, the periodic work of a server changes the result by a percent.
+        requests = 2_000 if self.smoke else 500_000
         return {
             command: count_instructions(server, Load(("-t", command.lower()), 16), requests) for command in ("SET", "GET")
         }

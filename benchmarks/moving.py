@@ -58,7 +58,7 @@ class Half:
 
     def __init__(self, program, port, items):
         rate = float(get(port, items, 10 * TURN)["rps"]) / 2
-        argv = [program, "paced", f"{HOST}:{port}", "--rate", rate, "--keys", items, "--value-bytes", 32, "--laps"]
+        argv = [program, "paced", f"{HOST}:{port}", "--rate", rate, "--keys", items, "--value-bytes", 32, "--laps", "--sleep"]
         argv = [str(word) for word in (*argv, "--seconds", LIMIT_SECONDS)]
         self.process = subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
         self.began = time.monotonic()

@@ -4,12 +4,18 @@
 use anyhow::{Result, bail};
 use clap::Args;
 use parking_lot::Mutex;
+use rustix::time::{
+    Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec, timerfd_create,
+    timerfd_settime,
+};
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::io::ErrorKind;
+use std::os::fd::OwnedFd;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use tokio::io::unix::AsyncFd;
 use tokio::net::TcpStream;
 
 /// Duration of the warm-up, which is not measured.
@@ -27,6 +33,10 @@ pub(crate) struct Paced {
     /// Prints the figures so far for each line of the standard input, and begins to count anew.
     #[arg(long)]
     laps: bool,
+    /// Sleeps until the next request is due, instead of polling the clock. That leaves a core to the servers, but the time
+    /// to wake up counts as latency.
+    #[arg(long)]
+    sleep: bool,
     /// Number of connections, used in turn.
     #[arg(long, default_value_t = 50)]
     connections: usize,
@@ -69,6 +79,27 @@ impl Lap {
     }
 }
 
+/// A timer of the system, which is precise to microseconds.
+struct Timer(AsyncFd<OwnedFd>);
+
+impl Timer {
+    #[expect(deprecated, reason = "sound for an owned descriptor, and its replacement is unsafe")]
+    fn new() -> Result<Self> {
+        let timer = timerfd_create(TimerfdClockId::Monotonic, TimerfdFlags::NONBLOCK)?;
+        Ok(Timer(AsyncFd::new(timer)?))
+    }
+
+    async fn sleep_until(&self, time: Instant) -> Result<()> {
+        let left = time.saturating_duration_since(Instant::now());
+        if !left.is_zero() {
+            let once = Itimerspec { it_interval: Timespec::default(), it_value: left.try_into()? };
+            timerfd_settime(&self.0, TimerfdTimerFlags::empty(), &once)?;
+            self.0.readable().await?.clear_ready();
+        }
+        Ok(())
+    }
+}
+
 impl Paced {
     /// Sends the requests, and prints percentiles as JSON.
     pub(crate) fn run(&self) -> Result<()> {
@@ -106,8 +137,12 @@ impl Paced {
         let (start, value) = (Instant::now(), "x".repeat(self.value_bytes));
         let end = start + WARM_UP + Duration::from_secs_f64(self.seconds);
         let (mut due, mut turn) = (start, 0);
+        let timer = Timer::new()?;
         while due < end {
-            // Poll the clock continuously, since a timer would bundle the requests of a millisecond.
+            if self.sleep {
+                timer.sleep_until(due).await?;
+            }
+            // Poll the clock continuously, since a timer of tokio would bundle the requests of a millisecond.
             if due > Instant::now() {
                 // If the server runs on the same core, let it continue without waiting for the end of this time slice.
                 std::thread::yield_now();

@@ -2,6 +2,7 @@
 //! that stores nothing (which shows the delays of the machine itself), requests at a fixed rate, requests that continue
 //! while a cluster changes, and a simulation of thousands of members without a network.
 
+mod floor;
 mod paced;
 mod routing;
 mod steady;
@@ -38,6 +39,11 @@ enum Tool {
     Routing(Routing),
     /// Starts a server that replies to requests without storing anything.
     Bare {
+        /// The address to listen at.
+        addr: String,
+    },
+    /// Starts a server that replies PONG to requests without decoding them.
+    Floor {
         /// The address to listen at.
         addr: String,
     },
@@ -91,6 +97,7 @@ fn main() -> Result<()> {
         Tool::Steady(steady) => steady.run(),
         Tool::Routing(routing) => routing.run(),
         Tool::Bare { addr } => bare(&addr),
+        Tool::Floor { addr } => floor::run(&addr),
     }
 }
 
