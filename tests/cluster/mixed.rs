@@ -197,10 +197,15 @@ impl Application {
     }
 }
 
+/// If `LARDER_TEST_PREVIOUS` is the path of an older build, the cluster starts with that one.
 #[test]
 #[ignore = "needs a second build: tests/mixed"]
 fn all_members_are_replaced_under_load() {
-    let mut cluster = Cluster::start_with(3, 2);
+    let mut home = Home::new();
+    if let Ok(previous) = std::env::var("LARDER_TEST_PREVIOUS") {
+        home.program = previous;
+    }
+    let mut cluster = Cluster::start_in(home, 3, 2);
     wait_voters(&cluster, 3, None);
     cluster.owned_keys("key", 50);
     let addresses = cluster.coordinators.iter().map(|one| one.server.addr.clone());

@@ -1,7 +1,9 @@
 //! `larder cluster rebalance`: slots whose keys cannot be copied stay on their node until they can.
 
-use super::harness::{AGREE, Cluster, cluster_command, cluster_status, overview, shares};
-use crate::util::{Conn, Value, larder, wait_for};
+use super::harness::{AGREE, Cluster, Home, cluster_command, cluster_status, overview, shares};
+use crate::metrics::addrs;
+use crate::util::{Conn, Value, http, larder, terminal, wait_for};
+use std::process::Command;
 
 /// The number of keys that [`Cluster::owned_keys`] stores for a count of 50.
 const KEYS: usize = 5000;
@@ -77,6 +79,43 @@ fn slots_stay_until_their_keys_can_be_copied() {
     wait_for_slots([8192, 8192]);
     let left = present(&mut cluster.conn());
     assert!((KEYS / 2..KEYS * 9 / 10).contains(&left), "{left} keys are left");
+}
+
+#[test]
+fn the_progress_of_a_move_is_shown() {
+    let home = Home::new();
+    let authority = home.coordinator(&[], &["--metrics", "127.0.0.1:0"]);
+    let (addr, metrics) = (authority.server.addr.clone(), addrs(&authority.server).remove(0));
+    let sample = |name: &str| http::get(&metrics, "/metrics").sample(name);
+    let mut cluster = Cluster { coordinators: vec![authority], nodes: Vec::new(), home };
+    cluster.add_node();
+    cluster.wait_settled(1);
+    // These lists are too large to be copied, so the move does not end.
+    let (mut conn, element) = (cluster.conn(), vec![b'x'; 600_000]);
+    for list in b'a'..=b'l' {
+        assert_eq!(conn.args(&[b"RPUSH", &[list], &element, &element]), Value::Int(2));
+    }
+    let set = cluster.nodes[0].server.conn().cmd("CONFIG SET proto-max-bulk-len 1mb");
+    assert_eq!((set, sample("larder_cluster_copied_ratio")), (Value::Simple("OK".into()), None));
+
+    cluster.add_node();
+    wait_for("only the slots of lists remain", AGREE, || {
+        sample("larder_cluster_copied_ratio") == Some(1.0)
+            && sample("larder_cluster_slots_to_move").is_some_and(|slots| slots <= 12.0)
+    });
+    let (_, status) = cluster_status(&addr);
+    assert!(status.contains("100 % copied"), "{status}");
+    let mut rebalance = Command::new("sh");
+    let fails = r#"! "$0" cluster rebalance "$1""#;
+    rebalance.args(["-c", fails, env!("CARGO_BIN_EXE_larder"), &addr]);
+    let raw = terminal::dialogue(&rebalance, &[]).raw;
+    let drawn_and_erased =
+        format!("\r{}  100 % of their keys copied\x1b[K\r\x1b[K", "█".repeat(25));
+    assert!(raw.contains(&drawn_and_erased), "{raw:?}");
+
+    assert_eq!(conn.cmd("FLUSHALL"), Value::Simple("OK".into()));
+    cluster.wait_settled(2);
+    wait_for("the move is over", AGREE, || sample("larder_cluster_copied_ratio").is_none());
 }
 
 #[test]
