@@ -98,7 +98,7 @@ impl Metrics {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build()
-            .context("cannot start the runtime of the metrics")?;
+            .context("cannot start the metrics runtime")?;
         let source = Arc::new(Source {
             server: running.server.clone(),
             loopback: running.loopback.clone(),
@@ -117,7 +117,7 @@ impl Metrics {
             // A report may still wait for the end of a script.
             runtime.shutdown_background();
         });
-        running.adopt(thread.context("cannot start the thread of the metrics")?);
+        running.adopt(thread.context("cannot start the metrics thread")?);
         Ok(())
     }
 }

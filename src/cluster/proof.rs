@@ -172,7 +172,7 @@ impl Challenge {
     /// The challenge is invalid, or the system provides no random numbers. The error says which.
     pub fn new(offered: &str, coordinator: &str, node: &str, theirs: &str) -> Result<Self, String> {
         let Some(versions) = Versions::parse(offered) else {
-            return Err(format!("'{offered}' is no version of the handshake"));
+            return Err(format!("'{offered}' is not a handshake version"));
         };
         let Some(version) = LINK_PROTOCOL.common(versions) else {
             return Err(format!("the coordinator {}", LINK_PROTOCOL.mismatch("link", versions)));

@@ -274,7 +274,7 @@ impl Table {
         table.members = update.members.clone();
         for (run, slot) in &update.slots {
             if run.end > super::SLOTS as u16 {
-                return Err("the update names slots that there are not");
+                return Err("the update names slots that do not exist");
             }
             table.slots.set(run.clone(), *slot);
         }

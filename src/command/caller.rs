@@ -293,7 +293,7 @@ impl Host for ScriptHost<'_, '_, '_> {
             let command = self.request.from(0).map(<[u8]>::to_vec).collect();
             let name = self.function.unwrap_or_default().to_owned();
             let kill = if name.is_empty() { "SCRIPT KILL" } else { "FUNCTION KILL" };
-            tracing::warn!(ms, name, "a script takes long; {kill} ends it");
+            tracing::warn!(ms, name, "slow script detected; {kill} ends it");
             let begun = Instant::now().checked_sub(elapsed);
             server.scripts.running.describe(Details { name, command, begun });
         }

@@ -312,7 +312,7 @@ pub(super) fn rebalance(
         return Err(Error::new("ERR a node does not know the others: ask a coordinator"));
     }
     if !local.order(Order::Rebalance(is_forced)) {
-        return Err(Error::new("ERR too many requests wait for this member already"));
+        return Err(Error::new("ERR too many requests are already waiting for this member"));
     }
     reply.ok();
     Ok(())

@@ -30,7 +30,7 @@ pub(super) fn leave(
     if !is_forced && cx.server.member().is_some() && keeps_keys(cx) {
         return Err(Error::new(
             "ERR a node does not know whether the others have room for its keys: ask a coordinator. FORCE (--force) \
-             removes it all the same",
+             removes it anyway",
         ));
     }
     remove_node(cx.server, args, None)?;
@@ -89,8 +89,8 @@ pub(crate) fn remove_node(
     // A node has no status, so it does not know whether other nodes stay. One that is about to join gets the keys.
     if is_last && !is_forced && status.as_ref().is_some_and(|status| status.joining == 0) {
         return Err(Error::new(
-            "ERR it is the last node that stays: its keys would be lost, and nothing would be served any more. FORCE \
-             (--force) removes it all the same",
+            "ERR it is the last remaining node: its keys would be lost, and nothing would be served any more. FORCE \
+             (--force) removes it anyway",
         ));
     }
     let may_lose_keys = !is_forced && view.table.has_slots(id);
@@ -109,7 +109,7 @@ pub(crate) fn remove_node(
         }
     }
     if !local.order(Order::Leave(id)) {
-        return Err(Error::new("ERR too many requests wait for this member already"));
+        return Err(Error::new("ERR too many requests are already waiting for this member"));
     }
     leavers.add(now, id);
     Ok(())
@@ -140,7 +140,7 @@ impl Full {
         let (part, free) = (format_size(self.part), format_size(self.free));
         Error::from(format!(
             "ERR {address} would get keys of {part}, but has room for {free}, and evicts none: keys would be lost. Raise its \
-             maxmemory, or add a node and wait until it has its slots; FORCE (--force) removes the node all the same"
+             maxmemory, or add a node and wait until it has its slots; FORCE (--force) removes the node anyway"
         ))
     }
 }
@@ -193,7 +193,7 @@ fn find_node(view: &View, wanted: &str) -> Result<NodeId, Error> {
             Err(Error::new("ERR no node of the cluster matches this address or name"))
         }
         (None, _) => Err(Error::new(
-            "ERR that node is down already: its slots move to other nodes without this",
+            "ERR that node is already down: its slots move to other nodes automatically",
         )),
     }
 }

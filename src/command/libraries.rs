@@ -26,7 +26,7 @@ pub(crate) fn follow(server: &Server, notices: Vec<Notice>) {
             Ok(library) => libraries.follow(&notice, library),
             Err(error) => {
                 let (name, error) = (&notice.name, error.text());
-                tracing::warn!(name, %error, "a library of functions cannot be loaded here");
+                tracing::warn!(name, %error, "a function library cannot be loaded here");
             }
         }
     }

@@ -24,7 +24,7 @@ pub(super) fn change(
     }
     let order = order(&view, args, &names)?;
     if !local.order(Order::Voters(order)) {
-        return Err(Error::new("ERR too many requests wait for this member already"));
+        return Err(Error::new("ERR too many requests are already waiting for this member"));
     }
     reply.ok();
     Ok(())
@@ -96,7 +96,7 @@ fn check_room(group: &GroupStatus, added: usize) -> Result<(), Error> {
         Err(Error::new("ERR all voters are up, and there cannot be more: remove a voter first"))
     } else {
         Err(Error::new(
-            "ERR all voters are up, and an even number of voters has no use: name two coordinators, or remove a voter first",
+            "ERR all voters are up, and an even number of voters tolerates no more failures: name two coordinators, or remove a voter first",
         ))
     }
 }

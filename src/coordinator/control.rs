@@ -182,7 +182,7 @@ impl Control {
             State::Down => status.term != first,
             State::Unknown => false,
         };
-        let status = status.wait_for(is_decided).await.map_err(|_| anyhow!("is being left"))?;
+        let status = status.wait_for(is_decided).await.map_err(|_| anyhow!("was disconnected"))?;
         match status.state {
             State::Up { has_leases } => Ok(Term { number: status.term, has_leases }),
             _ => bail!("{}", status.reason),
@@ -203,7 +203,7 @@ impl Control {
     pub(super) async fn given_up(&self, number: u64) -> Arc<str> {
         let mut status = self.status.subscribe();
         let ended = status.wait_for(|status| status.term != number).await;
-        ended.map_or_else(|_| Arc::from("is being left"), |status| status.reason.clone())
+        ended.map_or_else(|_| Arc::from("was disconnected"), |status| status.reason.clone())
     }
 
     /// Waits until the node goes down. Returns the reason.
@@ -404,7 +404,7 @@ impl Control {
             let text = text_of(&answer);
             match answer[0] {
                 b':' if has_leases => {
-                    let now: u64 = text.parse().context("it answers no clock reading")?;
+                    let now: u64 = text.parse().context("its reply is not a clock reading")?;
                     // The first reading, or one of the processes has paused: there is no lease, or it ends soon.
                     let ago = now.saturating_sub(heard);
                     let is_late = heard == 0 || ago > patience.as_millis() as u64 / 2;

@@ -104,7 +104,7 @@ pub(super) async fn connect(
         let words = request.args().from(0).collect();
         let reply = exchange(&mut stream, &[words]).await?.swap_remove(0);
         if reply.starts_with(b"-") {
-            bail!("it does not tell what changes: {}", text_of(&reply));
+            bail!("it refuses CLIENT TRACKING: {}", text_of(&reply));
         }
     }
     let databases = if is_larder { Databases::ALL } else { count_databases(&mut stream).await? };

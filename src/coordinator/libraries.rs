@@ -118,7 +118,7 @@ async fn exchange(peer: Arc<Peer>) {
     if let Err(error) = exchanged.unwrap_or_else(|| Err(anyhow!("it takes too long"))) {
         // The next comparison retries it.
         let (node, error) = (&peer.addr, format!("{error:#}"));
-        tracing::debug!(node, error, "the libraries of functions were not exchanged");
+        tracing::debug!(node, error, "the function libraries were not exchanged");
     }
 }
 

@@ -172,7 +172,7 @@ impl Link {
         let before = self.state.replace(State::Retired);
         self.wire.is_retired.set(true);
         if before != State::Up {
-            self.fail(true, "is no member any more");
+            self.fail(true, "is no longer a member");
         }
         self.news.notify_one();
         self.wire.queue.borrow_mut().wake();
@@ -427,7 +427,8 @@ impl Link {
                     }
                     if server.is_stopping() {
                         self.state.set(State::Down);
-                        return self.fail(true, "is being left, as the coordinator stops");
+                        return self
+                            .fail(true, "was disconnected because the coordinator is stopping");
                     }
                     match ended {
                         Ended::Retired => return,

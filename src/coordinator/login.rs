@@ -95,9 +95,9 @@ impl<'a> Talk<'a> {
                 Ok(Ok(()))
             }
             Said::Error(text) => Ok(Err(Refusal::Proof(text))),
-            _ => bail!(
-                "it does not prove that it is the node that it is taken for: nothing more was sent to it"
-            ),
+            _ => {
+                bail!("it does not prove that it is the expected node: nothing more was sent to it")
+            }
         }
     }
 }
@@ -140,7 +140,7 @@ pub(super) async fn log_in(
                     bail!("it has too many connections, raise its maxclients: {text}")
                 }
                 Err(Refusal::Challenge(text)) => {
-                    bail!("it is not the member that it is taken for: {text}")
+                    bail!("it is not the expected member: {text}")
                 }
             }
         }

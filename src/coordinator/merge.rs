@@ -193,7 +193,7 @@ fn combined(
     keys: &[Vec<u32>],
     dumps: &[Bytes],
 ) -> Bytes {
-    let unreadable = || Error::new("ERR a node sent a value in a format that is not known here");
+    let unreadable = || Error::new("ERR a node sent a value in an unknown format");
     let read = |reply: &Bytes| match text(reply) {
         Some(dump) if !reply.starts_with(b"$-") => {
             dump::decode(dump, dump::Limits::default()).map(Some)

@@ -29,8 +29,9 @@ const UNREACHABLE_MAX: Duration = Duration::from_secs(5);
 /// Pause before the next attempt to connect.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
-const UNKNOWN: Error =
-    Error::new("ERR this coordinator does not know the others yet: it has not heard the authority");
+const UNKNOWN: Error = Error::new(
+    "ERR this coordinator does not know the others yet: it has not heard from the authority",
+);
 const STOPPING: Error = Error::new("ERR the server is stopping");
 const MONITORS: Error = Error::new("ERR MONITOR is on already: RESET ends it");
 const ID_IS_LOCAL: Error = Error::new(

@@ -105,7 +105,7 @@ impl PasswordFile {
             (login.has_proved, std::mem::replace(&mut login.is_logged, true))
         });
         if has_proved {
-            let text = "it does not prove any more that it knows the password, so it is not sent: if another server has \
+            let text = "it no longer proves that it knows the password, so it is not sent: if another server has \
                         taken its place on purpose, restart the coordinator";
             // In addition to the message that the node is down.
             if !is_logged {

@@ -346,7 +346,7 @@ impl Line {
         self.is_over.set(true);
         if let Err(error) = ended {
             let node = self.control.addr.as_str();
-            tracing::debug!(node, "no messages of its channels come: {error:#}");
+            tracing::debug!(node, "cannot receive the messages of its channels: {error:#}");
         }
         let told = self.told.take();
         // Must come first, so that no waiting client gets a confirmation.

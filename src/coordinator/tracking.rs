@@ -28,7 +28,7 @@ use std::rc::Rc;
 use tokio::sync::oneshot;
 
 const NO_PUSHES: Error = Error::new(
-    "ERR the nodes behind this coordinator are no Larder nodes: they tell only RESP3 clients what changes (HELLO 3)",
+    "ERR the nodes behind this coordinator are not Larder nodes: they send invalidations only to RESP3 clients (HELLO 3)",
 );
 
 /// Whether all nodes have replied to the PINGs for a client.

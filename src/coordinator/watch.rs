@@ -232,7 +232,7 @@ impl Watch {
             };
             if let Err(error) = ended {
                 let node = self.control.addr.as_str();
-                tracing::debug!(node, "cannot be told of keys: {error:#}");
+                tracing::debug!(node, "cannot receive notifications about keys: {error:#}");
             }
             // The clients try their keys again, and register again if necessary. The next connection may reach another
             // server, which may support notifications.

@@ -103,7 +103,7 @@ impl Complaints {
             ),
             Some(Failure::Silent) => tracing::warn!(
                 address,
-                "{text}: it accepts connections and says nothing: it is frozen, overloaded, or not a cluster member"
+                "{text}: it accepts connections but does not respond: it is frozen, overloaded, or not a cluster member"
             ),
             Some(failure) => tracing::warn!(address, "{text}: {failure}"),
             None if error.contains("refused") => {

@@ -334,7 +334,7 @@ impl<N: Connections> Driver<N> {
     fn give_way(&mut self, origin: &Origin) {
         let is_later = self.led.is_some_and(|led| origin.term > led.term);
         if is_later && origin.group == self.own_group() && self.decides.is_some() {
-            tracing::info!("another coordinator is the leader by now");
+            tracing::info!("another coordinator has become the leader");
             self.step_down();
         }
     }

@@ -130,7 +130,7 @@ impl Discovery {
             let found = match timeout(RESOLVE, lookup_host(&name)).await {
                 Ok(Ok(found)) => found.collect(),
                 Ok(Err(error)) => {
-                    tracing::warn!(name, %error, "cannot make out an address");
+                    tracing::warn!(name, %error, "cannot resolve an address");
                     Vec::new()
                 }
                 Err(_) => {

@@ -22,7 +22,7 @@ const COORDINATORS: &str = "coordinators.json";
 const JOIN: &str = "join.json";
 const GROUP: &str = "group";
 /// Advice for a damaged slot table.
-const TABLE_HELP: &str = "bring the file back from a copy that is not older; if there is none, stop all nodes and \
+const TABLE_HELP: &str = "restore the file from a copy that is not older; if there is none, stop all nodes and \
                           coordinators, remove it, and start this coordinator first";
 
 /// The number of an incarnation, as stored. An object, so that a truncated file is not read as a smaller number.

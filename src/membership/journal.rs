@@ -64,7 +64,7 @@ impl Journal {
             // It has left before its connection ended, or was never heard.
             (None | Some(Presence::Left), Presence::Gone) => return,
             (_, Presence::Gone) => {
-                tracing::info!(coordinator = %id, address, "a coordinator is gone: it is not heard any more");
+                tracing::info!(coordinator = %id, address, "a coordinator is gone: its heartbeats have stopped");
             }
             (_, Presence::Left) => {
                 tracing::info!(coordinator = %id, address, "a coordinator has left the cluster");

@@ -207,7 +207,7 @@ impl Network {
         (self.provided, self.provide_after) = (Some(Instant::now()), PROVIDE_EVERY);
         // This fails only if the store is full.
         if let Err(error) = self.swarm.behaviour_mut().kad.start_providing(key()) {
-            tracing::warn!(%error, "cannot tell others that this is a coordinator");
+            tracing::warn!(%error, "cannot announce this coordinator in the DHT");
         }
     }
 

@@ -104,10 +104,10 @@ impl Failure {
             Failure::Joining => "one end is joining a cluster through other members",
             Failure::Oneself => "it is this member itself",
             Failure::ClientPort => "it is a port for clients",
-            Failure::NoMember => "it is no member of a Larder cluster, or of another version",
-            Failure::Silent => "it accepts connections and says nothing",
+            Failure::NoMember => "it is not a member of a Larder cluster, or has another version",
+            Failure::Silent => "it accepts connections but does not respond",
             Failure::Closed => "it closed the connection before it had shown the key",
-            Failure::Evicted => "others from its address were newer",
+            Failure::Evicted => "newer connections from its address have replaced it",
         }
     }
 }

@@ -159,7 +159,7 @@ impl Rest {
         }
         let is_slow =
             lag > LAG_MAX && self.slow_since.is_some_and(|since| since.elapsed() >= PATIENCE);
-        is_slow.then(|| format!("values change that take {} s to be sent", lag.as_secs()))
+        is_slow.then(|| format!("changed values take {} s to send", lag.as_secs()))
     }
 }
 
@@ -332,7 +332,7 @@ impl Transfer {
                     tracing::warn!(
                         to = self.addr,
                         percent,
-                        "the time is over: only a part of the keys is copied"
+                        "the drain timeout has expired: only some of the keys were copied"
                     );
                     self.report(|progress| progress.is_partial = true);
                     return Ok(());

@@ -132,7 +132,7 @@ pub(super) fn give(server: &Server, handles: &[WorkerHandle], arrival: Arrival) 
     let Some(refused) = least.and_then(|handle| handle.take(arrival).err()) else { return true };
     let session = refused.into_moving(server).session;
     let client = session.client.addr.as_str();
-    tracing::warn!(client, "no worker takes a connection: too many at once");
+    tracing::warn!(client, "no worker can accept the connection: too many are arriving at once");
     session.end(server);
     false
 }

@@ -261,7 +261,7 @@ fn spread(server: &Server, from: usize, to: usize) {
         from,
         to,
         connections = moved.len(),
-        "a worker takes a whole core: connections move"
+        "a worker is saturated: moving connections"
     );
     moved.for_each(|client| client.ask_to_move(to));
 }
@@ -271,7 +271,12 @@ fn gather(server: &Server, from: usize, to: usize) {
     let clients = server.clients.all();
     // Some were asked to move there, but are still blocked. The balancer would not see their load.
     let moved: Vec<_> = clients.iter().filter(|client| client.assignment.leads_to(from)).collect();
-    tracing::debug!(from, to, connections = moved.len(), "fewer workers will do: connections move");
+    tracing::debug!(
+        from,
+        to,
+        connections = moved.len(),
+        "fewer workers suffice: moving connections"
+    );
     moved.iter().for_each(|client| client.ask_to_move(to));
 }
 

@@ -59,7 +59,7 @@ pub(crate) fn resolve(addr: &str) -> Result<Vec<SocketAddr>> {
     check_address(addr, 0, "127.0.0.1:6379")?;
     let found: Vec<SocketAddr> = addr
         .to_socket_addrs()
-        .map_err(|error| anyhow!("cannot make out the address {addr:?}: {error}"))?
+        .map_err(|error| anyhow!("cannot resolve the address {addr:?}: {error}"))?
         .collect();
     if found.is_empty() {
         bail!("the name in {addr:?} has no address");
@@ -82,7 +82,7 @@ pub(crate) fn bind_tcp(addr: &str, backlog: i32, by: &str) -> Result<TcpListener
             "another server (perhaps redis-server or another larder) has this port: stop it, or choose another port"
         }
         std::io::ErrorKind::PermissionDenied => {
-            "ports below 1024 need special rights: choose another port"
+            "ports below 1024 need privileges: choose another port"
         }
         std::io::ErrorKind::AddrNotAvailable => "this machine does not have that address",
         _ => "choose another address",
@@ -123,7 +123,7 @@ fn bind_unix(path: &str, permissions: &str) -> Result<UnixListener> {
             .with_context(|| format!("cannot remove the old socket {path}"))?;
     }
     let listener = UnixListener::bind(path).with_context(|| {
-        format!("cannot listen on the Unix socket {path}; is its folder there?")
+        format!("cannot listen on the Unix socket {path}; does its directory exist?")
     })?;
     listener.set_nonblocking(true)?;
     if let Some(mode) = mode {

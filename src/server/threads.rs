@@ -141,7 +141,7 @@ async fn work<S: Service>(worker: Rc<Worker<S>>, handle: WorkerHandle) {
     if drained.await.is_err() {
         tracing::warn!(
             connections = load.load(Relaxed),
-            "clients did not take their replies: closed"
+            "clients did not read their replies: closed"
         );
     }
 }

@@ -16,7 +16,7 @@ const TICK_MS: u64 = 10;
 const IDLE_TICK_MS: u64 = 100;
 /// Number of clients to look at before others run.
 const CLIENTS_PER_TURN: usize = 500;
-/// How long a client without a login may be idle while the server has no place for others.
+/// How long a client without a login may be idle while the server has no room for others.
 const STRANGER_IDLE_MS: u64 = 10_000;
 
 /// Samples the traffic, balances the workers, and closes idle clients.

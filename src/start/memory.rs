@@ -28,7 +28,7 @@ fn odd(limit: u64, nodes: u64, empty: u64, machine: u64) -> Option<String> {
     let each = if nodes > 1 { format!(" for each of {nodes} nodes") } else { String::new() };
     if limit > 0 && limit < empty + LEAST {
         return Some(format!(
-            "--maxmemory {}: an empty node takes {} of it, so it keeps hardly a key; sizes are written 256mb or 1.5gb",
+            "--maxmemory {}: an empty node takes {} of it, so hardly any keys fit; sizes are written 256mb or 1.5gb",
             format_size(limit),
             format_size(empty)
         ));
@@ -36,7 +36,7 @@ fn odd(limit: u64, nodes: u64, empty: u64, machine: u64) -> Option<String> {
     let total = limit.saturating_mul(nodes);
     (machine > 0 && total > machine).then(|| {
         format!(
-            "--maxmemory {}{each} is more than the {} of memory there are: the system may end the process before keys are \
+            "--maxmemory {}{each} is more than the {} of memory available: the system may end the process before keys are \
              evicted",
             format_size(limit),
             format_size(machine)

@@ -14,7 +14,7 @@ const MESSAGES_MAX: usize = 64 << 20;
 const MESSAGE_MEMORY: usize = 256;
 
 const FULL: Error = Error::new(
-    "ERR too many earlier messages for channels of other nodes are still under way; this one was not published",
+    "ERR too many earlier messages for channels of other nodes are still in flight; this one was not published",
 );
 const TOO_LARGE: Error = Error::new(
     "ERR a script can publish at most 32 MB to a channel of another node: give the channel the {tag} of its keys",

@@ -421,7 +421,10 @@ impl Session {
     #[cold]
     pub(crate) fn close_unread(&self) {
         let client = self.client.addr.as_str();
-        tracing::debug!(client, "the coordinator has no lease any more: closed its link unread");
+        tracing::debug!(
+            client,
+            "the coordinator's lease has expired: closed its link without reading further requests"
+        );
         self.client.kill();
     }
 

@@ -11,7 +11,7 @@ const KEY_MEMORY: usize = 100;
 /// The keys that a client watches, with their databases.
 #[derive(Default)]
 pub struct Watching {
-    /// Tells whether a watched key has changed.
+    /// Returns whether a watched key has changed.
     pub watch: Arc<Watch>,
     /// The keys, each with its database.
     pub keys: BTreeSet<(u8, Vec<u8>)>,

@@ -83,7 +83,7 @@ fn the_last_two_nodes_do_not_leave_in_a_row() {
     let [first, second] = [0, 1].map(|node| format!("LARDER LEAVE {}", cluster.nodes[node].id));
     assert_eq!(conn.cmd(&first).text(), "OK");
     let refused = conn.cmd(&second).text();
-    assert!(refused.contains("last node"), "{refused}");
+    assert!(refused.contains("last remaining node"), "{refused}");
     cluster.wait_settled(1);
     assert_eq!(conn.cmd("DBSIZE"), Value::Int(2000));
 }
@@ -98,7 +98,7 @@ fn the_last_two_nodes_do_not_leave_through_two_coordinators() {
     }
     let mut replies = conns.map(|mut conn| conn.read().text());
     replies.sort();
-    assert!(replies[0].contains("last node") && replies[1] == "OK", "{replies:?}");
+    assert!(replies[0].contains("last remaining node") && replies[1] == "OK", "{replies:?}");
     cluster.wait_settled(1);
     assert_eq!(cluster.conn().cmd("DBSIZE"), Value::Int(2000));
 }
@@ -240,7 +240,7 @@ fn keys_that_were_copied_before_the_drain_timeout_are_kept() {
             scope.spawn(|| slow_down(&cluster.nodes[1].server, &is_over));
         }
         cluster.nodes[0].server.signal("TERM");
-        cluster.nodes[0].wait_logged(&["only a part of the keys is copied"]);
+        cluster.nodes[0].wait_logged(&["only some of the keys were copied"]);
         is_over.store(true, Relaxed);
     });
     assert!(cluster.nodes[0].server.wait_exit(AGREE).success());

@@ -206,7 +206,7 @@ fn links(cx: &mut Cx) {
             let wrong = "WRONGPASS invalid username-password pair or user is disabled.";
             cx.error(&format!("LARDER PROVE {nonce}"), wrong);
             cx.error("LARDER PROVE x", "ERR LARDER PROVE without LARDER CHALLENGE");
-            let version = "ERR not a challenge: '0' is no version of the handshake";
+            let version = "ERR not a challenge: '0' is not a handshake version";
             cx.error("LARDER CHALLENGE 0 coordinator node 00", version);
             let newer = cx.get(&format!("LARDER CHALLENGE 1-9 coordinator node {nonce}"));
             let version = newer.items().first();

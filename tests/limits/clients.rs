@@ -359,7 +359,7 @@ fn a_monitor_that_never_reads_is_closed() {
         }
         assert!(sent >= 60, "closed after {sent} MB");
         wait_for("a warning in the log", Duration::from_secs(5), || {
-            server.stderr().contains("client does not read what is pushed to it")
+            server.stderr().contains("client does not read its push messages")
         });
         // A monitor that reads is not closed.
         let mut monitor = server.conn();

@@ -154,7 +154,7 @@ fn a_living_node_refuses_a_proof_for_another() {
     let listener = Listener::relay(&fake, &living.server.addr);
     // The node whose address the listener has taken.
     let absent = home.node(&[&authority.control], &["--cluster-announce", &fake]);
-    authority.wait_logged(&["it gets no slots", &fake, "not the member", &living.id]);
+    authority.wait_logged(&["it gets no slots", &fake, "not the expected member", &living.id]);
     listener.wait_heard("CHALLENGE", 2);
     let said = listener.text();
     assert!(said.contains(&absent.id), "{said}");
@@ -213,9 +213,7 @@ fn the_password_of_a_fixed_list_is_not_sent_to_what_takes_a_nodes_place() {
     node.kill();
     let listener = Listener::start(&addr, pretend_redis);
     listener.wait_heard("CHALLENGE", 2);
-    wait_for("the log says why", AGREE, || {
-        coordinator.stderr().contains("does not prove any more")
-    });
+    wait_for("the log says why", AGREE, || coordinator.stderr().contains("no longer proves"));
     let said = listener.text();
     assert!(!said.contains("AUTH") && !said.contains("a-long-password"), "{said}");
 }

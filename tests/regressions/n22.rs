@@ -57,7 +57,7 @@ fn joining_at_a_port_for_clients_is_told_as_such() {
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
     let addr = silent.local_addr().unwrap().to_string();
     let third = home.node(&[&addr], &[]);
-    warns(&third.server, &["WARN", &addr, "says nothing"]);
+    warns(&third.server, &["WARN", &addr, "does not respond"]);
 }
 
 #[test]
@@ -123,7 +123,7 @@ fn leave_waits_until_the_node_is_gone() {
     // The last node only leaves with --force.
     let last = cluster.nodes[0].id.clone();
     let said = refused(&["cluster", "leave", &last, &addr]);
-    assert!(said.contains("last node") && said.contains("--force"), "{said}");
+    assert!(said.contains("last remaining node") && said.contains("--force"), "{said}");
     // For other members, the error says what they are.
     let said = refused(&["cluster", "leave", &cluster.authority().id, &addr]);
     assert!(said.contains("the authority") && said.contains("no slots"), "{said}");

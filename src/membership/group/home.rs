@@ -66,7 +66,7 @@ impl Home {
         if !file.exists() {
             if path.join(LOG).exists() {
                 bail!(
-                    "{} is missing beside the log of a voter: bring it back, or remove {}, and this coordinator becomes a new voter",
+                    "{} is missing beside the log of a voter: restore it, or remove {}, and this coordinator becomes a new voter",
                     file.display(),
                     path.display()
                 );
@@ -84,7 +84,7 @@ impl Home {
         let passport: Passport = serde_json::from_slice(&bytes).with_context(damaged)?;
         if passport.member != member {
             bail!(
-                "{} is the log of the coordinator {}, and this one is {member}: bring the file identity back, or remove \
+                "{} is the log of the coordinator {}, and this one is {member}: restore the file `identity`, or remove \
                  that directory, and this coordinator becomes a new voter",
                 path.display(),
                 passport.member

@@ -113,7 +113,7 @@ impl RaftNetwork<Tables> for Line {
                 }
                 Ok(answer)
             }
-            _ => Err(unreachable("the answer is another one's").into()),
+            _ => Err(unreachable("the reply has the wrong type").into()),
         }
     }
 
@@ -127,7 +127,7 @@ impl RaftNetwork<Tables> for Line {
                 self.note(&answer.vote, answer.last_log_id.as_ref());
                 Ok(answer)
             }
-            _ => Err(unreachable("the answer is another one's").into()),
+            _ => Err(unreachable("the reply has the wrong type").into()),
         }
     }
 
@@ -150,7 +150,7 @@ impl RaftNetwork<Tables> for Line {
                 self.note(&vote, last.as_ref());
                 Ok(answer)
             }
-            _ => Err(unreachable("the answer is another one's").into()),
+            _ => Err(unreachable("the reply has the wrong type").into()),
         }
     }
 

@@ -193,7 +193,7 @@ impl Log {
         let what = || path.display().to_string();
         let bytes = std::fs::read(path).with_context(|| {
             format!(
-                "cannot read {}: bring it back, or remove its directory, and this coordinator becomes a new voter",
+                "cannot read {}: restore it, or remove its directory, and this coordinator becomes a new voter",
                 path.display()
             )
         })?;

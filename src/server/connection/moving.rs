@@ -110,7 +110,7 @@ impl<S: Service> Serving<S> {
             Ok(stream) => stream,
             Err(error) => {
                 let client = session.client.addr.as_str();
-                tracing::warn!(client, %error, "cannot take a connection to another worker");
+                tracing::warn!(client, %error, "cannot move a connection to another worker");
                 replies.borrow_mut().close();
                 return session.end(&worker.server);
             }

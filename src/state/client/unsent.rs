@@ -114,7 +114,7 @@ impl Client {
             client = self.addr,
             owed,
             limit,
-            "client does not read what is pushed to it: connection closed"
+            "client does not read its push messages: connection closed"
         );
         self.share.note_closed(true);
         self.kill();
