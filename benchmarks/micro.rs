@@ -4,7 +4,7 @@
 //! `cargo bench --bench micro -- [maximum number of items]`; the default is ten million. Keys have 16 bytes and values
 //! 32. Keys are accessed in random order, so that the processor's caches help as little as in real use.
 
-use larder::store::{Access, Expiry, Keyspace, Policy, Store, Wanted};
+use larder::store::{Access, Expiry, Keyspace, LockSet, Policy, Store};
 use std::hint::black_box;
 use std::io::{self, Write};
 use std::time::Instant;
@@ -27,7 +27,7 @@ fn key(number: u64) -> [u8; 16] {
 
 fn keyspace<'a>(store: &'a Store, key: &[u8], now: u64) -> Keyspace<'a> {
     let hash = store.hash(key);
-    let mut keyspace = store.request(Wanted::of_key(hash), 0, now).expect("no script runs");
+    let mut keyspace = store.request(LockSet::of_key(hash), 0, now).expect("no script runs");
     keyspace.set_key(key, hash);
     keyspace
 }

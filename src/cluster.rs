@@ -152,8 +152,8 @@ pub use service::{Change, Monitor, Service, Situation, Unreachable};
 pub use slots::{NODES_MAX, Owner, SlotTable};
 pub use status::{MemberState, MemberStatus, Overview, Status, View};
 pub use table::{ClusterId, Epoch, Member, NodeId, Slot, Table, Update};
-pub use versions::{Incompatible, LINK_PROTOCOL, MEMBER_PROTOCOL, Spoken, Versions};
+pub use versions::{Incompatible, LINK_PROTOCOL, MEMBER_PROTOCOL, NegotiatedVersions, Versions};
 pub use voters::{
-    Candidate, Change as VotersChange, GroupStatus, Mark, RaftMember, VOTERS, VOTERS_MAX, Voter,
-    VoterId, VoterOrder, VoterStatus, Wishes, next_change,
+    Candidate, Change as VotersChange, GroupStatus, Mark, PendingOrders, RaftMember, VOTERS,
+    VOTERS_MAX, Voter, VoterId, VoterOrder, VoterStatus, next_change,
 };

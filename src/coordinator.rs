@@ -20,8 +20,8 @@ mod flushing;
 mod gather;
 mod handshake;
 mod joining;
-mod kept;
 mod lane;
+mod lane_pool;
 mod leaving;
 mod libraries;
 mod link;
@@ -67,7 +67,7 @@ use libraries::Change;
 use link::{Class, LARGE_BYTES_MIN};
 use merge::merged;
 use plan::{Envelope, Part, Planned, Stop};
-use router::{Router, Way};
+use router::{LinkChoice, Router};
 use std::rc::Rc;
 use std::sync::Arc;
 use waiting::Request;
@@ -94,24 +94,24 @@ impl Coordinator {
     /// Creates a coordinator for the members of a cluster. Requests wait until the membership publishes a slot table.
     /// Must be called on its worker. A node uses it to pass on messages.
     pub fn of_cluster(
-        local: &Arc<ClusterHandle>,
+        cluster: &Arc<ClusterHandle>,
         controls: &Arc<Controls>,
         server: &Arc<Server>,
         worker: usize,
     ) -> Self {
         let settings = Arc::new(Settings::Members {
-            secret: local.secret.clone(),
-            name: local.id.to_string(),
+            secret: cluster.secret.clone(),
+            name: cluster.id.to_string(),
         });
         if worker == 0 {
             let (settings, controls) = (settings.clone(), controls.clone());
             let server = server.clone();
             let control = move |id, addr: &str| controls.of(Some(id), addr, &settings, &server);
-            let following = joining::follow(local.ports.subscribe(), local.clone(), control);
+            let following = joining::follow(cluster.ports.subscribe(), cluster.clone(), control);
             tokio::task::spawn_local(following);
         }
         let router = Router::new(settings, controls.clone(), server.clone(), worker);
-        let mut tables = local.routes.subscribe();
+        let mut tables = cluster.routes.subscribe();
         router.adopt(tables.borrow_and_update().clone());
         tokio::task::spawn_local(router.clone().follow(tables));
         Self::begin(router, server, worker)
@@ -321,12 +321,12 @@ impl Coordinator {
                     let bytes = parts.iter().map(Part::memory).sum();
                     let short = found.row.is_reply_short(args);
                     let caller = Caller::reserve(call, found.id, bytes, short);
-                    let way = Way::of(&caller, call.session.link_class);
+                    let choice = LinkChoice::of(&caller, call.session.link_class);
                     let sink = Sink::Client(caller, join);
                     if found.row.has(flag::ALLOW_BUSY) {
-                        self.router.scatter_apart(sink, way, parts);
+                        self.router.scatter_apart(sink, choice, parts);
                     } else {
-                        self.router.scatter(sink, way, parts);
+                        self.router.scatter(sink, choice, parts);
                     }
                     return Ok(Outcome::Pending);
                 }

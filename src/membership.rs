@@ -26,7 +26,6 @@
 
 mod address;
 mod affiliation;
-mod complaints;
 mod connections;
 mod coordinator;
 mod copier;
@@ -34,6 +33,7 @@ mod departure;
 mod discovery;
 mod disk;
 mod duplicate;
+mod failure_log;
 mod group;
 mod hot;
 mod journal;
@@ -118,12 +118,12 @@ impl Member {
     pub fn start(
         self,
         server: Arc<Server>,
-        local: Arc<ClusterHandle>,
+        handle: Arc<ClusterHandle>,
         orders: Receiver<Order>,
     ) -> Result<(SocketAddr, JoinHandle<()>)> {
         let table = self.table()?;
         let known = self.settings.data.as_ref().map(DataDir::coordinators).transpose()?;
-        let endpoint = VoterAddress { member: local.id, address: local.address.clone() };
+        let endpoint = VoterAddress { member: handle.id, address: handle.address.clone() };
         let is_alone = self.settings.kind == Kind::Authority;
         let group = self.settings.data.as_ref().filter(|_| self.settings.kind.coordinates());
         let group = group.map(|data| Group::new(data, endpoint, is_alone)).transpose()?;
@@ -156,14 +156,14 @@ impl Member {
                     Err(error) => return drop(started.send(Err(error))),
                 };
                 let identity =
-                    Identity { id: local.id, incarnation, address: local.address.clone() };
+                    Identity { id: handle.id, incarnation, address: handle.address.clone() };
                 match settings.kind {
                     Kind::Node => {
                         if let Some(driver) = node::Driver::new(
                             network,
                             identity,
                             server,
-                            local,
+                            handle,
                             orders,
                             settings.data,
                         ) {
@@ -172,7 +172,7 @@ impl Member {
                     }
                     _ => {
                         let driver = coordinator::Driver::new(
-                            network, identity, server, local, orders, settings, table, group,
+                            network, identity, server, handle, orders, settings, table, group,
                         );
                         driver.run().await;
                     }

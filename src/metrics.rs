@@ -225,7 +225,7 @@ impl Source {
 
     /// Returns why the server cannot serve, if it cannot. A coordinator needs at least one node that is up.
     async fn problem(&self) -> Result<Option<String>> {
-        let service = self.server.cluster_handle().map(|local| local.service_report());
+        let service = self.server.cluster_handle().map(|cluster| cluster.service_report());
         if let Some(service) = service.filter(|service| !service.serving) {
             return Ok(Some(service.problem));
         }
@@ -251,8 +251,8 @@ impl Source {
     /// Returns what is wrong although the server may serve, a sentence each. For example, a coordinator cannot connect
     /// to a node that is up, or cannot write its directory.
     fn flaws(&self) -> Vec<String> {
-        let Some(local) = self.server.cluster_handle() else { return Vec::new() };
-        let (service, view) = (local.service_report(), local.view());
+        let Some(cluster) = self.server.cluster_handle() else { return Vec::new() };
+        let (service, view) = (cluster.service_report(), cluster.view());
         let problem = (service.serving && !service.problem.is_empty()).then_some(service.problem);
         problem.into_iter().chain(view.status.iter().flat_map(Status::flaws)).collect()
     }

@@ -53,16 +53,16 @@ pub(crate) enum Accepted {
 }
 
 /// The socket of a connection whose own task is suspended.
-pub(crate) struct Neighbour(BorrowedFd<'static>);
+pub(crate) struct BorrowedSocket(BorrowedFd<'static>);
 
-impl Neighbour {
+impl BorrowedSocket {
     /// Refers to a socket by its descriptor, which must stay open as long as this is used. A negative one stands for no
     /// socket.
     #[allow(unsafe_code, reason = "the connection is a task of another runtime")]
     pub(crate) fn new(descriptor: i32) -> Option<Self> {
         // SAFETY: the caller has locked the socket, and a connection must do so before it closes the socket. This type
         // only reads and writes.
-        (descriptor >= 0).then(|| Neighbour(unsafe { BorrowedFd::borrow_raw(descriptor) }))
+        (descriptor >= 0).then(|| BorrowedSocket(unsafe { BorrowedFd::borrow_raw(descriptor) }))
     }
 
     /// Reads available bytes without removing them.

@@ -16,7 +16,7 @@ use crate::command::{self, Found, Lock, stored_bytes};
 use crate::coordinator::Controls;
 use crate::resp::{Args, Error};
 use crate::server::Server;
-use crate::store::{self, Busy, Keyspace, Store, Wanted};
+use crate::store::{self, Busy, Keyspace, LockSet, Store};
 use member::Member;
 use relay::Relay;
 use std::cell::Cell;
@@ -53,7 +53,7 @@ impl Node {
         worker: usize,
     ) -> Self {
         following::register_listener(server);
-        let relay = |local| Relay::new(local, controls, server, worker);
+        let relay = |cluster| Relay::new(cluster, controls, server, worker);
         Node {
             store,
             member: Member::of(server.cluster_handle(), worker),
@@ -165,7 +165,7 @@ impl Node {
             Lock::None | Lock::Queue => Ok(self.store.lock_none(db, now)),
             Lock::Each => self.store.request_each(db, now),
             _ if Self::is_script(found) => {
-                self.store.request(Wanted::of_script(route_key), db, now)
+                self.store.request(LockSet::of_script(route_key), db, now)
             }
             Lock::All => self.store.request_all(db, now),
             Lock::Keys => {

@@ -42,7 +42,7 @@ pub(crate) const KEYS_MAX: usize = 16;
 #[serde(default, rename_all = "kebab-case")]
 pub struct Report {
     /// The server that replies.
-    pub server: Answering,
+    pub server: ReportingServer,
     /// The state of a cluster member; `None` for other servers.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cluster: Option<ClusterReport>,
@@ -75,7 +75,7 @@ pub struct Report {
 /// The server that replies.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Answering {
+pub struct ReportingServer {
     /// `node` or `coordinator`.
     pub role: String,
     /// Larder's version.

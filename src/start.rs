@@ -17,7 +17,7 @@ use crate::stats::process;
 use crate::store::{Policy, Store};
 use anyhow::{Result, anyhow, bail};
 use clap::ArgMatches;
-use member::{InUp, Part};
+use member::{Part, UpMember};
 use signals::Signals;
 use std::net::SocketAddr;
 use std::process::ExitCode;
@@ -158,7 +158,7 @@ fn start_node(
     addr: &str,
     matches: &ArgMatches,
     number: Option<u16>,
-    up: Option<&InUp>,
+    up: Option<&UpMember>,
 ) -> Result<(Running, SocketAddr)> {
     let config = configure(matches)?;
     let given = matches.get_one::<String>("maxmemory").is_some();
@@ -225,33 +225,33 @@ fn start_node(
 }
 
 /// The nodes to which a coordinator forwards requests.
-enum Over<'a> {
+enum Backends<'a> {
     /// A fixed list of nodes, and their servers if they run in this process.
     Nodes(Vec<String>, &'a [Running]),
     /// The nodes of the cluster that the coordinator is a member of.
-    Cluster(Option<&'a InUp>),
+    Cluster(Option<&'a UpMember>),
 }
 
 /// Starts a coordinator. Also returns the address on which it listens for other members, if it is a member of a
 /// cluster.
 fn start_coordinator(
     addr: &str,
-    over: Over<'_>,
+    over: Backends<'_>,
     matches: &ArgMatches,
     default_workers: usize,
 ) -> Result<(Running, Option<SocketAddr>)> {
-    if let Over::Nodes(nodes, _) = &over {
+    if let Backends::Nodes(nodes, _) = &over {
         nodes.iter().try_for_each(|node| check_address(node, 1, "127.0.0.1:5000"))?;
     }
     let config = configure(matches)?;
     config.set_number(Id::ClusterEnabled, config.number(Id::ClusterMode));
     let workers = workers(&config, default_workers);
     let (table, password, in_cluster) = match over {
-        Over::Nodes(nodes, own) => {
+        Backends::Nodes(nodes, own) => {
             let password = node_password(&nodes, own, matches, &config)?;
             (SlotTable::even(nodes), password, None)
         }
-        Over::Cluster(up) => (Ok(SlotTable::nothing()), None, Some(up)),
+        Backends::Cluster(up) => (Ok(SlotTable::nothing()), None, Some(up)),
     };
     let table = table.map_err(|reason| Misuse(format!("the list of nodes: {reason}")))?;
     if let Some([one, other]) = same_address(table.nodes()) {
@@ -295,7 +295,7 @@ fn start_coordinator(
     let nodes = table.is_fixed_list().then(|| table.nodes().join(" "));
     let mut running =
         server::start(server, listeners, move |worker| match shared.cluster_handle() {
-            Some(local) => Coordinator::of_cluster(local, &controls, &shared, worker),
+            Some(cluster) => Coordinator::of_cluster(cluster, &controls, &shared, worker),
             None => Coordinator::new(table.clone(), &settings, &controls, &shared, worker),
         })?;
     serve_metrics(metrics, &mut running)?;
@@ -323,7 +323,7 @@ fn node_password(
 fn start_coordinator_alone(matches: &ArgMatches) -> Result<Running> {
     let nodes: Vec<String> =
         matches.get_many::<String>("nodes").unwrap_or_default().cloned().collect();
-    let over = if nodes.is_empty() { Over::Cluster(None) } else { Over::Nodes(nodes, &[]) };
+    let over = if nodes.is_empty() { Backends::Cluster(None) } else { Backends::Nodes(nodes, &[]) };
     Ok(start_coordinator(&text(matches, "addr"), over, matches, cores())?.0)
 }
 
@@ -345,11 +345,11 @@ fn start_up(matches: &ArgMatches) -> Result<(Running, Vec<Running>)> {
         std::process::id()
     ));
     let main = format!("{host}:{port}");
-    let start_nodes = |up: Option<&InUp>| -> Result<(Vec<Running>, Vec<String>)> {
+    let start_nodes = |up: Option<&UpMember>| -> Result<(Vec<Running>, Vec<String>)> {
         let (mut nodes, mut addrs) = (Vec::new(), Vec::new());
         for number in 1..=count {
             let port = if port == 0 { 0 } else { port + number };
-            let up = up.map(|up| InUp { number, ..up.clone() });
+            let up = up.map(|up| UpMember { number, ..up.clone() });
             let (running, addr) =
                 start_node(&format!("{host}:{port}"), matches, Some(number), up.as_ref())?;
             addrs.push(reachable(&addr));
@@ -359,14 +359,14 @@ fn start_up(matches: &ArgMatches) -> Result<(Running, Vec<Running>)> {
     };
     let (coordinator, nodes) = if matches.get_flag("fixed") {
         let (nodes, addrs) = start_nodes(None)?;
-        (start_coordinator(&main, Over::Nodes(addrs, &nodes), matches, 1)?.0, nodes)
+        (start_coordinator(&main, Backends::Nodes(addrs, &nodes), matches, 1)?.0, nodes)
     } else {
         let file = text(matches, "cluster-key-file");
         let key = if file.is_empty() { ClusterKey::generate() } else { ClusterKey::read(&file) }?;
         let nodes = usize::from(count);
-        let mut up = InUp { key, is_new: file.is_empty(), join: None, number: 0, nodes };
+        let mut up = UpMember { key, is_new: file.is_empty(), join: None, number: 0, nodes };
         let (coordinator, control) =
-            start_coordinator(&main, Over::Cluster(Some(&up)), matches, 1)?;
+            start_coordinator(&main, Backends::Cluster(Some(&up)), matches, 1)?;
         up.join = control;
         let (nodes, _) = start_nodes(Some(&up))?;
         (coordinator, nodes)

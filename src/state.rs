@@ -10,6 +10,7 @@ mod channels;
 mod claims;
 mod client;
 mod clients;
+mod connection_state;
 mod leases;
 mod logins;
 mod mailbox;
@@ -19,7 +20,6 @@ mod outbox;
 mod pause;
 mod queue;
 mod session;
-mod standing;
 mod ticket;
 mod topic;
 mod tracking;
@@ -49,7 +49,7 @@ pub(crate) use topic::is_of_events;
 pub use topic::{Subscription, Topic};
 pub use tracking::{Caching, CachingMode, Follower, Tracking};
 pub use user::User;
-pub use waiters::{Need, Notice, Place, Request, Waiter, Waiters};
+pub use waiters::{Need, Notice, Position, Request, Waiter, Waiters};
 pub use watching::Watching;
 
 use crate::cluster::{ClusterHandle, Order};
@@ -305,7 +305,7 @@ impl Server {
 
     /// Returns its interface to its cluster if it is a node. Clients then see a Redis Cluster.
     pub fn member(&self) -> Option<&Arc<ClusterHandle>> {
-        self.cluster_handle().filter(|local| local.fences.is_some())
+        self.cluster_handle().filter(|cluster| cluster.fences.is_some())
     }
 
     /// Returns whether a client of a cluster's node gets the messages of a channel or pattern from all nodes. Keyspace
@@ -316,7 +316,7 @@ impl Server {
             Topic::Pattern => name.starts_with(b"__key"),
             Topic::Shard => true,
         };
-        self.member().is_some() && !is_of_node && !client.standing.is_coordinator()
+        self.member().is_some() && !is_of_node && !client.connection_state.is_coordinator()
     }
 
     /// Returns where a client's subscription is kept.
@@ -386,9 +386,9 @@ impl Server {
     /// Asks the cluster to take over the slots of this node, which then stops. Returns false if it is not a node of a
     /// cluster, or is already stopping.
     pub fn leave(&self) -> bool {
-        let local =
+        let cluster =
             self.cluster_handle().filter(|_| self.role == Role::Node && !self.is_stopping());
-        local.is_some_and(|local| local.order(Order::Leave(local.id)))
+        cluster.is_some_and(|cluster| cluster.order(Order::Leave(cluster.id)))
     }
 
     /// Starts to stop: accepts no new connections, sends the replies to requests in flight, and closes connections.

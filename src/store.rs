@@ -57,7 +57,7 @@ pub use error::Error;
 pub(crate) use events::Interest;
 pub use events::{Classes, Events, Listener};
 pub use key_sample::KeySample;
-pub use keyspace::{Keyspace, RandomKey, SlotCursor, Visited, Visitor, Wanted};
+pub use keyspace::{Keyspace, LockSet, RandomKey, SlotCursor, Visited, Visitor};
 pub(crate) use large::allocated;
 pub use partition::{DATABASES, SHARDS};
 pub use policy::Policy;

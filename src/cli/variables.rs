@@ -144,7 +144,7 @@ fn distance(one: &str, other: &str) -> usize {
 mod tests {
     use super::*;
 
-    fn told(name: &str, value: &str) -> Option<String> {
+    fn warning(name: &str, value: &str) -> Option<String> {
         mistake(&super::super::command(), [(name.into(), value.into())].into_iter())
     }
 
@@ -171,13 +171,13 @@ mod tests {
             ("LARDER_MAX_MEMORY", "LARDER_MAXMEMORY"),
             ("LARDER_PASWORD", "LARDER_PASSWORD"),
         ] {
-            let text = told(name, "secret").unwrap();
+            let text = warning(name, "secret").unwrap();
             assert!(text.starts_with(name) && text.ends_with(&format!("{nearest}?")), "{text}");
         }
-        let text = told("LARDER_SOMETHING_ELSE", "secret").unwrap();
+        let text = warning("LARDER_SOMETHING_ELSE", "secret").unwrap();
         assert!(text.contains("--help") && !text.contains("secret"), "{text}");
         for name in ["LARDER_MAXMEMORY", "LARDER_JSON", "LARDER_WRITE_README", "PATH", "larder_x"] {
-            assert_eq!(told(name, "x"), None, "{name}");
+            assert_eq!(warning(name, "x"), None, "{name}");
         }
     }
 
@@ -192,9 +192,9 @@ mod tests {
             ("LARDER_PORT_6379_TCP", "tcp://10.0.0.1:6379"),
             ("LARDER_CACHE_PORT_6379_TCP_ADDR", "10.0.0.1"),
         ] {
-            assert_eq!(told(name, value), None, "{name}");
+            assert_eq!(warning(name, value), None, "{name}");
         }
-        assert!(told("LARDER_CACHE_PORT", "6379").is_some());
+        assert!(warning("LARDER_CACHE_PORT", "6379").is_some());
     }
 
     #[test]

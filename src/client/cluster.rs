@@ -3,7 +3,7 @@
 use super::Options;
 use super::connection::Connection;
 use super::human;
-use super::overview::{ask, node_reports, short, wide_look};
+use super::overview::{ask, node_reports, short, wide_terminal};
 use super::paint::{self, Line, Style};
 use super::rebalance;
 use super::stats::json;
@@ -32,14 +32,14 @@ const NOT_SERVING: u8 = 3;
 pub fn status(options: &Options, as_json: bool) -> Result<ExitCode> {
     let mut is_well = true;
     let done = Connection::open(options).and_then(|mut connection| {
-        let told = ask(&mut connection, &["LARDER", "CLUSTER"])?;
+        let body = ask(&mut connection, &["LARDER", "CLUSTER"])?;
         let not_understood = "this version of larder does not understand its reply";
-        let overview: Overview = serde_json::from_str(&told).context(not_understood)?;
+        let overview: Overview = serde_json::from_str(&body).context(not_understood)?;
         let rescue = overview.status.as_ref().and_then(Status::rescue);
         is_well =
             overview.service.serves_all() && overview.service.authority_heard && rescue.is_none();
         if as_json {
-            writeln!(io::stdout(), "{}", json::pretty(&serde_json::from_str(&told)?))?;
+            writeln!(io::stdout(), "{}", json::pretty(&serde_json::from_str(&body)?))?;
         } else {
             show(&mut connection, &overview)?;
         }
@@ -52,8 +52,8 @@ pub fn status(options: &Options, as_json: bool) -> Result<ExitCode> {
 fn show(connection: &mut Connection, overview: &Overview) -> Result<()> {
     // The page is useful without the statistics, too.
     let nodes = node_reports(connection);
-    let look = wide_look();
-    let page = paint::text(lines(overview, &nodes, look.width), look);
+    let terminal = wide_terminal();
+    let page = paint::text(lines(overview, &nodes, terminal.width), terminal);
     io::stdout().write_all(page.as_bytes())?;
     Ok(())
 }
@@ -226,12 +226,12 @@ fn members(status: &Status, nodes: &[NodeReport]) -> Table {
         // The statistics of an address belong to the member that was last heard from there.
         let is_older = members[..at].iter().any(|other| other.address == member.address);
         let is_told = member.state != MemberState::Down && !is_older;
-        let told = nodes.iter().find(|node| is_told && node.addr == member.address);
-        let told = told.filter(|node| node.answers());
+        let body = nodes.iter().find(|node| is_told && node.addr == member.address);
+        let body = body.filter(|node| node.answers());
         let is_node = member.role == Role::Node;
         let (state, style) = state(member);
         let of_node = |text: String| if is_node { text } else { String::new() };
-        let figure = |text: &dyn Fn(&NodeReport) -> String| told.map(text).unwrap_or_default();
+        let figure = |text: &dyn Fn(&NodeReport) -> String| body.map(text).unwrap_or_default();
         let lease = match member.lease_ms {
             0 => "none".to_owned(),
             lease_ms => format!("{} ms", human::thousands(lease_ms)),

@@ -13,7 +13,7 @@ use super::quote;
 use crate::command::COMMANDS;
 
 /// The helper of the line editor.
-pub(super) struct Guide {
+pub(super) struct EditorHelper {
     /// Columns for prompt, line and hint together. A longer hint is truncated, as it would wrap.
     pub(super) columns: usize,
     pub(super) hints: bool,
@@ -32,11 +32,11 @@ impl Hint for Syntax {
     }
 }
 
-impl Helper for Guide {}
+impl Helper for EditorHelper {}
 
-impl Validator for Guide {}
+impl Validator for EditorHelper {}
 
-impl Completer for Guide {
+impl Completer for EditorHelper {
     type Candidate = String;
 
     fn complete(
@@ -49,7 +49,7 @@ impl Completer for Guide {
     }
 }
 
-impl Hinter for Guide {
+impl Hinter for EditorHelper {
     type Hint = Syntax;
 
     fn hint(&self, line: &str, pos: usize, _: &Context<'_>) -> Option<Syntax> {
@@ -62,7 +62,7 @@ impl Hinter for Guide {
     }
 }
 
-impl Highlighter for Guide {
+impl Highlighter for EditorHelper {
     fn highlight_hint<'h>(&self, hint: &'h str) -> Cow<'h, str> {
         Cow::Owned(format!("\x1b[90m{hint}\x1b[0m"))
     }

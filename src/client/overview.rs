@@ -1,7 +1,7 @@
 //! Queries and formats that the commands of `larder cluster` share.
 
 use super::connection::Connection;
-use super::paint::{self, Look};
+use super::paint::{self, Terminal};
 use super::reply;
 use crate::cluster::{NodeId, Overview};
 use crate::report::{NodeReport, Report};
@@ -13,8 +13,8 @@ const WHOLE_WIDTH: usize = 200;
 
 /// Returns the queried server's view of its cluster.
 pub(super) fn overview(connection: &mut Connection) -> Result<Overview> {
-    let told = ask(connection, &["LARDER", "CLUSTER"])?;
-    serde_json::from_str(&told).context("this version of larder does not understand its reply")
+    let body = ask(connection, &["LARDER", "CLUSTER"])?;
+    serde_json::from_str(&body).context("this version of larder does not understand its reply")
 }
 
 /// Sends a request that returns text.
@@ -38,12 +38,12 @@ pub(super) fn no_status(overview: &Overview, what: &str) -> String {
 }
 
 /// Returns the properties of standard output. For a file or pipe, lines are not limited to the width of a screen.
-pub(super) fn wide_look() -> Look {
-    let mut look = Look::of_stdout();
+pub(super) fn wide_terminal() -> Terminal {
+    let mut terminal = Terminal::of_stdout();
     if !io::stdout().is_terminal() {
-        look.width = WHOLE_WIDTH;
+        terminal.width = WHOLE_WIDTH;
     }
-    look
+    terminal
 }
 
 /// Returns the statistics of each node, or nothing.

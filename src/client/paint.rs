@@ -35,17 +35,17 @@ impl Style {
 
 /// Capabilities of the terminal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Look {
+pub(super) struct Terminal {
     pub(super) width: usize,
     pub(super) colour: bool,
 }
 
-impl Look {
+impl Terminal {
     /// Returns the capabilities of standard output.
-    pub(super) fn of_stdout() -> Look {
+    pub(super) fn of_stdout() -> Terminal {
         let on_terminal = io::stdout().is_terminal();
         let width = if on_terminal { terminal_size().0 } else { COLUMNS };
-        Look { width, colour: on_terminal && may_colour() }
+        Terminal { width, colour: on_terminal && may_colour() }
     }
 }
 
@@ -147,8 +147,8 @@ impl Line {
 }
 
 /// Returns the lines as text.
-pub(super) fn text(lines: Vec<Line>, look: Look) -> String {
-    lines.into_iter().map(|line| line.fit(look.width).paint(look.colour) + "\n").collect()
+pub(super) fn text(lines: Vec<Line>, terminal: Terminal) -> String {
+    lines.into_iter().map(|line| line.fit(terminal.width).paint(terminal.colour) + "\n").collect()
 }
 
 /// Wraps text at word boundaries.

@@ -8,7 +8,7 @@ use rustyline::error::ReadlineError;
 use rustyline::history::FileHistory;
 use rustyline::{CompletionType, Config, Editor};
 
-use super::complete::Guide;
+use super::complete::EditorHelper;
 use super::connection::Connection;
 use super::execute::{execute, is_word, style};
 use super::{Options, help, paint, quote};
@@ -50,14 +50,14 @@ pub(super) fn run(options: &Options) -> Result<bool> {
     }
 }
 
-fn editor(hints: bool) -> Result<Editor<Guide, FileHistory>> {
+fn editor(hints: bool) -> Result<Editor<EditorHelper, FileHistory>> {
     let config = Config::builder()
         .completion_type(CompletionType::List)
         .max_history_size(1000)?
         .history_ignore_dups(true)?
         .build();
     let mut editor = Editor::with_config(config)?;
-    editor.set_helper(Some(Guide { columns: 80, hints }));
+    editor.set_helper(Some(EditorHelper { columns: 80, hints }));
     Ok(editor)
 }
 

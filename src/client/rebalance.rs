@@ -7,7 +7,7 @@ use super::Options;
 use super::connection::Connection;
 use super::human;
 use super::losses::Losses;
-use super::overview::{ask, no_status, node_reports, overview, short, wide_look};
+use super::overview::{ask, no_status, node_reports, overview, short, wide_terminal};
 use super::paint::{self, Line, Style};
 use super::progress::Progress;
 use super::table::{Kind, Table};
@@ -53,8 +53,8 @@ pub fn rebalance(
         let overview = news(&mut connection)?;
         let status = movable(&overview)?;
         let nodes = node_reports(&mut connection);
-        let look = wide_look();
-        let page = paint::text(lines(status, &nodes, look.width), look);
+        let terminal = wide_terminal();
+        let page = paint::text(lines(status, &nodes, terminal.width), terminal);
         io::stdout().write_all(page.as_bytes())?;
         if dry_run || is_balanced(status) {
             return Ok(true);
@@ -72,7 +72,7 @@ pub fn rebalance(
 
 /// Waits until the `wanted` number of nodes are up and in the table.
 fn wait_for_nodes(connection: &mut Connection, wanted: usize) -> Result<()> {
-    let (mut last, mut changed, mut told) = (None, Instant::now(), Vec::new());
+    let (mut last, mut changed, mut printed) = (None, Instant::now(), Vec::new());
     loop {
         let overview = overview(connection)?;
         if overview.status.is_none() {
@@ -90,10 +90,10 @@ fn wait_for_nodes(connection: &mut Connection, wanted: usize) -> Result<()> {
             ));
         }
         let problems = problems(&overview);
-        for problem in problems.iter().filter(|problem| !told.contains(*problem)) {
+        for problem in problems.iter().filter(|problem| !printed.contains(*problem)) {
             print_line(&paint::sentence(&paint::harmless(problem)));
         }
-        told = problems;
+        printed = problems;
         if changed.elapsed() >= MISSING {
             bail!(
                 "{present} of {wanted} nodes are up, and no other one has joined for {} minutes",

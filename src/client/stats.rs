@@ -19,7 +19,7 @@ use anyhow::Result;
 
 use super::Options;
 use super::connection::Connection;
-use super::paint::{self, Look};
+use super::paint::{self, Terminal};
 
 /// The requested view of the statistics.
 #[derive(Debug, Clone, Default)]
@@ -77,17 +77,17 @@ fn once(mut connection: Connection, view: &Selection) -> Result<()> {
         writeln!(out, "{}", json::pretty(&answer.json))?;
         return Ok(());
     }
-    let look = Look::of_stdout();
-    let lines = view::whole(&answer.report, view.by, look.width);
-    out.write_all(paint::text(lines, look).as_bytes())?;
+    let terminal = Terminal::of_stdout();
+    let lines = view::whole(&answer.report, view.by, terminal.width);
+    out.write_all(paint::text(lines, terminal).as_bytes())?;
     Ok(())
 }
 
 /// Returns the overview, for the prompt.
 pub(super) fn show(connection: &mut Connection, out: &mut dyn Write) -> Result<()> {
     let report = source::ask(connection)?.report;
-    let look = Look::of_stdout();
-    out.write_all(paint::text(view::whole(&report, None, look.width), look).as_bytes())?;
+    let terminal = Terminal::of_stdout();
+    out.write_all(paint::text(view::whole(&report, None, terminal.width), terminal).as_bytes())?;
     out.flush()?;
     Ok(())
 }

@@ -2,7 +2,7 @@
 
 use super::Options;
 use super::connection::Connection;
-use super::overview::{ask, no_status, overview, short, wide_look};
+use super::overview::{ask, no_status, overview, short, wide_terminal};
 use super::paint::{self, Line, Style};
 use super::table::{Kind, Table};
 use crate::cluster::{GroupStatus, Overview, VoterStatus};
@@ -58,8 +58,8 @@ impl Action {
 pub fn show(options: &Options) -> Result<ExitCode> {
     super::exit_code(Connection::open(options).and_then(|mut connection| {
         let overview = overview(&mut connection)?;
-        let look = wide_look();
-        let page = paint::text(lines(&overview, look.width)?, look);
+        let terminal = wide_terminal();
+        let page = paint::text(lines(&overview, terminal.width)?, terminal);
         io::stdout().write_all(page.as_bytes())?;
         Ok(true)
     }))

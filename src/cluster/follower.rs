@@ -61,7 +61,7 @@ pub struct Follower {
     unsure: BTreeSet<NodeId>,
     /// When this process last ran, and until when members may reconnect after it was paused.
     last_ms: u64,
-    patient_until_ms: u64,
+    grace_until_ms: u64,
     seen: Epoch,
     beat: u64,
     sent_ms: u64,
@@ -82,7 +82,7 @@ impl Follower {
             closed: BTreeSet::new(),
             unsure: BTreeSet::new(),
             last_ms: now_ms,
-            patient_until_ms: 0,
+            grace_until_ms: 0,
             seen: 0,
             beat: 0,
             sent_ms: 0,
@@ -134,7 +134,7 @@ impl Follower {
     /// Detects that this process was paused, and has answered no heartbeats meanwhile.
     fn catch_up(&mut self, now_ms: u64) {
         if now_ms.saturating_sub(self.last_ms) >= LEASE_MS {
-            self.patient_until_ms = now_ms + RETURN_MS;
+            self.grace_until_ms = now_ms + RETURN_MS;
         }
         self.last_ms = self.last_ms.max(now_ms);
     }
@@ -142,7 +142,7 @@ impl Follower {
     /// Returns a heartbeat for the authority if one is due.
     pub fn tick(&mut self, now_ms: u64) -> Option<Heartbeat> {
         self.catch_up(now_ms);
-        if now_ms >= self.patient_until_ms {
+        if now_ms >= self.grace_until_ms {
             self.closed.append(&mut self.unsure);
         }
         if now_ms >= self.granted_ms + SILENT_MS {
@@ -265,7 +265,7 @@ impl Follower {
         if self.table.number(id).is_none() {
             return false;
         }
-        if now_ms < self.patient_until_ms {
+        if now_ms < self.grace_until_ms {
             self.unsure.insert(id);
             return false;
         }

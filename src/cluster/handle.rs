@@ -12,7 +12,7 @@ use super::service::{Service, Unreachable};
 use super::slots::SlotTable;
 use super::status::{MemberState, MemberStatus, Overview, Status, View};
 use super::table::{Epoch, NodeId, Table};
-use super::versions::{MEMBER_PROTOCOL, Spoken};
+use super::versions::{MEMBER_PROTOCOL, NegotiatedVersions};
 use super::voters::VoterOrder;
 use crate::report::ClusterReport;
 use parking_lot::Mutex;
@@ -77,7 +77,7 @@ pub struct ClusterHandle {
     /// The connected members.
     pub contacts: watch::Sender<Vec<Contact>>,
     /// The protocol versions used with them.
-    pub spoken: watch::Sender<Spoken>,
+    pub spoken: watch::Sender<NegotiatedVersions>,
     /// The nodes that were asked to leave here. Locked before `view` is read, so that none is missing in both.
     pub leavers: Mutex<Leavers>,
     orders: mpsc::Sender<Order>,
@@ -96,7 +96,7 @@ impl ClusterHandle {
         workers: Option<usize>,
     ) -> (Arc<Self>, mpsc::Receiver<Order>) {
         let (orders, arriving) = mpsc::channel(ORDERS_MAX);
-        let local = ClusterHandle {
+        let cluster = ClusterHandle {
             id,
             address,
             secret,
@@ -113,7 +113,7 @@ impl ClusterHandle {
             links: Links::default(),
             failures: Mutex::default(),
         };
-        (Arc::new(local), arriving)
+        (Arc::new(cluster), arriving)
     }
 
     /// Returns this member's view of the cluster.
@@ -231,21 +231,21 @@ impl ClusterHandle {
 
 impl Overview {
     /// Describes the cluster as a server sees it now.
-    pub fn of(local: &ClusterHandle) -> Self {
-        let mut leavers = local.leavers.lock();
-        let (view, now_ms) = (local.view(), now_ms());
+    pub fn of(cluster: &ClusterHandle) -> Self {
+        let mut leavers = cluster.leavers.lock();
+        let (view, now_ms) = (cluster.view(), now_ms());
         let shares = view.table.shares();
         let share = |number: &u16| shares.get(number).copied().unwrap_or(0);
         let members = view.table.members.iter();
-        let fence = local.fences.as_ref().map(Fences::current);
+        let fence = cluster.fences.as_ref().map(Fences::current);
         let age_ms = now_ms.saturating_sub(view.at_ms);
-        let spoken = local.spoken.borrow().clone();
-        let mut status = view.status.as_ref().map(|status| status.aged(age_ms, local.id));
+        let spoken = cluster.spoken.borrow().clone();
+        let mut status = view.status.as_ref().map(|status| status.aged(age_ms, cluster.id));
         status.iter_mut().for_each(|status| leavers.mark(now_ms, status));
         Overview {
-            id: local.id,
+            id: cluster.id,
             is_coordinator: fence.is_none(),
-            service: local.service_report(),
+            service: cluster.service_report(),
             cluster: view.table.cluster,
             epoch: view.table.epoch,
             nodes: members.map(|(number, member)| (member.clone(), share(number))).collect(),
@@ -269,8 +269,9 @@ mod tests {
 
     #[test]
     fn the_problem_names_the_voters_to_start() {
-        let (local, _) = ClusterHandle::new(NodeId([1; 20]), "h:1".into(), Secret::of(b"k"), None);
-        assert!(local.service_report().problem.starts_with("no authority has been heard"));
+        let (cluster, _) =
+            ClusterHandle::new(NodeId([1; 20]), "h:1".into(), Secret::of(b"k"), None);
+        assert!(cluster.service_report().problem.starts_with("no authority has been heard"));
         let voter = |number: u8| VoterStatus {
             member: NodeId([number; 20]),
             address: format!("h:{number}"),
@@ -282,23 +283,23 @@ mod tests {
         };
         let group = GroupStatus { voters: (1..4).map(voter).collect(), ..GroupStatus::default() };
         let status = Some(Status { group: Some(group), ..Status::default() });
-        local.view.send_replace(Arc::new(View { status, ..View::default() }));
-        let problem = local.service_report().problem;
+        cluster.view.send_replace(Arc::new(View { status, ..View::default() }));
+        let problem = cluster.service_report().problem;
         assert!(problem.contains("start the coordinators at h:2 and h:3 again"), "{problem}");
     }
 
     #[tokio::test(flavor = "current_thread")]
     async fn waits_for_all_links() {
-        let (local, mut orders) =
+        let (cluster, mut orders) =
             ClusterHandle::new(NodeId([1; 20]), "h:1".into(), Secret::of(b"k"), Some(1));
-        local.all_links_at(9).await;
-        local.announce(1, 3);
-        local.announce(2, 5);
+        cluster.all_links_at(9).await;
+        cluster.announce(1, 3);
+        cluster.announce(2, 5);
         assert_eq!(orders.recv().await, Some(Order::Linked(3)));
-        local.all_links_at(3).await;
-        let wait = || timeout(Duration::from_millis(5), local.all_links_at(5));
+        cluster.all_links_at(3).await;
+        let wait = || timeout(Duration::from_millis(5), cluster.all_links_at(5));
         assert!(wait().await.is_err());
-        local.forget(1);
+        cluster.forget(1);
         wait().await.unwrap();
     }
 }

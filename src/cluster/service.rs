@@ -253,7 +253,7 @@ pub struct Situation {
 /// Monitors whether a member serves. All times are by its own clock.
 pub struct Monitor {
     started_ms: u64,
-    looked_ms: u64,
+    checked_ms: u64,
     has_news: bool,
     authority: Option<NodeId>,
     sightings: BTreeMap<NodeId, Sighting>,
@@ -269,7 +269,7 @@ impl Monitor {
     pub fn new(now_ms: u64) -> Self {
         Monitor {
             started_ms: now_ms,
-            looked_ms: now_ms,
+            checked_ms: now_ms,
             has_news: true,
             authority: None,
             sightings: BTreeMap::new(),
@@ -328,8 +328,8 @@ impl Monitor {
 
     /// Does not count the time in which this process was paused as silence of others.
     fn catch_up(&mut self, now_ms: u64) {
-        let pause_ms = now_ms.saturating_sub(self.looked_ms);
-        self.looked_ms = now_ms;
+        let pause_ms = now_ms.saturating_sub(self.checked_ms);
+        self.checked_ms = now_ms;
         if pause_ms >= PAUSE_MS {
             let times = [&mut self.service.heard_ms, &mut self.service.granted_ms];
             for time in times.into_iter().flatten() {
@@ -350,7 +350,7 @@ impl Monitor {
 
     /// Checks whether a coordinator serves. Determines the situation only if a check is due.
     pub fn check(&mut self, now_ms: u64, situation: impl FnOnce() -> Situation) -> Option<Change> {
-        if !std::mem::take(&mut self.has_news) && now_ms < self.looked_ms + CHECK_INTERVAL_MS {
+        if !std::mem::take(&mut self.has_news) && now_ms < self.checked_ms + CHECK_INTERVAL_MS {
             return None;
         }
         self.catch_up(now_ms);
@@ -373,7 +373,7 @@ impl Monitor {
             None if living.next().is_some() => (true, None),
             None if !has_nodes => (false, Some(Cause::NoNode)),
             None => (false, Some(Cause::AllDown)),
-            Some(cause) if living.any(|(id, _)| self.says_it_serves(*id, now_ms)) => {
+            Some(cause) if living.any(|(id, _)| self.reports_serving(*id, now_ms)) => {
                 // A new authority grants leases before the nodes' last ones have ended, so other causes are no problem.
                 (true, Some(cause).filter(|cause| matches!(cause, Cause::Silent | Cause::Refuses)))
             }
@@ -412,7 +412,7 @@ impl Monitor {
         is_another
     }
 
-    fn says_it_serves(&self, id: NodeId, now_ms: u64) -> bool {
+    fn reports_serving(&self, id: NodeId, now_ms: u64) -> bool {
         let sighting = self.sightings.get(&id);
         sighting.is_some_and(|sighting| sighting.is_connected && now_ms < sighting.lease_end_ms)
     }

@@ -107,7 +107,7 @@ pub struct Incompatible {
 
 /// The versions used with other members, and which members were refused.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Spoken {
+pub struct NegotiatedVersions {
     /// The version of the member protocol for each connected member.
     pub protocols: Vec<(NodeId, u16)>,
     /// Members without a common version.

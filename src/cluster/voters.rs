@@ -99,14 +99,14 @@ pub struct VoterOrder {
 
 /// What operators asked for and is not done yet.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Wishes {
+pub struct PendingOrders {
     /// Coordinators to make voters.
     pub added: Vec<NodeId>,
     /// Voters to remove.
     pub removed: BTreeSet<NodeId>,
 }
 
-impl Wishes {
+impl PendingOrders {
     /// Forgets what is done. A removed voter that is up is remembered until it reports that it was removed, since it would
     /// become one again at once. One that was down may be needed when it is back.
     pub fn forget_done(&mut self, raft_members: &[RaftMember], candidates: &[Candidate]) {
@@ -162,11 +162,11 @@ pub fn next_change(
     own: VoterId,
     raft_members: &[RaftMember],
     candidates: &[Candidate],
-    wishes: &Wishes,
+    pending: &PendingOrders,
 ) -> Option<Change> {
     let voters: Vec<&RaftMember> =
         raft_members.iter().filter(|raft_member| raft_member.is_voter).collect();
-    let next = next_voters(own, &voters, candidates, wishes)?;
+    let next = next_voters(own, &voters, candidates, pending)?;
     let now: BTreeSet<VoterId> = voters.iter().map(|raft_member| raft_member.id).collect();
     let learners = raft_members.iter().filter(|raft_member| !raft_member.is_voter);
     if next == now {
@@ -190,7 +190,7 @@ fn next_voters(
     own: VoterId,
     voters: &[&RaftMember],
     candidates: &[Candidate],
-    wishes: &Wishes,
+    pending: &PendingOrders,
 ) -> Option<BTreeSet<VoterId>> {
     let stays = |raft_member: &RaftMember| {
         let candidate = candidates.iter().find(|candidate| candidate.id == raft_member.id);
@@ -210,9 +210,9 @@ fn next_voters(
         };
         !stays(raft_member) && candidates.iter().any(|other| other.is_up && is_other(other))
     };
-    let is_removed = |raft_member: &RaftMember| wishes.removed.contains(&raft_member.member);
+    let is_removed = |raft_member: &RaftMember| pending.removed.contains(&raft_member.member);
     // A voter that crashed may come back: it is replaced only when an operator names another coordinator.
-    let mut vacancies = wishes.added.len();
+    let mut vacancies = pending.added.len();
     let mut gives_way = |raft_member: &RaftMember| {
         let is_gone = !stays(raft_member) && vacancies > 0;
         vacancies -= usize::from(is_gone);
@@ -231,10 +231,10 @@ fn next_voters(
     let wanted = (voters.len().max(VOTERS) + vacancies).min(VOTERS_MAX) | 1;
     let is_spare = |candidate: &&Candidate| {
         let is_voter = voters.iter().any(|raft_member| raft_member.id == candidate.id);
-        candidate.is_up && !candidate.is_leaving && !is_voter && !wishes.excludes(candidate)
+        candidate.is_up && !candidate.is_leaving && !is_voter && !pending.excludes(candidate)
     };
     let mut spares: Vec<&Candidate> = candidates.iter().filter(is_spare).collect();
-    spares.sort_by_key(|spare| (!wishes.added.contains(&spare.member), spare.id));
+    spares.sort_by_key(|spare| (!pending.added.contains(&spare.member), spare.id));
     let kept = next.len();
     next.extend(spares.iter().map(|spare| spare.id).take(wanted.saturating_sub(kept)));
     if next.len().is_multiple_of(2) && next.len() > kept {

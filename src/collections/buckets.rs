@@ -211,19 +211,20 @@ impl<R: Records> Buckets<R> {
         self.settle();
     }
 
-    /// Removes the records for which `goes` returns true, in one pass over all.
-    pub fn sift(&mut self, mut goes: impl FnMut(&[u8]) -> bool) {
+    /// Removes the records for which `should_remove` returns true, in one pass over all.
+    pub fn sift(&mut self, mut should_remove: impl FnMut(&[u8]) -> bool) {
         for number in 0..self.count {
             let mut records =
                 std::mem::take(&mut self.segments[number / SEGMENT][number % SEGMENT]);
             self.heap -= allocated(records.capacity());
             let mut weight = 0;
-            let goes = |record: &[u8]| {
-                let goes = goes(record);
-                weight += if goes { Self::weight(record.len()) } else { 0 };
-                goes
+            let should_remove = |record: &[u8]| {
+                let should_remove = should_remove(record);
+                weight += if should_remove { Self::weight(record.len()) } else { 0 };
+                should_remove
             };
-            let removed = pack::sift(&mut records, 0, |rest| self.records.first(rest), goes);
+            let removed =
+                pack::sift(&mut records, 0, |rest| self.records.first(rest), should_remove);
             shrink(&mut records);
             self.edit(number, |bucket| *bucket = records);
             self.len -= removed;

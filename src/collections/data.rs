@@ -116,9 +116,9 @@ impl<'a> Collection<'a> {
             Collection::Hash(hash) => {
                 hash.next_expiry().map(|at| Due { at, garbage: 0, is_expiry: true })
             }
-            Collection::Zset(zset) => zset.is_untidy().then(|| at_once(zset.garbage_bytes())),
+            Collection::Zset(zset) => zset.needs_cleanup().then(|| at_once(zset.garbage_bytes())),
             Collection::Stream(stream) => {
-                stream.is_untidy().then(|| at_once(stream.garbage_bytes()))
+                stream.needs_cleanup().then(|| at_once(stream.garbage_bytes()))
             }
             _ => None,
         }

@@ -359,15 +359,15 @@ impl List {
                 }
             };
             let (mut seen, mut equal) = (0, 0);
-            let goes = |record: &[u8]| {
+            let should_remove = |record: &[u8]| {
                 seen += 1;
                 let is_equal = self::element(record) == element;
                 equal += usize::from(is_equal);
                 is_equal && equal > skip && equal - skip <= left
             };
             let removed = match self {
-                Self::Packed(bytes) => pack::sift(bytes, 0, Elements::len, goes),
-                Self::Big(big) => big.tree.sift(start, goes),
+                Self::Packed(bytes) => pack::sift(bytes, 0, Elements::len, should_remove),
+                Self::Big(big) => big.tree.sift(start, should_remove),
             };
             left -= removed;
             range = match from {

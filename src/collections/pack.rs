@@ -155,19 +155,19 @@ pub fn remove(bytes: &mut Vec<u8>, range: std::ops::Range<usize>) {
     bytes.drain(range);
 }
 
-/// Removes the records for which `goes` returns true, from `start` on, and returns how many. `len` is the length of the
+/// Removes the records for which `should_remove` returns true, from `start` on, and returns how many. `len` is the length of the
 /// first record. Spare capacity stays.
 pub fn sift(
     bytes: &mut Vec<u8>,
     start: usize,
     len: impl Fn(&[u8]) -> usize,
-    mut goes: impl FnMut(&[u8]) -> bool,
+    mut should_remove: impl FnMut(&[u8]) -> bool,
 ) -> usize {
     // Records that stay are moved together, as many at a time as are next to each other.
     let (mut at, mut stay, mut end, mut removed) = (start, start, start, 0);
     while at < bytes.len() {
         let next = at + len(&bytes[at..]);
-        if goes(&bytes[at..next]) {
+        if should_remove(&bytes[at..next]) {
             bytes.copy_within(stay..at, end);
             end += at - stay;
             stay = next;

@@ -161,9 +161,9 @@ impl Set {
         }
         // As in Redis, if few members stay, these are moved to a new set.
         let mut kept = Self::new();
-        let mut goes = selection(count, len);
+        let mut should_remove = selection(count, len);
         for member in self.as_ref().iter() {
-            if goes() {
+            if should_remove() {
                 taken(member);
             } else {
                 kept.add(member, intset_max);
@@ -266,13 +266,13 @@ impl BigSet {
 
     /// Removes `count` random members in one pass over all, and passes each to `taken`.
     fn pop_several(&mut self, count: usize, mut taken: impl FnMut(&[u8])) {
-        let mut goes = selection(count, self.members.len());
+        let mut should_remove = selection(count, self.members.len());
         self.members.sift(|record| {
-            let goes = goes();
-            if goes {
+            let should_remove = should_remove();
+            if should_remove {
                 taken(element(record));
             }
-            goes
+            should_remove
         });
     }
 

@@ -41,7 +41,7 @@ pub struct Stream {
     /// Memory of the groups.
     heap: usize,
     /// Whether a group may have entries of removed consumers to free.
-    is_untidy: bool,
+    needs_cleanup: bool,
 }
 
 impl Stream {
@@ -74,25 +74,25 @@ impl Stream {
     /// Returns a mutable reference to a group.
     pub fn group_mut(&mut self, name: &[u8]) -> Option<GroupMut<'_>> {
         let group = self.groups.get_mut(self.groups.find(name)?)?;
-        let (heap, is_untidy) = (&mut self.heap, &mut self.is_untidy);
-        Some(GroupMut { group, log: &self.log, heap, is_untidy })
+        let (heap, needs_cleanup) = (&mut self.heap, &mut self.needs_cleanup);
+        Some(GroupMut { group, log: &self.log, heap, needs_cleanup })
     }
 
-    /// Returns whether [`Stream::tidy`] has something to do.
-    pub fn is_untidy(&self) -> bool {
-        self.is_untidy
+    /// Returns whether [`Stream::clean_up`] has something to do.
+    pub fn needs_cleanup(&self) -> bool {
+        self.needs_cleanup
     }
 
-    /// Returns the memory that [`Stream::tidy`] still has to free, at least.
+    /// Returns the memory that [`Stream::clean_up`] still has to free, at least.
     pub fn garbage_bytes(&self) -> usize {
         self.groups.iter().map(|(_, group)| group.pending.garbage_bytes()).sum()
     }
 
     /// Frees some entries that were pending for removed consumers, in about 0.1 ms.
-    pub fn tidy(&mut self) {
-        match self.groups.find_mut(|group| group.pending.is_untidy()) {
-            Some(group) => group.pending.tidy(&mut self.heap),
-            None => self.is_untidy = false,
+    pub fn clean_up(&mut self) {
+        match self.groups.find_mut(|group| group.pending.needs_cleanup()) {
+            Some(group) => group.pending.clean_up(&mut self.heap),
+            None => self.needs_cleanup = false,
         }
     }
 
@@ -134,6 +134,6 @@ impl Clone for Stream {
         // A copy has no spare capacity.
         let each = groups.iter().map(|(_, group)| group.heap_bytes());
         let heap = groups.heap_bytes() + each.sum::<usize>();
-        Stream { log, groups, heap, is_untidy: self.is_untidy }
+        Stream { log, groups, heap, needs_cleanup: self.needs_cleanup }
     }
 }

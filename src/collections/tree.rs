@@ -295,11 +295,13 @@ impl<L: Layout> Tree<L> {
         })
     }
 
-    /// Removes the records for which `goes` returns true, out of those from a rank to the end of their page. Returns
+    /// Removes the records for which `should_remove` returns true, out of those from a rank to the end of their page. Returns
     /// how many.
-    pub fn sift(&mut self, rank: usize, goes: impl FnMut(&[u8]) -> bool) -> usize {
+    pub fn sift(&mut self, rank: usize, should_remove: impl FnMut(&[u8]) -> bool) -> usize {
         let position = self.position(rank);
-        self.remove_from(&position, |page, heap| node::sift::<L>(page, heap, position.offset, goes))
+        self.remove_from(&position, |page, heap| {
+            node::sift::<L>(page, heap, position.offset, should_remove)
+        })
     }
 
     fn remove_from(

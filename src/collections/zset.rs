@@ -145,7 +145,7 @@ impl Zset {
         true
     }
 
-    /// Removes the members of a range of ranks. A long one leaves work for [`Zset::tidy`].
+    /// Removes the members of a range of ranks. A long one leaves work for [`Zset::clean_up`].
     pub fn remove_range(&mut self, ranks: Range<usize>) {
         match self {
             Zset::Packed { bytes, .. } => pack::remove(bytes, packed::range(bytes, ranks)),
@@ -154,9 +154,9 @@ impl Zset {
     }
 
     /// Does a part of the work that was left, in about 0.1 ms.
-    pub fn tidy(&mut self) {
+    pub fn clean_up(&mut self) {
         if let Zset::Big { set, .. } = self {
-            set.tidy();
+            set.clean_up();
         }
     }
 }
@@ -190,12 +190,12 @@ impl<'a> ZsetRef<'a> {
         }
     }
 
-    /// Returns whether [`Zset::tidy`] has something to do.
-    pub fn is_untidy(self) -> bool {
+    /// Returns whether [`Zset::clean_up`] has something to do.
+    pub fn needs_cleanup(self) -> bool {
         matches!(self, ZsetRef::Big { set, .. } if !set.removed.is_empty())
     }
 
-    /// Returns the memory of removed members that [`Zset::tidy`] still has to free.
+    /// Returns the memory of removed members that [`Zset::clean_up`] still has to free.
     pub fn garbage_bytes(self) -> usize {
         match self {
             ZsetRef::Packed { .. } => 0,

@@ -86,7 +86,7 @@ impl<'c, 'a, 's> ScriptHost<'c, 'a, 's> {
         flags: Flags,
     ) -> Result<Self, Error> {
         let read_only = spec.has(flag::READONLY);
-        let fences = cx.server.member().and_then(|local| local.fences.as_ref());
+        let fences = cx.server.member().and_then(|cluster| cluster.fences.as_ref());
         let fence = fences.map(|fences| fences.current());
         if !flags.has(Flags::UNDECLARED) {
             // A coordinator with a fixed list names the slots of this node: all, if there is no other.

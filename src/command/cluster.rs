@@ -26,8 +26,8 @@ pub(crate) fn slot_is_moving(slot: u16) -> Error {
 /// Returns the cluster as clients see it.
 fn topology(cx: &Context<'_, '_>) -> Result<Topology, Error> {
     check_enabled(cx)?;
-    if let Some(local) = cx.server.member() {
-        return Ok(Topology::of(local));
+    if let Some(cluster) = cx.server.member() {
+        return Ok(Topology::of(cluster));
     }
     let announced = cx.server.config.text(Id::ClusterAnnounce);
     let laddr = &cx.session.client.laddr;
@@ -105,7 +105,7 @@ pub(super) fn links(
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
     check_enabled(cx)?;
-    let contacts = cx.server.member().map(|local| local.contacts.borrow().clone());
+    let contacts = cx.server.member().map(|cluster| cluster.contacts.borrow().clone());
     let contacts = contacts.unwrap_or_default();
     reply.array(contacts.len());
     for Contact { id, is_ours, since_ms } in contacts {

@@ -83,7 +83,7 @@ impl Slot {
             None => engine.insert(Engine::new(memory, for_functions)?),
         };
         let done = work(engine, seen);
-        let memory = engine.tidy();
+        let memory = engine.clean_up();
         if memory.abs_diff(*noted) >= NOTED_STEP {
             server.scripts.note_memory(for_functions, std::mem::replace(noted, memory), memory);
         }

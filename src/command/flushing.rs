@@ -7,7 +7,7 @@ use std::sync::Arc;
 /// Marks databases as flushed or swapped, so that their keys are copied again. Does so at the beginning and again when
 /// dropped, as keys may be copied in between.
 pub(super) struct Flushing {
-    local: Arc<ClusterHandle>,
+    cluster: Arc<ClusterHandle>,
     databases: u16,
     epoch: Epoch,
     note: fn(&Imports, u16, Epoch),
@@ -25,15 +25,15 @@ impl Flushing {
     }
 
     fn begin(cx: &Context<'_, '_>, databases: u16, note: fn(&Imports, u16, Epoch)) -> Option<Self> {
-        let local = cx.server.member()?.clone();
-        let epoch = local.announced(cx.session.client.id).unwrap_or(0);
-        note(&local.imports, databases, epoch);
-        Some(Flushing { local, databases, epoch, note })
+        let cluster = cx.server.member()?.clone();
+        let epoch = cluster.announced(cx.session.client.id).unwrap_or(0);
+        note(&cluster.imports, databases, epoch);
+        Some(Flushing { cluster, databases, epoch, note })
     }
 }
 
 impl Drop for Flushing {
     fn drop(&mut self) {
-        (self.note)(&self.local.imports, self.databases, self.epoch);
+        (self.note)(&self.cluster.imports, self.databases, self.epoch);
     }
 }

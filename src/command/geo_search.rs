@@ -31,7 +31,7 @@ enum Start {
 }
 
 /// The parsed arguments of a search.
-struct Wanted<'a> {
+struct Query<'a> {
     start: Option<Start>,
     /// Also `None` if the key of the member does not exist.
     centre: Option<Point>,
@@ -40,7 +40,7 @@ struct Wanted<'a> {
     unit: f64,
     with_distance: bool,
     with_score: bool,
-    with_place: bool,
+    with_coordinates: bool,
     /// Whether the farthest positions come first, if the result is sorted.
     farthest_first: Option<bool>,
     /// Maximum number of results.
@@ -62,17 +62,17 @@ struct Found<'a> {
     distance: f64,
 }
 
-impl<'a> Wanted<'a> {
+impl<'a> Query<'a> {
     /// Parses a request. As in Redis, GEORADIUSBYMEMBER does not check member and radius if the key does not exist.
     fn parse(args: Args<'a>, form: Form, zset: Option<ZsetRef<'_>>) -> Result<Self, Error> {
-        let mut wanted = Wanted {
+        let mut query = Query {
             start: None,
             centre: None,
             shape: None,
             unit: 1.0,
             with_distance: false,
             with_score: false,
-            with_place: false,
+            with_coordinates: false,
             farthest_first: None,
             count: None,
             any: false,
@@ -81,28 +81,28 @@ impl<'a> Wanted<'a> {
         };
         let mut at = match form {
             Form::AroundPlace { .. } => {
-                wanted.start_at(Start::Point, args, 2, zset)?;
-                wanted.parse_radius(args, 4)?;
+                query.start_at(Start::Point, args, 2, zset)?;
+                query.parse_radius(args, 4)?;
                 6
             }
             Form::AroundMember { .. } => {
                 if zset.is_some() {
-                    wanted.start_at(Start::Member, args, 2, zset)?;
-                    wanted.parse_radius(args, 3)?;
+                    query.start_at(Start::Member, args, 2, zset)?;
+                    query.parse_radius(args, 3)?;
                 }
                 5
             }
             Form::Search => 2,
             Form::SearchAndStore => {
-                wanted.target = Some(args.at(1));
+                query.target = Some(args.at(1));
                 3
             }
         };
         while at < args.len() {
-            at += 1 + wanted.option(args, at, form, zset)?;
+            at += 1 + query.option(args, at, form, zset)?;
         }
-        wanted.check(args, form)?;
-        Ok(wanted)
+        query.check(args, form)?;
+        Ok(query)
     }
 
     /// Parses the option at `at`, and returns its number of arguments.
@@ -122,7 +122,7 @@ impl<'a> Wanted<'a> {
         match args.at(at).to_ascii_uppercase().as_slice() {
             b"WITHDIST" => self.with_distance = true,
             b"WITHHASH" => self.with_score = true,
-            b"WITHCOORD" => self.with_place = true,
+            b"WITHCOORD" => self.with_coordinates = true,
             b"ANY" => self.any = true,
             b"ASC" => self.farthest_first = Some(false),
             b"DESC" => self.farthest_first = Some(true),
@@ -206,7 +206,7 @@ impl<'a> Wanted<'a> {
 
     /// Checks that the options are compatible and complete.
     fn check(&self, args: Args<'_>, form: Form) -> Result<(), Error> {
-        let shows = self.with_distance || self.with_score || self.with_place;
+        let shows = self.with_distance || self.with_score || self.with_coordinates;
         if self.target.is_some() && shows {
             return Err(Error::new(match form {
                 Form::SearchAndStore => {
@@ -261,7 +261,7 @@ impl<'a> Wanted<'a> {
     }
 
     fn reply(&self, found: &[Found<'_>], reply: &mut Reply<'_>) {
-        let shown = [self.with_distance, self.with_score, self.with_place];
+        let shown = [self.with_distance, self.with_score, self.with_coordinates];
         let shown = shown.into_iter().filter(|shown| *shown).count();
         reply.array(found.len());
         for found in found {
@@ -275,7 +275,7 @@ impl<'a> Wanted<'a> {
             if self.with_score {
                 reply.int(found.score as i64);
             }
-            if self.with_place {
+            if self.with_coordinates {
                 coordinates(reply, found.point);
             }
         }
@@ -290,15 +290,15 @@ fn search(
 ) -> Result<(), Error> {
     let (limits, source) = (limits(cx), if form == Form::SearchAndStore { 2 } else { 1 });
     let zset = cx.keyspace.read::<Zset>(args.at(source))?;
-    let wanted = Wanted::parse(args, form, zset)?;
-    let found = zset.map_or_else(Vec::new, |zset| wanted.find(zset));
-    let Some(target) = wanted.target else {
-        wanted.reply(&found, reply);
+    let query = Query::parse(args, form, zset)?;
+    let found = zset.map_or_else(Vec::new, |zset| query.find(zset));
+    let Some(target) = query.target else {
+        query.reply(&found, reply);
         return Ok(());
     };
     let mut kept = Zset::new();
     for Found { member, score, distance, .. } in found {
-        let score = if wanted.keeps_distance { distance / wanted.unit } else { score };
+        let score = if query.keeps_distance { distance / query.unit } else { score };
         kept.update(member, limits, |_| Some(score));
     }
     let event = if form == Form::SearchAndStore { "geosearchstore" } else { "georadiusstore" };

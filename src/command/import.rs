@@ -6,7 +6,7 @@ use super::row::{Context, Walk};
 use super::walk::at_once;
 use crate::cluster::{ClusterHandle, Epoch, Incomplete, Order, SLOTS, SlotSet, StringCopy};
 use crate::resp::{Args, Error, Reply};
-use crate::store::{Busy, Expiry, Keyspace, PrefetchStage, Sweep, Wanted};
+use crate::store::{Busy, Expiry, Keyspace, LockSet, PrefetchStage, Sweep};
 use bytes::BytesMut;
 use std::ops::Range;
 use std::sync::Arc;
@@ -15,8 +15,8 @@ const NOT_COPIED: Error = Error::new("ERR these slots are not copied by this con
 
 /// Returns this node's interface to its cluster, if the client has proved that it is a member.
 fn member<'a>(cx: &'a Context<'_, '_>) -> Result<&'a Arc<ClusterHandle>, Error> {
-    let local = cx.server.member().filter(|_| cx.session.is_internal());
-    local.ok_or(Error::new("ERR this is for nodes of the same cluster"))
+    let cluster = cx.server.member().filter(|_| cx.session.is_internal());
+    cluster.ok_or(Error::new("ERR this is for nodes of the same cluster"))
 }
 
 /// Parses runs of slots, each given by its first and its last slot.
@@ -37,13 +37,13 @@ pub(super) fn begin(
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    let local = member(cx)?.clone();
+    let cluster = member(cx)?.clone();
     let mut slots = SlotSet::default();
     runs(args, 2)?.into_iter().for_each(|run| slots.insert(run));
     // The name of the connection identifies the other node.
     let member = cx.session.client.name();
-    if !local.imports.ask(cx.session.client.id, &member, &slots) {
-        local.order(Order::Import);
+    if !cluster.imports.ask(cx.session.client.id, &member, &slots) {
+        cluster.order(Order::Import);
         return Err(Error::new("TRYAGAIN These slots are not free yet"));
     }
     cx.session.is_import = true;
@@ -71,7 +71,7 @@ pub(super) fn keys(
         copies.push((hash, copy));
         rest = after;
     }
-    let mut wanted = Wanted::default();
+    let mut wanted = LockSet::default();
     copies.iter().for_each(|(hash, _)| wanted.add_key(*hash));
     let mut keyspace =
         store.request(wanted, db, now).map_err(|Busy| cx.server.scripts.running.busy())?;
@@ -110,9 +110,9 @@ pub(super) fn lost(
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    let local = member(cx)?;
+    let cluster = member(cx)?;
     let keys = positive(args.at(2))? as u64;
-    local.imports.note_lost(keys);
+    cluster.imports.note_lost(keys);
     tracing::warn!(
         keys,
         "keys of slots that moved here did not fit into memory and are lost: raise maxmemory or add a node"
@@ -127,10 +127,10 @@ pub(super) fn end(
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    let local = member(cx)?;
+    let cluster = member(cx)?;
     let epoch = std::str::from_utf8(args.at(2)).ok().and_then(|text| text.parse::<Epoch>().ok());
     let epoch = epoch.ok_or(Error::NOT_INTEGER)?;
-    let done = local.imports.complete(cx.session.client.id, &runs(args, 3)?, epoch);
+    let done = cluster.imports.complete(cx.session.client.id, &runs(args, 3)?, epoch);
     done.map_err(|why| match why {
         Incomplete::NotCopied => NOT_COPIED,
         Incomplete::Outdated(outdated) => {
@@ -155,7 +155,7 @@ pub(super) fn flushed(
 /// Removes the keys of a database that a connection has copied to this node.
 struct Removal {
     sweep: Sweep,
-    local: Arc<ClusterHandle>,
+    cluster: Arc<ClusterHandle>,
     client: u64,
     slots: SlotSet,
 }
@@ -163,7 +163,7 @@ struct Removal {
 impl Walk for Removal {
     fn step(&mut self, keyspace: &mut Keyspace<'_>) -> bool {
         // If the slots were assigned to this node meanwhile, their keys must stay.
-        let is_over = !self.local.imports.is_open(self.client, &self.slots);
+        let is_over = !self.cluster.imports.is_open(self.client, &self.slots);
         is_over || keyspace.store().is_none_or(|store| !self.sweep.step(store))
     }
 
@@ -174,11 +174,11 @@ impl Walk for Removal {
 
 /// `LARDER RENEW database`: removes what the connection has copied to a database, before it copies the database again.
 pub(super) fn renew_walk(cx: &mut Context<'_, '_>, args: Args<'_>) -> Result<Box<dyn Walk>, Error> {
-    let (local, client) = (member(cx)?.clone(), cx.session.client.id);
+    let (cluster, client) = (member(cx)?.clone(), cx.session.client.id);
     let db = db(args.at(2))?;
-    let slots = local.imports.renew(client, db);
+    let slots = cluster.imports.renew(client, db);
     let sweep = Sweep::new(slots.clone()).of_db(db);
-    Ok(Box::new(Removal { sweep, local, client, slots }))
+    Ok(Box::new(Removal { sweep, cluster, client, slots }))
 }
 
 pub(super) fn renew(

@@ -51,8 +51,8 @@ fn flag_names(row: &Spec) -> Vec<&'static str> {
         (flag::ALLOW_BUSY, "allow_busy"),
     ];
     // SORT_RO also reads keys that depend on the elements, so it locks all shards.
-    let are_told = row.lock == Lock::All && !row.keys.is_none();
-    let movable = (are_told || row.keys.are_movable()).then_some("movablekeys");
+    let are_declared = row.lock == Lock::All && !row.keys.is_none();
+    let movable = (are_declared || row.keys.are_movable()).then_some("movablekeys");
     named.iter().filter(|(bit, _)| row.has(*bit)).map(|(_, name)| *name).chain(movable).collect()
 }
 

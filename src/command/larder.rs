@@ -56,8 +56,8 @@ pub(super) fn await_key(
     // The shard stays locked until the notice is registered, so that no write is missed.
     let mut keyspace = store.lock_keys(db, cx.keyspace.now, std::iter::once(key));
     let (waiters, clients) = (&cx.server.waiters, awaited.clients(&mut keyspace, key));
-    let place = waiters.add(key, db, Need::Notice(awaited), Waiter::Notice(notice));
-    waiters.offer(&place, clients);
+    let position = waiters.add(key, db, Need::Notice(awaited), Waiter::Notice(notice));
+    waiters.offer(&position, clients);
     reply.ok();
     Ok(())
 }
@@ -103,7 +103,7 @@ pub(super) fn challenge(
 /// Checks that this server is the one that a coordinator wants to reach. If not, somebody may be relaying a challenge
 /// that was meant for another node.
 fn check_name(cx: &Context<'_, '_>, wanted: &str) -> Result<(), Error> {
-    let own = cx.server.cluster_handle().map(|local| local.id.to_string());
+    let own = cx.server.cluster_handle().map(|cluster| cluster.id.to_string());
     if own.as_deref() == Some(wanted) {
         return Ok(());
     }
@@ -143,7 +143,7 @@ pub(super) fn prove(
     };
     let coordinator = challenge.coordinator().to_owned();
     let secret = match cx.server.cluster_handle() {
-        Some(local) => local.secret.clone(),
+        Some(cluster) => cluster.secret.clone(),
         None => Secret::of_password(cx.server.config.password_digest().as_ref()),
     };
     let proved = challenge.prove(&secret, args.at(2)).filter(|_| cx.session.may_log_in());
@@ -208,12 +208,12 @@ pub(super) fn epoch(
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    let local = cx.server.member().filter(|_| cx.session.is_internal()).ok_or(Error::new(
+    let cluster = cx.server.member().filter(|_| cx.session.is_internal()).ok_or(Error::new(
         "ERR LARDER EPOCH is for coordinators that joined the cluster of this node",
     ))?;
     let text = std::str::from_utf8(args.at(2)).ok();
     let epoch: Epoch = text.and_then(|text| text.parse().ok()).ok_or(Error::NOT_INTEGER)?;
-    local.announce(cx.session.client.id, epoch);
+    cluster.announce(cx.session.client.id, epoch);
     reply.ok();
     Ok(())
 }
@@ -289,8 +289,8 @@ pub(super) fn cluster(
     _: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    let local = cx.server.cluster_handle().ok_or(NO_MEMBER)?;
-    let text = serde_json::to_string(&Overview::of(local));
+    let cluster = cx.server.cluster_handle().ok_or(NO_MEMBER)?;
+    let text = serde_json::to_string(&Overview::of(cluster));
     reply.bulk(text.map_err(|_| Error::new("ERR the overview cannot be written"))?.as_bytes());
     Ok(())
 }
@@ -302,7 +302,7 @@ pub(super) fn rebalance(
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    let local = cx.server.cluster_handle().ok_or(NO_MEMBER)?;
+    let cluster = cx.server.cluster_handle().ok_or(NO_MEMBER)?;
     let is_forced = match args.len() {
         2 => false,
         3 if args.is(2, "FORCE") => true,
@@ -311,7 +311,7 @@ pub(super) fn rebalance(
     if cx.server.role == Role::Node {
         return Err(Error::new("ERR a node does not know the others: ask a coordinator"));
     }
-    if !local.order(Order::Rebalance(is_forced)) {
+    if !cluster.order(Order::Rebalance(is_forced)) {
         return Err(Error::new("ERR too many requests are already waiting for this member"));
     }
     reply.ok();

@@ -55,8 +55,8 @@ fn is_forced(args: Args<'_>) -> Result<bool, Error> {
 
 /// Returns whether the authority has to decide on this request: FORCE removes any node, and while no slot can move,
 /// only a node without slots can leave.
-pub(crate) fn needs_authority(local: &ClusterHandle, args: Args<'_>) -> bool {
-    is_forced(args) == Ok(false) && obstacle(local, &local.view()).is_none()
+pub(crate) fn needs_authority(cluster: &ClusterHandle, args: Args<'_>) -> bool {
+    is_forced(args) == Ok(false) && obstacle(cluster, &cluster.view()).is_none()
 }
 
 /// Makes a node leave. `caches` says how much memory the nodes use; only the authority knows that.
@@ -70,13 +70,13 @@ pub(crate) fn remove_node(
     caches: Option<&Caches>,
 ) -> Result<(), Error> {
     let is_forced = is_forced(args)?;
-    let local =
+    let cluster =
         server.cluster_handle().ok_or(Error::new("ERR this server is not a cluster member"))?;
     // Locked until the end, so that two requests at the same time cannot remove the last two nodes.
-    let mut leavers = local.leavers.lock();
-    let (view, now) = (local.view(), now_ms());
+    let mut leavers = cluster.leavers.lock();
+    let (view, now) = (cluster.view(), now_ms());
     let id = find_node(&view, &String::from_utf8_lossy(args.at(2)))?;
-    if server.role == Role::Node && id != local.id {
+    if server.role == Role::Node && id != cluster.id {
         return Err(Error::new("ERR a node can only remove itself: ask a coordinator"));
     }
     let mut status = view.status.clone();
@@ -94,7 +94,7 @@ pub(crate) fn remove_node(
         ));
     }
     let may_lose_keys = !is_forced && view.table.has_slots(id);
-    if let Some(reason) = obstacle(local, &view).filter(|_| may_lose_keys) {
+    if let Some(reason) = obstacle(cluster, &view).filter(|_| may_lose_keys) {
         return Err(Error::from(format!(
             "ERR no slot can move now, so the keys of this node would be lost: {reason}. FORCE (--force) removes it all the \
              same"
@@ -108,7 +108,7 @@ pub(crate) fn remove_node(
             return Err(full.refusal(&view));
         }
     }
-    if !local.order(Order::Leave(id)) {
+    if !cluster.order(Order::Leave(id)) {
         return Err(Error::new("ERR too many requests are already waiting for this member"));
     }
     leavers.add(now, id);
@@ -116,8 +116,8 @@ pub(crate) fn remove_node(
 }
 
 /// Returns why no slot can move, if so.
-fn obstacle(local: &ClusterHandle, view: &View) -> Option<String> {
-    let service = local.service_report();
+fn obstacle(cluster: &ClusterHandle, view: &View) -> Option<String> {
+    let service = cluster.service_report();
     if !service.serving || !service.authority_heard {
         return Some(service.problem);
     }

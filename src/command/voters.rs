@@ -13,17 +13,17 @@ pub(super) fn change(
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    let local =
+    let cluster =
         cx.server.cluster_handle().ok_or(Error::new("ERR this server is not a cluster member"))?;
     let names = String::from_utf8_lossy(args.at(3));
-    let view = local.view();
-    if view.status.is_none() && local.fences.is_none() {
-        let problem = local.service_report().problem;
+    let view = cluster.view();
+    if view.status.is_none() && cluster.fences.is_none() {
+        let problem = cluster.service_report().problem;
         let text = format!("ERR this coordinator does not know the voters yet: {problem}");
         return Err(Error::from(text));
     }
     let order = order(&view, args, &names)?;
-    if !local.order(Order::Voters(order)) {
+    if !cluster.order(Order::Voters(order)) {
         return Err(Error::new("ERR too many requests are already waiting for this member"));
     }
     reply.ok();

@@ -64,7 +64,7 @@ pub(super) struct Collect {
     kind: Option<Vec<u8>>,
     /// SCAN: how many keys to visit.
     count: Option<usize>,
-    met: usize,
+    visited: usize,
     passed: usize,
     /// Keys that take long to match. They are matched while no shard is locked.
     undecided: Vec<(Bytes, Progress)>,
@@ -118,7 +118,7 @@ impl Collect {
             pattern,
             kind: None,
             count: None,
-            met: 0,
+            visited: 0,
             passed: 0,
             undecided: Vec::new(),
             found: Found::default(),
@@ -138,7 +138,7 @@ impl Collect {
     /// Returns whether a call of SCAN has done enough. Also limits the number of keys of other databases that it skips.
     fn is_enough(&self) -> bool {
         self.count.is_some_and(|count| {
-            self.met >= count
+            self.visited >= count
                 || self.passed >= count.saturating_mul(10).max(100)
                 || self.found.bytes() >= SCAN_BYTES
         })
@@ -162,23 +162,23 @@ impl Collect {
 }
 
 impl Visitor for Collect {
-    fn visit(&mut self, met: Visited<'_>) {
-        self.met += 1;
-        let kind = met.value.kind().name().as_bytes();
+    fn visit(&mut self, visited: Visited<'_>) {
+        self.visited += 1;
+        let kind = visited.value.kind().name().as_bytes();
         if self.kind.as_ref().is_some_and(|wanted| !wanted.eq_ignore_ascii_case(kind)) {
             return;
         }
-        let Some(pattern) = &self.pattern else { return self.found.push(met.key) };
+        let Some(pattern) = &self.pattern else { return self.found.push(visited.key) };
         let mut progress = Progress::default();
-        let matched = match met.key {
+        let matched = match visited.key {
             // Long keys are matched later, without a lock.
             Str::Shared(_) => None,
             Str::Slice(key) => pattern.resume(&mut progress, key, &mut self.steps),
         };
         match matched {
-            Some(true) => self.found.push(met.key),
+            Some(true) => self.found.push(visited.key),
             Some(false) => {}
-            None => self.undecided.push((met.key.to_bytes(), progress)),
+            None => self.undecided.push((visited.key.to_bytes(), progress)),
         }
     }
 

@@ -39,14 +39,14 @@ impl Aggregate {
 }
 
 /// The parsed arguments of a request.
-struct Wanted {
+struct Query {
     algebra: Algebra,
     weights: Vec<f64>,
     aggregate: Aggregate,
     with_scores: bool,
 }
 
-impl Wanted {
+impl Query {
     /// Parses a request whose number of keys is at `at`. As in Redis, wrong types are reported before invalid options.
     fn parse(
         args: Args<'_>,
@@ -56,7 +56,7 @@ impl Wanted {
     ) -> Result<Self, Error> {
         let keys = key_count(args, at)?;
         sources(values)?;
-        let mut wanted = Wanted {
+        let mut query = Query {
             algebra,
             weights: vec![1.0; keys],
             aggregate: Aggregate::Sum,
@@ -67,10 +67,10 @@ impl Wanted {
             if combines && args.is(option, "WEIGHTS") && option + keys < args.len() {
                 let weights = args.from(option + 1).take(keys).map(double::parse);
                 let weights: Option<Vec<f64>> = weights.collect();
-                wanted.weights = weights.ok_or(Error::new("ERR weight value is not a float"))?;
+                query.weights = weights.ok_or(Error::new("ERR weight value is not a float"))?;
                 option += keys;
             } else if combines && args.is(option, "AGGREGATE") && option + 1 < args.len() {
-                wanted.aggregate = match args {
+                query.aggregate = match args {
                     _ if args.is(option + 1, "SUM") => Aggregate::Sum,
                     _ if args.is(option + 1, "MIN") => Aggregate::Min,
                     _ if args.is(option + 1, "MAX") => Aggregate::Max,
@@ -78,13 +78,13 @@ impl Wanted {
                 };
                 option += 1;
             } else if at == 1 && args.is(option, "WITHSCORES") {
-                wanted.with_scores = true;
+                query.with_scores = true;
             } else {
                 return Err(Error::SYNTAX);
             }
             option += 1;
         }
-        Ok(wanted)
+        Ok(query)
     }
 
     /// Returns the members of the result with their scores, in order.
@@ -233,9 +233,9 @@ fn reply_with(
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    let wanted = Wanted::parse(args, 1, algebra, values)?;
-    let found = wanted.compute(values)?;
-    members(reply, found.iter().copied(), found.len(), wanted.with_scores);
+    let query = Query::parse(args, 1, algebra, values)?;
+    let found = query.compute(values)?;
+    members(reply, found.iter().copied(), found.len(), query.with_scores);
     Ok(())
 }
 
@@ -319,9 +319,9 @@ fn keep(
 ) -> Result<(), Error> {
     let (limits, target, keys) = (limits(cx), args.at(1), key_count(args, 2)?);
     let values = cx.keyspace.read_all(args.from(3).take(keys));
-    let wanted = Wanted::parse(args, 2, algebra, &values)?;
+    let query = Query::parse(args, 2, algebra, &values)?;
     let mut kept = Zset::new();
-    for (member, score) in wanted.compute(&values)? {
+    for (member, score) in query.compute(&values)? {
         kept.update(member, limits, |_| Some(score));
     }
     let event = match algebra {

@@ -51,7 +51,7 @@ impl<'a> Ends<'a> {
 }
 
 /// The parsed arguments of a request.
-struct Wanted<'a> {
+struct Query<'a> {
     ends: Ends<'a>,
     reverse: bool,
     with_scores: bool,
@@ -59,7 +59,7 @@ struct Wanted<'a> {
     limit: Option<(i64, i64)>,
 }
 
-impl<'a> Wanted<'a> {
+impl<'a> Query<'a> {
     /// Parses the ends at `at` and the options after them. `by` and `reverse` are set if the command implies them.
     fn parse(
         args: Args<'a>,
@@ -101,7 +101,7 @@ impl<'a> Wanted<'a> {
         let swapped = reverse && by != By::Rank;
         let (min, max) = if swapped { (at + 1, at) } else { (at, at + 1) };
         let ends = Ends::parse(by, args.at(min), args.at(max))?;
-        Ok(Wanted { ends, reverse, with_scores, limit })
+        Ok(Query { ends, reverse, with_scores, limit })
     }
 
     /// Returns the ranks of the selected members.
@@ -127,14 +127,14 @@ fn reply_with(
     reply: &mut Reply<'_>,
     given: (Option<By>, Option<bool>),
 ) -> Result<(), Error> {
-    let wanted = Wanted::parse(args, 2, given)?;
+    let query = Query::parse(args, 2, given)?;
     let Some(zset) = cx.keyspace.read::<Zset>(key(args))? else {
         reply.array(0);
         return Ok(());
     };
-    let ranks = wanted.ranks(zset);
+    let ranks = query.ranks(zset);
     let count = ranks.len();
-    members(reply, in_order(zset, ranks, wanted.reverse), count, wanted.with_scores);
+    members(reply, in_order(zset, ranks, query.reverse), count, query.with_scores);
     Ok(())
 }
 
@@ -191,11 +191,11 @@ pub(super) fn zrangestore(
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    let wanted = Wanted::parse(args, 3, (None, None))?;
+    let query = Query::parse(args, 3, (None, None))?;
     let (limits, target) = (limits(cx), args.at(1));
     let mut kept = Zset::new();
     if let Some(zset) = cx.keyspace.read::<Zset>(args.at(2))? {
-        for (member, score) in zset.iter(wanted.ranks(zset)) {
+        for (member, score) in zset.iter(query.ranks(zset)) {
             kept.update(member, limits, |_| Some(score));
         }
     }

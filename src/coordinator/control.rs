@@ -29,7 +29,7 @@ use tokio::sync::{Notify, oneshot, watch};
 const RETRY_MIN: Duration = Duration::from_millis(20);
 const RETRY_MAX: Duration = Duration::from_millis(1000);
 /// Heartbeats within the time that a node may be silent.
-const QUESTIONS: u32 = 8;
+const HEARTBEATS: u32 = 8;
 /// The shortest time that a node may be silent. Less would be too short for a heartbeat.
 const PATIENCE_MIN: Duration = Duration::from_millis(50);
 /// The kernel of a running node acknowledges data however busy the node is. If it does not do so for this many times
@@ -310,7 +310,7 @@ impl Control {
         // `promise` is the time until which the node must not be considered down.
         let (mut promise, mut pause) = (None, RETRY_MIN);
         while !self.end() {
-            let Err(error) = self.talk(&mut promise).await else { continue };
+            let Err(error) = self.run_connection(&mut promise).await else { continue };
             let is_over = promise.is_none_or(|until| until <= Instant::now());
             if is_over || is_refused(&error) {
                 if promise.take().is_some() {
@@ -350,8 +350,8 @@ impl Control {
 
     /// Tells the membership why a cluster's node is down, or that it is not.
     fn report_down(&self, reason: Option<Arc<str>>) {
-        if let (Some(id), Some(local)) = (self.id, self.server.cluster_handle()) {
-            local.note_failure(id, &self.addr, reason);
+        if let (Some(id), Some(cluster)) = (self.id, self.server.cluster_handle()) {
+            cluster.note_failure(id, &self.addr, reason);
         }
     }
 
@@ -360,7 +360,7 @@ impl Control {
     }
 
     /// Connects and sends heartbeats. Returns an error if the node does not answer, and `Ok` when no link needs it.
-    async fn talk(self: &Arc<Self>, promise: &mut Option<Instant>) -> Result<()> {
+    async fn run_connection(self: &Arc<Self>, promise: &mut Option<Instant>) -> Result<()> {
         let allowed = self.connect_max().min(self.left(*promise));
         let connecting = within(allowed, connect_control(self.node(), &self.settings)).await;
         let none = || anyhow!("no answer within {} ms", allowed.as_millis());
@@ -375,22 +375,22 @@ impl Control {
         while !self.is_abandoned() {
             let patience = self.patience();
             let words = [heard.to_string(), patience.as_millis().to_string()];
-            let question: Vec<&[u8]> = if has_leases {
+            let request: Vec<&[u8]> = if has_leases {
                 let [heard, patience] = [words[0].as_bytes(), words[1].as_bytes()];
                 vec![b"LARDER", b"ALIVE", self.name().as_bytes(), heard, patience]
             } else {
                 vec![b"PING"]
             };
-            let latest = comparison.question().filter(|_| has_leases);
-            let mut questions = vec![question];
+            let latest = comparison.request().filter(|_| has_leases);
+            let mut requests = vec![request];
             if let Some(latest) = &latest {
-                questions.push(vec![b"LARDER", b"DIGEST", latest.as_bytes()]);
+                requests.push(vec![b"LARDER", b"DIGEST", latest.as_bytes()]);
             }
-            let (links, first_unlink) = (self.unlinks().next(), questions.len());
+            let (links, first_unlink) = (self.unlinks().next(), requests.len());
             for link in links.iter().filter(|_| has_leases) {
-                questions.push(vec![b"LARDER", b"UNLINK", self.name().as_bytes(), link.as_bytes()]);
+                requests.push(vec![b"LARDER", b"UNLINK", self.name().as_bytes(), link.as_bytes()]);
             }
-            let asking = exchange(&mut stream, &questions);
+            let asking = exchange(&mut stream, &requests);
             let answered = within(self.left(*promise), asking).await;
             let silent = || anyhow!("did not answer within {} ms", patience.as_millis());
             let mut answers = answered.unwrap_or_else(|| Err(silent()))?;
@@ -427,7 +427,7 @@ impl Control {
             if self.is_up() {
                 tokio::select! {
                     // So an idle coordinator wakes up once for the heartbeats to all nodes.
-                    () = sleep_to_multiple(patience / QUESTIONS) => {}
+                    () = sleep_to_multiple(patience / HEARTBEATS) => {}
                     () = self.nudge.notified() => {}
                 }
             } else {

@@ -8,7 +8,7 @@ use super::lane::{Lane, Lanes, gather};
 use super::link::Class;
 use super::plan::{Part, Stop};
 use super::reply::NodeReply;
-use super::router::Way;
+use super::router::LinkChoice;
 use super::subscribing;
 use super::transaction::{self, Execute, Transaction};
 use super::watching;
@@ -27,12 +27,12 @@ enum Pending {
     /// The nodes of the watched keys are asked whether any of them has changed.
     Watches { since: Timestamp, held: Rc<Held> },
     /// Nodes are executing parts of it.
-    Nodes(Underway),
+    Nodes(SentTransaction),
 }
 
 /// A transaction that has been sent at least partly.
-struct Underway {
-    way: Way,
+struct SentTransaction {
+    choice: LinkChoice,
     transaction: Transaction,
     replies: Vec<NodeReply>,
     /// The parts that were sent last, and their pending replies.
@@ -46,7 +46,7 @@ struct Underway {
     later: Vec<Vec<(usize, Part)>>,
 }
 
-impl Underway {
+impl SentTransaction {
     /// Returns the memory of the parts and their replies, in bytes.
     fn memory(&self) -> usize {
         let replies = self.replies.iter().flatten().map(Bytes::len).sum::<usize>();
@@ -106,7 +106,7 @@ impl Coordinator {
             Err(Stop::Fail(error)) => return call.reject_request(error),
         };
         let is_quiet = call.session.is_quiet;
-        let way = Way { proto: call.session.proto(), class, started: since, is_quiet };
+        let choice = LinkChoice { proto: call.session.proto(), class, started: since, is_quiet };
         let lanes = watching::lanes(call.session);
         if lanes.is_some_and(|lanes| lanes.epoch != self.router.routes().table().epoch()) {
             // The watched keys may have changed under another table.
@@ -116,7 +116,7 @@ impl Coordinator {
             Self::add_checks(lanes, &mut transaction, &mut parts);
         }
         // A client that watches keys has its own connections to their nodes, where this may come too late.
-        self.router.send_libraries(&parts, way, &queue);
+        self.router.send_libraries(&parts, choice, &queue);
         let one_by_one =
             lanes.is_some() || (parts.len() > 1 && self.may_refuse(&parts, call.started));
         if !one_by_one && !transaction.has_local() {
@@ -125,12 +125,12 @@ impl Coordinator {
             }
             let caller = Caller::reserve(call, exec_id(), queue.bytes, false);
             let sink = Sink::Transaction(caller, transaction);
-            self.router.scatter(sink, way, parts);
+            self.router.scatter(sink, choice, parts);
             return Outcome::Pending;
         }
         let count = parts.len();
-        let mut underway = Underway {
-            way,
+        let mut underway = SentTransaction {
+            choice,
             transaction,
             replies: vec![Err(NOT_SENT); count],
             awaited: Vec::new(),
@@ -175,7 +175,7 @@ impl Coordinator {
     }
 
     /// Sends the next stage. Returns false if there is none, or if one of its nodes has left the cluster.
-    fn send_next(&self, underway: &mut Underway, lanes: Option<&Lanes>) -> bool {
+    fn send_next(&self, underway: &mut SentTransaction, lanes: Option<&Lanes>) -> bool {
         let Some(stage) = underway.later.pop() else { return false };
         let (awaited, mut parts): (Vec<usize>, Vec<Part>) = stage.into_iter().unzip();
         let sink = Sink::Held(Rc::downgrade(&underway.held));
@@ -183,8 +183,12 @@ impl Coordinator {
             && let Some(lane) = lane_to(lanes, part.node)
         {
             underway.awaited = awaited;
-            let asked =
-                lane.ask(underway.way.proto, part.db, part.request.as_bytes(), part.preamble + 1);
+            let asked = lane.ask(
+                underway.choice.proto,
+                part.db,
+                part.request.as_bytes(),
+                part.preamble + 1,
+            );
             gather(sink, vec![asked]);
             return true;
         }
@@ -195,11 +199,11 @@ impl Coordinator {
             part.node = node;
         }
         underway.awaited = awaited;
-        self.router.scatter(sink, underway.way, parts);
+        self.router.scatter(sink, underway.choice, parts);
         true
     }
 
-    fn go_on(&self, call: &mut Call<'_>, queue: Queue, mut underway: Underway) -> Outcome {
+    fn go_on(&self, call: &mut Call<'_>, queue: Queue, mut underway: SentTransaction) -> Outcome {
         let Some(replies) = underway.held.take() else {
             return hold(call, queue, Pending::Nodes(underway));
         };
@@ -231,7 +235,7 @@ impl Coordinator {
     }
 
     /// Ends an EXEC because a watched key has changed.
-    fn leave_out(call: &mut Call<'_>, underway: &Underway) -> Outcome {
+    fn leave_out(call: &mut Call<'_>, underway: &SentTransaction) -> Outcome {
         let was_executed = |reply: &NodeReply| {
             reply.as_deref().is_ok_and(|reply| !watching::is_changed(reply) && reply != b"*0\r\n")
         };
@@ -254,10 +258,10 @@ impl Coordinator {
     }
 
     /// Executes this server's own part if the nodes have executed theirs, and replies.
-    fn finish(&self, call: &mut Call<'_>, queue: &Queue, underway: Underway) -> Outcome {
+    fn finish(&self, call: &mut Call<'_>, queue: &Queue, underway: SentTransaction) -> Outcome {
         call.session.watching = None;
-        let Underway { way, mut transaction, replies, .. } = underway;
-        let since = way.started;
+        let SentTransaction { choice, mut transaction, replies, .. } = underway;
+        let since = choice.started;
         let now = Timestamp::now();
         let of_command = |(found, args)| subscribing::named(call.session, found, args);
         let subscriptions: Vec<Subscription> = queued(queue).flat_map(of_command).collect();

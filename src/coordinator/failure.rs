@@ -14,7 +14,7 @@ pub(super) const NOT_SENT: Error =
 
 /// The outcome of a node's part.
 #[derive(Clone, Copy, PartialEq)]
-enum Fate {
+enum PartOutcome {
     Executed,
     /// There is no valid reply, so it may have been executed.
     Unknown,
@@ -25,7 +25,7 @@ struct Part<'a> {
     node: &'a str,
     /// The queued commands of the part, counted from 1.
     commands: Vec<usize>,
-    fate: Fate,
+    fate: PartOutcome,
     error: Option<Bytes>,
 }
 
@@ -37,18 +37,20 @@ impl<'a> Failure<'a> {
     /// Adds the part of a node.
     pub(super) fn add(&mut self, node: &'a str, commands: Vec<usize>, reply: &NodeReply) {
         let (fate, error) = match reply {
-            Ok(reply) if reply.first() == Some(&b'-') => (Fate::NotExecuted, Some(reply.clone())),
-            Ok(reply) if reply.first() == Some(&b'*') => (Fate::Executed, None),
+            Ok(reply) if reply.first() == Some(&b'-') => {
+                (PartOutcome::NotExecuted, Some(reply.clone()))
+            }
+            Ok(reply) if reply.first() == Some(&b'*') => (PartOutcome::Executed, None),
             Ok(_) => {
                 let error = Error::new("ERR unexpected reply to EXEC");
-                (Fate::Unknown, Some(encode_error(&error)))
+                (PartOutcome::Unknown, Some(encode_error(&error)))
             }
-            Err(error) if *error == NOT_SENT => (Fate::NotExecuted, None),
+            Err(error) if *error == NOT_SENT => (PartOutcome::NotExecuted, None),
             Err(error) if error.text().ends_with(MAY_HAVE_RUN) => {
-                (Fate::Unknown, Some(encode_error(error)))
+                (PartOutcome::Unknown, Some(encode_error(error)))
             }
             // This error means that it was not sent.
-            Err(error) => (Fate::NotExecuted, Some(encode_error(error))),
+            Err(error) => (PartOutcome::NotExecuted, Some(encode_error(error))),
         };
         self.0.push(Part { node, commands, fate, error });
     }
@@ -61,11 +63,11 @@ impl<'a> Failure<'a> {
         if let [_] = parts {
             return first();
         }
-        if parts.iter().all(|part| part.fate == Fate::NotExecuted) {
+        if parts.iter().all(|part| part.fate == PartOutcome::NotExecuted) {
             return first();
         }
-        let told: Vec<String> = parts.iter().map(Part::describe).collect();
-        let text = format!("ERR EXEC may be applied in part: {}", told.join("; "));
+        let described: Vec<String> = parts.iter().map(Part::describe).collect();
+        let text = format!("ERR EXEC may be applied in part: {}", described.join("; "));
         encode_error(&Error::from(text))
     }
 }
@@ -75,9 +77,9 @@ impl Part<'_> {
         let (commands, node) = (self.commands_text(), self.node);
         let why = self.error.as_deref().map_or("it was not sent".to_owned(), reason);
         match self.fate {
-            Fate::Executed => format!("{commands} ran on node {node}"),
-            Fate::Unknown => format!("{commands} may have run on node {node} ({why})"),
-            Fate::NotExecuted => format!("{commands} did not run on node {node} ({why})"),
+            PartOutcome::Executed => format!("{commands} ran on node {node}"),
+            PartOutcome::Unknown => format!("{commands} may have run on node {node} ({why})"),
+            PartOutcome::NotExecuted => format!("{commands} did not run on node {node} ({why})"),
         }
     }
 
@@ -118,7 +120,7 @@ mod tests {
         Ok(Bytes::from_static(text.as_bytes()))
     }
 
-    fn told(parts: &[(Vec<usize>, NodeReply)]) -> String {
+    fn described(parts: &[(Vec<usize>, NodeReply)]) -> String {
         let nodes: Vec<String> = (0..parts.len()).map(|number| format!("h:{number}")).collect();
         let mut failure = Failure::default();
         for (node, (commands, reply)) in nodes.iter().zip(parts) {
@@ -130,12 +132,12 @@ mod tests {
     #[test]
     fn execabort_means_that_nothing_ran() {
         let down = || Err(Error::CLUSTER_DOWN);
-        assert_eq!(told(&[(vec![1], reply(OOM))]), OOM);
-        assert_eq!(told(&[(vec![1], reply(OOM)), (vec![2], reply(OOM))]), OOM);
-        assert_eq!(told(&[(vec![1], reply(OOM)), (vec![2], down())]), OOM);
+        assert_eq!(described(&[(vec![1], reply(OOM))]), OOM);
+        assert_eq!(described(&[(vec![1], reply(OOM)), (vec![2], reply(OOM))]), OOM);
+        assert_eq!(described(&[(vec![1], reply(OOM)), (vec![2], down())]), OOM);
         let both = [(vec![1, 2, 3, 7], reply("*4\r\n")), (vec![4], reply(OOM))];
         assert_eq!(
-            told(&both),
+            described(&both),
             "-ERR EXEC may be applied in part: commands 1-3, 7 ran on node h:0; command 4 did not run on node h:1 (OOM \
              command not allowed)\r\n"
         );
@@ -144,12 +146,12 @@ mod tests {
             Err(Error::from(text))
         };
         assert_eq!(
-            told(&[(vec![1], silent())]),
+            described(&[(vec![1], silent())]),
             format!("-ERR node h:1 did not answer within 9 ms; {MAY_HAVE_RUN}\r\n")
         );
-        assert_eq!(told(&[(vec![1], Err(NOT_SENT)), (vec![2], reply(OOM))]), OOM);
+        assert_eq!(described(&[(vec![1], Err(NOT_SENT)), (vec![2], reply(OOM))]), OOM);
         assert_eq!(
-            told(&[(vec![2], down()), (vec![1, 3], silent())]),
+            described(&[(vec![2], down()), (vec![1, 3], silent())]),
             "-ERR EXEC may be applied in part: command 2 did not run on node h:0 (CLUSTERDOWN Hash slot not served); \
              commands 1, 3 may have run on node h:1 (node h:1 did not answer within 9 ms)\r\n"
         );
@@ -158,7 +160,7 @@ mod tests {
     #[test]
     fn long_lists_of_commands_are_cut() {
         let odd = (0..100).map(|number| 2 * number + 1).collect();
-        let text = told(&[(odd, reply("*100\r\n")), (vec![2], reply(OOM))]);
+        let text = described(&[(odd, reply("*100\r\n")), (vec![2], reply(OOM))]);
         assert!(text.contains("commands 1, 3, 5,") && text.contains(" 31, ... ran on"), "{text}");
     }
 }

@@ -1,6 +1,6 @@
 //! The handshake of a link: a coordinator's first requests to a node, and how it handles the replies.
 
-use super::login::{Node, Talk, is_unknown, log_in};
+use super::login::{Handshake, Node, is_unknown, log_in};
 use super::reply::{Replies, is_busy};
 use super::settings::Settings;
 use crate::cluster::{Epoch, NodeId, Secret};
@@ -89,7 +89,7 @@ pub(super) async fn connect(
     let mut stream = Stream::connect(node.addr).await.context("cannot connect")?;
     stream.set_unconfirmed_max(opening.unconfirmed_max)?;
     let Term { number: term, has_leases } = up.await?;
-    let is_larder = log_in(&mut Talk::new(&mut stream), settings, node).await?;
+    let is_larder = log_in(&mut Handshake::new(&mut stream), settings, node).await?;
     if proto == Proto::Resp3 {
         say(&mut stream, &[vec![b"HELLO", b"3"]]).await?;
     }
@@ -115,7 +115,7 @@ pub(super) async fn connect(
 /// is up.
 pub(super) async fn connect_control(node: Node<'_>, settings: &Settings) -> Result<Stream> {
     let mut stream = Stream::connect(node.addr).await.context("cannot connect")?;
-    log_in(&mut Talk::new(&mut stream), settings, node).await?;
+    log_in(&mut Handshake::new(&mut stream), settings, node).await?;
     let spare = vec![&b"CLIENT"[..], b"NO-EVICT", b"ON"];
     say(&mut stream, &[spare, vec![b"CLIENT", b"SETNAME", b"larder-control"], vec![b"PING"]])
         .await?;
@@ -143,7 +143,7 @@ pub(crate) async fn connect_member(member: Member<'_>) -> Result<Stream> {
     let Member { addr, id, secret, own } = member;
     let mut stream = Stream::connect(addr).await.context("cannot connect")?;
     let settings = Settings::Members { secret: secret.clone(), name: own.to_string() };
-    log_in(&mut Talk::new(&mut stream), &settings, Node { addr, id: Some(id) }).await?;
+    log_in(&mut Handshake::new(&mut stream), &settings, Node { addr, id: Some(id) }).await?;
     Ok(stream)
 }
 

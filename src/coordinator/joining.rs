@@ -23,7 +23,7 @@ struct Check {
 /// Connects to the nodes that the authority names, and reports the results. `control` opens the control link to a node.
 pub(super) async fn follow(
     mut ports: watch::Receiver<Option<Ports>>,
-    local: Arc<ClusterHandle>,
+    cluster: Arc<ClusterHandle>,
     control: impl Fn(NodeId, &str) -> Arc<Control>,
 ) {
     let mut checks: BTreeMap<(NodeId, String), Check> = BTreeMap::new();
@@ -50,7 +50,7 @@ pub(super) async fn follow(
             checks.entry((id, address)).or_insert_with_key(|(id, address)| {
                 let has_reported = Rc::default();
                 let run =
-                    check(control(*id, address), local.clone(), *id, Rc::clone(&has_reported));
+                    check(control(*id, address), cluster.clone(), *id, Rc::clone(&has_reported));
                 Check { task: spawn_local(run), has_reported }
             });
         }
@@ -63,7 +63,7 @@ pub(super) async fn follow(
 /// Reports whether a node can be reached, until that does not matter any more.
 async fn check(
     control: Arc<Control>,
-    local: Arc<ClusterHandle>,
+    cluster: Arc<ClusterHandle>,
     id: NodeId,
     has_reported: Rc<Cell<bool>>,
 ) {
@@ -72,7 +72,7 @@ async fn check(
         let reason = match control.up().await {
             Ok(term) => {
                 has_reported.set(true);
-                local.note_port(id, address, Port::Open);
+                cluster.note_port(id, address, Port::Open);
                 if std::mem::take(&mut is_logged) {
                     tracing::info!(node = %id, address, "the node can be reached now: it gets slots");
                 }
@@ -90,6 +90,6 @@ async fn check(
             );
         }
         has_reported.set(true);
-        local.note_port(id, address, Port::Closed(reason));
+        cluster.note_port(id, address, Port::Closed(reason));
     }
 }

@@ -14,7 +14,7 @@ use super::carrier::pass_on;
 use super::control::Control;
 use super::gather::{Gather, Sink};
 use super::handshake::{Opening, connect, within};
-use super::kept::{Batch, Kept, channel};
+use super::lane_pool::{Batch, LanePool, channel};
 use super::reply::{MAY_HAVE_RUN, NodeReply};
 use super::router::Router;
 use crate::cluster::Epoch;
@@ -58,7 +58,7 @@ impl Lane {
     /// Returns an unused connection to a node of the router's table, or connects.
     pub(super) fn new(node: usize, router: &Rc<Router>, proto: Proto) -> Self {
         let routes = router.routes();
-        let kept = routes.kept_lanes(node);
+        let kept = routes.lane_pool(node);
         let asked = kept.take(proto).unwrap_or_else(|| {
             let (asked, requests) = channel();
             let (control, kept) = (routes.control(node), Rc::downgrade(kept));
@@ -115,7 +115,7 @@ struct Line {
     router: Rc<Router>,
     control: Arc<Control>,
     /// Where to keep it when its client is done. Gone once the node has left the table.
-    kept: Weak<Kept>,
+    kept: Weak<LanePool>,
     proto: Proto,
     /// From the current client.
     requests: mpsc::Receiver<Batch>,

@@ -39,9 +39,10 @@ impl Coordinator {
         found: Found,
         args: Args<'_>,
     ) -> Outcome {
-        let local = call.server.cluster_handle().cloned();
+        let cluster = call.server.cluster_handle().cloned();
         let is_pending = call.pending.is_some();
-        let Some(local) = local.filter(|local| is_pending || needs_authority(local, args)) else {
+        let Some(cluster) = cluster.filter(|cluster| is_pending || needs_authority(cluster, args))
+        else {
             return self.run_plan(call, found, args, call.started, Ok(Planned::Local));
         };
         let patience = Duration::from_millis(call.server.config.number(Id::BackendTimeoutMs));
@@ -50,11 +51,13 @@ impl Coordinator {
         let ask = || {
             let request = encoded(args);
             async move {
-                match authority(&local) {
-                    Some(peer) if peer.id == local.id => {
-                        ask_nodes(&local, patience).await.map(Answer::Caches)
+                match authority(&cluster) {
+                    Some(peer) if peer.id == cluster.id => {
+                        ask_nodes(&cluster, patience).await.map(Answer::Caches)
                     }
-                    Some(peer) if !is_passed_on => pass_on(&local, &peer, &request, patience).await,
+                    Some(peer) if !is_passed_on => {
+                        pass_on(&cluster, &peer, &request, patience).await
+                    }
                     _ => Err(NOBODY),
                 }
             }
@@ -76,20 +79,20 @@ impl Coordinator {
 }
 
 /// Returns the authority, if there is one.
-fn authority(local: &ClusterHandle) -> Option<Peer> {
-    let view = local.view();
+fn authority(cluster: &ClusterHandle) -> Option<Peer> {
+    let view = cluster.view();
     let authority = view.status.as_ref()?.members.iter().find(|member| member.is_authority)?;
     Some(Peer { id: authority.id, addr: authority.address.clone() })
 }
 
 async fn pass_on(
-    local: &ClusterHandle,
+    cluster: &ClusterHandle,
     authority: &Peer,
     request: &[u8],
     patience: Duration,
 ) -> Result<Answer, Error> {
     // The authority waits as long for the nodes.
-    match ask(local, authority, request, 2 * patience).await {
+    match ask(cluster, authority, request, 2 * patience).await {
         Ok(answer) => Ok(Answer::Reply(answer.reply)),
         Err(error) => Err(Error::from(format!(
             "ERR the authority at {} cannot be asked whether the node may leave: {error:#}. Send the request there",
@@ -99,15 +102,16 @@ async fn pass_on(
 }
 
 /// Asks all nodes at the same time how much memory they use. Those that are down are omitted.
-async fn ask_nodes(local: &Arc<ClusterHandle>, patience: Duration) -> Result<Caches, Error> {
-    let view = local.view();
+async fn ask_nodes(cluster: &Arc<ClusterHandle>, patience: Duration) -> Result<Caches, Error> {
+    let view = cluster.view();
     let nodes = view.table.members.values().filter(|member| !view.down.contains(&member.id));
     let asked: Vec<_> = nodes
         .map(|node| {
-            let (local, node) = (local.clone(), Peer { id: node.id, addr: node.address.clone() });
+            let (cluster, node) =
+                (cluster.clone(), Peer { id: node.id, addr: node.address.clone() });
             spawn_local(async move {
                 let request = ArgsBuf::build(&[b"LARDER", b"STATS", b"JSON", b"cache"]);
-                let answer = ask(&local, &node, &encoded(request.args()), patience).await;
+                let answer = ask(&cluster, &node, &encoded(request.args()), patience).await;
                 (node, answer.and_then(|answer| report(&answer.reply)))
             })
         })
@@ -118,11 +122,11 @@ async fn ask_nodes(local: &Arc<ClusterHandle>, patience: Duration) -> Result<Cac
         match report {
             Ok(report) => drop(caches.insert(node.id, report.cache)),
             // It has just left.
-            Err(_) if local.view().table.member(node.id).is_none() => {}
+            Err(_) if cluster.view().table.member(node.id).is_none() => {}
             Err(error) => {
                 return Err(Error::from(format!(
                     "ERR the node at {} cannot be asked how much memory it uses: {error:#}. FORCE (--force) removes a node \
-                     all the same",
+                     anyway",
                     node.addr
                 )));
             }

@@ -71,7 +71,7 @@ impl Comparison {
     /// Returns the argument of LARDER DIGEST: the time of the latest change known here. `None` if the node does not
     /// support it, or if this server is a node itself, which leaves the comparison to the coordinators: two nodes that
     /// forget their scripts whenever the other one has done so would never stop.
-    pub(super) fn question(&self) -> Option<String> {
+    pub(super) fn request(&self) -> Option<String> {
         let server = &self.peer.server;
         let latest = || server.scripts.libraries.compare(0).1.to_string();
         (server.role == Role::Coordinator && !self.is_old).then(latest)

@@ -24,13 +24,13 @@ pub(super) struct Node<'a> {
 }
 
 /// Exchanges requests and replies during the handshake.
-pub(super) struct Talk<'a> {
+pub(super) struct Handshake<'a> {
     stream: &'a mut Stream,
     replies: Replies,
 }
 
 /// A reply of a node.
-enum Said {
+enum NodeResponse {
     /// Two elements: a version of the handshake and a nonce.
     Terms(u16, String),
     /// Text or anything else.
@@ -39,9 +39,9 @@ enum Said {
     Error(String),
 }
 
-impl<'a> Talk<'a> {
+impl<'a> Handshake<'a> {
     pub(super) fn new(stream: &'a mut Stream) -> Self {
-        Talk { stream, replies: Replies::default() }
+        Handshake { stream, replies: Replies::default() }
     }
 
     /// Sends requests together.
@@ -53,21 +53,21 @@ impl<'a> Talk<'a> {
         self.stream.write_all(&out).await.context("cannot send the handshake")
     }
 
-    async fn ask(&mut self, request: &[&str]) -> Result<Said> {
+    async fn ask(&mut self, request: &[&str]) -> Result<NodeResponse> {
         self.send(&[request.iter().map(|word| word.as_bytes()).collect()]).await?;
         let reply = self.replies.next(self.stream, 1).await?.swap_remove(0);
         let text = String::from_utf8_lossy(&reply);
         let lines: Vec<&str> = text.split("\r\n").collect();
         Ok(match (reply[0], lines.as_slice()) {
-            (b'-', _) => Said::Error(text[1..].trim_end().to_owned()),
+            (b'-', _) => NodeResponse::Error(text[1..].trim_end().to_owned()),
             // A newer node may add elements.
             (b'*', [_, version, _, nonce, ..]) => {
                 let version = version.strip_prefix(':').and_then(|v| parse_int(v.as_bytes()));
                 let version = version.and_then(|version| version.try_into().ok());
-                Said::Terms(version.unwrap_or(0), (*nonce).to_owned())
+                NodeResponse::Terms(version.unwrap_or(0), (*nonce).to_owned())
             }
-            (b'$', [_, body, ..]) => Said::Text((*body).to_owned()),
-            _ => Said::Text(text[1..].trim_end().to_owned()),
+            (b'$', [_, body, ..]) => NodeResponse::Text((*body).to_owned()),
+            _ => NodeResponse::Text(text[1..].trim_end().to_owned()),
         })
     }
 
@@ -82,19 +82,19 @@ impl<'a> Talk<'a> {
         let [version, coordinator, node, nonce] = asked.challenge();
         let request = ["LARDER", "CHALLENGE", &version, &coordinator, &node, &nonce];
         let (version, nonce) = match self.ask(&request).await? {
-            Said::Terms(version, nonce) => (version, nonce),
-            Said::Error(text) => return Ok(Err(Refusal::Challenge(text))),
-            Said::Text(text) => bail!("it answers a challenge with {text:?}"),
+            NodeResponse::Terms(version, nonce) => (version, nonce),
+            NodeResponse::Error(text) => return Ok(Err(Refusal::Challenge(text))),
+            NodeResponse::Text(text) => bail!("it answers a challenge with {text:?}"),
         };
         let Some((proof, expected)) = asked.answered(secret, version, &nonce) else {
             bail!("it answers a challenge with something that this version does not understand");
         };
         match self.ask(&["LARDER", "PROVE", &proof]).await? {
-            Said::Text(proof) if expected.is(proof.as_bytes()) => {
+            NodeResponse::Text(proof) if expected.is(proof.as_bytes()) => {
                 tracing::debug!(node, protocol = version, "logged in");
                 Ok(Ok(()))
             }
-            Said::Error(text) => Ok(Err(Refusal::Proof(text))),
+            NodeResponse::Error(text) => Ok(Err(Refusal::Proof(text))),
             _ => {
                 bail!("it does not prove that it is the expected node: nothing more was sent to it")
             }
@@ -125,14 +125,14 @@ pub(super) fn is_unknown(text: &str) -> bool {
 
 /// Logs in. Returns whether the node runs Larder.
 pub(super) async fn log_in(
-    talk: &mut Talk<'_>,
+    handshake: &mut Handshake<'_>,
     settings: &Settings,
     node: Node<'_>,
 ) -> Result<bool> {
     match settings {
         Settings::Members { secret, name } => {
             let id = node.id.context("it has no name in the cluster")?.to_string();
-            match talk.prove(secret, name, &id).await? {
+            match handshake.prove(secret, name, &id).await? {
                 Ok(()) => Ok(true),
                 Err(Refusal::Proof(text)) => bail!("it refuses this cluster's key: {text}"),
                 Err(Refusal::Challenge(text)) if is_mismatch(&text) => bail!("it answers: {text}"),
@@ -146,11 +146,11 @@ pub(super) async fn log_in(
         }
         Settings::List { password: Some(NodePassword::File(file)), name, .. } => {
             let password = file.password(node.addr);
-            let mut tried = talk.try_password(file, &password, name, node.addr).await?;
+            let mut tried = handshake.try_password(file, &password, name, node.addr).await?;
             if tried.is_err()
                 && let Some(newer) = file.read_again(&password)
             {
-                tried = talk.try_password(file, &newer, name, node.addr).await?;
+                tried = handshake.try_password(file, &newer, name, node.addr).await?;
                 if tried.is_ok() {
                     file.note_newer(node.addr, newer);
                 }
@@ -164,7 +164,7 @@ pub(super) async fn log_in(
                 }
                 _ => None,
             };
-            match talk.prove_listed(digest, name).await? {
+            match handshake.prove_listed(digest, name).await? {
                 Ok(()) => Ok(true),
                 Err(Refusal::Proof(_)) => {
                     bail!("it asks for a password: give one with --node-password-file")
@@ -178,7 +178,7 @@ pub(super) async fn log_in(
 }
 
 /// The login to a node in a fixed list.
-impl Talk<'_> {
+impl Handshake<'_> {
     /// Makes both ends prove that they know the password with this digest, or that they have none. Fails at once for
     /// reasons that have nothing to do with the password.
     async fn prove_listed(
@@ -218,7 +218,7 @@ impl Talk<'_> {
         };
         let lacks_proofs = is_unknown(&text) || text.starts_with("NOAUTH");
         file.allow_sending(addr, (!lacks_proofs).then_some(&text))?;
-        if let Said::Error(text) = self.ask(&["AUTH", password]).await? {
+        if let NodeResponse::Error(text) = self.ask(&["AUTH", password]).await? {
             return Ok(Err(text));
         }
         // The first proof may have failed because the node knows itself by another address. This does not matter now

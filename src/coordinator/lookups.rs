@@ -15,7 +15,7 @@ use super::link::Class;
 use super::peers::peers;
 use super::plan::Part;
 use super::reply::{elements, int, text};
-use super::router::{Router, Way};
+use super::router::{LinkChoice, Router};
 use super::scripts::Lookup;
 use crate::command::learn_script;
 use crate::config::Id;
@@ -124,7 +124,7 @@ impl Search {
             self.router.table_changed().await;
         }
         let (proto, started) = (Proto::Resp2, Timestamp::now());
-        let way = Way { proto, class: Class::Fast, started, is_quiet: false };
+        let choice = LinkChoice { proto, class: Class::Fast, started, is_quiet: false };
         let mut asked = JoinSet::new();
         let count = self.router.routes().table().nodes().len();
         for node in 0..count {
@@ -132,7 +132,7 @@ impl Search {
             if is_asked {
                 let (sender, answer) = oneshot::channel();
                 let part = Part::whole(node, 0, self.request.args());
-                self.router.scatter(Sink::Task(Some(sender)), way, vec![part]);
+                self.router.scatter(Sink::Task(Some(sender)), choice, vec![part]);
                 asked.spawn_local(answer);
             }
         }
@@ -148,10 +148,10 @@ impl Search {
 
     /// Asks the other coordinators of the cluster, one after another. All together get `patience`.
     async fn ask_coordinators(&self, patience: Duration) {
-        let Some(local) = self.router.server().cluster_handle() else { return };
+        let Some(cluster) = self.router.server().cluster_handle() else { return };
         let request: Vec<&[u8]> = self.request.args().from(0).collect();
         let mut connections = self.router.lookups.coordinators.lock().await;
-        let peers = peers(local).unwrap_or_default();
+        let peers = peers(cluster).unwrap_or_default();
         connections.retain(|id, _| peers.iter().any(|peer| peer.id == *id));
         for peer in &peers {
             let asking = async {
@@ -161,7 +161,7 @@ impl Search {
                     return Some((stream, replies.pop()?));
                 }
                 // There is no connection yet, or the other coordinator has closed it.
-                let (secret, own) = (&local.secret, local.id);
+                let (secret, own) = (&cluster.secret, cluster.id);
                 let member = Member { addr: &peer.addr, id: peer.id, secret, own };
                 let mut stream = connect_member(member).await.ok()?;
                 let name: Vec<&[u8]> = vec![b"CLIENT", b"SETNAME", b"larder-scripts"];

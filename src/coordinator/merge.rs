@@ -21,7 +21,7 @@ pub(super) const NOTHING_EXECUTED: &[u8] = b"; nothing was executed\r\n";
 
 /// A node that appears in a reply, whether or not it was asked.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct Shown {
+pub(super) struct ListedNode {
     /// Its address.
     pub(super) addr: String,
     /// If it is down: the seconds since it was last heard from, or 0 if unknown.
@@ -58,9 +58,9 @@ pub(super) enum Join {
     /// CONFIG GET: the reply of this server, and the nodes that were not asked.
     Config { own: Bytes, down: Vec<String> },
     /// INFO: the sections of this server, the addresses that were asked, and all nodes.
-    Info { own: Bytes, sections: Vec<&'static str>, addrs: Vec<String>, all: Vec<Shown> },
+    Info { own: Bytes, sections: Vec<&'static str>, addrs: Vec<String>, all: Vec<ListedNode> },
     /// LARDER STATS: this server's report, the requested form, the addresses that were asked, and all nodes.
-    Report { own: Bytes, form: Form, addrs: Vec<String>, all: Vec<Shown> },
+    Report { own: Bytes, form: Form, addrs: Vec<String>, all: Vec<ListedNode> },
 }
 
 impl Join {
@@ -225,7 +225,7 @@ fn report(
     own: &Bytes,
     form: &Form,
     addrs: &[String],
-    all: &[Shown],
+    all: &[ListedNode],
     replies: &[NodeReply],
     proto: Proto,
     out: &mut BytesMut,
@@ -235,7 +235,7 @@ fn report(
         let index = addrs.iter().position(|asked| asked == addr)?;
         replies.get(index)?.as_ref().ok()
     };
-    let node = |Shown { addr, down_s, problem }: &Shown| {
+    let node = |ListedNode { addr, down_s, problem }: &ListedNode| {
         let answer = answer(addr);
         let unknown = |reply: &Bytes| reply.starts_with(b"-ERR unknown");
         let up = answer

@@ -66,7 +66,7 @@ impl Coordinator {
     ) -> Outcome {
         // `MONITOR CLUSTER`, but `CLIENT LIST CLUSTER`.
         let at = 1 + usize::from(found.full_name.contains('|'));
-        let Some(local) = call.server.cluster_handle().filter(|_| args.is(at, "CLUSTER")) else {
+        let Some(cluster) = call.server.cluster_handle().filter(|_| args.is(at, "CLUSTER")) else {
             return self.run_plan(call, found, args, call.started, Ok(Planned::Local));
         };
         let words: Vec<&[u8]> = args.from(0).take(at).chain(args.from(at + 1)).collect();
@@ -78,8 +78,8 @@ impl Coordinator {
         }
         let patience = Duration::from_millis(call.server.config.number(Id::BackendTimeoutMs));
         let ask = || {
-            let (local, request) = (local.clone(), encoded(request.args()));
-            async move { ask_all(&local, &request, patience).await }
+            let (cluster, request) = (cluster.clone(), encoded(request.args()));
+            async move { ask_all(&cluster, &request, patience).await }
         };
         let answers = match result_of(call, ask) {
             Ok(answers) => answers,
@@ -100,7 +100,7 @@ impl Coordinator {
             }
             Merge::Texts => {
                 let mut lines = String::new();
-                add_lines(&mut lines, &own, &local.address);
+                add_lines(&mut lines, &own, &cluster.address);
                 for Answer { peer, reply, .. } in &answers {
                     add_lines(&mut lines, reply, &peer.addr);
                 }
@@ -113,7 +113,7 @@ impl Coordinator {
                 let (relays, over) = oneshot::channel();
                 call.session.monitor_others(relays);
                 let client = call.session.client.clone();
-                spawn_local(relay_all(local.clone(), client, answers, over));
+                spawn_local(relay_all(cluster.clone(), client, answers, over));
                 call.answer(|_, reply| {
                     reply.out.extend_shared(&own);
                     Ok(())
@@ -178,26 +178,26 @@ fn add_lines(lines: &mut String, reply: &[u8], coordinator: &str) {
 
 /// Returns the other coordinators, except those known to be down. `None` if the members of the cluster are not known
 /// yet.
-pub(super) fn peers(local: &ClusterHandle) -> Option<Vec<Peer>> {
-    let view = local.view();
+pub(super) fn peers(cluster: &ClusterHandle) -> Option<Vec<Peer>> {
+    let view = cluster.view();
     let members = view.status.as_ref()?.members.iter();
     let others = members.filter(|member| {
         member.role == Role::Coordinator
             && member.state != MemberState::Down
-            && member.id != local.id
+            && member.id != cluster.id
     });
     Some(others.map(|member| Peer { id: member.id, addr: member.address.clone() }).collect())
 }
 
 /// Sends a request to the other coordinators, one after another. Returns their replies, or the first error.
 async fn ask_all(
-    local: &ClusterHandle,
+    cluster: &ClusterHandle,
     request: &[u8],
     patience: Duration,
 ) -> Result<Vec<Answer>, Error> {
     let mut answers = Vec::new();
-    for peer in peers(local).ok_or(UNKNOWN)? {
-        match ask(local, &peer, request, patience).await {
+    for peer in peers(cluster).ok_or(UNKNOWN)? {
+        match ask(cluster, &peer, request, patience).await {
             Ok(answer) if answer.reply.starts_with(b"-") => {
                 return Err(Error::from(text_of(&answer.reply)));
             }
@@ -214,13 +214,13 @@ async fn ask_all(
 
 /// Sends a request to another member. Returns its reply, which may be an error.
 pub(super) async fn ask(
-    local: &ClusterHandle,
+    cluster: &ClusterHandle,
     peer: &Peer,
     request: &[u8],
     patience: Duration,
 ) -> Result<Answer> {
     let asking = async {
-        let (secret, own) = (&local.secret, local.id);
+        let (secret, own) = (&cluster.secret, cluster.id);
         let member = Member { addr: &peer.addr, id: peer.id, secret, own };
         let mut stream = connect_member(member).await?;
         stream.write_all(request).await.context("cannot send")?;
@@ -254,12 +254,12 @@ impl Drop for Relay {
 
 impl Relay {
     fn new(
-        local: &Arc<ClusterHandle>,
+        cluster: &Arc<ClusterHandle>,
         client: &Arc<Client>,
         peer: Peer,
         first: Option<Answer>,
     ) -> Self {
-        let relaying = relay(local.clone(), client.clone(), peer.clone(), first);
+        let relaying = relay(cluster.clone(), client.clone(), peer.clone(), first);
         Relay { peer, task: spawn_local(relaying).abort_handle() }
     }
 }
@@ -267,21 +267,21 @@ impl Relay {
 /// Forwards the commands of all other coordinators' clients to a monitor, until it stops monitoring. This includes
 /// coordinators that join later.
 async fn relay_all(
-    local: Arc<ClusterHandle>,
+    cluster: Arc<ClusterHandle>,
     client: Arc<Client>,
     answers: Vec<Answer>,
     mut over: oneshot::Receiver<()>,
 ) {
-    let mut view = local.view.subscribe();
-    let begin = |answer: Answer| Relay::new(&local, &client, answer.peer.clone(), Some(answer));
+    let mut view = cluster.view.subscribe();
+    let begin = |answer: Answer| Relay::new(&cluster, &client, answer.peer.clone(), Some(answer));
     let mut relays: Vec<Relay> = answers.into_iter().map(begin).collect();
     loop {
         view.mark_unchanged();
-        if let Some(peers) = peers(&local) {
+        if let Some(peers) = peers(&cluster) {
             relays.retain(|relay| peers.contains(&relay.peer));
             for peer in peers {
                 if !relays.iter().any(|relay| relay.peer == peer) {
-                    relays.push(Relay::new(&local, &client, peer, None));
+                    relays.push(Relay::new(&cluster, &client, peer, None));
                 }
             }
         }
@@ -296,7 +296,12 @@ async fn relay_all(
     }
 }
 
-async fn relay(local: Arc<ClusterHandle>, client: Arc<Client>, peer: Peer, first: Option<Answer>) {
+async fn relay(
+    cluster: Arc<ClusterHandle>,
+    client: Arc<Client>,
+    peer: Peer,
+    first: Option<Answer>,
+) {
     let request = encoded(ArgsBuf::build(&[b"MONITOR"]).args());
     let (mut answer, mut shown) = (first, Instant::now());
     loop {
@@ -312,7 +317,7 @@ async fn relay(local: Arc<ClusterHandle>, client: Arc<Client>, peer: Peer, first
             }
             shown = Instant::now();
         }
-        match ask(&local, &peer, &request, UNREACHABLE_MAX).await.and_then(accepted) {
+        match ask(&cluster, &peer, &request, UNREACHABLE_MAX).await.and_then(accepted) {
             Ok(again) => answer = Some(again),
             Err(error) if shown.elapsed() >= UNREACHABLE_MAX => {
                 let addr = &client.addr;

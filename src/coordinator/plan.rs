@@ -8,7 +8,7 @@ mod walk;
 pub(super) use combine::combine;
 pub(super) use walk::cursor;
 
-use super::merge::{Join, SECTIONS_OF_NODES, Shown};
+use super::merge::{Join, ListedNode, SECTIONS_OF_NODES};
 use crate::cluster::{SlotTable, slot_of};
 use crate::command::{Apart, Found, GlobPattern, Merge, Route, flag, slowlog_wanted};
 use crate::config::{self, PARAMS, Param, Scope};
@@ -251,7 +251,7 @@ pub(super) struct Nodes<'a> {
     /// The indexes of those that are up.
     pub(super) up: Vec<usize>,
     /// Those that are down. Some may have left the cluster.
-    pub(super) down: Vec<Shown>,
+    pub(super) down: Vec<ListedNode>,
 }
 
 impl Nodes<'_> {
@@ -268,12 +268,12 @@ impl Nodes<'_> {
     }
 
     /// Returns all nodes, each address once.
-    fn shown(&self) -> Vec<Shown> {
-        let mut shown: Vec<Shown> = Vec::new();
+    fn shown(&self) -> Vec<ListedNode> {
+        let mut shown: Vec<ListedNode> = Vec::new();
         let addrs = self.table.nodes().iter().chain(self.down.iter().map(|node| &node.addr));
         for addr in addrs {
             if shown.iter().all(|other| other.addr != *addr) {
-                let up = || Shown { addr: addr.clone(), ..Shown::default() };
+                let up = || ListedNode { addr: addr.clone(), ..ListedNode::default() };
                 let down = self.down.iter().find(|node| node.addr == *addr);
                 shown.push(down.cloned().unwrap_or_else(up));
             }
@@ -466,8 +466,11 @@ mod tests {
             members.admit(Member { id, address: address.to_owned(), capacity: 1 });
         }
         let table = SlotTable::of(&members, |_| false, |_| Route::Wait);
-        let shown =
-            |addr: &str, down_s| Shown { addr: addr.to_owned(), down_s, ..Shown::default() };
+        let shown = |addr: &str, down_s| ListedNode {
+            addr: addr.to_owned(),
+            down_s,
+            ..ListedNode::default()
+        };
         let down = vec![shown("h:3", 7), shown("h:2", 5)];
         let known = Nodes { table: &table, up: vec![0, 2], down };
         assert_eq!(known.asked(), [0]);

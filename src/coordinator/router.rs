@@ -5,7 +5,7 @@ use super::control::Controls;
 use super::deliver::Target;
 use super::gather::{Caller, Gather, Sink};
 use super::link::{Class, Link};
-use super::merge::{Join, Shown};
+use super::merge::{Join, ListedNode};
 use super::plan::{self, Part, Planned, Stop, latency};
 use super::reply::encode_error;
 use super::routes::Routes;
@@ -30,7 +30,7 @@ use tokio::sync::{Notify, oneshot, watch};
 
 /// Selects the links for the parts of a request.
 #[derive(Clone, Copy)]
-pub(super) struct Way {
+pub(super) struct LinkChoice {
     pub(super) proto: Proto,
     pub(super) class: Class,
     pub(super) started: Timestamp,
@@ -38,11 +38,11 @@ pub(super) struct Way {
     pub(super) is_quiet: bool,
 }
 
-impl Way {
-    /// Creates the way for a caller's request.
+impl LinkChoice {
+    /// Creates the choice for a caller's request.
     pub(super) fn of(caller: &Caller, class: Class) -> Self {
         let is_quiet = caller.is_quiet;
-        Way { proto: caller.proto(), class, started: caller.started, is_quiet }
+        LinkChoice { proto: caller.proto(), class, started: caller.started, is_quiet }
     }
 }
 
@@ -329,22 +329,26 @@ impl Router {
     }
 
     /// Returns the nodes that are down, according to the authority or to the links.
-    fn down_nodes(&self, routes: &Routes) -> Vec<Shown> {
-        let mut down: Vec<Shown> = Vec::new();
-        if let Some(local) = self.server.cluster_handle() {
-            down.extend(local.view().down_nodes(now_ms()).into_iter().map(|(addr, ms)| Shown {
-                addr: addr.to_owned(),
-                down_s: ms.unwrap_or(0) / 1000,
-                problem: String::new(),
+    fn down_nodes(&self, routes: &Routes) -> Vec<ListedNode> {
+        let mut down: Vec<ListedNode> = Vec::new();
+        if let Some(cluster) = self.server.cluster_handle() {
+            down.extend(cluster.view().down_nodes(now_ms()).into_iter().map(|(addr, ms)| {
+                ListedNode {
+                    addr: addr.to_owned(),
+                    down_s: ms.unwrap_or(0) / 1000,
+                    problem: String::new(),
+                }
             }));
         }
         for (position, addr) in routes.table().nodes().iter().enumerate() {
             let Some(problem) = routes.control(position).down() else { continue };
             match down.iter_mut().find(|node| node.addr == *addr) {
                 Some(node) => node.problem = problem.to_string(),
-                None => {
-                    down.push(Shown { addr: addr.clone(), down_s: 0, problem: problem.to_string() })
-                }
+                None => down.push(ListedNode {
+                    addr: addr.clone(),
+                    down_s: 0,
+                    problem: problem.to_string(),
+                }),
             }
         }
         down
@@ -367,8 +371,8 @@ impl Router {
     }
 
     /// Sends the parts of a plan to their nodes. The sink gets the result after the last reply.
-    pub(super) fn scatter(&self, sink: Sink, way: Way, parts: Vec<Part>) {
-        let Way { proto, class, started, is_quiet } = way;
+    pub(super) fn scatter(&self, sink: Sink, choice: LinkChoice, parts: Vec<Part>) {
+        let LinkChoice { proto, class, started, is_quiet } = choice;
         let keys = parts.iter().map(|part| part.keys.clone()).collect();
         let bytes_max = self.server.config.number(Id::GatherMax) as usize;
         let gather = Gather::new(sink, keys, bytes_max);
@@ -394,20 +398,20 @@ impl Router {
         join: Join,
     ) -> impl Future<Output = Bytes> + use<> {
         let (sender, receiver) = oneshot::channel();
-        let way = Way { started: Timestamp::now(), ..Way::of(caller, class) };
-        self.scatter(Sink::Merged(caller.clone(), join, Some(sender)), way, parts);
+        let choice = LinkChoice { started: Timestamp::now(), ..LinkChoice::of(caller, class) };
+        self.scatter(Sink::Merged(caller.clone(), join, Some(sender)), choice, parts);
         // There is no reply if the client has disconnected.
         async { receiver.await.unwrap_or_else(|_| encode_error(&Error::CLUSTER_DOWN)) }
     }
 
     /// Like [`Router::scatter`], but with separate connections, for requests that nodes execute even while a script
     /// blocks them. On the links, they would have to wait behind other requests.
-    pub(super) fn scatter_apart(&self, sink: Sink, way: Way, parts: Vec<Part>) {
+    pub(super) fn scatter_apart(&self, sink: Sink, choice: LinkChoice, parts: Vec<Part>) {
         let gather = Gather::new(sink, vec![Vec::new(); parts.len()], usize::MAX);
         for (index, mut part) in parts.into_iter().enumerate() {
             let (gather, control) = (gather.clone(), self.routes().control(part.node));
             tokio::task::spawn_local(async move {
-                let reply = control.ask(way.proto, part.request.as_bytes()).await;
+                let reply = control.ask(choice.proto, part.request.as_bytes()).await;
                 gather.borrow_mut().fill(index, reply, Timestamp::now());
             });
         }
@@ -415,9 +419,10 @@ impl Router {
 
     /// Prepares the node of a part for the script or function that the part runs, and adapts the part to what the node
     /// knows.
-    fn prepare(&self, part: &mut Part, way: Way, found: Found, args: Args<'_>) {
+    fn prepare(&self, part: &mut Part, choice: LinkChoice, found: Found, args: Args<'_>) {
         let routes = self.routes();
-        let link_to = (routes.link(part.node, way.proto, way.class), routes.is_larder(part.node));
+        let link_to =
+            (routes.link(part.node, choice.proto, choice.class), routes.is_larder(part.node));
         let script = found.row.run.runs.and_then(|runs| script_named(&self.server, runs, args));
         let request = scripts::prepare(&self.server, link_to, (found, args), script);
         if let Some(request) = request {
@@ -426,12 +431,12 @@ impl Router {
     }
 
     /// Sends the nodes of a transaction the libraries that they may not have, if it calls functions.
-    pub(super) fn send_libraries(&self, parts: &[Part], way: Way, queue: &Queue) {
+    pub(super) fn send_libraries(&self, parts: &[Part], choice: LinkChoice, queue: &Queue) {
         let routes = self.routes();
         let calls = |found: &Found| found.row.run.runs == Some(Runs::Function);
         for (_, args) in queued(queue).filter(|(found, _)| calls(found)) {
             for part in parts {
-                let link = routes.link(part.node, way.proto, way.class);
+                let link = routes.link(part.node, choice.proto, choice.class);
                 let link_to = (link, routes.is_larder(part.node));
                 scripts::send_libraries(&self.server, link_to, args);
             }
@@ -445,13 +450,13 @@ impl Router {
             let overdue = self.is_overdue(caller.started, now);
             match self.plan(request.class, request.found, request.db, request.args.lent()) {
                 Ok(Planned::Parts(mut parts, join)) => {
-                    let way = Way::of(&caller, request.class);
+                    let choice = LinkChoice::of(&caller, request.class);
                     if request.found.row.run.runs.is_some() {
                         for part in &mut parts {
-                            self.prepare(part, way, request.found, request.args.lent());
+                            self.prepare(part, choice, request.found, request.args.lent());
                         }
                     }
-                    self.scatter(Sink::Client(caller, join), way, parts);
+                    self.scatter(Sink::Client(caller, join), choice, parts);
                 }
                 Ok(Planned::Here(reply)) => caller.answer(&reply, now),
                 // Never happens, as such requests do not wait.

@@ -1,7 +1,7 @@
 //! The slot table that a worker uses, and the links to the nodes of the table.
 
 use super::control::Control;
-use super::kept::Kept;
+use super::lane_pool::LanePool;
 use super::link::{Class, Link};
 use super::tracker::Tracker;
 use super::watch::Watch;
@@ -27,7 +27,7 @@ struct Links {
     /// Notifies about keys that clients are blocked on.
     watch: Rc<Watch>,
     /// Unused connections for clients that need their own.
-    kept_lanes: Rc<Kept>,
+    lane_pool: Rc<LanePool>,
 }
 
 impl Links {
@@ -97,7 +97,7 @@ impl Routes {
                     None => of(class),
                 });
                 let watch = Watch::new(control.clone());
-                Links { fast, slow, large, watch, kept_lanes: Rc::default() }
+                Links { fast, slow, large, watch, lane_pool: Rc::default() }
             };
             let links = links.remove(&key).unwrap_or_else(new);
             for link in links.all() {
@@ -143,8 +143,8 @@ impl Routes {
     }
 
     /// Returns the unused connections to a node for clients that need their own.
-    pub(super) fn kept_lanes(&self, node: usize) -> &Rc<Kept> {
-        &self.links[node].kept_lanes
+    pub(super) fn lane_pool(&self, node: usize) -> &Rc<LanePool> {
+        &self.links[node].lane_pool
     }
 
     /// Returns the link to a node.

@@ -21,7 +21,7 @@ use super::handshake::exchange;
 use super::link::Class;
 use super::plan::Part;
 use super::reply::{is_busy, text};
-use super::router::{Router, Way};
+use super::router::{LinkChoice, Router};
 use super::routes::Routes;
 use crate::cluster::{Owner, slot_of};
 use crate::resp::{ArgsBuf, Framer, Proto};
@@ -173,8 +173,8 @@ fn publish(router: &Router, Message { channel, text, memory }: Message) {
     let Some(node) = owner(&router.routes(), &channel) else { return };
     let request = ArgsBuf::build(&[b"PUBLISH", &channel, &text]);
     let started = Timestamp::now();
-    let way = Way { proto: Proto::Resp2, class: Class::Fast, started, is_quiet: false };
-    router.scatter(Sink::Nobody(Some(memory)), way, vec![Part::whole(node, 0, request.args())]);
+    let choice = LinkChoice { proto: Proto::Resp2, class: Class::Fast, started, is_quiet: false };
+    router.scatter(Sink::Nobody(Some(memory)), choice, vec![Part::whole(node, 0, request.args())]);
 }
 
 /// Returns the node that owns the slot of a channel. Unlike [`Router::node_of`], this does not depend on requests that
@@ -231,7 +231,7 @@ struct Sent {
 struct Line {
     control: Arc<Control>,
     server: Arc<Server>,
-    told: RefCell<HashMap<Subscription, Announced>>,
+    announced: RefCell<HashMap<Subscription, Announced>>,
     /// In order. The node replies to each request exactly once.
     sent: RefCell<VecDeque<Sent>>,
     /// What the node has refused because it was busy, and when to repeat it.
@@ -250,7 +250,7 @@ impl Line {
         Rc::new(Line {
             control,
             server,
-            told: RefCell::default(),
+            announced: RefCell::default(),
             sent: RefCell::default(),
             refused: RefCell::default(),
             repeats_at: Cell::new(None),
@@ -262,11 +262,14 @@ impl Line {
     }
 
     fn has(&self, subscription: &Subscription) -> bool {
-        self.told.borrow().get(subscription).is_some_and(|told| told.audience.is_some())
+        self.announced
+            .borrow()
+            .get(subscription)
+            .is_some_and(|announced| announced.audience.is_some())
     }
 
     fn send(&self, subscription: &Subscription, words: &[&[u8]]) {
-        self.told.borrow_mut().entry(subscription.clone()).or_default().sent += 1;
+        self.announced.borrow_mut().entry(subscription.clone()).or_default().sent += 1;
         let is_audience = words[0] == b"LARDER";
         self.sent.borrow_mut().push_back(Sent { subscription: subscription.clone(), is_audience });
         ArgsBuf::build(words).args().encode_into(&mut self.out.borrow_mut());
@@ -290,9 +293,9 @@ impl Line {
     }
 
     fn subscribe(&self, subscription: &Subscription, audience: u64) {
-        let mut all = self.told.borrow_mut();
-        let told = all.entry(subscription.clone()).or_default();
-        let is_new = told.audience.replace(audience).is_none();
+        let mut all = self.announced.borrow_mut();
+        let announced = all.entry(subscription.clone()).or_default();
+        let is_new = announced.audience.replace(audience).is_none();
         drop(all);
         if is_new {
             self.send_start(subscription);
@@ -301,9 +304,9 @@ impl Line {
     }
 
     fn unsubscribe(&self, subscription: &Subscription) {
-        let mut all = self.told.borrow_mut();
+        let mut all = self.announced.borrow_mut();
         let was_there =
-            all.get_mut(subscription).is_some_and(|told| told.audience.take().is_some());
+            all.get_mut(subscription).is_some_and(|announced| announced.audience.take().is_some());
         drop(all);
         if was_there {
             self.send_end(subscription);
@@ -312,10 +315,10 @@ impl Line {
 
     /// Notifies a waiting client when the node knows the current state of a subscription.
     fn confirm(&self, subscription: &Subscription, asked: &Rc<Confirmation>) {
-        if let Some(told) = self.told.borrow_mut().get_mut(subscription)
-            && (told.is_refused || told.answered < told.sent)
+        if let Some(announced) = self.announced.borrow_mut().get_mut(subscription)
+            && (announced.is_refused || announced.answered < announced.sent)
         {
-            told.asked.push_back((told.sent, asked.clone()));
+            announced.asked.push_back((announced.sent, asked.clone()));
         }
     }
 
@@ -323,7 +326,8 @@ impl Line {
     fn repeat(&self) {
         self.repeats_at.set(None);
         for subscription in self.refused.take() {
-            let audience = self.told.borrow().get(&subscription).and_then(|told| told.audience);
+            let audience =
+                self.announced.borrow().get(&subscription).and_then(|announced| announced.audience);
             match audience {
                 Some(audience) => {
                     self.send_start(&subscription);
@@ -331,16 +335,16 @@ impl Line {
                 }
                 None => self.send_end(&subscription),
             }
-            if let Some(told) = self.told.borrow_mut().get_mut(&subscription) {
-                told.is_refused = false;
-                told.asked.iter_mut().for_each(|(number, _)| *number = told.sent);
+            if let Some(announced) = self.announced.borrow_mut().get_mut(&subscription) {
+                announced.is_refused = false;
+                announced.asked.iter_mut().for_each(|(number, _)| *number = announced.sent);
             }
         }
     }
 
     async fn run(self: Rc<Self>) {
         let ended = tokio::select! {
-            ended = self.talk() => ended,
+            ended = self.run_connection() => ended,
             reason = self.control.lost() => Err(anyhow!("{reason}")),
         };
         self.is_over.set(true);
@@ -348,15 +352,17 @@ impl Line {
             let node = self.control.addr.as_str();
             tracing::debug!(node, "cannot receive the messages of its channels: {error:#}");
         }
-        let told = self.told.take();
+        let announced = self.announced.take();
         // Must come first, so that no waiting client gets a confirmation.
-        for (subscription, _) in told.iter().filter(|(_, told)| told.audience.is_some()) {
+        for (subscription, _) in
+            announced.iter().filter(|(_, announced)| announced.audience.is_some())
+        {
             close(&self.server, subscription);
         }
-        drop(told);
+        drop(announced);
     }
 
-    async fn talk(&self) -> Result<()> {
+    async fn run_connection(&self) -> Result<()> {
         let mut stream = self.control.connect_apart().await?;
         let hello = exchange(&mut stream, &[vec![b"HELLO", b"3"]]).await?.swap_remove(0);
         if hello.starts_with(b"-") {
@@ -424,23 +430,23 @@ impl Line {
             tracing::debug!(node = self.control.addr, "refuses a subscription: {reason}");
             close(&self.server, &subscription);
         }
-        let mut all = self.told.borrow_mut();
-        let Some(told) = all.get_mut(&subscription) else { return };
-        told.answered += 1;
+        let mut all = self.announced.borrow_mut();
+        let Some(announced) = all.get_mut(&subscription) else { return };
+        announced.answered += 1;
         if is_error && !is_busy && !is_audience {
             // The next subscriber tries again.
-            told.audience = None;
+            announced.audience = None;
         }
-        if is_busy && !std::mem::replace(&mut told.is_refused, true) {
+        if is_busy && !std::mem::replace(&mut announced.is_refused, true) {
             self.refused.borrow_mut().push(subscription.clone());
             let at = self.repeats_at.get().unwrap_or_else(|| Instant::now() + BUSY_PAUSE);
             self.repeats_at.set(Some(at));
         }
-        if told.is_refused {
+        if announced.is_refused {
             return;
         }
-        while told.asked.pop_front_if(|(number, _)| *number <= told.answered).is_some() {}
-        if told.audience.is_none() && told.answered == told.sent {
+        while announced.asked.pop_front_if(|(number, _)| *number <= announced.answered).is_some() {}
+        if announced.audience.is_none() && announced.answered == announced.sent {
             all.remove(&subscription);
         }
     }

@@ -15,7 +15,7 @@ use super::gather::{Caller, Sink};
 use super::link::Class;
 use super::plan::Part;
 use super::reply::NodeReply;
-use super::router::{Router, Way};
+use super::router::{LinkChoice, Router};
 use super::tracker::Tracker;
 use super::watching::lanes;
 use crate::command::{Found, Group, Route, flag, queued};
@@ -52,7 +52,7 @@ impl Coordinator {
         };
         // All changes after the reply are reported.
         let caller = Caller::reserve(call, found.id, args.payload_len(), true);
-        let asked = self.ask_nodes(&own, Way::of(&caller, Class::Fast), &request, |_| true);
+        let asked = self.ask_nodes(&own, LinkChoice::of(&caller, Class::Fast), &request, |_| true);
         tokio::task::spawn_local(async move {
             for answer in asked {
                 // If one fails, the client is notified when its node is back.
@@ -88,13 +88,13 @@ impl Coordinator {
     /// been missed until then.
     fn adapt_links_later(&self, call: &mut Call<'_>) {
         let Some((own, request)) = self.adapt_links(call) else { return };
-        let way = Way {
+        let choice = LinkChoice {
             proto: call.session.proto(),
             class: Class::Fast,
             started: call.started,
             is_quiet: false,
         };
-        let asked = self.ask_nodes(&own, way, &request, |_| true);
+        let asked = self.ask_nodes(&own, choice, &request, |_| true);
         tokio::task::spawn_local(async move {
             for answer in asked {
                 drop(answer.await);
@@ -113,9 +113,10 @@ impl Coordinator {
         let (request, mut asked) = (ArgsBuf::build(&[b"PING"]), Vec::new());
         // The client may have read keys before HELLO changed the version.
         for proto in [Proto::Resp2, Proto::Resp3] {
-            let way = Way { proto, class: Class::Fast, started: call.started, is_quiet: false };
+            let choice =
+                LinkChoice { proto, class: Class::Fast, started: call.started, is_quiet: false };
             let is_used = |node| own.routes().link(node, proto, Class::Fast).is_connected();
-            asked.extend(self.ask_nodes(&own, way, &request, is_used));
+            asked.extend(self.ask_nodes(&own, choice, &request, is_used));
         }
         if asked.is_empty() {
             return false;
@@ -137,7 +138,7 @@ impl Coordinator {
     fn ask_nodes(
         &self,
         own: &Rc<Router>,
-        way: Way,
+        choice: LinkChoice,
         request: &ArgsBuf,
         is_selected: impl Fn(usize) -> bool,
     ) -> Vec<oneshot::Receiver<NodeReply>> {
@@ -147,7 +148,7 @@ impl Coordinator {
         up.map(|node| {
             let (sender, receiver) = oneshot::channel();
             let part = Part::whole(node, 0, request.args());
-            own.scatter(Sink::Task(Some(sender)), way, vec![part]);
+            own.scatter(Sink::Task(Some(sender)), choice, vec![part]);
             receiver
         })
         .collect()

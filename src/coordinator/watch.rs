@@ -226,7 +226,7 @@ impl Watch {
     async fn run(self: Rc<Self>) {
         while !self.waiting.borrow().is_empty() {
             let ended = tokio::select! {
-                ended = self.talk() => ended,
+                ended = self.run_connection() => ended,
                 // A node whose machine has died does not close the connection.
                 reason = self.control.lost() => Err(anyhow!("{reason}")),
             };
@@ -262,7 +262,7 @@ impl Watch {
         Ok(())
     }
 
-    async fn talk(&self) -> Result<()> {
+    async fn run_connection(&self) -> Result<()> {
         let mut stream = self.control.connect_apart().await?;
         let mut replies = Replies::default();
         while !self.is_over() {

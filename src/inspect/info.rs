@@ -367,8 +367,8 @@ fn larder_section(server: &Server, out: &mut String) -> Written {
     let latency = server.stats.latency();
     writeln!(out, "larder_version:{}\r\nlarder_role:{role}\r", env!("CARGO_PKG_VERSION"))?;
     writeln!(out, "larder_process:{}\r", process::random_id())?;
-    if let Some(local) = server.cluster_handle() {
-        let service = local.service_report();
+    if let Some(cluster) = server.cluster_handle() {
+        let service = cluster.service_report();
         writeln!(out, "larder_cluster_serving:{}\r", u8::from(service.serves_all()))?;
         writeln!(out, "larder_cluster_problem:{}\r", service.problem)?;
     }

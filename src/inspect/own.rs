@@ -1,7 +1,7 @@
 //! Builds a server's own report.
 
 use crate::config::Id;
-use crate::report::{Answering, Cache, CommandReport, Form, Latency, Report, Traffic};
+use crate::report::{Cache, CommandReport, Form, Latency, Report, ReportingServer, Traffic};
 use crate::state::Server;
 use crate::stats::process;
 use std::sync::atomic::Ordering::Relaxed;
@@ -30,7 +30,7 @@ impl Report {
                 misses: stats.misses,
                 evicted: stats.evicted,
                 expired: stats.expired,
-                lost_in_moves: server.member().map_or(0, |local| local.imports.lost()),
+                lost_in_moves: server.member().map_or(0, |cluster| cluster.imports.lost()),
                 recent_uses: 0,
             };
             report.add_keys(server, form, store, &ages);
@@ -55,7 +55,7 @@ impl Report {
         let sum_us = commands.iter().map(|command| command.latency.sum_us).sum();
         Report {
             server: answering(server),
-            cluster: server.cluster_handle().map(|local| local.service_report()),
+            cluster: server.cluster_handle().map(|cluster| cluster.service_report()),
             traffic: traffic(server),
             latency: Latency { sum_us, ..Latency::new(server.stats.latency(), 0) },
             commands,
@@ -65,9 +65,9 @@ impl Report {
     }
 }
 
-fn answering(server: &Server) -> Answering {
+fn answering(server: &Server) -> ReportingServer {
     let (cpu_user_s, cpu_system_s) = process::cpu_seconds();
-    Answering {
+    ReportingServer {
         role: server.role.name().to_owned(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         addr: server.addr().map(|addr| addr.to_string()).unwrap_or_default(),

@@ -1,7 +1,7 @@
 //! The interface between a member and its network.
 
 use super::wire::{Answer, Request, SentAnswer};
-use crate::cluster::{ClusterId, NodeId, Spoken};
+use crate::cluster::{ClusterId, NegotiatedVersions, NodeId};
 use libp2p::request_response::ResponseChannel;
 
 /// The destination of the answer to a request.
@@ -39,7 +39,7 @@ pub(super) trait Connections {
     fn belong(&mut self, cluster: Option<ClusterId>);
 
     /// Returns the protocol versions of the other members, and which members were refused.
-    fn spoken(&mut self) -> Spoken;
+    fn spoken(&mut self) -> NegotiatedVersions;
 
     /// Returns whether there is a connection to a member.
     fn reaches(&self, id: NodeId) -> bool;

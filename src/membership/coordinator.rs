@@ -16,11 +16,11 @@ use super::settings::{Kind, Settings};
 use super::tasks::{sleep, timeout};
 use super::wire::{Answer, Origin, Request};
 use crate::cluster::{
-    ClusterHandle, Epoch, Follower, Grant, Heartbeat, Identity, Monitor, NodeId, Order, Ports,
-    Role, Situation, SlotTable, Status, TICK_MS, Table, View, Wishes, now_ms,
+    ClusterHandle, Epoch, Follower, Grant, Heartbeat, Identity, Monitor, NodeId, Order,
+    PendingOrders, Ports, Role, Situation, SlotTable, Status, TICK_MS, Table, View, now_ms,
 };
 use crate::server::Server;
-use authority::{Decides, written};
+use authority::{AuthorityState, written};
 use sightings::Sightings;
 use std::future::Future;
 use std::sync::Arc;
@@ -29,27 +29,27 @@ use tokio::sync::{mpsc::Receiver, watch};
 use voting::Promotion;
 
 /// How long a stopping coordinator waits until the others have acknowledged that.
-const FAREWELL: Duration = Duration::from_millis(300);
+const DEPARTURE_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// The membership of a coordinator.
 pub(super) struct Driver<N> {
     network: N,
     follower: Follower,
-    decides: Option<Decides>,
+    decides: Option<AuthorityState>,
     /// Its membership in the Raft group; `None` without a data directory.
     group: Option<Group>,
     /// The members whose heartbeats it receives. A new leader needs them.
     sightings: Sightings,
     /// The leadership of this coordinator, as last noticed.
     led: Option<Leader>,
-    wishes: Wishes,
+    pending_orders: PendingOrders,
     promotion: Option<Promotion>,
     /// When to check the voters next.
     voters_ms: u64,
     started_ms: u64,
     is_leaving: bool,
     server: Arc<Server>,
-    local: Arc<ClusterHandle>,
+    cluster: Arc<ClusterHandle>,
     orders: Receiver<Order>,
     /// Whether a worker can connect to the nodes that want to join.
     ports: watch::Receiver<Option<Ports>>,
@@ -71,7 +71,7 @@ impl<N: Connections> Driver<N> {
         network: N,
         identity: Identity,
         server: Arc<Server>,
-        local: Arc<ClusterHandle>,
+        cluster: Arc<ClusterHandle>,
         orders: Receiver<Order>,
         settings: Settings,
         table: Table,
@@ -82,18 +82,18 @@ impl<N: Connections> Driver<N> {
         Driver {
             network,
             follower: Follower::new(identity, now),
-            decides: decides.then(|| Decides::alone(&settings, table, now)),
+            decides: decides.then(|| AuthorityState::alone(&settings, table, now)),
             group,
             sightings: Sightings::default(),
             led: None,
-            wishes: Wishes::default(),
+            pending_orders: PendingOrders::default(),
             promotion: None,
             voters_ms: now,
             started_ms: now,
             is_leaving: false,
             server,
-            ports: local.ports.subscribe(),
-            local,
+            ports: cluster.ports.subscribe(),
+            cluster,
             orders,
             duplicate: Duplicate::new(settings.data.as_ref()),
             data: settings.data.map(Arc::new),
@@ -115,7 +115,7 @@ impl<N: Connections> Driver<N> {
         }
         if self.decides.is_none() || self.is_in_group() {
             // Without an answer the authority notices by itself that this coordinator is gone.
-            drop(timeout(FAREWELL, self.say_farewell()).await);
+            drop(timeout(DEPARTURE_TIMEOUT, self.announce_departure()).await);
         }
         // Complete the current write of the table.
         if let Some(writing) = self.decides.and_then(|decides| decides.writing) {
@@ -136,18 +136,18 @@ impl<N: Connections> Driver<N> {
             () = end => {}
             () = sleep(Duration::from_millis(pause)) => self.tick(),
             outcome = written(&mut self.decides), if self.is_writing() => self.written(outcome),
-            Some(order) = self.orders.recv() => self.obey(order),
+            Some(order) = self.orders.recv() => self.execute_order(order),
             Ok(()) = self.ports.changed() => {
                 self.decides.iter_mut().for_each(|decides| decides.next_ms = 0);
                 self.tick();
             }
-            event = voting::next(&mut self.group) => self.take_vote(event),
+            event = voting::next(&mut self.group) => self.take_group_event(event),
             event = self.network.next() => self.take(event),
         }
     }
 
     /// Tells the other coordinators that this one is stopping. Returns when all have answered.
-    async fn say_farewell(&mut self) {
+    async fn announce_departure(&mut self) {
         let mut heartbeat = self.follower.leave(now_ms());
         // The leader needs to know which voter has left, to replace it.
         heartbeat.voter = self.group.as_ref().and_then(Group::reported);
@@ -175,8 +175,8 @@ impl<N: Connections> Driver<N> {
         self.check_group(now);
         if let Some(decides) = self.decides.as_mut().filter(|decides| now >= decides.next_ms) {
             decides.next_ms = now + TICK_MS;
-            decides.check_ports(now, &self.local);
-            decides.journal.check_coordinators(now, self.local.id, decides.authority.peers());
+            decides.check_ports(now, &self.cluster);
+            decides.journal.check_coordinators(now, self.cluster.id, decides.authority.peers());
             let actions = decides.authority.tick(now);
             self.act(actions);
         }
@@ -211,14 +211,14 @@ impl<N: Connections> Driver<N> {
                 match request {
                     Request::News(epoch) => self.news(epoch),
                     Request::Rival(has_table, since) => self.rival(id, has_table, since),
-                    Request::Voters(order) => self.wish(order),
+                    Request::Voters(order) => self.queue_order(order),
                     _ => {}
                 }
             }
             Event::Answered(id, Answer::Grant(grant, origin)) => {
                 let now = now_ms();
                 self.check_origin(now, &origin);
-                self.give_way(&origin);
+                self.step_down_if_superseded(&origin);
                 self.monitor.granted(now, id, &origin.address);
                 self.status = origin.status.map(|status| (status, now)).or(self.status.take());
                 self.granted(&grant);
@@ -301,7 +301,7 @@ impl<N: Connections> Driver<N> {
         let actions = decides.authority.heartbeat(now_ms(), heartbeat);
         if is_new {
             // `larder up` is not ready before its nodes have joined.
-            decides.check_ports(now, &self.local);
+            decides.check_ports(now, &self.cluster);
         }
         self.act(actions);
         if is_news || begins_to_leave {
@@ -331,7 +331,7 @@ impl<N: Connections> Driver<N> {
 
     /// Stops deciding if a grant is from the leader of a later term. The Raft node may not know that leader yet: it
     /// reads no messages while the disk does not respond.
-    fn give_way(&mut self, origin: &Origin) {
+    fn step_down_if_superseded(&mut self, origin: &Origin) {
         let is_later = self.led.is_some_and(|led| origin.term > led.term);
         if is_later && origin.group == self.own_group() && self.decides.is_some() {
             tracing::info!("another coordinator has become the leader");
@@ -348,25 +348,25 @@ impl<N: Connections> Driver<N> {
     /// Checks whether this coordinator serves, and publishes the result.
     fn check_service(&mut self) {
         let (now, follower) = (now_ms(), &self.follower);
-        let (status, decides, local) = (&self.status, &self.decides, &self.local);
+        let (status, decides, cluster) = (&self.status, &self.decides, &self.cluster);
         let change = self.monitor.check(now, || {
             let table = follower.table();
             let starts_ms =
                 status.as_ref().map_or(0, |(status, at_ms)| at_ms + status.starts_in_ms);
             Situation {
                 owners: table.owners().map(|node| (node.id, follower.is_down(node.id))).collect(),
-                has_nodes: !table.members.is_empty() || !local.view().down_nodes(now).is_empty(),
+                has_nodes: !table.members.is_empty() || !cluster.view().down_nodes(now).is_empty(),
                 refuses: decides
                     .as_ref()
                     .is_some_and(|decides| decides.authority.refused().is_some()),
                 starts_ms: decides
                     .as_ref()
                     .map_or(starts_ms, |decides| decides.authority.lease_from_ms()),
-                unreachable: local.unreachable(),
+                unreachable: cluster.unreachable(),
             }
         });
-        publish_service(&self.local, &self.monitor, change);
-        publish_versions(&self.local, self.network.spoken());
+        publish_service(&self.cluster, &self.monitor, change);
+        publish_versions(&self.cluster, self.network.spoken());
     }
 
     /// Publishes the routes to the workers if they have changed, and the current view for status commands.
@@ -382,7 +382,7 @@ impl<N: Connections> Driver<N> {
                 |slot| follower.route(slot),
             ),
         };
-        self.local.routes.send_if_modified(|routes| {
+        self.cluster.routes.send_if_modified(|routes| {
             let is_new = **routes != table;
             if is_new {
                 *routes = Arc::new(table);
@@ -396,13 +396,13 @@ impl<N: Connections> Driver<N> {
             status,
             at_ms: now_ms(),
         });
-        self.local.view.send_replace(view.clone());
+        self.cluster.view.send_replace(view.clone());
         if let Some(status) = &view.status {
-            self.local.leavers.lock().forget(status);
+            self.cluster.leavers.lock().forget(status);
         }
     }
 
-    fn obey(&mut self, order: Order) {
+    fn execute_order(&mut self, order: Order) {
         match order {
             Order::Leave(id) => self.network.ask(id, Request::Leave),
             Order::Rebalance(force) => {
@@ -411,7 +411,7 @@ impl<N: Connections> Driver<N> {
             }
             Order::Voters(order) => {
                 self.network.ask_coordinators(&Request::Voters(order.clone()));
-                self.wish(order);
+                self.queue_order(order);
             }
             Order::Linked(_) | Order::Import => {}
         }

@@ -7,7 +7,7 @@
 //! A transfer reports slots as ready when their last changes can be sent quickly. After a table has taken the slots,
 //! the copier waits until these changes have arrived.
 
-use super::transfer::{Progress, Rest, Taken, Transfer, among};
+use super::transfer::{Backlog, Progress, Taken, Transfer, among};
 use crate::cluster::{ClusterHandle, Copied, DEBOUNCE_MAX_MS, Move, NodeId, SlotSet, Table};
 use crate::server::Server;
 use crate::store::Store;
@@ -37,7 +37,7 @@ const HAND_OVER_MS: u64 = 10_000;
 const FORCE_MS: u64 = 2 * DEBOUNCE_MAX_MS;
 
 /// The slots that will move to one node.
-struct Aim {
+struct Destination {
     addr: String,
     slots: SlotSet,
     failures: Failures,
@@ -81,7 +81,7 @@ struct Running {
     slots: SlotSet,
     taken: mpsc::Sender<Taken>,
     /// How many times it was asked to hand slots over.
-    told: usize,
+    handovers: usize,
     progress: watch::Receiver<Progress>,
     task: AbortHandle,
 }
@@ -92,7 +92,7 @@ impl Running {
     }
 
     fn is_handing_over(&self) -> bool {
-        self.progress.borrow().handed_over < self.told
+        self.progress.borrow().handed_over < self.handovers
     }
 }
 
@@ -111,9 +111,9 @@ struct Thread {
 /// Copies the keys of slots that the node will lose.
 pub(super) struct Copier {
     server: Arc<Server>,
-    local: Arc<ClusterHandle>,
+    cluster: Arc<ClusterHandle>,
     store: Arc<Store>,
-    aims: BTreeMap<NodeId, Aim>,
+    destinations: BTreeMap<NodeId, Destination>,
     /// Some slots will move to a node that is not in the table.
     has_strays: bool,
     transfers: Vec<Running>,
@@ -136,12 +136,12 @@ pub(super) struct Copier {
 }
 
 impl Copier {
-    pub(super) fn new(server: Arc<Server>, local: Arc<ClusterHandle>, store: Arc<Store>) -> Self {
+    pub(super) fn new(server: Arc<Server>, cluster: Arc<ClusterHandle>, store: Arc<Store>) -> Self {
         Copier {
             server,
-            local,
+            cluster,
             store,
-            aims: BTreeMap::new(),
+            destinations: BTreeMap::new(),
             has_strays: false,
             transfers: Vec::new(),
             thread: None,
@@ -157,8 +157,8 @@ impl Copier {
     }
 
     /// Sets the slots to copy. Transfers of slots that still move to the same node continue.
-    pub(super) fn aim(&mut self, moves: &[Move], table: &Table) {
-        let mut aims: BTreeMap<NodeId, Aim> = BTreeMap::new();
+    pub(super) fn set_moves(&mut self, moves: &[Move], table: &Table) {
+        let mut destinations: BTreeMap<NodeId, Destination> = BTreeMap::new();
         self.has_strays = false;
         for Move { slots, to } in moves {
             let member = table.number(*to).and_then(|number| table.members.get(&number));
@@ -167,26 +167,30 @@ impl Copier {
                 continue;
             };
             let addr = member.address.clone();
-            let last = self.aims.get(to).filter(|aim| aim.addr == addr);
-            let failures = || last.map(|aim| aim.failures.clone()).unwrap_or_default();
-            let aim = aims.entry(*to);
-            let aim = aim.or_insert_with(|| Aim {
+            let last = self.destinations.get(to).filter(|destination| destination.addr == addr);
+            let failures =
+                || last.map(|destination| destination.failures.clone()).unwrap_or_default();
+            let destination = destinations.entry(*to);
+            let destination = destination.or_insert_with(|| Destination {
                 addr,
                 slots: SlotSet::default(),
                 failures: failures(),
                 is_lost: false,
             });
-            aim.slots.insert(slots.clone());
+            destination.slots.insert(slots.clone());
         }
-        if aims.is_empty() && !self.aims.is_empty() {
+        if destinations.is_empty() && !self.destinations.is_empty() {
             // All slots have moved, so `--force` ends.
             self.forced_ms = None;
         }
-        self.aims = aims;
-        let aims = &self.aims;
+        self.destinations = destinations;
+        let destinations = &self.destinations;
         self.transfers.retain_mut(|running| {
-            let aim = aims.get(&running.to).filter(|aim| aim.addr == running.addr);
-            running.slots = aim.map_or_else(SlotSet::default, |aim| running.slots.and(&aim.slots));
+            let destination = destinations
+                .get(&running.to)
+                .filter(|destination| destination.addr == running.addr);
+            running.slots = destination
+                .map_or_else(SlotSet::default, |destination| running.slots.and(&destination.slots));
             !running.slots.is_empty()
         });
     }
@@ -194,7 +198,9 @@ impl Copier {
     /// Retries failed transfers at once. With `force`, slots move without their keys if the transfers keep failing.
     pub(super) fn retry(&mut self, now_ms: u64, force: bool) {
         self.forced_ms = force.then_some(now_ms);
-        self.aims.values_mut().for_each(|aim| aim.failures = Failures::default());
+        self.destinations
+            .values_mut()
+            .for_each(|destination| destination.failures = Failures::default());
     }
 
     /// Called when the node is leaving: all of its slots must move.
@@ -208,9 +214,9 @@ impl Copier {
         self.is_leaving || self.forced_ms.is_some()
     }
 
-    /// Returns whether the slots of an aim may move without their keys.
-    fn gives_up(&self, aim: &Aim) -> bool {
-        self.is_urgent || self.is_forced() && aim.failures.reason.is_some()
+    /// Returns whether the slots for a destination may move without their keys.
+    fn gives_up(&self, destination: &Destination) -> bool {
+        self.is_urgent || self.is_forced() && destination.failures.reason.is_some()
     }
 
     /// Sets whether the remaining time is short. If so, slots that are not copied yet move without their keys.
@@ -220,7 +226,9 @@ impl Copier {
 
     /// Starts the transfers that are due, and removes those that have failed.
     pub(super) fn advance(&mut self, now_ms: u64) {
-        if self.aims.is_empty() && self.forced_ms.is_some_and(|since| now_ms >= since + FORCE_MS) {
+        if self.destinations.is_empty()
+            && self.forced_ms.is_some_and(|since| now_ms >= since + FORCE_MS)
+        {
             // There was nothing to move, and later moves must not be forced.
             self.forced_ms = None;
         }
@@ -230,31 +238,33 @@ impl Copier {
         }
         let is_forced = self.is_forced();
         for running in self.transfers.extract_if(.., |running| running.has_ended()) {
-            let Some(aim) = self.aims.get_mut(&running.to) else { continue };
-            let was_known = aim.failures.reason.is_some();
-            aim.failures.add(now_ms, &running.progress.borrow());
-            let reason = aim.failures.reason.as_ref().filter(|_| !was_known && !is_forced);
+            let Some(destination) = self.destinations.get_mut(&running.to) else { continue };
+            let was_known = destination.failures.reason.is_some();
+            destination.failures.add(now_ms, &running.progress.borrow());
+            let reason = destination.failures.reason.as_ref().filter(|_| !was_known && !is_forced);
             if let Some(reason) = reason {
                 tracing::warn!(
-                    to = aim.addr,
+                    to = destination.addr,
                     reason,
                     "keys cannot be copied to another node: their slots stay here, trying again"
                 );
             }
         }
         let mut missing = Vec::new();
-        for (&to, aim) in self.aims.iter().filter(|(_, aim)| !self.gives_up(aim)) {
+        for (&to, destination) in
+            self.destinations.iter().filter(|(_, destination)| !self.gives_up(destination))
+        {
             let running = self.transfers.iter().filter(|running| running.to == to);
-            let slots =
-                running.fold(aim.slots.clone(), |rest, running| rest.without(&running.slots));
-            let is_due = aim.failures.retry_ms.map(|time| now_ms >= time);
+            let slots = running
+                .fold(destination.slots.clone(), |rest, running| rest.without(&running.slots));
+            let is_due = destination.failures.retry_ms.map(|time| now_ms >= time);
             if is_due == Some(true) || is_due.is_none() && !slots.is_empty() {
-                missing.push((to, aim.addr.clone(), slots));
+                missing.push((to, destination.addr.clone(), slots));
             }
         }
         for (to, addr, slots) in missing {
-            if let Some(aim) = self.aims.get_mut(&to) {
-                aim.failures.retry_ms = None;
+            if let Some(destination) = self.destinations.get_mut(&to) {
+                destination.failures.retry_ms = None;
             }
             // Other transfers may have all slots by now.
             if !slots.is_empty() {
@@ -278,21 +288,21 @@ impl Copier {
             },
         };
         let (taken, asked) = mpsc::channel(1);
-        let told = usize::from(gone.is_some_and(|gone| taken.try_send(gone).is_ok()));
-        let (tell, progress) = watch::channel(Progress::default());
+        let handovers = usize::from(gone.is_some_and(|gone| taken.try_send(gone).is_ok()));
+        let (sender, progress) = watch::channel(Progress::default());
         let mut transfer = Transfer {
             server: self.server.clone(),
-            local: self.local.clone(),
+            cluster: self.cluster.clone(),
             store: self.store.clone(),
             to,
             addr: addr.clone(),
             slots: slots.clone(),
             must_fit: self.must_fit.clone(),
             taken: asked,
-            progress: tell,
+            progress: sender,
             steps: self.steps.clone(),
             news: self.news.clone(),
-            rest: Rest::default(),
+            backlog: Backlog::default(),
         };
         let (news, name) = (self.news.clone(), addr.clone());
         let task = thread.tasks.spawn(async move {
@@ -304,16 +314,16 @@ impl Copier {
             news.notify_one();
         });
         let task = task.abort_handle();
-        self.transfers.push(Running { to, addr, slots, taken, told, progress, task });
+        self.transfers.push(Running { to, addr, slots, taken, handovers, progress, task });
     }
 
     /// Returns the progress, for heartbeats.
     pub(super) fn copied(&self) -> Copied {
         let (mut slots, is_forced) = (Vec::new(), self.is_forced());
-        for (&to, aim) in &self.aims {
+        for (&to, destination) in &self.destinations {
             let mut done = SlotSet::default();
-            if self.gives_up(aim) {
-                done.add(&aim.slots);
+            if self.gives_up(destination) {
+                done.add(&destination.slots);
             }
             for running in self.transfers.iter().filter(|running| running.to == to) {
                 let progress = running.progress.borrow();
@@ -328,8 +338,9 @@ impl Copier {
         // The authority takes slots without their keys from an owner that makes no progress. A running transfer counts
         // as progress, because it ends by itself if it fails. So does a running script, because it may have locked all
         // shards.
-        let is_at_it = !is_forced || self.transfers.iter().any(|running| !running.has_ended());
-        if is_at_it && !self.has_strays || self.server.scripts.running.is_on() {
+        let is_progressing =
+            !is_forced || self.transfers.iter().any(|running| !running.has_ended());
+        if is_progressing && !self.has_strays || self.server.scripts.running.is_on() {
             self.steps.fetch_add(1, Relaxed);
         }
         let percents = self.transfers.iter().map(|running| running.progress.borrow().percent);
@@ -340,21 +351,28 @@ impl Copier {
     /// Returns why slots that should move cannot, if there is a reason.
     fn failure(&self) -> Option<String> {
         let running = |to: NodeId| self.transfers.iter().filter(move |running| running.to == to);
-        let reason = |(to, aim): (&NodeId, &Aim)| {
+        let reason = |(to, destination): (&NodeId, &Destination)| {
             let obstacle =
                 running(*to).find_map(|running| running.progress.borrow().obstacle.clone());
             let is_complete = running(*to).any(|running| running.progress.borrow().is_complete);
-            let reason = obstacle.or(aim.failures.reason.clone().filter(|_| !is_complete))?;
-            Some(format!("cannot copy keys to {}: {reason}", aim.addr))
+            let reason =
+                obstacle.or(destination.failures.reason.clone().filter(|_| !is_complete))?;
+            Some(format!("cannot copy keys to {}: {reason}", destination.addr))
         };
-        self.aims.iter().filter(|(_, aim)| !aim.slots.is_empty()).filter_map(reason).min()
+        self.destinations
+            .iter()
+            .filter(|(_, destination)| !destination.slots.is_empty())
+            .filter_map(reason)
+            .min()
     }
 
     /// Gives up next owners that the newest table has removed. A handover would wait for them until its timeouts, and
     /// so would all other slots that move to or from this node.
     pub(super) fn give_up_lost(&mut self, table: &Table) {
         self.transfers.retain(|running| table.number(running.to).is_some());
-        self.aims.iter_mut().for_each(|(&to, aim)| aim.is_lost = table.number(to).is_none());
+        self.destinations
+            .iter_mut()
+            .for_each(|(&to, destination)| destination.is_lost = table.number(to).is_none());
     }
 
     /// Hands slots over to their next owners. No request for the slots may be in flight. Must be called again while it
@@ -371,7 +389,7 @@ impl Copier {
                 // If time is short, a part of the keys is better than none.
                 let has_keys = is_complete || self.is_urgent && percent > 0;
                 if has_keys && !own.is_empty() && running.taken.try_send(own).is_ok() {
-                    running.told += 1;
+                    running.handovers += 1;
                     rest = rest.without(&running.slots);
                 }
             }
@@ -385,7 +403,7 @@ impl Copier {
         self.hand_over_by_ms = None;
         let mut cold = slots.clone();
         for running in &mut self.transfers {
-            if running.told > 0 && !running.is_handing_over() {
+            if running.handovers > 0 && !running.is_handing_over() {
                 if !running.progress.borrow().is_partial {
                     cold = cold.without(&running.slots);
                 }
@@ -397,7 +415,9 @@ impl Copier {
                 && !running.slots.is_empty()
                 && running.slots.and(&cold).is_empty()
         });
-        self.aims.values_mut().for_each(|aim| aim.slots = aim.slots.without(&slots));
+        self.destinations
+            .values_mut()
+            .for_each(|destination| destination.slots = destination.slots.without(&slots));
         if !cold.is_empty() {
             let (store, lost, news) = (self.store.clone(), self.lost.clone(), self.news.clone());
             // Not on this thread, which must renew the lease: a script may have locked all shards.
@@ -417,8 +437,12 @@ impl Copier {
     /// Copies the keys of slots that a table has taken, but that no transfer can hand over: theirs has failed after it
     /// had reported them as ready. Nobody serves the slots meanwhile.
     fn copy_late(&mut self, taken: &Taken, rest: &SlotSet) {
-        let aims = self.aims.iter().filter(|(_, aim)| !self.gives_up(aim) && !aim.is_lost);
-        let late = aims.map(|(&to, aim)| (to, aim.addr.clone(), aim.slots.and(rest)));
+        let destinations = self
+            .destinations
+            .iter()
+            .filter(|(_, destination)| !self.gives_up(destination) && !destination.is_lost);
+        let late = destinations
+            .map(|(&to, destination)| (to, destination.addr.clone(), destination.slots.and(rest)));
         let late: Vec<_> = late.filter(|(_, _, slots)| !slots.is_empty()).collect();
         for (to, addr, slots) in late {
             // The next owner accepts keys of a slot from one connection only.
@@ -430,8 +454,11 @@ impl Copier {
 
     /// Returns when [`Copier::advance`] or [`Copier::hand_over`] must be called, unless something changes before.
     pub(super) fn next_ms(&self) -> u64 {
-        let waiting = self.aims.values().filter(|aim| !aim.slots.is_empty() && !self.gives_up(aim));
-        let retry_ms = waiting.filter_map(|aim| aim.failures.retry_ms).min();
+        let waiting = self
+            .destinations
+            .values()
+            .filter(|destination| !destination.slots.is_empty() && !self.gives_up(destination));
+        let retry_ms = waiting.filter_map(|destination| destination.failures.retry_ms).min();
         self.hand_over_by_ms.or(retry_ms).unwrap_or(u64::MAX)
     }
 

@@ -5,7 +5,7 @@
 //!   membership/coordinator   propose, confirm, change                  Event: leadership, results
 //!            |                          |                                    ^
 //!            v                          v                                    |
-//!        Network  <--- frames ---  group/lines  <---  openraft  --->  group/log, group/machine  --->  --data-dir
+//!        Network  <--- frames ---  group/rpc    <---  openraft  --->  group/log, group/machine  --->  --data-dir
 //! ```
 //!
 //! Rules beyond what openraft checks:
@@ -17,17 +17,17 @@
 //!   allows two leaders in one term, so [`Leader`] includes the voter's id.
 //! - A frame names the group and the voter that it is meant for, so it cannot reach a successor at the same address.
 
-mod home;
+mod directory;
 mod leading;
-mod lines;
 mod log;
 mod machine;
 mod recall;
+mod rpc;
 mod runtime;
 mod types;
 
 #[cfg(test)]
-pub(super) use home::{Stored, stored};
+pub(super) use directory::{Stored, stored};
 #[cfg(test)]
 pub(super) use runtime::{Paused, exchange_pause};
 pub(super) use types::{Leader, VoterAddress};
@@ -38,11 +38,11 @@ use super::tasks::{spawn, timeout};
 use super::wire::{Answer, Frame};
 use crate::cluster::{ClusterId, GroupRule, Mark, NodeId, Table, Voter, VoterId, holds, now_ms};
 use anyhow::Result;
-use home::{Home, Opened};
-use lines::{Lines, Marks, execute};
+use directory::{Opened, VoterDir};
 use openraft::metrics::RaftServerMetrics;
 use openraft::{Config, SnapshotPolicy};
 use recall::Recall;
+use rpc::{Marks, RpcFactory, execute};
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::sync::Arc;
@@ -58,7 +58,7 @@ const ELECTION_MS: (u64, u64) = (300, 600);
 const SNAPSHOT_EVERY: u64 = 64;
 const KEPT: u64 = 16;
 /// Capacity of the queue of events.
-const HAPPENED_MAX: usize = 256;
+const TASK_EVENTS_MAX: usize = 256;
 /// Maximum number of requests of other voters that wait for the Raft node. It handles none while the disk does not
 /// respond, and further ones are refused then.
 const EXECUTING_MAX: usize = 256;
@@ -87,9 +87,9 @@ pub(super) enum Event {
 }
 
 /// What tasks report to [`Group::next`].
-enum Happened {
+enum TaskEvent {
     Ask(NodeId, Frame, oneshot::Sender<String>),
-    Tell(Event),
+    Forward(Event),
     Recalled(VoterId, Option<Mark>),
     Opened(Result<Running, String>),
     /// A change of the voters has ended. Contains the reason if it has failed.
@@ -116,11 +116,11 @@ enum Phase {
 
 /// A coordinator's membership in the group, or its readiness to join one.
 pub(super) struct Group {
-    home: Home,
+    directory: VoterDir,
     endpoint: VoterAddress,
     marks: Marks,
     phase: Phase,
-    happened: (mpsc::Sender<Happened>, mpsc::Receiver<Happened>),
+    task_events: (mpsc::Sender<TaskEvent>, mpsc::Receiver<TaskEvent>),
     /// Where to send the answers to frames, by the number of the frame, with the member that must answer.
     unanswered: BTreeMap<u64, (NodeId, oneshot::Sender<String>)>,
     number: u64,
@@ -144,27 +144,27 @@ impl Group {
     /// # Errors
     /// Its log cannot be read, or is damaged.
     pub(super) fn new(data: &DataDir, endpoint: VoterAddress, is_alone: bool) -> Result<Self> {
-        let mut home = Home::open(data, endpoint.member)?;
-        if is_alone && home.group() != 0 {
+        let mut directory = VoterDir::open(data, endpoint.member)?;
+        if is_alone && directory.group() != 0 {
             // The process ended before it could mark the file as superseded.
-            home = home.renew()?;
+            directory = directory.renew()?;
         }
         let mut phase = Phase::Idle;
-        if home.group() != 0 {
-            let opened = home.read()?;
+        if directory.group() != 0 {
+            let opened = directory.read()?;
             if opened.mark == Mark::default() || !opened.is_whole {
                 // An empty log may be an outdated copy of any log.
-                home = home.renew()?;
+                directory = directory.renew()?;
             } else {
                 phase = Phase::Recalling(Recall::new(opened));
             }
         }
         Ok(Group {
-            home,
+            directory,
             endpoint,
             marks: Marks::default(),
             phase,
-            happened: mpsc::channel(HAPPENED_MAX),
+            task_events: mpsc::channel(TASK_EVENTS_MAX),
             unanswered: BTreeMap::new(),
             number: 0,
             executing: Arc::default(),
@@ -182,8 +182,8 @@ impl Group {
     /// # Errors
     /// It cannot be written. The file remains valid.
     pub(super) fn found(&mut self, data: &DataDir, table: &Table) -> Result<()> {
-        self.home.found(self.endpoint.clone(), table)?;
-        let opened = self.home.read()?;
+        self.directory.found(self.endpoint.clone(), table)?;
+        let opened = self.directory.read()?;
         data.supersede_table()?;
         self.open(opened);
         Ok(())
@@ -204,7 +204,7 @@ impl Group {
             Phase::Recalling(recall) => recall.opened.mark,
             Phase::Idle | Phase::Opening | Phase::Failed(_) => Mark::default(),
         };
-        let (id, group) = (self.home.id(), self.home.group());
+        let (id, group) = (self.directory.id(), self.directory.group());
         Voter { id, group, mark, is_removed: self.is_removed }
     }
 
@@ -229,29 +229,29 @@ impl Group {
         }
     }
 
-    fn lines(&self) -> Lines {
-        Lines {
-            own: self.home.id(),
-            group: self.home.group(),
-            happened: self.happened.0.clone(),
+    fn rpc(&self) -> RpcFactory {
+        RpcFactory {
+            own: self.directory.id(),
+            group: self.directory.group(),
+            task_events: self.task_events.0.clone(),
             marks: self.marks.clone(),
         }
     }
 
     /// Runs a task and reports its result.
-    fn spawn(&self, task: impl Future<Output = Option<Happened>> + Send + 'static) {
-        let happened = self.happened.0.clone();
+    fn spawn(&self, task: impl Future<Output = Option<TaskEvent>> + Send + 'static) {
+        let task_events = self.task_events.0.clone();
         drop(spawn(async move {
-            if let Some(said) = task.await {
+            if let Some(event) = task.await {
                 // The group may have been dropped.
-                drop(happened.send(said).await);
+                drop(task_events.send(event).await);
             }
         }));
     }
 
     /// Starts the Raft node.
     fn open(&mut self, opened: Opened) {
-        let (id, lines) = (self.home.id(), self.lines());
+        let (id, rpc) = (self.directory.id(), self.rpc());
         let config = Config {
             cluster_name: "larder".to_owned(),
             heartbeat_interval: HEARTBEAT_MS,
@@ -266,9 +266,9 @@ impl Group {
         self.spawn(async move {
             let Opened { log, machine, .. } = opened;
             let tables = machine.tables();
-            let raft = Raft::new(id, Arc::new(config), lines, log, machine).await;
+            let raft = Raft::new(id, Arc::new(config), rpc, log, machine).await;
             let running = |raft: Raft| Running { metrics: raft.server_metrics(), tables, raft };
-            Some(Happened::Opened(raft.map(running).map_err(|error| error.to_string())))
+            Some(TaskEvent::Opened(raft.map(running).map_err(|error| error.to_string())))
         });
     }
 
@@ -288,21 +288,21 @@ impl Group {
         self.next_ms = now_ms + RECALL_MS;
         match &self.phase {
             Phase::Recalling(recall) => {
-                let lines = self.lines();
+                let rpc = self.rpc();
                 for (id, member) in recall.unsure() {
-                    let line = lines.to(id, member);
+                    let client = rpc.to(id, member);
                     self.spawn(async move {
-                        let answer = timeout(ANSWER, line.ask(&Call::Recall)).await;
+                        let answer = timeout(ANSWER, client.ask(&Call::Recall)).await;
                         let Ok(Ok(Return::Recall(mark))) = answer else { return None };
-                        Some(Happened::Recalled(id, mark))
+                        Some(TaskEvent::Recalled(id, mark))
                     });
                 }
                 self.recalled();
             }
             // The voter could not join the group.
-            Phase::Failed(_) if self.home.group() == 0 => self.phase = Phase::Idle,
+            Phase::Failed(_) if self.directory.group() == 0 => self.phase = Phase::Idle,
             Phase::Failed(_) if self.is_outdated => self.renew(),
-            Phase::Failed(_) => match self.home.read() {
+            Phase::Failed(_) => match self.directory.read() {
                 Ok(opened) if opened.is_whole => self.open(opened),
                 Ok(_) => {
                     self.is_outdated = true;
@@ -353,9 +353,9 @@ impl Group {
 
     /// Replaces an outdated log with a new one.
     fn renew(&mut self) {
-        match self.home.renew() {
-            Ok(home) => {
-                (self.home, self.phase, self.is_outdated) = (home, Phase::Idle, false);
+        match self.directory.renew() {
+            Ok(directory) => {
+                (self.directory, self.phase, self.is_outdated) = (directory, Phase::Idle, false);
             }
             Err(error) => self.failed(format!("{error:#}")),
         }
@@ -368,7 +368,7 @@ impl Group {
                 Phase::Running(running) => Some(&mut running.metrics),
                 _ => None,
             };
-            let happened = tokio::select! {
+            let event = tokio::select! {
                 biased;
                 is_open = changed(metrics) => {
                     if !is_open {
@@ -376,24 +376,24 @@ impl Group {
                     }
                     return Event::Changed;
                 }
-                Some(happened) = self.happened.1.recv() => happened,
+                Some(event) = self.task_events.1.recv() => event,
             };
-            match happened {
-                Happened::Ask(member, mut frame, answer) => {
+            match event {
+                TaskEvent::Ask(member, mut frame, answer) => {
                     self.number += 1;
                     frame.number = self.number;
                     self.unanswered.retain(|_, (_, answer)| !answer.is_closed());
                     self.unanswered.insert(self.number, (member, answer));
                     return Event::Ask(member, frame);
                 }
-                Happened::Tell(event) => return event,
-                Happened::Recalled(id, mark) => self.recall(id, mark),
-                Happened::Opened(Ok(running)) => {
+                TaskEvent::Forward(event) => return event,
+                TaskEvent::Recalled(id, mark) => self.recall(id, mark),
+                TaskEvent::Opened(Ok(running)) => {
                     self.phase = Phase::Running(running);
                     return Event::Changed;
                 }
-                Happened::Opened(Err(reason)) => self.failed(reason),
-                Happened::Changed(failure) => {
+                TaskEvent::Opened(Err(reason)) => self.failed(reason),
+                TaskEvent::Changed(failure) => {
                     let was_blocked = std::mem::replace(&mut self.is_blocked, failure.is_some());
                     if let Some(reason) = failure.filter(|_| !was_blocked) {
                         tracing::warn!(reason, "the voters cannot be changed: trying again");
@@ -431,13 +431,13 @@ impl Group {
         let Frame { number, group, from, to, text } = frame;
         let call: Option<Call> = serde_json::from_str(&text).ok();
         let call = call.filter(|call| {
-            let is_meant = to == self.home.id() || !holds(GroupRule::Addressed);
+            let is_meant = to == self.directory.id() || !holds(GroupRule::Addressed);
             is_meant && group != 0 && call.is_sound(from)
         });
-        if self.home.group() == 0 && matches!(self.phase, Phase::Idle) && call.is_some() {
+        if self.directory.group() == 0 && matches!(self.phase, Phase::Idle) && call.is_some() {
             self.join(group);
         }
-        let call = call.filter(|_| group == self.home.group());
+        let call = call.filter(|_| group == self.directory.group());
         if let (Phase::Recalling(recall), Some(call)) = (&mut self.phase, &call) {
             recall.note(call, from, member);
         }
@@ -453,7 +453,7 @@ impl Group {
             };
             let text = answer.and_then(|answer| serde_json::to_string(&answer).ok());
             let answer = Answer::Group(number, text.unwrap_or_default());
-            Some(Happened::Tell(Event::Answer(channel, answer)))
+            Some(TaskEvent::Forward(Event::Answer(channel, answer)))
         });
     }
 
@@ -466,7 +466,7 @@ impl Group {
 
     /// Joins the group whose leader sends its log.
     fn join(&mut self, group: u64) {
-        let joined = self.home.join(group).and_then(|()| self.home.read());
+        let joined = self.directory.join(group).and_then(|()| self.directory.read());
         match joined {
             Ok(opened) => self.open(opened),
             Err(error) => self.failed(format!("{error:#}")),

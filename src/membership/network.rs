@@ -4,9 +4,9 @@ mod drivers;
 
 use super::address::{host_and_port, in_words, multiaddr, socket_addr};
 use super::affiliation::{Affiliation, Own};
-use super::complaints::Complaints;
 use super::connections::{Channel, Connections, Event};
 use super::discovery::Discovery;
+use super::failure_log::FailureLog;
 use super::preface::Failure;
 use super::settings::{Kind, Settings};
 use super::transport::{self, Behaviour, BehaviourEvent};
@@ -31,7 +31,7 @@ const COORDINATORS: &[u8] = b"/larder/coordinators";
 const PROVIDE_SOON: Duration = Duration::from_secs(3);
 const PROVIDE_EVERY: Duration = Duration::from_secs(10);
 /// A coordinator that has been silent for this long is disconnected, as the connection may be dead.
-const MUTE: Duration = Duration::from_secs(3);
+const SILENCE_MAX: Duration = Duration::from_secs(3);
 /// Limits for incoming connections that have not proved the cluster's key yet.
 const PENDING: PendingLimits =
     PendingLimits { of_address: 128, of_strangers: 512, grace: Duration::from_secs(1) };
@@ -66,7 +66,7 @@ pub(super) struct Network {
     looked_up: BTreeSet<PeerId>,
     kind: Kind,
     affiliation: Own,
-    complaints: Complaints,
+    failure_log: FailureLog,
     pending: Pending,
     /// When evicted connections were last counted.
     counted: Instant,
@@ -78,7 +78,7 @@ pub(super) struct Network {
     /// Whether members have connected or disconnected.
     is_changed: bool,
     /// When silent coordinators were last checked.
-    looked: Instant,
+    checked: Instant,
 }
 
 impl Network {
@@ -122,14 +122,14 @@ impl Network {
             looked_up: BTreeSet::new(),
             kind,
             affiliation,
-            complaints: Complaints::new(settings.key.fingerprint()),
+            failure_log: FailureLog::new(settings.key.fingerprint()),
             pending,
             counted: Instant::now(),
             provided: None,
             provide_after: PROVIDE_SOON,
             alone_at: (is_joining || kind == Kind::Node).then(|| Instant::now() + ALONE),
             is_changed: false,
-            looked: Instant::now(),
+            checked: Instant::now(),
         })
     }
 
@@ -167,7 +167,7 @@ impl Network {
     }
 
     /// Logs warnings about unusual situations.
-    fn say_what_is_odd(&mut self) {
+    fn log_warnings(&mut self) {
         if self.alone_at.is_some_and(|at| at <= Instant::now()) {
             self.alone_at = None;
             match self.affiliation.get() {
@@ -188,7 +188,7 @@ impl Network {
             self.counted = Instant::now();
             let evicted = self.pending.take_evicted();
             if evicted > 0 {
-                self.complaints.evicted(evicted, "the port for members");
+                self.failure_log.evicted(evicted, "the port for members");
             }
         }
     }
@@ -237,18 +237,19 @@ impl Network {
     }
 
     /// Closes connections to silent coordinators. After a network failure the system would take minutes to notice.
-    fn hang_up(&mut self) {
-        let asleep = std::mem::replace(&mut self.looked, Instant::now()).elapsed() >= MUTE / 2;
+    fn disconnect_silent(&mut self) {
+        let asleep =
+            std::mem::replace(&mut self.checked, Instant::now()).elapsed() >= SILENCE_MAX / 2;
         if asleep {
             // This process was paused itself.
             self.contacts.values_mut().for_each(|contact| contact.heard = Instant::now());
         }
-        let is_mute = |contact: &&Contact| {
-            contact.kind.is_some_and(Kind::coordinates) && contact.heard.elapsed() >= MUTE
+        let is_silent = |contact: &&Contact| {
+            contact.kind.is_some_and(Kind::coordinates) && contact.heard.elapsed() >= SILENCE_MAX
         };
-        let mute: Vec<PeerId> =
-            self.contacts.values().filter(is_mute).map(|contact| contact.peer).collect();
-        for peer in mute {
+        let silent: Vec<PeerId> =
+            self.contacts.values().filter(is_silent).map(|contact| contact.peer).collect();
+        for peer in silent {
             if self.swarm.disconnect_peer_id(peer).is_ok() {
                 tracing::warn!(member = %node_id(&peer), "a coordinator does not respond: reconnecting");
             }
@@ -257,7 +258,7 @@ impl Network {
 
     fn take(&mut self, event: SwarmEvent<BehaviourEvent>) -> Option<Event> {
         match event {
-            SwarmEvent::Behaviour(BehaviourEvent::Talk(event)) => self.take_talk(event),
+            SwarmEvent::Behaviour(BehaviourEvent::Rpc(event)) => self.take_rpc(event),
             SwarmEvent::Behaviour(BehaviourEvent::Identify(event)) => self.take_identify(event),
             SwarmEvent::Behaviour(BehaviourEvent::Kad(event)) => {
                 self.take_kad(event);
@@ -304,7 +305,7 @@ impl Network {
                 if !matches!(error, ListenError::Aborted) =>
             {
                 let (failure, words) = (Failure::behind(&error), in_words(&error));
-                self.complaints.accepted(&host_and_port(&send_back_addr), failure, &words);
+                self.failure_log.accepted(&host_and_port(&send_back_addr), failure, &words);
                 None
             }
             _ => None,
@@ -352,7 +353,7 @@ impl Network {
         if let Some(at) = at.filter(|_| is_served && failure == Some(Failure::OtherCluster)) {
             self.discovery.forget(|_, addresses| addresses.contains(&at));
         }
-        self.complaints.dialled(&host_and_port(address), failure, &in_words(error));
+        self.failure_log.dialled(&host_and_port(address), failure, &in_words(error));
     }
 
     /// Closes the connection to a member of another cluster. One of both had no cluster when it was opened.
@@ -361,14 +362,14 @@ impl Network {
         self.swarm.behaviour_mut().kad.remove_peer(&peer);
         if let Some(contact) = self.contacts.get(&node_id(&peer)) {
             let dialled = contact.dialled.first().map(SocketAddr::to_string);
-            self.complaints.stranger(dialled.as_ref().unwrap_or(&contact.host));
+            self.failure_log.stranger(dialled.as_ref().unwrap_or(&contact.host));
         }
         if self.swarm.disconnect_peer_id(peer).is_ok() {
             tracing::debug!(member = %node_id(&peer), "disconnected a member of another cluster");
         }
     }
 
-    fn take_talk(
+    fn take_rpc(
         &mut self,
         event: request_response::Event<SentRequest, SentAnswer>,
     ) -> Option<Event> {
@@ -419,7 +420,7 @@ impl Network {
         if cfg!(feature = "next-protocol") {
             // Tests that this release ignores unknown requests of the next one.
             let empty = SentRequest { cluster: None, request: Request::Empty };
-            self.swarm.behaviour_mut().talk.send_request(&peer_id, empty);
+            self.swarm.behaviour_mut().rpc.send_request(&peer_id, empty);
         }
         self.discovery.found(peer_id, kind, &info.listen_addrs);
         match kind {

@@ -7,7 +7,9 @@ use super::disk::DataDir;
 use super::duplicate::Duplicate;
 use super::network::Network;
 use super::removal::remove_keys;
-use super::service::{Lapse, notify_clients, publish_service, publish_versions, warn_of_default};
+use super::service::{
+    LeaseTimeout, notify_clients, publish_service, publish_versions, warn_of_default,
+};
 use super::steps::{Step, prolong};
 use super::wire::{Answer, Origin, Request};
 use crate::cluster::{
@@ -37,7 +39,7 @@ pub(super) struct Driver {
     network: Network,
     lease: Lease,
     server: Arc<Server>,
-    local: Arc<ClusterHandle>,
+    cluster: Arc<ClusterHandle>,
     orders: Receiver<Order>,
     store: Arc<Store>,
     duplicate: Duplicate,
@@ -45,7 +47,7 @@ pub(super) struct Driver {
     /// The authority that granted the last lease: its id, its group and its term.
     authority: Option<(NodeId, u64, u64)>,
     monitor: Monitor,
-    lapse: Lapse,
+    lapse: LeaseTimeout,
     steps: VecDeque<Step>,
     /// Publishes the fence of the first step. This must wait for the requests that are being executed, possibly for a
     /// script that runs for minutes, while the lease must still be renewed.
@@ -77,25 +79,25 @@ impl Driver {
         network: Network,
         identity: Identity,
         server: Arc<Server>,
-        local: Arc<ClusterHandle>,
+        cluster: Arc<ClusterHandle>,
         orders: Receiver<Order>,
         data: Option<DataDir>,
     ) -> Option<Self> {
-        let (store, published) = (server.store.clone()?, local.fences.as_ref()?.current());
-        let copier = Copier::new(server.clone(), local.clone(), store.clone());
+        let (store, published) = (server.store.clone()?, cluster.fences.as_ref()?.current());
+        let copier = Copier::new(server.clone(), cluster.clone(), store.clone());
         let lease = Lease::new(identity, capacity(server.config.number(Id::Maxmemory)), now_ms());
         Some(Driver {
             network,
             lease,
             server,
-            local,
+            cluster,
             orders,
             store,
             duplicate: Duplicate::new(data.as_ref()),
             data: data.map(Arc::new),
             authority: None,
             monitor: Monitor::new(now_ms()),
-            lapse: Lapse::default(),
+            lapse: LeaseTimeout::default(),
             steps: VecDeque::new(),
             publishing: None,
             last: published.clone(),
@@ -113,7 +115,7 @@ impl Driver {
 
     /// Runs until the server stops.
     pub(super) async fn run(mut self) {
-        let (server, local) = (self.server.clone(), self.local.clone());
+        let (server, cluster) = (self.server.clone(), self.cluster.clone());
         while !server.is_stopping() {
             self.advance();
             self.publish_status();
@@ -124,12 +126,12 @@ impl Driver {
             let next = next.min(self.lease.next_ms()).min(end);
             tokio::select! {
                 event = self.network.next() => self.take(event),
-                Some(order) = self.orders.recv() => self.obey(order),
+                Some(order) = self.orders.recv() => self.execute_order(order),
                 () = sleep(Duration::from_millis(next.saturating_sub(now))) => {
                     let actions = self.lease.tick(now_ms());
                     self.act(actions);
                 }
-                () = local.all_links_at(links.map_or(0, |(epoch, _)| epoch)), if links.is_some() => {
+                () = cluster.all_links_at(links.map_or(0, |(epoch, _)| epoch)), if links.is_some() => {
                     self.steps.pop_front();
                 }
                 _ = ended(&mut self.publishing), if self.publishing.is_some() => {
@@ -194,7 +196,7 @@ impl Driver {
         grant: &Grant,
         origin: &Origin,
     ) -> Vec<NodeAction> {
-        if !origin.is_believed(from, self.authority) && self.lease.is_bound(now) {
+        if !origin.is_accepted(from, self.authority) && self.lease.is_bound(now) {
             tracing::warn!(coordinator = %from, "ignored a coordinator that grants leases: another one does already");
             return Vec::new();
         }
@@ -206,11 +208,11 @@ impl Driver {
         actions
     }
 
-    fn obey(&mut self, order: Order) {
+    fn execute_order(&mut self, order: Order) {
         let now = now_ms();
         let actions = match order {
             Order::Linked(epoch) => self.lease.linked(now, epoch),
-            Order::Leave(id) if id == self.local.id => self.leave(),
+            Order::Leave(id) if id == self.cluster.id => self.leave(),
             // An import only has to wake this loop. The other orders are for coordinators.
             Order::Leave(_) | Order::Import | Order::Rebalance(_) | Order::Voters(_) => Vec::new(),
         };
@@ -221,7 +223,7 @@ impl Driver {
     fn leave(&mut self) -> Vec<NodeAction> {
         let now = now_ms();
         let table = self.lease.table();
-        let is_last = table.members.len() == 1 && table.number(self.local.id).is_some();
+        let is_last = table.members.len() == 1 && table.number(self.cluster.id).is_some();
         // The authority knows whether another node is about to join. If not, it lets the last one go at once.
         if self.network.coordinators().is_empty() && (is_last || !self.has_slots()) {
             self.stop();
@@ -254,7 +256,7 @@ impl Driver {
 
     /// Returns whether the node owns slots in the last table.
     fn has_slots(&self) -> bool {
-        self.lease.table().has_slots(self.local.id)
+        self.lease.table().has_slots(self.cluster.id)
     }
 
     /// Stops the server when the time has expired in which other nodes could take over the slots.
@@ -334,9 +336,9 @@ impl Driver {
                     // them.
                     self.server.tracking.note_flush();
                     let loses = self.published.has_more_than(&fence);
-                    let (local, store) = (self.local.clone(), self.store.clone());
+                    let (cluster, store) = (self.cluster.clone(), self.store.clone());
                     self.publishing = Some(spawn_blocking(move || {
-                        if let Some(fences) = &local.fences {
+                        if let Some(fences) = &cluster.fences {
                             fences.publish(&fence);
                         }
                         if loses {
@@ -346,7 +348,7 @@ impl Driver {
                     }));
                     break;
                 }
-                Step::Copy(moves) => self.copier.aim(moves, self.lease.table()),
+                Step::Copy(moves) => self.copier.set_moves(moves, self.lease.table()),
                 Step::HandOver(taken) => {
                     self.copier.give_up_lost(self.lease.table());
                     if self.copier.hand_over(taken, now) {
@@ -355,7 +357,7 @@ impl Driver {
                 }
                 Step::Settle(epoch, runs) => {
                     for (run, taken) in runs {
-                        self.closing.add(&self.local.imports.close(run.clone(), *taken));
+                        self.closing.add(&self.cluster.imports.close(run.clone(), *taken));
                     }
                     if !self.closing.is_empty() {
                         // Publishing the same fence again waits until no copy is in flight.
@@ -369,7 +371,7 @@ impl Driver {
                     }
                     let actions = self.lease.settled(now, *epoch);
                     if !actions.is_empty() {
-                        runs.iter().for_each(|(run, _)| self.local.imports.settle(run.clone()));
+                        runs.iter().for_each(|(run, _)| self.cluster.imports.settle(run.clone()));
                     }
                     self.steps.pop_front();
                     self.act(actions);
@@ -415,7 +417,7 @@ impl Driver {
     /// Hides keys of slots that the node does not own from commands about all keys: what remains of slots that it has
     /// lost, and the copies for slots that it will own.
     fn hide(&mut self) {
-        let mut hidden = self.local.imports.slots();
+        let mut hidden = self.cluster.imports.slots();
         hidden.add(&self.dirty);
         hidden.add(&self.closing);
         if hidden == self.hidden {
@@ -427,8 +429,8 @@ impl Driver {
 
     /// Admits connections that copy keys to this node, and gives up copies that will never be completed.
     fn check_imports(&mut self) {
-        let (imports, table) = (&self.local.imports, self.lease.table());
-        let own = table.number(self.local.id);
+        let (imports, table) = (&self.cluster.imports, self.lease.table());
+        let own = table.number(self.cluster.id);
         let is_there = |client: u64| self.server.clients.find(client).is_some();
         self.dirty.add(&imports.give_up(is_there, own, table));
         if self.publishing.is_none() {
@@ -447,28 +449,28 @@ impl Driver {
         let is_refused = !imports.admit(&taken);
         self.is_sweep_urgent.fetch_or(is_refused && !self.dirty.is_empty(), Relaxed);
         self.hide();
-        self.local.imports.open();
+        self.cluster.imports.open();
     }
 
     /// Publishes the newest table and the status of this node.
     fn publish_status(&mut self) {
         if let Some(contacts) = self.network.contacts() {
-            self.local.contacts.send_replace(contacts);
+            self.cluster.contacts.send_replace(contacts);
         }
-        if let Some(fences) = &self.local.fences {
+        if let Some(fences) = &self.cluster.fences {
             let now = now_ms();
             let change = self.monitor.check_as_node(now, fences.current().until_ms());
             self.lapse.check(now, change.as_ref(), &self.server);
-            publish_service(&self.local, &self.monitor, change);
-            publish_versions(&self.local, self.network.spoken());
+            publish_service(&self.cluster, &self.monitor, change);
+            publish_versions(&self.cluster, self.network.spoken());
         }
         let table = self.lease.table();
-        let before = self.local.view();
+        let before = self.cluster.view();
         if table.epoch == before.table.epoch {
             return;
         }
         let share = |table: &crate::cluster::Table| {
-            let number = table.number(self.local.id);
+            let number = table.number(self.cluster.id);
             number.and_then(|number| table.shares().get(&number).copied()).unwrap_or(0)
         };
         let (was, is) = (share(&before.table), share(table));
@@ -479,9 +481,9 @@ impl Driver {
             && is > MOST
             && was <= MOST
         {
-            warn_of_default(table, self.local.id, is, why);
+            warn_of_default(table, self.cluster.id, is, why);
         }
-        self.local.adopt(table, self.server.addr().as_ref().map(reachable));
+        self.cluster.adopt(table, self.server.addr().as_ref().map(reachable));
     }
 }
 

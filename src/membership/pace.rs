@@ -29,7 +29,7 @@ const WAITED_MAX: f64 = 0.1;
 pub(super) struct Pace {
     /// When the current step began.
     step: Instant,
-    looked: Instant,
+    checked: Instant,
     /// How long the thread had waited for a core at that time.
     waited: Option<Duration>,
     /// Copying is slow until this time.
@@ -39,12 +39,12 @@ pub(super) struct Pace {
 impl Pace {
     /// Begins slowly, until the load is known.
     pub(super) fn new(now: Instant) -> Self {
-        Pace { step: now, looked: now, waited: waited(), slow_until: now + CHECK_INTERVAL }
+        Pace { step: now, checked: now, waited: waited(), slow_until: now + CHECK_INTERVAL }
     }
 
     /// Returns whether to pause, as requests need the CPU. `stats` are those of this node.
     pub(super) fn is_pause_due(&mut self, stats: &Stats, now: Instant) -> bool {
-        let elapsed = now.duration_since(self.looked);
+        let elapsed = now.duration_since(self.checked);
         if elapsed >= CHECK_INTERVAL {
             let before = std::mem::replace(&mut self.waited, waited());
             let waited = self.waited.zip(before).map(|(now, before)| now.saturating_sub(before));
@@ -54,7 +54,7 @@ impl Pace {
             } else if is_busy(waited, elapsed) {
                 self.slow_until = now + SLOW_FOR;
             }
-            self.looked = now;
+            self.checked = now;
         }
         self.is_slow(now) && now.duration_since(self.step) >= STEP
     }

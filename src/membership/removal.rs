@@ -20,7 +20,7 @@ pub(super) fn remove_keys(
 ) -> SlotSet {
     let mut pace = Pace::new(Instant::now());
     let mut sweep = Sweep::new(slots.clone());
-    let mut give_way = || {
+    let mut throttle = || {
         let now = Instant::now();
         if !is_urgent.load(Relaxed) && pace.is_pause_due(stats, now) {
             pace.pause_thread();
@@ -29,7 +29,7 @@ pub(super) fn remove_keys(
     };
     while sweep.step(store) {
         // Compaction takes as long as the removal, so it must keep the same pace.
-        while give_way() && sweep.compact(store) {}
+        while throttle() && sweep.compact(store) {}
     }
     slots
 }

@@ -52,10 +52,10 @@ struct Sizes {
 }
 
 impl Visitor for Sizes {
-    fn visit(&mut self, met: Visited<'_>) {
-        let name = &met.key;
-        let charged = met.view().charged;
-        let bytes = match &met.value {
+    fn visit(&mut self, visited: Visited<'_>) {
+        let name = &visited.key;
+        let charged = visited.view().charged;
+        let bytes = match &visited.value {
             // Strings that grow have spare memory, which is not copied.
             Value::Str(value) => charged.min(name.len() + value.len() + STRING_OVERHEAD),
             _ => charged,

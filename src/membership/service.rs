@@ -1,7 +1,9 @@
 //! Publishes whether this member serves, and the protocol versions of others. Informs the clients of a node about slots
 //! that others may serve.
 
-use crate::cluster::{Change, ClusterHandle, Monitor, NodeId, SlotSet, Spoken, Table, slot_of};
+use crate::cluster::{
+    Change, ClusterHandle, Monitor, NegotiatedVersions, NodeId, SlotSet, Table, slot_of,
+};
 use crate::config::format_size;
 use crate::server::Server;
 
@@ -12,9 +14,9 @@ const LAPSE_MS: u64 = 5000;
 
 /// When to disconnect the subscribers of a node that has no lease, if it does not get one before.
 #[derive(Default)]
-pub(super) struct Lapse(Option<u64>);
+pub(super) struct LeaseTimeout(Option<u64>);
 
-impl Lapse {
+impl LeaseTimeout {
     /// Informs the clients of the node if it has no lease. `change` is the last result of [`Monitor::check_as_node`].
     pub(super) fn check(&mut self, now_ms: u64, change: Option<&Change>, server: &Server) {
         if change == Some(&Change::Stopped) {
@@ -39,11 +41,11 @@ impl Lapse {
 }
 
 /// Publishes whether this member serves, and logs changes.
-pub(super) fn publish_service(local: &ClusterHandle, monitor: &Monitor, change: Option<Change>) {
-    local.service.send_replace(monitor.service().clone());
+pub(super) fn publish_service(cluster: &ClusterHandle, monitor: &Monitor, change: Option<Change>) {
+    cluster.service.send_replace(monitor.service().clone());
     match change {
         Some(Change::Stopped | Change::Unreachable) => {
-            tracing::warn!("{}", local.service_report().problem);
+            tracing::warn!("{}", cluster.service_report().problem);
         }
         Some(Change::Reachable(node)) => {
             tracing::info!(node, "this coordinator can connect to the node again");
@@ -67,8 +69,8 @@ fn note_closed(closed: usize) {
 }
 
 /// Publishes the protocol versions of the other members.
-pub(super) fn publish_versions(local: &ClusterHandle, spoken: Spoken) {
-    local.spoken.send_if_modified(|shown| {
+pub(super) fn publish_versions(cluster: &ClusterHandle, spoken: NegotiatedVersions) {
+    cluster.spoken.send_if_modified(|shown| {
         let is_new = *shown != spoken;
         if is_new {
             *shown = spoken;
@@ -101,7 +103,7 @@ mod tests {
 
     #[test]
     fn a_short_lapse_disconnects_nobody() {
-        let mut lapse = Lapse::default();
+        let mut lapse = LeaseTimeout::default();
         assert!(!lapse.is_over(0, None));
         assert!(!lapse.is_over(10, Some(&Change::Stopped)));
         assert!(!lapse.is_over(9 + LAPSE_MS, None));
@@ -119,7 +121,7 @@ mod tests {
         server.channels.add(Topic::Shard, b"news", &clients[0]);
         server.relayed.add(Topic::Channel, b"news", &clients[1]);
         server.relayed.add(Topic::Pattern, b"n*", &clients[2]);
-        let mut lapse = Lapse::default();
+        let mut lapse = LeaseTimeout::default();
         lapse.check(0, Some(&Change::Stopped), &server);
         assert!(!clients.iter().any(|client| client.is_killed()));
         lapse.check(LAPSE_MS, None, &server);

@@ -208,7 +208,7 @@ impl Target {
 
     /// Sends all requests and pauses if requests of clients need the CPU. `stats` are those of this node. If the slots
     /// may move without their keys, there is no time to pause.
-    pub(super) async fn give_way(&mut self, stats: &Stats) -> Result<()> {
+    pub(super) async fn throttle(&mut self, stats: &Stats) -> Result<()> {
         if self.must_fit.load(Relaxed) && self.pace.is_pause_due(stats, Instant::now()) {
             self.settle().await?;
             self.pace.pause().await;
@@ -371,12 +371,12 @@ struct Strings<'a> {
 }
 
 impl Visitor for Strings<'_> {
-    fn visit(&mut self, met: Visited<'_>) {
+    fn visit(&mut self, visited: Visited<'_>) {
         *self.seen += 1;
-        let name = &met.key;
-        match &met.value {
+        let name = &visited.key;
+        match &visited.value {
             Value::Str(value) if name.len() + value.len() <= COPY_BYTES_MAX => {
-                let view = met.view();
+                let view = visited.view();
                 let (idle_s, frequency) = (view.idle_s, view.frequency);
                 let expires_at = view.expires_at.unwrap_or(0);
                 StringCopy { name, value, expires_at, idle_s, frequency }.append(self.copies);

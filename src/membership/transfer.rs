@@ -87,7 +87,7 @@ pub(super) struct Progress {
 /// A transfer of slots to one node.
 pub(super) struct Transfer {
     pub(super) server: Arc<Server>,
-    pub(super) local: Arc<ClusterHandle>,
+    pub(super) cluster: Arc<ClusterHandle>,
     pub(super) store: Arc<Store>,
     pub(super) to: NodeId,
     pub(super) addr: String,
@@ -102,12 +102,12 @@ pub(super) struct Transfer {
     /// Notified when the progress changes.
     pub(super) news: Arc<Notify>,
     /// Keys to send again, and those that cannot be sent.
-    pub(super) rest: Rest,
+    pub(super) backlog: Backlog,
 }
 
 /// Keys that the next owner lacks, apart from the last changes.
 #[derive(Default)]
-pub(super) struct Rest {
+pub(super) struct Backlog {
     hot: HotValues,
     /// Databases that were flushed or swapped, as a bit set. Their copies are outdated.
     databases: u16,
@@ -121,7 +121,7 @@ pub(super) struct Rest {
     full_since: Option<Instant>,
 }
 
-impl Rest {
+impl Backlog {
     /// Records whether there is no memory for keys that must fit. If so, no slot is ready. The transfer only fails after a
     /// while: a table may just have taken slots, and would get them without any keys.
     fn note_room(&mut self, is_full: bool, now: Instant) -> Result<()> {
@@ -221,7 +221,7 @@ impl Transfer {
                     }
                     let took = start.elapsed();
                     pause = (took * CHANGES_SHARE).clamp(CHANGES_EVERY, CHANGES_EVERY_MAX);
-                    self.rest.note_room(target.lacks_room(), Instant::now())?;
+                    self.backlog.note_room(target.lacks_room(), Instant::now())?;
                     self.update_readiness(took);
                 }
             }
@@ -242,10 +242,10 @@ impl Transfer {
     /// Updates whether slots can be handed over. `took` is the time that sending the last changes took.
     fn update_readiness(&mut self, took: Duration) {
         let now = Instant::now();
-        let lag = took + self.rest.hot.lag(now);
-        let (is_ready, obstacle) = (self.rest.is_ready(lag, now), self.rest.obstacle(lag));
+        let lag = took + self.backlog.hot.lag(now);
+        let (is_ready, obstacle) = (self.backlog.is_ready(lag, now), self.backlog.obstacle(lag));
         let mut too_long = SlotSet::default();
-        for (_, name) in self.rest.too_long.keys() {
+        for (_, name) in self.backlog.too_long.keys() {
             too_long.insert(slot_of(name)..slot_of(name) + 1);
         }
         let is_same = {
@@ -269,7 +269,7 @@ impl Transfer {
 
     /// Connects to the next owner.
     async fn connect(&self, time: Duration) -> Result<Target> {
-        let (own, secret) = (self.local.id, &self.local.secret);
+        let (own, secret) = (self.cluster.id, &self.cluster.secret);
         let member = Member { addr: &self.addr, id: self.to, secret, own };
         let stream = timeout(time, connect_member(member)).await??;
         Ok(Target::new(stream, &self.server, &self.steps, &self.must_fit))
@@ -277,7 +277,7 @@ impl Transfer {
 
     /// Waits until the next owner accepts copies of the slots. Returns false if its release cannot receive any.
     async fn begin(&self, target: &mut Target) -> Result<bool> {
-        let name = format!("larder-copier-{}", self.local.id);
+        let name = format!("larder-copier-{}", self.cluster.id);
         let words = with_slots(&["LARDER", "IMPORT"], &self.slots);
         let start = Instant::now();
         loop {
@@ -338,7 +338,7 @@ impl Transfer {
                     return Ok(());
                 }
                 self.copy_next(db, &slots, &mut cursors, &mut seen, target).await?;
-                target.give_way(&self.server.stats).await?;
+                target.throttle(&self.server.stats).await?;
                 ensure!(!target.lacks_room(), NO_ROOM);
                 self.progress.send_if_modified(|progress| {
                     progress.percent = (seen * 100 / all.max(1)).min(99) as u8;
@@ -384,7 +384,7 @@ impl Transfer {
 
     /// Records whether a value is too large.
     fn note_length(&mut self, db: u8, name: &[u8], put: &Put) {
-        let too_long = &mut self.rest.too_long;
+        let too_long = &mut self.backlog.too_long;
         if let Put::TooLong(bytes) = *put {
             too_long.insert((db, name.to_vec()), bytes);
         } else if !too_long.is_empty() {
@@ -404,10 +404,10 @@ impl Transfer {
         ensure!(!is_incomplete, TOO_FAST);
         if databases != 0 {
             // SWAPDB may have moved keys to a database that was empty before.
-            self.rest.databases |= databases & (target.databases | self.filled());
+            self.backlog.databases |= databases & (target.databases | self.filled());
         }
         let now = Instant::now();
-        let hot = &mut self.rest.hot;
+        let hot = &mut self.backlog.hot;
         let mut keys: Vec<Key> = keys.into_iter().collect();
         keys.retain(|key| !hot.puts_off(key, now, last.is_some()));
         keys.extend(hot.take_due(now, last));
@@ -418,10 +418,10 @@ impl Transfer {
             match put {
                 Put::Done(LARGE..) => {
                     target.settle().await?;
-                    self.rest.hot.note((db, name), start.elapsed(), Instant::now());
+                    self.backlog.hot.note((db, name), start.elapsed(), Instant::now());
                 }
                 Put::TooLong(_) => {
-                    self.rest.hot.note_too_long((db, name), start.elapsed(), Instant::now());
+                    self.backlog.hot.note_too_long((db, name), start.elapsed(), Instant::now());
                 }
                 Put::Done(_) => {}
             }
@@ -433,11 +433,11 @@ impl Transfer {
     /// Sends the latest changes, and copies databases again that were flushed or swapped.
     async fn catch_up(&mut self, changes: &Following, target: &mut Target) -> Result<()> {
         self.send_changes(changes, target, None).await?;
-        if self.rest.asked.is_none_or(|asked| asked.elapsed() >= ASK_EVERY) {
-            self.rest.databases |= target.flushed().await?;
-            self.rest.asked = Some(Instant::now());
+        if self.backlog.asked.is_none_or(|asked| asked.elapsed() >= ASK_EVERY) {
+            self.backlog.databases |= target.flushed().await?;
+            self.backlog.asked = Some(Instant::now());
         }
-        let outdated = std::mem::take(&mut self.rest.databases);
+        let outdated = std::mem::take(&mut self.backlog.databases);
         if outdated != 0 {
             let slots = self.slots.clone();
             for db in databases(outdated) {
@@ -458,7 +458,7 @@ impl Transfer {
     async fn renew(&mut self, db: u8, slots: &SlotSet, target: &mut Target) -> Result<()> {
         target.renew(db).await?;
         // Large values that still exist are found again.
-        self.rest.too_long.retain(|(of, name), _| *of != db || !slots.has(slot_of(name)));
+        self.backlog.too_long.retain(|(of, name), _| *of != db || !slots.has(slot_of(name)));
         let mut cursors: VecDeque<ScanCursor> = ScanCursor::of_each_shard().collect();
         let is_empty = self.filled() >> db & 1 == 0;
         while !is_empty && !cursors.is_empty() {

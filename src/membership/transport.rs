@@ -25,7 +25,7 @@ use std::time::Duration;
 const KAD: &str = "/larder/kad/1";
 const IDENTIFY: &str = "/larder/1";
 /// Name of our own protocol, followed by its version.
-const TALK: &str = "/larder/talk/";
+const RPC: &str = "/larder/talk/";
 /// Lifetime of a coordinator's announcement in the DHT.
 const PROVIDED_FOR: Duration = Duration::from_secs(30);
 /// An unused connection is closed after this time. Heartbeats keep those to coordinators open.
@@ -47,7 +47,7 @@ pub(super) struct Behaviour {
     pub(super) limits: connection_limits::Behaviour,
     pub(super) kad: kad::Behaviour<kad::store::MemoryStore>,
     pub(super) identify: identify::Behaviour,
-    pub(super) talk: cbor::Behaviour<SentRequest, SentAnswer>,
+    pub(super) rpc: cbor::Behaviour<SentRequest, SentAnswer>,
 }
 
 /// Creates a swarm that does not listen yet. `pending` limits connections whose other end has not proved the key.
@@ -99,15 +99,15 @@ pub(super) fn swarm(
 /// Returns the highest version of the member protocol in common with a member that supports these protocols.
 pub(super) fn common_version(protocols: &[StreamProtocol]) -> Option<u16> {
     let versions =
-        protocols.iter().filter_map(|name| name.as_ref().strip_prefix(TALK)?.parse().ok());
+        protocols.iter().filter_map(|name| name.as_ref().strip_prefix(RPC)?.parse().ok());
     versions.filter(|&version| MEMBER_PROTOCOL.contains(version)).max()
 }
 
 /// Returns the names of our own protocol for all versions, the highest first. libp2p selects the first that the other
 /// end supports.
-fn talks() -> impl Iterator<Item = (StreamProtocol, ProtocolSupport)> {
+fn rpc_protocols() -> impl Iterator<Item = (StreamProtocol, ProtocolSupport)> {
     MEMBER_PROTOCOL.descending().map(|version| {
-        let name = StreamProtocol::try_from_owned(format!("{TALK}{version}"));
+        let name = StreamProtocol::try_from_owned(format!("{RPC}{version}"));
         (name.unwrap_or(StreamProtocol::new("/")), ProtocolSupport::Full)
     })
 }
@@ -127,12 +127,12 @@ fn behaviour(pair: &Keypair, kind: Kind) -> Behaviour {
     let identify = identify::Config::new(IDENTIFY.to_owned(), pair.public())
         .with_agent_version(kind.to_string());
     let limits = ConnectionLimits::default().with_max_established_per_peer(Some(OF_ONE_MAX));
-    let talk = request_response::Config::default().with_request_timeout(ANSWER_TIMEOUT);
+    let rpc = request_response::Config::default().with_request_timeout(ANSWER_TIMEOUT);
     let codec = cbor::codec::Codec::default().set_request_size_maximum(REQUEST_MAX);
     Behaviour {
         kad: kad::Behaviour::with_config(peer, store, config),
         identify: identify::Behaviour::new(identify),
-        talk: cbor::Behaviour::with_codec(codec, talks(), talk),
+        rpc: cbor::Behaviour::with_codec(codec, rpc_protocols(), rpc),
         limits: connection_limits::Behaviour::new(limits),
     }
 }

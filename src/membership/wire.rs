@@ -248,7 +248,7 @@ impl Origin {
     /// Returns whether a node accepts this authority while it holds a lease from another one. `last` is the identifier,
     /// group and term of that one. A node must not accept two authorities that do not know of each other. The next
     /// leader of the same group has a later term, and knows what the last one granted.
-    pub(super) fn is_believed(&self, from: NodeId, last: Option<(NodeId, u64, u64)>) -> bool {
+    pub(super) fn is_accepted(&self, from: NodeId, last: Option<(NodeId, u64, u64)>) -> bool {
         last.is_none_or(|(authority, group, term)| {
             // A group can replace a single authority.
             authority == from || [0, self.group].contains(&group) && self.term > term

@@ -260,16 +260,16 @@ impl Families<'_> {
 
     fn prefixes(&mut self, prefixes: &[PrefixReport]) -> Result {
         type Value = fn(&PrefixReport) -> u64;
-        let told = || {
-            let told = prefixes.iter().take(PREFIXES_MAX);
-            told.map(|prefix| (vec![("prefix", prefix.prefix.as_str())], prefix))
+        let exported = || {
+            let exported = prefixes.iter().take(PREFIXES_MAX);
+            exported.map(|prefix| (vec![("prefix", prefix.prefix.as_str())], prefix))
         };
         let gauges: [(About, Value); 2] = [
             (("larder_prefix_keys", None, "Keys by prefix"), |prefix| prefix.keys),
             (("larder_prefix", Some(Unit::Bytes), "Memory by prefix"), |prefix| prefix.bytes),
         ];
         for (about, value) in gauges {
-            self.each(about, told().map(|(labels, prefix)| (labels, gauge(value(prefix)))))?;
+            self.each(about, exported().map(|(labels, prefix)| (labels, gauge(value(prefix)))))?;
         }
         let counters: [(About, Value); 4] = [
             (("larder_prefix_hits", None, "Reads of keys that exist, by prefix"), |p| p.hits),
@@ -281,10 +281,10 @@ impl Families<'_> {
         ];
         for (about, value) in counters {
             // `OTHER` combines different prefixes each time, so its counters could decrease.
-            let told = told().filter(|(_, prefix)| prefix.prefix.as_bytes() != OTHER);
-            self.each(about, told.map(|(labels, prefix)| (labels, counter(value(prefix)))))?;
+            let exported = exported().filter(|(_, prefix)| prefix.prefix.as_bytes() != OTHER);
+            self.each(about, exported.map(|(labels, prefix)| (labels, counter(value(prefix)))))?;
         }
-        let timed = told().filter(|(_, prefix)| prefix.latency.histogram.count() > 0);
+        let timed = exported().filter(|(_, prefix)| prefix.latency.histogram.count() > 0);
         let help = "99th percentile of the duration of commands, by prefix";
         self.each(
             ("larder_prefix_p99", Some(Unit::Seconds), help),
@@ -293,14 +293,14 @@ impl Families<'_> {
     }
 
     fn types(&mut self, types: &[TypeReport]) -> Result {
-        let told = || types.iter().map(|of| (vec![("type", of.r#type.as_str())], of));
+        let exported = || types.iter().map(|of| (vec![("type", of.r#type.as_str())], of));
         self.each(
             ("larder_type_keys", None, "Keys by type"),
-            told().map(|(labels, of)| (labels, gauge(of.keys))),
+            exported().map(|(labels, of)| (labels, gauge(of.keys))),
         )?;
         self.each(
             ("larder_type", Some(Unit::Bytes), "Memory by type"),
-            told().map(|(labels, of)| (labels, gauge(of.bytes))),
+            exported().map(|(labels, of)| (labels, gauge(of.bytes))),
         )
     }
 
@@ -469,7 +469,7 @@ mod tests {
 
     #[test]
     fn the_dashboard_shows_what_there_is() {
-        let told: BTreeSet<String> = [Role::Node, Role::Coordinator]
+        let exported: BTreeSet<String> = [Role::Node, Role::Coordinator]
             .iter()
             .flat_map(|&role| {
                 let text = shown(role, Format::Text);
@@ -486,7 +486,7 @@ mod tests {
             .collect();
         assert!(named.len() > 20, "{named:?}");
         for name in named {
-            assert!(told.contains(name), "the dashboard names {name}; there are {told:#?}");
+            assert!(exported.contains(name), "the dashboard names {name}; there are {exported:#?}");
         }
     }
 }

@@ -11,7 +11,7 @@ use crate::command::{
 };
 use crate::resp::{Args, ArgsBuf, Error, Output, Proto, Reply, is_nothing};
 use crate::server::{Call, Outcome, Replies, Server, Session, sleep};
-use crate::state::{Awaited, BlockingRequest, Ended, Need, Place, Request, Waiter};
+use crate::state::{Awaited, BlockingRequest, Ended, Need, Position, Request, Waiter};
 use crate::stats::{Timestamp, WorkerStats};
 use crate::store::{Keyspace, Store};
 use std::borrow::Cow;
@@ -50,8 +50,8 @@ fn command_of(blocked: &Request) -> Found {
     &all()[usize::from(blocked.command)]
 }
 
-/// Adds a request to the queues of its keys, which must be locked. Returns its places.
-fn enqueue(server: &Server, blocked: &Arc<Request>, db: u8) -> Box<[Place]> {
+/// Adds a request to the queues of its keys, which must be locked. Returns its positions.
+fn enqueue(server: &Server, blocked: &Arc<Request>, db: u8) -> Box<[Position]> {
     let (found, request) = (command_of(blocked), &blocked.request);
     let need = match Some(request.args()).filter(|_| is_by_group(found)).and_then(group_name) {
         Some(name) => Need::Group(name.into()),
@@ -116,8 +116,8 @@ fn is_behind_retry(
         return false;
     };
     let first = (keyspace.elements(key, kind) == 1).then(|| server.waiters.next(key, None));
-    let Some(Some((place, Waiter::Request(first, _)))) = first else { return false };
-    let is_ahead = place.db() == keyspace.db && *place.need() == Need::Elements(kind);
+    let Some(Some((position, Waiter::Request(first, _)))) = first else { return false };
+    let is_ahead = position.db() == keyspace.db && *position.need() == Need::Elements(kind);
     let retries = needs_others(&first) && first.ticket.is_waiting() && !first.client.is_killed();
     // A request with further keys might have to take an element of those.
     is_ahead && retries && competes(server, found, args).is_some_and(|new| new.numbers().len() == 1)
@@ -188,20 +188,20 @@ impl Node {
         let (client, ticket) = (call.session.client.clone(), Arc::default());
         let blocked =
             Arc::new(Request { client, ticket, command: found.id, request, proto, reader });
-        let places = enqueue(server, &blocked, db);
+        let positions = enqueue(server, &blocked, db);
         drop(keyspace);
         if let Some(member) = &self.member {
             member.forget_link(call.session.client.id);
         }
         server.block(&blocked.client, &blocked.ticket);
-        let held = args.payload_len() + Waits::KEY_BYTES * places.len();
+        let held = args.payload_len() + Waits::KEY_BYTES * positions.len();
         let waiting = Waiting {
             store: self.store.clone(),
             server: self.server.clone(),
             member: self.member.clone(),
             stats: call.stats.clone(),
             blocked,
-            places,
+            positions,
             db,
             replies: Rc::downgrade(call.replies),
             is_internal: call.session.is_internal(),
@@ -261,10 +261,10 @@ pub(super) fn serve(cx: &mut Context<'_, '_>) {
     cx.keyspace.set_writer(0);
     while let Some(key) = ready.pop_front() {
         let mut last = None;
-        while let Some((place, waiter)) = server.waiters.next(&key, last.as_ref()) {
+        while let Some((position, waiter)) = server.waiters.next(&key, last.as_ref()) {
             let keyspace = &mut *cx.keyspace;
-            keyspace.db = place.db();
-            let elements = match place.need() {
+            keyspace.db = position.db();
+            let elements = match position.need() {
                 Need::Elements(kind) => keyspace.elements(&key, *kind),
                 Need::Notice(awaited) => awaited.clients(keyspace, &key),
                 Need::Group(name) => Awaited::Group(name.clone()).clients(keyspace, &key),
@@ -272,26 +272,26 @@ pub(super) fn serve(cx: &mut Context<'_, '_>) {
             let (waiter, number) = match waiter {
                 Waiter::Request(request, _) if request.client.is_killed() => {
                     // Its connection is about to close, so an element would be lost.
-                    last = Some(place);
+                    last = Some(position);
                     continue;
                 }
                 Waiter::Request(request, _) if !request.ticket.is_waiting() => {
                     // It has ended, for instance at another key, but its task has not run yet.
-                    server.waiters.remove(&place);
-                    last = Some(place);
+                    server.waiters.remove(&position);
+                    last = Some(position);
                     continue;
                 }
                 Waiter::Request(request, number) if elements > 0 => (request, number as usize),
                 _ => {
-                    if matches!(place.need(), Need::Notice(_)) {
-                        server.waiters.offer(&place, elements);
+                    if matches!(position.need(), Need::Notice(_)) {
+                        server.waiters.offer(&position, elements);
                     }
-                    last = Some(place.behind_same_interest());
+                    last = Some(position.behind_same_interest());
                     continue;
                 }
             };
-            let Some(reduced) = reduce(&waiter, number, place.need(), keyspace) else {
-                last = Some(place);
+            let Some(reduced) = reduce(&waiter, number, position.need(), keyspace) else {
+                last = Some(position);
                 continue;
             };
             let (found, args) = (command_of(&waiter), reduced.args());
@@ -303,14 +303,14 @@ pub(super) fn serve(cx: &mut Context<'_, '_>) {
             }
             let served = waiter.ticket.serve(|| retry(cx, &waiter, args));
             if served {
-                server.waiters.remove(&place);
+                server.waiters.remove(&position);
             }
             // Reading a stream adds nothing to the others.
             if served && found.row.group != Group::Stream {
                 let others = found.row.keys.positions(args).map(|at| args.at(at));
                 ready.extend(others.filter(|other| **other != *key).map(<[u8]>::to_vec));
             }
-            last = Some(place);
+            last = Some(position);
         }
     }
     cx.keyspace.db = db;
@@ -323,8 +323,8 @@ struct Waiting {
     member: Option<Member>,
     stats: Arc<WorkerStats>,
     blocked: Arc<Request>,
-    /// Its places in the queues of its keys.
-    places: Box<[Place]>,
+    /// Its positions in the queues of its keys.
+    positions: Box<[Position]>,
     db: u8,
     /// Whether the client is a coordinator of the cluster, which may use several slots together.
     is_internal: bool,
@@ -381,7 +381,7 @@ impl Waiting {
 
     /// Removes the request from the queues of its keys, if it is still there.
     fn leave_queues(&self) {
-        self.places.iter().for_each(|place| self.server.waiters.remove(place));
+        self.positions.iter().for_each(|position| self.server.waiters.remove(position));
     }
 
     /// Locks all keys of the request and retries it, if it is still blocked. Then serves the requests behind it. If the

@@ -49,17 +49,17 @@ impl Listener for Notifier {
             return;
         }
         let mut last = None;
-        while let Some((place, waiter)) = self.waiters.next(key, last.as_ref()) {
-            if place.db() == db && matches!(place.need(), Need::Notice(Awaited::Group(_))) {
-                self.waiters.offer(&place, usize::MAX);
+        while let Some((position, waiter)) = self.waiters.next(key, last.as_ref()) {
+            if position.db() == db && matches!(position.need(), Need::Notice(Awaited::Group(_))) {
+                self.waiters.offer(&position, usize::MAX);
             }
-            let is_lost = place.db() == db && matches!(place.need(), Need::Group(_));
+            let is_lost = position.db() == db && matches!(position.need(), Need::Group(_));
             if let Waiter::Request(request, _) = &waiter
                 && is_lost
             {
                 request.ticket.call();
             }
-            last = Some(if is_lost { place } else { place.behind_same_interest() });
+            last = Some(if is_lost { position } else { position.behind_same_interest() });
         }
     }
 

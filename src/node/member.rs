@@ -12,7 +12,7 @@ const NO_LEASE: Error =
 /// Checks the requests of a worker.
 #[derive(Clone)]
 pub(super) struct Member {
-    local: Arc<ClusterHandle>,
+    cluster: Arc<ClusterHandle>,
     worker: usize,
 }
 
@@ -44,9 +44,9 @@ impl LeaseGuard<'_> {
 
 impl Member {
     /// Creates the checks of a worker, if the server is a node of a cluster.
-    pub(super) fn of(local: Option<&Arc<ClusterHandle>>, worker: usize) -> Option<Self> {
-        let local = local.filter(|local| local.fences.is_some())?;
-        Some(Member { local: local.clone(), worker })
+    pub(super) fn of(cluster: Option<&Arc<ClusterHandle>>, worker: usize) -> Option<Self> {
+        let cluster = cluster.filter(|cluster| cluster.fences.is_some())?;
+        Some(Member { cluster: cluster.clone(), worker })
     }
 
     /// Checks a request that is executed next.
@@ -70,7 +70,7 @@ impl Member {
             if session.is_import {
                 // Copies are stored under the fence. When slots are closed to copies, a fence is published, which waits
                 // until no copy is in flight.
-                if let Some(fences) = &self.local.fences {
+                if let Some(fences) = &self.cluster.fences {
                     guard.entered.get_or_insert_with(|| fences.enter(self.worker));
                 }
             } else if !found.row.has(flag::FAST) {
@@ -93,7 +93,7 @@ impl Member {
         session: &Session,
         slot: u16,
     ) -> Result<(), Error> {
-        let Some(fences) = &self.local.fences else { return Ok(()) };
+        let Some(fences) = &self.cluster.fences else { return Ok(()) };
         let checked = self.check_slot(fences, guard, session, slot);
         guard.used |= checked.is_ok() && !session.is_import;
         checked.map_err(|why| self.refusal(session, slot, why))
@@ -125,7 +125,7 @@ impl Member {
         session: &Session,
         requests: impl Iterator<Item = (Found, Args<'r>)>,
     ) -> Result<bool, Error> {
-        let Some(fences) = &self.local.fences else { return Ok(false) };
+        let Some(fences) = &self.cluster.fences else { return Ok(false) };
         let mut first = None;
         let mut refused = None;
         let (mut runs_script, mut uses_channels) = (false, false);
@@ -167,7 +167,7 @@ impl Member {
     /// Excludes a connection that is blocked on a key from those that must announce a new table before slots are given
     /// up. It cannot do so while it is blocked. Only coordinators of earlier builds block their connections.
     pub(super) fn forget_link(&self, client: u64) {
-        self.local.forget(client);
+        self.cluster.forget(client);
     }
 
     /// Checks whether a coordinator may send a command about all keys. For a flush, its slot table must be up to date.
@@ -176,7 +176,7 @@ impl Member {
         let is_flush = found.row.has(flag::WRITE);
         let is_of_all_keys = is_flush || found.row.has(flag::READONLY);
         let Some(fences) =
-            self.local.fences.as_ref().filter(|_| is_of_all_keys && session.is_internal())
+            self.cluster.fences.as_ref().filter(|_| is_of_all_keys && session.is_internal())
         else {
             return Ok(());
         };
@@ -184,7 +184,7 @@ impl Member {
         if !fence.holds(now_ms()) {
             return Err(NO_LEASE);
         }
-        match self.local.announced(session.client.id) {
+        match self.cluster.announced(session.client.id) {
             _ if !is_flush => Ok(()),
             Some(epoch) if epoch >= fence.epoch() => Ok(()),
             _ => Err(Error::new("TRYAGAIN The slot table has just changed; nothing was executed")),
@@ -207,11 +207,11 @@ impl Member {
         let publishes = found.row.has(flag::PUBSUB | flag::MAY_REPLICATE);
         let is_concerned = if !session.is_internal() && found.row.spec.routing_keys().is_none() {
             // The relay passes on messages for channels of other nodes.
-            publishes && self.local.has_slot(slot_of(args.at(1)))
+            publishes && self.cluster.has_slot(slot_of(args.at(1)))
         } else {
             publishes || found.row.route == Route::Subscribe && !session.is_internal()
         };
-        let Some(fences) = self.local.fences.as_ref().filter(|_| is_concerned) else {
+        let Some(fences) = self.cluster.fences.as_ref().filter(|_| is_concerned) else {
             return Ok(false);
         };
         let (mut is_any_here, mut refused) = (false, None);
@@ -243,7 +243,7 @@ impl Member {
             // owner may get a lease earlier than this node, and sends the last changes at once.
             Err(_)
                 if session.is_import
-                    && self.local.imports.admits(session.client.id, slot, session.db()) =>
+                    && self.cluster.imports.admits(session.client.id, slot, session.db()) =>
             {
                 Ok(())
             }
@@ -263,9 +263,9 @@ impl Member {
             (Refusal::NotMine(_), true) => return slot_is_moving(slot),
             (Refusal::NotMine(_), false) => {}
         }
-        let view = self.local.view();
+        let view = self.cluster.view();
         match view.table.owner(slot) {
-            Some(owner) if owner.id != self.local.id => {
+            Some(owner) if owner.id != self.cluster.id => {
                 // In Redis's format, an IPv6 address has no brackets.
                 let (host, port) = owner.host_and_port();
                 Error::from(format!("MOVED {slot} {host}:{port}"))

@@ -2,7 +2,7 @@
 
 use crate::command::{Found, Group};
 use crate::resp::Args;
-use crate::store::{Busy, Keyspace, PrefetchStage, Store, Wanted};
+use crate::store::{Busy, Keyspace, LockSet, PrefetchStage, Store};
 use smallvec::SmallVec;
 
 /// Maximum number of keys that [`keys`] takes.
@@ -39,7 +39,7 @@ pub(super) fn lock_keys<'a, 'k>(
     db: u8,
     now: u64,
 ) -> Result<Keyspace<'a>, Busy> {
-    let (mut wanted, mut first) = (Wanted::default(), SmallVec::<[u64; KEYS_MAX]>::new());
+    let (mut wanted, mut first) = (LockSet::default(), SmallVec::<[u64; KEYS_MAX]>::new());
     for hash in names.map(|name| store.hash(name)) {
         wanted.add_key(hash);
         if first.len() < KEYS_MAX {

@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 /// Passes on the messages of a worker's clients.
 pub(super) struct Relay {
-    local: Arc<ClusterHandle>,
+    cluster: Arc<ClusterHandle>,
     controls: Arc<Controls>,
     server: Arc<Server>,
     worker: usize,
@@ -24,13 +24,13 @@ pub(super) struct Relay {
 impl Relay {
     /// Creates the relay of a worker. Must be called on this worker.
     pub(super) fn new(
-        local: &Arc<ClusterHandle>,
+        cluster: &Arc<ClusterHandle>,
         controls: &Arc<Controls>,
         server: &Arc<Server>,
         worker: usize,
     ) -> Rc<Self> {
         let relay = Rc::new(Relay {
-            local: local.clone(),
+            cluster: cluster.clone(),
             controls: controls.clone(),
             server: server.clone(),
             worker,
@@ -52,8 +52,8 @@ impl Relay {
     }
 
     fn coordinator(&self) -> &Coordinator {
-        let Relay { local, controls, server, worker, .. } = self;
-        self.coordinator.get_or_init(|| Coordinator::of_cluster(local, controls, server, *worker))
+        let Relay { cluster, controls, server, worker, .. } = self;
+        self.coordinator.get_or_init(|| Coordinator::of_cluster(cluster, controls, server, *worker))
     }
 
     /// Executes a request that concerns other nodes, too. Returns `None` for others.
@@ -71,7 +71,7 @@ impl Relay {
             |topic, name: &[u8]| self.server.is_relayed(&call.session.client, topic, name);
         let concerns_others = match found.row.route {
             Route::Channel if found.row.has(flag::MAY_REPLICATE) => {
-                !self.local.has_slot(slot_of(args.at(1)))
+                !self.cluster.has_slot(slot_of(args.at(1)))
             }
             Route::Subscribe if args.is(0, "psubscribe") => {
                 args.from(1).any(|pattern| is_relayed(Topic::Pattern, pattern))
@@ -89,7 +89,7 @@ impl Relay {
             return None;
         }
         // Slots may have moved without this node knowing, so messages could be missed.
-        if found.row.route == Route::Subscribe && !self.local.has_lease() {
+        if found.row.route == Route::Subscribe && !self.cluster.has_lease() {
             *call.pending = None;
             return Some(call.reject_request(Error::CLUSTER_DOWN));
         }

@@ -6,7 +6,7 @@ use crate::command::{Context, Found, Group, flag, queued, stored_bytes};
 use crate::resp::{Args, Error, Reply};
 use crate::server::{BATCH_MAX, Call, Outcome, Queue, Service, Usage};
 use crate::stats::Event;
-use crate::store::{Keyspace, Policy, Wanted};
+use crate::store::{Keyspace, LockSet, Policy};
 
 /// State that is shared by the requests of a batch.
 pub struct Held<'a> {
@@ -36,7 +36,7 @@ impl Service for Node {
 
     fn hold<'a>(&'a self, held: &mut Held<'a>, batch: impl Iterator<Item = (Found, u64)>) {
         let (mut wanted, mut hashes, mut count, mut last) =
-            (Wanted::default(), [0; BATCH_MAX], 0, 0);
+            (LockSet::default(), [0; BATCH_MAX], 0, 0);
         for (found, route_key) in batch {
             if found.is_single_key {
                 wanted.add_key(route_key);

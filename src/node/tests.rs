@@ -26,7 +26,7 @@ const NO_LEASE: &str = "-CLUSTERDOWN this node holds no lease just now; nothing 
 /// A node that is a member of a cluster.
 struct Peer {
     running: Option<Running>,
-    local: Arc<ClusterHandle>,
+    cluster: Arc<ClusterHandle>,
 }
 
 impl Peer {
@@ -41,7 +41,7 @@ impl Peer {
         let listeners = Listeners::bind("0.0.0.0:0", &config).unwrap();
         let address = format!("127.0.0.1:{}", listeners.addr.port());
         let secret = Secret::of(b"key");
-        let (local, _) = ClusterHandle::new(NodeId([id; 20]), address, secret, Some(workers));
+        let (cluster, _) = ClusterHandle::new(NodeId([id; 20]), address, secret, Some(workers));
         let store = Arc::new(Store::new(0, Policy::AllkeysLru));
         let server = Server::new(
             Role::Node,
@@ -50,11 +50,11 @@ impl Peer {
             workers,
             crate::command::entries(),
         );
-        server.cluster.set(local.clone()).ok().unwrap();
+        server.cluster.set(cluster.clone()).ok().unwrap();
         let (controls, shared) = (Arc::default(), server.clone());
         let make = move |worker| Node::new(store.clone(), &controls, &shared, worker);
         let running = Some(server::start(server, listeners, make).unwrap());
-        Peer { running, local }
+        Peer { running, cluster }
     }
 
     /// Starts a node with one worker, all slots, and a lease that does not expire.
@@ -67,21 +67,21 @@ impl Peer {
 
     fn serve(&self, slots: Range<u16>, until_ms: u64) {
         let fence = Arc::new(Fence::for_tests(7, slots, until_ms));
-        self.local.fences.as_ref().unwrap().publish(&fence);
+        self.cluster.fences.as_ref().unwrap().publish(&fence);
     }
 
     fn tell(&self, table: &Table) {
-        self.local.adopt(table, None);
+        self.cluster.adopt(table, None);
     }
 
     fn conn(&self) -> Conn {
-        Conn::to(&self.local.address)
+        Conn::to(&self.cluster.address)
     }
 
     /// Connects and logs in as a coordinator.
     fn link(&self) -> Conn {
         let mut conn = self.conn();
-        assert!(conn.log_in(self.local.id, b"key"));
+        assert!(conn.log_in(self.cluster.id, b"key"));
         conn
     }
 }
@@ -98,7 +98,7 @@ impl Drop for Peer {
 fn table(owners: &[(&Peer, Range<u16>)]) -> Table {
     let mut table = Table { epoch: 7, ..Table::default() };
     for (member, slots) in owners {
-        let (id, address) = (member.local.id, member.local.address.clone());
+        let (id, address) = (member.cluster.id, member.cluster.address.clone());
         let number = table.admit(Member { id, address, capacity: 1 });
         table.set_owner(slots.clone(), Some(number));
     }
@@ -197,7 +197,7 @@ fn clients_are_told_where_a_slot_is() {
     conn.expect(&[("GET bar", DOWN), ("PING", "+PONG")]);
     one.serve(0..8000, u64::MAX);
     // foo is in slot 12182, bar in 5061.
-    let moved = format!("-MOVED 12182 {}", two.local.address);
+    let moved = format!("-MOVED 12182 {}", two.cluster.address);
     let cross = "-CROSSSLOT Keys in request don't hash to the same slot";
     conn.expect(&[
         ("SET bar 1", "+OK"),
@@ -289,9 +289,9 @@ fn coordinators_log_in() {
         ("LARDER PROVE 00", "-ERR LARDER PROVE without LARDER CHALLENGE"),
         ("LARDER EPOCH 3", not_internal),
     ]);
-    assert!(!conn.log_in(member.local.id, b"another key"));
+    assert!(!conn.log_in(member.cluster.id, b"another key"));
     conn.expect(&[("LARDER EPOCH 3", not_internal)]);
-    assert!(conn.log_in(member.local.id, b"key"));
+    assert!(conn.log_in(member.cluster.id, b"key"));
     assert!(conn.cmd("HELLO 3").starts_with('%'));
     while conn.line().unwrap() != "modules" {}
     assert_eq!(conn.line().unwrap(), "*0");
@@ -315,7 +315,7 @@ fn links_are_known_until_they_end() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
     let wait = |epoch| {
         let limit = Duration::from_millis(50);
-        let all = async { tokio::time::timeout(limit, member.local.all_links_at(epoch)).await };
+        let all = async { tokio::time::timeout(limit, member.cluster.all_links_at(epoch)).await };
         runtime.block_on(all).is_ok()
     };
     let (mut one, mut two, mut three) = (member.link(), member.link(), member.link());
@@ -434,7 +434,7 @@ fn clients_of_other_machines_may_log_in_as_coordinators_only() {
     let Some(address) = other_address() else { return };
     let denied = format!("-{}", crate::server::DENIED.text());
     let member = Peer::alone();
-    let port = member.local.address.rsplit_once(':').unwrap().1.to_owned();
+    let port = member.cluster.address.rsplit_once(':').unwrap().1.to_owned();
     let address = format!("{address}:{port}");
     let mut conn = Conn::to(&address);
     conn.expect(&[
@@ -447,19 +447,19 @@ fn clients_of_other_machines_may_log_in_as_coordinators_only() {
         ("RESET", "+RESET"),
         ("PING", &denied),
     ]);
-    assert!(conn.log_in(member.local.id, b"key"));
+    assert!(conn.log_in(member.cluster.id, b"key"));
     conn.expect(&[("PING", "+PONG"), ("RESET", "+RESET"), ("PING", &denied)]);
     assert!(denied.starts_with("-DENIED this server has no password"));
     // If a password is set, these clients are treated like all others.
     let member = Peer::start(2, 1, &[("requirepass", "sesame")]);
-    let port = member.local.address.rsplit_once(':').unwrap().1.to_owned();
+    let port = member.cluster.address.rsplit_once(':').unwrap().1.to_owned();
     let mut conn = Conn::to(&address.replace(address.rsplit_once(':').unwrap().1, &port));
     conn.expect(&[
         ("PING", "-NOAUTH Authentication required."),
         ("AUTH sesame", "+OK"),
         ("PING", "+PONG"),
     ]);
-    assert!(conn.log_in(member.local.id, b"key"));
+    assert!(conn.log_in(member.cluster.id, b"key"));
     conn.expect(&[("LARDER EPOCH 1", "+OK")]);
 }
 

@@ -41,7 +41,7 @@ impl Node {
                 Ok(())
             });
         }
-        let under_way = UnderWay {
+        let under_way = RunningWalk {
             walk,
             store: self.store.clone(),
             server: self.server.clone(),
@@ -56,7 +56,7 @@ impl Node {
             place: call.replies.borrow_mut().reserve(args.payload_len(), false),
             ns: Timestamp::now().ns_since(begin),
         };
-        call.session.client.standing.note_work(true);
+        call.session.client.connection_state.note_work(true);
         tokio::task::spawn_local(under_way.finish(self.walks.clone()));
         Outcome::UnderWay
     }
@@ -84,7 +84,7 @@ fn slice(walk: &mut dyn Walk, keyspace: &mut Keyspace<'_>, begin: Timestamp) -> 
 }
 
 /// A command that needs more than one slice.
-struct UnderWay {
+struct RunningWalk {
     walk: Box<dyn Walk>,
     store: Arc<Store>,
     server: Arc<Server>,
@@ -103,7 +103,7 @@ struct UnderWay {
     ns: u64,
 }
 
-impl UnderWay {
+impl RunningWalk {
     async fn finish(mut self, walks: Arc<Semaphore>) {
         // The semaphore is never closed.
         let _turn = walks.acquire_owned().await;
@@ -132,7 +132,7 @@ impl UnderWay {
     }
 
     fn reply(mut self) {
-        self.client.standing.note_work(false);
+        self.client.connection_state.note_work(false);
         let mut output = Output::default();
         self.walk.reply(&mut Reply::new(&mut output, self.proto));
         let args = self.args.args();

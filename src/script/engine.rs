@@ -75,7 +75,7 @@ pub struct Engine {
     /// Memory limit in bytes.
     memory: usize,
     /// The next garbage collection starts when this much memory is used. If this is 0, it frees all garbage.
-    tidy_at: usize,
+    clean_up_at: usize,
     lua: Lua,
 }
 
@@ -132,7 +132,7 @@ impl Engine {
             scratch,
             is_spent: false,
             memory,
-            tidy_at: 0,
+            clean_up_at: 0,
             lua,
         })
     }
@@ -214,15 +214,15 @@ impl Engine {
     }
 
     /// Collects garbage if there is much. To be called after each use. Returns the memory used, in bytes.
-    pub fn tidy(&mut self) -> usize {
+    pub fn clean_up(&mut self) -> usize {
         let used = self.lua.used_memory();
-        if used > self.tidy_at { self.collect(used) } else { used }
+        if used > self.clean_up_at { self.collect(used) } else { used }
     }
 
     #[cold]
     fn collect(&mut self, used: usize) -> usize {
         let most = self.memory / 2;
-        let is_finished = if used > most || self.tidy_at == 0 {
+        let is_finished = if used > most || self.clean_up_at == 0 {
             // Lua 5.1 does not try this by itself before it fails for lack of memory. It may allocate a smaller table
             // of strings, and an error here would end the process, so there is no limit meanwhile.
             self.lua.set_memory_limit(0).ok();
@@ -238,7 +238,7 @@ impl Engine {
         let used = self.lua.used_memory();
         // What is not finished continues soon.
         let garbage = if is_finished { GARBAGE_MIN.max(used / 2) } else { GARBAGE_MIN / 4 };
-        self.tidy_at = most.min(used + garbage);
+        self.clean_up_at = most.min(used + garbage);
         used
     }
 
@@ -390,7 +390,7 @@ impl Engine {
             stack.push_kept(self.globals);
             stack.protected_call(1, Some(0), HANDLER);
             stack.set_top(HANDLER);
-            self.tidy_at = 0;
+            self.clean_up_at = 0;
         }
         let scratch = &mut self.scratch;
         scratch.end();

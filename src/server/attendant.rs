@@ -10,7 +10,7 @@ use super::handle::{Arrival, Moving, WorkerHandle};
 use super::replies::REPLY_BYTES_ASSUMED;
 use super::{DENIED, Listeners, Server};
 use crate::command::{Context, Found, Group, Lock, lookup, with_node};
-use crate::net::{Accepted, Neighbour};
+use crate::net::{Accepted, BorrowedSocket};
 use crate::resp::{Args, Decoder, Error, Output, Proto, Reply};
 use crate::spec::{Route, flag};
 use crate::state::{Attend, Client, Session};
@@ -122,7 +122,7 @@ impl Attend for Attendant {
         state.visitors.extract_if(.., leaves).for_each(|visitor| visitor.session.end(server));
         for client in server.clients.all() {
             let is_left = client.assignment.worker().is_some_and(is_blocked);
-            let is_asked = is_busy || client.standing.is_coordinator();
+            let is_asked = is_busy || client.connection_state.is_coordinator();
             if is_left && is_asked && client.id != running.id {
                 // If the connection is closed, it will notice by itself.
                 reply_for(server, &client, is_busy).ok();
@@ -314,24 +314,25 @@ fn concerns_session(found: Found) -> bool {
 /// Returns whether a client has sent something that its worker has not read yet. If its connection does not lock the
 /// socket in its turns, it may be reading that at this moment.
 pub(super) fn has_input(client: &Client) -> bool {
-    let Some(_socket) = client.standing.try_lock_socket() else { return false };
-    let neighbour = Neighbour::new(client.descriptor());
+    let Some(_socket) = client.connection_state.try_lock_socket() else { return false };
+    let neighbour = BorrowedSocket::new(client.descriptor());
     neighbour.is_some_and(|neighbour| neighbour.peek(&mut [0]).is_ok_and(|seen| seen > 0))
 }
 
 /// Replies to the requests of a client whose own worker is blocked, or whose connection locks the socket in its turns.
 pub(super) fn reply_for(server: &Server, client: &Arc<Client>, is_busy: bool) -> io::Result<()> {
-    let Some(_socket) = client.standing.try_lock_socket() else { return Ok(()) };
+    let Some(_socket) = client.connection_state.try_lock_socket() else { return Ok(()) };
     if client.is_killed() {
         // It may have been evicted for this memory, which its blocked worker cannot free.
-        drop(client.standing.take_partial());
+        drop(client.connection_state.take_partial());
     }
-    let Some(neighbour) = Neighbour::new(client.descriptor()).filter(|_| client.is_idle()) else {
+    let Some(neighbour) = BorrowedSocket::new(client.descriptor()).filter(|_| client.is_idle())
+    else {
         return Ok(());
     };
-    let begun = client.standing.take_partial();
+    let begun = client.connection_state.take_partial();
     let (was_left, mut input) = (begun.is_some(), begun.unwrap_or_default());
-    let (held, is_known) = (input.len(), client.standing.is_logged_in());
+    let (held, is_known) = (input.len(), client.connection_state.is_logged_in());
     input.resize(held + room(held, is_known), 0);
     // Requests that must wait stay in the socket. If that has failed, its connection will notice.
     let seen = held + neighbour.peek(&mut input[held..]).unwrap_or(0);
@@ -344,7 +345,7 @@ pub(super) fn reply_for(server: &Server, client: &Arc<Client>, is_busy: bool) ->
     input.drain(..answered.min(input.len()));
     if was_left || !input.is_empty() {
         hold(server, client, &mut input, held);
-        client.standing.stash_partial(input);
+        client.connection_state.stash_partial(input);
         client.wake();
     }
     received?;
@@ -362,7 +363,8 @@ fn answer_all(
     is_busy: bool,
 ) -> (usize, Output) {
     let (mut at, mut output, mut decoder) = (0, Output::default(), Decoder::default());
-    let (is_known, is_link) = (client.standing.is_logged_in(), client.standing.is_coordinator());
+    let (is_known, is_link) =
+        (client.connection_state.is_logged_in(), client.connection_state.is_coordinator());
     while output.len() < REPLY_BYTES
         && let Ok(Some(decoded)) =
             decoder.decode(&requests[at..], limits(server, is_known, is_link))

@@ -151,7 +151,7 @@ fn drop_last(busy: &[f64]) -> Decision {
 pub(super) struct Balancer {
     handles: Arc<[WorkerHandle]>,
     policy: Policy,
-    looked: Instant,
+    checked: Instant,
     /// CPU time of the process, and of each worker, at that time, in nanoseconds.
     process_ns: u64,
     workers_ns: Vec<u64>,
@@ -171,7 +171,7 @@ impl Balancer {
             waited_ns: 0,
             handles,
             policy: Policy::default(),
-            looked: Instant::now(),
+            checked: Instant::now(),
             process_ns: 0,
             machine: None,
         }
@@ -183,8 +183,8 @@ impl Balancer {
         if workers == 1 {
             return;
         }
-        let ns = self.looked.elapsed().as_nanos().max(1) as f64;
-        self.looked = Instant::now();
+        let ns = self.checked.elapsed().as_nanos().max(1) as f64;
+        self.checked = Instant::now();
         let spent = clock_gettime(ClockId::ProcessCPUTime);
         let process_ns = spent.tv_sec as u64 * 1_000_000_000 + spent.tv_nsec as u64;
         let process = (process_ns - self.process_ns) as f64 / ns;

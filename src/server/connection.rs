@@ -109,9 +109,9 @@ impl<S: Service> Connection<S> {
     ) -> Self {
         let client = &session.client;
         // Nobody else may reply before the requests in `rest` are executed.
-        client.standing.note_work(!rest.is_empty());
+        client.connection_state.note_work(!rest.is_empty());
         client.note_descriptor(stream.descriptor());
-        client.standing.note_login(session.is_authenticated());
+        client.connection_state.note_login(session.is_authenticated());
         client.assignment.settle(worker.index);
         let apart =
             client.is_inner().then(|| Arc::new(WorkerStats::new(worker.server.commands.len())));
@@ -231,7 +231,7 @@ impl<S: Service> Connection<S> {
         let yielded = std::pin::pin!(tokio::task::yield_now()).poll(cx);
         debug_assert!(yielded.is_pending());
         self.interrupted = true;
-        self.session.client.standing.note_work(true);
+        self.session.client.connection_state.note_work(true);
         self.is_counted = true;
         Poll::Pending
     }

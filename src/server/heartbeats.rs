@@ -21,9 +21,9 @@ pub(super) fn start(server: &Arc<Server>) {
 
 async fn watch(server: Weak<Server>) {
     let mut waiting: Vec<u64> = Vec::new();
-    let mut looks = timers::interval(PAUSE);
+    let mut ticks = timers::interval(PAUSE);
     loop {
-        looks.tick().await;
+        ticks.tick().await;
         let Some(server) = server.upgrade() else { return };
         if server.is_stopping() {
             return;

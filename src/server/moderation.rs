@@ -22,10 +22,10 @@ use std::time::Duration;
 
 /// How long the load is observed before the interval is chosen again.
 const WINDOW_NS: u64 = 10_000_000;
-/// The interval is at most this fraction of the gap between two turns of a connection, for all but one in `HASTY_PART`
+/// The interval is at most this fraction of the gap between two turns of a connection, for all but one in `SHORT_GAP_PART`
 /// turns.
 const GAP_PART: u64 = 4;
-const HASTY_PART: u64 = 8;
+const SHORT_GAP_PART: u64 = 8;
 /// A client that sends a request in every interval might send this many without the delay, so each counts as many.
 const DELAYED_WEIGHT: u64 = 4;
 /// Minimum number of turns in an interval. So it takes at least a dozen active connections.
@@ -140,7 +140,7 @@ impl Moderator {
         let step = estimate / STEP_PART;
         self.gap_ns.set(if gap_ns < estimate {
             let weight = if gap_ns < 2 * self.interval_ns.get() { DELAYED_WEIGHT } else { 1 };
-            (estimate - weight * (HASTY_PART - 1) * step).max(GAP_NS_MIN)
+            (estimate - weight * (SHORT_GAP_PART - 1) * step).max(GAP_NS_MIN)
         } else {
             (estimate + step).min(GAP_NS_MAX)
         });

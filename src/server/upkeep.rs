@@ -81,7 +81,7 @@ fn is_idle_stranger(client: &Client, now: u64) -> bool {
     // A worker that is blocked has not accepted the client yet, or has not read its login.
     let is_served = client.assignment.worker().is_some() && !client.is_killed();
     is_served
-        && !client.standing.is_logged_in()
+        && !client.connection_state.is_logged_in()
         && client.idle_ms(now) > STRANGER_IDLE_MS
         && !has_input(client)
 }
@@ -137,7 +137,7 @@ mod tests {
         let connect = |is_logged_in: bool, since: u64| {
             let client = server.clients.register(String::new(), String::new(), since);
             client.assignment.settle(0);
-            client.standing.note_login(is_logged_in);
+            client.connection_state.note_login(is_logged_in);
             client
         };
         let long_ago = now - 2 * STRANGER_IDLE_MS;

@@ -20,7 +20,7 @@ const STILL_WAITING: Duration = Duration::from_secs(5);
 
 /// The part of a server in the cluster of `up`.
 #[derive(Clone)]
-pub(super) struct InUp {
+pub(super) struct UpMember {
     pub(super) key: ClusterKey,
     /// Whether the key was generated for this cluster, so that no other server has it.
     pub(super) is_new: bool,
@@ -35,11 +35,11 @@ pub(super) struct InUp {
 /// The membership of a server before it starts.
 pub(super) struct Part {
     member: Member,
-    local: Arc<ClusterHandle>,
+    cluster: Arc<ClusterHandle>,
     orders: Receiver<Order>,
     fingerprint: String,
     /// Whether to print the address for members, because others may join there.
-    is_told: bool,
+    is_printed: bool,
 }
 
 impl Part {
@@ -50,7 +50,7 @@ impl Part {
         addr: SocketAddr,
         workers: usize,
         is_authority: bool,
-        up: Option<&InUp>,
+        up: Option<&UpMember>,
     ) -> Result<Option<Self>> {
         let key_file = config.text(Id::ClusterKeyFile);
         let mut join = names(&config.text(Id::Join));
@@ -122,23 +122,23 @@ impl Part {
         let settings = Settings { kind, key, join, control, data, is_new_cluster, expected_nodes };
         let member = Member::new(settings)?;
         let workers = (role == Role::Node).then_some(workers);
-        let (local, orders) = ClusterHandle::new(member.id(), address, secret, workers);
-        let is_told = up.is_none_or(|up| !up.is_new && up.number == 0);
-        Ok(Some(Part { member, local, orders, fingerprint, is_told }))
+        let (cluster, orders) = ClusterHandle::new(member.id(), address, secret, workers);
+        let is_printed = up.is_none_or(|up| !up.is_new && up.number == 0);
+        Ok(Some(Part { member, cluster, orders, fingerprint, is_printed }))
     }
 
     /// Gives the server access to its cluster. Must be called before the server listens.
     pub(super) fn attach(&self, server: &Server) {
-        server.cluster.get_or_init(|| self.local.clone());
+        server.cluster.get_or_init(|| self.cluster.clone());
     }
 
     /// Starts the membership. Returns the address on which the server listens for other members.
     pub(super) fn begin(self, running: &mut Running) -> Result<SocketAddr> {
-        let (id, is_told) = (self.local.id, self.is_told);
+        let (id, is_printed) = (self.cluster.id, self.is_printed);
         let (control, thread) =
-            self.member.start(running.server.clone(), self.local, self.orders)?;
+            self.member.start(running.server.clone(), self.cluster, self.orders)?;
         running.adopt(thread);
-        if is_told {
+        if is_printed {
             let fingerprint = &self.fingerprint;
             say(&format!("member {control}  id {id}, key fingerprint {fingerprint}"));
         }
@@ -147,18 +147,18 @@ impl Part {
 }
 
 /// Opens the data directory of a member. In `up`, each node has its own subdirectory.
-fn data_dir(config: &Config, up: Option<&InUp>) -> Result<Option<DataDir>> {
+fn data_dir(config: &Config, up: Option<&UpMember>) -> Result<Option<DataDir>> {
     let path = config.text(Id::DataDir);
     match up {
         _ if path.is_empty() => Ok(None),
-        Some(InUp { number: number @ 1.., .. }) => {
+        Some(UpMember { number: number @ 1.., .. }) => {
             DataDir::open(&format!("{path}/node-{number}")).map(Some)
         }
         _ => DataDir::open(&path).map(Some),
     }
 }
 
-fn control_addr(config: &Config, addr: SocketAddr, up: Option<&InUp>) -> Result<SocketAddr> {
+fn control_addr(config: &Config, addr: SocketAddr, up: Option<&UpMember>) -> Result<SocketAddr> {
     let given = config.text(Id::ClusterAddr);
     let is_flag_mine = up.is_none_or(|up| up.number == 0);
     if !given.is_empty() && is_flag_mine {
@@ -179,7 +179,7 @@ fn control_addr(config: &Config, addr: SocketAddr, up: Option<&InUp>) -> Result<
     }
 }
 
-fn announced(config: &Config, addr: SocketAddr, up: Option<&InUp>) -> Result<String> {
+fn announced(config: &Config, addr: SocketAddr, up: Option<&UpMember>) -> Result<String> {
     let given = config.text(Id::ClusterAnnounce);
     if !given.is_empty() && up.is_none() {
         check_address(&given, 1, "10.0.0.1:5000").context("--cluster-announce")?;
@@ -204,15 +204,15 @@ fn names(text: &str) -> Vec<String> {
 /// Waits until all nodes of `up` are in the slot table, all slots are served, and none is about to move. What clients
 /// store from then on is kept.
 pub(super) async fn formed(coordinator: &Server, nodes: Vec<NodeId>) {
-    let Some(local) = coordinator.cluster_handle() else { return };
-    let mut view = local.view.subscribe();
+    let Some(cluster) = coordinator.cluster_handle() else { return };
+    let mut view = cluster.view.subscribe();
     let mut next = Instant::now() + STILL_WAITING;
-    while !has_formed(local, &nodes) {
+    while !has_formed(cluster, &nodes) {
         match timeout_at(next, view.changed()).await {
             Ok(Ok(())) => {}
             Ok(Err(_)) => return,
             Err(_) => {
-                let table = local.view().table.clone();
+                let table = cluster.view().table.clone();
                 let joined = nodes.iter().filter(|&&id| table.number(id).is_some()).count();
                 tracing::warn!(
                     joined,
@@ -225,12 +225,12 @@ pub(super) async fn formed(coordinator: &Server, nodes: Vec<NodeId>) {
     }
 }
 
-fn has_formed(local: &ClusterHandle, nodes: &[NodeId]) -> bool {
-    let view = local.view();
+fn has_formed(cluster: &ClusterHandle, nodes: &[NodeId]) -> bool {
+    let view = cluster.view();
     let is_quiet = view.status.as_ref().is_some_and(|status| {
         status.joining == 0 && status.releasing == 0 && status.unowned == 0 && status.planned == 0
     });
-    let routes = local.routes.borrow().clone();
+    let routes = cluster.routes.borrow().clone();
     let is_served = |slot| matches!(routes.owner(slot), Owner::Node(_));
     is_quiet
         && nodes.iter().all(|&id| view.table.number(id).is_some())

@@ -18,13 +18,13 @@ pub(super) fn default_for_clients(matches: &ArgMatches) -> u64 {
 /// Warns about an unreasonable limit. Each of `nodes` nodes in this process has this limit, and uses `empty` bytes
 /// without any key.
 pub(super) fn warn(limit: u64, nodes: u64, empty: u64) {
-    if let Some(text) = odd(limit, nodes, empty, process::usable_memory()) {
+    if let Some(text) = warning(limit, nodes, empty, process::usable_memory()) {
         tracing::warn!("{text}");
     }
 }
 
 /// Returns a warning if the limit is unreasonable on a machine with `machine` bytes of memory (0 if unknown).
-fn odd(limit: u64, nodes: u64, empty: u64, machine: u64) -> Option<String> {
+fn warning(limit: u64, nodes: u64, empty: u64, machine: u64) -> Option<String> {
     let each = if nodes > 1 { format!(" for each of {nodes} nodes") } else { String::new() };
     if limit > 0 && limit < empty + LEAST {
         return Some(format!(
@@ -57,12 +57,12 @@ mod tests {
             (9 << 30, 1, "more than the 8gb"),
             (3 << 30, 3, "3gb for each of 3 nodes is more than the 8gb"),
         ] {
-            let text = odd(limit, nodes, empty, machine).unwrap();
+            let text = warning(limit, nodes, empty, machine).unwrap();
             assert!(text.contains(words), "{text}");
         }
         for (limit, nodes) in [(0, 1), (1 << 20, 1), (8 << 30, 1), (256 << 20, 3)] {
-            assert_eq!(odd(limit, nodes, empty, machine), None, "{limit}");
+            assert_eq!(warning(limit, nodes, empty, machine), None, "{limit}");
         }
-        assert_eq!(odd(1 << 40, 1, empty, 0), None, "nothing is known of the machine");
+        assert_eq!(warning(1 << 40, 1, empty, 0), None, "nothing is known of the machine");
     }
 }

@@ -35,7 +35,7 @@ impl Signals {
     /// server has failed.
     pub(super) fn wait(mut self, role: &str, main: Running, others: Vec<Running>) -> bool {
         self.runtime.block_on(async {
-            let mut ready = pin!(say_ready(role, &main.server, &others));
+            let mut ready = pin!(announce_ready(role, &main.server, &others));
             let (mut is_ready, mut is_leaving) = (false, false);
             loop {
                 tokio::select! {
@@ -79,7 +79,7 @@ impl Signals {
 
 /// Reports that a server is ready. `up` waits until all its nodes have their slots. A single member does not wait for
 /// that, because other members may not have been started yet.
-async fn say_ready(role: &str, main: &Server, others: &[Running]) {
+async fn announce_ready(role: &str, main: &Server, others: &[Running]) {
     let mut ready = "Ready.";
     if role == "up" {
         let nodes =

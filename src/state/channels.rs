@@ -279,7 +279,7 @@ impl Channels {
         for (name, subscribers) in self.of(Topic::Shard).iter() {
             let clients = subscribers.iter().map(|one| &one.client);
             let mut clients = clients
-                .filter(|client| !client.standing.is_coordinator() && !client.is_killed())
+                .filter(|client| !client.connection_state.is_coordinator() && !client.is_killed())
                 .peekable();
             // Most channels have only coordinators, so this is checked before the slot is calculated.
             if clients.peek().is_some() && !is_served(name) {
@@ -414,7 +414,7 @@ mod tests {
         let lost = [subscribe(Topic::Shard, "lost"), subscribe(Topic::Shard, "lost too")];
         channels.add(Topic::Shard, b"lost as well", &lost[0]);
         let coordinator = subscribe(Topic::Shard, "lost");
-        coordinator.standing.note_coordinator(true);
+        coordinator.connection_state.note_coordinator(true);
         let others = [
             coordinator,
             subscribe(Topic::Shard, "kept"),

@@ -5,9 +5,9 @@ mod names;
 mod unsent;
 
 use super::assignment::Assignment;
+use super::connection_state::ConnectionState;
 use super::mailbox::Mailbox;
 use super::memory::Share;
-use super::standing::Standing;
 use super::ticket::Ticket;
 use crate::resp::Proto;
 use crate::stats::now_us;
@@ -65,7 +65,7 @@ pub struct Client {
     queue_bytes: AtomicU64,
     descriptor: AtomicI32,
     /// Its permissions, for the attendant, which may reply instead of its connection.
-    pub(crate) standing: Standing,
+    pub(crate) connection_state: ConnectionState,
     /// Since when its output exceeds the soft limit, in Unix milliseconds; 0 if it does not.
     owed_since_ms: AtomicU64,
     /// In a box, since many connections have no names.
@@ -118,7 +118,7 @@ impl Client {
             output_buffer: AtomicU64::new(0),
             queue_bytes: AtomicU64::new(0),
             descriptor: AtomicI32::new(-1),
-            standing: Standing::default(),
+            connection_state: ConnectionState::default(),
             owed_since_ms: AtomicU64::new(0),
             text: Mutex::default(),
             text_bytes: AtomicU32::new(0),
@@ -206,7 +206,7 @@ impl Client {
     /// connections wait for the requests of its clients.
     pub(crate) fn may_be_silent(&self) -> bool {
         let listens = self.is_monitor() || self.is_subscriber();
-        listens || self.is_blocked() || self.standing.is_coordinator()
+        listens || self.is_blocked() || self.connection_state.is_coordinator()
     }
 
     /// Sets the ticket of the request that it is blocked on, if any.
@@ -334,7 +334,7 @@ impl Client {
 
     /// Its connection is about to close or to move: nobody else may use the socket any more.
     pub(crate) fn forget_descriptor(&self) {
-        let _socket = self.standing.lock_socket();
+        let _socket = self.connection_state.lock_socket();
         self.note_descriptor(-1);
     }
 
@@ -343,9 +343,9 @@ impl Client {
     pub(crate) fn is_idle(&self) -> bool {
         // The ticket stays until its connection has the reply.
         let is_bound = self.ticket().is_some() || self.is_monitor() || self.is_subscriber();
-        let is_at_work = self.standing.is_at_work() || self.queued.load(Relaxed) >= 0;
+        let is_at_work = self.connection_state.is_at_work() || self.queued.load(Relaxed) >= 0;
         let (query, output) = self.buffers();
-        let has_input = query > 0 && !self.standing.has_begun();
+        let has_input = query > 0 && !self.connection_state.has_begun();
         !has_input && output == 0 && !is_bound && !is_at_work && !self.is_killed()
     }
 
@@ -412,7 +412,7 @@ impl Client {
 
     /// Marks it as a coordinator. It serves many clients, so it is exempt from eviction.
     pub(crate) fn note_coordinator(&self) {
-        self.standing.note_coordinator(true);
+        self.connection_state.note_coordinator(true);
         self.set_no_evict(true);
     }
 

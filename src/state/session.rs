@@ -132,7 +132,7 @@ impl Session {
         self.set_user(server.users.get(!server.config.has_password() && !self.restricted));
         (self.internal, self.is_import) = (false, false);
         (self.challenge, self.coordinator, self.slots) = (None, None, None);
-        self.client.standing.note_coordinator(false);
+        self.client.connection_state.note_coordinator(false);
         server.clients.drop_claim(&self.client);
         self.forget_routes(server);
         (self.queue, self.watching) = (None, None);
@@ -240,7 +240,7 @@ impl Session {
     }
 
     fn set_user(&mut self, user: Arc<User>) {
-        self.client.standing.note_login(user.is_authenticated);
+        self.client.connection_state.note_login(user.is_authenticated);
         self.user = user;
     }
 
@@ -298,8 +298,8 @@ impl Session {
 
     /// Called when a coordinator sends no more requests: this node need not wait for its announcements any more.
     pub(crate) fn forget_routes(&self, server: &Server) {
-        if let Some(local) = server.cluster_handle() {
-            local.forget(self.client.id);
+        if let Some(cluster) = server.cluster_handle() {
+            cluster.forget(self.client.id);
         }
     }
 

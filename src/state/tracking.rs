@@ -283,8 +283,8 @@ impl Tracking {
         let Changes { all, keys } = std::mem::take(&mut *changes);
         let followers: Vec<_> = {
             let followers = lock(&self.followers);
-            let told = if all { &followers.all } else { &followers.broadcasts };
-            told.values().cloned().collect()
+            let affected = if all { &followers.all } else { &followers.broadcasts };
+            affected.values().cloned().collect()
         };
         for follower in followers {
             if all {
@@ -293,9 +293,9 @@ impl Tracking {
             for prefix in follower.prefixes.iter().flatten() {
                 let its =
                     keys.range(prefix.clone()..).take_while(|(key, _)| key.starts_with(prefix));
-                let told =
+                let affected =
                     its.filter(|(_, writer)| !follower.skips_own || **writer != follower.client.id);
-                let keys: Vec<&[u8]> = told.map(|(key, _)| key.as_slice()).collect();
+                let keys: Vec<&[u8]> = affected.map(|(key, _)| key.as_slice()).collect();
                 if !keys.is_empty() {
                     follower.invalidate(Some(&keys));
                 }

@@ -16,9 +16,9 @@ const PATIENCE: Duration = Duration::from_millis(100);
 /// The number of clients that an element is offered to doubles each time nobody takes it, up to this many times.
 const DOUBLINGS_MAX: u32 = 20;
 
-/// The lowest [`Place::order`] of a client that has not had a turn.
+/// The lowest [`Position::order`] of a client that has not had a turn.
 const NEWCOMER: u64 = 1 << 63;
-/// The [`Place::order`] of [`Waiter::Notified`].
+/// The [`Position::order`] of [`Waiter::Notified`].
 const LAST: u64 = u64::MAX - 1;
 
 /// A client that is blocked on a key.
@@ -84,17 +84,17 @@ struct Interest {
     key: Box<[u8]>,
 }
 
-/// The place of a waiter in the queue of its key. If a write leaves nothing for one waiter, it leaves nothing for the
+/// The position of a waiter in the queue of its key. If a write leaves nothing for one waiter, it leaves nothing for the
 /// others with the same database and need. So these are next to each other, in order of arrival.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub struct Place {
+pub struct Position {
     interest: Arc<Interest>,
     /// [`NEWCOMER`] plus the number of its arrival. It is lower for a notice that is requested again: its client has had
     /// its turn, but somebody else has taken the element, so it goes before those that have not.
     order: u64,
 }
 
-impl Place {
+impl Position {
     /// Returns the database of the key.
     pub fn db(&self) -> u8 {
         self.interest.db
@@ -109,18 +109,18 @@ impl Place {
         &self.interest.key
     }
 
-    /// Returns another place with the same database and need.
+    /// Returns another position with the same database and need.
     fn at(&self, order: u64) -> Self {
-        Place { interest: self.interest.clone(), order }
+        Position { interest: self.interest.clone(), order }
     }
 
-    /// Returns the place behind all waiters with the same database and need.
+    /// Returns the position behind all waiters with the same database and need.
     pub fn behind_same_interest(&self) -> Self {
         self.at(u64::MAX)
     }
 
-    /// Returns the places in a queue of all waiters with the same database and need.
-    fn same_interest(&self, queue: u64) -> Range<PlaceIn> {
+    /// Returns the positions in a queue of all waiters with the same database and need.
+    fn same_interest(&self, queue: u64) -> Range<QueuePosition> {
         (queue, Some(self.at(0)))..(queue, Some(self.behind_same_interest()))
     }
 }
@@ -143,11 +143,11 @@ struct Queue {
     is_offered: bool,
 }
 
-/// A place in the queue with this number. `None` is before all others.
-type PlaceIn = (u64, Option<Place>);
+/// A position in the queue with this number. `None` is before all others.
+type QueuePosition = (u64, Option<Position>);
 
-/// Returns all places of a queue.
-fn all_in(queue: u64) -> Range<PlaceIn> {
+/// Returns all positions of a queue.
+fn all_in(queue: u64) -> Range<QueuePosition> {
     (queue, None)..(queue + 1, None)
 }
 
@@ -156,23 +156,23 @@ struct Queues {
     arrivals: u64,
     by_key: HashMap<Vec<u8>, Queue>,
     /// The waiters of all keys. A map for each key would take 0.6 KB for its first waiter.
-    waiters: BTreeMap<PlaceIn, Waiter>,
-    /// The place of each notice, by the coordinator's connection and number.
-    notices: BTreeMap<(u64, u64), Place>,
+    waiters: BTreeMap<QueuePosition, Waiter>,
+    /// The position of each notice, by the coordinator's connection and number.
+    notices: BTreeMap<(u64, u64), Position>,
     /// Keys with open offers, and when to offer their elements to others.
     offered: VecDeque<(Instant, Vec<u8>)>,
 }
 
 impl Queues {
-    fn remove(&mut self, place: &Place) -> Option<Waiter> {
-        let queue = self.by_key.get_mut(place.key())?;
-        let removed = self.waiters.remove(&(queue.number, Some(place.clone())))?;
+    fn remove(&mut self, position: &Position) -> Option<Waiter> {
+        let queue = self.by_key.get_mut(position.key())?;
+        let removed = self.waiters.remove(&(queue.number, Some(position.clone())))?;
         if self.waiters.range(all_in(queue.number)).next().is_none() {
-            self.by_key.remove(place.key());
+            self.by_key.remove(position.key());
         } else if !queue.offers.is_empty()
-            && self.waiters.range(place.same_interest(queue.number)).next().is_none()
+            && self.waiters.range(position.same_interest(queue.number)).next().is_none()
         {
-            queue.offers.remove(&place.interest);
+            queue.offers.remove(&position.interest);
         }
         if let Waiter::Notice(notice) = &removed {
             self.notices.remove(&(notice.client.id, notice.number));
@@ -197,7 +197,7 @@ impl Waiters {
 
     /// Adds a waiter for a key, after the others, unless it is a notice that is requested again. The caller must hold
     /// the lock of the key's shard, so that no write is missed.
-    pub fn add(&self, key: &[u8], db: u8, need: Need, waiter: Waiter) -> Place {
+    pub fn add(&self, key: &[u8], db: u8, need: Need, waiter: Waiter) -> Position {
         let mut again = None;
         if let Waiter::Notice(notice) = &waiter {
             // A number stands for one notice.
@@ -211,30 +211,31 @@ impl Waiters {
         let interest = Arc::new(Interest { db, need, key: key.into() });
         // Several coordinators may use the same number, so the arrival is part of this order, too.
         let by_number = |number: u64| (number << 32 | u64::from(queues.arrivals as u32)) % NEWCOMER;
-        let mut place =
-            Place { interest, order: again.map_or(NEWCOMER + queues.arrivals, by_number) };
+        let mut position =
+            Position { interest, order: again.map_or(NEWCOMER + queues.arrivals, by_number) };
         let new = Queue { number: queues.arrivals, offers: BTreeMap::new(), is_offered: false };
         let queue = queues.by_key.entry(key.to_vec()).or_insert(new).number;
-        if let Some(((_, Some(other)), _)) = queues.waiters.range(place.same_interest(queue)).next()
+        if let Some(((_, Some(other)), _)) =
+            queues.waiters.range(position.same_interest(queue)).next()
         {
-            place.interest = other.interest.clone();
+            position.interest = other.interest.clone();
         }
         if let Waiter::Notice(notice) = &waiter {
-            queues.notices.insert((notice.client.id, notice.number), place.clone());
+            queues.notices.insert((notice.client.id, notice.number), position.clone());
         }
-        queues.waiters.insert((queue, Some(place.clone())), waiter);
+        queues.waiters.insert((queue, Some(position.clone())), waiter);
         self.count.fetch_add(1, Relaxed);
-        place
+        position
     }
 
-    /// Returns the first waiter of a key, or the first one behind a place.
-    pub fn next(&self, key: &[u8], last: Option<&Place>) -> Option<(Place, Waiter)> {
+    /// Returns the first waiter of a key, or the first one behind a position.
+    pub fn next(&self, key: &[u8], last: Option<&Position>) -> Option<(Position, Waiter)> {
         let queues = self.queues();
         let Range { start, end } = all_in(queues.by_key.get(key)?.number);
         let start = last.map_or(start.clone(), |last| (start.0, Some(last.clone())));
         let mut behind = queues.waiters.range((Excluded(start), Excluded(end)));
-        let ((_, place), waiter) = behind.next()?;
-        Some((place.clone()?, waiter.clone()))
+        let ((_, position), waiter) = behind.next()?;
+        Some((position.clone()?, waiter.clone()))
     }
 
     /// Returns whether a key has waiters.
@@ -260,31 +261,32 @@ impl Waiters {
                 request.ticket.call();
             }
         }
-        let is_of_group = |place: &&Place| matches!(place.need(), Need::Notice(Awaited::Group(_)));
+        let is_of_group =
+            |position: &&Position| matches!(position.need(), Need::Notice(Awaited::Group(_)));
         let groups: Vec<_> = queues.notices.values().filter(is_of_group).cloned().collect();
-        let told = groups.iter().map(|place| queues.remove(place)).collect();
+        let notified = groups.iter().map(|position| queues.remove(position)).collect();
         drop(queues);
-        self.send_notices(told);
+        self.send_notices(notified);
     }
 
-    /// Offers the elements of a key to coordinators whose clients have the same database and need as this place: each
+    /// Offers the elements of a key to coordinators whose clients have the same database and need as this position: each
     /// element to one client, in order of arrival. An element that was offered before is not offered again, unless
     /// nobody has taken it (see [`Waiters::offer_again`]). With `usize::MAX` elements, all clients are notified. The caller
     /// must hold the lock of the key's shard.
-    pub fn offer(&self, place: &Place, elements: usize) {
-        self.notify(place, elements, false);
+    pub fn offer(&self, position: &Position, elements: usize) {
+        self.notify(position, elements, false);
     }
 
-    fn notify(&self, place: &Place, elements: usize, is_late: bool) {
-        let (key, mut locked) = (place.key(), self.queues());
+    fn notify(&self, position: &Position, elements: usize, is_late: bool) {
+        let (key, mut locked) = (position.key(), self.queues());
         let queues = &mut *locked;
         let Some(queue) = queues.by_key.get_mut(key) else { return };
-        let (number, last) = (queue.number, place.at(LAST));
+        let (number, last) = (queue.number, position.at(LAST));
         if elements == 0 {
-            queue.offers.remove(&place.interest);
+            queue.offers.remove(&position.interest);
             return self.note_removed(queues.remove(&last).is_some());
         }
-        let offer = queue.offers.entry(place.interest.clone()).or_default();
+        let offer = queue.offers.entry(position.interest.clone()).or_default();
         if elements < offer.open {
             // The client that popped an element was most likely notified of it.
             *offer = Offer { open: elements, misses: 0 };
@@ -295,26 +297,28 @@ impl Waiters {
             count = elements.saturating_mul(1 << offer.misses);
             *offer = Offer { open: 0, misses: (offer.misses + 1).min(DOUBLINGS_MAX) };
         }
-        let all =
-            queues.waiters.range(place.same_interest(number)).filter_map(|((_, at), _)| at.clone());
-        let mut places: Vec<Place> = all.filter(|at| at.order != LAST).take(count).collect();
-        offer.open = elements.min(offer.open + places.len());
-        let is_popped = matches!(place.need(), Need::Notice(Awaited::Elements(_)));
+        let all = queues
+            .waiters
+            .range(position.same_interest(number))
+            .filter_map(|((_, at), _)| at.clone());
+        let mut positions: Vec<Position> = all.filter(|at| at.order != LAST).take(count).collect();
+        offer.open = elements.min(offer.open + positions.len());
+        let is_popped = matches!(position.need(), Need::Notice(Awaited::Elements(_)));
         if !is_popped || offer.open < elements {
-            places.push(last);
+            positions.push(last);
         } else if queues.waiters.insert((number, Some(last)), Waiter::Notified).is_none() {
             self.count.fetch_add(1, Relaxed);
         }
-        let told: Vec<_> = places.iter().map(|place| queues.remove(place)).collect();
+        let notified: Vec<_> = positions.iter().map(|position| queues.remove(position)).collect();
         // Without further waiters, there is nobody to offer the elements to later.
         if let Some(queue) = queues.by_key.get_mut(key)
-            && queue.offers.contains_key(&place.interest)
+            && queue.offers.contains_key(&position.interest)
             && !std::mem::replace(&mut queue.is_offered, true)
         {
             queues.offered.push_back((Instant::now() + PATIENCE, key.to_vec()));
         }
         drop(locked);
-        self.send_notices(told);
+        self.send_notices(notified);
     }
 
     /// Returns whether clients of coordinators were notified of all `elements` of a key, and are about to pop them. The
@@ -368,28 +372,28 @@ impl Waiters {
 
     fn offer_all(&self, store: &Store, now: u64, key: &[u8], is_late: bool) {
         let mut last = None;
-        while let Some((place, _)) = self.next(key, last.as_ref()) {
-            if let Need::Notice(awaited) = place.need() {
-                let mut keyspace = store.lock_keys(place.db(), now, std::iter::once(key));
-                self.notify(&place, awaited.clients(&mut keyspace, key), is_late);
+        while let Some((position, _)) = self.next(key, last.as_ref()) {
+            if let Need::Notice(awaited) = position.need() {
+                let mut keyspace = store.lock_keys(position.db(), now, std::iter::once(key));
+                self.notify(&position, awaited.clients(&mut keyspace, key), is_late);
             }
-            last = Some(place.behind_same_interest());
+            last = Some(position.behind_same_interest());
         }
     }
 
     /// Removes a waiter, if it is still there.
-    pub fn remove(&self, place: &Place) {
-        let removed = self.queues().remove(place);
+    pub fn remove(&self, position: &Position) {
+        let removed = self.queues().remove(position);
         self.note_removed(removed.is_some());
     }
 
     /// Removes a coordinator's notice. Returns whether it was still there.
     fn remove_notice(&self, client: u64, number: u64) -> bool {
         let mut queues = self.queues();
-        let Some(place) = queues.notices.get(&(client, number)).cloned() else {
+        let Some(position) = queues.notices.get(&(client, number)).cloned() else {
             return false;
         };
-        let is_removed = queues.remove(&place).is_some();
+        let is_removed = queues.remove(&position).is_some();
         self.note_removed(is_removed);
         is_removed
     }
@@ -398,9 +402,9 @@ impl Waiters {
     pub fn remove_client(&self, client: u64) {
         let mut queues = self.queues();
         let its = queues.notices.range((client, 0)..=(client, u64::MAX));
-        let its: Vec<Place> = its.map(|(_, place)| place.clone()).collect();
-        for place in its {
-            self.note_removed(queues.remove(&place).is_some());
+        let its: Vec<Position> = its.map(|(_, position)| position.clone()).collect();
+        for position in its {
+            self.note_removed(queues.remove(&position).is_some());
         }
     }
 

@@ -34,15 +34,15 @@ mod tests {
 
     /// Records what a listener is told: `value` or `state`, and the key.
     #[derive(Clone, Default)]
-    struct Told(Arc<Mutex<Vec<String>>>);
+    struct Notified(Arc<Mutex<Vec<String>>>);
 
-    impl Told {
+    impl Notified {
         fn note(&self, what: &str, key: &[u8]) {
             self.0.lock().unwrap().push(format!("{what} {}", String::from_utf8_lossy(key)));
         }
     }
 
-    impl Listener for Told {
+    impl Listener for Notified {
         fn publish(&self, _: &[u8], _: &[u8]) {}
         fn invalidate(&self, _: u32, _: &[u8], _: u64) -> bool {
             false
@@ -64,7 +64,7 @@ mod tests {
 
     #[test]
     fn copies_are_told_of_all_changes_and_watches_of_the_value_only() {
-        let (store, told) = (Store::new(0, Policy::NoEviction), Told::default());
+        let (store, notified) = (Store::new(0, Policy::NoEviction), Notified::default());
         let mut keyspace = store.lock_all(0, 1000);
         let push = |list: &mut List| list.push(crate::collections::End::Left, [&[0; 2000][..]]);
         keyspace.update(b"list", push).unwrap();
@@ -76,7 +76,7 @@ mod tests {
             stream.log.add(NewId::Exactly(Id::new(1, 1)), fields, 0, limits).unwrap();
         };
         keyspace.update(b"stream", add).unwrap();
-        store.events.set_listener(told.clone());
+        store.events.set_listener(notified.clone());
         store.events.want(crate::store::Interest::Copies, true);
         let changes = keyspace.stats().changes;
         for (effect, expected) in
@@ -91,9 +91,9 @@ mod tests {
                 };
                 assert_eq!(done, Ok(()));
                 assert_eq!(watch.is_touched(), effect == Effect::Value, "{key} {effect:?}");
-                let told = std::mem::take(&mut *told.0.lock().unwrap());
+                let notified = std::mem::take(&mut *notified.0.lock().unwrap());
                 let expected = Some(expected).filter(|what| !what.is_empty());
-                assert!(told.into_iter().eq(expected.map(|what| format!("{what} {key}"))));
+                assert!(notified.into_iter().eq(expected.map(|what| format!("{what} {key}"))));
             }
         }
         assert_eq!(keyspace.stats().changes, changes + 6);

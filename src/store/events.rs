@@ -104,8 +104,8 @@ impl fmt::Display for Classes {
             f.write_str("A")?;
         }
         for (letter, class) in Classes::LETTERS {
-            let is_told = all && (Classes::ALL | Classes::NEW).has(class);
-            if self.has(class) && !is_told {
+            let is_implied = all && (Classes::ALL | Classes::NEW).has(class);
+            if self.has(class) && !is_implied {
                 write!(f, "{letter}")?;
             }
         }

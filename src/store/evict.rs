@@ -348,14 +348,14 @@ impl Eviction {
 
     /// Returns the key that S3-FIFO evicts next.
     fn quickly_demoted(&mut self, entries: &mut Entries) -> Option<u32> {
-        for looks in 0.. {
+        for probes in 0.. {
             let (small, main) = (self.order.ends(list::SMALL), self.order.ends(self.current()));
-            let last_look = looks >= PROBES_MAX;
+            let is_last_probe = probes >= PROBES_MAX;
             if small.len > 0
                 && (main.len == 0 || small.bytes * SMALL_PART >= small.bytes + main.bytes)
             {
                 let uses = entries.uses(small.oldest);
-                if uses == 0 || last_look {
+                if uses == 0 || is_last_probe {
                     return Some(small.oldest);
                 }
                 self.order.unlink(entries, small.oldest);
@@ -363,7 +363,7 @@ impl Eviction {
                 entries.set_uses(small.oldest, 0);
             } else if main.len > 0 {
                 let uses = entries.uses(main.oldest);
-                if uses == 0 || last_look {
+                if uses == 0 || is_last_probe {
                     return Some(main.oldest);
                 }
                 self.order.make_newest(entries, main.oldest);

@@ -10,7 +10,7 @@ mod slots;
 mod totals;
 mod walk;
 
-pub use locks::Wanted;
+pub use locks::LockSet;
 pub use scan::SlotCursor;
 pub use walk::{RandomKey, Visited, Visitor};
 
@@ -28,7 +28,7 @@ use super::value::{Form, Str};
 use super::{PrefetchStage, SHARDS, Shard, Store, indexes, shard_index};
 use atomic::Deferred;
 use bytes::BytesMut;
-use locks::Several;
+use locks::MultiShardGuard;
 use parking_lot::MutexGuard;
 use std::mem::ManuallyDrop;
 
@@ -40,7 +40,7 @@ pub struct Keyspace<'a> {
     /// The same as a bit set.
     locked: u32,
     /// The right to lock several; given back after they are unlocked.
-    several: Option<Several<'a>>,
+    several: Option<MultiShardGuard<'a>>,
     /// The key of the current command, which often looks it up several times.
     known: KnownKey,
     /// Its hash, unless the command has several keys or none.
@@ -66,7 +66,12 @@ pub struct Keyspace<'a> {
 impl<'a> Keyspace<'a> {
     /// Creates a keyspace without locked shards. `several` must be given if it will wait for more than one.
     #[inline]
-    fn new(store: Option<&'a Store>, several: Option<Several<'a>>, db: u8, now: u64) -> Self {
+    fn new(
+        store: Option<&'a Store>,
+        several: Option<MultiShardGuard<'a>>,
+        db: u8,
+        now: u64,
+    ) -> Self {
         Keyspace {
             store,
             guards: ManuallyDrop::new([const { None }; SHARDS]),

@@ -150,7 +150,7 @@ fn requests_that_share_their_locks_evict_where_they_write() {
     for number in 0u32..30_000 {
         if number % 16 == 0 {
             batch.release();
-            let mut wanted = Wanted::default();
+            let mut wanted = LockSet::default();
             (number..number + 16).for_each(|n| wanted.add_key(store.hash(&n.to_be_bytes())));
             batch = store.request(wanted, 0, 0).unwrap();
         }

@@ -405,7 +405,7 @@ impl Shard {
 
     /// Does part of the deferred work: compacts, removes entries of flushed databases, and relists entries after a
     /// change of policy. Returns whether there is more.
-    pub(super) fn tidy(&mut self, budget: &Budget) -> bool {
+    pub(super) fn clean_up(&mut self, budget: &Budget) -> bool {
         let mut more = self.eviction.proceed(&mut self.entries, &self.index, MOVES_PER_TICK);
         more |= self.sweep_dead(budget);
         if !self.followers.watched.is_empty() {

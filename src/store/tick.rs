@@ -20,8 +20,8 @@ impl Store {
                 more |= shard.expire_due(now, EXPIRED_PER_TICK, &self.budget);
                 more |= shard.maintain_collections(now, EXPIRED_PER_TICK, &self.budget);
             }
-            more |= shard.tidy(&self.budget);
-            more |= shard.tidy_readers(&self.budget);
+            more |= shard.clean_up(&self.budget);
+            more |= shard.clean_up_readers(&self.budget);
             large += shard.large_bytes();
             shard.report_reads();
             self.note_tail(index, &shard, now);

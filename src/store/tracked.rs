@@ -157,14 +157,14 @@ impl Tracked {
                 let crowd = self.crowds.get(&hash);
                 reader = crowd.and_then(|crowd| crowd.range(from..).next().copied()).unwrap_or(0);
             }
-            let goes = reader != 0 && is_gone(reader);
+            let should_remove = reader != 0 && is_gone(reader);
             self.next = match slot[2] {
                 MANY if reader != 0 => (at, reader + 1),
                 // Another one may move to this slot.
-                _ if goes => (at, 0),
+                _ if should_remove => (at, 0),
                 _ => (at + 1, 0),
             };
-            if goes {
+            if should_remove {
                 self.remove(hash, reader);
             }
         }
@@ -343,16 +343,16 @@ mod tests {
                 model.insert((hash, reader));
             } else {
                 let is_kept = |reader| reader % 8 == 4 || (reader > 10 && hash >> 32 == 0);
-                let mut told = Vec::new();
+                let mut notified = Vec::new();
                 let has_half = model.iter().any(|(other, _)| *other as u32 == hash as u32);
                 assert_eq!(tracked.has(hash as u32), has_half);
                 tracked.notify(hash, |reader| {
-                    told.push(reader);
+                    notified.push(reader);
                     is_kept(reader)
                 });
-                told.sort_unstable();
+                notified.sort_unstable();
                 let want: Vec<u32> = model.range(its).map(|(_, reader)| *reader).collect();
-                assert_eq!(told, want);
+                assert_eq!(notified, want);
                 model.retain(|(other, reader)| *other != hash || is_kept(*reader));
                 tracked.shrink();
             }
@@ -383,12 +383,12 @@ mod tests {
         }
         assert!(tracked.slots.len() <= 2 * SLOTS_MIN && tracked.readers() == 100_000);
         assert!(tracked.bytes() <= 24 * 100_000);
-        let mut told = 0;
+        let mut notified = 0;
         tracked.notify(7, |_| {
-            told += 1;
+            notified += 1;
             false
         });
-        assert_eq!((told, tracked.readers(), tracked.keys()), (100_000, 0, 0));
+        assert_eq!((notified, tracked.readers(), tracked.keys()), (100_000, 0, 0));
     }
 
     #[test]

@@ -104,7 +104,7 @@ struct Seen {
     hits: f64,
     hot_faded_ms: u64,
     curve_faded_ms: u64,
-    relieved_ms: u64,
+    rate_limited_ms: u64,
 }
 
 /// The miss-ratio curve: reads, tracked keys, and for each of [`CURVE_TIMES`] the reads that would hit.
@@ -314,7 +314,7 @@ impl Usage {
     /// Decays the statistics.
     pub(super) fn fade(&self, now: u64) {
         let mut seen = self.seen();
-        let ms = now.saturating_sub(std::mem::replace(&mut seen.relieved_ms, now));
+        let ms = now.saturating_sub(std::mem::replace(&mut seen.rate_limited_ms, now));
         seen.curve.limit_rate(ms);
         self.follow(&seen);
         let is_due = |last: &mut u64, half_life: u64| {

@@ -129,8 +129,8 @@ fn a_random_key_of_a_small_database_is_found_among_many() {
 struct Count(HashSet<Vec<u8>>);
 
 impl Visitor for Count {
-    fn visit(&mut self, met: Visited<'_>) {
-        assert!(self.0.insert(met.key.to_vec()), "a key is met once");
+    fn visit(&mut self, visited: Visited<'_>) {
+        assert!(self.0.insert(visited.key.to_vec()), "a key is met once");
     }
 
     fn continues(&mut self, _: usize) -> bool {
@@ -181,7 +181,7 @@ fn hidden_keys_are_not_met() {
 
 fn hides_keys(store: &Store) {
     (0..2000).for_each(|key| put(store, 0, &format!("key:{key}"), "x"));
-    let met = |store: &Store| {
+    let visited = |store: &Store| {
         let (mut scan_at, mut count) = (ScanCursor::default(), Count(HashSet::new()));
         while !scan_at.is_end() {
             store.lock_none(0, 1000).visit(&mut scan_at, &mut count);
@@ -190,11 +190,11 @@ fn hides_keys(store: &Store) {
     };
     let seven = SlotSet::of(slot_of(b"key:7"));
     store.hide(&SlotSet::all().without(&seven));
-    assert_eq!(met(store), 1);
+    assert_eq!(visited(store), 1);
     assert_eq!(random(store, 0, 1000).as_deref(), Some("key:7"));
     assert_eq!(get(store, 0, "key:8").as_deref(), Some("x"));
     store.hide(&SlotSet::all());
-    assert_eq!((met(store), random(store, 0, 1000)), (0, None));
+    assert_eq!((visited(store), random(store, 0, 1000)), (0, None));
     store.hide(&SlotSet::default());
-    assert_eq!(met(store), 2000);
+    assert_eq!(visited(store), 2000);
 }

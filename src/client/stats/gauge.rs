@@ -36,7 +36,7 @@ impl Gauge {
 pub(super) fn lines(gauges: &[Gauge], width: usize) -> Vec<Line> {
     // Fixed widths, so that the layout does not change with each sample.
     let (label, value) = (9, 9);
-    let chart = picture_width(width);
+    let chart = graph_width(width);
     let line = |gauge: &Gauge| {
         let mut line = Line::of(Style::Plain, &gauge.label);
         let missing = value - gauge.value.chars().count().min(value);
@@ -56,7 +56,7 @@ pub(super) fn lines(gauges: &[Gauge], width: usize) -> Vec<Line> {
 }
 
 /// Returns the width of a graph in a terminal of this width.
-pub(super) fn picture_width(width: usize) -> usize {
+pub(super) fn graph_width(width: usize) -> usize {
     (width * 3 / 10).clamp(8, 80)
 }
 

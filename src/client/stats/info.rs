@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::str::FromStr;
 
-use crate::report::{Answering, Cache, CommandReport, Latency, Report, Traffic};
+use crate::report::{Cache, CommandReport, Latency, Report, ReportingServer, Traffic};
 
 /// Builds a report from the available fields of INFO.
 pub(super) fn report(addr: &str, info: &str) -> Report {
@@ -20,7 +20,7 @@ pub(super) fn report(addr: &str, info: &str) -> Report {
         Some((name.strip_prefix("errorstat_")?.to_owned(), pairs(line).number("count")))
     });
     Report {
-        server: Answering {
+        server: ReportingServer {
             role: fields.0.get("larder_role").unwrap_or(&"redis-server").trim().to_owned(),
             version: fields.text(if is_larder { "larder_version" } else { "redis_version" }),
             addr: addr.to_owned(),
@@ -30,7 +30,7 @@ pub(super) fn report(addr: &str, info: &str) -> Report {
             resident_bytes: fields.number("used_memory_rss"),
             cpu_user_s: fields.number("used_cpu_user"),
             cpu_system_s: fields.number("used_cpu_sys"),
-            ..Answering::default()
+            ..ReportingServer::default()
         },
         traffic: Traffic {
             clients: fields.number("connected_clients"),

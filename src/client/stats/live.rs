@@ -110,8 +110,8 @@ impl Live {
 
     fn gauges(&self, width: usize) -> Vec<Gauge> {
         let cache = &self.report.cache;
-        let told = |tell: fn(&Interval) -> String, unknown: &str| {
-            self.last.as_ref().map_or_else(|| unknown.to_owned(), tell)
+        let formatted = |format: fn(&Interval) -> String, unknown: &str| {
+            self.last.as_ref().map_or_else(|| unknown.to_owned(), format)
         };
         let (limit, of) = view::limit(cache);
         let memory = self.chart(width, |sample| Some(sample.memory));
@@ -120,11 +120,16 @@ impl Live {
         let ops = self.chart(width, |sample| sample.ops).above_zero();
         let times = self.chart(width, |sample| sample.p99).above_zero();
         let mut gauges = vec![
-            Gauge::new("ops/s", told(commands, "-"), ops, told(bytes_moved, "")),
-            Gauge::new("hit ratio", told(hit_ratio, "-"), ratios, told(hits_and_misses, "")),
-            Gauge::new("p99", told(p99, "-"), times, told(other_times, "")),
+            Gauge::new("ops/s", formatted(commands, "-"), ops, formatted(bytes_moved, "")),
+            Gauge::new(
+                "hit ratio",
+                formatted(hit_ratio, "-"),
+                ratios,
+                formatted(hits_and_misses, ""),
+            ),
+            Gauge::new("p99", formatted(p99, "-"), times, formatted(other_times, "")),
             Gauge::new("memory", bytes(cache.used_bytes), memory, of),
-            Gauge::new("keys", long_count(cache.keys), Chart::None, told(keys_gone, "")),
+            Gauge::new("keys", long_count(cache.keys), Chart::None, formatted(keys_gone, "")),
         ];
         gauges.extend(view::moves(&self.report));
         gauges.extend(self.last.iter().flat_map(|last| view::troubles(&last.report)));
@@ -133,7 +138,7 @@ impl Live {
 
     /// Returns the samples that fit into a graph. Only these determine its scale.
     fn chart(&self, width: usize, figure: fn(&Sample) -> Option<f64>) -> Samples {
-        let old = self.samples.len().saturating_sub(gauge::picture_width(width));
+        let old = self.samples.len().saturating_sub(gauge::graph_width(width));
         let shown = self.samples.iter().skip(old);
         Samples(shown.map(|sample| figure(sample.as_ref()?)).collect())
     }

@@ -14,10 +14,10 @@ use crossterm::terminal::{
 };
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::super::paint::{Line, Look, terminal_size};
+use super::super::paint::{Line, Terminal, terminal_size};
 
 /// A request by the user.
-pub(super) enum Wish {
+pub(super) enum UserInput {
     Nothing,
     Redraw,
     Leave,
@@ -37,14 +37,14 @@ impl Screen {
     }
 
     /// Draws a page over the previous one, in a single write to avoid flicker.
-    pub(super) fn draw(&mut self, lines: Vec<Line>, look: Look) -> io::Result<()> {
+    pub(super) fn draw(&mut self, lines: Vec<Line>, terminal: Terminal) -> io::Result<()> {
         let rows = terminal_size().1;
         let mut frame = "\x1b[H".to_owned();
         for (row, line) in lines.into_iter().take(rows).enumerate() {
             if row > 0 {
                 frame += "\r\n";
             }
-            frame += &line.fit(look.width).paint(look.colour);
+            frame += &line.fit(terminal.width).paint(terminal.colour);
             frame += "\x1b[K";
         }
         frame += "\x1b[J";
@@ -54,21 +54,21 @@ impl Screen {
     }
 
     /// Waits for a key for up to `wait`.
-    pub(super) fn wish(&mut self, wait: Duration) -> io::Result<Wish> {
+    pub(super) fn input(&mut self, wait: Duration) -> io::Result<UserInput> {
         if !event::poll(wait)? {
-            return Ok(Wish::Nothing);
+            return Ok(UserInput::Nothing);
         }
         Ok(match event::read()? {
-            Event::Resize(..) => Wish::Redraw,
+            Event::Resize(..) => UserInput::Redraw,
             Event::Key(key) if key.kind == KeyEventKind::Press => {
                 let control = key.modifiers.contains(KeyModifiers::CONTROL);
                 match key.code {
-                    KeyCode::Char('c' | 'd') if control => Wish::Leave,
-                    KeyCode::Char('q' | 'Q') | KeyCode::Esc => Wish::Leave,
-                    _ => Wish::Nothing,
+                    KeyCode::Char('c' | 'd') if control => UserInput::Leave,
+                    KeyCode::Char('q' | 'Q') | KeyCode::Esc => UserInput::Leave,
+                    _ => UserInput::Nothing,
                 }
             }
-            _ => Wish::Nothing,
+            _ => UserInput::Nothing,
         })
     }
 }

@@ -49,10 +49,10 @@ fn report(connection: &mut Connection) -> Result<Option<Answer>> {
         return Ok(None);
     }
     let addr = connection.addr();
-    let told = text(addr, &reply)?;
+    let body = text(addr, &reply)?;
     let not_understood =
         || format!("{addr} gives statistics that this version of larder does not understand");
-    let json: Value = serde_json::from_str(&told).with_context(not_understood)?;
+    let json: Value = serde_json::from_str(&body).with_context(not_understood)?;
     let mut report = Report::deserialize(&json).with_context(not_understood)?;
     report.server.addr = addr.to_owned();
     Ok(Some(Answer { json, report }))

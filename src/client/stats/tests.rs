@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use super::super::paint::{Line, Look};
+use super::super::paint::{Line, Terminal};
 use super::live::{self, Live};
 use super::*;
 use crate::report::{BigKey, ClusterReport, HotKey, NodeReport, PrefixReport, Report};
@@ -20,7 +20,7 @@ fn node() -> Report {
 
 /// Returns the lines as printed without colours.
 fn text(lines: Vec<Line>, width: usize) -> String {
-    paint::text(lines, Look { width, colour: false })
+    paint::text(lines, Terminal { width, colour: false })
 }
 
 fn page(report: &Report, by: Option<By>, width: usize) -> String {
@@ -270,8 +270,8 @@ fn big_numbers_fit() {
 #[test]
 fn colours_only_add() {
     let lines = view::whole(&sample(), None, 80);
-    let plain = paint::text(lines.clone(), Look { width: 80, colour: false });
-    let coloured = paint::text(lines, Look { width: 80, colour: true });
+    let plain = paint::text(lines.clone(), Terminal { width: 80, colour: false });
+    let coloured = paint::text(lines, Terminal { width: 80, colour: true });
     assert!(
         coloured.contains("\x1b[1;31m1 of 3 nodes is DOWN: 127.0.0.1:5002\x1b[0m"),
         "{coloured}"

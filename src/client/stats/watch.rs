@@ -9,9 +9,9 @@ use anyhow::{Error, Result};
 
 use super::super::connection::Connection;
 use super::super::outcome::remark;
-use super::super::paint::{self, Look};
+use super::super::paint::{self, Terminal};
 use super::live::{self, Live};
-use super::screen::{Screen, Wish};
+use super::screen::{Screen, UserInput};
 use super::source::{Answer, Source};
 use super::{By, Selection, json, view};
 
@@ -70,8 +70,8 @@ fn on_screen(
     let mut stale = true;
     while count > 0 {
         if std::mem::take(&mut stale) {
-            let look = Look::of_stdout();
-            screen.draw(live.page(by, look.width), look)?;
+            let terminal = Terminal::of_stdout();
+            screen.draw(live.page(by, terminal.width), terminal)?;
         }
         match samples.try_recv() {
             Ok((when, answer)) => {
@@ -79,17 +79,17 @@ fn on_screen(
                 live.take(when, answer.map(|answer| answer.report));
                 (stale, count) = (true, count - 1);
             }
-            Err(_) => match screen.wish(PATIENCE)? {
-                Wish::Nothing => {}
-                Wish::Redraw => stale = true,
-                Wish::Leave => return Ok(true),
+            Err(_) => match screen.input(PATIENCE)? {
+                UserInput::Nothing => {}
+                UserInput::Redraw => stale = true,
+                UserInput::Leave => return Ok(true),
             },
         }
     }
     drop(screen);
     // With a count, leave the last page on the terminal.
-    let look = Look::of_stdout();
-    io::stdout().write_all(paint::text(live.page(by, look.width), look).as_bytes())?;
+    let terminal = Terminal::of_stdout();
+    io::stdout().write_all(paint::text(live.page(by, terminal.width), terminal).as_bytes())?;
     Ok(good)
 }
 
@@ -111,9 +111,9 @@ fn in_lines(mut live: Live, samples: Receiver<Sample>, by: Option<By>, count: u6
         match (live.last(), by) {
             (Err(why), _) => remark(&format!("larder: {why}")),
             (Ok(last), Some(_)) => {
-                let look = Look::of_stdout();
-                let lines = view::whole(&last.report, by, look.width);
-                writeln!(out, "{}", paint::text(lines, look))?;
+                let terminal = Terminal::of_stdout();
+                let lines = view::whole(&last.report, by, terminal.width);
+                writeln!(out, "{}", paint::text(lines, terminal))?;
             }
             (Ok(last), None) => {
                 if lines % LINES == 0 {

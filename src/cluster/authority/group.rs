@@ -20,7 +20,7 @@ pub struct GroupAuthority {
     asked: u64,
     begun: u64,
     confirmed: u64,
-    told: u64,
+    reported: u64,
     /// An epoch that a member reported and this leader does not know, and the last confirmation requested before.
     unknown: Option<(Epoch, u64)>,
     is_behind: bool,
@@ -40,7 +40,7 @@ impl GroupAuthority {
             asked: 0,
             begun: 0,
             confirmed: 0,
-            told: 0,
+            reported: 0,
             unknown: None,
             is_behind: false,
         }
@@ -130,9 +130,9 @@ impl TableAuthority for GroupAuthority {
         if let Some(done) = self.done.take() {
             return Some(done);
         }
-        (self.told < self.confirmed).then(|| {
-            self.told = self.confirmed;
-            Decision::Confirmed(self.told)
+        (self.reported < self.confirmed).then(|| {
+            self.reported = self.confirmed;
+            Decision::Confirmed(self.reported)
         })
     }
 }

@@ -40,15 +40,15 @@ fn vote<const N: usize>(ids: [VoterId; N]) -> Option<Change> {
 }
 
 /// Returns the wish to remove these voters.
-fn without(numbers: &[u8]) -> Wishes {
+fn without(numbers: &[u8]) -> PendingOrders {
     let removed = numbers.iter().map(|&number| member(number)).collect();
-    Wishes { removed, ..Wishes::default() }
+    PendingOrders { removed, ..PendingOrders::default() }
 }
 
 /// The next change that leader 1 makes to voters with these numbers.
 fn next(voters: &[u8], candidates: &[Candidate]) -> Option<Change> {
     let raft_members: Vec<RaftMember> = voters.iter().map(|&number| raft_member(number)).collect();
-    next_change(1, &raft_members, candidates, &Wishes::default())
+    next_change(1, &raft_members, candidates, &PendingOrders::default())
 }
 
 #[test]
@@ -58,8 +58,9 @@ fn three_are_a_group_and_two_are_not() {
     let three = [1, 2, 3].map(candidate);
     assert_eq!(next(&[1], &three), Some(Change::Learn(2)));
     let learner = |number, lag| RaftMember { is_voter: false, lag, ..raft_member(number) };
-    let change =
-        |raft_members: &[RaftMember]| next_change(1, raft_members, &three, &Wishes::default());
+    let change = |raft_members: &[RaftMember]| {
+        next_change(1, raft_members, &three, &PendingOrders::default())
+    };
     assert_eq!(
         change(&[raft_member(1), learner(2, None)]),
         None,
@@ -75,7 +76,7 @@ fn three_are_a_group_and_two_are_not() {
     assert_eq!(next(&[1, 2, 3], &[1, 2, 3, 4].map(candidate)), None);
     let raft_members = [raft_member(1), raft_member(2), raft_member(3), learner(4, Some(0))];
     assert_eq!(
-        next_change(1, &raft_members, &[1, 2, 3, 4].map(candidate), &Wishes::default()),
+        next_change(1, &raft_members, &[1, 2, 3, 4].map(candidate), &PendingOrders::default()),
         Some(Change::Forget(4))
     );
 }
@@ -101,8 +102,8 @@ fn who_is_gone_is_replaced_when_that_is_sure_or_wanted() {
     assert_eq!(next(&[1, 2, 3], &here), None, "it may come back");
     let raft_members = [1, 2, 3].map(raft_member);
     assert_eq!(next_change(1, &raft_members, &here, &without(&[3])), Some(Change::Learn(4)));
-    let wishes = Wishes { added: vec![member(4)], ..Wishes::default() };
-    assert_eq!(next_change(1, &raft_members, &here, &wishes), Some(Change::Learn(4)));
+    let pending = PendingOrders { added: vec![member(4)], ..PendingOrders::default() };
+    assert_eq!(next_change(1, &raft_members, &here, &pending), Some(Change::Learn(4)));
     // The member has returned with another log, or another one has its address.
     let lost = Candidate { id: 9, ..candidate(3) };
     assert_eq!(next(&[1, 2, 3], &[candidate(1), candidate(2), lost]), Some(Change::Learn(9)));
@@ -113,14 +114,14 @@ fn who_is_gone_is_replaced_when_that_is_sure_or_wanted() {
 #[test]
 fn people_can_have_one_or_five() {
     let all = [1, 2, 3, 4, 5].map(candidate);
-    let (three, wishes) = ([1, 2, 3].map(raft_member), |added: &[u8]| Wishes {
+    let (three, pending) = ([1, 2, 3].map(raft_member), |added: &[u8]| PendingOrders {
         added: added.iter().map(|&number| member(number)).collect(),
-        ..Wishes::default()
+        ..PendingOrders::default()
     });
-    assert_eq!(next_change(1, &three, &all, &wishes(&[4, 5])), Some(Change::Learn(4)));
+    assert_eq!(next_change(1, &three, &all, &pending(&[4, 5])), Some(Change::Learn(4)));
     let learners = [4, 5].map(|number| RaftMember { is_voter: false, ..raft_member(number) });
     let raft_members = [&three[..], &learners[..]].concat();
-    assert_eq!(next_change(1, &raft_members, &all, &wishes(&[4, 5])), vote([1, 2, 3, 4, 5]));
+    assert_eq!(next_change(1, &raft_members, &all, &pending(&[4, 5])), vote([1, 2, 3, 4, 5]));
     // Two voters would remain, so one decides alone.
     assert_eq!(next_change(1, &three, &all[..3], &without(&[3])), vote([1]));
 }
@@ -141,22 +142,22 @@ fn three_of_five_remain_when_one_is_removed() {
 #[test]
 fn a_voter_that_was_removed_while_it_was_down_may_come_back() {
     let here = [candidate(1), candidate(2), down(3)];
-    let mut wishes = without(&[3]);
-    assert_eq!(next_change(1, &[1, 2, 3].map(raft_member), &here, &wishes), vote([1]));
-    wishes.forget_done(&[1, 2, 3].map(raft_member), &here);
-    assert_eq!(wishes, without(&[3]), "it is not done yet");
-    wishes.forget_done(&[raft_member(1)], &here);
+    let mut pending = without(&[3]);
+    assert_eq!(next_change(1, &[1, 2, 3].map(raft_member), &here, &pending), vote([1]));
+    pending.forget_done(&[1, 2, 3].map(raft_member), &here);
+    assert_eq!(pending, without(&[3]), "it is not done yet");
+    pending.forget_done(&[raft_member(1)], &here);
     let back = [1, 2, 3].map(candidate);
-    assert_eq!(next_change(1, &[raft_member(1)], &back, &wishes), Some(Change::Learn(2)));
+    assert_eq!(next_change(1, &[raft_member(1)], &back, &pending), Some(Change::Learn(2)));
 }
 
 #[test]
 fn a_wish_that_cannot_be_granted_is_forgotten() {
     let (raft_members, here) = ([1, 2, 3].map(raft_member), [1, 2, 3, 4].map(candidate));
     for (added, left) in [(vec![member(4)], 1), (vec![member(4), member(5)], 0)] {
-        let mut wishes = Wishes { added, ..Wishes::default() };
-        wishes.forget_done(&raft_members, &here);
-        assert_eq!(wishes.added.len(), left);
+        let mut pending = PendingOrders { added, ..PendingOrders::default() };
+        pending.forget_done(&raft_members, &here);
+        assert_eq!(pending.added.len(), left);
     }
 }
 
@@ -164,16 +165,16 @@ fn a_wish_that_cannot_be_granted_is_forgotten() {
 fn a_voter_that_was_removed_while_it_was_up_stays_away() {
     let unaware = [1, 2, 3].map(candidate);
     let aware = [candidate(1), candidate(2), Candidate { is_removed: true, ..candidate(3) }];
-    let mut wishes = without(&[3]);
+    let mut pending = without(&[3]);
     for here in [&unaware, &aware] {
-        wishes.forget_done(&[raft_member(1)], here);
-        assert_eq!(next_change(1, &[raft_member(1)], here, &wishes), None);
-        assert!(wishes.advice(1, here).unwrap().contains("voters add h:3 h:3`"));
-        assert_eq!(wishes.advice(3, here), None);
+        pending.forget_done(&[raft_member(1)], here);
+        assert_eq!(next_change(1, &[raft_member(1)], here, &pending), None);
+        assert!(pending.advice(1, here).unwrap().contains("voters add h:3 h:3`"));
+        assert_eq!(pending.advice(3, here), None);
     }
     // Another leader, which knows of no wish, does not make it a voter either.
-    assert_eq!(wishes, Wishes::default());
-    let added = Wishes { added: vec![member(3)], ..Wishes::default() };
+    assert_eq!(pending, PendingOrders::default());
+    let added = PendingOrders { added: vec![member(3)], ..PendingOrders::default() };
     assert_eq!(next_change(1, &[raft_member(1)], &aware, &added), Some(Change::Learn(2)));
     assert_eq!(added.advice(1, &aware), None);
 }

@@ -87,7 +87,7 @@ impl Deliveries {
         Some(delivery).filter(|_| !is_gone)
     }
 
-    /// Removes all entries of a consumer. If they are many, [`Deliveries::tidy`] frees them.
+    /// Removes all entries of a consumer. If they are many, [`Deliveries::clean_up`] frees them.
     pub(super) fn remove_consumer(&mut self, number: u64, ids: Runs<Id, ()>, heap: &mut usize) {
         self.gone += ids.len();
         *heap -= self.removed_bytes();
@@ -96,12 +96,12 @@ impl Deliveries {
         self.removed.insert(at, (number, ids));
         *heap += self.removed_bytes();
         if are_few {
-            self.tidy_at(at, heap);
+            self.clean_up_at(at, heap);
         }
     }
 
     /// Returns whether there are entries of removed consumers to free.
-    pub(super) fn is_untidy(&self) -> bool {
+    pub(super) fn needs_cleanup(&self) -> bool {
         !self.removed.is_empty()
     }
 
@@ -111,12 +111,12 @@ impl Deliveries {
     }
 
     /// Frees some entries of a consumer that was removed.
-    pub(super) fn tidy(&mut self, heap: &mut usize) {
-        self.tidy_at(self.removed.len().saturating_sub(1), heap);
+    pub(super) fn clean_up(&mut self, heap: &mut usize) {
+        self.clean_up_at(self.removed.len().saturating_sub(1), heap);
     }
 
     /// Frees some entries of the consumer at this index of `removed`.
-    fn tidy_at(&mut self, at: usize, heap: &mut usize) {
+    fn clean_up_at(&mut self, at: usize, heap: &mut usize) {
         let Some((number, ids)) = self.removed.get_mut(at) else { return };
         for (id, ()) in ids.cut_front(SLICE, heap).iter() {
             // Other consumers may have claimed the entry since.

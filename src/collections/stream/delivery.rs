@@ -10,8 +10,8 @@ pub struct GroupMut<'a> {
     pub(super) log: &'a Log,
     /// Memory of all groups.
     pub(super) heap: &'a mut usize,
-    /// See [`super::Stream::is_untidy`].
-    pub(super) is_untidy: &'a mut bool,
+    /// See [`super::Stream::needs_cleanup`].
+    pub(super) needs_cleanup: &'a mut bool,
 }
 
 /// How entries are claimed.
@@ -74,7 +74,7 @@ impl<'a> GroupMut<'a> {
         let consumer = self.group.consumers.remove(name, self.heap)?;
         let count = consumer.pending.len();
         self.group.pending.remove_consumer(number, consumer.pending, self.heap);
-        *self.is_untidy |= self.group.pending.is_untidy();
+        *self.needs_cleanup |= self.group.pending.needs_cleanup();
         Some(count)
     }
 

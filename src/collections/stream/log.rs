@@ -215,9 +215,9 @@ impl Log {
             };
             let heap = block.heap_bytes();
             let deleted = block.trim(first, |id| {
-                let goes = excess > 0 && !matches!(keep, Keep::From(from) if id >= from);
-                excess -= usize::from(goes);
-                goes
+                let should_remove = excess > 0 && !matches!(keep, Keep::From(from) if id >= from);
+                excess -= usize::from(should_remove);
+                should_remove
             });
             self.heap = self.heap + block.heap_bytes() - heap;
             self.len -= deleted;
@@ -239,11 +239,11 @@ impl Log {
         let (mut count, mut entries) = (0, 0);
         for (_, block) in self.blocks.iter() {
             let after = entries + block.live();
-            let goes = match keep {
+            let should_remove = match keep {
                 Keep::Last(len) => (self.len - after) as u64 >= len,
                 Keep::From(id) => block.last() < id,
             };
-            if !goes || after as u64 > most {
+            if !should_remove || after as u64 > most {
                 break;
             }
             (count, entries) = (count + 1, after);

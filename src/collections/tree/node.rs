@@ -185,16 +185,16 @@ fn release<L: Layout>(page: &mut Vec<u8>) {
     }
 }
 
-/// Removes the records of a page for which `goes` returns true, from `offset` on. Returns how many.
+/// Removes the records of a page for which `should_remove` returns true, from `offset` on. Returns how many.
 pub(super) fn sift<L: Layout>(
     page: &mut Vec<u8>,
     heap: &mut usize,
     offset: usize,
-    goes: impl FnMut(&[u8]) -> bool,
+    should_remove: impl FnMut(&[u8]) -> bool,
 ) -> usize {
     let mut removed = 0;
     write(page, heap, |page| {
-        removed = pack::sift(page, offset, L::len, goes);
+        removed = pack::sift(page, offset, L::len, should_remove);
         release::<L>(page);
     });
     removed

@@ -159,15 +159,15 @@ fn run(tree: &mut Tree<Tiny>, model: &mut Vec<Vec<u8>>, step: Step) {
         Step::Sift(at, of) if len > 0 => {
             let (at, mut seen) = (at % len, 0);
             assert!(tree.page_start(at) <= at);
-            let goes = |element: &[u8]| element.first().is_some_and(|byte| byte % of == 0);
+            let should_remove = |element: &[u8]| element.first().is_some_and(|byte| byte % of == 0);
             let removed = tree.sift(at, |record| {
                 assert_eq!(element(record), model[at + seen]);
                 seen += 1;
-                goes(element(record))
+                should_remove(element(record))
             });
             let rest = model.split_off(at + seen);
             let mut page = model.split_off(at);
-            page.retain(|element| !goes(element));
+            page.retain(|element| !should_remove(element));
             assert_eq!(removed, seen - page.len());
             model.extend(page.into_iter().chain(rest));
         }

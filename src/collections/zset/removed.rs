@@ -56,7 +56,7 @@ impl Removed {
 }
 
 impl BigZset {
-    /// Removes the members of a range of ranks. If they are many, [`BigZset::tidy`] does the rest.
+    /// Removes the members of a range of ranks. If they are many, [`BigZset::clean_up`] does the rest.
     pub(super) fn remove_range(&mut self, ranks: Range<usize>) {
         let ranks = ranks.start..ranks.end.min(self.len());
         if ranks.len() <= SLICE {
@@ -67,7 +67,7 @@ impl BigZset {
     }
 
     /// Removes some of the removed members from the index, in about 0.1 ms. Returns whether there are more.
-    pub(super) fn tidy(&mut self) -> bool {
+    pub(super) fn clean_up(&mut self) -> bool {
         let Some(last) = self.removed.0.last_mut() else { return false };
         let slice = last.cut(last.len().saturating_sub(SLICE)..last.len());
         self.removed.remove_from_index(&mut self.index, &slice, 0..slice.len());

@@ -161,7 +161,7 @@ proptest! {
                         model.remove(&member);
                     }
                 }
-                Step::Tidy => set.tidy(),
+                Step::Tidy => set.clean_up(),
             }
             if at % every == 0 {
                 check(&set, &model, &probes);
@@ -171,7 +171,7 @@ proptest! {
         match &mut set {
             Zset::Packed { bytes, .. } => prop_assert!(bytes.len() <= PACKED_MAX),
             Zset::Big { set, .. } => {
-                while set.tidy() {}
+                while set.clean_up() {}
                 prop_assert_eq!(set.index.len(), set.len());
             }
         }
@@ -334,7 +334,7 @@ fn removed_members_count_as_memory_until_they_are_freed() {
     set.remove_range(10..9_990);
     assert!(set.heap_bytes().abs_diff(before) < before / 20, "{} of {before}", set.heap_bytes());
     assert!(set.removed.heap_bytes() > before / 2);
-    while set.tidy() {}
+    while set.clean_up() {}
     assert!(set.heap_bytes() < before / 10, "{} of {before} bytes", set.heap_bytes());
 }
 
@@ -351,13 +351,13 @@ fn long_ranges_are_removed_in_slices() {
             Zset::Packed { .. } => 0,
         };
         let (before, mut steps) = (bytes(&set), 0);
-        assert_eq!((set.as_ref().len(), set.as_ref().is_untidy()), (200, true));
+        assert_eq!((set.as_ref().len(), set.as_ref().needs_cleanup()), (200, true));
         assert_eq!(set.as_ref().score(&5000u32.to_be_bytes()), None);
         for (member, again) in [(5000u32, score(5000)), (6000, 7.0), (7000, 1.0)] {
             put(&mut set, &member.to_be_bytes(), again);
         }
-        while set.as_ref().is_untidy() {
-            set.tidy();
+        while set.as_ref().needs_cleanup() {
+            set.clean_up();
             steps += 1;
         }
         assert_eq!(steps, 19_797_u32.div_ceil(16));

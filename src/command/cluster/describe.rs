@@ -34,8 +34,8 @@ impl Node {
 
 impl Topology {
     /// Returns the current view of a node.
-    pub(super) fn of(local: &ClusterHandle) -> Self {
-        let view = local.view();
+    pub(super) fn of(cluster: &ClusterHandle) -> Self {
+        let view = cluster.view();
         let table = &view.table;
         let mut nodes: Vec<Node> = table
             .members
@@ -55,14 +55,14 @@ impl Topology {
             })
             .collect();
         // A node always lists itself. Otherwise, clients could not tell which node they are connected to.
-        if nodes.iter().all(|node| node.member.id != local.id) {
-            let (id, address) = (local.id, local.address.clone());
+        if nodes.iter().all(|node| node.member.id != cluster.id) {
+            let (id, address) = (cluster.id, cluster.address.clone());
             let member = Member { id, address, capacity: 0 };
             nodes.push(Node { member, runs: vec![], epoch: 0, is_down: false });
         }
-        let fence = local.fences.as_ref().map(|fences| fences.current());
+        let fence = cluster.fences.as_ref().map(|fences| fences.current());
         let serves = fence.is_some_and(|fence| fence.holds(now_ms()));
-        Topology { view, myself: local.id, serves, nodes }
+        Topology { view, myself: cluster.id, serves, nodes }
     }
 
     /// Returns a single server with all slots. This is how a coordinator appears to its clients.

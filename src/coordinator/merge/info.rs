@@ -1,6 +1,6 @@
 //! INFO of a coordinator: its own sections, with the sums over the nodes, and a line for each node.
 
-use super::Shown;
+use super::ListedNode;
 use crate::coordinator::reply::{NodeReply, is_busy, text};
 use crate::inspect::info::human;
 use crate::resp::{Output, Proto, Reply};
@@ -53,7 +53,7 @@ pub(super) fn merge(
     own: &Bytes,
     sections: &[&str],
     addrs: &[String],
-    all: &[Shown],
+    all: &[ListedNode],
     replies: &[NodeReply],
     proto: Proto,
     out: &mut BytesMut,
@@ -75,7 +75,7 @@ pub(super) fn merge(
             merged.push_str("\r\n");
         }
         merged.push_str("# Nodes\r\n");
-        for (number, Shown { addr, .. }) in all.iter().enumerate() {
+        for (number, ListedNode { addr, .. }) in all.iter().enumerate() {
             let fields = nodes.iter().find(|(known, _)| *known == addr).map(|(_, fields)| fields);
             let line = match fields {
                 Some(fields) => node_line(fields),
@@ -287,8 +287,8 @@ mod tests {
         let all: Vec<String> = ["h:1", "h:2", "h:3", "h:4"].map(String::from).to_vec();
         let addrs = [&all[..2], &all[3..]].concat();
         let busy = Ok(Bytes::from_static(b"-BUSY Redis is busy running a script.\r\n"));
-        let all: Vec<Shown> =
-            all.into_iter().map(|addr| Shown { addr, ..Shown::default() }).collect();
+        let all: Vec<ListedNode> =
+            all.into_iter().map(|addr| ListedNode { addr, ..ListedNode::default() }).collect();
         let sections = ["memory", "stats", "keyspace", "nodes"];
         let mut out = BytesMut::new();
         let replies = [one, two, busy];

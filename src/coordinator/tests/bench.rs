@@ -21,7 +21,7 @@ pub(super) struct Bench {
     pub(super) fakes: Vec<Arc<Fake>>,
     /// The current table.
     pub(super) table: Table,
-    pub(super) local: Arc<ClusterHandle>,
+    pub(super) cluster: Arc<ClusterHandle>,
     _orders: mpsc::Receiver<Order>,
     running: Option<Running>,
 }
@@ -44,13 +44,14 @@ impl Bench {
         let listeners = Listeners::bind("127.0.0.1:0", &config).unwrap();
         let server =
             Server::new(Role::Coordinator, config, None, workers, crate::command::entries());
-        let (local, orders) =
+        let (cluster, orders) =
             ClusterHandle::new(id(99), listeners.addr.to_string(), Secret::of(b"key"), None);
-        server.cluster.set(local.clone()).ok().unwrap();
-        let (part, controls, shared) = (local.clone(), Arc::<Controls>::default(), server.clone());
+        server.cluster.set(cluster.clone()).ok().unwrap();
+        let (part, controls, shared) =
+            (cluster.clone(), Arc::<Controls>::default(), server.clone());
         let make = move |worker| Coordinator::of_cluster(&part, &controls, &shared, worker);
         let running = Some(server::start(server, listeners, make).unwrap());
-        Bench { world, fakes, table: Table::default(), local, _orders: orders, running }
+        Bench { world, fakes, table: Table::default(), cluster, _orders: orders, running }
     }
 
     /// Changes how long nodes may be silent, and how long requests may wait for a slot.
@@ -99,7 +100,7 @@ impl Bench {
             None => Route::Wait,
         };
         let table = SlotTable::of(&self.table, |id| down.contains(&id), route);
-        self.local.routes.send_replace(Arc::new(table));
+        self.cluster.routes.send_replace(Arc::new(table));
     }
 
     /// Publishes a table with a new owner of a key's slot.

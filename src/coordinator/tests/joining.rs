@@ -7,7 +7,7 @@ use super::fake::wait_for;
 #[test]
 fn a_node_that_is_lost_right_after_it_has_joined_is_tried_again() {
     let bench = Bench::with_members(1, 1);
-    let (ports, node) = (&bench.local.ports, (id(0), bench.fakes[0].addr.clone()));
+    let (ports, node) = (&bench.cluster.ports, (id(0), bench.fakes[0].addr.clone()));
     let set = |changes: &[Vec<_>]| {
         ports.send_modify(|ports| {
             let ports = ports.get_or_insert_default();

@@ -22,7 +22,7 @@ const GROUP: u64 = 0;
 const CHECK_MS: u64 = 3000;
 
 /// The state of a coordinator that decides on the slot table.
-pub(super) struct Decides {
+pub(super) struct AuthorityState {
     pub(super) authority: Authority<Decider>,
     /// It decides alone, with a file.
     pub(super) is_alone: bool,
@@ -44,7 +44,7 @@ pub(super) struct Decides {
     pub(super) next_ms: u64,
 }
 
-impl Decides {
+impl AuthorityState {
     /// Creates the state of a coordinator that decides alone.
     pub(super) fn alone(settings: &Settings, table: Table, now_ms: u64) -> Self {
         let journal = Journal::new(table.clone());
@@ -53,7 +53,11 @@ impl Decides {
         let mut authority = new(file, STEP_SLOTS, now_ms);
         authority.expect(settings.expected_nodes);
         let since = crate::server::now_us() / 1000;
-        Decides { is_alone: true, since, ..Decides::leading(authority, journal, None, now_ms) }
+        AuthorityState {
+            is_alone: true,
+            since,
+            ..AuthorityState::leading(authority, journal, None, now_ms)
+        }
     }
 
     /// Creates the state of a leader.
@@ -63,7 +67,7 @@ impl Decides {
         leader: Option<Leader>,
         now_ms: u64,
     ) -> Self {
-        Decides {
+        AuthorityState {
             authority,
             is_alone: false,
             leader,
@@ -80,24 +84,24 @@ impl Decides {
     }
 
     /// Has a worker connect to the nodes that want to join, and tells the authority the results so far.
-    pub(super) fn check_ports(&mut self, now_ms: u64, local: &ClusterHandle) {
+    pub(super) fn check_ports(&mut self, now_ms: u64, cluster: &ClusterHandle) {
         let newcomers = self.authority.newcomers(now_ms);
-        local.ports.send_if_modified(|ports| {
+        cluster.ports.send_if_modified(|ports| {
             ports.as_mut().is_some_and(|ports| ports.set_nodes(newcomers))
         });
-        self.authority.set_ports(now_ms, local.ports.borrow().clone());
+        self.authority.set_ports(now_ms, cluster.ports.borrow().clone());
     }
 }
 
 impl<N: Connections> Driver<N> {
     /// Executes actions of the authority.
     pub(super) fn act(&mut self, actions: Vec<AuthorityAction>) {
-        let own = self.local.id;
+        let own = self.cluster.id;
         self.belong();
         for action in actions {
             match action {
                 AuthorityAction::Grant(id, grant) if id == own => {
-                    self.monitor.granted(now_ms(), own, &self.local.address);
+                    self.monitor.granted(now_ms(), own, &self.cluster.address);
                     self.granted(&grant);
                 }
                 AuthorityAction::Grant(id, grant) => self.answer(id, grant),
@@ -119,7 +123,7 @@ impl<N: Connections> Driver<N> {
 
     /// Logs changes of the cluster, if there is a new table.
     fn log_changes(&mut self) {
-        let Some(Decides { authority, journal, .. }) = &mut self.decides else { return };
+        let Some(AuthorityState { authority, journal, .. }) = &mut self.decides else { return };
         let table = authority.decider().table();
         if journal.is_new(table) {
             let (table, peers) = (table.clone(), authority.peers());
@@ -134,14 +138,14 @@ impl<N: Connections> Driver<N> {
         let status = (grant.lease_ms == 0).then(|| self.status_now()).flatten();
         let term = self.led.map_or(0, |leader| leader.term);
         let group = self.own_group();
-        let origin = Origin { address: self.local.address.clone(), status, group, term };
+        let origin = Origin { address: self.cluster.address.clone(), status, group, term };
         self.network.answer(channel, Answer::Grant(Box::new(grant), Box::new(origin)));
     }
 
     /// Returns the status of the cluster as the authority sees it. On other coordinators, this is the last status that
     /// it sent, updated with the heartbeats received here since.
     pub(super) fn status_now(&mut self) -> Option<Status> {
-        let (now, own) = (now_ms(), self.local.id);
+        let (now, own) = (now_ms(), self.cluster.id);
         let group = self.group_status(now);
         let Some(decides) = &mut self.decides else {
             let (status, at_ms) = self.status.as_ref()?;
@@ -266,7 +270,7 @@ impl<N: Connections> Driver<N> {
     /// Resolves the conflict of two authorities, which would assign the same slot to two nodes. The one without a table
     /// stops; if both have one, the younger one stops.
     pub(super) fn rival(&mut self, id: NodeId, has_table: bool, since: u64) {
-        let own = self.local.id;
+        let own = self.cluster.id;
         if self.is_in_group() {
             if since != GROUP {
                 self.challenge(id);
@@ -308,7 +312,7 @@ fn refusal(epoch: Epoch) -> String {
 }
 
 /// Waits until the table is written. Returns the result.
-pub(super) async fn written(decides: &mut Option<Decides>) -> Result<(), String> {
+pub(super) async fn written(decides: &mut Option<AuthorityState>) -> Result<(), String> {
     match decides.as_mut().and_then(|decides| decides.writing.as_mut()) {
         Some(writing) => writing.await.unwrap_or_else(|error| Err(error.to_string())),
         None => std::future::pending().await,

@@ -76,7 +76,7 @@ impl<N: Connections> Driver<N> {
             raft_member.is_voter && candidates.iter().any(is_other)
         };
         let Some(next) = raft_members.iter().find(stays) else { return };
-        self.wish(VoterOrder { promoted: Some(next.member), ..VoterOrder::default() });
+        self.queue_order(VoterOrder { promoted: Some(next.member), ..VoterOrder::default() });
         while self.promotion.is_some() {
             self.turn(sleep(Duration::from_millis(10))).await;
         }

@@ -6,7 +6,7 @@ use super::super::group::{Event, Group, Leader, VoterAddress};
 use super::super::journal::Journal;
 use super::super::wire::{Answer, Frame, Origin, Request};
 use super::Driver;
-use super::authority::Decides;
+use super::authority::AuthorityState;
 use crate::cluster::{
     Authority, Candidate, Decider, GroupAuthority, GroupStatus, NodeId, RaftMember, SILENT_MS,
     STEP_SLOTS, Table, TableAuthority, VOTERS, VoterId, VoterOrder, VoterStatus, VotersChange,
@@ -32,7 +32,7 @@ pub(super) struct Promotion {
     id: VoterId,
     member: NodeId,
     began_ms: u64,
-    is_told: bool,
+    is_requested: bool,
 }
 
 /// Returns the next event of the group.
@@ -61,7 +61,7 @@ impl<N: Connections> Driver<N> {
         let own = self.own_group();
         if own == 0 || origin.group == own {
             self.others_decide = None;
-            self.excluded_ms = origin.excludes(self.local.id).then_some(now);
+            self.excluded_ms = origin.excludes(self.cluster.id).then_some(now);
             return self.let_elect(now);
         }
         let (since_ms, is_logged) = self.others_decide.get_or_insert((now, false));
@@ -104,7 +104,7 @@ impl<N: Connections> Driver<N> {
         }
     }
 
-    pub(super) fn take_vote(&mut self, event: Event) {
+    pub(super) fn take_group_event(&mut self, event: Event) {
         match event {
             Event::Ask(member, frame) if self.network.reaches(member) => {
                 self.network.ask(member, Request::Group(frame));
@@ -160,7 +160,7 @@ impl<N: Connections> Driver<N> {
     pub(super) fn step_down(&mut self) {
         // Operators see the last status until the next leader sends one. If the log has failed, the voters cannot be
         // determined any more.
-        let view = self.local.view();
+        let view = self.cluster.view();
         self.status = view.status.clone().map(|mut status| {
             let voters = status.group.iter_mut().flat_map(|group| &mut group.voters);
             voters.for_each(|voter| voter.is_leader = false);
@@ -168,9 +168,9 @@ impl<N: Connections> Driver<N> {
             (status, view.at_ms)
         });
         // Operators tell the next leader what they want.
-        self.wishes = Default::default();
+        self.pending_orders = Default::default();
         // The next leader connects to the nodes that want to join.
-        self.local.ports.send_if_modified(|ports| {
+        self.cluster.ports.send_if_modified(|ports| {
             ports.as_mut().is_some_and(|ports| ports.set_nodes(Vec::new()))
         });
         if let Some(decides) = self.decides.take() {
@@ -210,7 +210,7 @@ impl<N: Connections> Driver<N> {
             "this coordinator is the leader: it decides on the slot table"
         );
         let journal = Journal::new(table.clone());
-        let decides = Decides::leading(authority, journal, Some(leader), now);
+        let decides = AuthorityState::leading(authority, journal, Some(leader), now);
         let decides = self.decides.insert(decides);
         let gone = self.sightings.gone();
         let mut actions: Vec<_> =
@@ -247,8 +247,8 @@ impl<N: Connections> Driver<N> {
         let mut candidates = self.sightings.candidates(now, voter.group, &voters);
         candidates.push(Candidate {
             id: voter.id,
-            member: self.local.id,
-            address: self.local.address.clone(),
+            member: self.cluster.id,
+            address: self.cluster.address.clone(),
             is_up: true,
             is_leaving: self.is_leaving,
             is_removed: voter.is_removed,
@@ -300,9 +300,9 @@ impl<N: Connections> Driver<N> {
             // A leader that has removed itself steps down a moment later, and must not change anything until then.
             return;
         }
-        let wanted = next_change(own, &raft_members, &candidates, &self.wishes);
+        let wanted = next_change(own, &raft_members, &candidates, &self.pending_orders);
         let Some(change) = group.unfinished().or(wanted) else {
-            return self.wishes.forget_done(&raft_members, &candidates);
+            return self.pending_orders.forget_done(&raft_members, &candidates);
         };
         let endpoint = |id: VoterId| {
             let candidate = candidates.iter().find(|candidate| candidate.id == id)?;
@@ -322,10 +322,10 @@ impl<N: Connections> Driver<N> {
     }
 
     /// Handles the request of an operator, which all coordinators receive.
-    pub(super) fn wish(&mut self, order: VoterOrder) {
+    pub(super) fn queue_order(&mut self, order: VoterOrder) {
         if let Some(group) = &mut self.group {
-            let is_added = order.added.contains(&self.local.id);
-            let is_removed = order.removed == Some(self.local.id);
+            let is_added = order.added.contains(&self.cluster.id);
+            let is_removed = order.removed == Some(self.cluster.id);
             group.is_removed = is_removed || group.is_removed && !is_added;
         }
         let Some(decides) = self.decides.as_mut().filter(|decides| decides.leader.is_some()) else {
@@ -334,12 +334,12 @@ impl<N: Connections> Driver<N> {
         self.voters_ms = 0;
         let VoterOrder { added, removed, promoted } = order;
         if !added.is_empty() {
-            self.wishes.removed.retain(|id| !added.contains(id));
-            self.wishes.added = added;
+            self.pending_orders.removed.retain(|id| !added.contains(id));
+            self.pending_orders.added = added;
         }
         if let Some(removed) = removed {
-            self.wishes.added.retain(|&id| id != removed);
-            self.wishes.removed.insert(removed);
+            self.pending_orders.added.retain(|&id| id != removed);
+            self.pending_orders.removed.insert(removed);
         }
         let raft_members = self.group.as_ref().and_then(Group::raft_members).unwrap_or_default();
         let is_meant = |raft_member: &&RaftMember| {
@@ -348,13 +348,13 @@ impl<N: Connections> Driver<N> {
         let raft_member = raft_members
             .iter()
             .find(is_meant)
-            .filter(|raft_member| raft_member.member != self.local.id);
+            .filter(|raft_member| raft_member.member != self.cluster.id);
         if let Some(&RaftMember { id, member, .. }) = raft_member {
             // Leases cannot be renewed during the election.
             let actions = decides.authority.renew();
             self.act(actions);
             let began_ms = now_ms();
-            self.promotion = Some(Promotion { id, member, began_ms, is_told: false });
+            self.promotion = Some(Promotion { id, member, began_ms, is_requested: false });
         }
     }
 
@@ -363,11 +363,11 @@ impl<N: Connections> Driver<N> {
         let (Some(promotion), Some(group)) = (&mut self.promotion, &self.group) else { return };
         let quiet_ms = now.saturating_sub(promotion.began_ms);
         group.keep_quiet(quiet_ms < PROMOTED_MS);
-        if quiet_ms >= QUIET_MS && !promotion.is_told {
-            promotion.is_told = true;
+        if quiet_ms >= QUIET_MS && !promotion.is_requested {
+            promotion.is_requested = true;
             group.promote(promotion.id, promotion.member);
         }
-        if !promotion.is_told {
+        if !promotion.is_requested {
             self.voters_ms = self.voters_ms.min(promotion.began_ms + QUIET_MS);
         }
         if quiet_ms >= PROMOTED_MS {
@@ -379,7 +379,7 @@ impl<N: Connections> Driver<N> {
     /// Updates an old status of the group: which voters are up, according to the heartbeats received here.
     pub(super) fn amend(&self, now: u64, group: &mut GroupStatus) {
         for voter in &mut group.voters {
-            let is_own = voter.member == self.local.id;
+            let is_own = voter.member == self.cluster.id;
             voter.is_failing = if is_own {
                 self.group.as_ref().is_some_and(|group| group.failure().is_some())
             } else {
@@ -403,7 +403,7 @@ impl<N: Connections> Driver<N> {
         let status = |raft_member: &RaftMember| VoterStatus {
             member: raft_member.member,
             address: raft_member.address.clone(),
-            is_leader: raft_member.member == self.local.id,
+            is_leader: raft_member.member == self.cluster.id,
             is_voter: raft_member.is_voter,
             is_up: is_up(raft_member.id),
             is_failing: !is_up(raft_member.id)
@@ -413,7 +413,7 @@ impl<N: Connections> Driver<N> {
         let voters: Vec<VoterStatus> = raft_members.iter().map(status).collect();
         let count = voters.iter().filter(|voter| voter.is_voter).count();
         let others =
-            candidates.iter().filter(|one| one.is_up && one.member != self.local.id).count();
+            candidates.iter().filter(|one| one.is_up && one.member != self.cluster.id).count();
         let mut down = voters.iter().filter(|voter| voter.is_voter && !voter.is_up);
         let (down, also_down) = (down.next(), down.next());
         let advice = match (self.sightings.stranger(now, self.own_group()), down) {
@@ -440,7 +440,7 @@ impl<N: Connections> Driver<N> {
                  one of them may fail"
                     .to_owned()
             }
-            (None, None) => self.wishes.advice(count, &candidates).unwrap_or_default(),
+            (None, None) => self.pending_orders.advice(count, &candidates).unwrap_or_default(),
         };
         let term = self.led.map_or(0, |leader| leader.term);
         let mut status = GroupStatus { term, voters, advice };

@@ -14,8 +14,8 @@ fn copier() -> Copier {
     let entries = crate::command::entries();
     let server = Server::new(Role::Node, Config::default(), Some(store.clone()), 1, entries);
     let secret = Secret::of(b"key");
-    let (local, _) = ClusterHandle::new(NodeId([1; 20]), "h:1".into(), secret, Some(1));
-    Copier::new(server, local, store)
+    let (cluster, _) = ClusterHandle::new(NodeId([1; 20]), "h:1".into(), secret, Some(1));
+    Copier::new(server, cluster, store)
 }
 
 #[test]
@@ -25,9 +25,9 @@ fn force_is_for_what_is_to_move_now() {
     copier.retry(0, true);
     copier.advance(FORCE_MS - 1);
     // The table has just been updated with the capacity of a node.
-    copier.aim(&[Move { slots: 0..9, to: OTHER }], &table);
+    copier.set_moves(&[Move { slots: 0..9, to: OTHER }], &table);
     assert!(copier.is_forced() && !copier.must_fit.load(Relaxed));
-    copier.aim(&[], &table);
+    copier.set_moves(&[], &table);
     assert!(!copier.is_forced(), "they have moved");
     copier.retry(0, true);
     copier.advance(FORCE_MS);
@@ -39,11 +39,11 @@ fn force_is_for_what_is_to_move_now() {
 fn a_leaving_node_does_not_give_up_its_keys_after_two_failures() {
     let (mut copier, mut table) = (copier(), Table::default());
     table.admit(Member { id: OTHER, address: "h:2".to_owned(), capacity: 1 });
-    copier.aim(&[Move { slots: 0..9, to: OTHER }], &table);
+    copier.set_moves(&[Move { slots: 0..9, to: OTHER }], &table);
     copier.leave(0);
     for (now_ms, slots) in [(0, 0), (60_000, 0), (120_000, 9)] {
-        let aim = copier.aims.get_mut(&OTHER).unwrap();
-        aim.failures.add(now_ms, &Progress::default());
+        let destination = copier.destinations.get_mut(&OTHER).unwrap();
+        destination.failures.add(now_ms, &Progress::default());
         let given_up: usize = copier.copied().slots.iter().map(|done| done.slots.len()).sum();
         assert_eq!(given_up, slots, "after {now_ms} ms");
     }
@@ -52,12 +52,12 @@ fn a_leaving_node_does_not_give_up_its_keys_after_two_failures() {
 /// Adds a transfer of slots 0 to 19. Returns the ends of its channels.
 fn run(copier: &mut Copier) -> (mpsc::Receiver<Taken>, watch::Sender<Progress>) {
     let (taken, asked) = mpsc::channel(1);
-    let (told, progress) = watch::channel(Progress::default());
+    let (handovers, progress) = watch::channel(Progress::default());
     let task = tokio::spawn(std::future::pending::<()>()).abort_handle();
     let (addr, mut slots) = ("h:2".to_owned(), SlotSet::default());
     slots.insert(0..20);
-    copier.transfers.push(Running { to: OTHER, addr, slots, taken, told: 0, progress, task });
-    (asked, told)
+    copier.transfers.push(Running { to: OTHER, addr, slots, taken, handovers: 0, progress, task });
+    (asked, handovers)
 }
 
 #[tokio::test(flavor = "current_thread")]
@@ -65,7 +65,7 @@ async fn nothing_is_tried_again_if_another_transfer_has_all_slots() {
     let (mut copier, mut table) = (copier(), Table::default());
     table.admit(Member { id: OTHER, address: "h:2".to_owned(), capacity: 1 });
     let _running = run(&mut copier);
-    copier.aim(&[Move { slots: 0..20, to: OTHER }], &table);
+    copier.set_moves(&[Move { slots: 0..20, to: OTHER }], &table);
     drop(run(&mut copier));
     copier.advance(1000);
     assert_eq!((copier.transfers.len(), copier.next_ms()), (1, 1000 + RETRY_MS));
@@ -76,16 +76,16 @@ async fn nothing_is_tried_again_if_another_transfer_has_all_slots() {
 #[tokio::test(flavor = "current_thread")]
 async fn the_last_changes_are_waited_for_while_they_are_under_way() {
     let mut copier = copier();
-    let (mut asked, told) = run(&mut copier);
-    told.send_modify(|progress| progress.is_complete = true);
+    let (mut asked, handovers) = run(&mut copier);
+    handovers.send_modify(|progress| progress.is_complete = true);
     let gone = vec![(0..9, 7), (20..30, 7)];
     assert!([0, 1000, 5000].into_iter().all(|now| copier.hand_over(&gone, now)));
     assert_eq!(asked.try_recv(), Ok(vec![(0..9, 7)]), "another one has the others");
-    told.send_modify(|progress| progress.handed_over = 1);
+    handovers.send_modify(|progress| progress.handed_over = 1);
     assert!(!copier.hand_over(&gone, 5001));
     assert_eq!(copier.transfers[0].slots.len(), 11, "the others are still to be copied");
     assert!(copier.hand_over(&vec![(9..20, 8)], 6000));
-    drop(told);
+    drop(handovers);
     assert!(!copier.hand_over(&vec![(9..20, 8)], 6001), "its connection is gone");
     assert!(copier.transfers.is_empty());
 }
@@ -94,9 +94,9 @@ async fn the_last_changes_are_waited_for_while_they_are_under_way() {
 async fn a_handover_does_not_wait_for_a_node_that_is_no_member_any_more() {
     let (mut copier, mut table) = (copier(), Table::default());
     table.admit(Member { id: OTHER, address: "h:2".to_owned(), capacity: 1 });
-    copier.aim(&[Move { slots: 0..20, to: OTHER }], &table);
-    let (_asked, told) = run(&mut copier);
-    told.send_modify(|progress| progress.is_complete = true);
+    copier.set_moves(&[Move { slots: 0..20, to: OTHER }], &table);
+    let (_asked, handovers) = run(&mut copier);
+    handovers.send_modify(|progress| progress.is_complete = true);
     copier.give_up_lost(&table);
     assert!(copier.hand_over(&vec![(0..9, 7)], 0));
     copier.give_up_lost(&Table::default());
@@ -106,13 +106,15 @@ async fn a_handover_does_not_wait_for_a_node_that_is_no_member_any_more() {
 
 #[tokio::test(flavor = "current_thread")]
 async fn a_part_of_the_keys_is_handed_over_if_time_is_short() {
-    for (hurries, percent, is_told) in [(true, 40, true), (true, 0, false), (false, 40, false)] {
+    for (hurries, percent, is_handing_over) in
+        [(true, 40, true), (true, 0, false), (false, 40, false)]
+    {
         let mut copier = copier();
-        let (mut asked, told) = run(&mut copier);
-        told.send_modify(|progress| progress.percent = percent);
+        let (mut asked, handovers) = run(&mut copier);
+        handovers.send_modify(|progress| progress.percent = percent);
         copier.set_urgent(hurries);
-        assert_eq!(copier.hand_over(&vec![(0..9, 7)], 0), is_told);
-        assert_eq!(asked.try_recv().is_ok(), is_told);
+        assert_eq!(copier.hand_over(&vec![(0..9, 7)], 0), is_handing_over);
+        assert_eq!(asked.try_recv().is_ok(), is_handing_over);
     }
 }
 
@@ -128,10 +130,10 @@ async fn keys_are_copied_again_if_their_transfer_has_failed_when_a_table_takes_t
     let (mut copier, mut table) = (copier(), Table::default());
     let (port, address) = next_owner().await;
     table.admit(Member { id: OTHER, address, capacity: 1 });
-    copier.aim(&[Move { slots: 0..20, to: OTHER }], &table);
-    let (asked, told) = run(&mut copier);
-    told.send_modify(|progress| progress.is_complete = true);
-    drop((asked, told));
+    copier.set_moves(&[Move { slots: 0..20, to: OTHER }], &table);
+    let (asked, handovers) = run(&mut copier);
+    handovers.send_modify(|progress| progress.is_complete = true);
+    drop((asked, handovers));
     let gone = vec![(0..9, 7)];
     assert!(copier.hand_over(&gone, 0), "the keys are still here");
     port.accept().await.unwrap();

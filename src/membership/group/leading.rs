@@ -2,7 +2,7 @@
 
 use super::super::tasks::{sleep, timeout};
 use super::types::{Call, Leader, LogId, Proposal, Raft, VoterAddress};
-use super::{ANSWER, Event, Group, Happened, Phase, Running};
+use super::{ANSWER, Event, Group, Phase, Running, TaskEvent};
 use crate::cluster::{Epoch, GroupRule, NodeId, RaftMember, Update, VoterId, VotersChange, holds};
 use openraft::error::{CheckIsLeaderError, RaftError};
 use openraft::{ChangeMembers, ServerState};
@@ -20,7 +20,7 @@ impl Group {
         let Phase::Running(running) = &self.phase else { return None };
         let metrics = running.metrics.borrow();
         let leader = *metrics.vote.leader_id();
-        let is_own = metrics.vote.is_committed() && leader.node_id == self.home.id();
+        let is_own = metrics.vote.is_committed() && leader.node_id == self.directory.id();
         (is_own && metrics.state == ServerState::Leader).then_some(leader)
     }
 
@@ -36,7 +36,7 @@ impl Group {
                     None => break None,
                 }
             };
-            Some(Happened::Tell(Event::Leads(leader, table)))
+            Some(TaskEvent::Forward(Event::Leads(leader, table)))
         });
     }
 
@@ -49,7 +49,7 @@ impl Group {
             if !is_sure {
                 sleep(AGAIN).await;
             }
-            Some(Happened::Tell(Event::Confirmed(leader, number, is_sure)))
+            Some(TaskEvent::Forward(Event::Confirmed(leader, number, is_sure)))
         });
     }
 
@@ -62,10 +62,10 @@ impl Group {
             let written = raft.client_write(Proposal { leader, expected, update });
             if !holds(GroupRule::Majority) {
                 drop(timeout(Duration::from_millis(1), written).await);
-                return Some(Happened::Tell(Event::Written(leader, true)));
+                return Some(TaskEvent::Forward(Event::Written(leader, true)));
             }
             let written = written.await;
-            Some(Happened::Tell(Event::Written(leader, written.ok()?.data)))
+            Some(TaskEvent::Forward(Event::Written(leader, written.ok()?.data)))
         });
     }
 
@@ -87,7 +87,7 @@ impl Group {
         let voters: BTreeSet<VoterId> = membership.voter_ids().collect();
         let next = |index: Option<u64>| index.map_or(0, |index| index + 1);
         let lag = |id: VoterId| {
-            if id == self.home.id() {
+            if id == self.directory.id() {
                 return Some(0);
             }
             let matched = (*metrics.replication.as_ref()?.get(&id)?)?;
@@ -95,7 +95,7 @@ impl Group {
         };
         let raft_member = |(&id, endpoint): (&VoterId, &VoterAddress)| {
             // The log has the addresses at which voters joined. This one may have moved since.
-            let endpoint = if id == self.home.id() { &self.endpoint } else { endpoint };
+            let endpoint = if id == self.directory.id() { &self.endpoint } else { endpoint };
             let (member, address) = (endpoint.member, endpoint.address.clone());
             RaftMember { id, member, address, is_voter: voters.contains(&id), lag: lag(id) }
         };
@@ -134,7 +134,7 @@ impl Group {
                 Ok(done) => done.err().map(|error| error.to_string()),
                 Err(_) => Some("it takes too long".to_owned()),
             };
-            Some(Happened::Changed(failure))
+            Some(TaskEvent::Changed(failure))
         });
     }
 
@@ -142,7 +142,7 @@ impl Group {
     pub(in crate::membership) fn is_only_voter(&self) -> bool {
         let Phase::Running(running) = &self.phase else { return false };
         let metrics = running.metrics.borrow();
-        metrics.membership_config.voter_ids().eq([self.home.id()])
+        metrics.membership_config.voter_ids().eq([self.directory.id()])
     }
 
     /// Stops the leader's heartbeats, so that another voter can be elected, or resumes them.
@@ -162,9 +162,9 @@ impl Group {
     /// Asks a voter to start an election. It wins if the other voters have received no heartbeat from a leader for the
     /// longer time of [`super::ELECTION_MS`].
     pub(in crate::membership) fn promote(&self, id: VoterId, member: NodeId) {
-        let line = self.lines().to(id, member);
+        let client = self.rpc().to(id, member);
         self.spawn(async move {
-            drop(timeout(ANSWER, line.ask(&Call::Elect)).await);
+            drop(timeout(ANSWER, client.ask(&Call::Elect)).await);
             None
         });
     }

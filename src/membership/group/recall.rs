@@ -1,7 +1,7 @@
 //! The check of a voter's log before it takes part again: the other voters report which progress of the log they know
 //! of. If that is more than the log contains, the directory is an outdated copy.
 
-use super::home::Opened;
+use super::directory::Opened;
 use super::types::Call;
 use crate::cluster::{GroupRule, Mark, NodeId, VoterId, holds};
 use std::collections::{BTreeMap, BTreeSet};
@@ -66,7 +66,7 @@ impl Recall {
 
 #[cfg(test)]
 mod tests {
-    use super::super::home::Home;
+    use super::super::directory::VoterDir;
     use super::super::types::VoterAddress;
     use super::*;
     use crate::cluster::Table;
@@ -78,9 +78,9 @@ mod tests {
     fn recall(others: &[VoterId]) -> Recall {
         let dir = tempfile::tempdir().unwrap();
         let data = DataDir::open(dir.path().to_str().unwrap()).unwrap();
-        let mut home = Home::open(&data, MEMBER).unwrap();
-        home.found(VoterAddress::default(), &Table::default()).unwrap();
-        let mut opened = home.read().unwrap();
+        let mut directory = VoterDir::open(&data, MEMBER).unwrap();
+        directory.found(VoterAddress::default(), &Table::default()).unwrap();
+        let mut opened = directory.read().unwrap();
         opened.others = others.iter().map(|&id| (id, MEMBER)).collect();
         Recall::new(opened)
     }

@@ -21,7 +21,7 @@ const GAP_MAX: Duration = Duration::from_millis(750);
 
 /// A time on a clock that stops while this process is paused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(in crate::membership) struct Awake(TokioInstant);
+pub(in crate::membership) struct UnpausedInstant(TokioInstant);
 
 thread_local! {
     /// The last time that was read, and the length of all pauses before it. The group uses a single thread.
@@ -36,12 +36,12 @@ pub(in crate::membership) fn exchange_pause(next: Paused) -> Paused {
     PAUSED.replace(next)
 }
 
-impl Instant for Awake {
+impl Instant for UnpausedInstant {
     fn now() -> Self {
         let now = tasks::now();
         let paused = PAUSED.get().map_or(Duration::ZERO, |last| paused(last, now));
         PAUSED.set(Some((now, paused)));
-        Awake(now - paused)
+        UnpausedInstant(now - paused)
     }
 }
 
@@ -51,36 +51,36 @@ fn paused((last, before): (TokioInstant, Duration), now: TokioInstant) -> Durati
     if gap > GAP_MAX { before + gap } else { before }
 }
 
-impl Awake {
+impl UnpausedInstant {
     /// Returns the time until this instant.
     fn remaining(self) -> Duration {
-        self.0.saturating_duration_since(Awake::now().0)
+        self.0.saturating_duration_since(UnpausedInstant::now().0)
     }
 }
 
-impl Add<Duration> for Awake {
+impl Add<Duration> for UnpausedInstant {
     type Output = Self;
 
     fn add(self, time: Duration) -> Self {
-        Awake(self.0 + time)
+        UnpausedInstant(self.0 + time)
     }
 }
 
-impl AddAssign<Duration> for Awake {
+impl AddAssign<Duration> for UnpausedInstant {
     fn add_assign(&mut self, time: Duration) {
         self.0 += time;
     }
 }
 
-impl Sub<Duration> for Awake {
+impl Sub<Duration> for UnpausedInstant {
     type Output = Self;
 
     fn sub(self, time: Duration) -> Self {
-        Awake(self.0 - time)
+        UnpausedInstant(self.0 - time)
     }
 }
 
-impl Sub for Awake {
+impl Sub for UnpausedInstant {
     type Output = Duration;
 
     fn sub(self, other: Self) -> Duration {
@@ -88,7 +88,7 @@ impl Sub for Awake {
     }
 }
 
-impl SubAssign<Duration> for Awake {
+impl SubAssign<Duration> for UnpausedInstant {
     fn sub_assign(&mut self, time: Duration) {
         self.0 -= time;
     }
@@ -96,13 +96,13 @@ impl SubAssign<Duration> for Awake {
 
 /// The runtime.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(in crate::membership) struct Patient;
+pub(in crate::membership) struct PausableRuntime;
 
-impl AsyncRuntime for Patient {
+impl AsyncRuntime for PausableRuntime {
     type JoinError = tasks::JoinError;
     type JoinHandle<T: OptionalSend + 'static> = tasks::JoinHandle<T>;
     type Sleep = tasks::Sleep;
-    type Instant = Awake;
+    type Instant = UnpausedInstant;
     type TimeoutError = tasks::Elapsed;
     type Timeout<R, T: Future<Output = R> + OptionalSend> = tasks::Timeout<T>;
     type ThreadLocalRng = tasks::Rng;
@@ -122,7 +122,7 @@ impl AsyncRuntime for Patient {
         tasks::sleep(duration)
     }
 
-    fn sleep_until(deadline: Awake) -> Self::Sleep {
+    fn sleep_until(deadline: UnpausedInstant) -> Self::Sleep {
         tasks::sleep(deadline.remaining())
     }
 
@@ -134,7 +134,7 @@ impl AsyncRuntime for Patient {
     }
 
     fn timeout_at<R, F: Future<Output = R> + OptionalSend>(
-        deadline: Awake,
+        deadline: UnpausedInstant,
         future: F,
     ) -> Self::Timeout<R, F> {
         tasks::timeout(deadline.remaining(), future)

@@ -1,6 +1,6 @@
 //! The types of the log and of the messages between voters.
 
-use super::runtime::Patient;
+use super::runtime::PausableRuntime;
 use crate::cluster::{Epoch, Mark, NodeId, Table, Update, VoterId};
 use openraft::entry::RaftPayload;
 use openraft::raft::{
@@ -18,7 +18,7 @@ openraft::declare_raft_types!(
         Node = VoterAddress,
         Entry = openraft::Entry<Tables>,
         SnapshotData = Table,
-        AsyncRuntime = Patient,
+        AsyncRuntime = PausableRuntime,
 );
 
 pub(super) type Raft = openraft::Raft<Tables>;
@@ -72,8 +72,8 @@ impl Call {
             leader.node_id == from && leader.term < TERM_MAX
         };
         let is_possible = |membership: &openraft::Membership<VoterId, VoterAddress>| {
-            let has_place = |id| membership.get_node(&id).is_some();
-            membership.voter_ids().next().is_some() && membership.voter_ids().all(has_place)
+            let has_address = |id| membership.get_node(&id).is_some();
+            membership.voter_ids().next().is_some() && membership.voter_ids().all(has_address)
         };
         match self {
             Call::Append(request) => {

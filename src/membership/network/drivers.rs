@@ -5,7 +5,7 @@ use super::super::connections::{Channel, Connections, Event};
 use super::super::settings::Kind;
 use super::super::wire::{Answer, Request, SentAnswer, SentRequest};
 use super::{Contact, EVICTIONS_EVERY, Network};
-use crate::cluster::{ClusterId, NodeId, Spoken};
+use crate::cluster::{ClusterId, NegotiatedVersions, NodeId};
 use libp2p::futures::StreamExt;
 use std::time::Instant;
 
@@ -30,11 +30,11 @@ impl Connections for Network {
         }
     }
 
-    fn spoken(&mut self) -> Spoken {
+    fn spoken(&mut self) -> NegotiatedVersions {
         let protocol = |(&id, contact): (&NodeId, &Contact)| Some((id, contact.protocol?));
         let protocols = self.contacts.iter().filter_map(protocol).collect();
-        let (incompatible, strangers) = self.complaints.refused();
-        Spoken { protocols, incompatible, strangers }
+        let (incompatible, strangers) = self.failure_log.refused();
+        NegotiatedVersions { protocols, incompatible, strangers }
     }
 
     fn reaches(&self, id: NodeId) -> bool {
@@ -48,12 +48,12 @@ impl Connections for Network {
     fn ask(&mut self, id: NodeId, request: Request) {
         if let Some(contact) = self.contacts.get(&id) {
             let sent = SentRequest { cluster: self.affiliation.cluster(), request };
-            self.swarm.behaviour_mut().talk.send_request(&contact.peer, sent);
+            self.swarm.behaviour_mut().rpc.send_request(&contact.peer, sent);
         }
     }
 
     fn ask_coordinators(&mut self, request: &Request) {
-        self.hang_up();
+        self.disconnect_silent();
         for id in self.coordinators() {
             self.ask(id, request.clone());
         }
@@ -64,7 +64,7 @@ impl Connections for Network {
             // The sender may be gone, and will notice that itself.
             Channel::Member(channel) => {
                 let sent = SentAnswer { cluster: self.affiliation.cluster(), answer };
-                drop(self.swarm.behaviour_mut().talk.send_response(channel, sent));
+                drop(self.swarm.behaviour_mut().rpc.send_response(channel, sent));
             }
             #[cfg(test)]
             Channel::Simulated(_) => {}
@@ -74,7 +74,7 @@ impl Connections for Network {
     async fn next(&mut self) -> Event {
         loop {
             self.provide();
-            self.say_what_is_odd();
+            self.log_warnings();
             let pause = self.discovery.pause();
             let alone_at = self.alone_at.unwrap_or_else(|| Instant::now() + EVICTIONS_EVERY);
             tokio::select! {

@@ -1,7 +1,7 @@
 //! The network between simulated members: connections that are opened, cut off and closed, and messages with latency.
 
 use super::executor::{self, Process};
-use crate::cluster::{ClusterId, NodeId, Spoken};
+use crate::cluster::{ClusterId, NegotiatedVersions, NodeId};
 use crate::membership::connections::{Channel, Connections, Event};
 use crate::membership::settings::Kind;
 use crate::membership::wire::{Answer, Frame, Request};
@@ -38,7 +38,7 @@ struct Member {
     inbox: VecDeque<(Option<NodeId>, Event)>,
     waker: Option<Waker>,
     contacts: BTreeMap<NodeId, Contact>,
-    looked_us: u64,
+    checked_us: u64,
 }
 
 impl Member {
@@ -103,7 +103,7 @@ pub(super) fn join(net: &Shared, process: Process, id: NodeId, kind: Kind) -> En
         inbox: VecDeque::new(),
         waker: None,
         contacts: BTreeMap::new(),
-        looked_us: executor::now_us(),
+        checked_us: executor::now_us(),
     };
     let others: Vec<Process> = net.borrow().members.keys().copied().collect();
     net.borrow_mut().members.insert(process, member);
@@ -223,14 +223,14 @@ impl Endpoint {
         let coordinators: BTreeSet<NodeId> =
             all.members.values().filter(|one| one.kind.coordinates()).map(|one| one.id).collect();
         let Some(own) = all.members.get_mut(&self.process) else { return };
-        if now - std::mem::replace(&mut own.looked_us, now) >= MUTE_US / 2 {
+        if now - std::mem::replace(&mut own.checked_us, now) >= MUTE_US / 2 {
             own.contacts.values_mut().for_each(|contact| contact.heard_us = now);
         }
-        let is_mute = |id: &NodeId, contact: &Contact| {
+        let is_silent = |id: &NodeId, contact: &Contact| {
             coordinators.contains(id) && now - contact.heard_us >= MUTE_US
         };
         let mute: Vec<NodeId> =
-            own.contacts.iter().filter(|(id, one)| is_mute(id, one)).map(|(&id, _)| id).collect();
+            own.contacts.iter().filter(|(id, one)| is_silent(id, one)).map(|(&id, _)| id).collect();
         let own_id = own.id;
         let closed: Vec<Contact> = mute.iter().filter_map(|id| own.contacts.remove(id)).collect();
         mute.into_iter().for_each(|id| own.take(None, Event::Closed(id)));
@@ -265,8 +265,8 @@ impl Connections for Endpoint {
         // There is only one. `Audit` checks that it keeps its id.
     }
 
-    fn spoken(&mut self) -> Spoken {
-        Spoken::default()
+    fn spoken(&mut self) -> NegotiatedVersions {
+        NegotiatedVersions::default()
     }
 
     fn reaches(&self, id: NodeId) -> bool {

@@ -31,7 +31,7 @@ struct Host {
     address: String,
     process: Option<Process>,
     server: Option<Arc<Server>>,
-    local: Option<Arc<ClusterHandle>>,
+    cluster: Option<Arc<ClusterHandle>>,
     /// The memory that a node offers.
     capacity: Rc<Cell<u64>>,
     clock: (u64, u64),
@@ -160,8 +160,8 @@ impl World {
     }
 
     pub(super) fn order(&self, host: usize, order: Order) {
-        if let Some(local) = &self.hosts.borrow()[host].local {
-            local.order(order);
+        if let Some(cluster) = &self.hosts.borrow()[host].cluster {
+            cluster.order(order);
         }
     }
 
@@ -172,7 +172,7 @@ impl World {
 
     /// Returns the group as this coordinator shows it to operators.
     pub(super) fn group(&self, host: usize) -> GroupStatus {
-        let view = self.hosts.borrow()[host].local.as_ref().map(|local| local.view());
+        let view = self.hosts.borrow()[host].cluster.as_ref().map(|cluster| cluster.view());
         let status = view.and_then(|view| view.status.clone());
         status.and_then(|status| status.group).unwrap_or_default()
     }
@@ -208,10 +208,10 @@ impl World {
             crate::command::entries(),
         );
         let secret = Secret::of(self.key.bytes());
-        let (local, orders) =
+        let (cluster, orders) =
             ClusterHandle::new(identity.id, identity.address.clone(), secret, None);
         // There are no workers that could connect to nodes.
-        local.ports.send_replace(None);
+        cluster.ports.send_replace(None);
         let settings = Settings {
             kind,
             key: self.key.clone(),
@@ -224,10 +224,11 @@ impl World {
         let network = network::join(&self.net, process, identity.id, kind);
         {
             let mut hosts = self.hosts.borrow_mut();
-            (hosts[host].server, hosts[host].local) = (Some(server.clone()), Some(local.clone()));
+            (hosts[host].server, hosts[host].cluster) =
+                (Some(server.clone()), Some(cluster.clone()));
         }
         let (table, group) = (table.unwrap_or_default(), Some(group));
-        Driver::new(network, identity, server, local, orders, settings, table, group).run().await;
+        Driver::new(network, identity, server, cluster, orders, settings, table, group).run().await;
         // The server was stopped, and the process ends now.
         let world = self.clone();
         executor::after(0, 0, move || {
@@ -282,7 +283,7 @@ impl World {
                                 audit.granted(process, &grant, origin.term, &origin.address, &net.led_us);
                             }
                             let now = now_ms();
-                            if !origin.is_believed(from, authority) && lease.is_bound(now) {
+                            if !origin.is_accepted(from, authority) && lease.is_bound(now) {
                                 continue;
                             }
                             authority = Some((from, origin.group, origin.term));

@@ -1,6 +1,6 @@
 //! Hands slots over that a table has taken from this node. Their keys must not get lost if this fails at first.
 
-use super::{Rest, Taken, Transfer, among, databases, with_slots};
+use super::{Backlog, Taken, Transfer, among, databases, with_slots};
 use crate::cluster::{Epoch, SlotSet, slot_of};
 use crate::membership::target::Target;
 use crate::state::Following;
@@ -29,7 +29,7 @@ impl Transfer {
         let mut gone = SlotSet::default();
         by_epoch.values().for_each(|slots| gone.add(slots));
         self.send_changes(changes, target, Some(&gone)).await?;
-        let mut renewed = std::mem::take(&mut self.rest.databases);
+        let mut renewed = std::mem::take(&mut self.backlog.databases);
         for db in databases(renewed) {
             self.renew(db, &gone, target).await?;
         }
@@ -57,7 +57,7 @@ impl Transfer {
         changes.forget(&gone);
         self.slots = self.slots.without(&gone);
         let lost =
-            self.rest.too_long.extract_if(.., |(_, name), _| gone.has(slot_of(name))).count();
+            self.backlog.too_long.extract_if(.., |(_, name), _| gone.has(slot_of(name))).count();
         if lost > 0 {
             tracing::warn!(
                 keys = lost,
@@ -65,7 +65,7 @@ impl Transfer {
             );
         }
         // The copies of all other slots were removed as well.
-        self.rest.databases |= renewed;
+        self.backlog.databases |= renewed;
         self.report(|progress| progress.handed_over += 1);
         reported
     }
@@ -123,11 +123,11 @@ impl Transfer {
                 self.slots = self.slots.without(&slots);
             }
         }
-        self.rest = Rest::default();
+        self.backlog = Backlog::default();
         let changes = self.server.changes.follow(self.slots.clone());
         if !self.slots.is_empty() {
             ensure!(self.begin(target).await?, "its release cannot receive copies");
-            self.rest.databases = self.filled();
+            self.backlog.databases = self.filled();
         }
         self.hand_over(taken, &changes, target).await
     }

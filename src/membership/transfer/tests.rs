@@ -11,7 +11,7 @@ use std::net::TcpListener;
 
 #[test]
 fn slots_are_ready_when_their_last_changes_take_no_time() {
-    let (mut rest, begin) = (Rest::default(), Instant::now());
+    let (mut rest, begin) = (Backlog::default(), Instant::now());
     let mut is_ready = |lag_ms, at_ms| {
         rest.is_ready(Duration::from_millis(lag_ms), begin + Duration::from_millis(at_ms))
     };
@@ -23,7 +23,7 @@ fn slots_are_ready_when_their_last_changes_take_no_time() {
 
 #[test]
 fn slots_are_not_ready_while_there_is_no_memory_for_a_key() {
-    let (mut rest, now) = (Rest::default(), Instant::now());
+    let (mut rest, now) = (Backlog::default(), Instant::now());
     for (is_full, at_ms) in [(true, 0), (true, 2900), (false, 2950), (true, 3000)] {
         rest.note_room(is_full, now + Duration::from_millis(at_ms)).unwrap();
         let is_ready = rest.is_ready(Duration::ZERO, now);
@@ -42,7 +42,7 @@ async fn a_value_that_is_too_large_to_be_sent_is_not_encoded_at_every_change() {
     let entries = crate::command::entries();
     let server = Server::new(Role::Node, config, Some(store.clone()), 1, entries);
     let (own, secret) = (NodeId([1; 20]), Secret::of(b"key"));
-    let (local, _) = ClusterHandle::new(own, "h:1".to_owned(), secret, Some(1));
+    let (cluster, _) = ClusterHandle::new(own, "h:1".to_owned(), secret, Some(1));
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let stream = Stream::connect(&listener.local_addr().unwrap().to_string()).await.unwrap();
     let (mut peer, _) = listener.accept().unwrap();
@@ -51,7 +51,7 @@ async fn a_value_that_is_too_large_to_be_sent_is_not_encoded_at_every_change() {
     let mut target = Target::new(stream, &server, &Arc::default(), &Arc::default());
     let mut transfer = Transfer {
         server,
-        local,
+        cluster,
         store,
         to: NodeId([2; 20]),
         addr: "h:2".to_owned(),
@@ -61,12 +61,12 @@ async fn a_value_that_is_too_large_to_be_sent_is_not_encoded_at_every_change() {
         progress: watch::Sender::default(),
         steps: Arc::default(),
         news: Arc::default(),
-        rest: Rest::default(),
+        backlog: Backlog::default(),
     };
     let (begin, changes) = (Instant::now(), transfer.server.changes.follow(SlotSet::all()));
     transfer.server.changes.note(0, b"key");
     transfer.send_changes(&changes, &mut target, None).await.unwrap();
-    let Rest { hot, too_long, .. } = &mut transfer.rest;
+    let Backlog { hot, too_long, .. } = &mut transfer.backlog;
     assert_eq!(too_long.len(), 1);
     assert!(hot.puts_off(&(0, b"key".to_vec()), begin, false), "encoding locks the shard");
     assert_eq!(hot.lag(begin), Duration::ZERO, "nobody waits until it is sent");

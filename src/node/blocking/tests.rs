@@ -23,7 +23,7 @@ fn block(server: &Arc<Server>, words: &[&[u8]]) -> Waiting {
         server: server.clone(),
         member: None,
         stats: server.stats.worker(0).clone(),
-        places: enqueue(server, &blocked, 0),
+        positions: enqueue(server, &blocked, 0),
         blocked,
         db: 0,
         is_internal: false,

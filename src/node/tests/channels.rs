@@ -13,7 +13,7 @@ fn shard_channels_belong_to_the_nodes_of_their_slots() {
     conn.expect(&[("SUBSCRIBE foo", DOWN), ("PSUBSCRIBE f*", DOWN)]);
     one.serve(0..8000, u64::MAX);
     // foo is in slot 12182, bar in 5061.
-    let moved = format!("-MOVED 12182 {}", two.local.address);
+    let moved = format!("-MOVED 12182 {}", two.cluster.address);
     let cross = "-CROSSSLOT Keys in request don't hash to the same slot";
     conn.expect(&[
         ("SPUBLISH bar foo", ":0"),

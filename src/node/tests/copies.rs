@@ -15,8 +15,8 @@ fn importing(until_ms: u64) -> (Peer, Conn) {
     let mut copier = member.link();
     let import = "LARDER IMPORT 5061 5061";
     assert!(copier.cmd(import).starts_with("-TRYAGAIN"));
-    member.local.imports.admit(&SlotSet::default());
-    member.local.imports.open();
+    member.cluster.imports.admit(&SlotSet::default());
+    member.cluster.imports.open();
     copier.expect(&[(import, "+OK")]);
     (member, copier)
 }

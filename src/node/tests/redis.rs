@@ -39,10 +39,10 @@ fn the_cluster_as_redis_clusters_clients_see_it() {
     let info = one.conn().text("CLUSTER INFO");
     assert!(info.starts_with("cluster_state:ok\r\ncluster_slots_assigned:16384\r\n"), "{info}");
     assert!(info.contains("\r\ncluster_current_epoch:9\r\ncluster_my_epoch:9\r\n"), "{info}");
-    let view = View { table: shared, down: vec![two.local.id], status: None, at_ms: 0 };
-    one.local.view.send_replace(Arc::new(view));
+    let view = View { table: shared, down: vec![two.cluster.id], status: None, at_ms: 0 };
+    one.cluster.view.send_replace(Arc::new(view));
     let nodes = one.conn().text("CLUSTER NODES");
-    let (first, second) = (&one.local.address, &two.local.address);
+    let (first, second) = (&one.cluster.address, &two.cluster.address);
     let bus = |address: &str| address.rsplit_once(':').unwrap().1.parse::<u32>().unwrap() + 10_000;
     let want = format!(
         "{myself} {first}@{} myself,master - 0 0 9 connected 0-8000 9000\n{} {second}@{} master,fail - 0 0 7 \

@@ -223,7 +223,7 @@ impl<S: Service> Connection<S> {
             now: 0,
         };
         let mut turn = TURN_REQUESTS;
-        self.session.client.standing.reserve(true);
+        self.session.client.connection_state.reserve(true);
         loop {
             log_in_if_open(&worker.server, &mut self.session);
             let authenticated = self.session.is_authenticated();
@@ -261,7 +261,7 @@ impl<S: Service> Connection<S> {
                 }
             }
         }
-        self.session.client.standing.reserve(self.session.reply_mode != ReplyMode::On);
+        self.session.client.connection_state.reserve(self.session.reply_mode != ReplyMode::On);
         batch.clear();
         *worker.batch.borrow_mut() = batch;
         self.input.consume(progress.consumed);

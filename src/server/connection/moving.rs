@@ -105,7 +105,7 @@ impl<S: Service> Serving<S> {
         // Its input moves with it, so if a script blocks the next worker, others can reply (`server/attendant.rs`).
         let queued = session.queue.as_ref().map_or(0, |queue| queue.bytes);
         session.client.note_buffers(0, 0, queued);
-        session.client.standing.note_work(false);
+        session.client.connection_state.note_work(false);
         let stream = match stream.unregister() {
             Ok(stream) => stream,
             Err(error) => {
@@ -141,7 +141,7 @@ impl<S: Service> Future for Serving<S> {
             connection.replies.borrow_mut().set_waker(cx.waker());
         }
         let control = connection.session.is_control().then(|| connection.session.client.clone());
-        let socket = control.as_ref().map(|client| client.standing.lock_socket());
+        let socket = control.as_ref().map(|client| client.connection_state.lock_socket());
         connection.take_partial();
         let Poll::Ready(ended) = connection.turn(cx) else {
             // An interrupted turn continues soon, so it keeps its buffers.

@@ -256,14 +256,14 @@ impl<S: Service> Connection<S> {
             return;
         }
         if let Some(begun) = self.input.take_short(PARTIAL_BYTES_MAX) {
-            self.session.client.standing.stash_partial(begun);
+            self.session.client.connection_state.stash_partial(begun);
         }
     }
 
     /// Takes the input that [`Connection::stash_partial`] or the attendant has left, before a turn.
     #[inline]
     pub(super) fn take_partial(&mut self) {
-        if let Some(begun) = self.session.client.standing.take_partial() {
+        if let Some(begun) = self.session.client.connection_state.take_partial() {
             // The attendant may have answered requests, and read further ones.
             self.decoder.rewind();
             self.input = Input::with(begun);
@@ -281,7 +281,7 @@ impl<S: Service> Connection<S> {
             replies.bytes(),
             queued,
         );
-        self.session.client.standing.note_work(replies.waiting() > 0);
+        self.session.client.connection_state.note_work(replies.waiting() > 0);
         let names = self.session.names_memory();
         self.session.keeps_names = names > 0;
         let held = self.input.held() + replies.held() + queued + names;

@@ -58,7 +58,7 @@ impl Client {
             _ if !self.is_subscriber() => PUSHED_BYTES_MAX,
             0 => u64::MAX,
             // It passes messages on to many clients, which have limits there.
-            limit if self.standing.is_coordinator() => limit.max(PUSHED_BYTES_MAX),
+            limit if self.connection_state.is_coordinator() => limit.max(PUSHED_BYTES_MAX),
             limit => limit,
         }
     }
@@ -248,7 +248,7 @@ mod tests {
             client
         };
         let (free, coordinator, limited) = (subscriber(), subscriber(), subscriber());
-        coordinator.standing.note_coordinator(true);
+        coordinator.connection_state.note_coordinator(true);
         let long = vec![b'x'; PUSHED_BYTES_MAX as usize];
         free.push(b"", &long);
         free.push(b"", b"x");

@@ -6,7 +6,7 @@ use crate::resp::ArgsBuf;
 use crate::state::{Clients, Layout};
 use crate::store::Policy;
 
-fn request(waiters: &Waiters, key: &[u8], db: u8, need: Need) -> Place {
+fn request(waiters: &Waiters, key: &[u8], db: u8, need: Need) -> Position {
     let request = Request {
         client: Client::inner(0),
         ticket: Arc::default(),
@@ -18,8 +18,8 @@ fn request(waiters: &Waiters, key: &[u8], db: u8, need: Need) -> Place {
     waiters.add(key, db, need, Waiter::Request(Arc::new(request), 0))
 }
 
-fn places(waiters: &Waiters, key: &[u8]) -> Vec<Place> {
-    let next = |last: Option<&Place>| waiters.next(key, last).map(|(place, _)| place);
+fn positions(waiters: &Waiters, key: &[u8]) -> Vec<Position> {
+    let next = |last: Option<&Position>| waiters.next(key, last).map(|(position, _)| position);
     std::iter::successors(next(None), |last| next(Some(last))).collect()
 }
 
@@ -32,17 +32,18 @@ fn waiters_are_found_in_order() {
     let [second_group, first, first_group, other_db, second] =
         needs.map(|(db, need)| request(&waiters, b"k", db, need));
     let all = [&first, &second, &first_group, &second_group, &other_db];
-    assert!(places(&waiters, b"k").iter().eq(all));
+    assert!(positions(&waiters, b"k").iter().eq(all));
     assert!(Arc::ptr_eq(&first.interest, &second.interest));
-    let behind = |place: &Place| waiters.next(b"k", Some(place)).map(|(place, _)| place);
+    let behind =
+        |position: &Position| waiters.next(b"k", Some(position)).map(|(position, _)| position);
     assert_eq!(behind(&first.behind_same_interest()).as_ref(), Some(&first_group));
     assert_eq!(behind(&first_group.behind_same_interest()).as_ref(), Some(&second_group));
     waiters.remove(&second);
     waiters.remove(&second);
     assert_eq!(behind(&first).as_ref(), Some(&first_group));
-    for place in [first_group, second_group, first, other_db] {
+    for position in [first_group, second_group, first, other_db] {
         assert!(!waiters.is_empty());
-        waiters.remove(&place);
+        waiters.remove(&position);
     }
     assert!(waiters.is_empty() && waiters.keys().is_empty());
 }
@@ -65,8 +66,8 @@ impl Coordinators {
     fn add(&self, client: usize, number: u64) {
         let notice = Notice { client: self.clients[client].clone(), number };
         let need = Need::Notice(Awaited::Elements(Kind::List));
-        let place = self.waiters.add(b"k", 0, need, Waiter::Notice(notice));
-        self.waiters.offer(&place, self.elements());
+        let position = self.waiters.add(b"k", 0, need, Waiter::Notice(notice));
+        self.waiters.offer(&position, self.elements());
     }
 
     fn elements(&self) -> usize {
@@ -82,8 +83,8 @@ impl Coordinators {
         };
         keyspace.update(b"k", change).unwrap();
         let elements = keyspace.elements(b"k", Kind::List);
-        if let Some((place, _)) = self.waiters.next(b"k", None) {
-            self.waiters.offer(&place, elements);
+        if let Some((position, _)) = self.waiters.next(b"k", None) {
+            self.waiters.offer(&position, elements);
         }
     }
 
@@ -98,12 +99,12 @@ impl Coordinators {
 
     /// Returns the numbers of the notices that have not been sent yet, in order.
     fn waiting(&self) -> Vec<u64> {
-        let places = places(&self.waiters, b"k");
+        let positions = positions(&self.waiters, b"k");
         let queues = self.waiters.queues();
-        let number = |place: &Place| {
-            queues.notices.iter().find(|(_, other)| *other == place).map(|((_, n), _)| *n)
+        let number = |position: &Position| {
+            queues.notices.iter().find(|(_, other)| *other == position).map(|((_, n), _)| *n)
         };
-        places.iter().filter_map(number).collect()
+        positions.iter().filter_map(number).collect()
     }
 }
 

@@ -34,7 +34,7 @@ impl Arena {
     }
 
     /// Returns whether it is so full that entries should be evicted.
-    pub(in crate::store) fn wants_relief(&self) -> bool {
+    pub(in crate::store) fn needs_free_runs(&self) -> bool {
         self.free_runs() <= self.most / FREE_PART / 2
     }
 

@@ -6,7 +6,7 @@ use parking_lot::{RwLockReadGuard, RwLockWriteGuard};
 
 /// The right to lock several shards. It prevents deadlocks: requests that lock all necessary shards at once do so in
 /// index order, and a script, which may need further shards later, is the only one to wait while it holds any.
-pub(super) enum Several<'a> {
+pub(super) enum MultiShardGuard<'a> {
     /// For requests that lock their shards at once.
     Together(#[allow(dead_code, reason = "held, not read")] RwLockReadGuard<'a, ()>),
     /// For a script, which may lock further shards.
@@ -15,25 +15,25 @@ pub(super) enum Several<'a> {
 
 /// The shards that a request, or a batch of them, needs.
 #[derive(Clone, Copy, Default, Debug)]
-pub struct Wanted {
+pub struct LockSet {
     shards: u32,
     grows: bool,
 }
 
-impl Wanted {
+impl LockSet {
     fn of_shards(shards: u32) -> Self {
-        Wanted { shards, grows: false }
+        LockSet { shards, grows: false }
     }
 
     /// Returns the shard of the key with this hash.
     pub fn of_key(hash: u64) -> Self {
-        Wanted::of_shards(1 << shard_index(hash))
+        LockSet::of_shards(1 << shard_index(hash))
     }
 
     /// Returns the shards for a script whose first key has this hash. With 0, the script has declared no key and may
     /// use any shard.
     pub fn of_script(hash: u64) -> Self {
-        let mut wanted = Wanted::default();
+        let mut wanted = LockSet::default();
         wanted.add_script(hash);
         wanted
     }
@@ -43,7 +43,7 @@ impl Wanted {
         self.shards |= 1 << shard_index(hash);
     }
 
-    /// Adds what a script needs: see [`Wanted::of_script`].
+    /// Adds what a script needs: see [`LockSet::of_script`].
     pub fn add_script(&mut self, hash: u64) {
         if hash == 0 {
             self.shards = ALL;
@@ -93,7 +93,7 @@ impl Store {
         now: u64,
         keys: impl Iterator<Item = &'k [u8]>,
     ) -> Result<Keyspace<'a>, Busy> {
-        self.request(Wanted::of_shards(self.shards_of(keys)), db, now)
+        self.request(LockSet::of_shards(self.shards_of(keys)), db, now)
     }
 
     /// Locks all shards for a request.
@@ -101,7 +101,7 @@ impl Store {
     /// # Errors
     /// As [`Store::request_keys`].
     pub fn request_all(&self, db: u8, now: u64) -> Result<Keyspace<'_>, Busy> {
-        self.request(Wanted::of_shards(ALL), db, now)
+        self.request(LockSet::of_shards(ALL), db, now)
     }
 
     /// Locks no shard, for a request that locks some itself.
@@ -118,22 +118,24 @@ impl Store {
     ///
     /// # Errors
     /// As [`Store::request_keys`].
-    pub fn request(&self, wanted: Wanted, db: u8, now: u64) -> Result<Keyspace<'_>, Busy> {
+    pub fn request(&self, wanted: LockSet, db: u8, now: u64) -> Result<Keyspace<'_>, Busy> {
         let mut keyspace = self.lock_none(db, now);
         keyspace.lock(wanted)?;
         Ok(keyspace)
     }
 
     /// Acquires the right to lock several shards for a request.
-    fn request_several(&self, wanted: Wanted) -> Result<Several<'_>, Busy> {
+    fn request_several(&self, wanted: LockSet) -> Result<MultiShardGuard<'_>, Busy> {
         if wanted.grows() {
             let lock = |time| self.several.try_write_for(time);
             let locked = self.several.try_write();
-            locked.map_or_else(|| self.waits.wait_as_request(lock), Ok).map(Several::Alone)
+            locked.map_or_else(|| self.waits.wait_as_request(lock), Ok).map(MultiShardGuard::Alone)
         } else {
             let lock = |time| self.several.try_read_for(time);
             let locked = self.several.try_read();
-            locked.map_or_else(|| self.waits.wait_as_request(lock), Ok).map(Several::Together)
+            locked
+                .map_or_else(|| self.waits.wait_as_request(lock), Ok)
+                .map(MultiShardGuard::Together)
         }
     }
 
@@ -149,10 +151,10 @@ impl Store {
     }
 
     pub(in crate::store) fn lock_set(&self, db: u8, now: u64, shards: u32) -> Keyspace<'_> {
-        let several = Wanted::of_shards(shards).is_several().then(|| {
+        let several = LockSet::of_shards(shards).is_several().then(|| {
             let locked = self.several.try_read();
             let lock = |time| self.several.try_read_for(time);
-            Several::Together(locked.unwrap_or_else(|| self.waits.wait(lock)))
+            MultiShardGuard::Together(locked.unwrap_or_else(|| self.waits.wait(lock)))
         });
         let mut keyspace = Keyspace::new(Some(self), several, db, now);
         for index in indexes(shards) {
@@ -168,7 +170,7 @@ impl<'a> Keyspace<'a> {
     ///
     /// # Errors
     /// A script that has run for too long holds the locks. Then no shard is locked.
-    pub fn lock(&mut self, wanted: Wanted) -> Result<(), Busy> {
+    pub fn lock(&mut self, wanted: LockSet) -> Result<(), Busy> {
         let Some(store) = self.store else { return Ok(()) };
         if wanted.is_several() || wanted.grows() {
             self.several = Some(store.request_several(wanted)?);
@@ -212,7 +214,7 @@ impl<'a> Keyspace<'a> {
 
     /// Switches to a script whose first key has this hash, or 0. Returns false if it needs other locks.
     pub fn switch_to_script(&mut self, db: u8, now: u64, hash: u64) -> bool {
-        let grows = matches!(self.several, Some(Several::Alone(_)));
+        let grows = matches!(self.several, Some(MultiShardGuard::Alone(_)));
         let is_good = self.holds_all() || (grows && hash != 0 && self.holds(hash));
         if is_good {
             (self.db, self.now) = (db, now);
@@ -253,7 +255,7 @@ impl<'a> Keyspace<'a> {
         let Some(store) = self.store else { return };
         let missing = wanted & !self.locked;
         assert!(
-            missing == 0 || matches!(self.several, Some(Several::Alone(_))),
+            missing == 0 || matches!(self.several, Some(MultiShardGuard::Alone(_))),
             "only a script locks further shards"
         );
         for index in indexes(missing) {
@@ -294,7 +296,7 @@ mod tests {
                         let hash = store.hash(&[one]);
                         match random.u8(..4) {
                             0 | 1 => {
-                                let wanted = Wanted::of_script(hash);
+                                let wanted = LockSet::of_script(hash);
                                 let mut keyspace = store.request(wanted, 0, 1).unwrap();
                                 add(&mut keyspace, one, -1);
                                 keyspace.include(store.hash(&[other]));
@@ -308,13 +310,13 @@ mod tests {
                                 add(&mut keyspace, other, 1);
                             }
                             _ => {
-                                let wanted = Wanted::of_key(hash);
+                                let wanted = LockSet::of_key(hash);
                                 let mut keyspace = store.request(wanted, 0, 1).unwrap();
                                 assert!(value(&mut keyspace, one) > 0);
                             }
                         }
                         if random.u8(..50) == 0 {
-                            let wanted = Wanted::of_script(hash);
+                            let wanted = LockSet::of_script(hash);
                             let mut keyspace = store.request(wanted, 0, 1).unwrap();
                             keyspace.include_all();
                             let sum: u64 = (0..KEYS).map(|key| value(&mut keyspace, key)).sum();

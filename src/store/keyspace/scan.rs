@@ -100,8 +100,8 @@ mod tests {
     struct Names(Vec<Vec<u8>>);
 
     impl Visitor for Names {
-        fn visit(&mut self, met: Visited<'_>) {
-            self.0.push(met.key.to_vec());
+        fn visit(&mut self, visited: Visited<'_>) {
+            self.0.push(visited.key.to_vec());
         }
 
         fn continues(&mut self, _: usize) -> bool {

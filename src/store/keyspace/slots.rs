@@ -13,9 +13,9 @@ struct Names {
 }
 
 impl Visitor for Names {
-    fn visit(&mut self, met: Visited<'_>) {
+    fn visit(&mut self, visited: Visited<'_>) {
         if self.keys.len() < self.most {
-            self.keys.push(met.key.to_vec());
+            self.keys.push(visited.key.to_vec());
         }
     }
 

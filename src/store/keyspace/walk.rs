@@ -34,7 +34,7 @@ impl<'a> Visited<'a> {
 /// Receives the keys of a walk.
 pub trait Visitor {
     /// Called for each key.
-    fn visit(&mut self, met: Visited<'_>);
+    fn visit(&mut self, visited: Visited<'_>);
 
     /// Returns whether to visit another bucket. `passed` is the number of entries in the last one, of all databases,
     /// plus one.
@@ -71,8 +71,8 @@ pub(super) fn visit_bucket(
 struct Names<'a>(&'a mut Vec<Vec<u8>>);
 
 impl Visitor for Names<'_> {
-    fn visit(&mut self, met: Visited<'_>) {
-        self.0.push(met.key.to_vec());
+    fn visit(&mut self, visited: Visited<'_>) {
+        self.0.push(visited.key.to_vec());
     }
 
     fn continues(&mut self, _: usize) -> bool {

@@ -164,7 +164,7 @@ impl Shard {
         most: usize,
         budget: &Budget,
     ) -> bool {
-        let mut is_tidied = false;
+        let mut is_cleaned_up = false;
         for _ in 0..most {
             // A smaller hash may need a cell of another size.
             if !self.entries.arena.has_free_runs() {
@@ -182,11 +182,11 @@ impl Shard {
             if let Some((handle, Value::Collection(Collection::Zset(_) | Collection::Stream(_)))) =
                 value
             {
-                if is_tidied {
+                if is_cleaned_up {
                     return true;
                 }
-                is_tidied = true;
-                self.tidy_collection(name, handle, now, budget);
+                is_cleaned_up = true;
+                self.clean_up_collection(name, handle, now, budget);
                 continue;
             }
             if !found.is_some_and(|handle| self.expire_fields(name, handle, now, most, budget)) {
@@ -240,11 +240,11 @@ impl Shard {
     }
 
     /// Frees a part of what was removed from a sorted set or a stream. To clients, this is no change.
-    fn tidy_collection(&mut self, name: Name<'_>, handle: u32, now: u64, budget: &Budget) {
+    fn clean_up_collection(&mut self, name: Name<'_>, handle: u32, now: u64, budget: &Budget) {
         let left = self.alter_large(name, handle, budget, |object| {
             match object {
-                Object::Zset(zset) => zset.tidy(),
-                Object::Stream(stream) => stream.tidy(),
+                Object::Zset(zset) => zset.clean_up(),
+                Object::Stream(stream) => stream.clean_up(),
                 _ => {}
             }
             object.as_ref().next_upkeep()

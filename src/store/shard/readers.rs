@@ -134,7 +134,7 @@ impl Shard {
 
     /// Removes some of the readers that have stopped tracking, and stops tracking keys if there are too many, as if they
     /// had changed. Returns whether there are still too many.
-    pub(in crate::store) fn tidy_readers(&mut self, budget: &Budget) -> bool {
+    pub(in crate::store) fn clean_up_readers(&mut self, budget: &Budget) -> bool {
         let events = self.parts.events.clone();
         if !events.has(Interest::Reads) {
             if self.followers.tracked.readers() > 0 {
@@ -168,8 +168,8 @@ impl Shard {
     /// `limit`, in bytes. Returns whether that is still the case.
     fn forget_excess(&mut self, events: &Events, listener: &dyn Listener, limit: u64) -> bool {
         let absent_max = limit / ABSENT_SHARE / SHARDS as u64;
-        let mut told = 0;
-        while told < FORGOTTEN_PER_TICK {
+        let mut notified = 0;
+        while notified < FORGOTTEN_PER_TICK {
             let tracked = &self.followers.tracked;
             let excess = if limit > 0 && tracked.absent_memory() as u64 > absent_max {
                 tracked.any_absent()
@@ -183,7 +183,7 @@ impl Shard {
             let name = absent.or_else(|| found.map(|handle| self.entries.key(handle).into()));
             self.followers.change(&self.parts, |tracked| {
                 tracked.notify(hash, |reader| {
-                    told += 1;
+                    notified += 1;
                     match &name {
                         Some(name) => drop(listener.invalidate(reader, name, 0)),
                         None => listener.invalidate_all(reader),

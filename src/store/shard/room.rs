@@ -33,7 +33,7 @@ impl Shard {
     #[cold]
     pub(in crate::store) fn reclaim_runs(&mut self, now: u64, budget: &Budget) {
         for _ in 0..EVICTIONS_MAX {
-            if !self.entries.arena.wants_relief() || !self.free_one(now, budget) {
+            if !self.entries.arena.needs_free_runs() || !self.free_one(now, budget) {
                 break;
             }
             self.compact(MOVES_PER_OPERATION);

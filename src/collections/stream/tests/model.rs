@@ -165,12 +165,12 @@ fn apply(stream: &mut Stream, model: &mut Model, step: Step, now: u64) {
         Step::Trim { keep, by_id } => {
             let id = model.id(keep);
             let keep = if by_id { Keep::From(id) } else { Keep::Last(keep as u64) };
-            let goes = match keep {
+            let should_remove = match keep {
                 Keep::From(id) => model.entries.range(..id).count(),
                 Keep::Last(len) => model.entries.len().saturating_sub(len as usize),
             };
-            assert_eq!(stream.log.trim(keep, None).len(), goes);
-            (0..goes).for_each(|_| drop(model.entries.pop_first()));
+            assert_eq!(stream.log.trim(keep, None).len(), should_remove);
+            (0..should_remove).for_each(|_| drop(model.entries.pop_first()));
         }
         Step::TrimAbout(len) => {
             let deleted = stream.log.trim(Keep::Last(len as u64), Some(150)).len();
@@ -199,7 +199,7 @@ fn apply(stream: &mut Stream, model: &mut Model, step: Step, now: u64) {
             model.last = if expected.is_ok() { id } else { model.last };
         }
         Step::Copy => *stream = stream.clone(),
-        Step::Tidy => stream.tidy(),
+        Step::Tidy => stream.clean_up(),
         step => apply_to_group(&mut stream.group_mut(b"group").unwrap(), model, step, now, name),
     }
 }
@@ -313,8 +313,8 @@ proptest! {
             prop_assert!(pending.eq(model.pending.iter().filter(|it| it.1.0 == consumer.name[1]).map(|it| *it.0)));
         }
         let mut tidied = stream.clone();
-        while tidied.is_untidy() {
-            tidied.tidy();
+        while tidied.needs_cleanup() {
+            tidied.clean_up();
         }
         prop_assert_eq!(tidied.heap_bytes(), tidied.count_heap());
         prop_assert_eq!(tidied.group(b"group").unwrap().pending_len(), model.pending.len());

@@ -16,17 +16,17 @@ const REFUSED_FOR: Duration = Duration::from_secs(15);
 const REFUSED_MAX: usize = 64;
 
 /// What was logged recently.
-pub(super) struct Complaints {
+pub(super) struct FailureLog {
     fingerprint: String,
     said: BTreeMap<(String, bool), Instant>,
     /// Members that have the key but were refused, by address: why, and when each was last seen.
     refused: BTreeMap<String, (Failure, Instant)>,
 }
 
-impl Complaints {
+impl FailureLog {
     /// Creates an empty state. The fingerprint is that of the cluster's key.
     pub(super) fn new(fingerprint: String) -> Self {
-        Complaints { fingerprint, said: BTreeMap::new(), refused: BTreeMap::new() }
+        FailureLog { fingerprint, said: BTreeMap::new(), refused: BTreeMap::new() }
     }
 
     /// Returns the members that were refused recently: those without a common version, and the addresses of those that
@@ -168,12 +168,12 @@ mod tests {
 
     #[test]
     fn a_host_of_another_cluster_is_shown_once() {
-        let mut complaints = Complaints::new(String::new());
+        let mut failure_log = FailureLog::new(String::new());
         for (address, host) in [("[::1]:4000", "::1"), ("10.0.0.1:4000", "10.0.0.1")] {
-            complaints.accepted(address, Some(Failure::OtherCluster), "");
-            complaints.stranger(host);
+            failure_log.accepted(address, Some(Failure::OtherCluster), "");
+            failure_log.stranger(host);
         }
         let hosts = ["10.0.0.1", "::1"].map(str::to_owned);
-        assert_eq!(complaints.refused(), (Vec::new(), hosts.to_vec()));
+        assert_eq!(failure_log.refused(), (Vec::new(), hosts.to_vec()));
     }
 }

@@ -3,7 +3,7 @@
 
 use super::super::tasks::timeout;
 use super::types::{Call, Raft, Return, Tables, Vote, VoterAddress, mark};
-use super::{Frame, Happened};
+use super::{Frame, TaskEvent};
 use crate::cluster::{Mark, NodeId, VoterId};
 use openraft::error::{Fatal, RPCError, RaftError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, RPCOption, RaftNetwork, RaftNetworkFactory};
@@ -45,30 +45,30 @@ impl Marks {
 
 /// Creates clients of other voters.
 #[derive(Clone)]
-pub(super) struct Lines {
+pub(super) struct RpcFactory {
     pub(super) own: VoterId,
     pub(super) group: u64,
-    pub(super) happened: mpsc::Sender<Happened>,
+    pub(super) task_events: mpsc::Sender<TaskEvent>,
     pub(super) marks: Marks,
 }
 
-impl Lines {
-    pub(super) fn to(&self, voter: VoterId, member: NodeId) -> Line {
-        Line { lines: self.clone(), voter, member }
+impl RpcFactory {
+    pub(super) fn to(&self, voter: VoterId, member: NodeId) -> RpcClient {
+        RpcClient { lines: self.clone(), voter, member }
     }
 }
 
-impl RaftNetworkFactory<Tables> for Lines {
-    type Network = Line;
+impl RaftNetworkFactory<Tables> for RpcFactory {
+    type Network = RpcClient;
 
-    async fn new_client(&mut self, voter: VoterId, endpoint: &VoterAddress) -> Line {
+    async fn new_client(&mut self, voter: VoterId, endpoint: &VoterAddress) -> RpcClient {
         self.to(voter, endpoint.member)
     }
 }
 
 /// A client of another voter.
-pub(super) struct Line {
-    lines: Lines,
+pub(super) struct RpcClient {
+    lines: RpcFactory,
     voter: VoterId,
     member: NodeId,
 }
@@ -77,14 +77,14 @@ fn unreachable(reason: &str) -> Unreachable {
     Unreachable::new(&std::io::Error::other(reason))
 }
 
-impl Line {
+impl RpcClient {
     /// Sends a request and waits for the answer, without a timeout of its own.
     pub(super) async fn ask(&self, call: &Call) -> Result<Return, Unreachable> {
         let text = serde_json::to_string(call).map_err(|error| Unreachable::new(&error))?;
-        let Lines { own, group, ref happened, .. } = self.lines;
+        let RpcFactory { own, group, ref task_events, .. } = self.lines;
         let frame = Frame { number: 0, group, from: own, to: self.voter, text };
         let (answer, answered) = oneshot::channel();
-        let asked = happened.send(Happened::Ask(self.member, frame, answer)).await;
+        let asked = task_events.send(TaskEvent::Ask(self.member, frame, answer)).await;
         asked.map_err(|_| unreachable("this coordinator stops"))?;
         let text = answered.await.map_err(|_| unreachable("the voter is not connected"))?;
         // The answer is empty if the voter is not ready, or has another id by now.
@@ -98,7 +98,7 @@ impl Line {
 
 type RpcError = RPCError<VoterId, VoterAddress, RaftError<VoterId>>;
 
-impl RaftNetwork<Tables> for Line {
+impl RaftNetwork<Tables> for RpcClient {
     async fn append_entries(
         &mut self,
         request: AppendEntriesRequest<Tables>,

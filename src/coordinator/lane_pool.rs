@@ -24,9 +24,9 @@ pub(super) fn channel() -> (mpsc::Sender<Batch>, mpsc::Receiver<Batch>) {
 
 /// Unused connections to a node, for the next clients.
 #[derive(Default)]
-pub(super) struct Kept(RefCell<Vec<(Proto, mpsc::Sender<Batch>)>>);
+pub(super) struct LanePool(RefCell<Vec<(Proto, mpsc::Sender<Batch>)>>);
 
-impl Kept {
+impl LanePool {
     /// Takes the open connection that was used last.
     pub(super) fn take(&self, proto: Proto) -> Option<mpsc::Sender<Batch>> {
         let mut all = self.0.borrow_mut();

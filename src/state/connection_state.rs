@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 
 /// The permissions of a client, and whether its connection is busy.
 #[derive(Default)]
-pub(crate) struct Standing {
+pub(crate) struct ConnectionState {
     logged_in: AtomicBool,
     coordinator: AtomicBool,
     at_work: AtomicBool,
@@ -16,7 +16,7 @@ pub(crate) struct Standing {
     begun: Mutex<Vec<u8>>,
 }
 
-impl Standing {
+impl ConnectionState {
     /// Locks the socket. A coordinator's connection does so during its turns, because another thread may reply to its
     /// heartbeats at any time (`server/heartbeats.rs`).
     pub(crate) fn lock_socket(&self) -> MutexGuard<'_, ()> {

@@ -20,7 +20,7 @@ const ASIDE: &str = "old-";
 
 /// The identity of a voter.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-struct Passport {
+struct VoterIdentity {
     id: VoterId,
     /// The group; 0 for none.
     group: u64,
@@ -30,9 +30,9 @@ struct Passport {
 
 /// A voter's directory.
 #[derive(Clone)]
-pub(super) struct Home {
+pub(super) struct VoterDir {
     path: PathBuf,
-    passport: Passport,
+    identity: VoterIdentity,
 }
 
 /// The content of the directory.
@@ -55,7 +55,7 @@ fn random() -> u64 {
     fastrand::u64(1..)
 }
 
-impl Home {
+impl VoterDir {
     /// Opens the voter of a data directory, or creates it.
     ///
     /// # Errors
@@ -81,16 +81,16 @@ impl Home {
                 path.display()
             )
         };
-        let passport: Passport = serde_json::from_slice(&bytes).with_context(damaged)?;
-        if passport.member != member {
+        let identity: VoterIdentity = serde_json::from_slice(&bytes).with_context(damaged)?;
+        if identity.member != member {
             bail!(
                 "{} is the log of the coordinator {}, and this one is {member}: restore the file `identity`, or remove \
                  that directory, and this coordinator becomes a new voter",
                 path.display(),
-                passport.member
+                identity.member
             );
         }
-        Ok(Home { path, passport })
+        Ok(VoterDir { path, identity })
     }
 
     fn create(path: PathBuf, member: NodeId) -> Result<Self> {
@@ -99,30 +99,30 @@ impl Home {
             .and_then(|()| sync())
             .with_context(|| path.display().to_string())?;
         let id = if holds(GroupRule::NewLog) { random() } else { u64::from(member.0[0]) + 1 };
-        let home = Home { path, passport: Passport { id, group: 0, member } };
-        home.write()?;
-        Ok(home)
+        let directory = VoterDir { path, identity: VoterIdentity { id, group: 0, member } };
+        directory.write()?;
+        Ok(directory)
     }
 
     fn write(&self) -> Result<()> {
-        disk::replace(&self.path.join(VOTER), &serde_json::to_vec(&self.passport)?)
+        disk::replace(&self.path.join(VOTER), &serde_json::to_vec(&self.identity)?)
     }
 
     /// Enters a group whose log has been created. The log is ignored until the membership is on disk.
     fn enter(&mut self, group: u64) -> Result<()> {
-        let passport = Passport { group, ..self.passport.clone() };
-        let home = Home { path: self.path.clone(), passport };
-        home.write()?;
-        *self = home;
+        let identity = VoterIdentity { group, ..self.identity.clone() };
+        let directory = VoterDir { path: self.path.clone(), identity };
+        directory.write()?;
+        *self = directory;
         Ok(())
     }
 
     pub(super) fn id(&self) -> VoterId {
-        self.passport.id
+        self.identity.id
     }
 
     pub(super) fn group(&self) -> u64 {
-        self.passport.group
+        self.identity.group
     }
 
     /// Joins a group, with an empty log.
@@ -176,7 +176,7 @@ impl Home {
             std::fs::rename(&self.path, &aside).with_context(|| aside.display().to_string())?;
             self.remove_older(&aside);
         }
-        Self::create(self.path.clone(), self.passport.member)
+        Self::create(self.path.clone(), self.identity.member)
     }
 
     /// Removes the directories that were moved aside before `last`. No voter uses them again, and the disk may be full.
@@ -223,9 +223,9 @@ impl DataDir {
             return Ok(true);
         }
         let bytes = std::fs::read(self.group_dir().join(VOTER)).unwrap_or_default();
-        let passport = serde_json::from_slice::<Passport>(&bytes);
+        let identity = serde_json::from_slice::<VoterIdentity>(&bytes);
         // A table in the file means that founding the group was not completed.
-        Ok(passport.is_ok_and(|passport| passport.group != 0) && self.table()?.is_none())
+        Ok(identity.is_ok_and(|identity| identity.group != 0) && self.table()?.is_none())
     }
 }
 
@@ -257,13 +257,14 @@ impl Stored {
 #[cfg(test)]
 pub(in crate::membership) fn stored(data: &Path) -> Option<Stored> {
     let path = data.join("group");
-    let passport: Passport = serde_json::from_slice(&std::fs::read(path.join(VOTER)).ok()?).ok()?;
-    let id = passport.id;
-    let home = Home { path, passport };
-    if home.group() == 0 {
+    let identity: VoterIdentity =
+        serde_json::from_slice(&std::fs::read(path.join(VOTER)).ok()?).ok()?;
+    let id = identity.id;
+    let directory = VoterDir { path, identity };
+    if directory.group() == 0 {
         return None;
     }
-    let Opened { log, machine, mark, .. } = home.read().ok()?;
+    let Opened { log, machine, mark, .. } = directory.read().ok()?;
     let entries = log.entries();
     let last = entries.iter().rev().find_map(|entry| entry.get_membership());
     let membership = last.unwrap_or(machine.membership().membership());
@@ -293,12 +294,13 @@ mod tests {
         {
             let dir = tempfile::tempdir().unwrap();
             let data = DataDir::open(dir.path().to_str().unwrap()).unwrap();
-            let mut home = Home::open(&data, member).unwrap();
-            home.join(7).unwrap();
-            Log::create(&home.path.join(LOG), indexes.into_iter().map(entry).collect()).unwrap();
+            let mut directory = VoterDir::open(&data, member).unwrap();
+            directory.join(7).unwrap();
+            Log::create(&directory.path.join(LOG), indexes.into_iter().map(entry).collect())
+                .unwrap();
             let endpoint = VoterAddress { member, ..VoterAddress::default() };
             let voter = Group::new(&data, endpoint, false).unwrap().voter();
-            assert_eq!((voter.id == home.id(), voter.group == 7), (is_whole, is_whole));
+            assert_eq!((voter.id == directory.id(), voter.group == 7), (is_whole, is_whole));
         }
     }
 
@@ -306,12 +308,12 @@ mod tests {
     fn an_outdated_log_is_moved_aside_even_if_an_attempt_has_failed() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("group");
-        let home = Home::create(path.clone(), NodeId([1; 20])).unwrap();
+        let directory = VoterDir::create(path.clone(), NodeId([1; 20])).unwrap();
         std::fs::write(path.join(LOG), "").unwrap();
         // The directory was moved, but there was no space for the new one.
         std::fs::rename(&path, dir.path().join("aside")).unwrap();
-        let next = home.renew().unwrap();
-        assert!(next.id() != home.id() && !path.join(LOG).exists());
+        let next = directory.renew().unwrap();
+        assert!(next.id() != directory.id() && !path.join(LOG).exists());
         std::fs::write(path.join(LOG), "").unwrap();
         let last = next.renew().unwrap();
         assert!(last.id() != next.id() && !path.join(LOG).exists());
@@ -340,11 +342,11 @@ mod tests {
     fn only_the_last_outdated_log_is_kept() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("group");
-        let mut home = Home::create(path.clone(), NodeId([1; 20])).unwrap();
+        let mut directory = VoterDir::create(path.clone(), NodeId([1; 20])).unwrap();
         for _ in 0..3 {
-            let id = home.id();
+            let id = directory.id();
             std::fs::write(path.join(LOG), id.to_string()).unwrap();
-            home = home.renew().unwrap();
+            directory = directory.renew().unwrap();
             let entries = std::fs::read_dir(dir.path()).unwrap();
             let name = |entry: std::fs::DirEntry| entry.file_name().into_string().unwrap();
             let mut names: Vec<String> = entries.map(|entry| name(entry.unwrap())).collect();
