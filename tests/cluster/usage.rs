@@ -70,10 +70,10 @@ fn assert_kept(policy: &str, option: &str, usage: [i64; 2], kept: i64) {
     let [used, unused] = count(&mut conn);
     println!("{policy}: {used} keys in use are left, and {unused} others");
     assert!(used >= kept && unused < KEYS as i64 / 3, "{used} {unused}");
-    let most = began.elapsed().as_secs() as i64 + 2;
     for key in 0..KEYS {
         if let Value::Int(now) = conn.cmd(&format!("OBJECT {option} key:{key}")) {
             let before = usage[key % 2];
+            let most = began.elapsed().as_secs() as i64 + 2;
             assert!((now - before).abs() <= most, "key:{key}: {now} instead of {before}");
         }
     }
