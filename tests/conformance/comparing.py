@@ -40,8 +40,9 @@ def same(mine, theirs):
 
 
 def compare_checked(mine, theirs):
-    """Compares replies to commands that check their arguments also if there is no key, which 7.0 does not."""
-    return same(mine, theirs) or (kind(mine) == "-" and theirs in (0, -1))
+    """Compares replies to commands that check their arguments before they look at the key, which 7.0 does not."""
+    is_wrong_type = kind(theirs) == "-" and theirs[1].startswith(b"WRONGTYPE")
+    return same(mine, theirs) or (kind(mine) == "-" and (is_wrong_type or theirs in (0, -1)))
 
 
 def compare_unordered(mine, theirs):
