@@ -209,7 +209,7 @@ pub(super) fn list(
         return Err(Error::SYNTAX);
     }
     let mut text = String::new();
-    for client in cx.server.clients.all() {
+    for client in cx.server.clients.alive() {
         // This connection belongs to another coordinator, which sends the request for a client of its own.
         if cx.session.is_internal() && client.id == cx.session.client.id {
             continue;
@@ -251,7 +251,7 @@ pub(super) fn kill(
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
     if args.len() == 3 {
-        let mut clients = cx.server.clients.all().into_iter();
+        let mut clients = cx.server.clients.alive().into_iter();
         let Some(client) = clients.find(|client| client.addr.as_bytes() == args.at(2)) else {
             return Err(Error::new("ERR No such client"));
         };
@@ -298,7 +298,7 @@ pub(super) fn kill(
         at += 2;
     }
     let mut killed = 0;
-    for client in cx.server.clients.all() {
+    for client in cx.server.clients.alive() {
         let me = client.id == cx.session.client.id;
         if !(me && skip_me) && filters.hold(&client, cx.now()) {
             close(cx, &client);
@@ -324,7 +324,8 @@ pub(super) fn unblock(
         }
     };
     let client = u64::try_from(id).ok().and_then(|id| cx.server.clients.find(id));
-    reply.int(client.is_some_and(|client| client.unblock(with_error)).into());
+    reply
+        .int(client.is_some_and(|client| !client.is_killed() && client.unblock(with_error)).into());
     Ok(())
 }
 

@@ -52,6 +52,12 @@ impl Clients {
         self.map().values().cloned().collect()
     }
 
+    /// Returns the connections that commands may see: not those that were killed, but which their workers have not
+    /// closed yet.
+    pub fn alive(&self) -> Vec<Arc<Client>> {
+        self.map().values().filter(|client| !client.is_killed()).cloned().collect()
+    }
+
     /// Returns the next `most` connections after one with this id, oldest first.
     pub(crate) fn after(&self, id: u64, most: usize) -> Vec<Arc<Client>> {
         self.map().range(id + 1..).take(most).map(|(_, client)| client.clone()).collect()

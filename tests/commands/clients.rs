@@ -159,6 +159,13 @@ fn kill(cx: &mut Cx) {
     cx.int(&format!("client kill id {id} addr {addr} type normal user default skipme yes"), 1);
     cx.check(conn.closed(), "CLIENT KILL ID", ());
     cx.int(&format!("CLIENT KILL ID {id}"), 0);
+    // It is gone for the next request, even if its worker has had no turn since.
+    let ((_victim, _, id), mut conn) = (victim(cx), cx.connect());
+    conn.send_raw(
+        format!("CLIENT KILL ID {id}\r\nCLIENT LIST ID {id}\r\nCLIENT KILL ID {id}\r\n").as_bytes(),
+    );
+    let replies = (conn.read().int(), conn.read().text(), conn.read().int());
+    cx.check(replies == (1, String::new(), 0), "CLIENT KILL in a pipeline", replies);
     // The client itself is skipped unless the request includes it. In that case it still gets the reply.
     let me = cx.get("CLIENT ID").int();
     cx.int(&format!("CLIENT KILL ID {me}"), 0);
