@@ -110,7 +110,8 @@ impl Cache<'_> {
         let mut last = Instant::now();
         while !self.shared.stop.load(Relaxed) {
             std::thread::sleep(Duration::from_millis(1));
-            self.ask("PING")?;
+            // Not PING, which would wait for late invalidations.
+            self.ask("ECHO tick")?;
             let now = Instant::now();
             let step = if self.shared.is_excused() { Duration::ZERO } else { now - last };
             last = now;

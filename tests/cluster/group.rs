@@ -163,7 +163,8 @@ fn killing_the_leader_costs_no_key() {
     let began = Instant::now();
     let next = wait_for_leader(&cluster, leader);
     println!("another one leads after {:?}", began.elapsed());
-    std::thread::sleep(Duration::from_millis(500));
+    // The last leases of the old leader would hide an outage for 1.5 s.
+    std::thread::sleep(GAP + Duration::from_secs(2));
     let gap = watch.stop();
     println!("not served for {gap:?} at most");
     assert!(gap < GAP);

@@ -38,6 +38,12 @@ fn reset(cx: &mut Cx) {
     cx.nil("GET {p}a");
     cx.nil("CLIENT GETNAME");
     cx.error("EXEC", "ERR EXEC without MULTI");
+    cx.ok("WATCH {p}a");
+    cx.ok("SET {p}a 2");
+    cx.expect("RESET", super::simple("RESET"));
+    cx.ok("MULTI");
+    cx.expect("GET {p}a", super::simple("QUEUED"));
+    cx.expect("EXEC", Value::Array(vec![bulk("2")]));
     cx.arity("reset", &["RESET x"]);
 }
 
