@@ -38,6 +38,7 @@ mod group;
 mod hot;
 mod journal;
 mod key;
+mod muxer;
 mod network;
 mod node;
 mod pace;

@@ -2,6 +2,7 @@
 //! and requests with answers.
 
 use super::affiliation::Own;
+use super::muxer::Yamux;
 use super::preface::Preface;
 use super::settings::{Kind, Settings};
 use super::socket::{NewPorts, Socket};
@@ -17,7 +18,7 @@ use libp2p::pnet::PnetConfig;
 use libp2p::request_response::{self, ProtocolSupport, cbor};
 use libp2p::swarm::NetworkBehaviour;
 use libp2p::{StreamProtocol, Swarm, SwarmBuilder, Transport};
-use libp2p::{identify, kad, noise, tcp, yamux};
+use libp2p::{identify, kad, noise, tcp};
 use std::num::NonZeroUsize;
 use std::time::Duration;
 
@@ -77,7 +78,7 @@ pub(super) fn swarm(
                 guarded
                     .upgrade(upgrade::Version::V1Lazy)
                     .authenticate(noise)
-                    .multiplex(yamux::Config::default()),
+                    .multiplex(Yamux::default()),
             )
         })
         .map_err(|error| anyhow!("{error}"))?
