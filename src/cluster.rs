@@ -144,8 +144,9 @@ pub use roster::Roster;
 #[cfg(test)]
 pub(crate) use rules::take_out;
 pub use rules::{
-    DEBOUNCE_MAX_MS, DEBOUNCE_MS, FORGET_MS, GroupRule, HEARTBEAT_GAP_MS, HEARTBEAT_MS, LEASE_MS,
-    MARGIN_MS, PEERS_MAX, SILENT_MS, STALL_MS, STEP_MS, STEP_SLOTS, TICK_MS, holds,
+    DEBOUNCE_MAX_MS, DEBOUNCE_MS, FORGET_MS, GroupRule, HEARTBEAT_GAP_MS, HEARTBEAT_MS,
+    IDLE_TICK_MS, LEASE_MS, MARGIN_MS, PEERS_MAX, SILENT_MS, STALL_MS, STEP_MS, STEP_SLOTS,
+    TICK_MS, holds,
 };
 pub use runs::Runs;
 pub use service::{Change, Monitor, Service, Situation, Unreachable};

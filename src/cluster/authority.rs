@@ -16,6 +16,7 @@ mod status;
 mod succession;
 #[cfg(test)]
 mod tests;
+mod ticks;
 
 pub use file::{Conflict, Decision, FileAuthority, TableAuthority};
 pub use group::{Decider, GroupAuthority};
@@ -223,7 +224,7 @@ impl<T: TableAuthority> Authority<T> {
         self.refused.get_or_insert((other, self.decider.table().epoch));
     }
 
-    /// Must be called every [`TICK_MS`].
+    /// Must be called at [`Authority::next_tick_ms`], or more often.
     pub fn tick(&mut self, now_ms: u64) -> Vec<Action> {
         self.catch_up(now_ms);
         if !self.has_begun && now_ms >= self.lease_from_ms && self.refused.is_none() {

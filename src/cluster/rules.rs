@@ -15,6 +15,8 @@ pub const HEARTBEAT_GAP_MS: u64 = 5;
 pub const SILENT_MS: u64 = 1500;
 /// Interval between ticks of the authority.
 pub const TICK_MS: u64 = 50;
+/// The same while the cluster is stable. Waking up is most of what an idle coordinator costs.
+pub const IDLE_TICK_MS: u64 = 200;
 /// A member that did nothing for this long, by its own clock, was paused: its process was stopped, or its machine was
 /// suspended or is overloaded. It does not hold that time against others.
 pub const STALL_MS: u64 = 500;

@@ -17,7 +17,7 @@ use super::tasks::{sleep, timeout};
 use super::wire::{Answer, Origin, Request};
 use crate::cluster::{
     ClusterHandle, Epoch, Follower, Grant, Heartbeat, Identity, Monitor, NodeId, Order,
-    PendingOrders, Ports, Role, Situation, SlotTable, Status, TICK_MS, Table, View, now_ms,
+    PendingOrders, Ports, Role, Situation, SlotTable, Status, Table, View, now_ms,
 };
 use crate::server::Server;
 use authority::{AuthorityState, written};
@@ -174,7 +174,8 @@ impl<N: Connections> Driver<N> {
         let now = now_ms();
         self.check_group(now);
         if let Some(decides) = self.decides.as_mut().filter(|decides| now >= decides.next_ms) {
-            decides.next_ms = now + TICK_MS;
+            // Set again by `act`.
+            decides.next_ms = u64::MAX;
             decides.check_ports(now, &self.cluster);
             decides.journal.check_coordinators(now, self.cluster.id, decides.authority.peers());
             let actions = decides.authority.tick(now);

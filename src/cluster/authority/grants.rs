@@ -22,10 +22,7 @@ impl<T: TableAuthority> Authority<T> {
         let epoch = self.decider.table().epoch;
         let is_current =
             |id: &NodeId| self.peers.get(id).is_some_and(|peer| peer.heartbeat.epoch == epoch);
-        let is_quiet = self.proposal.is_none()
-            && self.releases.is_empty()
-            && self.moves.is_empty()
-            && self.waiting.keys().all(is_current);
+        let is_quiet = self.is_unchanging() && self.waiting.keys().all(is_current);
         if is_quiet && now_ms < self.confirm_ms {
             return;
         }

@@ -119,6 +119,9 @@ impl<N: Connections> Driver<N> {
         }
         self.log_changes();
         self.write();
+        if let Some(decides) = &mut self.decides {
+            decides.next_ms = decides.next_ms.min(decides.authority.next_tick_ms(now_ms()));
+        }
     }
 
     /// Logs changes of the cluster, if there is a new table.

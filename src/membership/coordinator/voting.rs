@@ -8,13 +8,13 @@ use super::super::wire::{Answer, Frame, Origin, Request};
 use super::Driver;
 use super::authority::AuthorityState;
 use crate::cluster::{
-    Authority, Candidate, Decider, GroupAuthority, GroupStatus, NodeId, RaftMember, SILENT_MS,
-    STEP_SLOTS, Table, TableAuthority, VOTERS, VoterId, VoterOrder, VoterStatus, VotersChange,
-    next_change, now_ms,
+    Authority, Candidate, Decider, GroupAuthority, GroupStatus, IDLE_TICK_MS, NodeId, RaftMember,
+    SILENT_MS, STEP_SLOTS, Table, TableAuthority, VOTERS, VoterId, VoterOrder, VoterStatus,
+    VotersChange, next_change, now_ms,
 };
 
 /// Interval between checks of the voters.
-const CHECK_INTERVAL_MS: u64 = 200;
+const CHECK_INTERVAL_MS: u64 = IDLE_TICK_MS;
 /// Pause after a group could not be founded, for instance because the disk is full.
 const FOUND_AGAIN_MS: u64 = 10_000;
 /// A single voter that has started less than this time ago waits for older leases to expire, like a single authority.
@@ -229,7 +229,7 @@ impl<N: Connections> Driver<N> {
         if now < self.voters_ms {
             return;
         }
-        self.voters_ms = now + CHECK_INTERVAL_MS;
+        self.voters_ms = (now + 1).next_multiple_of(CHECK_INTERVAL_MS);
         self.check_leader();
         self.let_elect(now);
         self.promote(now);

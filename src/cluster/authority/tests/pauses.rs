@@ -192,3 +192,13 @@ fn after_a_short_pause_slots_stay_until_all_heartbeats_were_read() {
     }
     assert!(tester.copy(thawed + 2 * STEP_MS, 1, true) > 0);
 }
+
+#[test]
+fn a_stable_cluster_needs_fewer_ticks_but_silence_is_noticed_in_time() {
+    let (mut tester, heard) = (Tester::with_two(), BEGIN.next_multiple_of(1000) + 5000);
+    tester.pass(BEGIN..heard + 1, 1..3);
+    let next = |after| tester.authority.next_tick_ms(heard + after) - heard;
+    assert_eq!([0, 150, SILENT_MS - 100].map(next), [200, 200, SILENT_MS - 50]);
+    tester.beat(heard, 3);
+    assert_eq!(tester.authority.next_tick_ms(heard), heard + TICK_MS, "a node wants to join");
+}
