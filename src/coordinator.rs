@@ -404,7 +404,7 @@ impl Service for Coordinator {
         (): &mut (),
         call: &mut Call<'_>,
         found: Found,
-        args: Args<'_>,
+        &args: &Args<'_>,
         route_key: u64,
     ) -> Outcome {
         if found.row.route == Route::Track {

@@ -75,50 +75,41 @@ impl Node {
         found.row.lock == Lock::All && found.row.run.runs.is_some()
     }
 
-    /// Switches to a request if the batch has locked the shards that it needs. Returns whether it has.
-    #[inline(always)]
-    fn switch_to(
-        held: &mut Keyspace<'_>,
-        (found, args, route_key): Request<'_>,
-        db: u8,
-        now: u64,
-    ) -> bool {
-        if found.is_single_key && held.holds(route_key) {
-            held.switch_to(db, now, args.at(1), route_key);
-            return true;
-        }
-        if matches!(found.row.lock, Lock::None | Lock::Queue) {
-            held.switch_to_none(db, now);
-            return true;
-        }
-        let is_good = Self::is_script(found) && held.switch_to_script(db, now, route_key);
-        if let Some(key) = args.get(3).filter(|_| is_good && route_key != 0) {
-            held.set_key(key, route_key);
-        }
-        is_good
-    }
-
-    /// Locks what a request needs, instead of what the batch has locked.
+    /// Switches to a request. If the batch has not locked the shards that it needs, locks those instead. Returns whether
+    /// the batch had.
     ///
     /// # Errors
     ///
     /// As [`Node::lock`].
     #[inline(always)]
-    fn lock_instead<'a>(
+    fn switch_to<'a>(
         &'a self,
         held: &mut Keyspace<'a>,
         (found, args, route_key): Request<'_>,
         db: u8,
         now: u64,
-    ) -> Result<(), Error> {
-        held.release();
-        if !found.is_single_key {
-            *held = self.lock(found, *args, route_key, db, now)?;
-            return Ok(());
+    ) -> Result<bool, Error> {
+        if found.is_single_key {
+            held.switch_to(db, now, args.at(1), route_key);
+            if held.holds(route_key) {
+                return Ok(true);
+            }
+            held.lock_key(route_key).map_err(|Busy| self.server.scripts.running.busy())?;
+            return Ok(false);
         }
-        let locked = held.lock_key(route_key);
-        held.switch_to(db, now, args.at(1), route_key);
-        locked.map_err(|Busy| self.server.scripts.running.busy())
+        if matches!(found.row.lock, Lock::None | Lock::Queue) {
+            held.switch_to_none(db, now);
+            return Ok(true);
+        }
+        if Self::is_script(found) && held.switch_to_script(db, now, route_key) {
+            if let Some(key) = args.get(3).filter(|_| route_key != 0) {
+                held.set_key(key, route_key);
+            }
+            return Ok(true);
+        }
+        held.release();
+        *held = self.lock(found, *args, route_key, db, now)?;
+        Ok(false)
     }
 
     /// Makes room for a request whose shards are locked. A lock holder cannot wait for other shards, so if any were
@@ -141,7 +132,7 @@ impl Node {
                 held.release();
                 let room = self.store.lock_none(db, now).make_room(stored_bytes(spec, args));
                 room.inspect_err(|_| self.full_at.set(now))?;
-                self.lock_instead(held, request, db, now)?;
+                self.switch_to(held, request, db, now)?;
                 Ok(command::make_room(held, spec, args)?)
             }
             room => Ok(room?),

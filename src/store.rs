@@ -96,7 +96,7 @@ pub struct Cells {
 
 /// The keys of a node.
 pub struct Store {
-    shards: Box<[Mutex<Shard>]>,
+    shards: Box<[Mutex<Shard>; SHARDS]>,
     /// Locked before several shards are locked: see `store/keyspace/locks.rs`.
     several: RwLock<()>,
     hasher: KeyHasher,
@@ -142,7 +142,9 @@ impl Store {
                 &budget,
             ))
         };
-        let shards = (0..SHARDS).map(shard).collect();
+        // Collected on the heap, as they are large. An array needs no bounds checks.
+        let shards: Vec<_> = (0..SHARDS).map(shard).collect();
+        let Ok(shards) = shards.try_into() else { unreachable!("there are as many") };
         let (reclaim, reaper) = (Mutex::default(), Reaper::default());
         let waits = Waits::default();
         let (several, tails) = (RwLock::new(()), Tails::default());
@@ -171,7 +173,7 @@ impl Store {
     /// Applies the current policy to a shard.
     #[inline]
     fn follow<'a>(&self, mut shard: MutexGuard<'a, Shard>) -> MutexGuard<'a, Shard> {
-        shard.follow(self.budget.policy(), &self.budget);
+        shard.follow(&self.budget);
         shard
     }
 

@@ -24,7 +24,11 @@ impl Service for Node {
 
     /// Returns the hash of the first key, or 0 if there is none.
     fn route_key(&self, found: Found, args: Args<'_>) -> u64 {
-        let key = if found.is_single_key { args.get(1) } else { found.row.keys.first(args) };
+        let key = match &found.row.keys {
+            _ if found.is_single_key => args.get(1),
+            keys if keys.is_none() => None,
+            keys => keys.first(args),
+        };
         key.map_or(0, |key| self.store.hash(key))
     }
 
@@ -82,7 +86,7 @@ impl Service for Node {
         Held { keyspace, is_shared, guard }: &mut Held<'a>,
         call: &mut Call<'_>,
         found: Found,
-        args: Args<'_>,
+        args: &Args<'_>,
         route_key: u64,
     ) -> Outcome {
         if let Some(member) = &self.member {
@@ -91,11 +95,11 @@ impl Service for Node {
             } else {
                 if found.row.group == Group::Pubsub
                     && let Some(relay) = &self.relay
-                    && let Some(outcome) = relay.execute(call, found, args)
+                    && let Some(outcome) = relay.execute(call, found, *args)
                 {
                     return outcome;
                 }
-                member.admit(guard, call.session, found, args)
+                member.admit(guard, call.session, found, *args)
             };
             if let Err(error) = admitted {
                 return call.reject_request(error);
@@ -105,19 +109,19 @@ impl Service for Node {
         call.session.client.note_command(found.id);
         if let Some(start) = found.row.run.walk {
             keyspace.release();
-            return self.walk(call, found, args, start);
+            return self.walk(call, found, *args, start);
         }
         if found.row.run.wait.is_some() {
             keyspace.release();
-            return self.execute_or_wait(call, found, args, route_key);
+            return self.execute_or_wait(call, found, *args, route_key);
         }
-        let (request, db) = ((found, &args, route_key), call.session.db());
-        let is_held = Self::switch_to(keyspace, request, db, now);
-        if !is_held && let Err(error) = self.lock_instead(keyspace, request, db, now) {
-            return call.reject_request(error);
-        }
+        let (request, db) = ((found, args, route_key), call.session.db());
+        let is_held = match self.switch_to(keyspace, request, db, now) {
+            Ok(is_held) => is_held,
+            Err(error) => return call.reject_request(error),
+        };
         let needs_room =
-            found.row.has(flag::DENYOOM) && !keyspace.has_room(stored_bytes(found.row, args));
+            found.row.has(flag::DENYOOM) && !keyspace.has_room(stored_bytes(found.row, *args));
         let room = || self.make_room(keyspace, request, db, now);
         let outcome = if needs_room && let Err(error) = server.timed(Event::EvictionCycle, room) {
             call.refuse(error);
@@ -183,12 +187,12 @@ impl Service for Node {
 
 /// Runs the handler of a request whose shards are locked, and serves or notifies the clients that it concerns.
 #[inline(always)]
-fn run(call: &mut Call<'_>, keyspace: &mut Keyspace<'_>, found: Found, args: Args<'_>) -> Outcome {
+fn run(call: &mut Call<'_>, keyspace: &mut Keyspace<'_>, found: Found, args: &Args<'_>) -> Outcome {
     let (server, session) = (call.server, &mut *call.session);
     let mut replies = call.replies.borrow_mut();
     let reply = &mut Reply::new(replies.writer(), session.proto());
     let mut cx = Context::new(server, session, keyspace);
-    let result = cx.execute(found, args, reply);
+    let result = cx.execute(found, *args, reply);
     blocking::finish(&mut cx);
     drop(replies);
     let Err(error) = result else { return Outcome::Done { failed: false } };

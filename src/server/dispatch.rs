@@ -76,7 +76,7 @@ pub trait Service: 'static {
         held: &mut Self::Held<'a>,
         call: &mut Call<'_>,
         found: Found,
-        args: Args<'_>,
+        args: &Args<'_>,
         route_key: u64,
     ) -> Outcome;
 
@@ -164,20 +164,21 @@ impl Call<'_> {
     }
 }
 
-/// Executes one request for the command `found`.
+/// Executes one request for the command `found`. `args` is a reference, since copying what was just written field by
+/// field stalls the CPU.
 #[inline]
 pub(super) fn dispatch<'a, S: Service>(
     service: &'a S,
     held: &mut S::Held<'a>,
     call: &mut Call<'_>,
-    args: Args<'_>,
+    args: &Args<'_>,
     found: Found,
     route_key: u64,
 ) -> Outcome {
     let is_plain = found.row.flags & (flag::BARRIER | flag::PROTECTED | flag::REPLICAS) == 0;
     let is_allowed = call.session.user.may_run(found.id) && call.session.is_unbound();
     if !(is_plain && is_allowed && call.session.reply_mode == ReplyMode::On) {
-        return check_and_dispatch(service, held, call, args, found, route_key);
+        return check_and_dispatch(service, held, call, *args, found, route_key);
     }
     let outcome = service.execute(held, call, found, args, route_key);
     if outcome == Outcome::Refused {
@@ -310,7 +311,7 @@ fn check_and_execute<'a, S: Service>(
             }
             outcome
         }
-        None => service.execute(held, call, found, args, route_key),
+        None => service.execute(held, call, found, &args, route_key),
     };
     if outcome == Outcome::Refused {
         call.stats.rejected(found.id);

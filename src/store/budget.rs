@@ -125,6 +125,11 @@ impl Budget {
         Policy::from_index(u64::from(self.policy.load(Relaxed)))
     }
 
+    /// Returns whether this is the policy. That takes fewer instructions than [`Budget::policy`].
+    pub(super) fn has_policy(&self, policy: Policy) -> bool {
+        self.policy.load(Relaxed) == policy as u8
+    }
+
     /// Returns whether a single allocation of `bytes` could ever fit.
     pub fn could_hold(&self, bytes: usize) -> bool {
         let limit = self.limit();

@@ -327,7 +327,7 @@ impl Shard {
     /// Removes an expired key, or else evicts one. Returns false if there was none that the policy may evict.
     pub(super) fn evict(&mut self, now: u64, budget: &Budget) -> bool {
         // Writes to other shards evict from this one, too, and it may not have followed the policy since a change.
-        self.follow(budget.policy(), budget);
+        self.follow(budget);
         if self.free_dead(budget) || self.expire_one(now, WHEEL_STEPS, budget) {
             return true;
         }
@@ -394,13 +394,6 @@ impl Shard {
     /// Returns when `expire_due` will next have something to do, in milliseconds.
     pub(super) fn next_expiry(&self) -> Option<u64> {
         [self.wheel.next_time(), self.upkeep.next_time()].into_iter().flatten().min()
-    }
-
-    /// Follows a change of the policy.
-    pub(super) fn follow(&mut self, policy: Policy, budget: &Budget) {
-        if self.eviction.follow(policy) {
-            self.charge(budget);
-        }
     }
 
     /// Does part of the deferred work: compacts, removes entries of flushed databases, and relists entries after a

@@ -15,7 +15,7 @@ impl Store {
         let rearm = self.usage.take_rearm();
         for index in 0..SHARDS {
             let mut shard = self.lock(index);
-            shard.follow(policy, &self.budget);
+            shard.follow(&self.budget);
             if expire {
                 more |= shard.expire_due(now, EXPIRED_PER_TICK, &self.budget);
                 more |= shard.maintain_collections(now, EXPIRED_PER_TICK, &self.budget);

@@ -130,7 +130,7 @@ impl<S: Service> Connection<S> {
             };
             let outcome = match request.found {
                 Some(found) => {
-                    dispatch(&worker.service, held, &mut call, args, found, request.route_key)
+                    dispatch(&worker.service, held, &mut call, &args, found, request.route_key)
                 }
                 None => refuse_unknown(&mut call, args),
             };

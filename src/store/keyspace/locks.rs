@@ -187,12 +187,15 @@ impl<'a> Keyspace<'a> {
         Ok(())
     }
 
-    /// Does the same for a request with one key. With several workers, nearly every request does this.
+    /// Locks the shard of one key, instead of any others. With several workers, nearly every request does this.
     ///
     /// # Errors
     /// As [`Keyspace::lock`].
     #[inline(always)]
     pub fn lock_key(&mut self, hash: u64) -> Result<(), Busy> {
+        if self.locked != 0 {
+            self.unlock();
+        }
         if let Some(store) = self.store {
             self.add(shard_index(hash), store.request_shard(shard_index(hash))?);
         }

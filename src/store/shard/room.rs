@@ -11,6 +11,21 @@ const EVICTIONS_MAX: usize = 64;
 const PATIENCE: usize = 16;
 
 impl Shard {
+    /// Follows a change of the policy.
+    #[inline]
+    pub(in crate::store) fn follow(&mut self, budget: &Budget) {
+        if !budget.has_policy(self.eviction.policy()) {
+            self.change_policy(budget.policy(), budget);
+        }
+    }
+
+    #[cold]
+    fn change_policy(&mut self, policy: Policy, budget: &Budget) {
+        if self.eviction.follow(policy) {
+            self.charge(budget);
+        }
+    }
+
     /// Removes an entry to make room for a write: one that has expired or was flushed, or else one that the policy may
     /// evict. Returns false if there was none.
     pub(in crate::store) fn free_one(&mut self, now: u64, budget: &Budget) -> bool {
@@ -22,7 +37,7 @@ impl Shard {
 
     /// Returns the rank of the key that would be evicted next, under an LFU policy or `volatile-ttl`.
     pub(in crate::store) fn next_rank(&mut self, now: u64, budget: &Budget) -> Option<u64> {
-        self.follow(budget.policy(), budget);
+        self.follow(budget);
         let Shard { entries, index, eviction, wheel, .. } = self;
         let handle = eviction.victim(entries, index, wheel, now, budget)?;
         Some(eviction.rank(entries, handle, now, budget))
