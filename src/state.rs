@@ -46,7 +46,7 @@ pub(crate) use session::DENIED;
 pub use session::{ReplyMode, Session};
 pub use ticket::{Ended, Ticket};
 pub(crate) use topic::is_of_events;
-pub use topic::{Subscription, Topic};
+pub use topic::{Publication, Subscription, Topic};
 pub use tracking::{Caching, CachingMode, Follower, Tracking};
 pub use user::User;
 pub use waiters::{Need, Notice, Position, Request, Waiter, Waiters};

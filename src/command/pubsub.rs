@@ -7,7 +7,7 @@ use super::row::Context;
 use super::streams::groups::wrong_subcommand;
 use crate::cluster::slot_of;
 use crate::resp::{Args, Error, Proto, Reply};
-use crate::state::{Topic, hand_back};
+use crate::state::{Publication, Topic, hand_back};
 use std::ops::RangeInclusive;
 
 /// Confirms a subscription or its end; `name` is `None` if there was no subscription to end.
@@ -139,7 +139,7 @@ pub(super) fn publish(
         reply.int(0);
         return Ok(());
     }
-    reply.int(cx.server.channels.publish(channel, message, matches) as i64);
+    reply.int(cx.server.channels.publish(&Publication::of(args), matches) as i64);
     Ok(())
 }
 
@@ -148,7 +148,7 @@ pub(super) fn spublish(
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    reply.int(cx.server.channels.publish_to_shard(args.at(1), args.at(2)) as i64);
+    reply.int(cx.server.channels.publish_to_shard(&Publication::of(args)) as i64);
     Ok(())
 }
 

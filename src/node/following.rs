@@ -3,7 +3,7 @@
 
 use crate::command::glob_matches;
 use crate::server::Server;
-use crate::state::{Awaited, Changes, Channels, Need, Tracking, Waiter, Waiters};
+use crate::state::{Awaited, Changes, Channels, Need, Publication, Tracking, Waiter, Waiters};
 use crate::store::Listener;
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ struct Notifier {
 
 impl Listener for Notifier {
     fn publish(&self, channel: &[u8], message: &[u8]) {
-        self.channels.publish(channel, message, glob_matches);
+        self.channels.publish(&Publication::new(channel, message), glob_matches);
     }
 
     fn invalidate(&self, reader: u32, key: &[u8], writer: u64) -> bool {

@@ -89,6 +89,18 @@ impl<'a> Args<'a> {
         self.ranges.iter().map(|&(start, end)| (end - start) as usize).sum()
     }
 
+    /// Returns the arguments after the command as bulk strings, if they were received as valid ones. The decoder does
+    /// not check line ends.
+    #[inline]
+    pub fn encoded_rest(&self) -> Option<&'a [u8]> {
+        let (&(_, end), rest) = self.ranges.split_first().filter(|_| self.raw)?;
+        let is_valid = |&(start, end): &(u32, u32)| {
+            let framed = self.buf.get(start as usize - 1..end as usize + 2);
+            matches!(framed, Some([b'\n', .., b'\r', b'\n']))
+        };
+        self.buf.get(end as usize + 2..).filter(|_| rest.iter().all(is_valid))
+    }
+
     /// Appends the request to `out` as a RESP array, unchanged if it was received as one.
     pub fn encode_into(&self, out: &mut BytesMut) {
         if self.raw {

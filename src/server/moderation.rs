@@ -15,9 +15,10 @@
 //!
 //! A saturated worker never sleeps, since its requests take longer than the interval.
 
-use crate::stats::Timestamp;
+use crate::stats::{Timestamp, WorkerStats, add};
 use rustix::time::{ClockId, clock_gettime};
 use std::cell::Cell;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// How long the load is observed before the interval is chosen again.
@@ -74,8 +75,29 @@ pub(super) fn note_turn(previous: Timestamp, now: Timestamp, most_us: impl FnOnc
 }
 
 /// Sleeps for the rest of the interval, if polls are moderated. To be called when the worker has nothing left to do.
-/// Returns whether it has slept.
-pub(super) fn before_poll() -> bool {
+pub(super) fn before_poll(stats: &WorkerStats) {
+    if sleep_rest() {
+        add(&stats.delayed_polls, 1);
+    }
+}
+
+/// Does the same for the poll that a task asks for by yielding, for which the runtime calls no hook. The tasks that are
+/// ready now run first.
+pub(super) fn before_yield(stats: &Arc<WorkerStats>) {
+    let is_first = |moderator: &Moderator| {
+        moderator.interval_ns.get() > 0 && !moderator.will_sleep.replace(true)
+    };
+    if MODERATOR.with(is_first) {
+        let stats = stats.clone();
+        tokio::task::spawn_local(async move {
+            MODERATOR.with(|moderator| moderator.will_sleep.set(false));
+            before_poll(&stats);
+        });
+    }
+}
+
+/// Sleeps for the rest of the interval. Returns whether there was any.
+fn sleep_rest() -> bool {
     MODERATOR.with(|moderator| {
         if moderator.interval_ns.get() == 0 {
             return false;
@@ -116,6 +138,8 @@ struct Moderator {
     interval_ns: Cell<u64>,
     /// When the last poll began.
     polled: Cell<Timestamp>,
+    /// A task of [`before_yield`] is scheduled.
+    will_sleep: Cell<bool>,
 }
 
 impl Moderator {
@@ -128,6 +152,7 @@ impl Moderator {
             gap_ns: Cell::new(GAP_NS_MIN),
             interval_ns: Cell::new(0),
             polled: Cell::new(Timestamp::START),
+            will_sleep: Cell::new(false),
         }
     }
 
@@ -243,11 +268,33 @@ mod tests {
                 moderator.interval_ns.set(WINDOW_NS);
             });
             let began = Timestamp::now();
-            before_poll() && began.elapsed() >= Duration::from_nanos(WINDOW_NS / 2)
+            sleep_rest() && began.elapsed() >= Duration::from_nanos(WINDOW_NS / 2)
         };
         // The thread may be interrupted for longer than the interval.
         assert!((0..100).any(|_| sleeps(Timestamp::now())));
         assert!(!sleeps(Timestamp::START));
+    }
+
+    #[tokio::test]
+    async fn many_tasks_that_yield_share_one_sleep() {
+        let sleeps = async |interval_ns| {
+            let (stats, tasks) = (Arc::new(WorkerStats::new(0)), tokio::task::LocalSet::new());
+            MODERATOR.with(|moderator| {
+                moderator.window.set(Timestamp::now());
+                moderator.polled.set(Timestamp::now());
+                moderator.interval_ns.set(interval_ns);
+            });
+            tasks.run_until(async { (0..100).for_each(|_| before_yield(&stats)) }).await;
+            tasks.await;
+            stats.delayed_polls.load(std::sync::atomic::Ordering::Relaxed)
+        };
+        assert_eq!(sleeps(0).await, 0);
+        // The thread may be interrupted for longer than the interval.
+        let mut most = 0;
+        for _ in 0..20 {
+            most = most.max(sleeps(WINDOW_NS / 4).await);
+        }
+        assert_eq!(most, 1);
     }
 
     #[test]

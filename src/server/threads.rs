@@ -9,7 +9,6 @@ use super::handle::{LoopbackConnector, WorkerHandle};
 use super::timers::{self, sleep, timeout};
 use super::upkeep::{maintain_store, upkeep};
 use super::{Listeners, Server, Service, heartbeats, moderation};
-use crate::stats::add;
 use anyhow::{Context, Result};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -79,11 +78,7 @@ where
             let stats = server.stats.worker(index).clone();
             let runtime = Builder::new_current_thread()
                 .enable_io()
-                .on_thread_park(move || {
-                    if moderation::before_poll() {
-                        add(&stats.delayed_polls, 1);
-                    }
-                })
+                .on_thread_park(move || moderation::before_poll(&stats))
                 .build_local(LocalOptions::default());
             let runtime = match runtime {
                 Ok(runtime) => runtime,

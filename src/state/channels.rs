@@ -2,8 +2,9 @@
 
 use super::Client;
 use super::outbox::Outbox;
-use super::topic::{Subscription, Topic};
+use super::topic::{Publication, Subscription, Topic};
 use crate::resp::put_bulk;
+use crate::short;
 use bytes::BytesMut;
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -62,6 +63,7 @@ impl Subscribers {
     }
 
     /// Sends a message to all. `body` is what follows [`Topic::head`]. Returns the number of receivers.
+    #[inline(always)]
     fn send(&self, topic: Topic, body: &[u8]) -> u64 {
         let send = |Subscriber { client, audience }: &Subscriber| {
             client.push(topic.head(client.proto()), body);
@@ -86,12 +88,12 @@ type ByName = HashMap<Vec<u8>, Subscribers>;
 
 /// Returns the subscribers of a name. Many applications have only a few channels, and hashing the name would take a
 /// tenth of the instructions of a PUBLISH.
-#[inline]
+#[inline(always)]
 fn find<'a>(all: &'a ByName, name: &[u8]) -> Option<&'a Subscribers> {
     if all.capacity() > FEW_NAMES {
         return all.get(name);
     }
-    all.iter().find_map(|(other, subscribers)| (other == name).then_some(subscribers))
+    all.iter().find_map(|(other, subscribers)| short::equal(other, name).then_some(subscribers))
 }
 
 /// The subscriptions of all clients of a server.
@@ -113,11 +115,13 @@ struct Table {
 
 impl Table {
     /// Sends a message to the subscribers of exactly this channel. Returns their number.
-    #[inline]
-    fn publish(&mut self, topic: Topic, channel: &[u8], message: &[u8]) -> u64 {
-        let subscribers = find(&self.subscribers[topic as usize], channel);
-        subscribers
-            .map_or(0, |subscribers| self.encoder.send(subscribers, topic, [channel, message]))
+    #[inline(always)]
+    fn publish(&mut self, topic: Topic, message: &Publication<'_>) -> u64 {
+        let Some(to) = find(&self.subscribers[topic as usize], message.channel) else { return 0 };
+        match message.encoded {
+            Some(body) => to.send(topic, body),
+            None => self.encoder.send(to, topic, [message.channel, message.text]),
+        }
     }
 }
 
@@ -208,24 +212,23 @@ impl Channels {
     /// Publishes a message to the subscribers of a channel and of matching patterns. Returns their number.
     pub fn publish(
         &self,
-        channel: &[u8],
-        message: &[u8],
+        message: &Publication<'_>,
         matches: impl Fn(&[u8], &[u8]) -> bool,
     ) -> u64 {
         let table = &mut *self.table.lock();
-        let mut count = table.publish(Topic::Channel, channel, message);
+        let mut count = table.publish(Topic::Channel, message);
+        let &Publication { channel, text, .. } = message;
         for (pattern, subscribers) in &table.subscribers[Topic::Pattern as usize] {
             if matches(pattern, channel) {
-                count +=
-                    table.encoder.send(subscribers, Topic::Pattern, [pattern, channel, message]);
+                count += table.encoder.send(subscribers, Topic::Pattern, [pattern, channel, text]);
             }
         }
         count
     }
 
     /// Publishes a message to the subscribers of a shard channel. Returns their number.
-    pub fn publish_to_shard(&self, channel: &[u8], message: &[u8]) -> u64 {
-        self.table.lock().publish(Topic::Shard, channel, message)
+    pub fn publish_to_shard(&self, message: &Publication<'_>) -> u64 {
+        self.table.lock().publish(Topic::Shard, message)
     }
 
     /// Passes on a node's message to the subscribers of exactly this name. `body` is what follows [`Topic::head`].
@@ -352,8 +355,8 @@ mod tests {
         channels.add(Topic::Shard, b"news", &other);
         channels.set_audience(Topic::Pattern, b"n*", other.id, 5);
         let starts = |pattern: &[u8], name: &[u8]| name[0] == pattern[0];
-        assert_eq!(channels.publish(b"news", b"hi", starts), 6);
-        assert_eq!(channels.publish(b"other", b"hi", starts), 0);
+        assert_eq!(channels.publish(&Publication::new(b"news", b"hi"), starts), 6);
+        assert_eq!(channels.publish(&Publication::new(b"other", b"hi"), starts), 0);
         let taken = |client: &Client| {
             let mut output = Output::default();
             client.take_pushed(&mut output);
@@ -362,7 +365,7 @@ mod tests {
         assert_eq!(taken(&one), "*3\r\n$7\r\nmessage\r\n$4\r\nnews\r\n$2\r\nhi\r\n");
         let message = ">4\r\n$8\r\npmessage\r\n$2\r\nn*\r\n$4\r\nnews\r\n$2\r\nhi\r\n";
         assert_eq!(taken(&other), message);
-        assert_eq!(channels.publish_to_shard(b"news", &[b'x'; BUFFER_KEPT]), 1);
+        assert_eq!(channels.publish_to_shard(&Publication::new(b"news", &[b'x'; BUFFER_KEPT])), 1);
         assert!(taken(&other).starts_with(b">3\r\n$8\r\nsmessage\r\n$4\r\nnews\r\n$65536\r\nxxx"));
         assert_eq!(channels.table.lock().encoder.0.capacity(), 0);
         channels.remove(Topic::Channel, b"news", one.id);
@@ -379,7 +382,10 @@ mod tests {
         for last in 0..4 * FEW_NAMES as u8 {
             channels.add(Topic::Channel, &[last], &client);
             for name in 0..=last + 1 {
-                assert_eq!(channels.publish(&[name], b"hi", |_, _| false), u64::from(name <= last));
+                assert_eq!(
+                    channels.publish(&Publication::new(&[name], b"hi"), |_, _| false),
+                    u64::from(name <= last)
+                );
             }
         }
     }
@@ -389,7 +395,7 @@ mod tests {
         let (channels, clients) = (Channels::new(false), Clients::default());
         let all: Vec<_> =
             (0..4).map(|_| clients.register(String::new(), String::new(), 0)).collect();
-        let count = || channels.publish(b"news", b"hi", |_, _| false);
+        let count = || channels.publish(&Publication::new(b"news", b"hi"), |_, _| false);
         let add = |number: usize| channels.add(Topic::Channel, b"news", &all[number]);
         let remove = |number: usize| channels.remove(Topic::Channel, b"news", all[number].id);
         (0..3).for_each(add);
@@ -431,7 +437,7 @@ mod tests {
         let (channels, clients) = (Channels::new(true), Clients::default());
         let all = [(); 2].map(|()| clients.register(String::new(), String::new(), 0));
         let subscriptions = [(Topic::Channel, b"news".to_vec())];
-        let publish = || channels.publish(b"news", b"hi", |_, _| false);
+        let publish = || channels.publish(&Publication::new(b"news", b"hi"), |_, _| false);
         let has_any = |client: &Client| {
             client.take_pushed(&mut Output::default());
             publish();

@@ -1,7 +1,7 @@
 //! What clients can subscribe to.
 
 use super::tracking::INVALIDATIONS;
-use crate::resp::Proto;
+use crate::resp::{Args, Proto};
 
 /// The kind of a subscription.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -35,6 +35,27 @@ impl Topic {
             (Topic::Shard, Proto::Resp2) => b"*3\r\n$8\r\nsmessage\r\n",
             (Topic::Shard, Proto::Resp3) => b">3\r\n$8\r\nsmessage\r\n",
         }
+    }
+}
+
+/// A message to be published.
+pub struct Publication<'a> {
+    pub(super) channel: &'a [u8],
+    pub(super) text: &'a [u8],
+    /// Both as bulk strings, if the request has them in that form. That saves a copy.
+    pub(super) encoded: Option<&'a [u8]>,
+}
+
+impl<'a> Publication<'a> {
+    /// Creates a message of the server itself.
+    pub fn new(channel: &'a [u8], text: &'a [u8]) -> Self {
+        Publication { channel, text, encoded: None }
+    }
+
+    /// Returns the message of PUBLISH or SPUBLISH.
+    #[inline]
+    pub fn of(args: Args<'a>) -> Self {
+        Publication { channel: args.at(1), text: args.at(2), encoded: args.encoded_rest() }
     }
 }
 

@@ -110,6 +110,39 @@ fn messages_reach_all_coordinators_of_a_fixed_list() {
     check(coordinators.each_ref(), &keys(&coordinators[0], &nodes));
 }
 
+#[test]
+fn changes_reach_all_coordinators_of_a_fixed_list() {
+    let nodes = [(); 2].map(|()| Server::node(&[]));
+    let [one, other] = [(); 2].map(|()| Server::coordinator(&nodes.each_ref(), &[]));
+    let (mut writer, mut watcher, mut cache) = (one.conn(), other.conn3(), other.conn3());
+    cache.cmd("CLIENT TRACKING ON");
+    for key in keys(&one, &nodes) {
+        cache.cmd(&format!("GET {key}"));
+        watcher.cmd(&format!("WATCH {key}"));
+        writer.cmd(&format!("SET {key} new"));
+        let Value::Push(message) = cache.read() else { panic!("no invalidation of {key}") };
+        assert!(matches!(&message[1], Value::Array(keys) if keys[0].text() == key), "{message:?}");
+        watcher.cmd("MULTI");
+        watcher.cmd(&format!("DEL {key}"));
+        assert_eq!(watcher.cmd("EXEC"), Value::Null);
+    }
+}
+
+/// As in Redis, the line ends of a request are not checked. Subscribers must get valid ones.
+#[test]
+fn a_publisher_cannot_corrupt_the_stream_of_a_subscriber() {
+    let node = Server::node(&[]);
+    let mut listener = subscribed(&node, "SUBSCRIBE", &["news".to_owned()]);
+    let (mut conn, body) = (node.conn(), b"$4\r\nnews\r\n$2\r\nhi\r\n");
+    for at in [3, 8, 9, 13, 16, 17] {
+        let mut sent = *body;
+        sent[at] = b'_';
+        conn.send_raw(&[&b"*3\r\n$7\r\nPUBLISH\r\n"[..], &sent].concat());
+        assert_eq!(conn.read(), Value::Int(1));
+        assert!(listener.read_raw().ends_with(body), "byte {at}");
+    }
+}
+
 /// Messages for channels of other nodes than that of the script were lost.
 #[test]
 fn scripts_publish_to_all_channels_of_a_fixed_list() {

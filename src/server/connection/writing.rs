@@ -4,6 +4,7 @@ use super::{Connection, Gate};
 use crate::config::Id;
 use crate::resp::Output;
 use crate::server::dispatch::Service;
+use crate::server::moderation;
 use crate::state::ReplyMode;
 use crate::stats::{Timestamp, add};
 use std::io;
@@ -16,7 +17,7 @@ const WRITTEN_PER_TURN: usize = 1 << 20;
 /// Replies below this size together are sent without checking `client-output-buffer-limit`.
 const CHECKED_BYTES_MIN: usize = 64 * 1024;
 /// Messages of this many bytes together are not deferred, ...
-const DEFERRED_BYTES_MAX: u64 = 8 * 1024;
+const DEFERRED_BYTES_MAX: u64 = 32 * 1024;
 /// ... nor those that have been deferred for this multiple of `poll-interval-us`.
 const DEFERRED_INTERVALS_MAX: u64 = 2;
 
@@ -77,7 +78,8 @@ impl<S: Service> Connection<S> {
 
     /// Returns whether a subscriber defers its messages until the worker has polled for input once more. Publishers
     /// that have just got their replies send more then, and a write costs as much as a hundred messages. So it does that
-    /// as long as each poll brings more of them, for a limited time. The worker does not sleep meanwhile.
+    /// as long as each poll brings more of them, for a limited time. The worker does not wait for input
+    /// meanwhile, but keeps the interval of its polls.
     pub(super) fn defers_messages(&mut self, cx: &mut Context<'_>) -> bool {
         let (client, since) = (&self.session.client, self.deferred_since.take());
         if !client.take_more_pushed(DEFERRED_BYTES_MAX) || !client.is_subscriber() {
@@ -91,6 +93,7 @@ impl<S: Service> Connection<S> {
             return false;
         }
         self.deferred_since = Some(since);
+        moderation::before_yield(&self.worker.stats);
         std::pin::pin!(tokio::task::yield_now()).poll(cx).is_pending()
     }
 
