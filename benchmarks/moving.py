@@ -82,13 +82,13 @@ class Half:
         self.lap()
 
     def end(self):
-        """Returns the throughput and p99 as multiples of those before, and the longest wait in milliseconds."""
+        """Returns the throughput as a part of that before; p99 before and meanwhile, and the longest wait, in milliseconds."""
         moving = self.lap()
         self.process.kill()
         self.process.wait()
         if moving["misses"]:
             raise BenchError(f"{moving['misses']} keys were missing while slots moved")
-        return moving["rate"] / self.quiet["rate"], moving["p99_ms"] / self.quiet["p99_ms"], moving["max_ms"]
+        return moving["rate"] / self.quiet["rate"], self.quiet["p99_ms"], moving["p99_ms"], moving["max_ms"]
 
 
 class Full(threading.Thread):
@@ -116,7 +116,7 @@ class Full(threading.Thread):
 
         rates = [sum(column("rps", rows)) / len(rows) for rows in (self.moving, self.quiet)]
         waits = [max(column("p99_latency_ms", rows)) for rows in (self.moving, self.quiet)]
-        return rates[0] / rates[1], waits[0] / waits[1], max(column("max_latency_ms", self.moving))
+        return rates[0] / rates[1], waits[1], waits[0], max(column("max_latency_ms", self.moving))
 
 
 class Writes(threading.Thread):
@@ -209,7 +209,7 @@ def join(fleet, program, items, value_bytes, load=None):
             time.sleep(0.1)
         moved, seconds = node.dbsize(), settled - known
         row = f"{moved:,} of {value_bytes} bytes | {settled - began:.1f} s | {moved / seconds:,.0f} | {before - after:,}"
-        return f"| {row} | " + ("{:.0%} | {:.1f} | {:.0f} ms |".format(*cells) if cells else "| | |")
+        return f"| {row} | " + ("{:.0%} | {:.2f} → {:.2f} ms | {:.0f} ms |".format(*cells) if cells else "| | |")
     finally:
         cluster.close()
 
@@ -274,7 +274,7 @@ def main():
             print(case(fleet), flush=True)
 
     if any(name in rows for name in chosen):
-        print("| keys that moved | after | keys a second | lost | throughput | p99, times | longest wait |")
+        print("| keys that moved | after | keys a second | lost | throughput | p99, before → meanwhile | longest wait |")
         print("| --- | ---: | ---: | ---: | ---: | ---: | ---: |")
     for name in (name for name in rows if name in chosen):
         run(lambda fleet, name=name: join(fleet, program, *rows[name]))

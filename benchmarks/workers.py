@@ -9,6 +9,7 @@ usage: benchmarks/workers.py LARDER [PART ...]
           coordinator, and of a coordinator with two nodes
   eight   instructions of a request with eight workers in use, beside one, at 50 and 400 connections"""
 
+import os
 import re
 import resource
 import statistics
@@ -63,14 +64,19 @@ def heavy(make_fleet):
         rounds = []
         with Client(default.front.port) as client:
             for _ in range(ROUNDS):
-                rates = [measure(single, asked, requests)[0]]
+                before = single.cpu()
+                row, generator = redis_benchmark(single.front.port, asked, requests, LIMIT_SECONDS)
+                rates = [float(row["rps"])]
+                cores = (single.cpu() - before + generator) * rates[0] / requests
                 clients = threading.Thread(target=lambda: rates.append(measure(default, asked, 2 * requests)[0]))
                 clients.start()
                 spread = seconds_until(client, 2)
                 clients.join()
-                rounds.append((spread, rates[1] / rates[0], seconds_until(client, 1)))
-    spread, ratio, gathered = map(statistics.median, zip(*rounds))
+                rounds.append((spread, rates[1] / rates[0], seconds_until(client, 1), cores))
+    spread, ratio, gathered, cores = map(statistics.median, zip(*rounds))
     print(f"BITCOUNT: a second worker after {spread:.1f} s, {ratio:.2f} times the throughput; dropped {gathered:.1f} s after the load.")
+    most = len(os.sched_getaffinity(0)) / cores
+    print(f"One worker and the clients use {cores:.2f} cores, so this machine allows {most:.2f} times their throughput.")
 
 
 def compare(sides, asked):

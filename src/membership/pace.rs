@@ -11,7 +11,7 @@ use crate::stats::Stats;
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
-/// Duration of a step, and that of the pause after it. Measured on two busy cores with two owners: 600,000 to 800,000
+/// Duration of a step, and that of the pause after it. Measured on two busy cores with two owners: 300,000 to 900,000
 /// small strings a second in all.
 const STEP: Duration = Duration::from_micros(200);
 const PAUSE: Duration = Duration::from_millis(1);
