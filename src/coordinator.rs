@@ -31,6 +31,7 @@ mod merge;
 mod peers;
 mod plan;
 mod polling;
+mod publishing;
 mod queue;
 mod reply;
 mod router;
@@ -121,6 +122,7 @@ impl Coordinator {
         // One worker subscribes for all.
         if worker == 0 {
             tokio::task::spawn_local(subscriptions::follow(router.clone(), server.clone()));
+            tokio::task::spawn_local(publishing::report_losses(router.clone(), server.clone()));
         }
         Coordinator { router }
     }

@@ -7,6 +7,7 @@ use super::tracker::Tracker;
 use crate::net::Stream;
 use crate::resp::{Error, Framer};
 use crate::server::{Server, sleep};
+use crate::slot::slot_of;
 use crate::state::HANDED_BACK;
 use crate::stats::{Timestamp, WorkerStats};
 use bytes::Bytes;
@@ -56,8 +57,7 @@ pub(super) fn pass_on(server: &Server, frame: &[u8]) -> bool {
     if let Some((channel, text)) = part(1).zip(part(2))
         && server.relayed.outbox.add_message(channel, text).is_err()
     {
-        let channel = channel.escape_ascii();
-        tracing::warn!(%channel, "nodes do not keep up with the messages of scripts: one is lost");
+        server.relayed.outbox.note_lost(slot_of(channel));
     }
     true
 }

@@ -6,7 +6,7 @@ use super::transaction::{self, Execute, Transaction};
 use crate::command::Found;
 use crate::resp::{Error, Output, Proto};
 use crate::server::{Call, Client, Replies};
-use crate::state::MessageMemory;
+use crate::state::Receipt;
 use crate::stats::{Timestamp, WorkerStats};
 use bytes::Bytes;
 use std::cell::{Cell, RefCell};
@@ -95,8 +95,8 @@ pub(super) enum Sink {
     Held(Weak<Held>),
     /// A task continues with the reply to the only part.
     Task(Option<oneshot::Sender<NodeReply>>),
-    /// Nobody, but the memory of a message is free then.
-    Nobody(Option<MessageMemory>),
+    /// The receipt of a message is confirmed, unless the reply is an error.
+    Receipt(Option<Receipt>),
     /// A task of a client's request continues with the merged reply.
     Merged(Caller, Join, Option<oneshot::Sender<Bytes>>),
 }
@@ -226,7 +226,7 @@ impl Gather {
         let count = self.keys.len();
         self.missing -= 1;
         let replies = match &self.sink {
-            Sink::Task(_) | Sink::Nobody(_) => Some(vec![reply]),
+            Sink::Task(_) | Sink::Receipt(_) => Some(vec![reply]),
             Sink::Client(..) | Sink::Transaction(..) | Sink::Merged(..) if count == 1 => {
                 Some(vec![reply])
             }
@@ -308,7 +308,13 @@ impl Gather {
                     sender.send(merged(join, caller.proto, &self.keys, &replies)).ok();
                 }
             }
-            (Sink::Nobody(memory), _) => drop(memory.take()),
+            (Sink::Receipt(receipt), replies) => {
+                if let (Some(receipt), Some([Ok(reply)])) = (receipt.take(), replies.as_deref())
+                    && reply.starts_with(b":")
+                {
+                    receipt.confirm();
+                }
+            }
             (Sink::Held(_) | Sink::Task(_) | Sink::Merged(..), _) => {}
         }
     }

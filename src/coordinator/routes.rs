@@ -5,7 +5,7 @@ use super::lane_pool::LanePool;
 use super::link::{Class, Link};
 use super::tracker::Tracker;
 use super::watch::Watch;
-use crate::cluster::{NodeId, SlotTable};
+use crate::cluster::{NodeId, Owner, SlotTable};
 use crate::resp::{Error, Proto};
 use crate::stats::Timestamp;
 use std::collections::HashMap;
@@ -130,6 +130,14 @@ impl Routes {
     pub(super) fn index_of(&self, table: &SlotTable, node: usize) -> Option<usize> {
         let wanted = key(table, node);
         (0..self.links.len()).find(|&index| key(&self.table, index) == wanted)
+    }
+
+    /// Returns the node that owns a slot, whether or not requests wait for it.
+    pub(super) fn owner(&self, slot: u16) -> Option<usize> {
+        match self.table().owner(slot) {
+            Owner::Node(node) => Some(node),
+            Owner::Unassigned | Owner::Nobody => None,
+        }
     }
 
     /// Returns the control link to a node.

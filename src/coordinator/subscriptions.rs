@@ -9,25 +9,22 @@
 //!
 //! A node of a cluster does the same for clients that are connected to it directly (`node/relay.rs`). It also sends
 //! messages that its scripts have published to channels of other nodes. With a fixed list, the coordinator of the script
-//! does that.
+//! does that (`coordinator/publishing.rs`).
 //!
 //! Messages may be lost when a node goes down, when a connection breaks and when a slot moves. Then the affected
 //! subscribers are disconnected, so that they notice and subscribe again. A node that is busy with a script refuses
 //! subscriptions: they are repeated until it accepts them, and the clients wait for that.
 
 use super::control::Control;
-use super::gather::Sink;
 use super::handshake::exchange;
-use super::link::Class;
-use super::plan::Part;
+use super::publishing::publish;
 use super::reply::{is_busy, text};
-use super::router::{LinkChoice, Router};
+use super::router::Router;
 use super::routes::Routes;
-use crate::cluster::{Owner, slot_of};
+use crate::cluster::slot_of;
 use crate::resp::{ArgsBuf, Framer, Proto};
 use crate::server::{Server, sleep_until};
-use crate::state::{Message, Subscription, Topic, Unconfirmed, is_of_events};
-use crate::stats::Timestamp;
+use crate::state::{Subscription, Topic, Unconfirmed, is_of_events};
 use anyhow::{Result, anyhow, bail};
 use bytes::{Buf, BytesMut};
 use std::cell::{Cell, RefCell};
@@ -162,27 +159,8 @@ fn follow_one(
             }
         };
         let counts =
-            !is_of_events(&subscription.1) || owner(&routes, &subscription.1) == Some(node);
+            !is_of_events(&subscription.1) || routes.owner(slot_of(&subscription.1)) == Some(node);
         line.subscribe(&subscription, if counts { audience } else { 0 });
-    }
-}
-
-/// Sends a message to the node that has to publish it. Nobody waits for the reply. While the slot of the channel has no
-/// owner, the message is lost, like others when slots move.
-fn publish(router: &Router, Message { channel, text, memory }: Message) {
-    let Some(node) = owner(&router.routes(), &channel) else { return };
-    let request = ArgsBuf::build(&[b"PUBLISH", &channel, &text]);
-    let started = Timestamp::now();
-    let choice = LinkChoice { proto: Proto::Resp2, class: Class::Fast, started, is_quiet: false };
-    router.scatter(Sink::Nobody(Some(memory)), choice, vec![Part::whole(node, 0, request.args())]);
-}
-
-/// Returns the node that owns the slot of a channel. Unlike [`Router::node_of`], this does not depend on requests that
-/// wait for other slots and hold this one.
-fn owner(routes: &Routes, channel: &[u8]) -> Option<usize> {
-    match routes.table().owner(slot_of(channel)) {
-        Owner::Node(node) => Some(node),
-        Owner::Unassigned | Owner::Nobody => None,
     }
 }
 
@@ -191,7 +169,7 @@ fn sources(routes: &Routes, (topic, name): &Subscription) -> Range<usize> {
     if *topic == Topic::Pattern || (*topic == Topic::Channel && is_of_events(name)) {
         return 0..routes.table().nodes().len();
     }
-    owner(routes, name).map_or(0..0, |node| node..node + 1)
+    routes.owner(slot_of(name)).map_or(0..0, |node| node..node + 1)
 }
 
 /// A client that waits for nodes to confirm its subscriptions. It is notified when the last reference is dropped.

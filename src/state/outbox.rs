@@ -3,7 +3,9 @@
 use super::Client;
 use super::topic::Subscription;
 use crate::resp::{Error, put_bulk};
+use crate::slot::slot_of;
 use bytes::BytesMut;
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::{Notify, oneshot};
@@ -50,18 +52,46 @@ pub(crate) struct Unconfirmed {
 pub(crate) struct Message {
     pub(crate) channel: Vec<u8>,
     pub(crate) text: Vec<u8>,
-    pub(crate) memory: MessageMemory,
+    pub(crate) receipt: Receipt,
 }
 
-/// The memory of a message, which counts until this is dropped.
-pub(crate) struct MessageMemory {
+/// A message is in flight until its receipt is dropped. It then counts as lost, unless the receipt was confirmed.
+pub(crate) struct Receipt {
     bytes: usize,
-    total: Arc<AtomicUsize>,
+    /// The slot of its channel, until it is published.
+    slot: Option<u16>,
+    ledger: Arc<Ledger>,
 }
 
-impl Drop for MessageMemory {
+impl Receipt {
+    /// Records that the node has published the message.
+    pub(crate) fn confirm(mut self) {
+        self.slot = None;
+    }
+}
+
+impl Drop for Receipt {
     fn drop(&mut self) {
-        self.total.fetch_sub(self.bytes, Relaxed);
+        self.ledger.bytes.fetch_sub(self.bytes, Relaxed);
+        if let Some(slot) = self.slot {
+            self.ledger.note_lost(slot);
+        }
+    }
+}
+
+/// The messages in flight, and the lost ones.
+#[derive(Default)]
+struct Ledger {
+    bytes: AtomicUsize,
+    /// The slots of the channels.
+    lost: parking_lot::Mutex<BTreeSet<u16>>,
+    has_lost: Notify,
+}
+
+impl Ledger {
+    fn note_lost(&self, slot: u16) {
+        self.lost.lock().insert(slot);
+        self.has_lost.notify_one();
     }
 }
 
@@ -80,8 +110,7 @@ pub(crate) struct Updates {
 #[derive(Default)]
 pub(crate) struct Outbox {
     updates: Mutex<Updates>,
-    /// The memory of the messages that are not published yet, in bytes.
-    memory: Arc<AtomicUsize>,
+    ledger: Arc<Ledger>,
     filled: Notify,
 }
 
@@ -110,15 +139,24 @@ impl Outbox {
     /// There are too many already.
     pub(crate) fn add_message(&self, channel: &[u8], message: &[u8]) -> Result<(), Error> {
         let bytes = channel.len() + message.len() + MESSAGE_MEMORY;
-        let before = self.memory.fetch_add(bytes, Relaxed);
-        let memory = MessageMemory { bytes, total: self.memory.clone() };
-        if before + bytes > MESSAGES_MAX {
-            return Err(FULL);
-        }
+        let add = |before| Some(before + bytes).filter(|&all| all <= MESSAGES_MAX);
+        self.ledger.bytes.fetch_update(Relaxed, Relaxed, add).map_err(|_| FULL)?;
+        let receipt = Receipt { bytes, slot: Some(slot_of(channel)), ledger: self.ledger.clone() };
         let (channel, text) = (channel.to_vec(), message.to_vec());
-        self.lock().messages.push(Message { channel, text, memory });
+        self.lock().messages.push(Message { channel, text, receipt });
         self.filled.notify_one();
         Ok(())
+    }
+
+    /// Records that a message for a channel of this slot may be lost.
+    pub(crate) fn note_lost(&self, slot: u16) {
+        self.ledger.note_lost(slot);
+    }
+
+    /// Waits until messages may have been lost, and takes the slots of their channels.
+    pub(crate) async fn lost(&self) -> BTreeSet<u16> {
+        self.ledger.has_lost.notified().await;
+        std::mem::take(&mut self.ledger.lost.lock())
     }
 
     /// Waits until there may be updates. If several tasks wait, only one continues.

@@ -143,6 +143,49 @@ fn a_publisher_cannot_corrupt_the_stream_of_a_subscriber() {
     }
 }
 
+/// Lets a script publish to a channel whose node refuses the message. The subscribers were not told.
+fn lose_a_message([one, other]: [&Server; 2], node: &Server) {
+    let mut admin = node.conn();
+    let (own, others): (Vec<_>, Vec<_>) = (0..32).map(|n| format!("key:{n}")).partition(|key| {
+        assert_eq!(one.conn().cmd(&format!("SET {key} 1")), ok());
+        admin.cmd(&format!("EXISTS {key}")) == Value::Int(1)
+    });
+    let publish = || {
+        let script = "return(redis.call('publish',ARGV[1],'hi'))";
+        let words = ["EVAL", script, "1", &others[0], &own[0]].map(str::as_bytes);
+        assert_eq!(one.conn().args(&words), Value::Int(0));
+    };
+    let mut listeners = ["SUBSCRIBE", "PSUBSCRIBE"].map(|how| subscribed(other, how, &own[..1]));
+    publish();
+    for listener in &mut listeners {
+        assert_eq!(listener.read().items().last().unwrap().text(), "hi");
+    }
+    assert_eq!(admin.cmd("CONFIG SET busy-reply-threshold 10"), ok());
+    let mut busy = node.conn();
+    busy.send_raw(b"EVAL 'while true do end' 0\r\n");
+    wait_for("the node is busy", AGREE, || matches!(admin.cmd("PING"), Value::Error(_)));
+    publish();
+    std::thread::sleep(Duration::from_millis(500));
+    assert_eq!(admin.cmd("SCRIPT KILL"), ok());
+    for listener in &mut listeners {
+        // On a slow machine, the message may have arrived after the script.
+        assert!(listener.try_read(Duration::from_secs(2)).is_some() || listener.closed());
+    }
+}
+
+#[test]
+fn subscribers_of_a_fixed_list_learn_that_a_message_of_a_script_is_lost() {
+    let nodes = [(); 2].map(|()| Server::node(&[]));
+    let coordinators = [(); 2].map(|()| Server::coordinator(&nodes.each_ref(), &[]));
+    lose_a_message(coordinators.each_ref(), &nodes[0]);
+}
+
+#[test]
+fn subscribers_of_a_cluster_learn_that_a_message_of_a_script_is_lost() {
+    let cluster = Cluster::start_with(2, 1);
+    lose_a_message([0, 1].map(|at| &cluster.coordinators[at].server), &cluster.nodes[0].server);
+}
+
 /// Messages for channels of other nodes than that of the script were lost.
 #[test]
 fn scripts_publish_to_all_channels_of_a_fixed_list() {

@@ -1,0 +1,72 @@
+//! Passes on messages that scripts have published to channels of other nodes.
+//!
+//! The script has succeeded by then, so nobody can be given an error if a message is lost: the node may be busy or out of
+//! reach, or too many messages may be in flight. Instead, the node is told to close its subscribers, among them the
+//! links of coordinators, which then close theirs. Only the slots of lost messages are kept, which bounds the memory.
+
+use super::gather::Sink;
+use super::link::Class;
+use super::plan::Part;
+use super::router::{LinkChoice, Router};
+use crate::cluster::slot_of;
+use crate::resp::{ArgsBuf, Proto};
+use crate::server::{Server, sleep};
+use crate::state::Message;
+use crate::stats::Timestamp;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::oneshot;
+
+/// Pause between attempts to report losses.
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// Sends a message to the node that has to publish it.
+pub(super) fn publish(router: &Router, Message { channel, text, receipt }: Message) {
+    let owner = router.routes().owner(slot_of(&channel));
+    if let Some(node) = owner {
+        send(router, node, &[b"PUBLISH", &channel, &text], Sink::Receipt(Some(receipt)));
+    }
+}
+
+/// Has nodes close their subscribers after messages for them were lost. Repeats that until they have.
+pub(super) async fn report_losses(router: Rc<Router>, server: Arc<Server>) {
+    let outbox = &server.relayed.outbox;
+    loop {
+        let mut by_node: BTreeMap<usize, Vec<u16>> = BTreeMap::new();
+        for slot in outbox.lost().await {
+            match router.routes().owner(slot) {
+                Some(node) => by_node.entry(node).or_default().push(slot),
+                None => outbox.note_lost(slot),
+            }
+        }
+        // All are sent before the table, and with it the numbers of the nodes, can change.
+        let ask = |(node, slots)| {
+            let (sender, reply) = oneshot::channel();
+            send(
+                &router,
+                node,
+                &[b"CLIENT", b"KILL", b"TYPE", b"pubsub"],
+                Sink::Task(Some(sender)),
+            );
+            (router.routes().control(node), slots, reply)
+        };
+        for (control, slots, reply) in by_node.into_iter().map(ask).collect::<Vec<_>>() {
+            match reply.await {
+                Ok(Ok(reply)) if reply.starts_with(b":") => tracing::warn!(
+                    node = control.addr,
+                    "messages of scripts may not have reached a node: closed its subscribers"
+                ),
+                _ => slots.into_iter().for_each(|slot| outbox.note_lost(slot)),
+            }
+        }
+        sleep(PAUSE).await;
+    }
+}
+
+fn send(router: &Router, node: usize, words: &[&[u8]], sink: Sink) {
+    let started = Timestamp::now();
+    let choice = LinkChoice { proto: Proto::Resp2, class: Class::Fast, started, is_quiet: false };
+    router.scatter(sink, choice, vec![Part::whole(node, 0, ArgsBuf::build(words).args())]);
+}
