@@ -3,7 +3,7 @@
 
 Measured are a node, and a coordinator with two nodes, whose CPU time and memory are added up. All servers have their
 default settings and take turns. The table has Larder's figures divided by those of redis-server, each the median of seven
-pairs of turns, and the figures of redis-server. Cells with a unit are figures themselves."""
+or more pairs of turns, and the figures of redis-server. Cells with a unit are figures themselves."""
 
 import argparse
 import resource
@@ -68,7 +68,9 @@ class Conversations:
                 if self.smoke:
                     requests = max(80, requests // 100)
                 asked = Load(("PUBLISH", CHANNEL, "xxx"), pipeline, connections=min(50, requests // pipeline))
-                rounds = [[deliver(side, asked, requests, subscribers[side.name]) for side in sides] for _ in range(self.rounds)]
+                # With one subscriber, most of the time is spent in the kernel, and varies more.
+                turns = range(self.rounds * (3 if count == 1 else 1))
+                rounds = [[deliver(side, asked, requests, subscribers[side.name]) for side in sides] for _ in turns]
                 how = f"pipeline {pipeline}" if pipeline > 1 else "no pipelining"
                 yield ratios(f"PUBLISH to {count:,}, {how}: CPU for a delivered message", rounds, "µs")
             for readers in subscribers.values():
