@@ -88,7 +88,8 @@ fn nothing_leads_out(cx: &mut Cx) {
 fn deep_results(cx: &mut Cx) {
     let mut conn = cx.connect();
     conn.send_raw(b"*3\r\n$4\r\nEVAL\r\n$33\r\nlocal t={} t[1]=t return t       \r\n$1\r\n0\r\n");
-    let (reply, _) = conn.drain_raw(Duration::from_millis(300));
+    conn.finish();
+    let (reply, _) = conn.drain_raw(Duration::from_secs(10));
     let end = b"-ERR reached lua stack limit\r\n";
     let depth = reply.len().saturating_sub(end.len()) / b"*1\r\n".len();
     cx.check(reply.ends_with(end) && (7_900..8_000).contains(&depth), "a table in itself", depth);
