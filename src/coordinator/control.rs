@@ -28,8 +28,8 @@ use tokio::sync::{Notify, oneshot, watch};
 /// Minimum and maximum pause between attempts to connect: exponential backoff with jitter.
 const RETRY_MIN: Duration = Duration::from_millis(20);
 const RETRY_MAX: Duration = Duration::from_millis(1000);
-/// Heartbeats within the time that a node may be silent. By default, they then coincide with other periodic work.
-const HEARTBEATS: u32 = 5;
+/// Heartbeats within the time that a node may be silent.
+const HEARTBEATS: u32 = 8;
 /// The shortest time that a node may be silent. Less would be too short for a heartbeat.
 const PATIENCE_MIN: Duration = Duration::from_millis(50);
 /// The kernel of a running node acknowledges data however busy the node is. If it does not do so for this many times
