@@ -222,10 +222,8 @@ impl Driver {
     /// Starts to leave the cluster. Stops the server at once if there is nothing to wait for.
     fn leave(&mut self) -> Vec<NodeAction> {
         let now = now_ms();
-        let table = self.lease.table();
-        let is_last = table.members.len() == 1 && table.number(self.cluster.id).is_some();
         // The authority knows whether another node is about to join. If not, it lets the last one go at once.
-        if self.network.coordinators().is_empty() && (is_last || !self.has_slots()) {
+        if self.network.coordinators().is_empty() && (self.is_last() || !self.has_slots()) {
             self.stop();
             return Vec::new();
         }
@@ -244,7 +242,8 @@ impl Driver {
 
     /// Stops the server, as it has no slots or nobody can take them over.
     fn stop(&self) {
-        match self.has_slots() {
+        // If all nodes leave at once, the last one may have given up its slots for another that has gone since.
+        match self.has_slots() || self.is_last() {
             true => tracing::info!("the last node of the cluster stops: its keys are gone"),
             false if self.departure.is_some() => {
                 tracing::info!("the cluster has taken over all slots");
@@ -252,6 +251,10 @@ impl Driver {
             false => tracing::info!("stopping: this node has no slots"),
         }
         self.server.stop();
+    }
+
+    fn is_last(&self) -> bool {
+        self.lease.table().members.values().map(|one| one.id).eq([self.cluster.id])
     }
 
     /// Returns whether the node owns slots in the last table.
