@@ -12,6 +12,7 @@
 
 mod blocking;
 mod carrier;
+mod closing;
 mod control;
 mod deliver;
 mod exec;

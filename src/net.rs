@@ -21,11 +21,12 @@ use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use tokio::net::{TcpStream, UnixStream};
 
 /// Probes on idle connections to other servers. They keep firewalls from forgetting a connection. If one has done so,
-/// the system closes the connection within a minute: one that only receives messages would otherwise wait forever.
+/// the system closes the connection after 15 s, or the time of [`Stream::set_unconfirmed_max`]: one that only receives
+/// messages would otherwise wait forever.
 const PROBES: TcpKeepalive = TcpKeepalive::new()
-    .with_time(Duration::from_secs(30))
-    .with_interval(Duration::from_secs(10))
-    .with_retries(3);
+    .with_time(Duration::from_secs(5))
+    .with_interval(Duration::from_secs(1))
+    .with_retries(10);
 
 /// Returns the address at which servers on this machine reach one that listens on `addr`, which may be unspecified.
 pub(crate) fn reachable(addr: &SocketAddr) -> String {
@@ -52,7 +53,7 @@ pub(crate) enum Accepted {
     Unix(std::os::unix::net::UnixStream),
 }
 
-/// The socket of a connection whose own task is suspended.
+/// The socket of a connection whose own task is suspended, or executes the current command.
 pub(crate) struct BorrowedSocket(BorrowedFd<'static>);
 
 impl BorrowedSocket {
@@ -60,9 +61,14 @@ impl BorrowedSocket {
     /// socket.
     #[allow(unsafe_code, reason = "the connection is a task of another runtime")]
     pub(crate) fn new(descriptor: i32) -> Option<Self> {
-        // SAFETY: the caller has locked the socket, and a connection must do so before it closes the socket. This type
-        // only reads and writes.
+        // SAFETY: the caller is the connection, or has locked the socket, as a connection must before it closes the
+        // socket. This type never closes it.
         (descriptor >= 0).then(|| BorrowedSocket(unsafe { BorrowedFd::borrow_raw(descriptor) }))
+    }
+
+    /// Does the same as [`Stream::set_unconfirmed_max`]. Fails for a Unix socket.
+    pub(crate) fn set_unconfirmed_max(&self, limit: Duration) -> io::Result<()> {
+        SockRef::from(&self.0).set_tcp_user_timeout(Some(limit))
     }
 
     /// Reads available bytes without removing them.
@@ -314,6 +320,6 @@ mod tests {
         let Stream::Tcp(stream) = Stream::connect(&addr).await.unwrap() else { unreachable!() };
         let socket = SockRef::from(&stream);
         assert!(socket.keepalive().unwrap());
-        assert!(socket.tcp_keepalive_time().unwrap() <= Duration::from_secs(60));
+        assert!(socket.tcp_keepalive_time().unwrap() <= Duration::from_secs(5));
     }
 }

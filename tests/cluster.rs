@@ -9,6 +9,7 @@ mod cuts;
 mod disks;
 mod failing;
 mod faults;
+mod firewall;
 mod fixed;
 mod forming;
 mod full;

@@ -261,6 +261,19 @@ pub(super) fn unlink(
     Ok(())
 }
 
+/// `LARDER CLOSED coordinator`: returns the generations of its tracking links that were closed since it last asked.
+pub(super) fn closed(
+    cx: &mut Context<'_, '_>,
+    args: Args<'_>,
+    reply: &mut Reply<'_>,
+) -> Result<(), Error> {
+    check_coordinator(cx)?;
+    let closed = cx.server.coordinators.take_closed(&String::from_utf8_lossy(args.at(2)));
+    reply.array(closed.len());
+    closed.into_iter().for_each(|generation| reply.int(generation as i64));
+    Ok(())
+}
+
 /// Checks that this server is a node, and that the client may be a coordinator.
 pub(super) fn check_coordinator(cx: &Context<'_, '_>) -> Result<(), Error> {
     if cx.server.role == Role::Coordinator {

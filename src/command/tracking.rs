@@ -2,6 +2,7 @@
 
 use super::options::int;
 use super::row::Context;
+use crate::net::BorrowedSocket;
 use crate::resp::{Args, Error, Reply};
 use crate::state::{Caching, CachingMode, Follower};
 use std::collections::BTreeSet;
@@ -154,11 +155,23 @@ pub(super) fn tracking(
         let follower = Arc::new(follower);
         let caching = Caching { follower, mode, is_given: false, links: None };
         cx.session.start_tracking(cx.server, caching);
+        watch_link(cx);
     } else {
         return Err(Error::SYNTAX);
     }
     reply.ok();
     Ok(())
+}
+
+/// On a coordinator's link, has the kernel close the connection if invalidations do not arrive (`state/leases.rs`).
+fn watch_link(cx: &Context<'_, '_>) {
+    if let Some(gate) = cx.session.gate()
+        && let Some(limit) = cx.server.coordinators.note_tracking(&gate)
+        && let Some(socket) = BorrowedSocket::new(cx.session.client.descriptor())
+        && let Err(error) = socket.set_unconfirmed_max(limit)
+    {
+        tracing::debug!(%error, "cannot set a timeout for invalidations");
+    }
 }
 
 pub(super) fn caching(

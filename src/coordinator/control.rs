@@ -8,6 +8,7 @@
 //! received from the node, and promises not to give up requests for a certain time from then on. This is the *lease*
 //! under which the node executes requests from the other links; without it, the node must not (`state/leases.rs`).
 
+use super::closing::{TrackingLinks, Unlinks};
 use super::handshake::{Term, connect_control, converse, exchange, text_of, within};
 use super::libraries::{Comparison, Peer};
 use super::login::{Node, is_unknown};
@@ -19,11 +20,10 @@ use crate::net::Stream;
 use crate::resp::{Error, Proto};
 use crate::server::{Server, sleep, sleep_to_multiple};
 use anyhow::{Context, Result, anyhow, bail};
-use bytes::BytesMut;
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
-use tokio::sync::{Notify, oneshot, watch};
+use tokio::sync::{Notify, watch};
 
 /// Minimum and maximum pause between attempts to connect: exponential backoff with jitter.
 const RETRY_MIN: Duration = Duration::from_millis(20);
@@ -35,11 +35,11 @@ const PATIENCE_MIN: Duration = Duration::from_millis(50);
 /// The kernel of a running node acknowledges data however busy the node is. If it does not do so for this many times
 /// `backend-timeout-ms`, the link's network path is broken, even if that of the control link is not.
 const UNCONFIRMED_MAX: u32 = 10;
+/// That time also limits keep-alive probes, of which a few may get lost.
+const UNCONFIRMED_MIN: Duration = Duration::from_secs(10);
 /// Pause before the next heartbeat to a node that has no lease yet, and before the next connection to a node that is
 /// not considered down.
 const BUSY_PAUSE: Duration = Duration::from_millis(10);
-/// Maximum number of links that are closed with one heartbeat, whose reply they delay.
-const UNLINKS_MAX: usize = 256;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum State {
@@ -59,31 +59,6 @@ struct Status {
     reason: Arc<str>,
 }
 
-/// The links whose connections the node has to close: their names, and whom to tell when it has.
-#[derive(Default)]
-struct Unlinks(Vec<(String, oneshot::Sender<()>)>);
-
-impl Unlinks {
-    /// Returns the names of the first links that somebody still waits for.
-    fn next(&mut self) -> Vec<String> {
-        self.0.retain(|(_, closed)| !closed.is_closed());
-        self.0.iter().take(UNLINKS_MAX).map(|(link, _)| link.clone()).collect()
-    }
-
-    /// Handles the replies about the links that [`Unlinks::next`] has returned.
-    fn note(&mut self, replies: &[BytesMut]) {
-        let asked: Vec<_> = self.0.drain(..replies.len()).collect();
-        for ((link, closed), reply) in asked.into_iter().zip(replies) {
-            if reply.starts_with(b"-TRYAGAIN") {
-                self.0.push((link, closed));
-            } else {
-                // An older release replies with an error, and will never do better.
-                closed.send(()).ok();
-            }
-        }
-    }
-}
-
 /// The control link to a node.
 pub(super) struct Control {
     /// The node's id, if it is a cluster member.
@@ -95,6 +70,7 @@ pub(super) struct Control {
     /// Notified when the next heartbeat should not wait.
     nudge: Notify,
     unlinks: Mutex<Unlinks>,
+    tracking: Mutex<TrackingLinks>,
     /// Whether it has ended, because no link needed it any more.
     is_over: Mutex<bool>,
 }
@@ -133,6 +109,7 @@ impl Controls {
             }),
             nudge: Notify::new(),
             unlinks: Mutex::default(),
+            tracking: Mutex::default(),
             is_over: Mutex::new(false),
         });
         all.insert(key, Arc::downgrade(&control));
@@ -216,8 +193,7 @@ impl Control {
     /// consider open: it has closed the connection, or its lease is over. For links that cannot reconnect. Returns at
     /// once if the node does not run Larder.
     pub(super) async fn unlink(&self, link: &str) {
-        let (closed, confirmed) = oneshot::channel();
-        self.unlinks().0.push((link.to_owned(), closed));
+        let confirmed = self.unlinks().add(link);
         self.nudge();
         let mut status = self.status.subscribe();
         let is_beyond_reach =
@@ -230,6 +206,17 @@ impl Control {
 
     fn unlinks(&self) -> MutexGuard<'_, Unlinks> {
         self.unlinks.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Waits until the node reports that it has closed the connection of a tracking client.
+    pub(super) async fn closed(&self, generation: u64) {
+        let reported = self.tracking().add(generation);
+        // The sender is kept as long as somebody waits.
+        reported.await.ok();
+    }
+
+    fn tracking(&self) -> MutexGuard<'_, TrackingLinks> {
+        self.tracking.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Opens a further connection that needs no lease. A handshake that takes long is begun again, with twice the time:
@@ -277,7 +264,7 @@ impl Control {
 
     /// Returns how long the node's kernel may leave data of a link unacknowledged.
     pub(super) fn unconfirmed_max(&self) -> Duration {
-        self.patience() * UNCONFIRMED_MAX
+        (self.patience() * UNCONFIRMED_MAX).max(UNCONFIRMED_MIN)
     }
 
     /// Returns how long the node may be silent.
@@ -366,6 +353,9 @@ impl Control {
         let none = || anyhow!("no answer within {} ms", allowed.as_millis());
         let mut stream = connecting.unwrap_or_else(|| Err(none()))?;
         let (mut heard, mut has_leases) = (0u64, true);
+        // Whether the node knows `LARDER CLOSED`. That is tried before it is up: while an older release executes a slow
+        // command, it replies to heartbeats but not to unknown requests, and would count as down.
+        let mut reports_closed = None;
         let mut comparison = Comparison::new(Peer {
             id: self.id,
             addr: self.addr.clone(),
@@ -390,10 +380,19 @@ impl Control {
             for link in links.iter().filter(|_| has_leases) {
                 requests.push(vec![b"LARDER", b"UNLINK", self.name().as_bytes(), link.as_bytes()]);
             }
+            let is_tracking = self.tracking().prune();
+            let asks_closed = reports_closed.map_or(heard > 0, |reports| reports && is_tracking);
+            if asks_closed {
+                requests.push(vec![b"LARDER", b"CLOSED", self.name().as_bytes()]);
+            }
             let asking = exchange(&mut stream, &requests);
             let answered = within(self.left(*promise), asking).await;
             let silent = || anyhow!("did not answer within {} ms", patience.as_millis());
             let mut answers = answered.unwrap_or_else(|| Err(silent()))?;
+            if let Some(closed) = answers.pop_if(|_| asks_closed) {
+                reports_closed = Some(closed.starts_with(b"*"));
+                self.tracking().note(&closed);
+            }
             self.unlinks().note(&answers.split_off(first_unlink));
             if let Some(libraries) = answers.get(1) {
                 comparison.note(libraries);

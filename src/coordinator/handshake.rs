@@ -27,6 +27,8 @@ pub(super) struct Backend {
     pub(super) databases: Databases,
     /// The term in which it was up.
     pub(super) term: u64,
+    /// The number by which the node knows the connection, if it has leases.
+    pub(super) generation: Option<u64>,
 }
 
 /// A period in which a node is considered up.
@@ -93,9 +95,7 @@ pub(super) async fn connect(
     if proto == Proto::Resp3 {
         say(&mut stream, &[vec![b"HELLO", b"3"]]).await?;
     }
-    if has_leases {
-        open(&mut stream, opening).await?;
-    }
+    let generation = if has_leases { Some(open(&mut stream, opening).await?) } else { None };
     let lines = introduction(settings, node.addr, epoch(), is_larder);
     let requests: Vec<Vec<&[u8]>> =
         lines.iter().map(|line| line.split(' ').map(str::as_bytes).collect()).collect();
@@ -108,7 +108,7 @@ pub(super) async fn connect(
         }
     }
     let databases = if is_larder { Databases::ALL } else { count_databases(&mut stream).await? };
-    Ok((stream, Backend { is_larder, databases, term }))
+    Ok((stream, Backend { is_larder, databases, term, generation }))
 }
 
 /// Connects a control link. The kernel of a frozen node accepts connections too, so this does not prove that the node
@@ -147,22 +147,22 @@ pub(crate) async fn connect_member(member: Member<'_>) -> Result<Stream> {
     Ok(stream)
 }
 
-/// Makes the node close the previous connection of the link, without executing unread requests.
-async fn open(stream: &mut Stream, opening: &Opening<'_>) -> Result<()> {
+/// Makes the node close the previous connection of the link, without executing unread requests. Returns the
+/// generation of the new one.
+async fn open(stream: &mut Stream, opening: &Opening<'_>) -> Result<u64> {
     // Numbers the connections of all links together. If each link counted separately, the first connection of a
     // recreated link would be refused until the node has noticed the end of the last one.
     static GENERATION: AtomicU64 = AtomicU64::new(1);
-    let generation = GENERATION.fetch_add(1, Relaxed).to_string();
-    let name = opening.coordinator.as_bytes();
-    let words: [&[u8]; 5] =
-        [b"LARDER", b"LINK", name, opening.link.as_bytes(), generation.as_bytes()];
+    let generation = GENERATION.fetch_add(1, Relaxed);
+    let (name, number) = (opening.coordinator.as_bytes(), generation.to_string());
+    let words: [&[u8]; 5] = [b"LARDER", b"LINK", name, opening.link.as_bytes(), number.as_bytes()];
     loop {
         let reply = exchange(stream, &[words.to_vec()]).await?.swap_remove(0);
         match (reply[0], text_of(&reply)) {
             // A request of the previous connection is still being executed, or the node waits for the control link.
             (b'-', text) if text.starts_with("TRYAGAIN") => sleep(OPEN_PAUSE).await,
             (b'-', text) => bail!("it answers: {text}"),
-            _ => return Ok(()),
+            _ => return Ok(generation),
         }
     }
 }

@@ -413,13 +413,17 @@ impl Link {
                     (complained, pause) = (false, RETRY_MIN);
                     self.wire.given_up.take();
                     let watch = tokio::task::spawn_local(self.clone().watch(backend.term));
+                    let tracking = backend.generation.filter(|_| self.wire.tracker.is_some());
                     self.come_up(backend);
                     let began = Timestamp::now();
                     if let Some(tracker) = self.wire.tracker.as_ref().filter(|_| self.was_missed())
                     {
                         tracker.invalidate_all();
                     }
-                    let ended = serve(&self.wire, stream).await;
+                    let ended = match tracking {
+                        Some(generation) => self.serve_tracking(stream, generation).await,
+                        None => serve(&self.wire, stream).await,
+                    };
                     watch.abort();
                     if let Some(tracker) = self.wire.tracker.as_ref().filter(|_| !self.is_retired())
                     {
@@ -464,6 +468,15 @@ impl Link {
                 () = sleep(jittered) => {}
             }
             pause = (pause * 2).min(RETRY_MAX);
+        }
+    }
+
+    /// Serves a connection of a tracking client, which also ends if only the node notices that it has broken.
+    async fn serve_tracking(&self, stream: Stream, generation: u64) -> Ended {
+        tokio::select! {
+            biased;
+            ended = serve(&self.wire, stream) => ended,
+            () = self.control.closed(generation) => Ended::Lost("closed the connection".to_owned()),
         }
     }
 

@@ -17,6 +17,10 @@
 //!
 //! Both wait for running batches: each batch of a link enters its [`LeaseGate`], and closing the gate waits until the batch
 //! has left it.
+//!
+//! The link of a tracking client may be idle while it waits for invalidations, so the coordinator would not notice if a
+//! firewall dropped its packets. The node does, as its messages are not acknowledged. It then closes the connection, and
+//! reports that on the control link (`LARDER CLOSED`). Unlike a ping on each link, this costs nothing while they are idle.
 
 use super::Client;
 use crate::cluster::now_ms;
@@ -37,6 +41,8 @@ const NAME_MAX: usize = 64;
 const WAIT_MAX: Duration = Duration::from_millis(1);
 /// Clocks may run at different rates, so a lease is shorter than the coordinator's promise by this fraction.
 const MARGIN: u64 = 16;
+/// Invalidations may stay unacknowledged for at least this long, which allows for two retransmissions.
+const UNACKNOWLEDGED_MIN: Duration = Duration::from_millis(750);
 
 const BUSY: Error =
     Error::new("TRYAGAIN an older connection of this coordinator is still executing a command");
@@ -120,6 +126,8 @@ struct Link {
     generation: u64,
     client: Arc<Client>,
     gate: Arc<LeaseGate>,
+    /// Whether it has carried invalidations, so that its end must be reported.
+    is_tracking: bool,
 }
 
 impl Link {
@@ -141,6 +149,18 @@ struct Coordinator {
     links: HashMap<String, Link>,
     /// The connection that its heartbeats arrive on.
     control: Weak<Client>,
+    /// Its `backend-timeout-ms`.
+    patience_ms: u64,
+    /// The generations of closed tracking connections that it has not been told about.
+    closed: Vec<u64>,
+}
+
+impl Coordinator {
+    fn note_closed(&mut self, link: &Link) {
+        if link.is_tracking && self.closed.len() < LINKS_MAX {
+            self.closed.push(link.generation);
+        }
+    }
 }
 
 /// The coordinators that use a node.
@@ -172,10 +192,8 @@ impl Coordinators {
             }
             all.insert(name.to_owned(), Coordinator::default());
         }
-        if let Some(one) = all.get_mut(name)
-            && one.control.as_ptr() != Arc::as_ptr(by)
-        {
-            one.control = Arc::downgrade(by);
+        if let Some(one) = all.get_mut(name) {
+            (one.control, one.patience_ms) = (Arc::downgrade(by), patience_ms);
         }
         let until = heard.saturating_add(patience_ms - patience_ms / MARGIN);
         if heard == 0 || heard > now || until <= now {
@@ -188,7 +206,7 @@ impl Coordinators {
             for one in all.values_mut().filter(|one| !one.lease.holds(now)) {
                 one.lease.term.fetch_add(1, SeqCst);
                 one.links.values().try_for_each(|link| link.close(by))?;
-                one.links.clear();
+                std::mem::take(&mut one.links).values().for_each(|link| one.note_closed(link));
             }
         }
         lease.until_ms.fetch_max(until, SeqCst);
@@ -227,7 +245,8 @@ impl Coordinators {
             lease: lease.clone(),
             names: [name, link].map(str::to_owned),
         });
-        let opened = Link { generation, client: client.clone(), gate: gate.clone() };
+        let opened =
+            Link { generation, client: client.clone(), gate: gate.clone(), is_tracking: false };
         links.insert(link.to_owned(), opened);
         Ok(gate)
     }
@@ -249,11 +268,26 @@ impl Coordinators {
     /// Removes the link of a closed connection.
     pub(crate) fn forget(&self, gate: &Arc<LeaseGate>) {
         let ([name, link], mut all) = (&gate.names, self.lock());
-        if let Some(links) = all.get_mut(name).map(|one| &mut one.links)
-            && links.get(link).is_some_and(|opened| Arc::ptr_eq(&opened.gate, gate))
+        if let Some(one) = all.get_mut(name)
+            && one.links.get(link).is_some_and(|opened| Arc::ptr_eq(&opened.gate, gate))
+            && let Some(link) = one.links.remove(link)
         {
-            links.remove(link);
+            one.note_closed(&link);
         }
+    }
+
+    /// Records that a link carries invalidations. Returns for how long they may stay unacknowledged: the coordinator's
+    /// timeout, less some time for the first retransmission, from which the kernel counts.
+    pub(crate) fn note_tracking(&self, gate: &LeaseGate) -> Option<Duration> {
+        let ([name, link], mut all) = (&gate.names, self.lock());
+        let one = all.get_mut(name)?;
+        one.links.get_mut(link)?.is_tracking = true;
+        Some(Duration::from_millis(one.patience_ms / 4 * 3).max(UNACKNOWLEDGED_MIN))
+    }
+
+    /// Returns the generations of a coordinator's tracking connections that were closed since the last call.
+    pub(crate) fn take_closed(&self, name: &str) -> Vec<u64> {
+        self.lock().get_mut(name).map(|one| std::mem::take(&mut one.closed)).unwrap_or_default()
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<String, Coordinator>> {

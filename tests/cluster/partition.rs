@@ -16,6 +16,8 @@ use std::time::Duration;
 /// 5 times the duration of a lease, and the maximum time until lost slots are served again.
 const LEASE: Duration = Duration::from_millis(5 * 1500);
 const SERVED: Duration = Duration::from_millis(5 * 3000);
+/// A MAC address that no interface has: frames to it are lost.
+pub const NOBODY: &str = "02:00:00:00:00:01";
 
 /// A side of the partition, with its own network namespace.
 pub struct Side {

@@ -172,6 +172,7 @@ fn links(cx: &mut Cx) {
                     "LARDER ALIVE name 0 1000",
                     "LARDER LINK name link 1",
                     "LARDER UNLINK name link",
+                    "LARDER CLOSED name",
                     "LARDER TABLE 00",
                     "LARDER SLOTS 0 1",
                     "LARDER AWAIT 1 0 list a",
@@ -219,6 +220,7 @@ fn links(cx: &mut Cx) {
     cx.arity("larder|challenge", &["LARDER CHALLENGE", "LARDER CHALLENGE 1"]);
     cx.arity("larder|prove", &["LARDER PROVE"]);
     cx.arity("larder|alive", &["LARDER ALIVE", "LARDER ALIVE name 0"]);
+    cx.arity("larder|closed", &["LARDER CLOSED", "LARDER CLOSED name more"]);
     cx.arity("larder|unlink", &["LARDER UNLINK", "LARDER UNLINK name"]);
     cx.arity("larder|link", &["LARDER LINK", "LARDER LINK name link"]);
 }
