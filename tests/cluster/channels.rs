@@ -8,6 +8,8 @@ use std::time::{Duration, Instant};
 
 /// Messages that each publisher sends to each channel.
 const MESSAGES: usize = 200;
+/// Kinds of subscribers that must not be left deaf.
+const KINDS: usize = 5;
 
 /// Subscribes, and waits for the confirmations.
 fn subscribed(coordinator: &Server, command: &str, names: &[String]) -> Conn {
@@ -272,22 +274,23 @@ fn messages_reach_the_clients_of_all_nodes() {
 /// A subscriber that connects again when it is closed.
 struct Listener {
     channel: String,
+    command: &'static str,
     /// The coordinator or node that it uses.
     addr: String,
     conn: Conn,
 }
 
 impl Listener {
-    fn new(channel: String, addr: &str) -> Listener {
-        let conn = Listener::connect(&channel, addr);
-        Listener { channel, addr: addr.to_owned(), conn }
+    fn new(command: &'static str, channel: String, addr: &str) -> Listener {
+        let conn = Listener::connect(command, &channel, addr);
+        Listener { channel, command, addr: addr.to_owned(), conn }
     }
 
-    fn connect(channel: &str, addr: &str) -> Conn {
+    fn connect(command: &str, channel: &str, addr: &str) -> Conn {
         let mut found = None;
         wait_for("it can subscribe", AGREE, || {
             let Some(mut conn) = Conn::try_tcp(addr) else { return false };
-            conn.send(&format!("SUBSCRIBE {channel}"));
+            conn.send(&format!("{command} {channel}"));
             match conn.try_read(AGREE) {
                 Some(Value::Error(_)) => {}
                 Some(_) => found = Some(conn),
@@ -302,10 +305,12 @@ impl Listener {
     /// Reads the message that was published last. Returns false if the connection was closed instead.
     fn hears(&mut self, message: &str) -> bool {
         match self.conn.try_read(AGREE) {
-            Some(got) => assert_eq!(got.items()[2].text(), message, "{}", self.channel),
+            Some(got) => {
+                assert_eq!(got.items().last().unwrap().text(), message, "{}", self.channel)
+            }
             None => {
                 assert!(self.conn.closed(), "{} at {} is deaf", self.channel, self.addr);
-                self.conn = Listener::connect(&self.channel, &self.addr);
+                self.conn = Listener::connect(self.command, &self.channel, &self.addr);
                 return false;
             }
         }
@@ -317,20 +322,24 @@ impl Listener {
 /// each kind were closed.
 fn publish_until_settled(
     cluster: &Cluster,
-    listeners: &mut [[Listener; 2]],
+    listeners: &mut [[Listener; KINDS]],
     nodes: usize,
-) -> [usize; 2] {
-    let (mut publisher, mut closed) = (cluster.conn(), [0; 2]);
+) -> [usize; KINDS] {
+    let (mut publisher, mut closed) = (cluster.conn(), [0; KINDS]);
     let deadline = Instant::now() + AGREE;
     let mut is_last = false;
     for number in 0.. {
         let message = format!("{nodes}:{number}");
-        for [listener, _] in &*listeners {
-            let line = format!("PUBLISH {} {message}", listener.channel);
-            wait_for("it is published", AGREE, || matches!(publisher.cmd(&line), Value::Int(_)));
+        for [listener, ..] in &*listeners {
+            for command in ["PUBLISH", "SPUBLISH"] {
+                let line = format!("{command} {} {message}", listener.channel);
+                wait_for("it is published", AGREE, || {
+                    matches!(publisher.cmd(&line), Value::Int(_))
+                });
+            }
         }
-        for pair in &mut *listeners {
-            for (listener, closed) in pair.iter_mut().zip(&mut closed) {
+        for kinds in &mut *listeners {
+            for (listener, closed) in kinds.iter_mut().zip(&mut closed) {
                 *closed += usize::from(!listener.hears(&message));
             }
         }
@@ -350,17 +359,25 @@ fn no_subscriber_is_left_deaf() {
     // Messages are published through the other coordinator.
     let coordinator = cluster.coordinators[1].server.addr.clone();
     let node = cluster.nodes[1].server.addr.clone();
-    let mut listeners: Vec<[Listener; 2]> = (0..40)
-        .map(|number| {
-            [&coordinator, &node].map(|at| Listener::new(format!("channel:{number}"), at))
-        })
-        .collect();
+    let kinds = [
+        ("SUBSCRIBE", &coordinator),
+        ("PSUBSCRIBE", &coordinator),
+        ("SSUBSCRIBE", &coordinator),
+        ("SUBSCRIBE", &node),
+        ("PSUBSCRIBE", &node),
+    ];
+    let listen =
+        |number| kinds.map(|(how, at)| Listener::new(how, format!("channel:{number}"), at));
+    let mut listeners: Vec<_> = (0..40).map(listen).collect();
     cluster.add_node();
     let closed = publish_until_settled(&cluster, &mut listeners, 3);
     assert!(closed.iter().all(|&count| count > 0), "slots have moved: {closed:?}");
     cluster.nodes.remove(0).server.kill();
     let closed = publish_until_settled(&cluster, &mut listeners, 2);
     assert!(closed.iter().all(|&count| count > 0), "a node has died: {closed:?}");
+    cluster.nodes[1].server.freeze();
+    let closed = publish_until_settled(&cluster, &mut listeners, 1);
+    assert!(closed.iter().all(|&count| count > 0), "a node is frozen: {closed:?}");
 }
 
 /// While no node has a lease, nobody can publish, so nobody misses a message.
@@ -368,7 +385,7 @@ fn no_subscriber_is_left_deaf() {
 fn subscribers_stay_while_the_authority_is_away() {
     let cluster = Cluster::start(1);
     let node = &cluster.nodes[0];
-    let mut listener = Listener::new("news".to_owned(), &node.server.addr);
+    let mut listener = Listener::new("SUBSCRIBE", "news".to_owned(), &node.server.addr);
     let began = Instant::now();
     cluster.authority().server.freeze();
     node.wait_logged(&["nothing has been served since"]);
