@@ -2,8 +2,8 @@
 //! the read began, on either side. The side with the authority, or with two of three voters, keeps serving, and loses
 //! no acknowledged write.
 //!
-//! A partition is complete, or drops the packets of one direction only. Meanwhile members freeze, or crash and restart.
-//! Duration and seed are set as in `faults`:
+//! A partition is complete, or drops the packets of one direction only. Meanwhile members freeze, or crash and restart;
+//! nodes also lose their directory, or leave and join again. Duration and seed are set as in `faults`:
 //! `LARDER_HISTORY_SECONDS=600 LARDER_HISTORY_SEED=7 tests/run cluster::cuts`.
 
 use super::group::voters_in;
@@ -11,7 +11,7 @@ use super::harness::{AGREE, Home, overview, wait_settled};
 use super::history::{Loss, Time, now};
 use super::load::{KEYS, Load, Target, from_environment};
 use super::losses::{Losses, unserved};
-use super::partition::{Side, enter, networks};
+use super::partition::{NOBODY, Side, enter, networks};
 use crate::tools::run as run_command;
 use crate::util::{Server, wait_for};
 use std::fs::File;
@@ -35,8 +35,6 @@ const GROUP: &[(usize, &str)] = &[
     (1, "node"),
     (1, "node"),
 ];
-/// A MAC address that no interface has: frames to it are lost.
-const NOBODY: &str = "02:00:00:00:00:01";
 
 /// The kind of a partition; `usize` is a side.
 #[derive(Clone, Copy, Debug)]
@@ -45,6 +43,17 @@ enum Cut {
     Whole(usize),
     /// Packets from this side are lost.
     OneWay(usize),
+}
+
+/// A fault of a member.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Fault {
+    Freeze,
+    Crash,
+    /// A node crashes, and returns without its directory.
+    Wipe,
+    /// A node is asked to leave, and joins again.
+    Leave,
 }
 
 /// A process of the cluster, and what is needed to restart it.
@@ -189,17 +198,21 @@ impl Cuts {
         let length = Duration::from_millis(self.random.u64(shortest..longest));
         let victim =
             (!is_first && self.random.u8(..5) < 2).then(|| self.random.usize(..self.members.len()));
-        let (crashes, before, after) = (self.random.bool(), self.random.bool(), self.random.bool());
+        let is_node = victim.is_some_and(|number| self.members[number].role == "node");
+        let faults = [Fault::Freeze, Fault::Crash, Fault::Wipe, Fault::Leave];
+        let fault = faults[self.random.usize(..if is_node { 4 } else { 2 })];
+        // Waiting for a node to leave would prolong the partition.
+        let (before, after) = (self.random.bool(), self.random.bool() || fault == Fault::Leave);
 
         if let Some(number) = victim.filter(|_| before) {
-            self.hurt(number, crashes);
+            self.hurt(number, fault);
         }
         self.say(&format!("{cut:?} for {length:?}"));
         let (began, near, far) = (now(), self.nodes(0), self.nodes(1));
         self.cut(cut);
         self.note(&far, false, began, &near);
         if let Some(number) = victim.filter(|_| !before) {
-            self.hurt(number, crashes);
+            self.hurt(number, fault);
         }
         // Ignore replies that were in flight when the partition began.
         let settling = Duration::from_millis(100);
@@ -208,13 +221,13 @@ impl Cuts {
         sleep(length - settling);
         let replies = near_replies() - replies;
         if let Some(number) = victim.filter(|_| !after) {
-            self.repair(number, crashes);
+            self.repair(number, fault);
         }
         self.heal(cut);
         far.iter().for_each(|&node| self.losses.is_back(&self.members[node].server.addr));
         if let Some(number) = victim.filter(|_| after) {
             sleep(Duration::from_millis(self.random.u64(..1000)));
-            self.repair(number, crashes);
+            self.repair(number, fault);
         }
         self.say(&format!("healed; the near side got {replies} replies"));
         if victim.is_none() && length >= Duration::from_millis(long_ms) && replies == 0 {
@@ -225,34 +238,36 @@ impl Cuts {
         }
     }
 
-    fn hurt(&mut self, number: usize, crashes: bool) {
+    fn hurt(&mut self, number: usize, fault: Fault) {
         let began = now();
         let Member { server, is_hurt, role, .. } = &mut self.members[number];
-        let what = if crashes {
-            server.kill();
-            "crashes"
-        } else {
-            server.freeze();
-            "freezes"
-        };
-        *is_hurt = true;
-        if *role == "node" {
-            let others = [self.nodes(0), self.nodes(1)].concat();
-            self.note(&[number], crashes, began, &others);
+        match fault {
+            Fault::Freeze => server.freeze(),
+            Fault::Crash | Fault::Wipe => server.kill(),
+            Fault::Leave => server.signal("TERM"),
         }
-        self.say(&format!("{what}: {}", self.members[number].server.addr));
+        // A node that leaves keeps running, and must keep its keys.
+        *is_hurt = fault != Fault::Leave;
+        if *is_hurt && *role == "node" {
+            let others = [self.nodes(0), self.nodes(1)].concat();
+            self.note(&[number], fault != Fault::Freeze, began, &others);
+        }
+        self.say(&format!("{fault:?}: {}", self.members[number].server.addr));
     }
 
-    fn repair(&mut self, number: usize, crashes: bool) {
+    fn repair(&mut self, number: usize, fault: Fault) {
         let Member { side, role, .. } = self.members[number];
-        if crashes {
-            self.losses.read_log(
-                &self.members[number].server.addr,
-                &self.members[number].server.last_words(),
-            );
-            self.members[number].server = self.start(side, role, number);
+        let server = &mut self.members[number].server;
+        if fault == Fault::Freeze {
+            server.thaw();
         } else {
-            self.members[number].server.thaw();
+            server.wait_exit(2 * AGREE);
+            let log = server.last_words();
+            self.losses.read_log(&server.addr, &log);
+            if fault == Fault::Wipe {
+                std::fs::remove_dir_all(self.home.path(&format!("{role}-{number}"))).unwrap();
+            }
+            self.members[number].server = self.start(side, role, number);
         }
         self.members[number].is_hurt = false;
         self.losses.is_back(&self.members[number].server.addr);

@@ -37,7 +37,9 @@ enum Repair {
     FreeDisk,
     /// The member was killed, or asked to stop: restart it.
     Restart,
-    /// The member was killed, and its directory is lost: restart it as a new one.
+    /// The node was killed, and its directory is lost: let it join as a new one, at the same address.
+    Rejoin,
+    /// The coordinator was killed, and its directory is lost: restart it as a new one.
     Renew,
     /// The member was restarted without its directory. Until it votes, all others are needed for a majority.
     Vote,
@@ -121,7 +123,11 @@ impl Faults {
             }
             2..7 => {
                 let number = self.random.usize(..self.nodes.len());
-                let repair = if self.random.bool() { Repair::Thaw } else { Repair::Restart };
+                let repair = match self.random.u8(..6) {
+                    0..3 => Repair::Thaw,
+                    3..5 => Repair::Restart,
+                    _ => Repair::Rejoin,
+                };
                 self.hurt_one(true, number, repair, pause);
             }
             10 if self.coordinators.len() < COORDINATORS_MAX => {
@@ -184,7 +190,7 @@ impl Faults {
                 server.kill();
                 "crashes"
             }
-            Repair::Renew => {
+            Repair::Renew | Repair::Rejoin => {
                 server.kill();
                 "loses its directory"
             }
@@ -204,14 +210,13 @@ impl Faults {
             self.doors.lock().unwrap().retain(|other| *other != addr);
         }
         if is_node && repair != Repair::Reap {
-            let runs =
-                |node: &&Patient| !matches!(node.repair, Some((Repair::Thaw | Repair::Restart, _)));
+            let runs = |node: &&Patient| matches!(node.repair, None | Some((Repair::Reap, _)));
             let ended = now();
             let others = self.nodes.iter().filter(runs);
             let keys = others
                 .fold((0..KEYS).collect(), |keys, node| unserved(keys, &node.member.server.addr));
             let loss = Loss { keys, began, ended };
-            self.losses.node_fails(&addr, repair == Repair::Restart, loss);
+            self.losses.node_fails(&addr, repair != Repair::Thaw, loss);
         }
         self.say(&format!("{what} for {pause:?}: {addr}"));
     }
@@ -219,7 +224,7 @@ impl Faults {
     /// Repairs the faults that have lasted long enough, or all of them.
     fn repair(&mut self, all: bool) {
         let now = Instant::now();
-        let mut said = Vec::new();
+        let (mut said, joins) = (Vec::new(), self.joins().join(","));
         for patient in self.nodes.iter_mut().chain(&mut self.coordinators) {
             let Some((repair, _)) = patient.repair.filter(|(_, due)| all || *due <= now) else {
                 continue;
@@ -227,11 +232,16 @@ impl Faults {
             match repair {
                 Repair::Thaw => patient.member.server.thaw(),
                 Repair::Restart if !all && patient.member.server.alive() => continue,
-                Repair::Restart => {
+                Repair::Restart | Repair::Rejoin => {
                     patient.member.server.wait_exit(AGREE);
                     self.losses
                         .read_log(&patient.member.server.addr, &patient.member.server.last_words());
-                    patient.member.restart();
+                    if repair == Repair::Rejoin {
+                        patient.member.remove_data();
+                        patient.member.restart_to_join(&joins);
+                    } else {
+                        patient.member.restart();
+                    }
                 }
                 Repair::Renew => {
                     self.losses

@@ -161,9 +161,14 @@ impl Member {
 
     /// Starts a new member at the same addresses, after the last one has ended and lost its directory.
     pub fn restart_without_data(&mut self) {
+        self.remove_data();
+        *self = Member::start(&self.program.clone(), self.args.clone());
+    }
+
+    /// Empties the directory of a member that has ended.
+    pub fn remove_data(&self) {
         std::fs::remove_dir_all(&self.data).unwrap();
         std::fs::create_dir(&self.data).unwrap();
-        *self = Member::start(&self.program.clone(), self.args.clone());
     }
 
     /// Fills the file system of a member that was started on a small one. Returns the file to remove afterwards.
