@@ -1,5 +1,7 @@
 //! Decides when a leaving node must stop, even if other nodes have not taken over all of its slots.
 
+use crate::cluster::{NodeId, Table};
+
 /// The time for copying keys is calculated with this many bytes a second, unless `drain-timeout` sets it.
 const DRAIN_BYTES_A_SECOND: u64 = 50 << 20;
 /// This time is added. After it, the remaining slots move without their keys.
@@ -74,9 +76,28 @@ impl Departure {
     }
 }
 
+/// Returns the log line of a node that stops with this table. `has_asked` is set if it has asked the authority to let it
+/// leave.
+pub(super) fn outcome(table: &Table, own: NodeId, has_asked: bool) -> &'static str {
+    // If all nodes leave at once, the last ones may have given up their slots for others that have gone since.
+    let is_last = table.epoch > 0 && table.members.values().all(|member| member.id == own);
+    match table.has_slots(own) || is_last {
+        true => "the last node of the cluster stops: its keys are gone",
+        false if has_asked => "the cluster has taken over all slots",
+        false => "stopping: this node has no slots",
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_cluster_without_nodes_takes_over_no_slots() {
+        let (own, empty) = (NodeId::default(), Table { epoch: 7, ..Table::default() });
+        assert!(outcome(&empty, own, true).contains("its keys are gone"));
+        assert!(outcome(&Table::default(), own, false).contains("has no slots"));
+    }
 
     #[test]
     fn copying_goes_on_when_the_lease_is_back() {

@@ -2,7 +2,7 @@
 
 use super::connections::{Connections, Event};
 use super::copier::Copier;
-use super::departure::{Departure, Time};
+use super::departure::{Departure, Time, outcome};
 use super::disk::DataDir;
 use super::duplicate::Duplicate;
 use super::network::Network;
@@ -14,7 +14,7 @@ use super::steps::{Step, prolong};
 use super::wire::{Answer, Origin, Request};
 use crate::cluster::{
     ClusterHandle, Epoch, Fence, Grant, Identity, LEASE_MS, Lease, Monitor, NodeAction, NodeId,
-    Order, SlotSet, capacity, now_ms,
+    Order, SlotSet, capacity, next_round_ms, now_ms,
 };
 use crate::config::Id;
 use crate::net::reachable;
@@ -242,14 +242,8 @@ impl Driver {
 
     /// Stops the server, as it has no slots or nobody can take them over.
     fn stop(&self) {
-        // If all nodes leave at once, the last one may have given up its slots for another that has gone since.
-        match self.has_slots() || self.is_last() {
-            true => tracing::info!("the last node of the cluster stops: its keys are gone"),
-            false if self.departure.is_some() => {
-                tracing::info!("the cluster has taken over all slots");
-            }
-            false => tracing::info!("stopping: this node has no slots"),
-        }
+        let has_asked = self.departure.is_some();
+        tracing::info!("{}", outcome(self.lease.table(), self.cluster.id, has_asked));
         self.server.stop();
     }
 
@@ -289,6 +283,7 @@ impl Driver {
                     // CONFIG SET may just have changed it.
                     heartbeat.capacity = capacity(self.server.config.number(Id::Maxmemory));
                     self.network.ask_coordinators(&Request::Heartbeat(heartbeat));
+                    self.lease.send_by(next_round_ms());
                 }
                 NodeAction::Publish(fence) => {
                     if self.last.has_more_than(&fence) {
