@@ -31,7 +31,7 @@ from servers import HOST, BenchError, Fleet, free_ports, request, tool
 
 LIMIT_SECONDS = 300
 TURN = 20_000  # Number of requests in a turn of the clients.
-QUIET_SECONDS = 3  # How long clients are measured before the node joins.
+QUIET_SECONDS = 10  # How long clients are measured before the node joins.
 WARM_UP_SECONDS = 1  # Those at a fixed rate also run for this long before.
 LOADED_POLL_SECONDS = 0.1  # Between two queries of the status while clients are measured: these take CPU time, too.
 WRITES = 60_000  # Number of writes per second into moving slots.
@@ -56,7 +56,8 @@ def get(port, items, count):
 class Half:
     """Clients that send half as many requests as the cluster can serve. They do not pause between the measurements."""
 
-    def __init__(self, program, port, items):
+    def __init__(self, program, cluster, items):
+        port = cluster.front.port
         rate = float(get(port, items, 10 * TURN)["rps"]) / 2
         argv = [program, "paced", f"{HOST}:{port}", "--rate", rate, "--keys", items, "--value-bytes", 32, "--laps", "--sleep"]
         argv = [str(word) for word in (*argv, "--seconds", LIMIT_SECONDS)]
@@ -64,7 +65,8 @@ class Half:
         self.began = time.monotonic()
         time.sleep(WARM_UP_SECONDS)
         self.lap()
-        time.sleep(QUIET_SECONDS)
+        # The status is queried while slots move, so the baseline must include that, too.
+        cluster.wait(lambda _: time.monotonic() >= self.began + QUIET_SECONDS, "the baseline", LOADED_POLL_SECONDS)
         self.quiet = self.lap()
 
     def lap(self):
@@ -94,8 +96,9 @@ class Half:
 class Full(threading.Thread):
     """Clients that send as many requests as the cluster can serve."""
 
-    def __init__(self, _, port, items):
+    def __init__(self, _, cluster, items):
         super().__init__()
+        port = cluster.front.port
         self.port, self.items, self.moving, self.is_over = port, items, [], False
         self.quiet = [get(port, items, TURN) for _ in range(5 * QUIET_SECONDS)]
 
@@ -195,7 +198,7 @@ def join(fleet, program, items, value_bytes, load=None):
         port = cluster.front.port
         run_tool(program, "fill", f"{HOST}:{port}", "--count", items, "--value-bytes", value_bytes)
         before = cluster.front.dbsize()
-        clients = load and load(program, port, items)
+        clients = load and load(program, cluster, items)
         node, began = cluster.start(), time.monotonic()
         # The slots to move are known when the node is in the table.
         known = cluster.wait(lambda overview: len(overview["nodes"]) == 3, "the node to join")
