@@ -376,8 +376,9 @@ impl Visitor for Strings<'_> {
         let name = &visited.key;
         match &visited.value {
             Value::Str(value) if name.len() + value.len() <= COPY_BYTES_MAX => {
-                let (expires_at, idle_s, frequency) = visited.expiry_and_uses();
-                let expires_at = expires_at.unwrap_or(0);
+                let view = visited.view();
+                let (idle_s, frequency) = (view.idle_s, view.frequency);
+                let expires_at = view.expires_at.unwrap_or(0);
                 StringCopy { name, value, expires_at, idle_s, frequency }.append(self.copies);
             }
             _ => self.others.push(name.to_vec()),

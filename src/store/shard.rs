@@ -7,10 +7,10 @@ mod readers;
 mod room;
 mod sampling;
 mod sizes;
-mod view;
 
 pub(super) use change::changed;
 
+use super::access::View;
 use super::ages::Ages;
 use super::content::Content;
 use super::entry::Entries;
@@ -191,6 +191,25 @@ impl Shard {
         self.stats.expired += 1;
         self.as_server(|shard| shard.remove(handle, Some(hash), budget));
         self.parts.events.notify(Classes::EXPIRED, "expired", db, key);
+    }
+
+    /// Returns the value and metadata of an entry.
+    pub(super) fn view(&self, handle: u32, now: u64, budget: &Budget) -> View<'_> {
+        let expires_at = self.entries.expires_at(handle);
+        let stamp = self.entries.stamp(handle);
+        View {
+            value: self.entries.value(handle),
+            expires_at: (expires_at != 0).then_some(expires_at),
+            idle_s: super::stamp::idle_s(stamp, now),
+            frequency: match budget.policy() {
+                Policy::AllkeysS3fifo => Some(self.entries.uses(handle)),
+                policy if policy.is_lfu() => Some(super::stamp::count(stamp, now, budget.decay())),
+                _ => None,
+            },
+            charged: self.entries.charge(handle),
+            slack: self.entries.slack(handle),
+            form: self.entries.form(handle),
+        }
     }
 
     /// Returns whether an entry is in this database, and has not expired.

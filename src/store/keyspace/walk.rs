@@ -29,11 +29,6 @@ impl<'a> Visited<'a> {
     pub fn view(&self) -> View<'a> {
         self.shard.view(self.handle, self.now, self.budget)
     }
-
-    /// Returns only `expires_at`, `idle_s` and `frequency` of its [`View`]. Its size would cost another cache miss.
-    pub fn expiry_and_uses(&self) -> (Option<u64>, u64, Option<u8>) {
-        self.shard.expiry_and_uses(self.handle, self.now, self.budget)
-    }
 }
 
 /// Receives the keys of a walk.
