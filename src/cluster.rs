@@ -124,9 +124,9 @@ pub use authority::{
     Action as AuthorityAction, Authority, Conflict, Decider, Decision, FileAuthority,
     GroupAuthority, Peer, TableAuthority,
 };
+pub use clock::now_ms;
 #[cfg(test)]
 pub(crate) use clock::simulate_ms;
-pub use clock::{next_round_ms, now_ms};
 pub use copies::StringCopy;
 pub use fence::{Fence, Refusal};
 pub use fences::{Entered, Fences};

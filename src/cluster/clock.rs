@@ -1,6 +1,5 @@
 //! The clock of leases.
 
-use super::rules::{HEARTBEAT_MS, TICK_MS};
 use rustix::time::{ClockId, clock_gettime};
 
 #[cfg(test)]
@@ -20,22 +19,6 @@ pub fn now_ms() -> u64 {
     if let Some(now_ms) = SIMULATED_MS.get() {
         return now_ms;
     }
-    read_ms(ClockId::Boottime)
-}
-
-/// Returns when the next round of heartbeats begins, by [`now_ms`].
-///
-/// Rounds follow the wall clock, so the heartbeats of all members arrive together: coordinators wake up once for them,
-/// and one confirmation of the leadership suffices. If wall clocks differ or jump, only that saving is lost.
-pub fn next_round_ms() -> u64 {
-    let wall_ms = read_ms(ClockId::Realtime);
-    #[cfg(test)]
-    let wall_ms = SIMULATED_MS.get().unwrap_or(wall_ms);
-    // A heartbeat that is slightly early counts for its round.
-    now_ms() + (wall_ms + TICK_MS).next_multiple_of(HEARTBEAT_MS) - wall_ms
-}
-
-fn read_ms(clock: ClockId) -> u64 {
-    let time = clock_gettime(clock);
+    let time = clock_gettime(ClockId::Boottime);
     time.tv_sec as u64 * 1000 + time.tv_nsec as u64 / 1_000_000
 }

@@ -139,11 +139,6 @@ impl Follower {
         self.last_ms = self.last_ms.max(now_ms);
     }
 
-    /// Makes the next heartbeat due at this time, unless it is due earlier.
-    pub fn send_by(&mut self, at_ms: u64) {
-        self.next_ms = self.next_ms.min(at_ms);
-    }
-
     /// Returns a heartbeat for the authority if one is due.
     pub fn tick(&mut self, now_ms: u64) -> Option<Heartbeat> {
         self.catch_up(now_ms);
@@ -187,7 +182,7 @@ impl Follower {
     /// Handles the authority's news of a change. Returns a heartbeat that asks for it, if one may be sent yet.
     pub fn news(&mut self, now_ms: u64, epoch: Epoch) -> Option<Heartbeat> {
         self.see(epoch);
-        self.send_by(self.sent_ms + HEARTBEAT_GAP_MS);
+        self.next_ms = self.next_ms.min(self.sent_ms + HEARTBEAT_GAP_MS);
         self.tick(now_ms)
     }
 

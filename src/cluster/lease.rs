@@ -113,11 +113,6 @@ impl Lease {
         self.next_ms
     }
 
-    /// Makes the next heartbeat due at this time, unless it is due earlier.
-    pub fn send_by(&mut self, at_ms: u64) {
-        self.next_ms = self.next_ms.min(at_ms);
-    }
-
     /// Sends a heartbeat if one is due.
     pub fn tick(&mut self, now_ms: u64) -> Vec<Action> {
         if now_ms < self.next_ms {
@@ -328,7 +323,7 @@ impl Lease {
 
     /// Sends a heartbeat now, or [`HEARTBEAT_GAP_MS`] after the last one.
     fn heartbeat_soon(&mut self, now_ms: u64) -> Vec<Action> {
-        self.send_by(self.sent_ms + HEARTBEAT_GAP_MS);
+        self.next_ms = self.next_ms.min(self.sent_ms + HEARTBEAT_GAP_MS);
         self.tick(now_ms)
     }
 }

@@ -17,7 +17,7 @@ use super::tasks::{sleep, timeout};
 use super::wire::{Answer, Origin, Request};
 use crate::cluster::{
     ClusterHandle, Epoch, Follower, Grant, Heartbeat, Identity, Monitor, NodeId, Order,
-    PendingOrders, Ports, Role, Situation, SlotTable, Status, Table, View, next_round_ms, now_ms,
+    PendingOrders, Ports, Role, Situation, SlotTable, Status, Table, View, now_ms,
 };
 use crate::server::Server;
 use authority::{AuthorityState, written};
@@ -192,7 +192,6 @@ impl<N: Connections> Driver<N> {
     fn send(&mut self, mut heartbeat: Heartbeat) {
         heartbeat.voter = self.group.as_ref().and_then(Group::reported);
         heartbeat.leaving |= self.is_leaving;
-        self.follower.send_by(next_round_ms());
         if self.decides.is_none() || self.is_in_group() {
             self.network.ask_coordinators(&Request::Heartbeat(heartbeat.clone()));
         }

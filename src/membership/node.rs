@@ -14,7 +14,7 @@ use super::steps::{Step, prolong};
 use super::wire::{Answer, Origin, Request};
 use crate::cluster::{
     ClusterHandle, Epoch, Fence, Grant, Identity, LEASE_MS, Lease, Monitor, NodeAction, NodeId,
-    Order, SlotSet, capacity, next_round_ms, now_ms,
+    Order, SlotSet, capacity, now_ms,
 };
 use crate::config::Id;
 use crate::net::reachable;
@@ -283,7 +283,6 @@ impl Driver {
                     // CONFIG SET may just have changed it.
                     heartbeat.capacity = capacity(self.server.config.number(Id::Maxmemory));
                     self.network.ask_coordinators(&Request::Heartbeat(heartbeat));
-                    self.lease.send_by(next_round_ms());
                 }
                 NodeAction::Publish(fence) => {
                     if self.last.has_more_than(&fence) {

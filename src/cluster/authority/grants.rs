@@ -1,7 +1,7 @@
 //! Answers heartbeats with leases, after a confirmation of the leadership.
 
 use super::super::message::{Grant, Role};
-use super::super::rules::{GroupRule, HEARTBEAT_MS, LEASE_MS, MARGIN_MS, holds};
+use super::super::rules::{GroupRule, LEASE_MS, MARGIN_MS, holds};
 use super::super::table::NodeId;
 use super::{Action, Authority, Release, TableAuthority};
 use std::mem::take;
@@ -23,24 +23,12 @@ impl<T: TableAuthority> Authority<T> {
         let is_current =
             |id: &NodeId| self.peers.get(id).is_some_and(|peer| peer.heartbeat.epoch == epoch);
         let is_quiet = self.is_unchanging() && self.waiting.keys().all(is_current);
-        if is_quiet && (now_ms < self.confirm_ms || self.awaits_round(now_ms)) {
+        if is_quiet && now_ms < self.confirm_ms {
             return;
         }
         let number = self.decider.confirm_leadership();
         self.confirming = Some((number, take(&mut self.waiting)));
         self.confirm_ms = now_ms + self.decider.confirm_pause_ms();
-    }
-
-    /// Returns whether to wait a moment for the other heartbeats of a round. Not after a change or a failure, when leases
-    /// may be about to end.
-    fn awaits_round(&self, now_ms: u64) -> bool {
-        let pause_ms = self.decider.confirm_pause_ms();
-        let is_recent =
-            |id: &NodeId| self.peers.get(id).is_some_and(|peer| now_ms < peer.heard_ms + pause_ms);
-        self.waiting.len() < self.peers.len()
-            && self.waiting.keys().all(is_recent)
-            && now_ms < self.confirm_ms + HEARTBEAT_MS
-            && self.is_stable(now_ms)
     }
 
     /// Answers the heartbeats that arrived before this confirmation of leadership began.

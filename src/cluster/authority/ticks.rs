@@ -15,7 +15,7 @@ impl<T: TableAuthority> Authority<T> {
     }
 
     /// Returns whether no change is under way, and none becomes due within [`IDLE_TICK_MS`].
-    pub(super) fn is_stable(&self, now_ms: u64) -> bool {
+    fn is_stable(&self, now_ms: u64) -> bool {
         let is_stable = |peer: &Peer| {
             !peer.is_down(now_ms + IDLE_TICK_MS)
                 && !peer.heartbeat.leaving
