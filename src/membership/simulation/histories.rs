@@ -194,7 +194,7 @@ fn coordinators_decide_as_one() {
     println!("{}, in {:.1} s", tally.line("all rules"), begin.elapsed().as_secs_f64());
     assert_eq!(tally.wrong, [], "LARDER_GROUP_SEED runs one of them");
     assert!(tally.leaders as u64 > count, "leaders change");
-    assert!(count < 10_000 || tally.moved.1 > 0, "keys move while leaders change");
+    assert!(count < 300 || tally.moved.1 > 0, "keys move while leaders change");
 }
 
 /// A move is short, so random faults seldom interrupt one.
