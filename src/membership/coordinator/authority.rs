@@ -209,8 +209,7 @@ impl<N: Connections> Driver<N> {
             }
             Decider::Group(tables) => {
                 let (Some(leader), Some(group)) = (decides.leader, &self.group) else { return };
-                if self.promotion.is_some() {
-                    // Messages of this leader would delay the election.
+                if self.promotion.as_ref().is_some_and(|promotion| promotion.is_quiet(now_ms())) {
                     return;
                 }
                 if let Some((expected, update)) = tables.take_unwritten() {

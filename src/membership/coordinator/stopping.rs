@@ -4,7 +4,8 @@ use super::super::connections::Connections;
 use super::super::group::Group;
 use super::super::tasks::sleep;
 use super::Driver;
-use crate::cluster::{Candidate, RaftMember, TICK_MS, VoterId, VoterOrder, now_ms};
+use super::voting::RENEW_MS;
+use crate::cluster::{Candidate, RaftMember, VoterId, VoterOrder, now_ms};
 use std::time::Duration;
 
 /// A stopping voter waits at least this long after it has told the others. So of two that stop together, at least one
@@ -14,9 +15,6 @@ const HEAR_MS: u64 = 100;
 const LEAVE_MS: u64 = 2500;
 /// Interval between its checks of the voters meanwhile.
 const CHECK_INTERVAL_MS: u64 = 20;
-/// Time for a stopping leader to renew all leases. A heartbeat may wait up to two ticks until the next confirmation of
-/// the leadership begins.
-const RENEW_MS: u64 = 3 * TICK_MS;
 
 impl<N: Connections> Driver<N> {
     /// Waits until the others can decide without this coordinator. For this, the leader may have to remove it from the

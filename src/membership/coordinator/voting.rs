@@ -9,8 +9,8 @@ use super::Driver;
 use super::authority::AuthorityState;
 use crate::cluster::{
     Authority, Candidate, Decider, GroupAuthority, GroupStatus, IDLE_TICK_MS, NodeId, RaftMember,
-    SILENT_MS, STEP_SLOTS, Table, TableAuthority, VOTERS, VoterId, VoterOrder, VoterStatus,
-    VotersChange, next_change, now_ms,
+    SILENT_MS, STEP_SLOTS, TICK_MS, Table, TableAuthority, VOTERS, VoterId, VoterOrder,
+    VoterStatus, VotersChange, next_change, now_ms,
 };
 
 /// Interval between checks of the voters.
@@ -19,6 +19,9 @@ const CHECK_INTERVAL_MS: u64 = IDLE_TICK_MS;
 const FOUND_AGAIN_MS: u64 = 10_000;
 /// A single voter that has started less than this time ago waits for older leases to expire, like a single authority.
 const STARTING_MS: u64 = 5000;
+/// Time for a leader to renew all leases before it gives up. A heartbeat may wait up to two ticks until the next
+/// confirmation of the leadership begins.
+pub(super) const RENEW_MS: u64 = 3 * TICK_MS;
 /// A voter that is to become the leader starts its election after the leader has been silent for this time.
 const QUIET_MS: u64 = 650;
 /// If it has not been elected after this time, the leader resumes.
@@ -31,8 +34,16 @@ const OTHERS_MS: u64 = 3000;
 pub(super) struct Promotion {
     id: VoterId,
     member: NodeId,
-    began_ms: u64,
+    /// When the leader has renewed the leases, and becomes silent.
+    quiet_from_ms: u64,
     is_requested: bool,
+}
+
+impl Promotion {
+    /// Returns whether the leader must send nothing to the other voters, as that would delay the election.
+    pub(super) fn is_quiet(&self, now: u64) -> bool {
+        now >= self.quiet_from_ms
+    }
 }
 
 /// Returns the next event of the group.
@@ -353,22 +364,25 @@ impl<N: Connections> Driver<N> {
             // Leases cannot be renewed during the election.
             let actions = decides.authority.renew();
             self.act(actions);
-            let began_ms = now_ms();
-            self.promotion = Some(Promotion { id, member, began_ms, is_requested: false });
+            let quiet_from_ms = now_ms() + RENEW_MS;
+            self.promotion = Some(Promotion { id, member, quiet_from_ms, is_requested: false });
         }
     }
 
     /// Continues a planned change of leader. Voters reject a candidate until the leader has been silent for a while.
     fn promote(&mut self, now: u64) {
         let (Some(promotion), Some(group)) = (&mut self.promotion, &self.group) else { return };
-        let quiet_ms = now.saturating_sub(promotion.began_ms);
+        let Some(quiet_ms) = now.checked_sub(promotion.quiet_from_ms) else {
+            self.voters_ms = self.voters_ms.min(promotion.quiet_from_ms);
+            return;
+        };
         group.keep_quiet(quiet_ms < PROMOTED_MS);
         if quiet_ms >= QUIET_MS && !promotion.is_requested {
             promotion.is_requested = true;
             group.promote(promotion.id, promotion.member);
         }
         if !promotion.is_requested {
-            self.voters_ms = self.voters_ms.min(promotion.began_ms + QUIET_MS);
+            self.voters_ms = self.voters_ms.min(promotion.quiet_from_ms + QUIET_MS);
         }
         if quiet_ms >= PROMOTED_MS {
             tracing::warn!(member = %promotion.member, "the voter was not elected: this coordinator remains the leader");

@@ -75,6 +75,14 @@ impl Audit {
         self.slots.iter().all(|&slot| self.owners(slot) == 1)
     }
 
+    /// Returns the time until the first lease of a node ends, in milliseconds.
+    pub(super) fn shortest_lease_ms(&self) -> u64 {
+        let left = |(&process, fence): (&Process, &Arc<Fence>)| {
+            fence.until_ms().saturating_sub(executor::local_ms(process))
+        };
+        self.fences.iter().map(left).min().unwrap_or(0)
+    }
+
     pub(super) fn tables(&self) -> usize {
         self.tables.len()
     }

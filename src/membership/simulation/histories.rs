@@ -2,7 +2,7 @@
 
 use super::executor;
 use super::world::{COORDINATORS, World};
-use crate::cluster::{GroupRule, Order, VoterOrder, take_out};
+use crate::cluster::{GroupRule, LEASE_MS, Order, VoterOrder, take_out};
 use std::fs::File;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
@@ -239,6 +239,32 @@ fn a_leader_that_leaves_in_order_is_not_missed() {
     };
     let missed: Vec<(u64, usize)> = (0..20).map(missed).collect();
     assert_eq!(missed, [(0, 2); 20], "microseconds without service, and leaders");
+}
+
+#[test]
+fn leases_are_renewed_before_a_voter_is_promoted() {
+    let dir = directory();
+    for seed in 0..10 {
+        let dir = dir.path().join(seed.to_string());
+        std::fs::create_dir_all(&dir).unwrap();
+        executor::begin(seed);
+        let world = World::start(dir, 3);
+        form(&world);
+        // At any time between two heartbeats.
+        executor::run(executor::now_us() + 3_000_000 + seed * 50_000);
+        let next = (world.leader() + 1) % COORDINATORS;
+        let order = VoterOrder { promoted: Some(World::id(next)), ..VoterOrder::default() };
+        world.order(world.leader(), Order::Voters(order));
+        let mut least_ms = LEASE_MS;
+        for _ in 0..300 {
+            executor::run(executor::now_us() + 10_000);
+            least_ms = least_ms.min(world.audit.borrow().shortest_lease_ms());
+        }
+        let leader = world.leader();
+        executor::end();
+        assert_eq!(leader, next, "{seed}");
+        assert!(least_ms >= LEASE_MS / 3, "{seed}: a lease had only {least_ms} ms left");
+    }
 }
 
 /// Previously, each of them counted on the other, and the third one was left without a majority.
