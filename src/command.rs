@@ -86,6 +86,7 @@ pub(crate) use scripts::{
 pub(crate) use slowlog::wanted as slowlog_wanted;
 pub(crate) use streams::{entry_after, group_name, settle, stream_id};
 pub use table::COMMANDS;
+pub(crate) use tracking::watch_link;
 
 #[cfg(test)]
 mod tests {

@@ -268,7 +268,8 @@ pub(super) fn closed(
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
     check_coordinator(cx)?;
-    let closed = cx.server.coordinators.take_closed(&String::from_utf8_lossy(args.at(2)));
+    let name = String::from_utf8_lossy(args.at(2));
+    let closed = cx.server.coordinators.report_closed(&name, &cx.session.client);
     reply.array(closed.len());
     closed.into_iter().for_each(|generation| reply.int(generation as i64));
     Ok(())

@@ -4,7 +4,7 @@ use super::options::int;
 use super::row::Context;
 use crate::net::BorrowedSocket;
 use crate::resp::{Args, Error, Reply};
-use crate::state::{Caching, CachingMode, Follower};
+use crate::state::{Caching, CachingMode, Follower, Server, Session};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -155,7 +155,7 @@ pub(super) fn tracking(
         let follower = Arc::new(follower);
         let caching = Caching { follower, mode, is_given: false, links: None };
         cx.session.start_tracking(cx.server, caching);
-        watch_link(cx);
+        watch_link(cx.server, cx.session);
     } else {
         return Err(Error::SYNTAX);
     }
@@ -164,10 +164,10 @@ pub(super) fn tracking(
 }
 
 /// On a coordinator's link, has the kernel close the connection if invalidations do not arrive (`state/leases.rs`).
-fn watch_link(cx: &Context<'_, '_>) {
-    if let Some(gate) = cx.session.gate()
-        && let Some(limit) = cx.server.coordinators.note_tracking(&gate)
-        && let Some(socket) = BorrowedSocket::new(cx.session.client.descriptor())
+pub(crate) fn watch_link(server: &Server, session: &Session) {
+    if let Some(gate) = session.gate().filter(|_| session.caching.is_some())
+        && let Some(limit) = server.coordinators.note_tracking(&gate)
+        && let Some(socket) = BorrowedSocket::new(session.client.descriptor())
         && let Err(error) = socket.set_unconfirmed_max(limit)
     {
         tracing::debug!(%error, "cannot set a timeout for invalidations");

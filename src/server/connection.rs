@@ -14,7 +14,7 @@ pub(super) use worker::Worker;
 use super::dispatch::Service;
 use super::input::{Input, READ_BYTES};
 use super::{Replies, Session};
-use crate::command::LastCommand;
+use crate::command::{LastCommand, watch_link};
 use crate::config::Id;
 use crate::net::Stream;
 use crate::resp::Decoder;
@@ -111,6 +111,8 @@ impl<S: Service> Connection<S> {
         // Nobody else may reply before the requests in `rest` are executed.
         client.connection_state.note_work(!rest.is_empty());
         client.note_descriptor(stream.descriptor());
+        // Tracking may have begun during a long script, when the socket was not known yet.
+        watch_link(&worker.server, &session);
         client.connection_state.note_login(session.is_authenticated());
         client.assignment.settle(worker.index);
         let apart =

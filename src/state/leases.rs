@@ -151,8 +151,10 @@ struct Coordinator {
     control: Weak<Client>,
     /// Its `backend-timeout-ms`.
     patience_ms: u64,
-    /// The generations of closed tracking connections that it has not been told about.
+    /// The generations of closed tracking connections that it may not know about.
     closed: Vec<u64>,
+    /// The connection on which it has last asked for them, and how many it was sent.
+    reported: (u64, usize),
 }
 
 impl Coordinator {
@@ -285,9 +287,19 @@ impl Coordinators {
         Some(Duration::from_millis(one.patience_ms / 4 * 3).max(UNACKNOWLEDGED_MIN))
     }
 
-    /// Returns the generations of a coordinator's tracking connections that were closed since the last call.
-    pub(crate) fn take_closed(&self, name: &str) -> Vec<u64> {
-        self.lock().get_mut(name).map(|one| std::mem::take(&mut one.closed)).unwrap_or_default()
+    /// Returns the generations of a coordinator's tracking connections that were closed since the last call. If that was
+    /// on another connection, its reply may have been lost, and is included again.
+    pub(crate) fn report_closed(&self, name: &str, to: &Client) -> Vec<u64> {
+        let mut all = self.lock();
+        let Some(Coordinator { closed, reported, .. }) = all.get_mut(name) else {
+            return Vec::new();
+        };
+        let (connection, count) = *reported;
+        if connection == to.id {
+            *closed = closed.split_off(count);
+        }
+        *reported = (to.id, closed.len());
+        closed.clone()
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<String, Coordinator>> {
@@ -342,6 +354,26 @@ mod tests {
             gate.leave();
             Ok((client, gate))
         }
+    }
+
+    #[test]
+    fn closed_links_are_reported_again_if_the_reply_may_be_lost() {
+        let bench = Bench::new();
+        bench.lease("one", LONG).unwrap();
+        let close = |generation| {
+            let (_, gate) = bench.open("one", "link", generation).unwrap();
+            bench.coordinators.note_tracking(&gate);
+            bench.coordinators.forget(&gate);
+        };
+        let report = |to: &Client| bench.coordinators.report_closed("one", to);
+        close(1);
+        assert_eq!(report(&bench.control), [1]);
+        close(2);
+        assert_eq!(report(&bench.control), [2]);
+        close(3);
+        let reconnected = bench.clients.register(String::new(), String::new(), 0);
+        assert_eq!(report(&reconnected), [2, 3]);
+        assert!(report(&reconnected).is_empty());
     }
 
     fn runs(gate: &LeaseGate) -> bool {

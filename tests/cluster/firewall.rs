@@ -3,7 +3,7 @@
 
 use super::harness::{AGREE, Home, wait_settled};
 use super::partition::{NOBODY, Side, enter, networks};
-use crate::util::{Server, Value, ok};
+use crate::util::{Conn, Server, Value, ok};
 use std::time::{Duration, Instant};
 
 /// Three times the promise for a cache, for a busy machine. Keep-alive probes alone would take 10 s.
@@ -55,22 +55,48 @@ fn with_pair(test: fn(&Pair)) {
     });
 }
 
+/// Checks that a tracking client is told if the packets of its link are dropped. `open` turns tracking on.
+fn check_invalidated(pair: &Pair, open: impl FnOnce(&mut Conn)) {
+    let (mut writer, mut cache) = (pair.coordinator.conn(), pair.coordinator.conn3());
+    assert_eq!(writer.cmd("SET key old"), ok());
+    open(&mut cache);
+    assert_eq!(cache.cmd("GET key").text(), "old");
+    pair.drop_packets(" redir=0 ");
+    let began = Instant::now();
+    assert_eq!(writer.cmd("SET key new"), ok());
+    let told = cache.try_read(INVALIDATED);
+    println!("invalidated after {:?}", began.elapsed());
+    assert!(matches!(&told, Some(Value::Push(told)) if told[1] == Value::Null), "{told:?}");
+    // The link has a new connection, which tracks again.
+    assert_eq!(cache.cmd("GET key").text(), "new");
+    assert_eq!(writer.cmd("SET key newer"), ok());
+    assert!(matches!(cache.read(), Value::Push(told) if told[1].items()[0].text() == "key"));
+}
+
 #[test]
 fn a_cache_is_invalidated_if_the_packets_of_its_link_are_dropped() {
     with_pair(|pair| {
-        let (mut writer, mut cache) = (pair.coordinator.conn(), pair.coordinator.conn3());
-        assert_eq!([writer.cmd("SET key old"), cache.cmd("CLIENT TRACKING ON")], [ok(), ok()]);
-        assert_eq!(cache.cmd("GET key").text(), "old");
-        pair.drop_packets(" redir=0 ");
-        let began = Instant::now();
-        assert_eq!(writer.cmd("SET key new"), ok());
-        let told = cache.try_read(INVALIDATED);
-        println!("invalidated after {:?}", began.elapsed());
-        assert!(matches!(&told, Some(Value::Push(told)) if told[1] == Value::Null), "{told:?}");
-        // The link has a new connection, which tracks again.
-        assert_eq!(cache.cmd("GET key").text(), "new");
-        assert_eq!(writer.cmd("SET key newer"), ok());
-        assert!(matches!(cache.read(), Value::Push(told) if told[1].items()[0].text() == "key"));
+        check_invalidated(pair, |cache| assert_eq!(cache.cmd("CLIENT TRACKING ON"), ok()));
+    });
+}
+
+#[test]
+fn a_cache_is_invalidated_if_its_link_was_opened_during_a_long_script() {
+    with_pair(|pair| {
+        check_invalidated(pair, |cache| {
+            let is_busy = |reply| matches!(reply, Value::Error(text) if text.starts_with("BUSY"));
+            let (mut script, mut other) = (pair.node.conn(), pair.node.conn());
+            assert_eq!(other.cmd("CONFIG SET busy-reply-threshold 20"), ok());
+            script.send("EVAL \"while true do end\" 0");
+            let began = Instant::now();
+            while !is_busy(other.cmd("GET key")) {
+                assert!(began.elapsed() < AGREE, "the script does not run");
+            }
+            assert_eq!(cache.cmd("CLIENT TRACKING ON"), ok());
+            assert!(is_busy(cache.cmd("GET key")));
+            assert_eq!(other.cmd("SCRIPT KILL"), ok());
+            script.read();
+        });
     });
 }
 
