@@ -77,8 +77,8 @@ pub(crate) use options::REPEATED_BYTES_MAX;
 pub(crate) use replicas::ReplicaWait;
 pub(crate) use room::{adds_elements, make_room, stored_bytes};
 pub use row::{
-    Check, Combine, Command, Context, Follow, Growth, Handler, PredictedSession, Run, Runs, Start,
-    Wait, Waits, Walk,
+    Burst, Check, Combine, Command, Context, Follow, Growth, Handler, PredictedSession, Run, Runs,
+    Start, Wait, Waits, Walk,
 };
 pub(crate) use scripts::{
     learn_script, may_write, script_keys, script_named, with_node, with_text,

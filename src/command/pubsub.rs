@@ -7,7 +7,7 @@ use super::row::Context;
 use super::streams::groups::wrong_subcommand;
 use crate::cluster::slot_of;
 use crate::resp::{Args, Error, Proto, Reply};
-use crate::state::{Publication, Topic, hand_back};
+use crate::state::{Publication, Server, Topic, hand_back};
 use std::ops::RangeInclusive;
 
 /// Confirms a subscription or its end; `name` is `None` if there was no subscription to end.
@@ -150,6 +150,14 @@ pub(super) fn spublish(
 ) -> Result<(), Error> {
     reply.int(cx.server.channels.publish_to_shard(&Publication::of(args)) as i64);
     Ok(())
+}
+
+pub(super) fn publish_all(server: &Server, channel: &[u8], bodies: &[&[u8]]) -> u64 {
+    server.channels.publish_all((Topic::Channel, channel), bodies, matches)
+}
+
+pub(super) fn spublish_all(server: &Server, channel: &[u8], bodies: &[&[u8]]) -> u64 {
+    server.channels.publish_all((Topic::Shard, channel), bodies, matches)
 }
 
 fn list(

@@ -61,7 +61,13 @@ pub struct Run {
     pub runs: Option<Runs>,
     /// Starts it, if it may take long: it then runs in short steps. Within EXEC, the handler executes it as a whole.
     pub walk: Option<Start>,
+    /// Executes the next requests of a pipeline together, if they have the same command and channel as one that the
+    /// handler has just executed.
+    pub burst: Option<Burst>,
 }
+
+/// Publishes several messages to a channel: see [`crate::state::Channels::publish_all`]. Returns the reply to each.
+pub type Burst = fn(&Server, &[u8], &[&[u8]]) -> u64;
 
 /// How the first argument of a request identifies its script.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

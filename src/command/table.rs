@@ -1,7 +1,7 @@
 //! The table of commands: one row each.
 
 use super::index::Index;
-use super::row::{Combine, Command, Follow, Growth, Handler, Run, Runs, Start, Wait};
+use super::row::{Burst, Combine, Command, Follow, Growth, Handler, Run, Runs, Start, Wait};
 use super::streams::{self, groups, info, read};
 use super::{
     bitfield, bits, clients, cluster, config, connection, debug, expire, import, introspect, keys,
@@ -56,6 +56,7 @@ const fn row(
         combine: None,
         wait: None,
         walk: None,
+        burst: None,
         follow: None,
         growth: None,
         runs: None,
@@ -166,6 +167,12 @@ const fn unsubscription(about: About, handler: Handler) -> Command {
 /// Returns a command that is executed by the node of its channel.
 const fn of_channel(about: About, handler: Handler) -> Command {
     row(about, Group::Pubsub, Keys::NONE, Route::Channel, Lock::None, handler)
+}
+
+/// Returns PUBLISH or SPUBLISH.
+const fn publishing(about: About, handler: Handler, burst: Burst) -> Command {
+    let command = of_channel(about, handler);
+    Command { run: Run { burst: Some(burst), ..command.run }, ..command }
 }
 
 /// Returns a command about the channels of all nodes.
@@ -591,7 +598,7 @@ pub static COMMANDS: &[Command] = &[
     local(("time", 1, FAST, "2.6.0", "", "Returns the time, as seconds and microseconds."), Group::Server, server::time),
 
     subscription(("psubscribe", -2, LISTEN | NO_SCRIPT, "2.0.0", "pattern [pattern ...]", "Subscribes to the channels that match patterns."), pubsub::psubscribe),
-    of_channel(("publish", 3, PUBSUB | FAST | MAY_REPLICATE, "2.0.0", "channel message", "Sends a message to the subscribers of a channel, and returns their number."), pubsub::publish),
+    publishing(("publish", 3, PUBSUB | FAST | MAY_REPLICATE, "2.0.0", "channel message", "Sends a message to the subscribers of a channel, and returns their number."), pubsub::publish, pubsub::publish_all),
     container(("pubsub", -2, 0, "2.8.0", "subcommand", "Shows what clients have subscribed to."), Group::Pubsub, introspect::help, &[
         of_channels(("channels", -2, PUBSUB, "2.8.0", "[pattern]", "Lists the channels that have subscribers."), Merge::Distinct, pubsub::channels),
         help("help"),
@@ -601,7 +608,7 @@ pub static COMMANDS: &[Command] = &[
         of_channels(("shardnumsub", -2, PUBSUB, "7.0.0", "[shardchannel [shardchannel ...]]", "Counts the subscribers of shard channels."), Merge::Counts, pubsub::shardnumsub),
     ]),
     unsubscription(("punsubscribe", -1, LISTEN | NO_SCRIPT, "2.0.0", "[pattern [pattern ...]]", "Unsubscribes from the given patterns, or from all."), pubsub::punsubscribe),
-    on(&[CHANNEL], of_channel(("spublish", 3, PUBSUB | FAST | MAY_REPLICATE, "7.0.0", "shardchannel message", "Sends a message to the subscribers of a shard channel, and returns their number."), pubsub::spublish)),
+    on(&[CHANNEL], publishing(("spublish", 3, PUBSUB | FAST | MAY_REPLICATE, "7.0.0", "shardchannel message", "Sends a message to the subscribers of a shard channel, and returns their number."), pubsub::spublish, pubsub::spublish_all)),
     on(&[CHANNEL], subscription(("ssubscribe", -2, LISTEN | NO_SCRIPT, "7.0.0", "shardchannel [shardchannel ...]", "Subscribes to shard channels."), pubsub::ssubscribe)),
     subscription(("subscribe", -2, LISTEN | NO_SCRIPT, "2.0.0", "channel [channel ...]", "Subscribes to channels."), pubsub::subscribe),
     on(&[CHANNEL], unsubscription(("sunsubscribe", -1, LISTEN | NO_SCRIPT, "7.0.0", "[shardchannel [shardchannel ...]]", "Unsubscribes from the given shard channels, or from all."), pubsub::sunsubscribe)),

@@ -3,7 +3,7 @@
 use super::Client;
 use super::outbox::Outbox;
 use super::topic::{Publication, Subscription, Topic};
-use crate::resp::put_bulk;
+use crate::resp::{Proto, put_bulk};
 use crate::short;
 use bytes::BytesMut;
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
@@ -65,11 +65,19 @@ impl Subscribers {
     /// Sends a message to all. `body` is what follows [`Topic::head`]. Returns the number of receivers.
     #[inline(always)]
     fn send(&self, topic: Topic, body: &[u8]) -> u64 {
-        let send = |Subscriber { client, audience }: &Subscriber| {
+        self.push_each(|client| {
             client.push(topic.head(client.proto()), body);
+        })
+    }
+
+    /// Calls `push` for each client. Returns the number of receivers.
+    #[inline(always)]
+    fn push_each(&self, mut push: impl FnMut(&Client)) -> u64 {
+        let mut send = |Subscriber { client, audience }: &Subscriber| {
+            push(client);
             *audience
         };
-        let first = self.first.as_ref().map_or(0, send);
+        let first = self.first.as_ref().map_or(0, &mut send);
         if self.others.is_empty() {
             return first;
         }
@@ -125,22 +133,60 @@ impl Table {
     }
 }
 
-/// Encodes a message once for all its subscribers, in a buffer that is reused.
+/// Encodes messages once for all their subscribers, in buffers that are reused: for RESP2 or both, and for RESP3.
 #[derive(Default)]
-struct Encoder(BytesMut);
+struct Encoder([BytesMut; 2]);
 
 impl Encoder {
     /// Sends a message with these elements after its head. Returns the number of receivers.
     #[inline]
     fn send<const N: usize>(&mut self, to: &Subscribers, topic: Topic, parts: [&[u8]; N]) -> u64 {
-        self.0.clear();
-        parts.into_iter().for_each(|part| put_bulk(&mut self.0, part));
-        let count = to.send(topic, &self.0);
-        if self.0.capacity() > BUFFER_KEPT {
-            self.0 = BytesMut::new();
-        }
+        let [body, _] = &mut self.0;
+        parts.into_iter().for_each(|part| put_bulk(body, part));
+        let count = to.send(topic, body);
+        self.clear();
         count
     }
+
+    /// Sends several messages with one push for each subscriber. Returns the number of receivers.
+    fn send_all(
+        &mut self,
+        &Receivers { topic, name, to }: &Receivers<'_>,
+        bodies: &[&[u8]],
+    ) -> u64 {
+        let count = to.push_each(|client| {
+            let proto = client.proto();
+            let messages = &mut self.0[usize::from(proto == Proto::Resp3)];
+            if messages.is_empty() {
+                for body in bodies {
+                    messages.extend_from_slice(topic.head(proto));
+                    if topic == Topic::Pattern {
+                        put_bulk(messages, name);
+                    }
+                    messages.extend_from_slice(body);
+                }
+            }
+            client.push(&[], messages);
+        });
+        self.clear();
+        count
+    }
+
+    fn clear(&mut self) {
+        for buffer in &mut self.0 {
+            buffer.clear();
+            if buffer.capacity() > BUFFER_KEPT {
+                *buffer = BytesMut::new();
+            }
+        }
+    }
+}
+
+/// The subscribers of a channel, or of a pattern that matches it.
+struct Receivers<'a> {
+    topic: Topic,
+    name: &'a [u8],
+    to: &'a Subscribers,
 }
 
 impl Channels {
@@ -229,6 +275,36 @@ impl Channels {
     /// Publishes a message to the subscribers of a shard channel. Returns their number.
     pub fn publish_to_shard(&self, message: &Publication<'_>) -> u64 {
         self.table.lock().publish(Topic::Shard, message)
+    }
+
+    /// Publishes several messages to one channel, of [`Topic::Channel`] or [`Topic::Shard`]. Each body is the channel and
+    /// the text, as bulk strings. Returns the number of receivers of each message.
+    pub fn publish_all(
+        &self,
+        (topic, channel): (Topic, &[u8]),
+        bodies: &[&[u8]],
+        matches: impl Fn(&[u8], &[u8]) -> bool,
+    ) -> u64 {
+        let Table { subscribers, encoder } = &mut *self.table.lock();
+        let exact = find(&subscribers[topic as usize], channel).map(|to| Receivers {
+            topic,
+            name: channel,
+            to,
+        });
+        let by_pattern: Vec<_> = subscribers[Topic::Pattern as usize]
+            .iter()
+            .take_while(|_| topic != Topic::Shard)
+            .filter(|(pattern, _)| matches(pattern, channel))
+            .map(|(name, to)| Receivers { topic: Topic::Pattern, name, to })
+            .collect();
+        let all = || exact.iter().chain(&by_pattern);
+        // A client may have several of these subscriptions, and must get each message for all of them before the next.
+        let together = if all().count() > 1 { 1 } else { usize::MAX };
+        let mut count = 0;
+        for bodies in bodies.chunks(together) {
+            count = all().map(|receivers| encoder.send_all(receivers, bodies)).sum();
+        }
+        count
     }
 
     /// Passes on a node's message to the subscribers of exactly this name. `body` is what follows [`Topic::head`].
@@ -339,133 +415,4 @@ impl Subscriptions {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::resp::{Output, Proto};
-    use crate::state::Clients;
-
-    #[test]
-    fn messages_reach_who_has_subscribed() {
-        let (channels, clients) = (Channels::new(false), Clients::default());
-        let register = || clients.register("a:1".into(), String::new(), 0);
-        let (one, other) = (register(), register());
-        other.note_proto(Proto::Resp3);
-        channels.add(Topic::Channel, b"news", &one);
-        channels.add(Topic::Pattern, b"n*", &other);
-        channels.add(Topic::Shard, b"news", &other);
-        channels.set_audience(Topic::Pattern, b"n*", other.id, 5);
-        let starts = |pattern: &[u8], name: &[u8]| name[0] == pattern[0];
-        assert_eq!(channels.publish(&Publication::new(b"news", b"hi"), starts), 6);
-        assert_eq!(channels.publish(&Publication::new(b"other", b"hi"), starts), 0);
-        let taken = |client: &Client| {
-            let mut output = Output::default();
-            client.take_pushed(&mut output);
-            output.take()
-        };
-        assert_eq!(taken(&one), "*3\r\n$7\r\nmessage\r\n$4\r\nnews\r\n$2\r\nhi\r\n");
-        let message = ">4\r\n$8\r\npmessage\r\n$2\r\nn*\r\n$4\r\nnews\r\n$2\r\nhi\r\n";
-        assert_eq!(taken(&other), message);
-        assert_eq!(channels.publish_to_shard(&Publication::new(b"news", &[b'x'; BUFFER_KEPT])), 1);
-        assert!(taken(&other).starts_with(b">3\r\n$8\r\nsmessage\r\n$4\r\nnews\r\n$65536\r\nxxx"));
-        assert_eq!(channels.table.lock().encoder.0.capacity(), 0);
-        channels.remove(Topic::Channel, b"news", one.id);
-        assert_eq!(
-            (channels.count(Topic::Channel, b"news"), channels.names(Topic::Channel)),
-            (0, vec![])
-        );
-    }
-
-    #[test]
-    fn channels_are_found_among_few_and_among_many() {
-        let channels = Channels::new(false);
-        let client = Clients::default().register(String::new(), String::new(), 0);
-        for last in 0..4 * FEW_NAMES as u8 {
-            channels.add(Topic::Channel, &[last], &client);
-            for name in 0..=last + 1 {
-                assert_eq!(
-                    channels.publish(&Publication::new(&[name], b"hi"), |_, _| false),
-                    u64::from(name <= last)
-                );
-            }
-        }
-    }
-
-    #[test]
-    fn any_subscriber_may_leave() {
-        let (channels, clients) = (Channels::new(false), Clients::default());
-        let all: Vec<_> =
-            (0..4).map(|_| clients.register(String::new(), String::new(), 0)).collect();
-        let count = || channels.publish(&Publication::new(b"news", b"hi"), |_, _| false);
-        let add = |number: usize| channels.add(Topic::Channel, b"news", &all[number]);
-        let remove = |number: usize| channels.remove(Topic::Channel, b"news", all[number].id);
-        (0..3).for_each(add);
-        assert_eq!(count(), 3);
-        [0, 2, 2, 3].into_iter().for_each(remove);
-        assert_eq!(count(), 1);
-        channels.set_audience(Topic::Channel, b"news", all[1].id, 7);
-        add(3);
-        assert_eq!((count(), channels.close(Topic::Channel, b"news")), (8, 2));
-        [1, 3].into_iter().for_each(remove);
-        assert_eq!((count(), channels.len(Topic::Channel)), (0, 0));
-    }
-
-    #[test]
-    fn a_node_closes_the_subscribers_of_lost_channels() {
-        let (channels, clients) = (Channels::new(false), Clients::default());
-        let subscribe = |topic, name: &str| {
-            let client = clients.register(String::new(), String::new(), 0);
-            channels.add(topic, name.as_bytes(), &client);
-            client
-        };
-        let lost = [subscribe(Topic::Shard, "lost"), subscribe(Topic::Shard, "lost too")];
-        channels.add(Topic::Shard, b"lost as well", &lost[0]);
-        let coordinator = subscribe(Topic::Shard, "lost");
-        coordinator.connection_state.note_coordinator(true);
-        let others = [
-            coordinator,
-            subscribe(Topic::Shard, "kept"),
-            subscribe(Topic::Channel, "__keyevent@0__:expired"),
-            subscribe(Topic::Pattern, "__key*"),
-        ];
-        assert_eq!(channels.close_unserved(|name| name == b"kept"), 2);
-        assert!(lost.iter().all(|client| client.is_killed()));
-        assert!(!others.iter().any(|client| client.is_killed()));
-    }
-
-    #[test]
-    fn clients_of_a_coordinator_get_messages_until_the_end_is_confirmed() {
-        let (channels, clients) = (Channels::new(true), Clients::default());
-        let all = [(); 2].map(|()| clients.register(String::new(), String::new(), 0));
-        let subscriptions = [(Topic::Channel, b"news".to_vec())];
-        let publish = || channels.publish(&Publication::new(b"news", b"hi"), |_, _| false);
-        let has_any = |client: &Client| {
-            client.take_pushed(&mut Output::default());
-            publish();
-            client.has_pushed()
-        };
-        all.iter().for_each(|client| channels.add(Topic::Channel, b"news", client));
-        for client in &all {
-            channels.end(Topic::Channel, b"news", client.id);
-            assert!(has_any(client));
-        }
-        assert_eq!((publish(), channels.names(Topic::Channel)), (0, vec![]));
-        // It subscribes again before the end is confirmed.
-        channels.add(Topic::Channel, b"news", &all[1]);
-        all.iter().for_each(|client| channels.dismiss(&subscriptions, client.id));
-        assert!(!has_any(&all[0]) && has_any(&all[1]));
-        assert_eq!(publish(), 1);
-        channels.remove(Topic::Channel, b"news", all[1].id);
-        assert_eq!(channels.len(Topic::Channel), 0);
-    }
-
-    #[test]
-    fn each_name_counts_once() {
-        let mut own = Subscriptions::default();
-        assert!(own.add(Topic::Channel, b"b") && own.add(Topic::Pattern, b"b"));
-        assert!(!own.add(Topic::Channel, b"b") && own.add(Topic::Shard, b"a"));
-        assert_eq!((own.count(Topic::Pattern), own.count(Topic::Shard)), (2, 1));
-        assert!(own.remove(Topic::Channel, b"b") && !own.remove(Topic::Channel, b"b"));
-        assert!(!own.is_empty());
-        assert_eq!(own.memory(), 2 * (NAME_MEMORY + 1));
-    }
-}
+mod tests;

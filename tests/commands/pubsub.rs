@@ -1,10 +1,10 @@
 //! Cases of publish and subscribe.
 
 use super::{Cx, Role, SYNTAX, Value, array, bulk, cases, oracle, simple};
-use crate::util::{Conn, introduce};
+use crate::util::{Conn, introduce, request};
 use std::time::{Duration, Instant};
 
-cases!(run_private: messages, own_messages, patterns, shard_channels, several_channels, listings, only_subscribers, transactions, blocked_clients, clients_that_leave, slow_subscribers, errors);
+cases!(run_private: messages, pipelines, muted_and_queued_pipelines, own_messages, patterns, shard_channels, several_channels, listings, only_subscribers, transactions, blocked_clients, clients_that_leave, slow_subscribers, errors);
 
 /// Expects the next message of a subscriber.
 fn told(cx: &mut Cx, conn: &mut Conn, what: &str, rest: &[Value]) {
@@ -52,6 +52,73 @@ fn messages(cx: &mut Cx) {
     // A connection without subscriptions accepts all commands again.
     let got = one.cmd("PING");
     cx.check(got == simple("PONG"), "PING", got);
+}
+
+/// Encodes requests whose arguments have no spaces.
+fn pipeline(lines: &[&str]) -> Vec<u8> {
+    let encode = |line: &&str| request(&line.split(' ').map(str::as_bytes).collect::<Vec<_>>());
+    lines.iter().flat_map(encode).collect()
+}
+
+/// A node delivers successive messages for one channel together, which nobody may notice.
+fn pipelines(cx: &mut Cx) {
+    let mut subscribers = [
+        ("PUBLISH", "news", "message", subscribe(cx, "subscribe", &["news"])),
+        ("SPUBLISH", "news", "smessage", subscribe(cx, "ssubscribe", &["news"])),
+        ("PUBLISH", "notes", "pmessage", subscribe(cx, "psubscribe", &["not*"])),
+    ];
+    cx.ok("CONFIG RESETSTAT");
+    let mut random = fastrand::Rng::with_seed(21);
+    let (mut bytes, mut sent, mut to, mut calls) = (Vec::new(), Vec::new(), 0, 0);
+    for number in 0..600 {
+        if random.u8(..6) == 0 {
+            to = random.usize(..=subscribers.len());
+        }
+        let (command, channel) = subscribers.get(to).map_or(("PUBLISH", "none"), |to| (to.0, to.1));
+        // Long and inline requests are executed on their own.
+        let text = number.to_string().repeat(if random.u8(..30) == 0 { 600 } else { 1 });
+        let line = format!("{command} {channel} {text}");
+        let is_inline = random.u8(..30) == 0;
+        bytes.extend(if is_inline { (line + "\r\n").into_bytes() } else { pipeline(&[&line]) });
+        calls += usize::from(command == "PUBLISH");
+        sent.push((to, text));
+    }
+    cx.conn.send_raw(&bytes);
+    for (to, text) in sent {
+        assert_eq!(cx.conn.read(), Value::Int((to < subscribers.len()).into()), "{text}");
+        if let Some((_, channel, what, conn)) = subscribers.get_mut(to) {
+            let parts = [bulk("not*"), bulk(channel), bulk(&text)];
+            told(cx, conn, what, &parts[usize::from(*what != "pmessage")..]);
+        }
+    }
+    let stats = cx.get("INFO commandstats").text();
+    cx.check(stats.contains(&format!("cmdstat_publish:calls={calls},")), "INFO", stats);
+}
+
+fn muted_and_queued_pipelines(cx: &mut Cx) {
+    let mut subscriber = subscribe(cx, "subscribe", &["news"]);
+    let messages = ["PUBLISH news a", "PUBLISH news b", "PUBLISH news c"];
+    let (ok, queued, one) = (|| simple("OK"), || simple("QUEUED"), || Value::Int(1));
+    for (before, after, replies) in [
+        ("CLIENT REPLY OFF", "CLIENT REPLY ON", vec![ok()]),
+        ("CLIENT REPLY SKIP", "PING", vec![one(), one(), simple("PONG")]),
+        ("MULTI", "EXEC", vec![ok(), queued(), queued(), queued(), Value::Array(vec![one(); 3])]),
+    ] {
+        cx.conn.send_raw(&pipeline(&[&[before][..], &messages, &[after]].concat()));
+        replies.into_iter().for_each(|reply| assert_eq!(cx.conn.read(), reply, "{before}"));
+        for text in ["a", "b", "c"] {
+            told(cx, &mut subscriber, "message", &[bulk("news"), bulk(text)]);
+        }
+    }
+    // A monitor sees each of them.
+    let mut monitor = cx.connect();
+    assert_eq!(monitor.cmd("MONITOR"), ok());
+    cx.conn.send_raw(&pipeline(&messages));
+    for text in ["a", "b", "c"] {
+        assert_eq!(cx.conn.read(), one());
+        let line = monitor.read().text();
+        cx.check(line.ends_with(&format!("\"news\" \"{text}\"")), "MONITOR", line);
+    }
 }
 
 /// A client that publishes to itself gets the message before the end of its subscription.

@@ -2,11 +2,13 @@
 
 use super::worker::Worker;
 use super::{Connection, Gate};
-use crate::command::{Found, flag};
+use crate::command::{Burst, Found, flag};
 use crate::config::{Id, REQUEST_BYTES_MAX};
-use crate::resp::{Decoded, Limits, ProtocolError};
-use crate::server::dispatch::{Service, limits};
+use crate::resp::{Decoded, Limits, ProtocolError, Reply};
+use crate::server::dispatch::{BATCH_MAX, Service, limits};
 use crate::server::moderation;
+use crate::short;
+use crate::state::ReplyMode;
 use crate::stats::Timestamp;
 
 /// Longest request of a constant-time command that shares a clock reading with others of its kind: a longer one may
@@ -100,6 +102,44 @@ impl<S: Service> Connection<S> {
             let requests = batch.iter().filter(is_same).map(args);
             self.worker.service.prefetch_elements(held, (found, *route_key), requests);
         }
+    }
+
+    /// Executes the requests that directly follow the latest one, a PUBLISH that has succeeded on this server, as far as
+    /// they have the same command and channel. They would pass the same checks, and each subscriber is visited once for
+    /// all of them. Returns their number.
+    #[inline(never)]
+    pub(super) fn execute_burst(
+        &self,
+        worker: &Worker<S>,
+        burst: Burst,
+        batch: &[Request],
+        progress: &mut Progress,
+    ) -> usize {
+        let Some((first, rest)) = batch[progress.latest..].split_first() else { return 0 };
+        if self.session.reply_mode != ReplyMode::On || self.session.caching.is_some() {
+            return 0;
+        }
+        let args =
+            |request: &Request| self.decoder.args(&self.input[request.at..], &request.decoded);
+        let channel = args(first).at(1);
+        let (mut bodies, mut count) = ([&[][..]; BATCH_MAX], 0);
+        for next in rest.iter().take_while(|next| first.shares_timing(next)).map(args) {
+            let is_same = short::equal(next.at(1), channel);
+            let Some(body) = is_same.then(|| next.encoded_rest()).flatten() else { break };
+            bodies[count] = body;
+            count += 1;
+        }
+        let Some(last) = rest[..count].last() else { return 0 };
+        let receivers = burst(&worker.server, channel, &bodies[..count]);
+        let mut replies = self.replies.borrow_mut();
+        let mut reply = Reply::new(replies.writer(), self.session.proto());
+        (0..count).for_each(|_| reply.int(receivers as i64));
+        progress.last = last.found.map(|found| found.id);
+        progress.consumed = last.at + last.decoded.length;
+        progress.untimed += count as u64;
+        progress.latest += count;
+        self.read_clock(worker, batch, progress, false);
+        count
     }
 
     /// Records that the requests of a turn have been executed.

@@ -91,7 +91,8 @@ impl<S: Service> Connection<S> {
         let is_seen = !server.monitors.is_empty() || self.session.client.is_tracking();
         let mut is_held = server.pause.is_known();
         let mut is_exact = server.wants_exact_times();
-        for (number, request) in batch.iter().enumerate() {
+        let mut requests = batch.iter().enumerate();
+        while let Some((number, request)) = requests.next() {
             if self.session.closing {
                 return false;
             }
@@ -154,6 +155,12 @@ impl<S: Service> Connection<S> {
                         if is_sampled {
                             server.note_prefix(&worker.stats, ns, found.id, args);
                         }
+                    } else if let Some(burst) = found.row.run.burst
+                        && !(is_seen || is_held)
+                        && let count @ 1.. = self.execute_burst(worker, burst, batch, progress)
+                    {
+                        requests.nth(count - 1);
+                        continue;
                     }
                 }
                 _ if progress.untimed > 0 => {
