@@ -75,8 +75,8 @@ pub struct Session {
     /// On a coordinator: shows it the commands of other coordinators' clients, until this is dropped.
     relays: Option<Box<oneshot::Sender<()>>>,
     subscriptions: Option<Box<Subscriptions>>,
-    /// Not all commands are allowed: it is a monitor, or a RESP2 client with subscriptions.
-    listens: bool,
+    /// It is a monitor or has subscriptions.
+    pub(crate) listens: bool,
     /// For a coordinator's link: the gate for each batch.
     gate: Option<Arc<LeaseGate>>,
     /// On a coordinator: pending replies come from links of this class.
@@ -342,7 +342,7 @@ impl Session {
     }
 
     fn note_listening(&mut self) {
-        self.listens = self.monitoring || self.is_only_subscriber();
+        self.listens = self.monitoring || self.subscriptions.is_some();
     }
 
     /// Adds a subscription, unless it exists.
@@ -460,7 +460,6 @@ impl Session {
     pub fn set_proto(&mut self, proto: Proto) {
         self.proto = proto;
         self.client.note_proto(proto);
-        self.note_listening();
     }
 
     /// Returns the database.

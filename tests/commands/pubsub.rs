@@ -4,7 +4,7 @@ use super::{Cx, Role, SYNTAX, Value, array, bulk, cases, oracle, simple};
 use crate::util::{Conn, introduce, request};
 use std::time::{Duration, Instant};
 
-cases!(run_private: messages, pipelines, muted_and_queued_pipelines, own_messages, patterns, shard_channels, several_channels, listings, only_subscribers, transactions, blocked_clients, clients_that_leave, slow_subscribers, errors);
+cases!(run_private: messages, pipelines, muted_and_queued_pipelines, own_messages, own_messages_follow_their_replies, patterns, shard_channels, several_channels, listings, only_subscribers, transactions, blocked_clients, clients_that_leave, slow_subscribers, errors);
 
 /// Expects the next message of a subscriber.
 fn told(cx: &mut Cx, conn: &mut Conn, what: &str, rest: &[Value]) {
@@ -148,6 +148,23 @@ fn own_messages(cx: &mut Cx) {
         let is_message =
             |value: &&Value| matches!(value, Value::Push(parts) if parts[0] == bulk("message"));
         cx.check(got.iter().filter(is_message).count() == 1, "EXEC", got);
+    }
+}
+
+/// Previously they were sent after the whole pipeline: in RESP3 after HELLO 2, and not at all after QUIT.
+fn own_messages_follow_their_replies(cx: &mut Cx) {
+    if cx.proto == 2 || cx.role != Role::Node || oracle() {
+        return;
+    }
+    for (last, channel) in [("HELLO 2", "one"), ("QUIT", "other")] {
+        let mut conn = cx.connect();
+        let (subscribe, publish) = (format!("SUBSCRIBE {channel}"), format!("PUBLISH {channel} x"));
+        conn.send_raw(&pipeline(&[&subscribe, &publish, &publish, &publish, last]));
+        told(cx, &mut conn, "subscribe", &[bulk(channel), Value::Int(1)]);
+        for _ in 0..3 {
+            assert_eq!(conn.read(), Value::Int(1), "{last}");
+            told(cx, &mut conn, "message", &[bulk(channel), bulk("x")]);
+        }
     }
 }
 

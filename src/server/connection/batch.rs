@@ -116,7 +116,8 @@ impl<S: Service> Connection<S> {
         progress: &mut Progress,
     ) -> usize {
         let Some((first, rest)) = batch[progress.latest..].split_first() else { return 0 };
-        if self.session.reply_mode != ReplyMode::On || self.session.caching.is_some() {
+        let session = &self.session;
+        if session.reply_mode != ReplyMode::On || session.listens || session.caching.is_some() {
             return 0;
         }
         let args =
@@ -132,7 +133,7 @@ impl<S: Service> Connection<S> {
         let Some(last) = rest[..count].last() else { return 0 };
         let receivers = burst(&worker.server, channel, &bodies[..count]);
         let mut replies = self.replies.borrow_mut();
-        let mut reply = Reply::new(replies.writer(), self.session.proto());
+        let mut reply = Reply::new(replies.writer(), session.proto());
         (0..count).for_each(|_| reply.int(receivers as i64));
         progress.last = last.found.map(|found| found.id);
         progress.consumed = last.at + last.decoded.length;

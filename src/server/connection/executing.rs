@@ -174,13 +174,13 @@ impl<S: Service> Connection<S> {
                 caching.end_command(request.found.map_or("", |found| found.full_name));
             }
             let found = request.found.filter(|_| outcome != Outcome::Refused);
-            if is_seen || self.session.is_monitoring() {
+            if is_seen || self.session.listens {
                 if let Some(found) = found {
                     server.show(&self.session, &found.row.spec, args);
                 }
                 if outcome != Outcome::UnderWay {
-                    // Right after the reply, a monitor sees its own command, and a client the invalidations by its own
-                    // write.
+                    // Right after the reply, a monitor sees its own command, a subscriber its own message, and a client
+                    // the invalidations by its own write.
                     self.take_pushed();
                 }
             }
