@@ -45,8 +45,9 @@ pub use queue::Queue;
 pub(crate) use session::DENIED;
 pub use session::{ReplyMode, Session};
 pub use ticket::{Ended, Ticket};
-pub(crate) use topic::is_of_events;
 pub use topic::{Publication, Subscription, Topic};
+pub(crate) use topic::{is_of_each_node, is_of_events};
+pub(crate) use tracking::INVALIDATIONS;
 pub use tracking::{Caching, CachingMode, Follower, Tracking};
 pub use user::User;
 pub use waiters::{Need, Notice, Position, Request, Waiter, Waiters};
@@ -312,7 +313,7 @@ impl Server {
     /// notifications and shard channels are only those of this node, as in Redis Cluster.
     pub(crate) fn is_relayed(&self, client: &Client, topic: Topic, name: &[u8]) -> bool {
         let is_of_node = match topic {
-            Topic::Channel => topic::is_of_each_node(name),
+            Topic::Channel => is_of_each_node(name),
             Topic::Pattern => name.starts_with(b"__key"),
             Topic::Shard => true,
         };

@@ -261,7 +261,7 @@ pub(super) fn unlink(
     Ok(())
 }
 
-/// `LARDER CLOSED coordinator`: returns the generations of its tracking links that were closed since it last asked.
+/// `LARDER CLOSED coordinator`: returns the generations of its tracking links that were closed lately.
 pub(super) fn closed(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,

@@ -9,7 +9,7 @@ use crate::cluster::slot_of;
 use crate::command::{Found, Route};
 use crate::resp::{Args, Error, Output};
 use crate::server::{Call, Outcome, Session};
-use crate::state::{Subscription, Topic, is_of_events};
+use crate::state::{INVALIDATIONS, Subscription, Topic, is_of_events};
 use crate::stats::Timestamp;
 use bytes::Bytes;
 
@@ -27,7 +27,7 @@ impl Coordinator {
             if needs_all && !routes.are_all_up(Class::Fast) {
                 return call.reject_request(Error::CLUSTER_DOWN);
             }
-            for name in args.from(1).filter(|_| !is_pattern) {
+            for name in args.from(1).filter(|&name| !is_pattern && name != INVALIDATIONS) {
                 match self.router.node_of(&routes, slot_of(name)) {
                     Ok(node) if routes.is_up(node) => {}
                     Err(Stop::Fail(error)) => return call.reject_request(error),

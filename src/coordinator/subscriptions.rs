@@ -24,7 +24,9 @@ use super::routes::Routes;
 use crate::cluster::slot_of;
 use crate::resp::{ArgsBuf, Framer, Proto};
 use crate::server::{Server, sleep_until};
-use crate::state::{Subscription, Topic, Unconfirmed, is_of_events};
+use crate::state::{
+    INVALIDATIONS, Subscription, Topic, Unconfirmed, is_of_each_node, is_of_events,
+};
 use anyhow::{Result, anyhow, bail};
 use bytes::{Buf, BytesMut};
 use std::cell::{Cell, RefCell};
@@ -69,7 +71,7 @@ pub(super) async fn follow(router: Rc<Router>, server: Arc<Server>) {
             close_moved(&router, &server, &lines);
             // Another node may have to count their clients now.
             let names = server.relayed.names(Topic::Channel).into_iter();
-            for name in names.filter(|name| is_of_events(name)) {
+            for name in names.filter(|name| is_of_each_node(name)) {
                 follow_one(&router, &server, &mut lines, Topic::Channel, name);
             }
         }
@@ -117,6 +119,11 @@ fn close_moved(router: &Router, server: &Server, lines: &[Rc<Line>]) {
 }
 
 fn close(server: &Server, (topic, name): &Subscription) {
+    // Invalidations do not come from the node of this channel. If their subscriber reconnected, it would have another
+    // id than the one they are redirected to, and get none.
+    if *topic == Topic::Channel && name == INVALIDATIONS {
+        return;
+    }
     let closed = server.relayed.close(*topic, name);
     if closed > 0 {
         let name = name.escape_ascii();

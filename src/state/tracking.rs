@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// The channel on which RESP2 clients receive the notifications that are redirected to them.
-pub(super) const INVALIDATIONS: &[u8] = b"__redis__:invalidate";
+pub(crate) const INVALIDATIONS: &[u8] = b"__redis__:invalidate";
 
 /// A client that is notified of changes.
 pub struct Follower {

@@ -135,3 +135,30 @@ fn no_message_follows_a_transaction_that_has_unsubscribed() {
         (0..500).for_each(|_| drop([publisher.read(), stays.read()]));
     }
 }
+
+/// Previously, the subscriber was closed with the node that has the slot of the channel, and could not subscribe again.
+#[test]
+fn redirected_invalidations_need_no_particular_node() {
+    for lost in 0..2 {
+        let mut nodes = [(); 2].map(|()| Server::node(&[]));
+        let coordinator = Server::coordinator(&nodes.each_ref(), &[]);
+        let keys = keys(&coordinator, &nodes);
+        let track = || {
+            let (mut subscriber, mut conn) = (coordinator.conn(), coordinator.conn());
+            let id = subscriber.cmd("CLIENT ID").int();
+            assert_eq!(subscriber.cmd("SUBSCRIBE __redis__:invalidate").items().len(), 3);
+            assert_eq!(conn.cmd(&format!("CLIENT TRACKING ON REDIRECT {id}")), ok());
+            (subscriber, conn)
+        };
+        let early = track();
+        nodes[lost].kill();
+        assert!(matches!(coordinator.conn().cmd(&format!("GET {}", keys[lost])), Value::Error(_)));
+        let key = &keys[1 - lost];
+        for (mut subscriber, mut conn) in [early, track()] {
+            conn.cmd(&format!("GET {key}"));
+            assert_eq!(conn.cmd(&format!("SET {key} new")), ok());
+            // The whole cache may have been invalidated before.
+            while !matches!(&subscriber.read().items()[2], Value::Array(_)) {}
+        }
+    }
+}
