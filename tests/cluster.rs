@@ -11,6 +11,7 @@ mod failing;
 mod faults;
 mod firewall;
 mod fixed;
+mod fixed_list;
 mod forming;
 mod full;
 mod gate;

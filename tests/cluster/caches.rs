@@ -1,5 +1,6 @@
 //! Client-side caching (CLIENT TRACKING), while others write the keys through another coordinator, links break, nodes
-//! join, freeze and die, and a coordinator freezes and dies. No client may use an old value for long.
+//! join, freeze and die, and a coordinator freezes and dies. No client may use an old value for long, whichever options
+//! it has, in a cluster and over a fixed list of nodes.
 //!
 //! A client may use a value for 100 ms after it was overwritten. Only after a node or link fails does it take longer: up to
 //! 1.5 s from the failure, when coordinators must have noticed it.
@@ -8,8 +9,9 @@
 //! at most. So a value is too old if its client was not told during twenty or more round trips, however slow or busy the
 //! machine is.
 
+use super::fixed_list::FixedList;
 use super::harness::Cluster;
-use crate::util::{Conn, Value};
+use crate::util::{Conn, Server, Value, ok};
 use std::collections::HashMap;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -24,6 +26,8 @@ const STEP_MAX: Duration = Duration::from_millis(5);
 /// Maximum time for a reply. Coordinators freeze for less.
 const REPLY: Duration = Duration::from_secs(10);
 const KEYS: usize = 40;
+/// The options of CLIENT TRACKING. Each has its own clients; those with `REDIRECT` speak RESP2.
+const OPTIONS: [&str; 5] = ["", "OPTIN", "OPTOUT NOLOOP", "BCAST PREFIX key:", "REDIRECT"];
 
 /// What the clients share.
 struct Shared {
@@ -66,6 +70,10 @@ impl Shared {
         newer.is_some_and(|(_, ended)| *ended < now)
     }
 
+    fn note_failure(&self) {
+        *self.failed.lock().unwrap() = Some(Instant::now());
+    }
+
     /// Returns whether a node has failed so recently that coordinators may not have noticed it.
     fn is_excused(&self) -> bool {
         self.failed.lock().unwrap().is_some_and(|failed| failed.elapsed() < NOTICE_MAX)
@@ -76,11 +84,39 @@ impl Shared {
 struct Cache<'a> {
     shared: &'a Shared,
     conn: Conn,
+    options: &'static str,
+    /// The connection to which invalidations are redirected.
+    subscriber: Option<Conn>,
     /// When each value was read, and for how long it has been old.
     values: HashMap<usize, (Instant, Duration)>,
 }
 
-impl Cache<'_> {
+impl<'a> Cache<'a> {
+    fn connect(shared: &'a Shared, server: &Server, options: &'static str) -> Self {
+        let mut subscriber = (options == "REDIRECT").then(|| server.conn());
+        let mut conn = if subscriber.is_some() { server.conn() } else { server.conn3() };
+        let mut line = format!("CLIENT TRACKING ON {options}");
+        if let Some(subscriber) = &mut subscriber {
+            line += &format!(" {}", subscriber.cmd("CLIENT ID").int());
+            subscriber.cmd("SUBSCRIBE __redis__:invalidate");
+        }
+        assert_eq!(conn.cmd(&line), ok());
+        Cache { shared, conn, options, subscriber, values: HashMap::new() }
+    }
+
+    /// Handles the invalidations that have reached the coordinator. Returns `None` if a connection is closed.
+    fn poll(&mut self) -> Option<()> {
+        let Some(subscriber) = &mut self.subscriber else {
+            // Not PING, for which a client that tracks would wait for late invalidations.
+            return self.ask("ECHO tick").map(drop);
+        };
+        subscriber.send("PING");
+        while let [_, _, keys] = self.subscriber.as_mut()?.try_read(REPLY)?.items() {
+            self.invalidate(keys);
+        }
+        Some(())
+    }
+
     /// Sends a request, and returns its reply, or `None` if the connection is closed.
     fn ask(&mut self, line: &str) -> Option<Value> {
         self.conn.send(line);
@@ -98,7 +134,7 @@ impl Cache<'_> {
                 self.values.remove(&key.text()["key:".len()..].parse().unwrap());
             }),
             other => {
-                assert_eq!(*other, Value::Null);
+                assert!(matches!(other, Value::Null | Value::NullArray), "{other:?}");
                 self.values.clear();
             }
         }
@@ -106,17 +142,18 @@ impl Cache<'_> {
 
     /// Reads keys until the connection is closed or the test ends. Adds to the number of hits.
     fn serve(&mut self, hits: &mut usize) -> Option<()> {
-        assert_eq!(self.ask("CLIENT TRACKING ON")?, Value::Simple("OK".into()));
-        let mut last = Instant::now();
+        let (options, mut last) = (self.options, Instant::now());
         while !self.shared.stop.load(Relaxed) {
             std::thread::sleep(Duration::from_millis(1));
-            // Not PING, which would wait for late invalidations.
-            self.ask("ECHO tick")?;
+            self.poll()?;
             let now = Instant::now();
             let step = if self.shared.is_excused() { Duration::ZERO } else { now - last };
             last = now;
             for key in 0..KEYS {
                 let Some((read, old)) = self.values.get_mut(&key) else {
+                    if options == "OPTIN" {
+                        assert_eq!(self.ask("CLIENT CACHING YES")?, ok());
+                    }
                     if !matches!(self.ask(&format!("GET key:{key}"))?, Value::Error(_)) {
                         self.values.insert(key, (Instant::now(), Duration::ZERO));
                     }
@@ -125,7 +162,7 @@ impl Cache<'_> {
                 *hits += 1;
                 if self.shared.is_old(key, *read, now) {
                     *old += step.min(STEP_MAX);
-                    assert!(*old < OLD_MAX, "key:{key} was overwritten {old:?} ago or earlier");
+                    assert!(*old < OLD_MAX, "{options}: key:{key} is {old:?} too old, or more");
                 }
             }
         }
@@ -133,63 +170,89 @@ impl Cache<'_> {
     }
 }
 
-/// Uses these connections, each until it is closed. Returns the number of cache hits on each.
-fn read(shared: &Shared, conns: Vec<Conn>) -> Vec<usize> {
-    let use_one = |conn| {
-        let (mut cache, mut hits) = (Cache { shared, conn, values: HashMap::new() }, 0);
+/// Uses these caches, each until its connection is closed.
+fn read(shared: &Shared, caches: Vec<Cache<'_>>) {
+    for mut cache in caches {
+        let mut hits = 0;
         cache.serve(&mut hits);
-        hits
-    };
-    let hits = conns.into_iter().map(use_one).collect();
+        // The number of hits depends on the machine, but without any, the test would prove nothing.
+        assert!(hits > 100, "{}: {hits} hits", cache.options);
+    }
     assert!(shared.stop.load(Relaxed), "a coordinator that runs has closed a connection");
-    hits
 }
 
-#[test]
-fn no_cache_serves_what_was_overwritten() {
-    let mut cluster = Cluster::start_with(2, 1);
-    let shared = Shared {
+/// Runs clients of two coordinators during `faults`, which must kill the second one.
+fn check<T>(mut servers: T, coordinator: fn(&T, usize) -> &Server, faults: fn(&mut T, &Shared)) {
+    let shared = &Shared {
         writes: (0..KEYS).map(|_| Mutex::default()).collect(),
         failed: Mutex::default(),
         stop: AtomicBool::new(false),
     };
-    let [first, second] = [0, 1].map(|number| &cluster.coordinators[number].server);
-    let writer = first.conn();
-    // One client connects to the first coordinator when the second one dies.
-    let readers = [vec![first.conn3()], vec![second.conn3(), first.conn3()]];
     std::thread::scope(|scope| {
-        let shared = &shared;
-        let guard = Stop(shared);
+        let _guard = Stop(shared);
+        let writer = coordinator(&servers, 0).conn();
         scope.spawn(|| shared.write(writer));
-        let readers = readers.map(|conns| scope.spawn(|| read(shared, conns)));
-        let pause = |seconds| std::thread::sleep(Duration::from_secs(seconds));
-        let node_fails = || *shared.failed.lock().unwrap() = Some(Instant::now());
+        for options in OPTIONS {
+            let connect = |number| Cache::connect(shared, coordinator(&servers, number), options);
+            // One client continues at the first coordinator when the second one dies.
+            for caches in [vec![connect(0)], vec![connect(1), connect(0)]] {
+                scope.spawn(|| read(shared, caches));
+            }
+        }
         pause(1);
-        node_fails();
-        assert!(cluster.nodes[0].server.conn().cmd("CLIENT KILL TYPE normal").int() > 0);
-        pause(2);
+        faults(&mut servers, shared);
+    });
+}
+
+fn pause(seconds: u64) {
+    std::thread::sleep(Duration::from_secs(seconds));
+}
+
+/// Breaks the links of a node, and then freezes it.
+fn hurt_node(node: &Server, shared: &Shared) {
+    shared.note_failure();
+    assert!(node.conn().cmd("CLIENT KILL TYPE normal").int() > 0);
+    pause(2);
+    node.freeze();
+    shared.note_failure();
+    pause(4);
+    node.thaw();
+    pause(2);
+}
+
+/// Freezes a coordinator, and then kills it and a node.
+fn kill_both(coordinator: &mut Server, node: &mut Server, shared: &Shared) {
+    // Its clients wait, and then learn what has changed meanwhile.
+    coordinator.freeze();
+    pause(2);
+    coordinator.thaw();
+    pause(1);
+    coordinator.kill();
+    pause(1);
+    node.kill();
+    shared.note_failure();
+    pause(3);
+}
+
+#[test]
+fn no_cache_serves_what_was_overwritten() {
+    let faults = |cluster: &mut Cluster, shared: &Shared| {
         cluster.add_node();
         cluster.wait_settled(3);
         pause(1);
-        cluster.nodes[1].server.freeze();
-        node_fails();
-        pause(4);
-        cluster.nodes[1].server.thaw();
-        pause(2);
-        // Its client waits, and then learns what has changed meanwhile.
-        cluster.coordinators[1].server.freeze();
-        pause(2);
-        cluster.coordinators[1].server.thaw();
-        pause(1);
-        cluster.coordinators[1].server.kill();
-        pause(1);
-        cluster.nodes[0].server.kill();
-        node_fails();
+        hurt_node(&cluster.nodes[1].server, shared);
+        kill_both(&mut cluster.coordinators[1].server, &mut cluster.nodes[0].server, shared);
+    };
+    check(Cluster::start_with(2, 1), |all, number| &all.coordinators[number].server, faults);
+}
+
+#[test]
+fn no_cache_serves_what_was_overwritten_with_a_fixed_list() {
+    let faults = |list: &mut FixedList, shared: &Shared| {
+        hurt_node(&list.nodes[1].server, shared);
+        kill_both(&mut list.coordinators[1].server, &mut list.nodes[0].server, shared);
+        list.nodes[0].restart();
         pause(3);
-        drop(guard);
-        for hits in readers.into_iter().flat_map(|reader| reader.join().unwrap()) {
-            // The number of hits depends on the machine, but without any, the test would prove nothing.
-            assert!(hits > 100, "{hits} hits");
-        }
-    });
+    };
+    check(FixedList::start(), |all, number| &all.coordinators[number].server, faults);
 }

@@ -1,14 +1,16 @@
 //! Queues under random faults, reproducible by a seed. Producers and consumers use all coordinators, while slots move
-//! with their keys, and coordinators and nodes are killed, frozen and restarted.
+//! with their keys, and coordinators and nodes are killed, frozen and restarted. The same without moves over a fixed
+//! list of nodes.
 //!
 //! `LARDER_HISTORY_SECONDS=600 LARDER_HISTORY_SEED=7 tests/run cluster::queues` sets the duration, and repeats the same
 //! faults.
 
+use super::fixed_list::FixedList;
 use super::harness::{Cluster, Member, is_settled, overview};
 use super::history::Time;
 use super::load::from_environment;
 use super::queue_history::{Death, Fate, Missed, Pop, Push, Queues};
-use crate::util::{Conn, Value, wait_for};
+use crate::util::{Conn, Server, Value, ok, wait_for};
 use std::collections::HashSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -128,7 +130,6 @@ struct Faults {
     random: fastrand::Rng,
     cluster: Cluster,
     began: Instant,
-    deaths: Vec<Death>,
     /// The number of nodes that the authority has given up, according to its log.
     given_up: usize,
 }
@@ -136,11 +137,6 @@ struct Faults {
 impl Faults {
     fn say(&self, what: &str) {
         println!("{:9.3?} {what}", self.began.elapsed());
-    }
-
-    /// Chooses whether to kill or to freeze a server, and for how long.
-    fn draw(&mut self) -> (bool, Duration) {
-        (self.random.bool(), Duration::from_millis(self.random.u64(100..4000)))
     }
 
     /// Returns the queues of a node. No slot may be moving.
@@ -161,7 +157,7 @@ impl Faults {
     }
 
     /// Causes one or more faults at the same time. Returns after all of them have been repaired.
-    fn round(&mut self) {
+    fn round(&mut self) -> Death {
         let began = self.began.elapsed().as_nanos() as Time;
         let nodes = self.cluster.nodes.len();
         let (mut queues, mut victim, mut others) = (HashSet::new(), None, false);
@@ -185,12 +181,12 @@ impl Faults {
             let number = self.random.usize(..nodes);
             queues = Self::queues_of(&self.cluster.nodes[number]);
             self.say(&format!("a node with the queues {queues:?}:"));
-            let fault = self.draw();
+            let fault = draw(&mut self.random);
             hurt(&mut self.cluster.nodes[number], fault, self.began);
             victim = Some(self.cluster.nodes[number].server.addr.clone());
         } else {
             let number = self.random.usize(..self.cluster.coordinators.len());
-            let fault = self.draw();
+            let fault = draw(&mut self.random);
             others = self.has_given_up(None);
             hurt(&mut self.cluster.coordinators[number], fault, self.began);
             if number == 0 && fault.0 {
@@ -209,7 +205,7 @@ impl Faults {
             queues = (0..QUEUES).collect();
         }
         let ended = self.began.elapsed().as_nanos() as Time;
-        self.deaths.push(Death { queues, began, ended });
+        Death { queues, began, ended }
     }
 
     /// Waits until all nodes have their shares of the slots, and each coordinator serves them.
@@ -225,47 +221,102 @@ impl Faults {
             });
         }
     }
+}
 
-    /// Returns the remaining elements of lists, by queue.
-    fn left(&self, name: impl Fn(usize) -> String) -> Vec<(usize, u64)> {
-        let mut conn = self.cluster.conn();
-        let mut list = |queue| {
-            let (read, mut reply) = (format!("LRANGE {} 0 -1", name(queue)), Value::Null);
-            // On a busy machine, a node may lose its lease for a moment.
-            wait_for("the queue is served", SETTLE, || {
-                reply = conn.cmd(&read);
-                matches!(reply, Value::Array(_))
-            });
-            reply.items().iter().map(|element| (queue, number(element))).collect::<Vec<_>>()
-        };
-        (0..QUEUES).flat_map(&mut list).collect()
+/// Returns the remaining elements of lists, by queue.
+fn left(addr: &str, name: impl Fn(usize) -> String) -> Vec<(usize, u64)> {
+    let mut conn = Conn::tcp(addr);
+    let mut list = |queue| {
+        let (read, mut reply) = (format!("LRANGE {} 0 -1", name(queue)), Value::Null);
+        // On a busy machine, a node may lose its lease for a moment.
+        wait_for("the queue is served", SETTLE, || {
+            reply = conn.cmd(&read);
+            matches!(reply, Value::Array(_))
+        });
+        reply.items().iter().map(|element| (queue, number(element))).collect::<Vec<_>>()
+    };
+    (0..QUEUES).flat_map(&mut list).collect()
+}
+
+/// Chooses whether to kill or to freeze a server, and for how long.
+fn draw(random: &mut fastrand::Rng) -> (bool, Duration) {
+    (random.bool(), Duration::from_millis(random.u64(100..4000)))
+}
+
+/// Causes such a fault. The caller restarts a server that was killed.
+fn interrupt(server: &mut Server, (is_killed, pause): (bool, Duration), began: Instant) {
+    let what = if is_killed { "is killed" } else { "freezes" };
+    println!("{:9.3?} {what} for {pause:?}: {}", began.elapsed(), server.addr);
+    if is_killed {
+        server.kill();
+        std::thread::sleep(pause);
+    } else {
+        server.freeze();
+        std::thread::sleep(pause);
+        server.thaw();
     }
 }
 
-fn hurt(member: &mut Member, (is_killed, pause): (bool, Duration), began: Instant) {
-    let what = if is_killed { "is killed" } else { "freezes" };
-    println!("{:9.3?} {what} for {pause:?}: {}", began.elapsed(), member.server.addr);
+fn hurt(member: &mut Member, fault @ (is_killed, _): (bool, Duration), began: Instant) {
+    interrupt(&mut member.server, fault, began);
     if is_killed {
-        member.server.kill();
-        std::thread::sleep(pause);
         member.restart();
-    } else {
-        member.server.freeze();
-        std::thread::sleep(pause);
-        member.server.thaw();
     }
 }
 
 #[test]
 fn each_element_is_delivered_once_whatever_happens() {
+    let cluster = Cluster::start_with(3, 1);
+    let coordinators = cluster.coordinators.iter().map(|one| one.server.addr.clone()).collect();
+    let (random, began) = (fastrand::Rng::new(), Instant::now());
+    let mut faults = Faults { random, cluster, began, given_up: 0 };
+    check(coordinators, began, |random| {
+        faults.random = random;
+        faults.round()
+    });
+}
+
+#[test]
+fn each_element_is_delivered_once_with_a_fixed_list() {
+    let (mut list, start) = (FixedList::start(), Instant::now());
+    let coordinators = list.coordinators.iter().map(|one| one.server.addr.clone()).collect();
+    // A key beside each queue shows which node has it.
+    let marker = |queue: usize| format!("{{queue:{queue}}}:marker");
+    let mark_all = |list: &FixedList| {
+        for mut conn in list.coordinators.iter().map(|one| one.server.conn()) {
+            let mut mark = |queue| conn.cmd(&format!("SET {} x", marker(queue))) == ok();
+            wait_for("all nodes are up", SETTLE, || (0..QUEUES).all(&mut mark));
+        }
+    };
+    mark_all(&list);
+    check(coordinators, start, |mut random| {
+        std::thread::sleep(Duration::from_millis(random.u64(500..1500)));
+        let (began, is_node) = (start.elapsed().as_nanos() as Time, random.bool());
+        let servers = if is_node { &mut list.nodes[..] } else { &mut list.coordinators };
+        let victim = random.choice(servers).unwrap();
+        let (is_killed, pause) = draw(&mut random);
+        let mut conn = victim.server.conn();
+        // A node that freezes keeps its keys.
+        let is_lost = |&queue: &usize| {
+            is_node && is_killed && conn.cmd(&format!("EXISTS {}", marker(queue))).int() == 1
+        };
+        let queues = (0..QUEUES).filter(is_lost).collect();
+        interrupt(&mut victim.server, (is_killed, pause), start);
+        if is_killed {
+            victim.restart();
+        }
+        mark_all(&list);
+        Death { queues, began, ended: start.elapsed().as_nanos() as Time }
+    });
+}
+
+/// Runs clients during rounds of faults, and checks what they have seen. Each round returns the queues that it may have
+/// destroyed. Times count from `began`.
+fn check(coordinators: Vec<String>, began: Instant, mut round: impl FnMut(fastrand::Rng) -> Death) {
     let seed = from_environment("LARDER_HISTORY_SEED", fastrand::u64(..1_000_000));
     let seconds = from_environment("LARDER_HISTORY_SECONDS", 15);
     println!("LARDER_HISTORY_SEED={seed} LARDER_HISTORY_SECONDS={seconds}");
-    let cluster = Cluster::start_with(3, 1);
-    let coordinators: Vec<String> =
-        cluster.coordinators.iter().map(|one| one.server.addr.clone()).collect();
-    let (stop, elements, began) =
-        (Arc::new(AtomicBool::new(false)), Arc::default(), Instant::now());
+    let (stop, elements) = (Arc::new(AtomicBool::new(false)), Arc::default());
     let works: [fn(&mut Client); 3] = [Client::produce, Client::consume, Client::consume_safely];
     let clients: Vec<_> = [0, 0, 0, 1, 1, 1, 1, 2, 2, 2]
         .into_iter()
@@ -288,17 +339,16 @@ fn each_element_is_delivered_once_whatever_happens() {
             })
         })
         .collect();
-    let random = fastrand::Rng::with_seed(seed);
-    let mut faults = Faults { random, cluster, began, deaths: Vec::new(), given_up: 0 };
+    let (mut random, mut deaths) = (fastrand::Rng::with_seed(seed), Vec::new());
     while began.elapsed() < Duration::from_secs(seconds) {
-        faults.round();
+        deaths.push(round(random.fork()));
     }
     stop.store(true, Relaxed);
     let mut seen = Queues::default();
     clients.into_iter().for_each(|client| seen.add(client.join().unwrap()));
-    seen.left = faults.left(|queue| format!("queue:{queue}"));
-    seen.moved = faults.left(|queue| format!("{{queue:{queue}}}:moved"));
-    seen.deaths = faults.deaths;
+    seen.left = left(&coordinators[0], |queue| format!("queue:{queue}"));
+    seen.moved = left(&coordinators[0], |queue| format!("{{queue:{queue}}}:moved"));
+    seen.deaths = deaths;
 
     let given = seen.pops.iter().filter(|pop| pop.given.is_some()).count();
     let open = seen.pops.iter().filter(|pop| pop.fate == Fate::Unknown).count();
