@@ -41,8 +41,12 @@ pub fn wait_voters(cluster: &Cluster, count: usize, except: Option<usize>) -> us
         let all = cluster.coordinators.iter().enumerate();
         all.filter(move |(number, _)| Some(*number) != except).map(|(_, one)| one)
     };
+    let mut shown = Vec::new();
     wait_for("all coordinators know the voters", AGREE, || {
         let known: Vec<_> = others().map(voters).collect();
+        if std::mem::replace(&mut shown, known.clone()) != known {
+            println!("the voters according to each coordinator: {known:?}");
+        }
         let leaders = known[0].iter().filter(|(_, leads)| *leads).count();
         known[0].len() == count && leaders == 1 && known.iter().all(|other| *other == known[0])
     });
