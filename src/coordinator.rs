@@ -390,6 +390,7 @@ impl Coordinator {
 
 impl Service for Coordinator {
     const USAGE: Usage = Usage::Forward;
+    const HAS_BURSTS: bool = false;
 
     type Held<'a> = ();
 

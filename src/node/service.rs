@@ -19,6 +19,7 @@ pub struct Held<'a> {
 
 impl Service for Node {
     const USAGE: Usage = Usage::Keep;
+    const HAS_BURSTS: bool = true;
 
     type Held<'a> = Held<'a>;
 

@@ -47,6 +47,9 @@ pub enum Outcome {
 pub trait Service: 'static {
     /// What it does with large requests, which are read into their own buffers for it.
     const USAGE: Usage;
+    /// Whether it executes pipelined PUBLISH requests together. The mere possibility costs a coordinator, which forwards
+    /// them, 80 instructions a batch.
+    const HAS_BURSTS: bool;
 
     /// State that is shared by the requests of a batch.
     type Held<'a>;

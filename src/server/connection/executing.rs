@@ -155,7 +155,8 @@ impl<S: Service> Connection<S> {
                         if is_sampled {
                             server.note_prefix(&worker.stats, ns, found.id, args);
                         }
-                    } else if let Some(burst) = found.row.run.burst
+                    } else if S::HAS_BURSTS
+                        && let Some(burst) = found.row.run.burst
                         && !(is_seen || is_held)
                         && let count @ 1.. = self.execute_burst(worker, burst, batch, progress)
                     {

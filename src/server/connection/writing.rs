@@ -106,6 +106,7 @@ impl<S: Service> Connection<S> {
         }
     }
 
+    #[inline(never)]
     fn take_messages(&mut self) {
         let mut replies = self.replies.borrow_mut();
         let (client, missing) = (&self.session.client, replies.waiting());
