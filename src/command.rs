@@ -87,6 +87,8 @@ pub(crate) use slowlog::wanted as slowlog_wanted;
 pub(crate) use streams::{entry_after, group_name, settle, stream_id};
 pub use table::COMMANDS;
 pub(crate) use tracking::watch_link;
+#[cfg(test)]
+pub(crate) use voters::voter_order;
 
 #[cfg(test)]
 mod tests {

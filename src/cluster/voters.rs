@@ -116,7 +116,10 @@ impl PendingOrders {
         let is_unaware = |id: NodeId| {
             candidates.iter().any(|one| one.is_up && !one.is_removed && one.member == id)
         };
-        self.added.retain(|&id| !votes(id));
+        // Its last report may be older than the order.
+        let reports_removal =
+            |id: NodeId| candidates.iter().any(|one| one.is_removed && one.member == id);
+        self.added.retain(|&id| !votes(id) || reports_removal(id));
         if !self.added.iter().all(|&id| candidates.iter().any(|one| one.member == id)) {
             // It cannot be done. Much later, it would replace a voter that is down only for a moment.
             self.added.clear();
@@ -130,16 +133,28 @@ impl PendingOrders {
         candidate.is_removed && !is_added || self.removed.contains(&candidate.member)
     }
 
-    /// Returns what to do if there are too few voters only because an operator has removed one that is up.
+    /// Returns the coordinators that are up, and that an operator does not want to vote.
+    pub fn excluded<'a>(&self, candidates: &'a [Candidate]) -> Vec<&'a Candidate> {
+        candidates.iter().filter(|one| one.is_up && self.excludes(one)).collect()
+    }
+
+    /// Returns what to do if there are too few voters only because an operator has removed some that are up.
     pub fn advice(&self, voters: usize, candidates: &[Candidate]) -> Option<String> {
-        let removed = candidates.iter().find(|one| one.is_up && self.excludes(one))?;
-        (voters < VOTERS).then(|| {
-            format!(
-                "one coordinator decides, and without it nothing is served: the one at {0} was removed from the voters; \
-                 `larder cluster voters add {0} {0}` has three of them decide again",
-                removed.address
-            )
-        })
+        let excluded = self.excluded(candidates);
+        let usable = candidates.iter().filter(|one| one.is_up).count() - excluded.len();
+        let needed = excluded.get(..VOTERS.saturating_sub(usable.max(voters)))?;
+        let addresses: Vec<&str> = needed.iter().map(|one| one.address.as_str()).collect();
+        let who = match addresses[..] {
+            [one] => format!("the one at {one} was"),
+            [one, other] => format!("those at {one} and {other} were"),
+            _ => return None,
+        };
+        Some(format!(
+            "one coordinator decides, and without it nothing is served: {who} removed from the voters; \
+             `larder cluster voters add {} {}` has three of them decide again",
+            addresses.join(","),
+            addresses[0]
+        ))
     }
 }
 
@@ -210,9 +225,15 @@ fn next_voters(
         };
         !stays(raft_member) && candidates.iter().any(|other| other.is_up && is_other(other))
     };
-    let is_removed = |raft_member: &RaftMember| pending.removed.contains(&raft_member.member);
+    // The order may have gone to an earlier leader. Then only the voter itself reports it.
+    let excluded = pending.excluded(candidates);
+    let is_removed = |raft_member: &RaftMember| {
+        pending.removed.contains(&raft_member.member)
+            || excluded.iter().any(|one| one.id == raft_member.id)
+    };
     // A voter that crashed may come back: it is replaced only when an operator names another coordinator.
-    let mut vacancies = pending.added.len();
+    let is_new = |id: &&NodeId| voters.iter().all(|raft_member| raft_member.member != **id);
+    let mut vacancies = pending.added.iter().filter(is_new).count();
     let mut gives_way = |raft_member: &RaftMember| {
         let is_gone = !stays(raft_member) && vacancies > 0;
         vacancies -= usize::from(is_gone);
@@ -294,6 +315,9 @@ pub struct GroupStatus {
     pub term: u64,
     /// Its voters and learners.
     pub voters: Vec<VoterStatus>,
+    /// The coordinators that are up, but become voters only if an operator adds them again.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub removed: Vec<NodeId>,
     /// What the operator should do, if anything.
     pub advice: String,
 }

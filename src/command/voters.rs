@@ -22,7 +22,7 @@ pub(super) fn change(
         let text = format!("ERR this coordinator does not know the voters yet: {problem}");
         return Err(Error::from(text));
     }
-    let order = order(&view, args, &names)?;
+    let order = voter_order(&view, args.at(2), &names)?;
     if !cluster.order(Order::Voters(order)) {
         return Err(Error::new("ERR too many requests are already waiting for this member"));
     }
@@ -31,7 +31,7 @@ pub(super) fn change(
 }
 
 /// Parses and checks the request.
-fn order(view: &View, args: Args<'_>, names: &str) -> Result<VoterOrder, Error> {
+pub(crate) fn voter_order(view: &View, action: &[u8], names: &str) -> Result<VoterOrder, Error> {
     let status = view
         .status
         .as_ref()
@@ -42,7 +42,17 @@ fn order(view: &View, args: Args<'_>, names: &str) -> Result<VoterOrder, Error> 
     let is_voter =
         |id: NodeId| group.voters.iter().any(|voter| voter.is_voter && voter.member == id);
     let find = |name: &str| find(&status.members, group, name);
-    if args.is(2, "ADD") {
+    // How many other coordinators could vote, if these were added.
+    let spares = |added: &[NodeId]| {
+        let is_wanted = |id| !is_voter(id) && (added.contains(&id) || !group.removed.contains(&id));
+        let up = status
+            .members
+            .iter()
+            .filter(|one| one.role == Role::Coordinator && one.state == MemberState::Up);
+        up.filter(|one| !one.cannot_vote && is_wanted(one.id)).count()
+    };
+    let count = group.voters.iter().filter(|voter| voter.is_voter).count();
+    if action.eq_ignore_ascii_case(b"ADD") {
         let mut members: Vec<NodeId> = names.split(',').map(find).collect::<Result<_, _>>()?;
         members.sort();
         members.dedup();
@@ -59,12 +69,24 @@ fn order(view: &View, args: Args<'_>, names: &str) -> Result<VoterOrder, Error> 
             return Err(Error::from(text));
         }
         check_room(group, members.len())?;
+        if count + spares(&members) < VOTERS {
+            return Err(Error::new(
+                "ERR two voters tolerate no more failures than one: name two coordinators, or start a third with a --data-dir",
+            ));
+        }
         Ok(VoterOrder { added: members, ..VoterOrder::default() })
-    } else if args.is(2, "REMOVE") {
+    } else if action.eq_ignore_ascii_case(b"REMOVE") {
         let id = find(names)?;
-        let order = VoterOrder { removed: Some(id), ..VoterOrder::default() };
-        if is_voter(id) { Ok(order) } else { Err(NO_VOTER) }
-    } else if args.is(2, "PROMOTE") {
+        if !is_voter(id) {
+            return Err(NO_VOTER);
+        }
+        if count == 1 && spares(&[]) == 0 {
+            return Err(Error::new(
+                "ERR that is the only voter, and no coordinator can replace it: start or add others first",
+            ));
+        }
+        Ok(VoterOrder { removed: Some(id), ..VoterOrder::default() })
+    } else if action.eq_ignore_ascii_case(b"PROMOTE") {
         let id = find(names)?;
         let voter = group.voters.iter().find(|voter| voter.is_voter && voter.member == id);
         match voter {
@@ -84,7 +106,8 @@ fn order(view: &View, args: Args<'_>, names: &str) -> Result<VoterOrder, Error> 
 fn check_room(group: &GroupStatus, added: usize) -> Result<(), Error> {
     let voters = || group.voters.iter().filter(|voter| voter.is_voter);
     let (count, down) = (voters().count(), voters().filter(|voter| !voter.is_up).count());
-    let has_room = added <= down || count < VOTERS || (added == down + 2 && count < VOTERS_MAX);
+    let has_room =
+        added <= down || count + added <= VOTERS || (added == down + 2 && count < VOTERS_MAX);
     if has_room {
         Ok(())
     } else if down > 0 {
@@ -94,6 +117,8 @@ fn check_room(group: &GroupStatus, added: usize) -> Result<(), Error> {
         Err(Error::from(format!("ERR {down} of {count} voters are down, and {text}")))
     } else if count >= VOTERS_MAX {
         Err(Error::new("ERR all voters are up, and there cannot be more: remove a voter first"))
+    } else if added > 2 {
+        Err(Error::new("ERR at most two voters can be added at a time"))
     } else {
         Err(Error::new(
             "ERR all voters are up, and an even number of voters tolerates no more failures: name two coordinators, or remove a voter first",
@@ -144,6 +169,8 @@ mod tests {
         };
         for (up, down, added, wanted) in [
             (1, 0, 1, true),
+            (1, 0, 2, true),
+            (1, 0, 3, false),
             (3, 0, 1, false),
             (3, 0, 2, true),
             (2, 1, 1, true),

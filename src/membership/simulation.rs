@@ -23,6 +23,7 @@ mod hangs;
 mod histories;
 mod keys;
 mod network;
+mod operator;
 pub(super) mod tasks;
 mod terms;
 mod world;

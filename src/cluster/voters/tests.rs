@@ -180,6 +180,23 @@ fn a_voter_that_was_removed_while_it_was_up_stays_away() {
 }
 
 #[test]
+fn the_next_leader_finishes_a_removal() {
+    let aware = [candidate(1), candidate(2), Candidate { is_removed: true, ..candidate(3) }];
+    assert_eq!(next(&[1, 2, 3], &aware), vote([1]));
+    // It was added again, and has not reported that yet.
+    let mut added = PendingOrders { added: vec![member(3)], ..PendingOrders::default() };
+    let raft_members = [1, 2, 3].map(raft_member);
+    added.forget_done(&raft_members, &aware);
+    assert_eq!(next_change(1, &raft_members, &aware, &added), None);
+}
+
+#[test]
+fn the_advice_names_as_many_coordinators_as_are_missing() {
+    let advice = without(&[2, 3, 4]).advice(1, &[1, 2, 3, 4].map(candidate)).unwrap();
+    assert!(advice.contains("voters add h:2,h:3 h:2`"), "{advice}");
+}
+
+#[test]
 fn an_older_copy_tells_less() {
     let known = Mark { vote: (3, 1), entry: (3, 1, 70) };
     let mark = |vote, entry| Mark { vote, entry };

@@ -338,6 +338,10 @@ impl<N: Connections> Driver<N> {
             let is_added = order.added.contains(&self.cluster.id);
             let is_removed = order.removed == Some(self.cluster.id);
             group.is_removed = is_removed || group.is_removed && !is_added;
+            if is_added || is_removed {
+                // The next leader learns of the order from this heartbeat.
+                self.news(0);
+            }
         }
         let Some(decides) = self.decides.as_mut().filter(|decides| decides.leader.is_some()) else {
             return;
@@ -457,7 +461,9 @@ impl<N: Connections> Driver<N> {
             (None, None) => self.pending_orders.advice(count, &candidates).unwrap_or_default(),
         };
         let term = self.led.map_or(0, |leader| leader.term);
-        let mut status = GroupStatus { term, voters, advice };
+        let removed =
+            self.pending_orders.excluded(&candidates).iter().map(|one| one.member).collect();
+        let mut status = GroupStatus { term, voters, removed, advice };
         if let Some(advice) = status.rescue() {
             status.advice = advice;
         }

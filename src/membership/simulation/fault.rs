@@ -51,11 +51,19 @@ impl World {
             let kind = if is_favourite { favourite } else { executor::random(0..KINDS) };
             self.at(at_us, move |world| world.fault(kind, nodes));
         }
-        self.at(quiet_us, |world| {
-            world.net.borrow_mut().calm();
-            world.slow_down(0, 2000);
-        });
+        self.at(quiet_us, |world| world.calm());
         quiet_us
+    }
+
+    /// Plans a random fault in which no directory is lost.
+    pub(super) fn plan_fault(self: &Rc<Self>, at_us: u64, nodes: usize) {
+        self.at(at_us, move |world| world.fault(executor::random(0..KINDS), nodes));
+    }
+
+    /// Ends the faults of networks and disks.
+    pub(super) fn calm(&self) {
+        self.net.borrow_mut().calm();
+        self.slow_down(0, 2000);
     }
 
     /// Plans that a leader ends after it has decided on a table, and restarts before another one is elected. Returns the
@@ -131,7 +139,8 @@ impl World {
         let us = 1 << executor::random(17..23);
         let us = executor::random(us / 2..us);
         let leader = self.leader();
-        let coordinator = executor::random(0..COORDINATORS as u64) as usize;
+        let coordinator = self.any_coordinator();
+        let coordinators = self.coordinators().into_iter();
         let node = COORDINATORS + executor::random(0..nodes as u64) as usize;
         let restart = |host: usize, us: u64| {
             self.kill(host);
@@ -149,13 +158,16 @@ impl World {
         match kind {
             0 | 1 => restart(leader, us / 2),
             2 => restart(coordinator, us / 2),
-            3 => (0..COORDINATORS).for_each(|host| restart(host, executor::random(0..us))),
+            3 => coordinators.for_each(|host| restart(host, executor::random(0..us))),
             4 | 5 => freeze(leader, us),
-            6 => (0..COORDINATORS).for_each(|host| freeze(host, us + executor::random(0..300_000))),
+            6 => coordinators.for_each(|host| freeze(host, us + executor::random(0..300_000))),
             7 | 8 => {
                 // The leader is cut off, with or without the nodes, in one direction or both.
-                let others = if us.is_multiple_of(2) { COORDINATORS } else { COORDINATORS + nodes };
-                for other in (0..others).filter(|&other| other != leader) {
+                let nodes = if us.is_multiple_of(2) { 0 } else { nodes };
+                for other in coordinators
+                    .chain(COORDINATORS..COORDINATORS + nodes)
+                    .filter(|&other| other != leader)
+                {
                     if !us.is_multiple_of(3) {
                         cut(leader, other, us);
                     }
@@ -182,7 +194,7 @@ impl World {
             15 => {
                 // A node is heard by the leader only, and then the leader ends.
                 let us = 2_000_000 + us / 4;
-                for other in (0..COORDINATORS).filter(|&other| other != leader) {
+                for other in coordinators.filter(|&other| other != leader) {
                     cut(node, other, us + 500_000);
                 }
                 self.at(executor::now_us() + us, move |world| world.kill(leader));

@@ -100,7 +100,7 @@ fn happen(seed: u64, dir: &Path, plan: Plan) -> History {
 
 /// The results of several histories.
 #[derive(Default)]
-struct Tally {
+pub(super) struct Tally {
     histories: u64,
     wrong: Vec<(u64, String)>,
     tables: usize,
@@ -181,18 +181,25 @@ fn from_environment(name: &str) -> Option<u64> {
     std::env::var(name).ok()?.parse().ok()
 }
 
-#[test]
-fn coordinators_decide_as_one() {
+/// Runs this many histories, or those that the environment asks for. None may have a violation.
+pub(super) fn check_histories(count: u64, plan: Plan) -> Tally {
     let single = from_environment("LARDER_GROUP_SEED");
-    let count = from_environment("LARDER_GROUP_COUNT").unwrap_or(300);
+    let count = from_environment("LARDER_GROUP_COUNT").unwrap_or(count);
     let (from, count) = single.map_or((0, count), |seed| (seed, 1));
     if single.is_some() {
         tracing_subscriber::fmt().with_timer(Clock).with_test_writer().init();
     }
     let begin = Instant::now();
-    let mut tally = histories(from, count, None, World::plan);
+    let mut tally = histories(from, count, None, plan);
     println!("{}, in {:.1} s", tally.line("all rules"), begin.elapsed().as_secs_f64());
     assert_eq!(tally.wrong, [], "LARDER_GROUP_SEED runs one of them");
+    tally
+}
+
+#[test]
+fn coordinators_decide_as_one() {
+    let tally = check_histories(300, World::plan);
+    let count = tally.histories;
     assert!(tally.leaders as u64 > count, "leaders change");
     assert!(count < 300 || tally.moved.1 > 0, "keys move while leaders change");
 }

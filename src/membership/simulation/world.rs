@@ -22,19 +22,32 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The number of coordinators, which are the first hosts.
+/// The number of coordinators at the start, which are the first hosts.
 pub(super) const COORDINATORS: usize = 3;
 
 /// A machine for one member.
 #[derive(Default)]
 struct Host {
     address: String,
+    is_coordinator: bool,
     process: Option<Process>,
     server: Option<Arc<Server>>,
     cluster: Option<Arc<ClusterHandle>>,
     /// The memory that a node offers.
     capacity: Rc<Cell<u64>>,
     clock: (u64, u64),
+}
+
+impl Host {
+    fn new(host: usize, is_coordinator: bool) -> Self {
+        Host {
+            address: address(host),
+            is_coordinator,
+            clock: (995_000 + executor::random(0..10_000), executor::random(0..1 << 40)),
+            capacity: Rc::new(Cell::new(1 << 30)),
+            ..Host::default()
+        }
+    }
 }
 
 pub(super) struct World {
@@ -61,12 +74,7 @@ fn address(host: usize) -> String {
 impl World {
     /// Starts all members. `dir` is an empty directory.
     pub(super) fn start(dir: PathBuf, nodes: usize) -> Rc<Self> {
-        let hosts = (0..COORDINATORS + nodes).map(|host| Host {
-            address: address(host),
-            clock: (995_000 + executor::random(0..10_000), executor::random(0..1 << 40)),
-            capacity: Rc::new(Cell::new(1 << 30)),
-            ..Host::default()
-        });
+        let hosts = (0..COORDINATORS + nodes).map(|host| Host::new(host, host < COORDINATORS));
         let slots = (0..12).map(|_| executor::random(0..16384) as u16).collect();
         let dirs = (0..COORDINATORS).map(|host| (address(host), dir.join(host.to_string())));
         let mut audit = Audit::default();
@@ -84,6 +92,25 @@ impl World {
         world
     }
 
+    /// Starts another coordinator, on a new host.
+    pub(super) fn add_coordinator(self: &Rc<Self>) {
+        let host = self.hosts.borrow().len();
+        self.hosts.borrow_mut().push(Host::new(host, true));
+        self.audit.borrow_mut().dirs.insert(address(host), self.path(host));
+        self.begin(host);
+    }
+
+    /// Returns the hosts of all coordinators, running or not.
+    pub(super) fn coordinators(&self) -> Vec<usize> {
+        let hosts = self.hosts.borrow();
+        (0..hosts.len()).filter(|&host| hosts[host].is_coordinator).collect()
+    }
+
+    pub(super) fn any_coordinator(&self) -> usize {
+        let all = self.coordinators();
+        all[executor::random(0..all.len() as u64) as usize]
+    }
+
     pub(super) fn id(host: usize) -> NodeId {
         NodeId([host as u8 + 1; 20])
     }
@@ -99,7 +126,10 @@ impl World {
     /// Returns the host of the coordinator that granted last.
     pub(super) fn leader(&self) -> usize {
         let leader = self.audit.borrow().leader.clone();
-        (0..COORDINATORS).find(|&host| leader.as_ref() == Some(&address(host))).unwrap_or(0)
+        self.coordinators()
+            .into_iter()
+            .find(|&host| leader.as_ref() == Some(&address(host)))
+            .unwrap_or(0)
     }
 
     /// Returns the latest term in which a leader has granted, or 0.
@@ -131,7 +161,7 @@ impl World {
             address: self.hosts.borrow()[host].address.clone(),
         };
         let world = self.clone();
-        if host < COORDINATORS {
+        if self.hosts.borrow()[host].is_coordinator {
             executor::spawn_in(
                 process,
                 async move { world.coordinate(host, process, identity).await },
@@ -163,6 +193,19 @@ impl World {
         if let Some(cluster) = &self.hosts.borrow()[host].cluster {
             cluster.order(order);
         }
+    }
+
+    /// Sends `LARDER VOTERS action named` to a coordinator. Returns whether it was accepted.
+    pub(super) fn change_voters(&self, host: usize, action: &str, named: &[usize]) -> bool {
+        let names = named.iter().map(|&host| address(host)).collect::<Vec<_>>().join(",");
+        let cluster = self.process(host).and(self.hosts.borrow()[host].cluster.clone());
+        cluster.is_some_and(|cluster| {
+            let order = crate::command::voter_order(&cluster.view(), action.as_bytes(), &names);
+            order.is_ok_and(|order| {
+                tracing::info!(host, action, names, "a command");
+                cluster.order(Order::Voters(order))
+            })
+        })
     }
 
     /// Changes the address at which a host's next process runs.
