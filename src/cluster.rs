@@ -155,6 +155,6 @@ pub use status::{MemberState, MemberStatus, Overview, Status, View};
 pub use table::{ClusterId, Epoch, Member, NodeId, Slot, Table, Update};
 pub use versions::{Incompatible, LINK_PROTOCOL, MEMBER_PROTOCOL, NegotiatedVersions, Versions};
 pub use voters::{
-    Candidate, Change as VotersChange, GroupStatus, Mark, PendingOrders, RaftMember, VOTERS,
-    VOTERS_MAX, Voter, VoterId, VoterOrder, VoterStatus, next_change,
+    Candidate, Change as VotersChange, GroupStatus, Mark, ORDER_MS, PendingOrders, RaftMember,
+    VOTERS, VOTERS_MAX, Voter, VoterId, VoterOrder, VoterStatus, next_change,
 };

@@ -5,7 +5,7 @@ use super::connection::Connection;
 use super::overview::{ask, no_status, overview, short, wide_terminal};
 use super::paint::{self, Line, Style};
 use super::table::{Kind, Table};
-use crate::cluster::{GroupStatus, Overview, VoterStatus};
+use crate::cluster::{GroupStatus, ORDER_MS, Overview, VoterStatus};
 use crate::logging::print_line;
 use anyhow::{Result, bail};
 use std::io::{self, Write};
@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 /// Interval between queries of the voters.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// Timeout of a change.
-const LONGEST: Duration = Duration::from_secs(15);
+const LONGEST: Duration = Duration::from_millis(ORDER_MS);
 
 /// A change of the voters.
 #[derive(Clone, Copy, PartialEq, Eq)]

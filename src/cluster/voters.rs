@@ -1,7 +1,7 @@
 //! Decides which coordinators are voters of the Raft group: a pure function of the members and of what operators asked for.
 //!
-//! A group needs a majority. So it has one, three or five voters: two would stop with the loss of either. The leader calls
-//! [`next_change`] repeatedly and makes one change at a time.
+//! A group needs a majority. So it has one, three or five voters: two would stop with the loss of either, and exist
+//! only while one hands over to the other. The leader calls [`next_change`] repeatedly and makes one change at a time.
 
 use super::table::NodeId;
 use serde::{Deserialize, Serialize};
@@ -11,6 +11,8 @@ use std::collections::BTreeSet;
 pub const VOTERS: usize = 3;
 /// The most voters that operators can ask for.
 pub const VOTERS_MAX: usize = 5;
+/// A leader tries for this long to carry out the order of an operator.
+pub const ORDER_MS: u64 = 15_000;
 
 /// The id of a coordinator's log. A coordinator that lost its log, or has an outdated copy, starts a new log with a new id: it
 /// could not keep the promises that it made with the old one.
@@ -104,9 +106,24 @@ pub struct PendingOrders {
     pub added: Vec<NodeId>,
     /// Voters to remove.
     pub removed: BTreeSet<NodeId>,
+    /// When they are given up. Much later, they would meet another situation than the one that the operator saw.
+    pub until_ms: u64,
 }
 
 impl PendingOrders {
+    /// Records an order.
+    pub fn note(&mut self, now_ms: u64, order: &VoterOrder) {
+        if !order.added.is_empty() {
+            self.removed.retain(|id| !order.added.contains(id));
+            self.added.clone_from(&order.added);
+        }
+        if let Some(removed) = order.removed {
+            self.added.retain(|&id| id != removed);
+            self.removed.insert(removed);
+        }
+        self.until_ms = now_ms + ORDER_MS;
+    }
+
     /// Forgets what is done. A removed voter that is up is remembered until it reports that it was removed, since it would
     /// become one again at once. One that was down may be needed when it is back.
     pub fn forget_done(&mut self, raft_members: &[RaftMember], candidates: &[Candidate]) {
@@ -167,6 +184,8 @@ pub enum Change {
     Forget(VoterId),
     /// Make these the voters.
     Vote(BTreeSet<VoterId>),
+    /// Make this voter the leader, so that it can remove the current one.
+    Promote(VoterId),
 }
 
 /// A learner that is at most this far behind can become a voter.
@@ -181,7 +200,12 @@ pub fn next_change(
 ) -> Option<Change> {
     let voters: Vec<&RaftMember> =
         raft_members.iter().filter(|raft_member| raft_member.is_voter).collect();
-    let next = next_voters(own, &voters, candidates, pending)?;
+    let is_up = |id: VoterId| id == own || candidates.iter().any(|one| one.id == id && one.is_up);
+    if 2 * voters.iter().filter(|voter| is_up(voter.id)).count() <= voters.len() {
+        // The change would stay in the log, and take effect when the voters are back.
+        return None;
+    }
+    let next = next_voters(own, &voters, candidates, pending);
     let now: BTreeSet<VoterId> = voters.iter().map(|raft_member| raft_member.id).collect();
     let learners = raft_members.iter().filter(|raft_member| !raft_member.is_voter);
     if next == now {
@@ -197,16 +221,32 @@ pub fn next_change(
             return None;
         }
     }
-    Some(Change::Vote(next))
+    if next.contains(&own) {
+        return Some(Change::Vote(next));
+    }
+    // A leader never removes itself. If only its own log had that entry, the others could need its vote, which it
+    // refuses to shorter logs, while openraft does not let it stand for election.
+    let is_ready = |one: &&RaftMember| {
+        next.contains(&one.id) && is_up(one.id) && one.lag.is_some_and(|lag| lag <= LAG_MAX)
+    };
+    let mut ready: Vec<&RaftMember> = raft_members.iter().filter(is_ready).collect();
+    ready.sort_by_key(|one| (!one.is_voter, one.lag));
+    let successor = ready.first()?;
+    Some(match successor.is_voter {
+        true => Change::Promote(successor.id),
+        false => {
+            Change::Vote(ready.iter().take(VOTERS - 1).map(|one| one.id).chain([own]).collect())
+        }
+    })
 }
 
-/// Returns the voters that the group should have. None: it cannot be decided now.
+/// Returns the voters that the group should have.
 fn next_voters(
     own: VoterId,
     voters: &[&RaftMember],
     candidates: &[Candidate],
     pending: &PendingOrders,
-) -> Option<BTreeSet<VoterId>> {
+) -> BTreeSet<VoterId> {
     let stays = |raft_member: &RaftMember| {
         let candidate = candidates.iter().find(|candidate| candidate.id == raft_member.id);
         let is_up = candidate.is_some_and(|candidate| candidate.is_up && !candidate.is_leaving);
@@ -261,19 +301,26 @@ fn next_voters(
     if next.len().is_multiple_of(2) && next.len() > kept {
         next.pop();
     }
+    let is_down =
+        |id: VoterId| voters.iter().any(|raft_member| raft_member.id == id && !stays(raft_member));
     let is_asked = voters.iter().any(|raft_member| is_removed(raft_member));
     if is_asked && next.len() > VOTERS && next.len().is_multiple_of(2) {
         // Four voters are no safer than three. One that is down goes first.
-        let is_down = |id: VoterId| {
-            voters.iter().any(|raft_member| raft_member.id == id && !stays(raft_member))
-        };
         let last = next.iter().rposition(|&id| id != own && is_down(id));
         let last = last.or_else(|| next.iter().rposition(|&id| id != own));
         last.map(|at| next.remove(at));
     }
-    let now = || voters.iter().map(|raft_member| raft_member.id).collect::<BTreeSet<_>>();
-    if !next.len().is_multiple_of(2) && (next.len() >= voters.len() || next.len() >= VOTERS) {
-        return Some(next.into_iter().collect());
+    let now = || match voters.len() {
+        // They are left over from an interrupted handover.
+        2 => BTreeSet::from([own]),
+        _ => voters.iter().map(|raft_member| raft_member.id).collect(),
+    };
+    let has_majority = 2 * next.iter().filter(|&&id| is_down(id)).count() < next.len();
+    if has_majority
+        && !next.len().is_multiple_of(2)
+        && (next.len() >= voters.len() || next.len() >= VOTERS)
+    {
+        return next.into_iter().collect();
     }
     // There are too few coordinators. The voters stay as they are while a majority of them is up.
     let staying: Vec<VoterId> = voters
@@ -282,10 +329,10 @@ fn next_voters(
         .map(|raft_member| raft_member.id)
         .collect();
     if 2 * staying.len() > voters.len() && !is_asked {
-        return Some(now());
+        return now();
     }
     let last = if staying.contains(&own) { Some(own) } else { staying.first().copied() };
-    Some(last.map_or_else(now, |last| [last].into()))
+    last.or(spares.first().map(|spare| spare.id)).map_or_else(now, |last| [last].into())
 }
 
 /// A voter or learner, for operators.

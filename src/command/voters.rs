@@ -39,6 +39,9 @@ pub(crate) fn voter_order(view: &View, action: &[u8], names: &str) -> Result<Vot
     let group = status.group.as_ref().filter(|group| group.term > 0).ok_or(Error::new(
         "ERR there are no voters: one coordinator decides alone until there are three with a --data-dir",
     ))?;
+    if let Some(rescue) = group.rescue() {
+        return Err(Error::from(format!("ERR {rescue}")));
+    }
     let is_voter =
         |id: NodeId| group.voters.iter().any(|voter| voter.is_voter && voter.member == id);
     let find = |name: &str| find(&status.members, group, name);

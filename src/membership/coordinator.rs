@@ -1,8 +1,9 @@
 //! The driver of a coordinator: publishes what [`Follower`] knows to the workers. If the coordinator decides on the
 //! slot table, `coordinator/authority.rs` does that part. `coordinator/voting.rs` deals with the other voters,
-//! and `coordinator/stopping.rs` leaves them in order.
+//! `coordinator/promotion.rs` passes the leadership to one, and `coordinator/stopping.rs` leaves them in order.
 
 mod authority;
+mod promotion;
 mod sightings;
 mod stopping;
 mod voting;
@@ -21,12 +22,12 @@ use crate::cluster::{
 };
 use crate::server::Server;
 use authority::{AuthorityState, written};
+use promotion::Promotion;
 use sightings::Sightings;
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc::Receiver, watch};
-use voting::Promotion;
 
 /// How long a stopping coordinator waits until the others have acknowledged that.
 const DEPARTURE_TIMEOUT: Duration = Duration::from_millis(300);
@@ -44,6 +45,8 @@ pub(super) struct Driver<N> {
     led: Option<Leader>,
     pending_orders: PendingOrders,
     promotion: Option<Promotion>,
+    /// When a promotion that has failed may be repeated.
+    promotes_from_ms: u64,
     /// When to check the voters next.
     voters_ms: u64,
     started_ms: u64,
@@ -88,6 +91,7 @@ impl<N: Connections> Driver<N> {
             led: None,
             pending_orders: PendingOrders::default(),
             promotion: None,
+            promotes_from_ms: now,
             voters_ms: now,
             started_ms: now,
             is_leaving: false,

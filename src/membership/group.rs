@@ -10,8 +10,8 @@
 //!
 //! Rules beyond what openraft checks:
 //!
-//! A voter that starts asks the others which progress of its log they know of. If its log is behind, the directory is
-//! an outdated copy: the voter starts a new log with a new id, and the leader adds that as a voter.
+//! - A voter that starts asks the others which progress of its log they know of. If its log is behind, the directory is
+//!   an outdated copy: the voter starts a new log with a new id, and the leader adds that as a voter.
 //! - A leader that restarts has to be elected again (`group/log.rs`).
 //! - A confirmation or a committed table is valid only for the leader that requested it, in the same term. openraft
 //!   allows two leaders in one term, so [`Leader`] includes the voter's id.
@@ -34,7 +34,7 @@ pub(super) use types::{Leader, VoterAddress};
 
 use super::connections::Channel;
 use super::disk::DataDir;
-use super::tasks::{spawn, timeout};
+use super::tasks::spawn;
 use super::wire::{Answer, Frame};
 use crate::cluster::{ClusterId, GroupRule, Mark, NodeId, Table, Voter, VoterId, holds, now_ms};
 use anyhow::Result;
@@ -48,7 +48,7 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
-use types::{Call, Raft, Return, mark};
+use types::{Call, LoggedVoters, Raft, Return, mark};
 
 /// Interval of the leader's heartbeats to voters.
 const HEARTBEAT_MS: u64 = 100;
@@ -90,7 +90,7 @@ pub(super) enum Event {
 enum TaskEvent {
     Ask(NodeId, Frame, oneshot::Sender<String>),
     Forward(Event),
-    Recalled(VoterId, Option<Mark>),
+    Recalled(VoterId, Option<Mark>, Option<LoggedVoters>),
     Opened(Result<Running, String>),
     /// A change of the voters has ended. Contains the reason if it has failed.
     Changed(Option<String>),
@@ -156,7 +156,7 @@ impl Group {
                 // An empty log may be an outdated copy of any log.
                 directory = directory.renew()?;
             } else {
-                phase = Phase::Recalling(Recall::new(opened));
+                phase = Phase::Recalling(Recall::new(directory.id(), opened));
             }
         }
         Ok(Group {
@@ -287,18 +287,7 @@ impl Group {
         }
         self.next_ms = now_ms + RECALL_MS;
         match &self.phase {
-            Phase::Recalling(recall) => {
-                let rpc = self.rpc();
-                for (id, member) in recall.unsure() {
-                    let client = rpc.to(id, member);
-                    self.spawn(async move {
-                        let answer = timeout(ANSWER, client.ask(&Call::Recall)).await;
-                        let Ok(Ok(Return::Recall(mark))) = answer else { return None };
-                        Some(TaskEvent::Recalled(id, mark))
-                    });
-                }
-                self.recalled();
-            }
+            Phase::Recalling(_) => self.ask_about_log(),
             // The voter could not join the group.
             Phase::Failed(_) if self.directory.group() == 0 => self.phase = Phase::Idle,
             Phase::Failed(_) if self.is_outdated => self.renew(),
@@ -326,29 +315,6 @@ impl Group {
         }
         self.phase = Phase::Failed(reason);
         self.next_ms = now + RETRY_MS;
-    }
-
-    /// Starts the Raft node if the others have confirmed the log.
-    fn recalled(&mut self) {
-        if let Phase::Recalling(recall) = &self.phase
-            && recall.is_done(now_ms())
-            && let Phase::Recalling(recall) = std::mem::replace(&mut self.phase, Phase::Opening)
-        {
-            self.open(*recall.opened);
-        }
-    }
-
-    /// Handles the answer of another voter about the progress of this log.
-    fn recall(&mut self, id: VoterId, known: Option<Mark>) {
-        let Phase::Recalling(recall) = &mut self.phase else { return };
-        if !recall.is_outdated(now_ms(), id, known) {
-            return self.recalled();
-        }
-        tracing::error!(
-            "the log in --data-dir is an older copy than the one that other coordinators know: starting a new log, as a new voter"
-        );
-        self.is_outdated = true;
-        self.renew();
     }
 
     /// Replaces an outdated log with a new one.
@@ -387,7 +353,7 @@ impl Group {
                     return Event::Ask(member, frame);
                 }
                 TaskEvent::Forward(event) => return event,
-                TaskEvent::Recalled(id, mark) => self.recall(id, mark),
+                TaskEvent::Recalled(id, mark, logged) => self.recall(id, mark, logged),
                 TaskEvent::Opened(Ok(running)) => {
                     self.phase = Phase::Running(running);
                     return Event::Changed;
@@ -438,9 +404,10 @@ impl Group {
             self.join(group);
         }
         let call = call.filter(|_| group == self.directory.group());
-        if let (Phase::Recalling(recall), Some(call)) = (&mut self.phase, &call) {
-            recall.note(call, from, member);
+        if let (Phase::Recalling(recall), Some(_)) = (&mut self.phase, &call) {
+            recall.note_sender(from, member);
         }
+        let logged = matches!(call, Some(Call::Voters)).then(|| self.logged_voters()).flatten();
         let is_free = Arc::strong_count(&self.executing) <= EXECUTING_MAX;
         let (raft, marks) = (self.raft().filter(|_| is_free), self.marks.clone());
         let turn = self.executing.clone();
@@ -448,6 +415,7 @@ impl Group {
             let _turn = turn;
             let answer = match (call, raft) {
                 (Some(Call::Recall), _) => Some(Return::Recall(marks.get(from))),
+                (Some(Call::Voters), _) => logged.map(Return::Voters),
                 (Some(call), Some(raft)) => execute(&raft, call, from, &marks).await,
                 _ => None,
             };

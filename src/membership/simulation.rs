@@ -15,6 +15,8 @@
 //! - no log may be used that was lost or is an older copy.
 //!
 //! Soon after the last fault, all slots must be served.
+//!
+//! `operator.rs` and `recovery.rs` change the voters, among up to seven coordinators. The same variables apply to them.
 
 mod audit;
 mod executor;
@@ -24,6 +26,7 @@ mod histories;
 mod keys;
 mod network;
 mod operator;
+mod recovery;
 pub(super) mod tasks;
 mod terms;
 mod world;

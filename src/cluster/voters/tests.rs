@@ -55,6 +55,7 @@ fn next(voters: &[u8], candidates: &[Candidate]) -> Option<Change> {
 fn three_are_a_group_and_two_are_not() {
     assert_eq!(next(&[1], &[candidate(1)]), None);
     assert_eq!(next(&[1], &[candidate(1), candidate(2)]), None);
+    assert_eq!(next(&[1, 2], &[candidate(1), candidate(2)]), vote([1]));
     let three = [1, 2, 3].map(candidate);
     assert_eq!(next(&[1], &three), Some(Change::Learn(2)));
     let learner = |number, lag| RaftMember { is_voter: false, lag, ..raft_member(number) };
@@ -92,7 +93,7 @@ fn who_left_in_order_is_replaced() {
     assert_eq!(next(&[1, 2, 3], &[one, left(2), down(3)]), vote([1]));
     // The leader itself can leave.
     assert_eq!(next(&[1, 2, 3], &[left(1), candidate(2), candidate(3)]), None);
-    assert_eq!(next(&[1, 2, 3], &[left(1), candidate(2), down(3)]), vote([2]));
+    assert_eq!(next(&[1, 2, 3], &[left(1), candidate(2), down(3)]), Some(Change::Promote(2)));
     assert_eq!(next(&[1], &[left(1), candidate(2)]), Some(Change::Learn(2)));
 }
 

@@ -4,14 +4,15 @@ use super::super::connections::Connections;
 use super::super::group::Group;
 use super::super::tasks::sleep;
 use super::Driver;
-use super::voting::RENEW_MS;
-use crate::cluster::{Candidate, RaftMember, VoterId, VoterOrder, now_ms};
+use super::promotion::RENEW_MS;
+use crate::cluster::{Candidate, RaftMember, VoterId, now_ms};
 use std::time::Duration;
 
 /// A stopping voter waits at least this long after it has told the others. So of two that stop together, at least one
 /// hears of the other, and does not count on it.
 const HEAR_MS: u64 = 100;
-/// Maximum time for which it waits until the others can decide without it.
+/// Maximum time for which it waits until the others can decide without it. It is twice as long if a leader may
+/// have to be elected first.
 const LEAVE_MS: u64 = 2500;
 /// Interval between its checks of the voters meanwhile.
 const CHECK_INTERVAL_MS: u64 = 20;
@@ -25,12 +26,24 @@ impl<N: Connections> Driver<N> {
         let began = now_ms();
         let heartbeat = self.follower.leave(began);
         self.send(heartbeat);
-        while now_ms() < began + HEAR_MS || now_ms() < began + LEAVE_MS && !self.others_suffice() {
+        let mut end_ms = began + LEAVE_MS;
+        while now_ms() < began + HEAR_MS || now_ms() < end_ms && !self.others_suffice() {
+            let is_leaving = |one: &Candidate| one.is_up && one.is_leaving;
+            let leaving = self.candidates(now_ms(), &[]).into_iter().filter(is_leaving).count();
+            if self.promotion.is_some() || leaving > 1 {
+                end_ms = began + 2 * LEAVE_MS;
+            }
+            if self.excluded_ms.is_some_and(|at_ms| at_ms >= began + HEAR_MS) {
+                // The leader has removed it, and does not send that entry to it.
+                break;
+            }
             // To replace several voters, a leader needs a step for each.
             self.voters_ms = self.voters_ms.min(now_ms() + CHECK_INTERVAL_MS);
             self.turn(sleep(Duration::from_millis(CHECK_INTERVAL_MS))).await;
         }
-        self.pass_leadership_on().await;
+        if now_ms() < end_ms || self.promotion.is_some() {
+            self.pass_leadership_on().await;
+        }
         if let Some(decides) = self.decides.as_mut().filter(|decides| decides.leader.is_some()) {
             let (actions, until) = (decides.authority.renew(), now_ms() + RENEW_MS);
             self.act(actions);
@@ -51,13 +64,16 @@ impl<N: Connections> Driver<N> {
         if group.is_changing() || group.unfinished().is_some() {
             return false;
         }
+        let all = raft_members.iter().filter(|one| one.is_voter);
+        if all.clone().count() == 2
+            && all.clone().all(|one| one.id == own || self.sightings.is_up(now, one.member))
+        {
+            // The handover must end either way, or both would be needed at the next start.
+            return false;
+        }
         let mut others = self.candidates(now, &raft_members);
         others.retain(|one| one.id != own && !one.is_leaving);
-        let voters: Vec<VoterId> = raft_members
-            .iter()
-            .filter(|raft_member| raft_member.is_voter)
-            .map(|raft_member| raft_member.id)
-            .collect();
+        let voters: Vec<VoterId> = all.map(|one| one.id).collect();
         let staying = others.iter().filter(|one| one.is_up && voters.contains(&one.id)).count();
         // A coordinator that has just started can become a voter in a moment.
         let is_last = !others.iter().any(|one| self.sightings.is_up(now, one.member));
@@ -68,13 +84,14 @@ impl<N: Connections> Driver<N> {
     async fn pass_leadership_on(&mut self) {
         let raft_members = self.group.as_ref().and_then(Group::raft_members).unwrap_or_default();
         let candidates = self.candidates(now_ms(), &raft_members);
-        let stays = |raft_member: &&RaftMember| {
+        let stays = |raft_member: &RaftMember| {
             let is_other =
                 |one: &Candidate| one.id == raft_member.id && one.is_up && !one.is_leaving;
-            raft_member.is_voter && candidates.iter().any(is_other)
+            candidates.iter().any(is_other)
         };
-        let Some(next) = raft_members.iter().find(stays) else { return };
-        self.queue_order(VoterOrder { promoted: Some(next.member), ..VoterOrder::default() });
+        if self.promotion.is_none() {
+            self.begin_promotion(stays);
+        }
         while self.promotion.is_some() {
             self.turn(sleep(Duration::from_millis(10))).await;
         }

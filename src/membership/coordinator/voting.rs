@@ -9,8 +9,8 @@ use super::Driver;
 use super::authority::AuthorityState;
 use crate::cluster::{
     Authority, Candidate, Decider, GroupAuthority, GroupStatus, IDLE_TICK_MS, NodeId, RaftMember,
-    SILENT_MS, STEP_SLOTS, TICK_MS, Table, TableAuthority, VOTERS, VoterId, VoterOrder,
-    VoterStatus, VotersChange, next_change, now_ms,
+    SILENT_MS, STEP_SLOTS, Table, TableAuthority, VOTERS, VoterId, VoterOrder, VoterStatus,
+    VotersChange, next_change, now_ms,
 };
 
 /// Interval between checks of the voters.
@@ -19,32 +19,8 @@ const CHECK_INTERVAL_MS: u64 = IDLE_TICK_MS;
 const FOUND_AGAIN_MS: u64 = 10_000;
 /// A single voter that has started less than this time ago waits for older leases to expire, like a single authority.
 const STARTING_MS: u64 = 5000;
-/// Time for a leader to renew all leases before it gives up. A heartbeat may wait up to two ticks until the next
-/// confirmation of the leadership begins.
-pub(super) const RENEW_MS: u64 = 3 * TICK_MS;
-/// A voter that is to become the leader starts its election after the leader has been silent for this time.
-const QUIET_MS: u64 = 650;
-/// If it has not been elected after this time, the leader resumes.
-const PROMOTED_MS: u64 = 2500;
-
 /// If another group decides for this long, that is reported.
 const OTHERS_MS: u64 = 3000;
-
-/// A planned change of the leader.
-pub(super) struct Promotion {
-    id: VoterId,
-    member: NodeId,
-    /// When the leader has renewed the leases, and becomes silent.
-    quiet_from_ms: u64,
-    is_requested: bool,
-}
-
-impl Promotion {
-    /// Returns whether the leader must send nothing to the other voters, as that would delay the election.
-    pub(super) fn is_quiet(&self, now: u64) -> bool {
-        now >= self.quiet_from_ms
-    }
-}
 
 /// Returns the next event of the group.
 pub(super) async fn next(group: &mut Option<Group>) -> Event {
@@ -301,16 +277,15 @@ impl<N: Connections> Driver<N> {
 
     /// Starts the next change of the voters, if one is needed.
     fn check_voters(&mut self, now: u64) {
+        if now >= self.pending_orders.until_ms {
+            self.pending_orders = Default::default();
+        }
         let group = self.group.as_ref().filter(|group| !group.is_changing());
         let Some(raft_members) = group.and_then(Group::raft_members) else { return };
         let raft_members = self.sightings.locate(raft_members);
         let candidates = self.candidates(now, &raft_members);
         let Some(group) = &mut self.group else { return };
         let own = group.voter().id;
-        if !raft_members.iter().any(|raft_member| raft_member.id == own) {
-            // A leader that has removed itself steps down a moment later, and must not change anything until then.
-            return;
-        }
         let wanted = next_change(own, &raft_members, &candidates, &self.pending_orders);
         let Some(change) = group.unfinished().or(wanted) else {
             return self.pending_orders.forget_done(&raft_members, &candidates);
@@ -319,17 +294,23 @@ impl<N: Connections> Driver<N> {
             let candidate = candidates.iter().find(|candidate| candidate.id == id)?;
             Some(VoterAddress { member: candidate.member, address: candidate.address.clone() })
         };
-        let mut new = None;
-        match &change {
-            VotersChange::Learn(id) => new = endpoint(*id),
-            VotersChange::Vote(voters) if !group.is_blocked() => {
-                let addresses = voters.iter().filter_map(|&id| Some(endpoint(id)?.address));
-                let voters = addresses.collect::<Vec<_>>().join(", ");
-                tracing::info!(voters, "changing the coordinators that decide on the slot table");
+        match change {
+            VotersChange::Learn(id) => group.add_learner(id, endpoint(id).unwrap_or_default()),
+            VotersChange::Forget(id) => group.remove_learner(id),
+            VotersChange::Vote(voters) => {
+                if !group.is_blocked() {
+                    let addresses = voters.iter().filter_map(|&id| Some(endpoint(id)?.address));
+                    let voters = addresses.collect::<Vec<_>>().join(", ");
+                    tracing::info!(
+                        voters,
+                        "changing the coordinators that decide on the slot table"
+                    );
+                }
+                group.set_voters(voters);
             }
-            VotersChange::Vote(_) | VotersChange::Forget(_) => {}
+            VotersChange::Promote(_) if now < self.promotes_from_ms && !self.is_leaving => {}
+            VotersChange::Promote(id) => self.begin_promotion(|voter| voter.id == id),
         }
-        group.change(change, new);
     }
 
     /// Handles the request of an operator, which all coordinators receive.
@@ -343,55 +324,12 @@ impl<N: Connections> Driver<N> {
                 self.news(0);
             }
         }
-        let Some(decides) = self.decides.as_mut().filter(|decides| decides.leader.is_some()) else {
+        if self.decides.as_ref().is_none_or(|decides| decides.leader.is_none()) {
             return;
-        };
+        }
         self.voters_ms = 0;
-        let VoterOrder { added, removed, promoted } = order;
-        if !added.is_empty() {
-            self.pending_orders.removed.retain(|id| !added.contains(id));
-            self.pending_orders.added = added;
-        }
-        if let Some(removed) = removed {
-            self.pending_orders.added.retain(|&id| id != removed);
-            self.pending_orders.removed.insert(removed);
-        }
-        let raft_members = self.group.as_ref().and_then(Group::raft_members).unwrap_or_default();
-        let is_meant = |raft_member: &&RaftMember| {
-            raft_member.is_voter && Some(raft_member.member) == promoted
-        };
-        let raft_member = raft_members
-            .iter()
-            .find(is_meant)
-            .filter(|raft_member| raft_member.member != self.cluster.id);
-        if let Some(&RaftMember { id, member, .. }) = raft_member {
-            // Leases cannot be renewed during the election.
-            let actions = decides.authority.renew();
-            self.act(actions);
-            let quiet_from_ms = now_ms() + RENEW_MS;
-            self.promotion = Some(Promotion { id, member, quiet_from_ms, is_requested: false });
-        }
-    }
-
-    /// Continues a planned change of leader. Voters reject a candidate until the leader has been silent for a while.
-    fn promote(&mut self, now: u64) {
-        let (Some(promotion), Some(group)) = (&mut self.promotion, &self.group) else { return };
-        let Some(quiet_ms) = now.checked_sub(promotion.quiet_from_ms) else {
-            self.voters_ms = self.voters_ms.min(promotion.quiet_from_ms);
-            return;
-        };
-        group.keep_quiet(quiet_ms < PROMOTED_MS);
-        if quiet_ms >= QUIET_MS && !promotion.is_requested {
-            promotion.is_requested = true;
-            group.promote(promotion.id, promotion.member);
-        }
-        if !promotion.is_requested {
-            self.voters_ms = self.voters_ms.min(promotion.quiet_from_ms + QUIET_MS);
-        }
-        if quiet_ms >= PROMOTED_MS {
-            tracing::warn!(member = %promotion.member, "the voter was not elected: this coordinator remains the leader");
-            self.promotion = None;
-        }
+        self.pending_orders.note(now_ms(), &order);
+        self.begin_promotion(|voter| Some(voter.member) == order.promoted);
     }
 
     /// Updates an old status of the group: which voters are up, according to the heartbeats received here.

@@ -3,7 +3,7 @@
 use super::super::disk::{self, DataDir};
 use super::log::{Log, forget_leading};
 use super::machine::Machine;
-use super::types::{Entry, LogId, Proposal, VoterAddress, mark};
+use super::types::{Entry, LogId, Proposal, VoterAddress, VoterSets, mark, voters};
 use crate::cluster::{ClusterId, GroupRule, Mark, NodeId, Table, VoterId, holds};
 use anyhow::{Context, Result, bail};
 use openraft::entry::RaftPayload;
@@ -46,8 +46,8 @@ pub(super) struct Opened {
     pub(super) is_whole: bool,
     /// The cluster of the last table that is known to be committed.
     pub(super) cluster: Option<ClusterId>,
-    /// The other voters, by the last membership in the log.
-    pub(super) others: BTreeMap<VoterId, NodeId>,
+    /// The voters, by the last membership in the log.
+    pub(super) voters: VoterSets,
 }
 
 /// Returns a unique id.
@@ -162,10 +162,9 @@ impl VoterDir {
         }
         let last_in_log = entries.iter().rev().find_map(|entry| entry.get_membership());
         let membership = last_in_log.unwrap_or(machine.membership().membership());
-        let voters = membership.voter_ids().filter(|&id| id != self.id());
-        let others = voters.filter_map(|id| Some((id, membership.get_node(&id)?.member))).collect();
+        let voters = voters(membership);
         let cluster = machine.cluster_after(log.committed());
-        Ok(Opened { mark: mark(&vote, last.as_ref()), is_whole, cluster, others, log, machine })
+        Ok(Opened { mark: mark(&vote, last.as_ref()), is_whole, cluster, voters, log, machine })
     }
 
     /// Moves the directory aside and creates a new voter. Can be repeated after a failure.

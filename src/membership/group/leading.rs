@@ -102,34 +102,37 @@ impl Group {
         Some(membership.nodes().map(raft_member).collect())
     }
 
-    /// Returns the second half of a change of the voters that a previous leader did not finish.
+    /// Returns the second half of a change of the voters that a previous leader did not finish. If that would remove
+    /// this voter, which a leader never does, returns the way back.
     pub(in crate::membership) fn unfinished(&self) -> Option<VotersChange> {
         let Phase::Running(running) = &self.phase else { return None };
         let metrics = running.metrics.borrow();
         let sets = metrics.membership_config.membership().get_joint_config();
-        sets.get(1).filter(|_| !self.is_changing).cloned().map(VotersChange::Vote)
+        let [old, new] = &sets[..] else { return None };
+        let next = if new.contains(&self.directory.id()) { new } else { old };
+        (!self.is_changing).then(|| VotersChange::Vote(next.clone()))
     }
 
-    /// Starts to change the membership. `endpoint` is that of a new learner.
-    pub(in crate::membership) fn change(
-        &mut self,
-        change: VotersChange,
-        endpoint: Option<VoterAddress>,
-    ) {
+    /// Starts to add a learner.
+    pub(in crate::membership) fn add_learner(&mut self, id: VoterId, endpoint: VoterAddress) {
+        self.change(ChangeMembers::AddNodes([(id, endpoint)].into()));
+    }
+
+    /// Starts to remove a learner.
+    pub(in crate::membership) fn remove_learner(&mut self, id: VoterId) {
+        self.change(ChangeMembers::RemoveNodes([id].into()));
+    }
+
+    /// Starts to replace the voters. The former ones do not remain learners.
+    pub(in crate::membership) fn set_voters(&mut self, voters: BTreeSet<VoterId>) {
+        self.change(ChangeMembers::ReplaceAllVoters(voters));
+    }
+
+    fn change(&mut self, change: ChangeMembers<VoterId, VoterAddress>) {
         let Some(raft) = self.raft() else { return };
         self.is_changing = true;
         self.spawn(async move {
-            let changed = async {
-                match change {
-                    VotersChange::Learn(id) => {
-                        raft.add_learner(id, endpoint.unwrap_or_default(), false).await
-                    }
-                    VotersChange::Forget(id) => {
-                        raft.change_membership(ChangeMembers::RemoveNodes([id].into()), true).await
-                    }
-                    VotersChange::Vote(voters) => raft.change_membership(voters, false).await,
-                }
-            };
+            let changed = raft.change_membership(change, false);
             let failure = match timeout(CHANGE, changed).await {
                 Ok(done) => done.err().map(|error| error.to_string()),
                 Err(_) => Some("it takes too long".to_owned()),

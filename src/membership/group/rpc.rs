@@ -180,7 +180,7 @@ pub(super) async fn execute(
             let snapshot = Snapshot { meta, snapshot: Box::new(table) };
             raft.install_full_snapshot(vote, snapshot).await.ok().map(Return::Snapshot)
         }
-        Call::Recall => None,
+        Call::Recall | Call::Voters => None,
         Call::Elect => {
             raft.trigger().elect().await.ok()?;
             Some(Return::Elect)

@@ -8,6 +8,7 @@ use openraft::raft::{
 };
 use openraft::{CommittedLeaderId, SnapshotMeta};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 
 openraft::declare_raft_types!(
     /// A log of slot tables.
@@ -48,6 +49,22 @@ pub(in crate::membership) struct Proposal {
     pub(super) update: Update,
 }
 
+/// The voters according to the last membership in a log.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct LoggedVoters {
+    /// The progress of that log.
+    pub(super) mark: Mark,
+    pub(super) voters: VoterSets,
+}
+
+/// Voters with their coordinators: one set, or the old and the new one during a change.
+pub(super) type VoterSets = Vec<BTreeMap<VoterId, NodeId>>;
+
+pub(super) fn voters(membership: &openraft::Membership<VoterId, VoterAddress>) -> VoterSets {
+    let voter = |id: &VoterId| Some((*id, membership.get_node(id)?.member));
+    membership.get_joint_config().iter().map(|set| set.iter().filter_map(voter).collect()).collect()
+}
+
 /// A request to a voter, sent as JSON in a frame.
 #[derive(Serialize, Deserialize)]
 pub(super) enum Call {
@@ -56,6 +73,8 @@ pub(super) enum Call {
     Snapshot(Vote, Meta, Table),
     /// Asks which progress of the sender's log the receiver knows of.
     Recall,
+    /// Asks for the voters according to the receiver's log.
+    Voters,
     /// Asks the receiver to start an election.
     Elect,
 }
@@ -94,7 +113,7 @@ impl Call {
                     && meta.last_log_id.is_some()
                     && is_possible(meta.last_membership.membership())
             }
-            Call::Recall | Call::Elect => true,
+            Call::Recall | Call::Voters | Call::Elect => true,
         }
     }
 }
@@ -106,6 +125,7 @@ pub(super) enum Return {
     Vote(VoteResponse<VoterId>),
     Snapshot(SnapshotResponse<VoterId>),
     Recall(Option<Mark>),
+    Voters(LoggedVoters),
     Elect,
 }
 
@@ -121,7 +141,6 @@ pub(super) fn mark(vote: &Vote, last: Option<&LogId>) -> Mark {
 mod tests {
     use super::*;
     use openraft::EntryPayload;
-    use std::collections::BTreeMap;
 
     fn append(from: VoterId, indexes: &[u64]) -> Call {
         let id = |index: u64| LogId::new(CommittedLeaderId::new(3, from), index);

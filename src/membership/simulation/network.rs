@@ -284,8 +284,11 @@ impl Connections for Endpoint {
             return;
         };
         let log = match &request {
-            // `Recall` asks for the known progress of any log, so it may be sent to each.
-            Request::Group(Frame { to, text, .. }) if text != "\"Recall\"" => Some(*to),
+            // These questions promise nothing, so any log may answer them.
+            Request::Group(Frame { text, .. }) if text == "\"Recall\"" || text == "\"Voters\"" => {
+                None
+            }
+            Request::Group(Frame { to, .. }) => Some(*to),
             _ => None,
         };
         if log.is_some() {

@@ -85,11 +85,11 @@ impl Command {
     }
 }
 
-fn wait(us: u64) {
+pub(super) fn wait(us: u64) {
     executor::run(executor::now_us() + us);
 }
 
-fn expect(world: &World, holds: bool, wrong: impl FnOnce() -> String) {
+pub(super) fn expect(world: &World, holds: bool, wrong: impl FnOnce() -> String) {
     if !holds {
         let wrong = wrong();
         world.audit.borrow_mut().note(|| wrong);
@@ -97,7 +97,7 @@ fn expect(world: &World, holds: bool, wrong: impl FnOnce() -> String) {
 }
 
 /// Returns the hosts of the voters and of the leader, as a coordinator shows them.
-fn shown(world: &World, host: usize) -> (BTreeSet<usize>, Option<usize>) {
+pub(super) fn shown(world: &World, host: usize) -> (BTreeSet<usize>, Option<usize>) {
     let all = world.group(host).voters;
     let voter =
         |&host: &usize| all.iter().find(|one| one.is_voter && one.member == World::id(host));
@@ -150,7 +150,7 @@ fn a_removed_leader_stays_removed() {
         wait(executor::random(0..10_000));
         let (former, us) = (World::id(command.named[0]), executor::random(0..1_000_000));
         world.net.borrow_mut().cut(former, World::id(world.any_coordinator()), us);
-        wait(DONE_US);
+        wait(SETTLED_US);
         expect(world, command.is_done(world), || format!("{command:?} was undone"));
         kill_all_but_a_majority(world)
     });
