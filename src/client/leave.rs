@@ -15,6 +15,8 @@ use std::time::{Duration, Instant};
 
 /// Pause between two checks of the node.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
+/// A node that still has slots must be shown as down for this long to count as stopped.
+const GONE: Duration = Duration::from_secs(1);
 
 /// The outcome of a departure.
 #[derive(Debug, Default, PartialEq)]
@@ -102,7 +104,7 @@ fn watch(connection: &mut Connection, id: &str, is_asked: bool, force: bool) -> 
     let (mut left, mut copied, mut changed) = (None, None, Instant::now());
     let mut progress = Progress::new("of its keys copied");
     let mut departure = Departure::default();
-    let (mut lost_before, mut was_leaving) = (None, false);
+    let (mut lost_before, mut was_leaving, mut gone_since) = (None, false, None);
     loop {
         let overview = match overview(connection) {
             Ok(overview) => overview,
@@ -137,7 +139,9 @@ fn watch(connection: &mut Connection, id: &str, is_asked: bool, force: bool) -> 
             // owner.
             departure.left = departure.left.max(slots);
         }
-        if is_gone && (slots == 0 || force) {
+        // When the leader fails, all nodes look down for a moment.
+        gone_since = is_gone.then(|| gone_since.unwrap_or_else(Instant::now));
+        if gone_since.is_some_and(|since| slots == 0 || force && since.elapsed() >= GONE) {
             return Ok(departure);
         }
         if left != Some(slots) {

@@ -11,11 +11,12 @@ use super::overview::{ask, no_status, node_reports, overview, short, wide_termin
 use super::paint::{self, Line, Style};
 use super::progress::Progress;
 use super::table::{Kind, Table};
-use crate::cluster::{MemberState, MemberStatus, Overview, Role, Status};
+use crate::cluster::{MemberState, MemberStatus, NodeId, Overview, Role, Status};
 use crate::logging::print_line;
 use crate::report::NodeReport;
 use anyhow::{Result, bail};
 use std::cmp::Ordering;
+use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -62,7 +63,7 @@ pub fn rebalance(
         let mut request = vec!["LARDER", "REBALANCE"];
         request.extend(force.then_some("FORCE"));
         ask(&mut connection, &request)?;
-        let slots = watch(&mut connection, force, lost_slots(status))?;
+        let slots = watch(&mut connection, force, LostSlots::since(status))?;
         let losses = Losses::since(&nodes, &node_reports(&mut connection));
         losses.print();
         print_line("Done: each node has its share of the slots.");
@@ -123,9 +124,28 @@ fn present(overview: &Overview) -> usize {
     members.filter(is_present).count()
 }
 
-/// Returns how many slots the nodes have lost without their keys since they were started.
-fn lost_slots(status: &Status) -> u32 {
-    status.members.iter().map(|member| member.lost_slots).sum()
+/// Counts the slots that move without their keys. Each node reports its own since it started, and may leave or restart.
+struct LostSlots {
+    reported: BTreeMap<NodeId, u32>,
+    count: u32,
+}
+
+impl LostSlots {
+    fn since(status: &Status) -> Self {
+        let reported = status.members.iter().map(|one| (one.id, one.lost_slots)).collect();
+        LostSlots { reported, count: 0 }
+    }
+
+    /// Returns the count, including what is new in this status.
+    fn update(&mut self, status: &Status) -> u32 {
+        let is_heard =
+            |one: &&MemberStatus| !matches!(one.state, MemberState::Down | MemberState::NotHeard);
+        for member in status.members.iter().filter(is_heard) {
+            let before = self.reported.insert(member.id, member.lost_slots).unwrap_or(0);
+            self.count += member.lost_slots.saturating_sub(before);
+        }
+        self.count
+    }
 }
 
 /// Returns the status after each node has sent a heartbeat. CONFIG SET may just have changed the memory of a node.
@@ -273,8 +293,8 @@ pub(super) fn is_stuck(silence: Duration, copied_percent: Option<u8>) -> bool {
     silence >= if copied_percent.is_some() { COPYING } else { STUCK }
 }
 
-/// Waits until all slots have moved. Returns how many moved without their keys, not counting the `lost` ones before.
-fn watch(connection: &mut Connection, force: bool, lost: u32) -> Result<u32> {
+/// Waits until all slots have moved. Returns how many moved without their keys.
+fn watch(connection: &mut Connection, force: bool, mut lost: LostSlots) -> Result<u32> {
     let (began, mut changed) = (Instant::now(), Instant::now());
     let (mut left, mut copied, mut given_up) = (None, None, None);
     let mut progress = Progress::new("of their keys copied");
@@ -282,8 +302,8 @@ fn watch(connection: &mut Connection, force: bool, lost: u32) -> Result<u32> {
         let overview = overview(connection)?;
         let status = overview.status.as_ref().filter(|_| overview.service.authority_heard);
         if let Some(status) = status {
+            let lost = lost.update(status);
             if is_balanced(status) {
-                let lost = lost_slots(status).saturating_sub(lost);
                 let why = given_up.map(|failure| format!(": {failure}")).unwrap_or_default();
                 if lost > 0 {
                     let slots = human::thousands(lost.into());
@@ -327,7 +347,7 @@ fn watch(connection: &mut Connection, force: bool, lost: u32) -> Result<u32> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::{Member, NodeId};
+    use crate::cluster::Member;
     use crate::report::ClusterReport;
 
     fn node(number: u8, slots: u16, share: u16) -> MemberStatus {
@@ -384,6 +404,19 @@ mod tests {
         assert_eq!(present(&overview), 2);
         overview.nodes.remove(0);
         assert_eq!(present(&overview), 1);
+    }
+
+    #[test]
+    fn a_node_that_leaves_does_not_hide_losses() {
+        let status = |lost: &[u32]| {
+            let member = |(number, &lost_slots)| MemberStatus { lost_slots, ..node(number, 1, 1) };
+            Status { members: (1..).zip(lost).map(member).collect(), ..Status::default() }
+        };
+        let mut lost = LostSlots::since(&status(&[0, 500]));
+        assert_eq!(
+            [&[0, 507][..], &[20], &[20, 0]].map(|now| lost.update(&status(now))),
+            [7, 27, 27]
+        );
     }
 
     #[test]

@@ -312,6 +312,11 @@ impl Imports {
         gone
     }
 
+    /// Returns whether slots were handed over that this node does not serve yet. Only it has their keys.
+    pub fn has_complete(&self) -> bool {
+        self.state().complete.iter().any(|(_, epoch)| epoch > 0)
+    }
+
     /// Returns the slots that may have keys which do not belong to this node yet.
     pub fn slots(&self) -> SlotSet {
         self.state().all()

@@ -84,10 +84,17 @@ pub(crate) fn remove_node(
     let members = || status.iter().flat_map(|status| &status.members);
     let is_leaving = |id| members().any(|member| member.id == id && member.is_leaving);
     let stays = |other: NodeId| other != id && !view.down.contains(&other) && !is_leaving(other);
-    let is_last = view.table.number(id).is_some()
-        && !view.table.members.values().any(|member| stays(member.id));
-    // A node has no status, so it does not know whether other nodes stay. One that is about to join gets the keys.
-    if is_last && !is_forced && status.as_ref().is_some_and(|status| status.joining == 0) {
+    let leaving = members().filter(|one| one.is_leaving && one.state != MemberState::Down);
+    let leaving: BTreeSet<NodeId> = leaving.map(|other| other.id).chain([id]).collect();
+    // A node without slots may be needed for the keys of another one that is leaving.
+    let has_slots = leaving.iter().any(|&id| view.table.has_slots(id));
+    // One that is about to join gets the keys.
+    let joining =
+        members().filter(|one| one.state == MemberState::Joining && one.closed_port.is_none());
+    let mut nodes = view.table.members.values().map(|one| one.id).chain(joining.map(|one| one.id));
+    let is_last = (has_slots || view.table.number(id).is_some()) && !nodes.any(stays);
+    // A node has no status, so it does not know whether other nodes stay.
+    if is_last && !is_forced && status.is_some() {
         return Err(Error::new(
             "ERR it is the last remaining node: its keys would be lost, and nothing would be served any more. FORCE \
              (--force) removes it anyway",
@@ -100,13 +107,14 @@ pub(crate) fn remove_node(
              same"
         )));
     }
+    let needs_room = may_lose_keys || !is_forced && has_slots && caches.is_some();
     // If it is leaving already, others have some of its keys, which would count twice.
-    if may_lose_keys && server.role == Role::Coordinator && !is_leaving(id) {
-        let others = members().filter(|one| one.is_leaving && one.state != MemberState::Down);
-        let leaving: BTreeSet<NodeId> = others.map(|other| other.id).chain([id]).collect();
-        if let Some(full) = without_room(caches.ok_or(UNDECIDED)?, &leaving) {
-            return Err(full.refusal(&view));
-        }
+    if needs_room
+        && server.role == Role::Coordinator
+        && !is_leaving(id)
+        && let Some(full) = without_room(caches.ok_or(UNDECIDED)?, &leaving)
+    {
+        return Err(full.refusal(&view));
     }
     if !cluster.order(Order::Leave(id)) {
         return Err(Error::new("ERR too many requests are already waiting for this member"));

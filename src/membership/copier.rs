@@ -123,6 +123,8 @@ pub(super) struct Copier {
     hand_over_by_ms: Option<u64>,
     /// When an operator requested `--force`, if the slots have not moved yet.
     forced_ms: Option<u64>,
+    /// Moves were added since the last [`Copier::advance`].
+    has_new_moves: bool,
     /// The node is leaving.
     is_leaving: bool,
     /// The node must stop soon: slots that are not copied yet move without their keys.
@@ -147,6 +149,7 @@ impl Copier {
             thread: None,
             hand_over_by_ms: None,
             forced_ms: None,
+            has_new_moves: false,
             is_leaving: false,
             is_urgent: false,
             must_fit: Arc::default(),
@@ -178,6 +181,8 @@ impl Copier {
                 is_lost: false,
             });
             destination.slots.insert(slots.clone());
+            self.has_new_moves |=
+                last.is_none_or(|last| !destination.slots.without(&last.slots).is_empty());
         }
         if destinations.is_empty() && !self.destinations.is_empty() {
             // All slots have moved, so `--force` ends.
@@ -226,10 +231,10 @@ impl Copier {
 
     /// Starts the transfers that are due, and removes those that have failed.
     pub(super) fn advance(&mut self, now_ms: u64) {
-        if self.destinations.is_empty()
+        if (std::mem::take(&mut self.has_new_moves) || self.destinations.is_empty())
             && self.forced_ms.is_some_and(|since| now_ms >= since + FORCE_MS)
         {
-            // There was nothing to move, and later moves must not be forced.
+            // Later moves must not be forced.
             self.forced_ms = None;
         }
         self.must_fit.store(!self.is_forced(), Relaxed);

@@ -251,9 +251,11 @@ impl Driver {
         self.lease.table().members.values().map(|one| one.id).eq([self.cluster.id])
     }
 
-    /// Returns whether the node owns slots in the last table.
+    /// Returns whether the node owns slots in the last table, or has the keys of some that are between two owners.
     fn has_slots(&self) -> bool {
         self.lease.table().has_slots(self.cluster.id)
+            || self.cluster.imports.has_complete()
+            || self.steps.iter().any(|step| matches!(step, Step::HandOver(_)))
     }
 
     /// Stops the server when the time has expired in which other nodes could take over the slots.

@@ -104,6 +104,26 @@ fn the_last_two_nodes_do_not_leave_through_two_coordinators() {
 }
 
 #[test]
+fn a_joining_node_and_the_only_other_one_are_not_both_removed() {
+    for order in [[0, 1], [1, 0]] {
+        let mut cluster = Cluster::start(1);
+        cluster.owned_keys("key", 20);
+        cluster.add_node();
+        let mut conn = cluster.conn();
+        wait_for("the node is joining", AGREE, || {
+            let overview = overview(&mut conn);
+            overview["status"]["joining"] == 1 || is_settled(&overview, 2)
+        });
+        let replies =
+            order.map(|node| conn.cmd(&format!("LARDER LEAVE {}", cluster.nodes[node].id)).text());
+        assert!(replies[0] == "OK" && replies[1].contains("last remaining node"), "{replies:?}");
+        assert!(cluster.nodes[order[0]].server.wait_exit(LEAVE).success());
+        cluster.wait_settled(1);
+        assert_eq!(conn.cmd("DBSIZE"), Value::Int(2000));
+    }
+}
+
+#[test]
 fn no_node_is_removed_while_nobody_can_take_over_its_slots() {
     let mut cluster = Cluster::start_with(2, 2);
     let leader = wait_voters(&cluster, 3, None);

@@ -48,10 +48,15 @@ impl Moves {
         moves
     }
 
-    /// Records where a member has copied keys.
-    pub(super) fn note(&mut self, copied: &Copied) {
-        let known = copied.slots.iter().filter(|done| done.slots.end <= SLOTS as u16);
-        known.for_each(|Move { slots, to }| self.to.set(slots.clone(), Some(*to)));
+    /// Records where a member has copied keys of slots that it still owns. Its report may be very old.
+    pub(super) fn note(&mut self, table: &Table, from: NodeId, copied: &Copied) {
+        let Some(number) = table.number(from) else { return };
+        for Move { slots, to } in copied.slots.iter().filter(|done| done.slots.end <= SLOTS as u16)
+        {
+            let owned =
+                table.slots.within(slots.clone()).filter(|(_, slot)| slot.owner == Some(number));
+            owned.for_each(|(run, _)| self.to.set(run, Some(*to)));
+        }
     }
 
     /// Returns whether no slot is to move.
@@ -77,15 +82,19 @@ impl Moves {
         let surplus = take(table, &quotas, SLOTS as u16).into_iter().map(|(run, _)| (run, None));
         for (run, next) in unowned.chain(surplus) {
             for (run, to) in self.to.within(run) {
-                let number = to.and_then(|id| table.number(id));
-                let lacks = |number| lack(number, &shares, &quotas) >= run.len() as u16;
-                match number.filter(|&number| next == Some(number) || lacks(number)) {
-                    Some(number) => {
-                        *shares.entry(number).or_default() += run.len() as u16;
-                        moves.to.set(run, to);
-                    }
-                    None => open.push(run),
+                let mut kept = 0;
+                if let Some(number) = to.and_then(|id| table.number(id)) {
+                    let most = if next == Some(number) {
+                        u16::MAX
+                    } else {
+                        lack(number, &shares, &quotas)
+                    };
+                    kept = most.min(run.len() as u16);
+                    *shares.entry(number).or_default() += kept;
                 }
+                let rest = run.start + kept..run.end;
+                moves.to.set(run.start..rest.start, to);
+                open.extend((!rest.is_empty()).then_some(rest));
             }
         }
         for (run, number) in give(&open, &shares, &quotas) {
@@ -146,5 +155,33 @@ impl Moves {
         let Some(to) = self.to.get(slot) else { return self.has_nobody };
         let is_stalled = now_ms >= from.copied_ms.max(self.since_ms) + COPY_STALL_MS;
         is_stalled || copied.slots.iter().any(|done| done.to == to && done.slots.contains(&slot))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::super::table::Member;
+    use super::*;
+
+    /// Otherwise a next owner would need memory for the copies of both plans.
+    #[test]
+    fn a_join_during_a_drain_redirects_slots_only_to_the_new_node() {
+        let id = |number| NodeId([number; 20]);
+        let member =
+            |number, capacity| Member { id: id(number), address: "h:1".to_owned(), capacity };
+        let mut table = Table::default();
+        for (number, run) in (0..).zip([0..5462, 5462..10923, 10923..16384]) {
+            let owner = table.admit(member(number, 10));
+            table.set_owner(run, Some(owner));
+        }
+        let before = Moves::default().of_table(&table, &[id(0)]);
+        table.admit(member(3, 3));
+        let after = before.of_table(&table, &[id(0)]);
+        for slot in 0..5462 {
+            assert!(
+                [before.next_owner(slot), Some(id(3))].contains(&after.next_owner(slot)),
+                "{slot}"
+            );
+        }
     }
 }

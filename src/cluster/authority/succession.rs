@@ -35,8 +35,10 @@ impl<T: TableAuthority> Authority<T> {
             authority.peers.insert(id, peer);
         }
         authority.releases = authority.unsettled();
-        for peer in authority.peers.values() {
-            peer.heartbeat.copied.iter().for_each(|copied| authority.moves.note(copied));
+        for (&id, peer) in &authority.peers {
+            if let Some(copied) = &peer.heartbeat.copied {
+                authority.moves.note(authority.decider.table(), id, copied);
+            }
         }
         let leaving = authority.leaving(now_ms);
         authority.moves = authority.moves.of_table(authority.decider.table(), &leaving);

@@ -35,6 +35,20 @@ fn force_is_for_what_is_to_move_now() {
     assert!(copier.must_fit.load(Relaxed), "running transfers are told, too");
 }
 
+#[tokio::test(flavor = "current_thread")]
+async fn force_ends_when_other_slots_are_to_move() {
+    let (mut copier, mut table) = (copier(), Table::default());
+    table.admit(Member { id: OTHER, address: next_owner().await.1, capacity: 1 });
+    copier.retry(0, true);
+    for (now_ms, slots, is_forced) in
+        [(0, 0..9, true), (FORCE_MS, 0..5, true), (FORCE_MS, 0..20, false)]
+    {
+        copier.set_moves(&[Move { slots, to: OTHER }], &table);
+        copier.advance(now_ms);
+        assert_eq!(copier.is_forced(), is_forced);
+    }
+}
+
 #[test]
 fn a_leaving_node_does_not_give_up_its_keys_after_two_failures() {
     let (mut copier, mut table) = (copier(), Table::default());

@@ -6,7 +6,7 @@
 
 use super::super::tasks::timeout;
 use super::directory::Opened;
-use super::types::{Call, LoggedVoters, Return, voters};
+use super::types::{Call, LoggedVoters, Return, VoterSets, voters};
 use super::{ANSWER, Group, Phase, TaskEvent};
 use crate::cluster::{GroupRule, Mark, NodeId, VoterId, holds, now_ms};
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,9 +31,13 @@ pub(super) struct Recall {
     sure_ms: Option<u64>,
 }
 
+fn union(sets: &VoterSets) -> BTreeMap<VoterId, NodeId> {
+    sets.iter().flatten().map(|(&id, &member)| (id, member)).collect()
+}
+
 impl Recall {
     pub(super) fn new(own: VoterId, opened: Opened) -> Self {
-        let asked = opened.voters.iter().cloned().flatten().collect();
+        let asked = union(&opened.voters);
         let latest = LoggedVoters { mark: opened.mark, voters: opened.voters.clone() };
         Recall { opened: Box::new(opened), own, asked, latest, sure: [own].into(), sure_ms: None }
     }
@@ -65,8 +69,7 @@ impl Recall {
         };
         // A change may yet be dropped, and then the new voters need no majority of their own.
         let sets = &self.latest.voters;
-        if sets.iter().all(has_majority) || has_majority(&sets.iter().cloned().flatten().collect())
-        {
+        if sets.iter().all(has_majority) || has_majority(&union(sets)) {
             self.sure_ms.get_or_insert(now_ms);
         }
         false

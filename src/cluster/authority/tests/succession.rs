@@ -121,3 +121,18 @@ fn slots_go_where_their_keys_are() {
     let mut runs = tester.table().slots.within(0..100);
     assert!(runs.all(|(_, slot)| slot.owner == number && slot.owner.is_some()));
 }
+
+#[test]
+fn the_last_heartbeat_of_a_former_owner_does_not_redirect_slots() {
+    let mut table = table();
+    for node in [3, 4] {
+        table.admit(Member { id: id(node), address: format!("h:{node}"), capacity: 1 << 30 });
+    }
+    table.take(0..100, table.number(id(4)));
+    let slots = vec![Move { slots: 0..100, to: id(3) }];
+    let copied = Some(Box::new(Copied { slots, ..Copied::default() }));
+    let heard = Heartbeat { copied, ..Tester::new(Table::default()).heartbeat(9, 0) };
+    let authority =
+        Authority::succeed(FileAuthority::new(table, 0), STEP_SLOTS, 10_000, [(heard, 0)]);
+    assert_eq!(authority.moves.next_owner(0), Some(id(4)));
+}
