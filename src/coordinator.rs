@@ -280,6 +280,11 @@ impl Coordinator {
         if self.router.is_overdue(since, Timestamp::now()) {
             return call.reject_request(Error::CLUSTER_DOWN);
         }
+        self.park(call, since)
+    }
+
+    /// Makes the connection retry a request when the table changes, or when it is overdue.
+    fn park(&self, call: &mut Call<'_>, since: Timestamp) -> Outcome {
         self.router.park(call.session.client.clone(), since);
         *call.pending = Some(Box::new(since));
         Outcome::Wait

@@ -1,7 +1,8 @@
 //! The owners of hash slots, in the form in which coordinators route by them.
 
 use super::follower::Route;
-use super::table::{Epoch, Member, NodeId, Table};
+use super::runs::Runs;
+use super::table::{Epoch, Member, NodeId, Slot, Table};
 use crate::slot::SLOTS;
 use sha2::{Digest, Sha256};
 use std::ops::RangeInclusive;
@@ -37,12 +38,14 @@ pub struct Node {
 }
 
 /// The slot table that a coordinator's workers use. Positions are indexes of nodes in this table only.
-#[derive(PartialEq, Eq)]
+#[derive(PartialEq)]
 pub struct SlotTable {
     epoch: Epoch,
     addresses: Vec<String>,
     nodes: Vec<Node>,
     owners: Box<[u16]>,
+    /// When each slot last changed its owner.
+    slots: Runs<Slot>,
 }
 
 impl SlotTable {
@@ -68,6 +71,7 @@ impl SlotTable {
             epoch: 0,
             nodes: (0..nodes.len() as u16).map(node).collect(),
             addresses: nodes,
+            slots: Table::default().slots,
             owners,
         })
     }
@@ -92,7 +96,13 @@ impl SlotTable {
     }
 
     fn without_nodes(owner: u16) -> Self {
-        SlotTable { epoch: 0, addresses: vec![], nodes: vec![], owners: [owner; SLOTS].into() }
+        SlotTable {
+            epoch: 0,
+            addresses: vec![],
+            nodes: vec![],
+            owners: [owner; SLOTS].into(),
+            slots: Table::default().slots,
+        }
     }
 
     /// Returns whether the cluster's table is still unknown, but expected soon.
@@ -138,10 +148,23 @@ impl SlotTable {
         };
         SlotTable {
             epoch: table.epoch,
+            slots: table.slots.clone(),
             nodes: members.iter().map(node).collect(),
             addresses: members.iter().map(|(_, member)| member.address.clone()).collect(),
             owners,
         }
+    }
+
+    /// Returns whether a slot has left the owner that it had in an `older` table, even if it is back.
+    pub fn has_moved(&self, slot: u16, older: &SlotTable) -> bool {
+        self.slots.get(slot).since != older.slots.get(slot).since
+    }
+
+    /// Returns whether a slot may have had an owner that neither this table nor an `older` one shows.
+    pub fn hides_moves(&self, older: &SlotTable) -> bool {
+        self.slots.iter().any(|(run, now)| {
+            older.slots.within(run).any(|(_, then)| ![now.since, now.after].contains(&then.since))
+        })
     }
 
     /// Returns the epoch of the cluster's table; 0 for a fixed list.

@@ -54,6 +54,14 @@ impl Coordinator {
         {
             return Some(call.reject_request(error));
         }
+        // The key of a slot that is moving counts as empty only when other requests would fail.
+        let since = Self::first_try(call);
+        let node = |key| self.router.node_of(&self.router.routes(), slot_of(request.key(key)));
+        if request.numbers().any(|key| matches!(node(key), Err(Stop::Wait)))
+            && !self.router.is_overdue(since, Timestamp::now())
+        {
+            return Some(self.park(call, since));
+        }
         let held = args.payload_len() + Waits::KEY_BYTES * request.numbers().len();
         let awaited = match found.row.group {
             Group::Stream => group_name(args).map(|name| Awaited::Group(name.into())),
@@ -68,7 +76,7 @@ impl Coordinator {
             caller: Caller::reserve(call, found.id, held, false),
             client: call.session.client.clone(),
             ends_at: timeout.and_then(|timeout| Instant::now().checked_add(timeout)),
-            tried: call.started,
+            tried: since,
         };
         // A method that takes `self` by value would keep two copies of it.
         let mut task = Box::pin(async move { waiting.finish().await });
@@ -113,7 +121,7 @@ struct Waiting {
     caller: Caller,
     client: Arc<Client>,
     ends_at: Option<Instant>,
-    /// When the last attempt ended.
+    /// When the last attempt ended. Until then, when the request arrived.
     tried: Timestamp,
 }
 
@@ -207,6 +215,13 @@ impl Waiting {
     async fn pop(&self, watched: &[Option<Watched>]) -> Option<Bytes> {
         let has_waited = !watched.is_empty();
         for number in self.blocked.request.numbers() {
+            // The slot may have begun to move while the previous key was tried.
+            while !has_waited
+                && matches!(self.node(number), Err(Stop::Wait))
+                && !self.router.is_overdue(self.tried, Timestamp::now())
+            {
+                Box::pin(sleep(POLL)).await;
+            }
             if self.is_over() {
                 return None;
             }

@@ -456,6 +456,8 @@ impl Router {
                             self.prepare(part, choice, request.found, request.args.lent());
                         }
                     }
+                    // The new table has invalidated everything that was read before.
+                    self.tracker.iter().for_each(|tracker| tracker.note_request());
                     self.scatter(Sink::Client(caller, join), choice, parts);
                 }
                 Ok(Planned::Here(reply)) => caller.answer(&reply, now),

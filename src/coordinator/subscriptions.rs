@@ -21,7 +21,7 @@ use super::publishing::publish;
 use super::reply::{is_busy, text};
 use super::router::Router;
 use super::routes::Routes;
-use crate::cluster::slot_of;
+use crate::cluster::{SlotTable, slot_of};
 use crate::resp::{ArgsBuf, Framer, Proto};
 use crate::server::{Server, sleep_until};
 use crate::state::{
@@ -67,8 +67,8 @@ pub(super) async fn follow(router: Rc<Router>, server: Arc<Server>) {
             continue;
         }
         if !Arc::ptr_eq(&table, &current) {
+            close_moved(&router, &server, &lines, &table);
             table = current;
-            close_moved(&router, &server, &lines);
             // Another node may have to count their clients now.
             let names = server.relayed.names(Topic::Channel).into_iter();
             for name in names.filter(|name| is_of_each_node(name)) {
@@ -95,9 +95,11 @@ pub(super) async fn follow(router: Rc<Router>, server: Arc<Server>) {
     }
 }
 
-/// Disconnects the subscribers of channels that have moved to a node without a subscription.
-fn close_moved(router: &Router, server: &Server, lines: &[Rc<Line>]) {
+/// Disconnects the subscribers of channels that have moved to a node without a subscription, or may have been at one
+/// since the `last` table: a process that was frozen or cut off skips tables.
+fn close_moved(router: &Router, server: &Server, lines: &[Rc<Line>], last: &SlotTable) {
     let routes = router.routes();
+    let hides_moves = routes.table().hides_moves(last);
     for topic in Topic::ALL {
         for name in server.relayed.names(topic) {
             let subscription = (topic, name);
@@ -111,7 +113,9 @@ fn close_moved(router: &Router, server: &Server, lines: &[Rc<Line>]) {
                 let control = routes.control(node);
                 lines.iter().any(|line| Arc::ptr_eq(&line.control, &control) && has(line))
             };
-            if nodes.is_empty() || !nodes.all(is_asked) {
+            let has_moved = is_from_all(&subscription)
+                || routes.table().has_moved(slot_of(&subscription.1), last);
+            if hides_moves && has_moved || nodes.is_empty() || !nodes.all(is_asked) {
                 close(server, &subscription);
             }
         }
@@ -171,9 +175,14 @@ fn follow_one(
     }
 }
 
+/// Returns whether all nodes may send messages for a subscription.
+fn is_from_all((topic, name): &Subscription) -> bool {
+    *topic == Topic::Pattern || (*topic == Topic::Channel && is_of_events(name))
+}
+
 /// Returns the nodes that may send messages for a subscription.
-fn sources(routes: &Routes, (topic, name): &Subscription) -> Range<usize> {
-    if *topic == Topic::Pattern || (*topic == Topic::Channel && is_of_events(name)) {
+fn sources(routes: &Routes, subscription @ (_, name): &Subscription) -> Range<usize> {
+    if is_from_all(subscription) {
         return 0..routes.table().nodes().len();
     }
     routes.owner(slot_of(name)).map_or(0..0, |node| node..node + 1)
@@ -442,7 +451,6 @@ mod tests {
     use super::super::control::Controls;
     use super::super::settings::Settings;
     use super::*;
-    use crate::cluster::SlotTable;
     use crate::config::Config;
     use crate::server::Role;
 

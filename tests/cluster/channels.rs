@@ -382,6 +382,26 @@ fn no_subscriber_is_left_deaf() {
 
 /// While no node has a lease, nobody can publish, so nobody misses a message.
 #[test]
+fn subscribers_learn_of_a_node_that_came_and_went_while_their_coordinator_was_frozen() {
+    let mut cluster = Cluster::start_with(1, 1);
+    let frozen = cluster.coordinators.pop().unwrap();
+    // The slot of `a` is in the half that moves, and that of `b` is not.
+    let [mut moved, mut pattern, mut kept] =
+        [("SUBSCRIBE", "a"), ("PSUBSCRIBE", "*"), ("SUBSCRIBE", "b")]
+            .map(|(command, name)| subscribed(&frozen.server, command, &[name.to_owned()]));
+    frozen.server.freeze();
+    cluster.add_node();
+    cluster.wait_settled(2);
+    assert_eq!(cluster.conn().cmd("PUBLISH a lost"), Value::Int(0));
+    cluster.nodes[1].server.signal("TERM");
+    cluster.wait_settled(1);
+    frozen.server.thaw();
+    assert!(moved.closed() && pattern.closed());
+    cluster.conn().cmd("PUBLISH b news");
+    assert_eq!(kept.read().items()[2].text(), "news");
+}
+
+#[test]
 fn subscribers_stay_while_the_authority_is_away() {
     let cluster = Cluster::start(1);
     let node = &cluster.nodes[0];

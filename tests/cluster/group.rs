@@ -47,7 +47,9 @@ pub fn wait_voters(cluster: &Cluster, count: usize, except: Option<usize>) -> us
         if std::mem::replace(&mut shown, known.clone()) != known {
             println!("the voters according to each coordinator: {known:?}");
         }
-        let leaders = known[0].iter().filter(|(_, leads)| *leads).count();
+        // A status may be half a second old, and name a leader that has stopped since.
+        let runs = |addr: &str| cluster.coordinators.iter().any(|one| one.server.addr == addr);
+        let leaders = known[0].iter().filter(|(addr, leads)| *leads && runs(addr)).count();
         known[0].len() == count && leaders == 1 && known.iter().all(|other| *other == known[0])
     });
     let voters = others().next().map(voters).unwrap();

@@ -201,7 +201,7 @@ fn a_consumer_that_has_left_is_not_notified() {
 }
 
 #[test]
-fn a_blocked_read_of_a_stream_ends_in_time_without_an_owner_of_its_slot() {
+fn a_blocked_read_of_a_stream_times_out_without_an_owner_of_its_slot() {
     let mut bench = Bench::with_members(1, 1);
     bench.give("k", None);
     bench.settle();

@@ -385,3 +385,36 @@ fn a_flush_is_repeated_by_the_next_table_before_later_requests() {
         assert!(!later.any(|line| line == "FLUSHDB"), "{:?}", link.log());
     }
 }
+
+#[test]
+fn blocking_commands_do_not_take_a_moving_key_for_empty() {
+    for line in ["BLPOP a 0.01", "BLPOP a b 0", "XREAD BLOCK 10 STREAMS a $"] {
+        let mut bench = Bench::with_members(1, 1);
+        bench.give("a", None);
+        bench.settle();
+        bench.allow(Duration::from_secs(20));
+        let mut client = bench.client();
+        client.send(&[line]);
+        assert_eq!(client.reply_within(PATIENCE), None, "{line}");
+        bench.give("a", Some(0));
+        assert_eq!(client.reply(), "+OK", "the node replies to {line}");
+    }
+}
+
+#[test]
+fn a_read_that_has_waited_for_its_slot_is_invalidated() {
+    let mut bench = Bench::with_members(1, 1);
+    bench.allow(Duration::from_secs(20));
+    bench.give("a", None);
+    bench.settle();
+    let mut client = bench.client();
+    client.ask("HELLO 3");
+    assert_eq!(client.ask("CLIENT TRACKING ON"), "+OK");
+    client.send(&["GET a"]);
+    assert_eq!(client.reply_within(PATIENCE), None);
+    bench.give("a", Some(0));
+    // The value, and an invalidation because of this table.
+    replies(&mut client, 2);
+    bench.give("a", None);
+    assert!(client.reply().contains("invalidate"));
+}
