@@ -33,6 +33,7 @@ mod queue_history;
 mod queues;
 mod rebalancing;
 mod replacing;
+mod restarts;
 mod scanning;
 mod scripts;
 mod tickets;

@@ -215,7 +215,7 @@ impl Connection {
     }
 
     /// Returns whether the connection is still open. Data that the server has sent by itself is kept.
-    fn still_open(&mut self) -> bool {
+    pub(super) fn still_open(&mut self) -> bool {
         let Some(socket) = &self.socket else {
             return false;
         };

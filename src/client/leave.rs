@@ -17,6 +17,8 @@ use std::time::{Duration, Instant};
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// A node that still has slots must be shown as down for this long to count as stopped.
 const GONE: Duration = Duration::from_secs(1);
+/// A heartbeat that arrives this long after the request must say that the node is leaving.
+const DELIVERED: Duration = Duration::from_secs(3);
 
 /// The outcome of a departure.
 #[derive(Debug, Default, PartialEq)]
@@ -105,7 +107,12 @@ fn watch(connection: &mut Connection, id: &str, is_asked: bool, force: bool) -> 
     let mut progress = Progress::new("of its keys copied");
     let mut departure = Departure::default();
     let (mut lost_before, mut was_leaving, mut gone_since) = (None, false, None);
+    let asked = Instant::now();
     loop {
+        // A new connection could reach the next process at this address.
+        if is_asked && !connection.still_open() {
+            return Ok(departure);
+        }
         let overview = match overview(connection) {
             Ok(overview) => overview,
             Err(_) if is_asked => return Ok(departure),
@@ -120,7 +127,13 @@ fn watch(connection: &mut Connection, id: &str, is_asked: bool, force: bool) -> 
         was_leaving |= state == Some(MemberState::Leaving);
         let is_there =
             matches!(state, Some(MemberState::Up | MemberState::Joining | MemberState::NoLease));
-        if was_leaving && is_there && member.is_some_and(|member| !member.is_leaving) {
+        let heard = member.and_then(|member| member.heard_ms).map(Duration::from_millis);
+        let must_know = was_leaving || heard.is_some_and(|ago| asked.elapsed() >= DELIVERED + ago);
+        if must_know && is_there && member.is_some_and(|member| !member.is_leaving) {
+            if was_leaving && state == Some(MemberState::Joining) {
+                // It has left, and was started again at once.
+                return Ok(departure);
+            }
             bail!(
                 "the node is not leaving any more, and stays in the cluster; if it was restarted, the keys that it \
                  had not handed over are lost"

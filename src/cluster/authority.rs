@@ -300,6 +300,7 @@ impl<T: TableAuthority> Authority<T> {
         let last = &peer.heartbeat;
         let process = (heartbeat.incarnation, &heartbeat.address);
         if process != (last.incarnation, &last.address) {
+            peer.restarted_ms = (heartbeat.epoch == 0).then_some(now_ms);
             if self.rules.incarnation {
                 // It has a table, so it has had a lease in this incarnation, and that of the previous one has expired.
                 let is_sure = last.incarnation == 0 && heartbeat.epoch > 0;
@@ -381,7 +382,9 @@ impl<T: TableAuthority> Authority<T> {
         let table = self.decider.table();
         let is_copied = |slot: u16, from: NodeId| {
             let peer = self.peers.get(&from).filter(|_| self.rules.copies);
-            peer.is_none_or(|peer| self.moves.is_copied(slot, peer, now_ms))
+            let to = self.moves.next_owner(slot).and_then(|id| self.peers.get(&id));
+            let can_receive = to.is_none_or(|to| to.can_receive(now_ms));
+            peer.is_none_or(|peer| can_receive && self.moves.is_copied(slot, peer, now_ms))
         };
         // Clients wait in each step, so members that finish copying at about the same time lose their slots together.
         let is_joint = self.copied_ms.is_none_or(|since| now_ms >= since + STEP_MS)

@@ -7,10 +7,13 @@
 //! A transfer reports slots as ready when their last changes can be sent quickly. After a table has taken the slots,
 //! the copier waits until these changes have arrived.
 
+mod failures;
+
 use super::transfer::{Backlog, Progress, Taken, Transfer, among};
 use crate::cluster::{ClusterHandle, Copied, DEBOUNCE_MAX_MS, Move, NodeId, SlotSet, Table};
 use crate::server::Server;
 use crate::store::Store;
+use failures::{Failures, RETRY_MS};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed};
@@ -18,17 +21,6 @@ use tokio::runtime::{Builder, Handle};
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::task::{AbortHandle, spawn_blocking};
 
-/// After this many failed transfers to a node, the failure counts as persistent.
-const FAILURES_MAX: u32 = 10;
-/// The same after fewer failures, if the first one was this long ago. Two may be independent: copying can take minutes.
-const FAILURES_MIN: u32 = 3;
-const FAILING_MS: u64 = 5000;
-/// Pause before a failed transfer is retried. It doubles with each persistent failure.
-const RETRY_MS: u64 = 200;
-/// Maximum pause before a failed transfer is retried.
-const RETRY_MAX_MS: u64 = 60_000;
-/// Maximum length of the reason shown to operators, in characters.
-const REASON_MAX: usize = 200;
 /// Timeout for sending the last changes of slots to the next owner. Nobody serves the slots meanwhile; after the
 /// timeout, their keys are lost.
 const HAND_OVER_MS: u64 = 10_000;
@@ -43,35 +35,6 @@ struct Destination {
     failures: Failures,
     /// The node is not a member any more.
     is_lost: bool,
-}
-
-/// The failed transfers to a node.
-#[derive(Clone, Default)]
-struct Failures {
-    count: u32,
-    /// When the first transfer failed.
-    since_ms: u64,
-    /// Why the last transfer failed. Set if the failure is persistent.
-    reason: Option<String>,
-    /// When the next transfer starts.
-    retry_ms: Option<u64>,
-    pause_ms: u64,
-}
-
-impl Failures {
-    /// Records a failed transfer.
-    fn add(&mut self, now_ms: u64, progress: &Progress) {
-        if self.count == 0 {
-            (self.since_ms, self.pause_ms) = (now_ms, RETRY_MS);
-        }
-        self.count += 1;
-        let is_old = now_ms >= self.since_ms + FAILING_MS;
-        if self.count >= FAILURES_MAX || self.count >= FAILURES_MIN && is_old {
-            self.pause_ms = (2 * self.pause_ms).min(RETRY_MAX_MS);
-            self.reason = Some(progress.failure.chars().take(REASON_MAX).collect());
-        }
-        self.retry_ms = Some(now_ms + self.pause_ms);
-    }
 }
 
 /// A running transfer.
@@ -224,6 +187,11 @@ impl Copier {
         self.is_urgent || self.is_forced() && destination.failures.reason.is_some()
     }
 
+    /// Returns whether transfers to a destination are started. One that is given up may return before the slots move.
+    fn tries(&self, destination: &Destination) -> bool {
+        !self.gives_up(destination) || destination.failures.is_unreachable && !self.is_urgent
+    }
+
     /// Sets whether the remaining time is short. If so, slots that are not copied yet move without their keys.
     pub(super) fn set_urgent(&mut self, is_urgent: bool) {
         self.is_urgent = is_urgent;
@@ -242,10 +210,15 @@ impl Copier {
             return;
         }
         let is_forced = self.is_forced();
+        self.note_returns();
         for running in self.transfers.extract_if(.., |running| running.has_ended()) {
             let Some(destination) = self.destinations.get_mut(&running.to) else { continue };
             let was_known = destination.failures.reason.is_some();
             destination.failures.add(now_ms, &running.progress.borrow());
+            if is_forced {
+                // The slots will not wait for a longer pause.
+                destination.failures.retry_ms = Some(now_ms + RETRY_MS);
+            }
             let reason = destination.failures.reason.as_ref().filter(|_| !was_known && !is_forced);
             if let Some(reason) = reason {
                 tracing::warn!(
@@ -257,7 +230,7 @@ impl Copier {
         }
         let mut missing = Vec::new();
         for (&to, destination) in
-            self.destinations.iter().filter(|(_, destination)| !self.gives_up(destination))
+            self.destinations.iter().filter(|(_, destination)| self.tries(destination))
         {
             let running = self.transfers.iter().filter(|running| running.to == to);
             let slots = running
@@ -278,6 +251,17 @@ impl Copier {
         }
         if self.transfers.is_empty() {
             self.thread = None;
+        }
+    }
+
+    /// Forgets the failures of unreachable nodes to which a retry has connected.
+    fn note_returns(&mut self) {
+        for (to, Destination { failures, .. }) in &mut self.destinations {
+            let latest = self.transfers.iter().rfind(|running| running.to == *to);
+            let is_back = latest.is_some_and(|running| running.progress.borrow().has_connected);
+            if is_back && failures.is_unreachable && failures.retry_ms.is_none() {
+                *failures = Failures::default();
+            }
         }
     }
 
@@ -462,7 +446,7 @@ impl Copier {
         let waiting = self
             .destinations
             .values()
-            .filter(|destination| !destination.slots.is_empty() && !self.gives_up(destination));
+            .filter(|destination| !destination.slots.is_empty() && self.tries(destination));
         let retry_ms = waiting.filter_map(|destination| destination.failures.retry_ms).min();
         self.hand_over_by_ms.or(retry_ms).unwrap_or(u64::MAX)
     }

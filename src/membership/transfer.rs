@@ -66,6 +66,8 @@ pub(super) fn among(taken: &Taken, slots: &SlotSet) -> Taken {
 /// The progress of a transfer.
 #[derive(Clone, Default)]
 pub(super) struct Progress {
+    /// The next owner has accepted the connection.
+    pub(super) has_connected: bool,
     /// The next owner has all keys, except for the last changes.
     pub(super) is_complete: bool,
     /// Slots were taken before the walk had ended, so the next owner lacks some of their keys.
@@ -192,6 +194,7 @@ impl Transfer {
     /// Copies all keys and their changes, and hands the slots over.
     async fn copy(&mut self) -> Result<()> {
         let mut target = self.connect(REPLY_MAX).await?;
+        self.report(|progress| progress.has_connected = true);
         if !self.begin(&mut target).await? {
             return self.hand_over_nothing().await;
         }
@@ -302,7 +305,8 @@ impl Transfer {
         if own != Classes::default()
             && target.ask(&["CONFIG", "GET", NAME], REPLY_MAX).await?.ends_with("$0")
         {
-            let reply = target.ask(&["CONFIG", "SET", NAME, &own.to_string()], REPLY_MAX).await?;
+            let reply =
+                target.ask(&["CONFIG", "SET", NAME, &format!("{own:#}")], REPLY_MAX).await?;
             ensure!(reply == "+OK", "it replied {reply}");
         }
         Ok(())

@@ -97,9 +97,9 @@ impl BitOr for Classes {
 }
 
 impl fmt::Display for Classes {
-    /// Formats the classes as Redis does, which omits `n` after `A`.
+    /// Formats the classes as Redis does, which omits `n` after `A`. The alternate form (`{:#}`) has every letter.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let all = self.has(Classes::ALL);
+        let all = self.has(Classes::ALL) && !f.alternate();
         if all {
             f.write_str("A")?;
         }

@@ -1,7 +1,7 @@
 //! The authority's knowledge of a process that sends heartbeats.
 
 use super::super::message::Heartbeat;
-use super::super::rules::SILENT_MS;
+use super::super::rules::{HEARTBEAT_MS, SILENT_MS};
 use super::super::table::Member;
 
 /// A process that sends heartbeats.
@@ -25,6 +25,8 @@ pub struct Peer {
     pub(super) copied_ms: u64,
     /// When its entry for the table last changed.
     pub(super) changed_ms: u64,
+    /// When its process replaced an earlier one.
+    pub(super) restarted_ms: Option<u64>,
 }
 
 impl Peer {
@@ -39,6 +41,7 @@ impl Peer {
             grant_from_ms: lease_end_ms,
             copied_ms: heard_ms,
             changed_ms: heard_ms,
+            restarted_ms: None,
         }
     }
 
@@ -60,6 +63,13 @@ impl Peer {
     /// Returns whether it is unavailable.
     pub fn is_down(&self, now_ms: u64) -> bool {
         !self.is_connected || self.is_silent(now_ms)
+    }
+
+    /// Returns whether slots may be taken from their owners for this node. Owners that leave give up on a node that is
+    /// down, and need a moment to notice its restart. Their keys would be lost, although it soon returns or is replaced.
+    pub(super) fn can_receive(&self, now_ms: u64) -> bool {
+        let is_noticed = self.restarted_ms.is_none_or(|since| now_ms >= since + 2 * HEARTBEAT_MS);
+        self.was_heard() && !self.is_down(now_ms) && is_noticed
     }
 
     /// Returns whether a heartbeat has no effect, because another process with this id may still be running. `member` is

@@ -80,7 +80,7 @@ fn state(peer: &Peer, now_ms: u64, is_member: bool) -> MemberState {
         MemberState::Leaving
     } else if is_node && !is_member {
         MemberState::Joining
-    } else if is_node && now_ms >= peer.lease_end_ms {
+    } else if is_node && !(peer.grant_from_ms..peer.lease_end_ms).contains(&now_ms) {
         MemberState::NoLease
     } else {
         MemberState::Up

@@ -70,7 +70,9 @@ impl<S: Service> Connection<S> {
         let queue = self.session.queue.as_ref().filter(|_| found.row.route == Route::Transaction);
         let writes = writes((found, args)) || queue.is_some_and(|queue| queued(queue).any(writes));
         let is_client = !self.session.is_coordinator() && !self.session.client.is_inner();
-        is_client && self.worker.server.pause.holds(writes, now)
+        // Without a password, other servers count as clients until they have logged in.
+        let is_login = matches!(found.full_name, "larder|challenge" | "larder|prove");
+        is_client && !is_login && self.worker.server.pause.holds(writes, now)
     }
 
     /// Begins the pause that the last requests have caused, if any.

@@ -90,3 +90,21 @@ fn a_next_owner_that_leaves_gets_the_slots_first() {
     assert!(has_left);
     assert_eq!(tester.table().shares(), [(0, 8192), (1, 8192)].into());
 }
+
+/// An owner that leaves reports slots as ready if it cannot reach their next owner.
+#[test]
+fn no_slots_are_taken_for_a_node_that_is_down_or_has_just_restarted() {
+    let (mut tester, joined) = Tester::with_a_third();
+    tester.beat(joined, 3);
+    tester.authority.closed(joined, id(3));
+    for after in (100..=1300).step_by(100) {
+        let now = joined + after;
+        if after >= 300 {
+            tester.beat_with(now, 3, |heartbeat| heartbeat.incarnation = 2);
+            let state = tester.authority.status(now, id(9)).members[2].state;
+            assert_eq!(state, crate::cluster::MemberState::NoLease, "the last process has it");
+        }
+        let taken = [1, 2].map(|node| tester.copy(now, node, true));
+        assert_eq!(taken != [0, 0], after == 1300, "{after}");
+    }
+}
