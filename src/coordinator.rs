@@ -9,9 +9,13 @@
 //! 2. Links to nodes that are gone send nothing new, and end when all requests in flight are answered.
 //! 3. Requests that waited for a slot without an owner are routed again, before any newer ones
 //!    (`coordinator/waiting.rs`).
+//!
+//! A table that takes slots from their owners first waits for requests that are routed but not sent
+//! (`coordinator/unsent.rs`).
 
 mod blocking;
 mod carrier;
+mod class;
 mod closing;
 mod control;
 mod deliver;
@@ -47,6 +51,7 @@ mod tests;
 mod tracker;
 mod tracking;
 mod transaction;
+mod unsent;
 mod waiting;
 mod watch;
 mod watching;
@@ -63,10 +68,10 @@ use crate::server::{Call, Outcome, Queue, Server, Service, Usage};
 use crate::stats::Timestamp;
 use crate::store::Keyspace;
 use bytes::Bytes;
+use class::{Class, LARGE_BYTES_MIN};
 use deliver::Target;
 use gather::{Caller, Sink};
 use libraries::Change;
-use link::{Class, LARGE_BYTES_MIN};
 use merge::merged;
 use plan::{Envelope, Part, Planned, Stop};
 use router::{LinkChoice, Router};

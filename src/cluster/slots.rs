@@ -160,6 +160,11 @@ impl SlotTable {
         self.slots.get(slot).since != older.slots.get(slot).since
     }
 
+    /// Returns whether any slot has got an owner since an `older` table.
+    pub fn has_new_owners(&self, older: &SlotTable) -> bool {
+        self.slots.iter().any(|(_, slot)| slot.owner.is_some() && slot.since > older.epoch)
+    }
+
     /// Returns whether a slot may have had an owner that neither this table nor an `older` one shows.
     pub fn hides_moves(&self, older: &SlotTable) -> bool {
         self.slots.iter().any(|(run, now)| {

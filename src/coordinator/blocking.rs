@@ -10,8 +10,8 @@
 mod streams;
 
 use super::Coordinator;
+use super::class::Class;
 use super::gather::Caller;
-use super::link::Class;
 use super::merge::Join;
 use super::plan::{Part, Stop, one_slot};
 use super::reply::{elements, encode_error, is_busy, text};

@@ -2,15 +2,16 @@
 //! own part of the queue. The connection retries it until there is a reply, and executes nothing else meanwhile.
 
 use super::Coordinator;
+use super::class::Class;
 use super::failure::NOT_SENT;
 use super::gather::{Caller, Held, Sink, count};
 use super::lane::{Lane, Lanes, gather};
-use super::link::Class;
 use super::plan::{Part, Stop};
 use super::reply::NodeReply;
 use super::router::LinkChoice;
 use super::subscribing;
 use super::transaction::{self, Execute, Transaction};
+use super::unsent::UnsentGuard;
 use super::watching;
 use crate::command::{Found, Runs, queued};
 use crate::resp::{Args, Error};
@@ -44,6 +45,7 @@ struct SentTransaction {
     counted: usize,
     /// The stages to send when these parts have been executed, in reverse order.
     later: Vec<Vec<(usize, Part)>>,
+    _unsent: UnsentGuard,
 }
 
 impl SentTransaction {
@@ -138,6 +140,7 @@ impl Coordinator {
             parts_memory: parts.iter().map(Part::memory).sum(),
             counted: 0,
             later: self.stages(parts, lanes, call.started),
+            _unsent: self.router.unsent.guard(),
         };
         if !self.send_next(&mut underway, lanes) {
             return self.finish(call, &queue, underway);
@@ -316,6 +319,7 @@ fn hold(call: &mut Call<'_>, mut queue: Queue, mut pending: Pending) -> Outcome 
         let memory = underway.memory();
         queue.bytes = queue.bytes - underway.counted + memory;
         underway.counted = memory;
+        queue.is_sent = true;
     }
     *call.pending = Some(Box::new(pending));
     call.session.queue = Some(Box::new(queue));

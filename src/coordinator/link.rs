@@ -12,6 +12,7 @@
 //! moved, the node refuses them.
 
 use super::carrier::{Ended, Wire, serve};
+use super::class::Class;
 use super::control::Control;
 use super::deliver::{Target, finish};
 use super::handshake::{Backend, Databases, Opening, connect, within};
@@ -20,12 +21,11 @@ use super::queue::{Expected, InFlight};
 use super::reply::MAY_HAVE_RUN;
 use super::sent_scripts::SentScripts;
 use super::tracker::Tracker;
+use super::unsent::{Unsent, UnsentGuard};
 use crate::cluster::Epoch;
-use crate::command::{Found, flag};
 use crate::net::Stream;
 use crate::resp::{Error, Output, Proto};
 use crate::server::sleep;
-pub(super) use crate::spec::LinkClass as Class;
 use crate::stats::{Timestamp, WorkerStats};
 use anyhow::anyhow;
 use std::cell::{Cell, RefCell, RefMut};
@@ -42,29 +42,6 @@ const RETRY_MAX: Duration = Duration::from_millis(1000);
 const STABLE: Duration = Duration::from_millis(100);
 /// How long a node that has refused a request for lack of memory is assumed to be full.
 const FULL_FOR: Duration = Duration::from_secs(10);
-
-/// Requests and replies of at least this many bytes use links of their own if possible: on the others, they would delay
-/// those of other clients.
-pub(super) const LARGE_BYTES_MIN: usize = 1 << 20;
-
-impl Class {
-    /// Returns the class of a command.
-    #[inline]
-    pub(super) fn of(found: Found) -> Self {
-        if found.row.has(flag::SLOW) { Class::Slow } else { Class::Fast }
-    }
-
-    /// Returns the class of a request of `bytes` bytes, which consists of these commands. A slow command stays slow
-    /// whatever its size: scripts rely on what their link has sent before.
-    #[inline]
-    pub(super) fn of_all(bytes: usize, mut commands: impl Iterator<Item = Found>) -> Self {
-        match commands.any(|found| Class::of(found) == Class::Slow) {
-            true => Class::Slow,
-            false if bytes >= LARGE_BYTES_MIN => Class::Large,
-            false => Class::Fast,
-        }
-    }
-}
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum State {
@@ -94,6 +71,9 @@ pub(super) struct Link {
     /// The requests sent on a broken connection, and why it broke. They fail when the node has closed it.
     uncertain: RefCell<Option<(VecDeque<InFlight<Target>>, String)>>,
     state: Cell<State>,
+    unsent: Unsent,
+    /// Held while requests wait for a connection.
+    connecting: Cell<Option<UnsentGuard>>,
     /// Whether the node is down according to the table.
     is_known_down: Cell<bool>,
     is_larder: Cell<bool>,
@@ -116,6 +96,7 @@ impl Link {
         stats: Arc<WorkerStats>,
         worker: usize,
         tracker: Option<Rc<Tracker>>,
+        unsent: Unsent,
     ) -> Rc<Self> {
         let is_late = tracker.as_ref().is_some_and(|tracker| tracker.is_complete.get());
         let wire = Wire::new(control.server.clone(), stats, tracker);
@@ -129,6 +110,8 @@ impl Link {
             is_late,
             uncertain: RefCell::default(),
             state: Cell::new(State::Idle),
+            unsent,
+            connecting: Cell::new(None),
             is_known_down: Cell::new(false),
             is_larder: Cell::new(true),
             databases: Cell::new(u8::MAX),
@@ -137,6 +120,13 @@ impl Link {
             sent_scripts: RefCell::default(),
             news: Notify::new(),
         })
+    }
+
+    /// Changes the state. Returns the one before.
+    #[cold]
+    fn enter(&self, state: State) -> State {
+        self.connecting.set((state == State::Connecting).then(|| self.unsent.guard()));
+        self.state.replace(state)
     }
 
     /// Returns whether requests can be sent now.
@@ -169,7 +159,7 @@ impl Link {
         if self.is_retired() {
             return;
         }
-        let before = self.state.replace(State::Retired);
+        let before = self.enter(State::Retired);
         self.wire.is_retired.set(true);
         if before != State::Up {
             self.fail(true, "is no longer a member");
@@ -210,7 +200,7 @@ impl Link {
     /// Starts to connect, unless it already has.
     pub(super) fn ensure_started(self: &Rc<Self>) {
         if self.state.get() == State::Idle {
-            self.state.set(State::Connecting);
+            self.enter(State::Connecting);
             self.wire.queue.borrow_mut().begin(self.epoch.get());
             tokio::task::spawn_local(run(self.clone()));
         }
@@ -317,7 +307,7 @@ impl Link {
         self.finish_with(refused, refusal);
         // While the link was down, nothing was queued, not even announcements.
         self.wire.queue.borrow_mut().announce(self.epoch.get());
-        self.state.set(State::Up);
+        self.enter(State::Up);
     }
 
     /// Fails the in-flight requests: all, or only those that were sent. Those that were not sent certainly did not run.
@@ -430,7 +420,7 @@ impl Link {
                         tracker.invalidate_all();
                     }
                     if server.is_stopping() {
-                        self.state.set(State::Down);
+                        self.enter(State::Down);
                         return self
                             .fail(true, "was disconnected because the coordinator is stopping");
                     }
@@ -449,7 +439,7 @@ impl Link {
                         // The node may be up: unsent requests wait for the next connection.
                         Ended::Lost(reason) if began.elapsed() >= STABLE => {
                             tracing::debug!(node = self.addr(), reason, "connecting again");
-                            self.state.set(State::Connecting);
+                            self.enter(State::Connecting);
                             self.lose(false, reason);
                             continue;
                         }
@@ -483,7 +473,7 @@ impl Link {
     /// Fails all in-flight requests, and new ones until the link is up again.
     fn go_down(&self, reason: &str, complained: &mut bool) {
         if !self.is_retired() {
-            self.state.set(State::Down);
+            self.enter(State::Down);
         }
         self.fail(true, reason);
         if !std::mem::replace(complained, true) && self.speaks() {

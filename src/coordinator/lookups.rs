@@ -9,9 +9,9 @@
 //! node refuses it if nobody knows the script.
 
 use super::Coordinator;
+use super::class::Class;
 use super::gather::Sink;
 use super::handshake::{Member, connect_member, exchange};
-use super::link::Class;
 use super::peers::peers;
 use super::plan::Part;
 use super::reply::{elements, int, text};

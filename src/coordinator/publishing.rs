@@ -4,8 +4,8 @@
 //! reach, or too many messages may be in flight. Instead, the node is told to close its subscribers, among them the
 //! links of coordinators, which then close theirs. Only the slots of lost messages are kept, which bounds the memory.
 
+use super::class::Class;
 use super::gather::Sink;
-use super::link::Class;
 use super::plan::Part;
 use super::router::{LinkChoice, Router};
 use crate::cluster::slot_of;

@@ -1,10 +1,11 @@
 //! Routes the requests of a worker by the current table: sends them to nodes, or holds them while one of their slots is
 //! moving, and routes these again when the table changes.
 
+use super::class::Class;
 use super::control::Controls;
 use super::deliver::Target;
 use super::gather::{Caller, Gather, Sink};
-use super::link::{Class, Link};
+use super::link::Link;
 use super::merge::{Join, ListedNode};
 use super::plan::{self, Part, Planned, Stop, latency};
 use super::reply::encode_error;
@@ -12,6 +13,7 @@ use super::routes::Routes;
 use super::scripts::{self, Lookups};
 use super::settings::Settings;
 use super::tracker::Tracker;
+use super::unsent::Unsent;
 use super::waiting::{Request, Waiting};
 use super::watch::Watch;
 use crate::cluster::{Owner, SlotTable, now_ms, slot_of};
@@ -54,6 +56,8 @@ pub(super) struct Router {
     worker: usize,
     routes: RefCell<Routes>,
     waiting: Waiting,
+    /// Shared by all routers of the worker.
+    pub(super) unsent: Unsent,
     /// Notified when the table changes.
     changed: Notify,
     /// The routers of clients with their own links (CLIENT TRACKING), by client id.
@@ -81,6 +85,7 @@ impl Router {
             worker,
             routes,
             waiting,
+            unsent: Unsent::default(),
             changed: Notify::new(),
             own: RefCell::default(),
             tracker: None,
@@ -98,6 +103,7 @@ impl Router {
             worker: self.worker,
             routes: RefCell::new(Routes::nothing()),
             waiting: Waiting::default(),
+            unsent: self.unsent.clone(),
             changed: Notify::new(),
             own: RefCell::default(),
             tracker: Some(tracker.clone()),
@@ -105,6 +111,7 @@ impl Router {
             lookups: Lookups::default(),
         });
         own.adopt(self.routes().shared_table());
+        own.routes.borrow_mut().next = self.routes().next.clone();
         let last = self.own.borrow_mut().insert(client, own.clone());
         // The nodes close the connections of the previous links, which must not reconnect.
         if let Some(last) = last {
@@ -169,11 +176,21 @@ impl Router {
                         return;
                     }
                     let table = tables.borrow_and_update().clone();
+                    if self.unsent.has_any() && table.has_unassigned() {
+                        self.hold_moving(&table);
+                        self.unsent.sent().await;
+                    }
                     self.adopt(table);
                 }
                 () = self.waiting.overdue(allowed) => self.route_waiting(),
             }
         }
+    }
+
+    /// Makes new requests wait for the slots that the next table moves, until it is adopted.
+    fn hold_moving(&self, next: &Arc<SlotTable>) {
+        self.routes.borrow_mut().next = Some(next.clone());
+        self.own.borrow().values().for_each(|own| own.hold_moving(next));
     }
 
     /// Adopts another table.
@@ -182,8 +199,8 @@ impl Router {
         let control = |id, addr: &str| self.controls.of(id, addr, &self.settings, &self.server);
         let tracker = self.tracker.as_ref();
         self.routes.borrow_mut().adopt(table.clone(), tracker, control, |control, proto, class| {
-            let tracker = tracker.cloned();
-            Link::new(control.clone(), (proto, class), stats.clone(), self.worker, tracker)
+            let (tracker, unsent) = (tracker.cloned(), self.unsent.clone());
+            Link::new(control.clone(), (proto, class), stats.clone(), self.worker, tracker, unsent)
         });
         self.route_waiting();
         self.changed.notify_waiters();
@@ -210,7 +227,7 @@ impl Router {
 
     /// Returns the node that gets requests for a slot.
     pub(super) fn node_of(&self, routes: &Routes, slot: u16) -> Result<usize, Stop> {
-        if self.waiting.holds(slot) {
+        if self.waiting.holds(slot) || routes.is_about_to_move(slot) {
             return Err(Stop::Wait);
         }
         match routes.table().owner(slot) {

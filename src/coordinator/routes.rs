@@ -1,8 +1,9 @@
 //! The slot table that a worker uses, and the links to the nodes of the table.
 
+use super::class::Class;
 use super::control::Control;
 use super::lane_pool::LanePool;
-use super::link::{Class, Link};
+use super::link::Link;
 use super::tracker::Tracker;
 use super::watch::Watch;
 use crate::cluster::{NodeId, Owner, SlotTable};
@@ -16,6 +17,8 @@ use std::sync::Arc;
 pub(super) struct Routes {
     table: Arc<SlotTable>,
     links: Vec<Links>,
+    /// The next table, while it waits for unsent requests.
+    pub(super) next: Option<Arc<SlotTable>>,
 }
 
 /// The links to a node: one per protocol version, since replies are forwarded unchanged.
@@ -57,7 +60,7 @@ fn key(table: &SlotTable, index: usize) -> (Option<NodeId>, &str) {
 impl Routes {
     /// Routes without any nodes.
     pub(super) fn nothing() -> Self {
-        Routes { table: Arc::new(SlotTable::nothing()), links: Vec::new() }
+        Routes { table: Arc::new(SlotTable::nothing()), links: Vec::new(), next: None }
     }
 
     /// Returns the table.
@@ -81,6 +84,7 @@ impl Routes {
         connect: impl Fn(&Arc<Control>, Proto, Class) -> Rc<Link>,
     ) {
         let old = std::mem::replace(&mut self.table, table);
+        self.next = None;
         let links = self.links.drain(..).enumerate();
         let mut links: HashMap<_, _> =
             links.map(|(index, links)| (key(&old, index), links)).collect();
@@ -138,6 +142,12 @@ impl Routes {
             Owner::Node(node) => Some(node),
             Owner::Unassigned | Owner::Nobody => None,
         }
+    }
+
+    /// Returns whether the next table takes a slot from its owner.
+    #[inline]
+    pub(super) fn is_about_to_move(&self, slot: u16) -> bool {
+        self.next.as_ref().is_some_and(|next| next.has_moved(slot, &self.table))
     }
 
     /// Returns the control link to a node.

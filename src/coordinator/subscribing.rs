@@ -1,8 +1,8 @@
 //! SUBSCRIBE and related commands through a coordinator. See `coordinator/subscriptions.rs` for the nodes' side.
 
 use super::Coordinator;
+use super::class::Class;
 use super::gather::Caller;
-use super::link::Class;
 use super::plan::Stop;
 use super::reply::encode_error;
 use crate::cluster::slot_of;

@@ -100,6 +100,8 @@ pub(super) async fn follow(router: Rc<Router>, server: Arc<Server>) {
 fn close_moved(router: &Router, server: &Server, lines: &[Rc<Line>], last: &SlotTable) {
     let routes = router.routes();
     let hides_moves = routes.table().hides_moves(last);
+    // No node reports keys that expire during a handover.
+    let hides_events = routes.table().has_new_owners(last);
     for topic in Topic::ALL {
         for name in server.relayed.names(topic) {
             let subscription = (topic, name);
@@ -115,7 +117,8 @@ fn close_moved(router: &Router, server: &Server, lines: &[Rc<Line>], last: &Slot
             };
             let has_moved = is_from_all(&subscription)
                 || routes.table().has_moved(slot_of(&subscription.1), last);
-            if hides_moves && has_moved || nodes.is_empty() || !nodes.all(is_asked) {
+            let is_hidden = hides_moves || hides_events && subscription.1.starts_with(b"__key");
+            if is_hidden && has_moved || nodes.is_empty() || !nodes.all(is_asked) {
                 close(server, &subscription);
             }
         }

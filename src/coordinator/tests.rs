@@ -9,3 +9,4 @@ mod links;
 mod moving;
 mod scripts;
 mod slow;
+mod unsent;

@@ -11,8 +11,8 @@
 //! were acknowledged before it was sent.
 
 use super::Coordinator;
+use super::class::Class;
 use super::gather::{Caller, Sink};
-use super::link::Class;
 use super::plan::Part;
 use super::reply::NodeReply;
 use super::router::{LinkChoice, Router};

@@ -5,8 +5,8 @@
 //! MGET. So no request of a client overtakes an earlier one for the same slot. Requests without keys, such as SWAPDB,
 //! wait at their connection instead, which executes nothing else meanwhile.
 
+use super::class::Class;
 use super::gather::Caller;
-use super::link::Class;
 use crate::cluster::slot_of;
 use crate::command::Found;
 use crate::resp::ArgsBuf;

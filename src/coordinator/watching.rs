@@ -99,6 +99,7 @@ impl Coordinator {
         }
         drop(routes);
         let caller = Caller::reserve(call, found.id, args.payload_len(), true);
+        let unsent = self.router.unsent.guard();
         tokio::task::spawn_local(async move {
             let mut reply = Bytes::from_static(b"+OK\r\n");
             for receiver in asked {
@@ -108,6 +109,7 @@ impl Coordinator {
                     Err(error) => reply = encode_error(&error),
                 }
             }
+            drop(unsent);
             caller.answer(&reply, Timestamp::now());
         });
         Outcome::UnderWay

@@ -11,6 +11,8 @@ pub struct Queue {
     pub bytes: usize,
     /// Whether a command was refused, so that EXEC must fail.
     pub aborted: bool,
+    /// Nodes execute it, and its reply has no place among the pending ones yet.
+    pub is_sent: bool,
 }
 
 impl Queue {

@@ -424,14 +424,28 @@ fn subscribers_stay_while_the_authority_is_away() {
 fn a_node_that_joins_publishes_the_keyspace_notifications_that_were_enabled_before() {
     let mut cluster = Cluster::start(1);
     let mut conn = cluster.conn();
-    assert_eq!(conn.cmd("CONFIG SET notify-keyspace-events E$"), ok());
+    // CONFIG GET omits the `n`, as in Redis.
+    assert_eq!(conn.cmd("CONFIG SET notify-keyspace-events AEn"), ok());
     cluster.add_node();
     cluster.wait_settled(2);
-    assert_eq!(conn.cmd("CONFIG GET notify-keyspace-events").items()[1].text(), "$E");
-    let channel = ["__keyevent@0__:set".to_owned()];
+    assert_eq!(conn.cmd("CONFIG GET notify-keyspace-events").items()[1].text(), "AE");
+    let channel = ["__keyevent@0__:new".to_owned()];
     let mut subscriber = subscribed(&cluster.authority().server, "SUBSCRIBE", &channel);
     for key in (0..20).map(|number| format!("key:{number}")) {
         assert_eq!(conn.cmd(&format!("SET {key} 1")), ok());
         assert_eq!(subscriber.read().items()[2].text(), key);
+    }
+}
+
+/// Neither node reports keys that expire while their slot is handed over.
+#[test]
+fn subscribers_of_keyspace_notifications_are_closed_when_slots_move() {
+    let cluster = Cluster::start(2);
+    let subscribers = [("SUBSCRIBE", "__keyevent@0__:expired"), ("PSUBSCRIBE", "__key*")].map(
+        |(command, name)| subscribed(&cluster.authority().server, command, &[name.to_owned()]),
+    );
+    assert_eq!(cluster.nodes[0].server.conn().cmd("CONFIG SET maxmemory 300mb"), ok());
+    for mut subscriber in subscribers {
+        wait_for("the subscriber is closed", AGREE, || subscriber.closed());
     }
 }

@@ -3,7 +3,7 @@
 use super::tracking::{told, told_nothing, tracking};
 use super::{Cx, Value, cases, simple};
 
-cases!(run_private: opt_in, opt_out, next_requests, ping_follows_invalidations);
+cases!(run_private: opt_in, opt_out, next_requests, ping_follows_invalidations, invalidations_follow_exec);
 
 fn opt_in(cx: &mut Cx) {
     let mut conn = tracking(cx, "OPTIN");
@@ -65,4 +65,15 @@ fn ping_follows_invalidations(cx: &mut Cx) {
             }
         }
     }
+}
+
+/// A coordinator executes SELECT itself, after the nodes have replied. If the old value came last, it would stay cached.
+fn invalidations_follow_exec(cx: &mut Cx) {
+    let mut conn = tracking(cx, "");
+    for line in ["MULTI", "SELECT 0", "GET {t}a", "SET {t}a new"] {
+        conn.cmd(&cx.key(line));
+    }
+    let got = conn.cmd("EXEC");
+    cx.check(matches!(got, Value::Array(_)), "EXEC", got);
+    told(cx, &mut conn, "EXEC", &["{t}a"]);
 }

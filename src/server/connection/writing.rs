@@ -110,6 +110,10 @@ impl<S: Service> Connection<S> {
     fn take_messages(&mut self) {
         let mut replies = self.replies.borrow_mut();
         let (client, missing) = (&self.session.client, replies.waiting());
+        if self.session.queue.as_ref().is_some_and(|queue| queue.is_sent) && client.is_tracking() {
+            // An invalidation must follow the values that EXEC has read.
+            return;
+        }
         // In Redis the output of MONITOR counts as replies, whereas messages do not.
         if self.session.reply_mode == ReplyMode::Off && self.session.is_monitoring() {
             client.take_pushed(&mut Output::default());

@@ -1,0 +1,39 @@
+//! Requests that are routed by the current table, but cannot be sent yet: their link is still connecting, or they are a
+//! later stage of a transaction.
+//!
+//! A node gives slots up as soon as its open links have announced the next table, and would refuse such requests. So a
+//! worker lets them go first, and adopts the table afterwards.
+
+use crate::server::timeout;
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::time::Duration;
+use tokio::sync::watch;
+
+/// Maximum time that a table waits for them. Requests for the moving slots wait meanwhile, too.
+pub(super) const WAIT_MAX: Duration = Duration::from_millis(200);
+
+/// Counts the unsent requests of a worker.
+#[derive(Clone, Default)]
+pub(super) struct Unsent(Rc<RefCell<watch::Sender<()>>>);
+
+/// Counts as an unsent request until it is dropped.
+pub(super) type UnsentGuard = watch::Receiver<()>;
+
+impl Unsent {
+    pub(super) fn guard(&self) -> UnsentGuard {
+        self.0.borrow().subscribe()
+    }
+
+    pub(super) fn has_any(&self) -> bool {
+        !self.0.borrow().is_closed()
+    }
+
+    /// Waits until the guards that exist now are dropped, for [`WAIT_MAX`] at most. Later ones do not prolong the wait.
+    pub(super) async fn sent(&self) {
+        let guards = self.0.take();
+        if timeout(WAIT_MAX, guards.closed()).await.is_err() {
+            tracing::debug!("slots move before all requests for their last owners are sent");
+        }
+    }
+}
