@@ -91,7 +91,8 @@ class Conversations:
         elements = 2_000 if self.smoke else 50_000
         for words in (("BRPOP", "queue", "0"), ("BLMOVE", "queue", "{queue}done", "RIGHT", "LEFT", "0")):
             for workers in (50, 1_000):
-                found = [[pass_on(side, words, workers, elements) for side in sides] for _ in range(self.rounds)]
+                # The clients take most of the CPU time, so the servers differ little.
+                found = [[pass_on(side, words, workers, elements) for side in sides] for _ in range(3 * self.rounds)]
                 for at, (what, unit) in enumerate((("elements a second", ""), ("CPU for an element", "µs"))):
                     rounds = [[figures[at] for figures in row] for row in found]
                     yield ratios(f"{words[0]} by {workers:,}, LPUSH by 50: {what}", rounds, unit)
@@ -189,10 +190,16 @@ def deliver(side, asked, requests, subscribers):
     return (side.cpu() - before) / requests / subscribers.count * 1e6
 
 
+def blocked_clients(server):
+    """Returns the number of clients that are blocked at a server."""
+    with server.conversation() as sock, sock.makefile("rb") as lines:
+        sock.sendall(request("INFO", "clients"))
+        return next(int(line.split(b":")[1]) for line in lines if line.startswith(b"blocked_clients:"))
+
+
 def pass_on(side, words, workers, elements):
     """Adds elements to a queue on which workers are blocked. Returns the elements per second, and the CPU time for each
     in microseconds."""
-    before, began = side.cpu(), time.monotonic()
     failed = []
 
     def wait_for_all():
@@ -203,6 +210,10 @@ def pass_on(side, words, workers, elements):
 
     thread = threading.Thread(target=wait_for_all)
     thread.start()
+    # Elements that are added while the workers connect would pile up, and be popped without blocking.
+    while thread.is_alive() and blocked_clients(side.front) < workers:
+        time.sleep(0.01)
+    before, began = side.cpu(), time.monotonic()
     redis_benchmark(side.front.port, Load(("LPUSH", "queue", "xxx"), 1), elements, LIMIT_SECONDS)
     thread.join()
     if failed:
