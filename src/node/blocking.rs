@@ -21,17 +21,19 @@ use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::Instant;
 
+/// Initial room for a reply, in bytes.
+const REPLY_BYTES: usize = 256;
+
 /// Executes a request whose keys are locked. Returns `None` if there is nothing for it.
 fn attempt(
     cx: &mut Context<'_, '_>,
     actor: Actor,
     (found, args, proto): (Found, Args<'_>, Proto),
 ) -> Result<Option<Output>, Error> {
-    let mut output = Output::default();
+    let mut output = Output::with_capacity(REPLY_BYTES);
     cx.execute_as(actor, found, args, &mut Reply::new(&mut output, proto))?;
-    let reply = output.take();
-    output.extend_shared(&reply);
-    Ok(Some(output).filter(|_| !is_nothing(&reply)))
+    output.share();
+    Ok(Some(output).filter(|output| !is_nothing(output.front())))
 }
 
 fn error_reply(error: &Error, proto: Proto) -> Output {
@@ -349,19 +351,22 @@ impl Waiting {
         let mut output = Output::default();
         let reply = &mut Reply::new(&mut output, *proto);
         match ended {
-            Ended::Served(mut served) => reply.append(&mut served),
+            Ended::Served(served) => output = served,
             Ended::TimedOut | Ended::Unblocked { with_error: false } => reply.null_array(),
             Ended::Unblocked { with_error: true } => reply.error(&Error::UNBLOCKED),
             Ended::Left => client.close_unanswered(),
             Ended::TryAgain => {}
         }
-        self.leave_queues();
+        // Whoever serves a request removes it from the queue of that key.
+        if !is_served || self.positions.len() > 1 {
+            self.leave_queues();
+        }
         if !is_served && needs_others(&self.blocked) {
             // It may have been told to retry without having done so. Requests behind it depend on this retry.
             self.try_again();
         }
         client.wait_with(None);
-        let reply = output.take();
+        let reply = output.front();
         let error =
             reply.strip_prefix(b"-").and_then(|text| text.split(|&byte| byte == b' ').next());
         if let Some(code) = error {
@@ -373,7 +378,6 @@ impl Waiting {
         if self.server.may_be_slow(ns) {
             self.server.note_slow(ns, *command, request.args(), client);
         }
-        output.extend_shared(&reply);
         if let Some(replies) = self.replies.upgrade() {
             replies.borrow_mut().fill_from(self.place, &mut output);
         }

@@ -4,8 +4,9 @@ use super::{Awaited, BlockingRequest, Client, Ticket};
 use crate::collections::Kind;
 use crate::resp::Proto;
 use crate::store::Store;
+use std::cmp::Ordering;
 use std::collections::{BTreeMap, HashMap, VecDeque};
-use std::ops::Bound::Excluded;
+use std::ops::Bound::{Excluded, Unbounded};
 use std::ops::Range;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -86,12 +87,30 @@ struct Interest {
 
 /// The position of a waiter in the queue of its key. If a write leaves nothing for one waiter, it leaves nothing for the
 /// others with the same database and need. So these are next to each other, in order of arrival.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Position {
     interest: Arc<Interest>,
     /// [`NEWCOMER`] plus the number of its arrival. It is lower for a notice that is requested again: its client has had
     /// its turn, but somebody else has taken the element, so it goes before those that have not.
     order: u64,
+}
+
+impl Ord for Position {
+    #[inline]
+    fn cmp(&self, other: &Self) -> Ordering {
+        let by_order = self.order.cmp(&other.order);
+        // This saves comparing the keys of nearly all neighbours.
+        match Arc::ptr_eq(&self.interest, &other.interest) {
+            true => by_order,
+            false => self.interest.cmp(&other.interest).then(by_order),
+        }
+    }
+}
+
+impl PartialOrd for Position {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
 }
 
 impl Position {
@@ -146,11 +165,6 @@ struct Queue {
 /// A position in the queue with this number. `None` is before all others.
 type QueuePosition = (u64, Option<Position>);
 
-/// Returns all positions of a queue.
-fn all_in(queue: u64) -> Range<QueuePosition> {
-    (queue, None)..(queue + 1, None)
-}
-
 #[derive(Default)]
 struct Queues {
     arrivals: u64,
@@ -164,15 +178,24 @@ struct Queues {
 }
 
 impl Queues {
+    /// Returns the first waiter of a queue behind a position. A range with an end would take a second search.
+    fn behind(&self, start: &QueuePosition) -> Option<(&Position, &Waiter)> {
+        let ((queue, position), waiter) =
+            self.waiters.range((Excluded(start), Unbounded)).next()?;
+        Some((position.as_ref().filter(|_| *queue == start.0)?, waiter))
+    }
+
     fn remove(&mut self, position: &Position) -> Option<Waiter> {
         let queue = self.by_key.get_mut(position.key())?;
-        let removed = self.waiters.remove(&(queue.number, Some(position.clone())))?;
-        if self.waiters.range(all_in(queue.number)).next().is_none() {
-            self.by_key.remove(position.key());
-        } else if !queue.offers.is_empty()
-            && self.waiters.range(position.same_interest(queue.number)).next().is_none()
+        let number = queue.number;
+        let removed = self.waiters.remove(&(number, Some(position.clone())))?;
+        if !queue.offers.is_empty()
+            && self.waiters.range(position.same_interest(number)).next().is_none()
         {
             queue.offers.remove(&position.interest);
+        }
+        if self.behind(&(number, None)).is_none() {
+            self.by_key.remove(position.key());
         }
         if let Waiter::Notice(notice) = &removed {
             self.notices.remove(&(notice.client.id, notice.number));
@@ -215,8 +238,8 @@ impl Waiters {
             Position { interest, order: again.map_or(NEWCOMER + queues.arrivals, by_number) };
         let new = Queue { number: queues.arrivals, offers: BTreeMap::new(), is_offered: false };
         let queue = queues.by_key.entry(key.to_vec()).or_insert(new).number;
-        if let Some(((_, Some(other)), _)) =
-            queues.waiters.range(position.same_interest(queue)).next()
+        if let Some((other, _)) = queues.behind(&(queue, Some(position.at(0))))
+            && other.interest == position.interest
         {
             position.interest = other.interest.clone();
         }
@@ -231,11 +254,8 @@ impl Waiters {
     /// Returns the first waiter of a key, or the first one behind a position.
     pub fn next(&self, key: &[u8], last: Option<&Position>) -> Option<(Position, Waiter)> {
         let queues = self.queues();
-        let Range { start, end } = all_in(queues.by_key.get(key)?.number);
-        let start = last.map_or(start.clone(), |last| (start.0, Some(last.clone())));
-        let mut behind = queues.waiters.range((Excluded(start), Excluded(end)));
-        let ((_, position), waiter) = behind.next()?;
-        Some((position.clone()?, waiter.clone()))
+        let (position, waiter) = queues.behind(&(queues.by_key.get(key)?.number, last.cloned()))?;
+        Some((position.clone(), waiter.clone()))
     }
 
     /// Returns whether a key has waiters.

@@ -210,6 +210,8 @@ impl<S: Service> Connection<S> {
             return Poll::Ready(Ok(self.input.refill(expected, S::USAGE, shared)));
         }
         loop {
+            // First, since reading ahead allocates a buffer, and a blocked client rarely sends anything.
+            ready!(self.stream.poll_read_ready(cx))?;
             let read = match from {
                 Source::Ahead => self.input.read_ahead(|chunk| self.stream.try_read(chunk)),
                 _ => {
@@ -220,9 +222,7 @@ impl<S: Service> Connection<S> {
                 }
             };
             match read {
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    ready!(self.stream.poll_read_ready(cx))?;
-                }
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
                 Err(error) => return Poll::Ready(Err(error)),
                 Ok(read) => {
                     add(&self.stats.net_in, read as u64);
