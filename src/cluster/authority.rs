@@ -300,7 +300,6 @@ impl<T: TableAuthority> Authority<T> {
         let last = &peer.heartbeat;
         let process = (heartbeat.incarnation, &heartbeat.address);
         if process != (last.incarnation, &last.address) {
-            peer.restarted_ms = (heartbeat.epoch == 0).then_some(now_ms);
             if self.rules.incarnation {
                 // It has a table, so it has had a lease in this incarnation, and that of the previous one has expired.
                 let is_sure = last.incarnation == 0 && heartbeat.epoch > 0;
@@ -312,6 +311,9 @@ impl<T: TableAuthority> Authority<T> {
         let is_changed = (&heartbeat.address, heartbeat.capacity) != (&last.address, last.capacity);
         if is_changed || peer.is_down(now_ms) {
             peer.changed_ms = now_ms;
+        }
+        if heartbeat.incarnation != last.incarnation || peer.is_down(now_ms) {
+            peer.returned_ms = Some(now_ms);
         }
         if heartbeat.copied != last.copied {
             peer.copied_ms = now_ms;

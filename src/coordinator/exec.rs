@@ -45,7 +45,8 @@ struct SentTransaction {
     counted: usize,
     /// The stages to send when these parts have been executed, in reverse order.
     later: Vec<Vec<(usize, Part)>>,
-    _unsent: UnsentGuard,
+    /// Held if parts wait for others, or for the connection that watches keys.
+    _unsent: Option<UnsentGuard>,
 }
 
 impl SentTransaction {
@@ -140,7 +141,7 @@ impl Coordinator {
             parts_memory: parts.iter().map(Part::memory).sum(),
             counted: 0,
             later: self.stages(parts, lanes, call.started),
-            _unsent: self.router.unsent.guard(),
+            _unsent: one_by_one.then(|| self.router.unsent.guard()),
         };
         if !self.send_next(&mut underway, lanes) {
             return self.finish(call, &queue, underway);

@@ -178,7 +178,7 @@ impl Router {
                     let table = tables.borrow_and_update().clone();
                     if self.unsent.has_any() && table.has_unassigned() {
                         self.hold_moving(&table);
-                        self.unsent.sent().await;
+                        self.unsent.sent(allowed()).await;
                     }
                     self.adopt(table);
                 }

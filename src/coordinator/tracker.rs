@@ -69,7 +69,8 @@ impl Tracker {
                     keys.into_iter().filter_map(|range| text(&list[range])).collect();
                 self.invalidate(&keys);
             }
-            None => self.invalidate_all(),
+            // Each node reports a flush.
+            None => self.invalidate_once(),
         }
     }
 
@@ -78,8 +79,17 @@ impl Tracker {
         self.follower.borrow().invalidate(Some(keys));
     }
 
-    /// Notifies the client that any key may have changed. Does so only once if each node reports a flush.
+    /// Notifies the client that any key may have changed.
     pub(super) fn invalidate_all(&self) {
+        self.invalidate_once();
+        if self.follower.borrow().redirect.is_some() {
+            // Values that are in flight arrive after this message.
+            self.knows_nothing.set(false);
+        }
+    }
+
+    /// Does the same, unless the client has sent no request since the last time.
+    fn invalidate_once(&self) {
         if !self.knows_nothing.replace(!self.broadcasts) {
             self.follower.borrow().invalidate(None);
         }

@@ -30,9 +30,10 @@ impl Unsent {
     }
 
     /// Waits until the guards that exist now are dropped, for [`WAIT_MAX`] at most. Later ones do not prolong the wait.
-    pub(super) async fn sent(&self) {
+    /// Requests that wait for a slot fail after `allowed`, so most of that time is left for the handover.
+    pub(super) async fn sent(&self, allowed: Duration) {
         let guards = self.0.take();
-        if timeout(WAIT_MAX, guards.closed()).await.is_err() {
+        if timeout(WAIT_MAX.min(allowed / 4), guards.closed()).await.is_err() {
             tracing::debug!("slots move before all requests for their last owners are sent");
         }
     }

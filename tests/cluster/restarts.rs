@@ -1,6 +1,6 @@
 //! Members that fail or restart while a node leaves.
 
-use super::harness::{AGREE, Cluster};
+use super::harness::{AGREE, Cluster, shares};
 use crate::util::{Value, larder, ok, wait_for};
 use std::process::{Child, Stdio};
 use std::time::Duration;
@@ -27,10 +27,8 @@ fn assert_kept(cluster: &mut Cluster, nodes: usize, keys: &[String]) {
 fn crash_during_a_drain(cluster: &mut Cluster) {
     cluster.nodes[0].server.freeze();
     cluster.nodes[2].server.signal("TERM");
-    let is_copying = |member: &serde_json::Value| member["copied_percent"].is_u64();
-    wait_for("the keys are being copied", AGREE, || {
-        let overview = cluster.authority().overview();
-        overview["status"]["members"].as_array().unwrap().iter().any(is_copying)
+    wait_for("the second node has got its part of the slots", AGREE, || {
+        shares(&cluster.authority().overview()).iter().any(|(_, slots)| *slots > 8000)
     });
     cluster.coordinators[0].server.kill();
     cluster.nodes[0].server.kill();

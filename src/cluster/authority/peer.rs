@@ -25,8 +25,8 @@ pub struct Peer {
     pub(super) copied_ms: u64,
     /// When its entry for the table last changed.
     pub(super) changed_ms: u64,
-    /// When its process replaced an earlier one.
-    pub(super) restarted_ms: Option<u64>,
+    /// When it was first heard after a restart, of itself or of the authority, or after it was down.
+    pub(super) returned_ms: Option<u64>,
 }
 
 impl Peer {
@@ -41,7 +41,7 @@ impl Peer {
             grant_from_ms: lease_end_ms,
             copied_ms: heard_ms,
             changed_ms: heard_ms,
-            restarted_ms: None,
+            returned_ms: None,
         }
     }
 
@@ -66,9 +66,9 @@ impl Peer {
     }
 
     /// Returns whether slots may be taken from their owners for this node. Owners that leave give up on a node that is
-    /// down, and need a moment to notice its restart. Their keys would be lost, although it soon returns or is replaced.
+    /// down, and need a moment to notice its return. Their keys would be lost, although it soon returns or is replaced.
     pub(super) fn can_receive(&self, now_ms: u64) -> bool {
-        let is_noticed = self.restarted_ms.is_none_or(|since| now_ms >= since + 2 * HEARTBEAT_MS);
+        let is_noticed = self.returned_ms.is_none_or(|since| now_ms >= since + 2 * HEARTBEAT_MS);
         self.was_heard() && !self.is_down(now_ms) && is_noticed
     }
 

@@ -418,3 +418,17 @@ fn a_read_that_has_waited_for_its_slot_is_invalidated() {
     bench.give("a", None);
     assert!(client.reply().contains("invalidate"));
 }
+
+/// On another connection, an invalidation may precede a value that is in flight, so it does not cover later changes.
+#[test]
+fn each_table_invalidates_the_cache_of_a_client_that_redirects() {
+    let mut bench = Bench::with_members(1, 1);
+    let [mut client, mut other] = [bench.client(), bench.client()];
+    other.ask("HELLO 3");
+    let id = other.ask("CLIENT ID");
+    assert_eq!(client.ask(&format!("CLIENT TRACKING ON REDIRECT {}", &id[1..])), "+OK");
+    for owner in [None, Some(0)] {
+        bench.give("a", owner);
+        assert!(other.reply().contains("invalidate"));
+    }
+}

@@ -18,6 +18,7 @@ fn assert_table_waits(bench: &mut Bench) {
 fn a_table_waits_for_a_new_connection() {
     for lines in [&["WATCH a"][..], &["HELLO 3", "GET a"], &["CLIENT TRACKING ON", "GET a"]] {
         let mut bench = Bench::with_members(1, 1);
+        bench.allow(100 * WAIT_MAX);
         bench.fakes[0].holds_openings.store(true, SeqCst);
         let mut client = bench.client();
         client.send(lines);
