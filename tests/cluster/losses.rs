@@ -71,6 +71,14 @@ impl Losses {
         lines.iter().for_each(|(at, line)| println!("{} {line}", at / 1000));
     }
 
+    /// Returns whether a node got slots between its fault and this time: a handover may end while it is cut off. It then
+    /// has more keys than were recorded.
+    fn has_gained_slots(&self, fault: &Fault, until: Time) -> bool {
+        let to = format!(" to {}", fault.addr);
+        let mut lines = self.logged.iter().filter(|(at, _)| (fault.loss.began..until).contains(at));
+        lines.any(|(_, line)| line.contains("slots have moved slots=") && line.contains(&to))
+    }
+
     /// Returns all losses that the check must allow.
     pub fn all(&self) -> Vec<Loss> {
         let is_long = |fault: &&Fault| {
@@ -86,6 +94,7 @@ impl Losses {
                     && (fault.loss.began..=until).contains(at)
             };
             let fault = self.faults.iter().rfind(explains).filter(|_| line.contains(LOST));
+            let fault = fault.filter(|fault| !self.has_gained_slots(fault, *at));
             let keys = fault.map(|fault| fault.loss.keys.clone()).unwrap_or_else(|| {
                 // On a busy machine, a healthy node may be given up, too. Its keys are unknown.
                 println!("any key may be lost: {line}");
