@@ -121,7 +121,7 @@ impl Faults {
                 let number = self.random.usize(..self.nodes.len());
                 self.hurt_one(true, number, Repair::Reap, Duration::ZERO);
             }
-            2..7 => {
+            2..7 if !self.nodes.is_empty() => {
                 let number = self.random.usize(..self.nodes.len());
                 let repair = match self.random.u8(..6) {
                     0..3 => Repair::Thaw,
