@@ -5,6 +5,7 @@ use crate::collections::{End, List};
 use crate::resp::ArgsBuf;
 use crate::state::{Clients, Layout};
 use crate::store::Policy;
+use proptest::{collection::vec, option, prelude::*};
 
 fn request(waiters: &Waiters, key: &[u8], db: u8, need: Need) -> Position {
     let request = Request {
@@ -33,7 +34,6 @@ fn waiters_are_found_in_order() {
         needs.map(|(db, need)| request(&waiters, b"k", db, need));
     let all = [&first, &second, &first_group, &second_group, &other_db];
     assert!(positions(&waiters, b"k").iter().eq(all));
-    assert!(Arc::ptr_eq(&first.interest, &second.interest));
     let behind =
         |position: &Position| waiters.next(b"k", Some(position)).map(|(position, _)| position);
     assert_eq!(behind(&first.behind_same_interest()).as_ref(), Some(&first_group));
@@ -46,6 +46,30 @@ fn waiters_are_found_in_order() {
         waiters.remove(&position);
     }
     assert!(waiters.is_empty() && waiters.keys().is_empty());
+}
+
+proptest! {
+    /// Waiters come and go at two keys. The model is a list for each key, sorted by database and need.
+    #[test]
+    fn queues_agree_with_a_model(steps in vec((0..2usize, 0..2u8, 0..3u8, option::of(0..9usize)), 0..60)) {
+        let (waiters, keys) = (Waiters::default(), [b"a", b"b"]);
+        let mut model: [Vec<Position>; 2] = Default::default();
+        for (key, db, group, removed) in steps {
+            let list = &mut model[key];
+            match removed.filter(|at| *at < list.len()) {
+                Some(at) => {
+                    let gone = list.remove(at);
+                    waiters.remove(&gone);
+                    let next = waiters.next(keys[key], Some(&gone)).map(|(position, _)| position);
+                    prop_assert_eq!(next.as_ref(), list.get(at));
+                }
+                None => list.push(request(&waiters, keys[key], db, Need::Group([group].into()))),
+            }
+            list.sort_by_key(|position| (position.db(), position.need().clone()));
+            prop_assert_eq!(&positions(&waiters, keys[key]), &*list);
+            prop_assert_eq!(waiters.keys_len(), model.iter().filter(|list| !list.is_empty()).count());
+        }
+    }
 }
 
 /// Coordinators that wait for a list, by their connections and numbers.
@@ -99,12 +123,11 @@ impl Coordinators {
 
     /// Returns the numbers of the notices that have not been sent yet, in order.
     fn waiting(&self) -> Vec<u64> {
-        let positions = positions(&self.waiters, b"k");
-        let queues = self.waiters.queues();
-        let number = |position: &Position| {
-            queues.notices.iter().find(|(_, other)| *other == position).map(|((_, n), _)| *n)
+        let number = |waiter: &Waiter| match waiter {
+            Waiter::Notice(notice) => Some(notice.number),
+            _ => None,
         };
-        positions.iter().filter_map(number).collect()
+        self.waiters.queues().waiters.values().filter_map(number).collect()
     }
 }
 
