@@ -4,8 +4,8 @@
 //! The slots of a key are neighbours, which every search in that place must pass. So the readers of a key with many are
 //! in a set of their own, and the key has a single slot.
 //!
-//! Every write asks whether its key is tracked, and most keys are not. A filter of two bytes a slot says so for 19 of
-//! 20 such keys, without a search.
+//! Every write asks whether its key is tracked, and most keys are not. A blocked Bloom filter (Putze, Sanders and Singler
+//! 2007) of two bytes a slot says so for about 99 of 100 such keys, without a search.
 
 use smallvec::SmallVec;
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,7 +29,7 @@ const ABSENT_BYTES: usize = 56;
 #[derive(Default)]
 pub(super) struct Tracked {
     slots: Vec<Slot>,
-    /// For each slot, the [`mark`]s of the keys whose home it is.
+    /// For each slot, the bits that are in no [`mark`] of a key whose home it is. This way a test takes one instruction.
     filter: Vec<u16>,
     used: usize,
     /// The readers of keys with many, by the hash of the key, and their number.
@@ -51,9 +51,22 @@ fn whole([low, high, _]: Slot) -> u64 {
     u64::from(high) << 32 | u64::from(low)
 }
 
-/// Returns the bit of a key in the filter. The home slot depends on other bits of the hash.
+/// Returns the three bits of a key in the filter. The home slot depends on other bits of the hash.
+#[inline]
 fn mark(half: u32) -> u16 {
-    1 << (half % u16::BITS)
+    /// Every other one of the first 512 numbers with three bits.
+    static MARKS: [u16; 256] = {
+        let (mut marks, mut found, mut bits) = ([0; 256], 0, 0u16);
+        while found < 2 * marks.len() {
+            if bits.count_ones() == 3 {
+                marks[found / 2] = bits;
+                found += 1;
+            }
+            bits += 1;
+        }
+        marks
+    };
+    MARKS[usize::from(half as u8)]
 }
 
 impl Tracked {
@@ -108,7 +121,7 @@ impl Tracked {
     /// Returns whether a key with this half of a hash may have readers, by the filter.
     #[inline]
     pub(super) fn may_have(&self, half: u32) -> bool {
-        self.filter.get(self.home(half)).is_some_and(|marks| marks & mark(half) != 0)
+        self.filter.get(self.home(half)).is_some_and(|unmarked| unmarked & mark(half) == 0)
     }
 
     /// Returns whether a key with this half of a hash has readers.
@@ -271,13 +284,13 @@ impl Tracked {
         let mut all = (home..self.slots.len()).chain(0..home);
         if let Some(at) = all.find(|&at| self.slots[at][2] == 0) {
             self.slots[at] = slot;
-            self.filter[home] |= mark(slot[0]);
+            self.filter[home] &= !mark(slot[0]);
         }
     }
 
     fn resize(&mut self, len: usize) {
         self.next = (0, 0);
-        self.filter = vec![0; len];
+        self.filter = vec![u16::MAX; len];
         let old = std::mem::replace(&mut self.slots, vec![Slot::default(); len]);
         old.into_iter().filter(|slot| slot[2] != 0).for_each(|slot| self.put(slot));
     }
@@ -307,11 +320,11 @@ impl Tracked {
             }
         }
         self.slots[free] = Slot::default();
-        // Other keys may have the same mark.
+        // The marks of other keys may have the same bits.
         let home = self.home(low);
         let halves = self.positions(low).map(|at| self.slots[at][0]);
         let marks = halves.filter(|&half| self.home(half) == home).map(mark);
-        self.filter[home] = marks.fold(0, |marks, mark| marks | mark);
+        self.filter[home] = !marks.fold(0, |marks, mark| marks | mark);
     }
 }
 
@@ -400,10 +413,10 @@ mod tests {
             hashes.iter().filter(|&&hash| tracked.may_have(hash as u32)).count()
         };
         let others: Vec<u64> = (0..20_000).map(|_| random.u64(..)).collect();
-        assert!(passed(&tracked, &others) < others.len() / 19);
+        assert!(passed(&tracked, &others) < others.len() / 70);
         let (gone, kept) = hashes.split_at(20_000);
         gone.iter().for_each(|&hash| tracked.notify(hash, |_| false));
-        assert!(passed(&tracked, gone) < gone.len() / 19);
+        assert!(passed(&tracked, gone) < gone.len() / 70);
         assert_eq!(passed(&tracked, kept), kept.len());
     }
 
