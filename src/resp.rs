@@ -6,8 +6,8 @@ mod frame;
 mod output;
 mod reply;
 
-pub(crate) use args::encode;
 pub use args::{Args, ArgsBuf};
+pub(crate) use args::{EXEC, MULTI, encode};
 pub use decode::{Decoded, Decoder, Expected, Limits, ProtocolError};
 pub use frame::{BadReply, Framer};
 pub use output::Output;

@@ -19,16 +19,19 @@ use super::router::Router;
 use super::watch::{Blocked, POLL, Watched};
 use crate::cluster::slot_of;
 use crate::command::{Found, Group, Waits, group_name};
-use crate::resp::{Args, ArgsBuf, Error, Output, Proto, Reply, is_nothing};
+use crate::resp::{Args, EXEC, Error, MULTI, Output, Proto, Reply, encode, is_nothing};
 use crate::server::{Call, Client, Outcome, sleep};
 use crate::state::{Awaited, Ended};
 use crate::stats::Timestamp;
-use bytes::{Bytes, BytesMut};
+use bytes::{Buf, Bytes, BytesMut};
 use std::borrow::Cow;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Context, Waker};
 use std::time::Instant;
+
+/// The beginning of the reply to a transaction of one command.
+const ONE_REPLY: &[u8] = b"*1\r\n";
 
 impl Coordinator {
     /// Executes a command that may block. Returns `None` if it has to be executed like any other request, because it
@@ -215,51 +218,41 @@ impl Waiting {
     async fn pop(&self, watched: &[Option<Watched>]) -> Option<Bytes> {
         let has_waited = !watched.is_empty();
         for number in self.blocked.request.numbers() {
-            // The slot may have begun to move while the previous key was tried.
-            while !has_waited
-                && matches!(self.node(number), Err(Stop::Wait))
-                && !self.router.is_overdue(self.tried, Timestamp::now())
-            {
-                Box::pin(sleep(POLL)).await;
-            }
-            if self.is_over() {
-                return None;
-            }
-            let node = match self.node(number) {
-                Ok(node) => node,
-                // The slot has no owner at the moment. The next table will name one.
-                Err(Stop::Wait) => continue,
-                Err(Stop::Fail(error)) => return Some(encode_error(&error)),
-            };
             let notice = watched.get(number).and_then(Option::as_ref).filter(|one| one.is_ready());
-            let key = self.blocked.request.key(number);
             let request = match has_waited {
                 true => self.blocked.request.for_key(number),
                 false => Cow::Owned(self.blocked.request.first_attempt(number)),
             };
-            let mut encoded = BytesMut::new();
-            ArgsBuf::build(&[b"MULTI"]).args().encode_into(&mut encoded);
-            // Only then may -WRONGTYPE be about another key. TYPE counts as a hit or miss.
-            let asks_type = has_waited && self.found.row.keys.positions(request.args()).count() > 1;
-            if asks_type {
-                ArgsBuf::build(&[b"TYPE", key]).args().encode_into(&mut encoded);
-            }
-            request.args().encode_into(&mut encoded);
-            ArgsBuf::build(&[b"EXEC"]).args().encode_into(&mut encoded);
-            let mut part = Part::new(node, self.blocked.db, encoded);
-            part.preamble = if asks_type { 3 } else { 2 };
-            let reply = self.router.ask(&self.caller, self.class, vec![part], Join::Whole).await;
-            // If the transaction was refused, the reply is an error instead of an array.
-            let (element, kind) = match elements(&reply).as_deref() {
-                Some([element]) => (reply.slice(element.clone()), None),
-                Some([kind, element]) => (reply.slice(element.clone()), text(&reply[kind.clone()])),
-                _ => (own_error(reply), None),
+            let mut asks_type = false;
+            let answer = loop {
+                let node = match self.node(number) {
+                    // The slot may have begun to move while the previous key was tried.
+                    Err(Stop::Wait)
+                        if !has_waited && !self.router.is_overdue(self.tried, Timestamp::now()) =>
+                    {
+                        Box::pin(sleep(POLL)).await;
+                        continue;
+                    }
+                    _ if self.is_over() => return None,
+                    Ok(node) => node,
+                    // The slot has no owner at the moment. The next table will name one.
+                    Err(Stop::Wait) => break None,
+                    Err(Stop::Fail(error)) => return Some(encode_error(&error)),
+                };
+                let key = asks_type.then(|| self.blocked.request.key(number));
+                let (element, has_come) = self.ask(node, key, request.args()).await;
+                let is_other = has_waited && !has_come && element.starts_with(b"-WRONGTYPE");
+                // With two keys, the error may be about either. The request has changed nothing, so it can be repeated.
+                let keys = || self.found.row.keys.positions(request.args()).count();
+                if asks_type || !is_other || keys() == 1 {
+                    break Some((element, is_other));
+                }
+                asks_type = true;
             };
-            let has_come = kind == Some(self.found.row.group.kind().name().as_bytes());
+            let Some((element, is_other)) = answer else { continue };
             if has_waited && is_busy(&element) {
                 continue;
             }
-            let is_other = has_waited && !has_come && element.starts_with(b"-WRONGTYPE");
             let is_nothing = is_other || is_nothing(&element);
             // After an error, the element is still available to other clients. The same holds if BLMOVE has put it back
             // into the same list.
@@ -274,6 +267,33 @@ impl Waiting {
             }
         }
         None
+    }
+
+    /// Executes a request at a node without blocking. Returns its reply, and whether the key `typed`, if there is one, had a
+    /// value of the type that the request waits for.
+    async fn ask(&self, node: usize, typed: Option<&[u8]>, args: Args<'_>) -> (Bytes, bool) {
+        let mut encoded =
+            BytesMut::with_capacity(MULTI.len() + args.encoded_len_max() + EXEC.len());
+        encoded.extend_from_slice(MULTI);
+        if let Some(key) = typed {
+            encode(&mut encoded, [&b"TYPE"[..], key].into_iter());
+        }
+        args.encode_into(&mut encoded);
+        encoded.extend_from_slice(EXEC);
+        let mut part = Part::new(node, self.blocked.db, encoded);
+        part.preamble = 2 + usize::from(typed.is_some());
+        let mut reply = self.router.ask(&self.caller, self.class, vec![part], Join::Whole).await;
+        if reply.starts_with(ONE_REPLY) {
+            reply.advance(ONE_REPLY.len());
+            return (reply, false);
+        }
+        // If the transaction was refused, the reply is an error instead of an array.
+        let Some([kind, element]) = elements(&reply).and_then(|all| <[_; 2]>::try_from(all).ok())
+        else {
+            return (own_error(reply), false);
+        };
+        let awaited = self.found.row.group.kind().name().as_bytes();
+        (reply.slice(element), text(&reply[kind]) == Some(awaited))
     }
 
     /// Returns whether a request moves an element within one list.

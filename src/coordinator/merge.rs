@@ -109,6 +109,9 @@ pub(super) fn joined(join: &Join, keys: &[Vec<u32>], replies: &[NodeReply]) -> O
 
 /// Merges the replies to the parts of a request.
 pub(super) fn merged(join: &Join, proto: Proto, keys: &[Vec<u32>], replies: &[NodeReply]) -> Bytes {
+    if let (Join::Whole, [Ok(reply)]) = (join, replies) {
+        return reply.clone();
+    }
     if let Some(mut reply) = joined(join, keys, replies) {
         return reply.take();
     }

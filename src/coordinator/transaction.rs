@@ -14,7 +14,7 @@ use crate::cluster::SlotTable;
 use crate::command::{
     Found, PredictedSession, Route, flag, queued, script_keys, script_named, with_text,
 };
-use crate::resp::{Args, ArgsBuf, Error, Output, Proto};
+use crate::resp::{Args, ArgsBuf, EXEC, Error, MULTI, Output, Proto};
 use crate::script::Digest;
 use crate::server::{Queue, Server, Session};
 use crate::stats::Timestamp;
@@ -100,9 +100,9 @@ impl Group {
         // Restores the protocol version for the following requests on the link.
         self.speak(self.first.proto);
         let mut request = Output::default();
-        ArgsBuf::build(&[b"MULTI"]).args().encode_into(request.buffer());
+        request.extend(MULTI);
         request.append(&mut self.requests);
-        ArgsBuf::build(&[b"EXEC"]).args().encode_into(request.buffer());
+        request.extend(EXEC);
         // +OK for MULTI and +QUEUED for each command precede the reply to EXEC.
         let mut part = Part::new(self.node, self.first.db, request);
         part.preamble = self.count + 1;

@@ -9,7 +9,7 @@ use super::polling;
 use super::reply::Replies;
 use crate::command::entry_after;
 use crate::net::Stream;
-use crate::resp::{ArgsBuf, parse_int};
+use crate::resp::{ArgsBuf, encode, parse_int};
 use crate::server::{sleep, sleep_until};
 use crate::state::{Awaited, BlockingRequest, Ticket};
 use anyhow::{Result, anyhow};
@@ -27,6 +27,8 @@ const PAUSE: Duration = Duration::from_millis(20);
 /// Interval at which a redis-server is asked about keys.
 pub(super) const POLL: Duration = Duration::from_millis(50);
 
+/// Initial size of the buffer for unsent requests.
+const OUT_BYTES: usize = 1024;
 /// Room for this many requests without a reply is kept after a burst.
 const SENT_KEPT: usize = 1024;
 
@@ -123,8 +125,9 @@ impl Watched {
     /// Tells the node that the client will not pop after its notification, unless it has: then others are notified.
     fn forgo_unless_used(&self, waiter: &mut Waiter) {
         if !std::mem::take(&mut waiter.is_used) && self.watch.is_able.get() {
-            let number = self.number.to_string();
-            self.watch.send(None, &[b"LARDER", b"FORGO", number.as_bytes(), waiter.key()]);
+            let mut digits = itoa::Buffer::new();
+            let number = digits.format(self.number).as_bytes();
+            self.watch.send(None, &[b"LARDER", b"FORGO", number, waiter.key()]);
         }
     }
 
@@ -143,8 +146,9 @@ impl Drop for Watched {
         if let Some(mut waiter) = watch.waiting.borrow_mut().remove(&self.number) {
             self.forgo_unless_used(&mut waiter);
         }
-        // The connection may not be needed any more.
-        watch.changed.notify_one();
+        if watch.is_over() {
+            watch.changed.notify_one();
+        }
     }
 }
 
@@ -190,8 +194,9 @@ impl Watch {
     fn request(&self, number: u64) {
         if self.is_able.get() {
             self.register(number);
+        } else {
+            self.changed.notify_one();
         }
-        self.changed.notify_one();
     }
 
     /// Requests a notification, if the client is still waiting.
@@ -199,22 +204,28 @@ impl Watch {
         let waiting = self.waiting.borrow();
         let Some(waiter) = waiting.get(&number) else { return };
         let Some(awaited) = &waiter.awaited() else { return };
-        let (text, db, key) = (number.to_string(), waiter.blocked.db.to_string(), waiter.key());
-        let send = |what: &[&[u8]]| {
-            let first: &[&[u8]] = &[b"LARDER", b"AWAIT", text.as_bytes(), db.as_bytes()];
-            self.send(Some(number), &[first, what].concat());
+        let (mut digits, mut db) = (itoa::Buffer::new(), itoa::Buffer::new());
+        let (digits, db) = (digits.format(number), db.format(waiter.blocked.db));
+        let send = |what: &[u8], detail: Option<&[u8]>| {
+            let (digits, db, last) = (digits.as_bytes(), db.as_bytes(), detail.unwrap_or_default());
+            let words = [b"LARDER", &b"AWAIT"[..], digits, db, what, waiter.key(), last];
+            self.send(Some(number), &words[..words.len() - usize::from(detail.is_none())]);
         };
         match awaited {
-            Awaited::Elements(kind) => send(&[kind.name().as_bytes(), key]),
-            Awaited::Entry(id) => send(&[b"entry", key, id.to_string().as_bytes()]),
-            Awaited::Group(name) => send(&[b"group", key, name]),
+            Awaited::Elements(kind) => send(kind.name().as_bytes(), None),
+            Awaited::Entry(id) => send(b"entry", Some(id.to_string().as_bytes())),
+            Awaited::Group(name) => send(b"group", Some(name)),
         }
     }
 
     fn send(&self, number: Option<u64>, words: &[&[u8]]) {
         self.sent.borrow_mut().push_back(number);
-        ArgsBuf::build(words).args().encode_into(&mut self.out.borrow_mut());
-        self.changed.notify_one();
+        let mut out = self.out.borrow_mut();
+        if out.is_empty() {
+            out.reserve(OUT_BYTES);
+            self.changed.notify_one();
+        }
+        encode(&mut out, words.iter().copied());
     }
 
     /// Returns whether the connection has no purpose any more.
@@ -268,7 +279,7 @@ impl Watch {
         while !self.is_over() {
             self.flush(&mut stream).await?;
             tokio::select! {
-                reply = replies.next(&mut stream, 1) => self.take(&reply?[0]),
+                read = replies.each(&mut stream, |reply| self.take(reply)) => read?,
                 () = self.changed.notified() => {}
                 () = sleep_until(self.repeats_at.get()) => {
                     self.repeats_at.set(None);

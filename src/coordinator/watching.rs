@@ -8,7 +8,7 @@ use super::reply::{NodeReply, encode_error, text};
 use super::transaction::Transaction;
 use crate::cluster::slot_of;
 use crate::command::Found;
-use crate::resp::{Args, ArgsBuf, Error};
+use crate::resp::{Args, ArgsBuf, EXEC, Error, MULTI};
 use crate::server::{Call, Outcome, Session};
 use crate::stats::Timestamp;
 use bytes::{Bytes, BytesMut};
@@ -120,8 +120,8 @@ impl Coordinator {
         for lane in &lanes.lanes {
             if parts.iter().all(|part| part.node != lane.node) {
                 let mut request = BytesMut::new();
-                ArgsBuf::build(&[b"MULTI"]).args().encode_into(&mut request);
-                ArgsBuf::build(&[b"EXEC"]).args().encode_into(&mut request);
+                request.extend_from_slice(MULTI);
+                request.extend_from_slice(EXEC);
                 let mut part = Part::new(lane.node, 0, request);
                 part.preamble = 1;
                 parts.push(part);

@@ -1,7 +1,12 @@
 //! The arguments of one request: slices of the read buffer, or owned if they must outlive it.
 
+use super::reply::FRAME_BYTES_MAX;
 use super::{Output, put_bulk, put_header};
 use bytes::{Bytes, BytesMut};
+
+/// The requests that begin and end a transaction, encoded.
+pub(crate) const MULTI: &[u8] = b"*1\r\n$5\r\nMULTI\r\n";
+pub(crate) const EXEC: &[u8] = b"*1\r\n$4\r\nEXEC\r\n";
 
 /// The arguments of a request, command name first, as slices of the buffer they were read into.
 #[derive(Clone, Copy)]
@@ -101,11 +106,17 @@ impl<'a> Args<'a> {
         self.buf.get(end as usize + 2..).filter(|_| rest.iter().all(is_valid))
     }
 
+    /// Returns an upper bound of the length of the request as a RESP array.
+    pub fn encoded_len_max(&self) -> usize {
+        self.buf.len() + (self.len() + 1) * FRAME_BYTES_MAX
+    }
+
     /// Appends the request to `out` as a RESP array, unchanged if it was received as one.
     pub fn encode_into(&self, out: &mut BytesMut) {
         if self.raw {
             out.extend_from_slice(self.buf);
         } else {
+            out.reserve(self.payload_len() + (self.len() + 1) * FRAME_BYTES_MAX);
             encode(out, self.from(0));
         }
     }

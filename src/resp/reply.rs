@@ -6,7 +6,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use std::borrow::Cow;
 
 /// Maximum length of the header and the line end of a bulk string.
-const FRAME_BYTES_MAX: usize = 16;
+pub(super) const FRAME_BYTES_MAX: usize = 16;
 
 /// The protocol version a client speaks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
