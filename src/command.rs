@@ -74,6 +74,7 @@ pub(crate) use leaving::{Caches, needs_authority, remove_node};
 pub use lookup::{LastCommand, all, entries, lookup};
 pub(crate) use lookup::{find, queued, with_wrong_arity};
 pub(crate) use options::REPEATED_BYTES_MAX;
+pub(crate) use pubsub::hand_back;
 pub(crate) use replicas::ReplicaWait;
 pub(crate) use room::{adds_elements, make_room, stored_bytes};
 pub use row::{

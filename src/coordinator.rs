@@ -55,6 +55,7 @@ mod unsent;
 mod waiting;
 mod watch;
 mod watching;
+mod withholding;
 
 pub use control::Controls;
 pub(crate) use handshake::{Member, connect_member};

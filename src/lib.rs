@@ -210,6 +210,8 @@
 //! - **A coordinator subscribes once for all its clients** (`coordinator/subscriptions.rs`): to a channel at the node
 //!   of its slot, and to a pattern at every node. The nodes of a cluster do the same for clients that are connected to
 //!   them directly (`node/relay.rs`).
+//! - **The reply to a script waits for its messages to channels of other nodes** (`coordinator/publishing.rs`), so a
+//!   crash cannot lose a message whose publisher has got a reply.
 //! - **Reports of nodes are aggregated as data**: a node sends its [`report::Report`] as JSON, and the sum feeds
 //!   `LARDER STATS`, the metrics and `larder stats`. Latencies are histograms, so percentiles of a cluster are those of
 //!   all its requests.

@@ -39,7 +39,7 @@ pub use leases::{Coordinators, LeaseGate};
 pub(crate) use logins::Logins;
 pub use memory::ClientMemory;
 pub use monitors::Monitors;
-pub(crate) use outbox::{HANDED_BACK, Message, Receipt, Unconfirmed, hand_back};
+pub(crate) use outbox::{HANDED_BACK, Message, Publications, Receipt, Unconfirmed};
 pub use pause::Pause;
 pub use queue::Queue;
 pub(crate) use session::DENIED;

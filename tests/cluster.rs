@@ -29,6 +29,7 @@ mod moving;
 mod partition;
 mod peers;
 mod ports;
+mod publishers;
 mod queue_history;
 mod queues;
 mod rebalancing;

@@ -4,6 +4,7 @@ use super::caller::{ScriptHost, show_first};
 use super::engines::{keep_known, with_functions};
 use super::glob::Pattern;
 use super::index::Index;
+use super::pubsub::hand_back;
 use super::row::Context;
 use super::scripts::{check_keys, with_node};
 use crate::dump;
@@ -32,8 +33,12 @@ pub(super) fn fcall(
         let Function { name, flags, .. } = &library.functions[position];
         let mut caller = ScriptHost::new(cx, index, (row, args, keys), Some(name), *flags)?;
         let call = Invocation { args, keys, proto: reply.proto };
+        let start = reply.out.len();
         let result = engine.run_function((&library, position), &call, &mut caller, reply);
         caller.end(result.is_err() && engine.was_counted());
+        if !cx.session.in_exec {
+            hand_back(cx.session, reply, start);
+        }
         result
     })
 }

@@ -7,7 +7,7 @@ use super::row::Context;
 use super::streams::groups::wrong_subcommand;
 use crate::cluster::slot_of;
 use crate::resp::{Args, Error, Proto, Reply};
-use crate::state::{Publication, Server, Topic, hand_back};
+use crate::state::{Publication, Publications, Server, Session, Topic};
 use std::ops::RangeInclusive;
 
 /// Confirms a subscription or its end; `name` is `None` if there was no subscription to end.
@@ -126,21 +126,34 @@ pub(super) fn publish(
 ) -> Result<(), Error> {
     let (channel, message) = (args.at(1), args.at(2));
     // On a cluster's node, scripts and transactions may use channels of other nodes. They cannot wait for these, so the
-    // reply counts nobody.
+    // reply counts nobody. Their connection waits, before it sends that reply.
     if cx.session.in_exec && cx.server.member().is_some_and(|own| !own.has_slot(slot_of(channel))) {
-        cx.server.relayed.outbox.add_message(channel, message)?;
+        let publications = cx.session.publications.get_or_insert_default();
+        publications.send(&cx.server.relayed.outbox, channel, message)?;
+        if !cx.session.is_paused() {
+            cx.session.pause(Publications::PAUSE);
+        }
         reply.int(0);
         return Ok(());
     }
     // The nodes of a fixed list do not know each other, so there the coordinator of the script passes it on.
     let is_foreign = |own: &RangeInclusive<u16>| !own.contains(&slot_of(channel));
     if cx.session.in_exec && cx.session.slots.as_ref().is_some_and(is_foreign) {
-        hand_back(&cx.session.client, channel, message)?;
+        cx.session.publications.get_or_insert_default().hand_back(channel, message)?;
         reply.int(0);
         return Ok(());
     }
     reply.int(cx.server.channels.publish(&Publication::of(args), matches) as i64);
     Ok(())
+}
+
+/// Ends a transaction, or a script outside of one, whose reply begins at `start`. What it has published for the
+/// coordinator to pass on must precede the reply, or a broken link could deliver the reply alone.
+#[inline]
+pub(crate) fn hand_back(session: &mut Session, reply: &mut Reply<'_>, start: usize) {
+    if let Some(publications) = &mut session.publications {
+        publications.insert_handed_back(reply.out, start);
+    }
 }
 
 pub(super) fn spublish(

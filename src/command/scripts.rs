@@ -3,6 +3,7 @@
 use super::caller::{ScriptHost, show_first};
 use super::engines::with_scripts;
 use super::index::Index;
+use super::pubsub::hand_back;
 use super::row::{Command, Context, Runs};
 use crate::resp::{Args, ArgsBuf, Error, Reply, parse_int};
 use crate::script::{Compiled, Engine, Flags, Invocation, Script, digest, parse_digest};
@@ -109,8 +110,12 @@ pub(super) fn eval(
         let script = compiled(server, engine, args.at(1), by_digest)?;
         let mut caller = ScriptHost::new(cx, index, (row, args, keys), None, script.flags)?;
         let call = Invocation { args, keys, proto: reply.proto };
+        let start = reply.out.len();
         let result = engine.run(script, &call, &mut caller, reply);
         caller.end(result.is_err() && engine.was_counted());
+        if !cx.session.in_exec {
+            hand_back(cx.session, reply, start);
+        }
         result
     })
 }

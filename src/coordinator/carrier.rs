@@ -2,12 +2,12 @@
 
 use super::deliver::{Target, finish, hand_over};
 use super::queue::{Expected, InFlight, Queue};
-use super::reply::{MAY_HAVE_RUN, elements, is_busy, text};
+use super::reply::{MAY_HAVE_RUN, is_busy};
 use super::tracker::Tracker;
+use super::withholding::Withholding;
 use crate::net::Stream;
 use crate::resp::{Error, Framer};
 use crate::server::{Server, sleep};
-use crate::slot::slot_of;
 use crate::state::HANDED_BACK;
 use crate::stats::{Timestamp, WorkerStats};
 use bytes::Bytes;
@@ -45,23 +45,6 @@ const BURST: Duration = Duration::from_millis(500);
 /// Prefixes of out-of-memory errors, for a command and for EXEC.
 const OOM_REPLIES: [&[u8]; 2] = [b"-OOM ", b"-EXECABORT Transaction discarded because of: OOM "];
 
-/// Has a message published that a script has sent to a channel of another node, if that is what a node has sent. Returns
-/// whether it is.
-#[cold]
-pub(super) fn pass_on(server: &Server, frame: &[u8]) -> bool {
-    if !frame.starts_with(HANDED_BACK) {
-        return false;
-    }
-    let parts = elements(frame).unwrap_or_default();
-    let part = |at: usize| text(&frame[parts.get(at)?.clone()]);
-    if let Some((channel, text)) = part(1).zip(part(2))
-        && server.relayed.outbox.add_message(channel, text).is_err()
-    {
-        server.relayed.outbox.note_lost(slot_of(channel));
-    }
-    true
-}
-
 /// Returns the error for a request that may have run in another database than its own.
 fn unselected() -> Error {
     let why = "the node was busy with a script and did not select the database";
@@ -88,6 +71,7 @@ pub(super) struct Wire {
     pub(super) refused_oom: Cell<Option<Timestamp>>,
     /// Receives the node's invalidation messages.
     pub(super) tracker: Option<Rc<Tracker>>,
+    withholding: Withholding,
 }
 
 impl Wire {
@@ -106,6 +90,19 @@ impl Wire {
             refused_script: Cell::new(false),
             refused_oom: Cell::new(None),
             tracker,
+            withholding: Withholding::default(),
+        }
+    }
+
+    /// Handles a push message, which answers no request.
+    #[cold]
+    fn take_push(&self, frame: &[u8]) {
+        if frame.starts_with(HANDED_BACK) {
+            let mut queue = self.queue.borrow_mut();
+            let next = queue.in_flight.front_mut().map(|oldest| &mut oldest.expected);
+            self.withholding.add(frame, next, &self.server, &self.stats);
+        } else if let Some(tracker) = &self.tracker {
+            tracker.take(frame);
         }
     }
 
@@ -300,13 +297,8 @@ impl Carrier<'_> {
             if reply[0] == b'-' {
                 self.wire.note_error(reply, now);
             }
-            // A push message answers no request.
             if reply[0] == b'>' {
-                if !pass_on(&self.wire.server, reply)
-                    && let Some(tracker) = &self.wire.tracker
-                {
-                    tracker.take(reply);
-                }
+                self.wire.take_push(reply);
                 continue;
             }
             let Some(InFlight { expected, .. }) = self.wire.queue.borrow_mut().pop_sent() else {

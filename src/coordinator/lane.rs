@@ -10,17 +10,18 @@
 //! A connection whose client is done with it is kept for a while for the next client: opening one for each WATCH would
 //! take several round trips, and use up the local ports.
 
-use super::carrier::pass_on;
 use super::control::Control;
 use super::gather::{Gather, Sink};
 use super::handshake::{Opening, connect, within};
 use super::lane_pool::{Batch, LanePool, channel};
 use super::reply::{MAY_HAVE_RUN, NodeReply};
 use super::router::Router;
+use super::withholding::{await_published, pass_on};
 use crate::cluster::Epoch;
 use crate::net::Stream;
 use crate::resp::{ArgsBuf, Error, Framer, Proto};
 use crate::server::{Server, sleep};
+use crate::state::{HANDED_BACK, Publications};
 use crate::stats::Timestamp;
 use anyhow::{Result, anyhow, bail};
 use bytes::{Bytes, BytesMut};
@@ -159,7 +160,7 @@ impl Line {
             }
         };
         let (framer, buf, server) = (Framer::default(), BytesMut::new(), &*control.server);
-        let mut socket = Socket { stream, framer, buf, server };
+        let mut socket = Socket { stream, framer, buf, server, publications: None };
         let (mut has_client, mut next) = (true, None);
         loop {
             let current = router.routes().table().epoch();
@@ -248,6 +249,8 @@ struct Socket<'a> {
     /// What has arrived, but is not handled yet.
     buf: BytesMut,
     server: &'a Server,
+    /// Messages of scripts that the next result waits for.
+    publications: Option<Publications>,
 }
 
 impl Socket<'_> {
@@ -272,6 +275,9 @@ impl Socket<'_> {
                 error = Some(last.clone());
             }
         }
+        if let Some(publications) = self.publications.take() {
+            await_published(self.server, publications).await;
+        }
         Ok(error.unwrap_or(last))
     }
 
@@ -287,9 +293,10 @@ impl Socket<'_> {
                         // It would keep the memory of a large reply.
                         self.buf = BytesMut::new();
                     }
-                    if !pass_on(self.server, &frame) {
+                    if !frame.starts_with(HANDED_BACK) {
                         return Ok(frame);
                     }
+                    pass_on(self.server, &frame, self.publications.get_or_insert_default());
                 }
                 None if self.buf.len() as u64 > reply_max => {
                     bail!("sent a reply larger than maxmemory-clients")

@@ -3,6 +3,9 @@
 //! The script has succeeded by then, so nobody can be given an error if a message is lost: the node may be busy or out of
 //! reach, or too many messages may be in flight. Instead, the node is told to close its subscribers, among them the
 //! links of coordinators, which then close theirs. Only the slots of lost messages are kept, which bounds the memory.
+//!
+//! A server that crashes cannot do that. So the reply to the script waits while its messages are in flight: at a node of
+//! a cluster (`server/connection/pause.rs`), or at the coordinator of a fixed list (`coordinator/withholding.rs`).
 
 use super::class::Class;
 use super::gather::Sink;

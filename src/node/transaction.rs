@@ -2,7 +2,8 @@
 
 use super::blocking;
 use crate::command::{
-    Context, PredictedSession, REPEATED_BYTES_MAX, adds_elements, flag, queued, stored_bytes,
+    Context, PredictedSession, REPEATED_BYTES_MAX, adds_elements, flag, hand_back, queued,
+    stored_bytes,
 };
 use crate::resp::{Args, Error, Reply};
 use crate::server::{Call, Outcome, Queue, Server, Session};
@@ -110,6 +111,7 @@ fn execute_each(
         cx.server.show(cx.session, found.row, args);
         start = end;
     }
+    hand_back(cx.session, reply, first);
 }
 
 /// Makes room for what the commands of a transaction will write at most: their arguments, and how much a value may grow

@@ -1,13 +1,13 @@
 //! Subscription changes and messages that are waiting to be sent to nodes.
 
-use super::Client;
 use super::topic::Subscription;
-use crate::resp::{Error, put_bulk};
+use crate::resp::{Error, Output, put_bulk};
 use crate::slot::slot_of;
 use bytes::BytesMut;
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 use tokio::sync::{Notify, oneshot};
 
 /// Maximum memory of the messages that other nodes have not published yet, in bytes.
@@ -19,27 +19,73 @@ const FULL: Error = Error::new(
     "ERR too many earlier messages for channels of other nodes are still in flight; this one was not published",
 );
 const TOO_LARGE: Error = Error::new(
-    "ERR a script can publish at most 32 MB to a channel of another node: give the channel the {tag} of its keys",
+    "ERR a script can publish at most 32 MB to channels of other nodes: give the channels the {tag} of its keys",
 );
 
 /// The beginning of the push message by which a node of a fixed list asks a coordinator to publish at another node. The
 /// channel and the text follow.
 pub(crate) const HANDED_BACK: &[u8] = b">3\r\n$7\r\npublish\r\n";
 
-/// Asks the coordinator at the other end of a link to publish a message.
-///
-/// # Errors
-/// The message is too large, or the coordinator has not read enough of the earlier ones.
-pub(crate) fn hand_back(link: &Client, channel: &[u8], message: &[u8]) -> Result<(), Error> {
-    // At twice this size, the link would be closed.
-    let (bytes, most) = (channel.len() + message.len(), MESSAGES_MAX / 2);
-    if link.unsent_pushed() as usize + bytes > most {
-        return Err(if bytes > most { TOO_LARGE } else { FULL });
+/// Messages for channels of other nodes that scripts or transactions have published. They have to be passed on before
+/// the reply is sent: if they were lost in a crash afterwards, neither the publisher nor the subscribers would know.
+#[derive(Default)]
+pub(crate) struct Publications {
+    /// For each message in the outbox: ready when it is published, or counts as lost.
+    in_flight: Vec<oneshot::Receiver<()>>,
+    /// On a node of a fixed list: push messages for the coordinator.
+    handed_back: BytesMut,
+}
+
+impl Publications {
+    /// The pause of a session that only makes its connection wait for the messages.
+    pub(crate) const PAUSE: Duration = Duration::from_micros(1);
+
+    /// Adds a message to an outbox.
+    ///
+    /// # Errors
+    /// It has too many already.
+    pub(crate) fn send(
+        &mut self,
+        outbox: &Outbox,
+        channel: &[u8],
+        text: &[u8],
+    ) -> Result<(), Error> {
+        self.in_flight.push(outbox.add_message(channel, text)?);
+        Ok(())
     }
-    let mut body = BytesMut::new();
-    [channel, message].into_iter().for_each(|part| put_bulk(&mut body, part));
-    link.push(HANDED_BACK, &body);
-    Ok(())
+
+    /// Waits until all messages that were sent are published, or count as lost.
+    pub(crate) async fn settled(self) {
+        for message in self.in_flight {
+            // Nothing is ever sent: the sender is dropped with the receipt.
+            message.await.ok();
+        }
+    }
+
+    /// Keeps a message for the coordinator that has sent the current request.
+    ///
+    /// # Errors
+    /// The messages of this request are too large together.
+    pub(crate) fn hand_back(&mut self, channel: &[u8], text: &[u8]) -> Result<(), Error> {
+        // The coordinator's outbox needs room for those of other nodes, too.
+        if self.handed_back.len() + channel.len() + text.len() > MESSAGES_MAX / 2 {
+            return Err(TOO_LARGE);
+        }
+        self.handed_back.extend_from_slice(HANDED_BACK);
+        [channel, text].into_iter().for_each(|part| put_bulk(&mut self.handed_back, part));
+        Ok(())
+    }
+
+    /// Inserts the messages for the coordinator before the reply to their request, which begins at `start`.
+    #[cold]
+    pub(crate) fn insert_handed_back(&mut self, out: &mut Output, start: usize) {
+        if !self.handed_back.is_empty() {
+            let mut all = out.split_to(start);
+            all.extend_owned(std::mem::take(&mut self.handed_back));
+            all.append(out);
+            *out = all;
+        }
+    }
 }
 
 /// A client that waits until the nodes have confirmed its subscriptions.
@@ -61,6 +107,8 @@ pub(crate) struct Receipt {
     /// The slot of its channel, until it is published.
     slot: Option<u16>,
     ledger: Arc<Ledger>,
+    /// Ends the wait of the publisher when it is dropped.
+    _awaited: oneshot::Sender<()>,
 }
 
 impl Receipt {
@@ -133,19 +181,20 @@ impl Outbox {
         receiver
     }
 
-    /// Adds a message that another node has to publish.
+    /// Adds a message that another node has to publish. The result is ready when it is no longer in flight.
     ///
     /// # Errors
     /// There are too many already.
-    pub(crate) fn add_message(&self, channel: &[u8], message: &[u8]) -> Result<(), Error> {
+    fn add_message(&self, channel: &[u8], message: &[u8]) -> Result<oneshot::Receiver<()>, Error> {
         let bytes = channel.len() + message.len() + MESSAGE_MEMORY;
         let add = |before| Some(before + bytes).filter(|&all| all <= MESSAGES_MAX);
         self.ledger.bytes.fetch_update(Relaxed, Relaxed, add).map_err(|_| FULL)?;
-        let receipt = Receipt { bytes, slot: Some(slot_of(channel)), ledger: self.ledger.clone() };
+        let (slot, (sender, settled)) = (Some(slot_of(channel)), oneshot::channel());
+        let receipt = Receipt { bytes, slot, ledger: self.ledger.clone(), _awaited: sender };
         let (channel, text) = (channel.to_vec(), message.to_vec());
         self.lock().messages.push(Message { channel, text, receipt });
         self.filled.notify_one();
-        Ok(())
+        Ok(settled)
     }
 
     /// Records that a message for a channel of this slot may be lost.
@@ -184,13 +233,13 @@ mod tests {
         let outbox = Outbox::default();
         let half = vec![0; MESSAGES_MAX / 2];
         assert!(outbox.add_message(b"news", &half).is_ok());
-        assert_eq!(outbox.add_message(b"news", &half), Err(FULL));
+        assert_eq!(outbox.add_message(b"news", &half).err(), Some(FULL));
         assert!(outbox.add_message(b"news", b"hi").is_ok());
         let messages = outbox.take().messages;
         assert_eq!(messages.len(), 2);
         assert_eq!((&messages[1].channel[..], &messages[1].text[..]), (&b"news"[..], &b"hi"[..]));
         // They are on their way.
-        assert_eq!(outbox.add_message(b"news", &half), Err(FULL));
+        assert_eq!(outbox.add_message(b"news", &half).err(), Some(FULL));
         drop(messages);
         assert!(outbox.add_message(b"news", &half).is_ok());
     }

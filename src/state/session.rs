@@ -44,9 +44,11 @@ pub struct Session {
     /// The pending challenge of a coordinator, which has not sent its proof yet.
     challenge: Option<Box<Challenge>>,
     /// The name of the coordinator, if the client has identified itself as one with a fixed list of nodes.
-    coordinator: Option<Box<str>>,
+    coordinator: Option<Arc<String>>,
     /// The slots that this coordinator assigns to the node. Scripts may only use their keys.
     pub(crate) slots: Option<RangeInclusive<u16>>,
+    /// On a node: messages for other nodes, which its replies wait for.
+    pub(crate) publications: Option<Box<super::Publications>>,
     /// The number of failed logins.
     failed_logins: u32,
     /// How long to delay the next reply and further requests, in microseconds; 0 for not at all.
@@ -99,6 +101,7 @@ impl Session {
             challenge: None,
             coordinator: None,
             slots: None,
+            publications: None,
             failed_logins: 0,
             pause_us: 0,
             restricted: false,
@@ -215,7 +218,7 @@ impl Session {
 
     /// Marks the client as a coordinator with a fixed list of nodes.
     pub(crate) fn introduce(&mut self, coordinator: &str) {
-        self.coordinator = Some(coordinator.into());
+        self.coordinator = Some(Arc::new(coordinator.to_owned()));
         self.client.note_coordinator();
     }
 
@@ -224,13 +227,13 @@ impl Session {
         if is_internal {
             self.internal = true;
         } else {
-            self.coordinator = Some("".into());
+            self.coordinator = Some(Arc::default());
         }
     }
 
     /// Returns the name of the coordinator, if the client has identified itself as one with a fixed list of nodes.
     pub(crate) fn coordinator(&self) -> Option<&str> {
-        self.coordinator.as_deref()
+        self.coordinator.as_deref().map(String::as_str)
     }
 
     /// Returns whether the client has logged in, or does not need to.

@@ -1,12 +1,13 @@
-//! Pauses of a connection: after a failed login, between the turns of an unauthenticated one that sends much, and for
-//! all clients (CLIENT PAUSE).
+//! Pauses of a connection: after a failed login, between the turns of an unauthenticated one that sends much, while
+//! messages of its scripts are on their way to other nodes, and for all clients (CLIENT PAUSE).
 
 use super::Connection;
 use super::batch::Request;
 use crate::command::{Found, Route, may_write, queued};
+use crate::config::Id;
 use crate::server::dispatch::Service;
-use crate::server::timers::sleep;
-use crate::state::Session;
+use crate::server::timers::{sleep, timeout};
+use crate::state::{Publications, Server, Session};
 use std::cell::Cell;
 use std::future::Future;
 use std::io;
@@ -36,24 +37,47 @@ impl Throttled {
 
 /// A pause that has begun.
 pub(super) struct Pause {
-    timer: Pin<Box<Sleep>>,
+    timer: Option<Pin<Box<Sleep>>>,
+    /// Ready when other nodes have published the messages of its requests, or have taken too long.
+    published: Option<Pin<Box<dyn Future<Output = ()>>>>,
     throttled: Option<Throttled>,
 }
 
 impl Pause {
     /// Begins a pause.
-    fn begin(pause: Duration, session: &Session, throttled: &Throttled) -> Self {
+    fn begin(
+        pause: Duration,
+        session: &mut Session,
+        server: &Server,
+        throttled: &Throttled,
+    ) -> Self {
         let counts = !session.is_authenticated() && !session.closing;
         let throttled = counts.then(|| throttled.clone());
         if let Some(Throttled(count)) = &throttled {
             count.set(count.get() + 1);
         }
-        Pause { timer: Box::pin(sleep(pause)), throttled }
+        let published = session.publications.take().map(|publications| {
+            // A coordinator's link has requests of other clients, which must not wait as long as another node is busy.
+            let most = Duration::from_millis(server.config.number(Id::BackendTimeoutMs));
+            let settled = timeout(most, publications.settled());
+            Box::pin(async { settled.await.unwrap_or_default() })
+                as Pin<Box<dyn Future<Output = ()>>>
+        });
+        // Any timer would take a millisecond.
+        let timer = (pause > Publications::PAUSE).then(|| Box::pin(sleep(pause)));
+        Pause { timer, published, throttled }
     }
 
-    /// Ready when the pause is over.
-    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        self.timer.as_mut().poll(cx)
+    /// Ready when the pause is over. A server that stops still waits for the messages, or it would lose them.
+    fn poll(&mut self, cx: &mut Context<'_>, server: &Server) -> Poll<()> {
+        if let Some(published) = &mut self.published {
+            ready!(published.as_mut().poll(cx));
+            self.published = None;
+        }
+        match &mut self.timer {
+            Some(timer) if !server.is_stopping() => timer.as_mut().poll(cx),
+            _ => Poll::Ready(()),
+        }
     }
 }
 
@@ -78,18 +102,22 @@ impl<S: Service> Connection<S> {
     /// Begins the pause that the last requests have caused, if any.
     pub(super) fn begins_pause(&mut self) -> bool {
         let Some(pause) = self.session.take_pause() else { return false };
-        self.paused = Some(Box::new(Pause::begin(pause, &self.session, &self.worker.throttled)));
-        self.quiet = false;
+        self.begin_pause(pause);
         true
+    }
+
+    #[cold]
+    fn begin_pause(&mut self, pause: Duration) {
+        let (server, throttled) = (&self.worker.server, &self.worker.throttled);
+        self.paused = Some(Box::new(Pause::begin(pause, &mut self.session, server, throttled)));
+        self.quiet = false;
     }
 
     /// Continues after a pause, and first writes the replies that it held back.
     #[cold]
     pub(super) fn end_pause(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        if let Some(pause) = &mut self.paused
-            && !self.worker.server.is_stopping()
-        {
-            ready!(pause.poll(cx));
+        if let Some(pause) = &mut self.paused {
+            ready!(pause.poll(cx, &self.worker.server));
         }
         self.paused = None;
         Poll::Ready(self.write(cx).map(|_| ()))

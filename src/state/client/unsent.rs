@@ -120,11 +120,6 @@ impl Client {
         self.kill();
     }
 
-    /// Returns the number of bytes that count towards the limit of [`Client::push`].
-    pub(in crate::state) fn unsent_pushed(&self) -> u64 {
-        self.owed() + self.share.pushed()
-    }
-
     /// Returns whether there is unsent pushed data.
     pub(crate) fn has_pushed(&self) -> bool {
         self.share.pushed() > 0
