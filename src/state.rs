@@ -359,10 +359,21 @@ impl Server {
         }
     }
 
+    /// Starts a pause of all clients, or extends it. Keys do not expire meanwhile.
+    pub(crate) fn begin_pause(&self, until: u64, is_whole: bool, now: u64) {
+        let until = self.pause.begin(until, is_whole, now);
+        if let Some(store) = &self.store {
+            store.budget.pause_until(until);
+        }
+    }
+
     /// Ends a pause of all clients, so that their requests are executed.
     pub(crate) fn end_pause(&self) {
         if self.pause.is_known() {
             self.pause.end();
+            if let Some(store) = &self.store {
+                store.budget.pause_until(0);
+            }
             self.clients.wake_all();
         }
     }

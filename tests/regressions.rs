@@ -32,6 +32,7 @@ mod n21;
 mod n22;
 mod n23;
 mod own_links;
+mod pausing;
 mod repeated;
 mod screens;
 mod transactions;

@@ -126,7 +126,7 @@ pub(super) fn pause(
     let now = cx.server.now_us() / 1000;
     let until = now.checked_add(timeout).filter(|&until| i64::try_from(until).is_ok());
     let until = until.ok_or(Error::new("ERR timeout is out of range"))?;
-    cx.server.pause.begin(until, is_whole, now);
+    cx.server.begin_pause(until, is_whole, now);
     reply.ok();
     Ok(())
 }

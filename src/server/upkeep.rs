@@ -101,7 +101,8 @@ pub(super) async fn maintain_store(server: Arc<Server>) {
             let (allocated, active, _) = if full { process::allocator() } else { (0, 0, 0) };
             store.budget.hold_back(active.saturating_sub(allocated));
         }
-        let active = server.active_expire.load(Relaxed);
+        // Keys that are due but stay must not shorten the pause below.
+        let active = server.active_expire.load(Relaxed) && !store.budget.is_paused(now);
         let more = server.timed(Event::ExpireCycle, || store.tick(now, active));
         server.tracking.send_invalidations();
         if !server.waiters.is_empty() {

@@ -28,6 +28,8 @@ pub struct Budget {
     samples: AtomicU32,
     log_factor: AtomicU32,
     decay_minutes: AtomicU32,
+    /// In milliseconds since 1970.
+    paused_until: AtomicU64,
 }
 
 impl Budget {
@@ -43,6 +45,7 @@ impl Budget {
             samples: AtomicU32::new(10),
             log_factor: AtomicU32::new(10),
             decay_minutes: AtomicU32::new(1),
+            paused_until: AtomicU64::new(0),
         };
         budget.configure(limit, policy);
         budget
@@ -82,6 +85,18 @@ impl Budget {
         self.samples.store(samples, Relaxed);
         self.log_factor.store(log_factor, Relaxed);
         self.decay_minutes.store(decay_minutes, Relaxed);
+    }
+
+    /// Sets until when writes are paused (CLIENT PAUSE), in milliseconds since 1970. Reads and ticks then neither remove
+    /// expired keys nor evict. Writes that are executed nevertheless do both.
+    pub fn pause_until(&self, until: u64) {
+        self.paused_until.store(until, Relaxed);
+    }
+
+    /// Returns whether writes are paused.
+    #[inline]
+    pub fn is_paused(&self, now: u64) -> bool {
+        now < self.paused_until.load(Relaxed)
     }
 
     pub(super) fn samples(&self) -> usize {

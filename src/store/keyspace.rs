@@ -188,7 +188,7 @@ impl<'a> Keyspace<'a> {
         let (store, hash, db, now) = self.prepare(key);
         let (budget, is_quiet) = (&store.budget, self.is_quiet);
         let shard = self.shard(hash);
-        let found = shard.find(hash, db, key, now, budget);
+        let found = shard.find_to_read(hash, db, key, now, budget);
         if !matches!(access, Access::Write | Access::Measure) {
             let what = if found.is_some() { Use::Hit } else { Use::Miss };
             if what == Use::Miss && access != Access::Inspect {
@@ -243,7 +243,7 @@ impl<'a> Keyspace<'a> {
         let is_quiet = self.is_quiet;
         let (store, hash, db, now) = self.prepare(key);
         let shard = self.shard(hash);
-        let Some(handle) = shard.find(hash, db, key, now, &store.budget) else {
+        let Some(handle) = shard.find_to_read(hash, db, key, now, &store.budget) else {
             shard.stats.misses += 1;
             shard.record_access(Key { db, name: key, hash }, Use::Miss, None, now, &store.budget);
             store.events.notify(Classes::MISS, "keymiss", db, key);

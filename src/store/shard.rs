@@ -2,6 +2,7 @@
 
 mod change;
 mod flush;
+mod lookup;
 mod objects;
 mod readers;
 mod room;
@@ -161,36 +162,6 @@ impl Shard {
         };
         shard.charge(budget);
         shard
-    }
-
-    /// Returns the entry of a key. An expired one is removed here and not returned.
-    #[inline(always)]
-    pub(super) fn find(
-        &mut self,
-        hash: u64,
-        db: u8,
-        key: &[u8],
-        now: u64,
-        budget: &Budget,
-    ) -> Option<u32> {
-        let tag = self.tags.of(db);
-        let handle = self.index.find(
-            hash,
-            #[inline(always)]
-            |handle| self.entries.is(handle, tag, key),
-        )?;
-        if self.entries.meta(handle).expires() && !self.is_live(handle, now) {
-            self.remove_expired(handle, hash, db, key, budget);
-            return None;
-        }
-        Some(handle)
-    }
-
-    #[cold]
-    fn remove_expired(&mut self, handle: u32, hash: u64, db: u8, key: &[u8], budget: &Budget) {
-        self.stats.expired += 1;
-        self.as_server(|shard| shard.remove(handle, Some(hash), budget));
-        self.parts.events.notify(Classes::EXPIRED, "expired", db, key);
     }
 
     /// Returns the value and metadata of an entry.

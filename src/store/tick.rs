@@ -9,14 +9,15 @@ const EVICTED_PER_TICK: usize = 16;
 
 impl Store {
     /// Frees a limited number of expired keys, evicts keys if the memory limit was lowered, and does a part of the
-    /// deferred work. Returns whether there is more to do at once.
+    /// deferred work. While writes are paused, it removes no keys. Returns whether there is more to do at once.
     pub fn tick(&self, now: u64, expire: bool) -> bool {
         let (mut more, mut large, policy) = (false, 0, self.budget.policy());
+        let is_paused = self.budget.is_paused(now);
         let rearm = self.usage.take_rearm();
         for index in 0..SHARDS {
             let mut shard = self.lock(index);
             shard.follow(&self.budget);
-            if expire {
+            if expire && !is_paused {
                 more |= shard.expire_due(now, EXPIRED_PER_TICK, &self.budget);
                 more |= shard.maintain_collections(now, EXPIRED_PER_TICK, &self.budget);
             }
@@ -37,7 +38,7 @@ impl Store {
         if self.usage.is_confirmation_due(now) {
             self.confirm_big_keys(now);
         }
-        if policy != Policy::NoEviction {
+        if policy != Policy::NoEviction && !is_paused {
             // Evict evenly from all shards, so that none loses keys that are newer than those of others.
             for _ in 0..EVICTED_PER_TICK {
                 if self.budget.excess(0) == 0 || self.lock_none(0, now).evict_from(u32::MAX, 0) == 0

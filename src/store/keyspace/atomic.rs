@@ -27,7 +27,9 @@ impl Keyspace<'_> {
         if self.deferred.is_some() {
             return false;
         }
-        let must_evict = |budget: &Budget| budget.excess(0) > 0 && evicts(budget);
+        // While writes are paused, this may only read.
+        let must_evict =
+            |budget: &Budget| budget.excess(0) > 0 && evicts(budget) && !budget.is_paused(self.now);
         let is_over = self.store.is_some_and(|store| must_evict(&store.budget));
         let is_full = is_over && self.free_room(0).is_err();
         let excess = self.store.filter(|_| is_over).map_or(0, |store| store.budget.excess(0));

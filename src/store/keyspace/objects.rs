@@ -6,7 +6,7 @@ use crate::store::evict::Touch;
 use crate::store::large::{Large, is_slow_to_free};
 use crate::store::tags::Name;
 use crate::store::usage::Key;
-use crate::store::{Effect, Error, Value, Watch, shard_index};
+use crate::store::{Effect, Error, Shard, Value, Watch, shard_index};
 use std::sync::Arc;
 
 impl Keyspace<'_> {
@@ -51,7 +51,12 @@ impl Keyspace<'_> {
             self.look_up(key);
         }
         let keyspace = &*self;
-        keys.map(|key| keyspace.stored(key)).collect()
+        // While writes are paused, expired keys are still there.
+        let live = |key| {
+            let (shard, handle) = keyspace.entry(key)?;
+            shard.is_live(handle, keyspace.now).then(|| shard.entries.value(handle))
+        };
+        keys.map(live).collect()
     }
 
     /// Adds a key to a watch.
@@ -109,11 +114,17 @@ impl Keyspace<'_> {
 
     /// Returns the value of a key, even if it has expired.
     fn stored(&self, key: &[u8]) -> Option<Value<'_>> {
+        self.entry(key).map(|(shard, handle)| shard.entries.value(handle))
+    }
+
+    /// Returns the shard and the entry of a key, even if it has expired.
+    #[inline(always)]
+    fn entry(&self, key: &[u8]) -> Option<(&Shard, u32)> {
         let (_, hash, db, _) = self.prepare(key);
-        let shard = self.guards[shard_index(hash)].as_ref()?;
+        let shard = self.guards[shard_index(hash)].as_deref()?;
         let tag = shard.tags.of(db);
         let found = shard.index.find(hash, |handle| shard.entries.is(handle, tag, key));
-        found.map(|handle| shard.entries.value(handle))
+        found.map(|handle| (shard, handle))
     }
 
     /// Changes a collection, starting from an empty one if the key does not exist; removes it if it is empty
