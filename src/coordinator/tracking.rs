@@ -223,7 +223,10 @@ impl Coordinator {
         let reads = queued(&queue).any(|(found, _)| may_read(found) && !found.row.keys.is_none());
         // Reads before CLIENT CACHING NO count, although the client is not in that state any more afterwards.
         let opts = queued(&queue).any(|(_, args)| args.is(0, "CLIENT") && args.is(1, "CACHING"));
-        let own = self.own_for(call, false);
+        // The node would track any read on the client's own links, even if OPTIN or OPTOUT excludes it.
+        let only_writes =
+            !reads && !turns && queued(&queue).any(|(found, _)| found.row.has(flag::WRITE));
+        let own = self.own_for(call, only_writes);
         // Reads on the connections that watch keys (WATCH) are not tracked. Nor are those on the shared links, even if
         // a command in the queue asks for it, since the nodes execute their parts first.
         let is_untracked = reads && (turns || own.is_none() || lanes(call.session).is_some());

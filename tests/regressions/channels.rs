@@ -117,6 +117,22 @@ fn every_read_of_a_transaction_is_invalidated() {
     }
 }
 
+/// Previously, it used the shared links unless its reads would have been tracked, and so counted as another client's.
+#[test]
+fn noloop_applies_to_a_transaction_that_only_writes() {
+    let node = Server::node(&[]);
+    let coordinator = Server::coordinator(&[&node], &[]);
+    let mut conn = coordinator.conn3();
+    for line in
+        ["CLIENT TRACKING ON OPTIN NOLOOP", "CLIENT CACHING YES", "GET key", "MULTI", "SET key 1"]
+    {
+        assert!(!matches!(conn.cmd(line), Value::Error(_)), "{line}");
+    }
+    assert_eq!(conn.cmd("EXEC"), Value::Array(vec![ok()]));
+    // An invalidation would come before this reply.
+    assert_eq!(conn.cmd("PING").text(), "PONG");
+}
+
 /// Previously, messages still arrived while the coordinator told the node, and were taken for the next replies.
 #[test]
 fn no_message_follows_a_transaction_that_has_unsubscribed() {
