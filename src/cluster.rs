@@ -152,7 +152,7 @@ pub use runs::Runs;
 pub use service::{Change, Monitor, Service, Situation, Unreachable};
 pub use slots::{NODES_MAX, Owner, SlotTable};
 pub use status::{MemberState, MemberStatus, Overview, Status, View};
-pub use table::{ClusterId, Epoch, Member, NodeId, Slot, Table, Update};
+pub use table::{ClusterId, Epoch, Loss, Member, NodeId, Slot, Table, Update};
 pub use versions::{Incompatible, LINK_PROTOCOL, MEMBER_PROTOCOL, NegotiatedVersions, Versions};
 pub use voters::{
     Candidate, Change as VotersChange, GroupStatus, Mark, ORDER_MS, PendingOrders, RaftMember,

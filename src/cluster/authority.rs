@@ -404,7 +404,7 @@ impl<T: TableAuthority> Authority<T> {
             moves: &self.moves,
             is_copied: &is_copied,
         };
-        let (expected, Some(Plan { table, releases, gives })) = (table.epoch, plan(situation))
+        let (expected, Some(Plan { mut table, releases, gives })) = (table.epoch, plan(situation))
         else {
             return;
         };
@@ -413,6 +413,7 @@ impl<T: TableAuthority> Authority<T> {
         } else if gives {
             self.step_ms = self.step_ms.max(now_ms + REST_MS);
         }
+        self.record_losses(&lost, &mut table);
         if self.decider.propose(expected, table).is_ok() {
             self.proposal = Some((releases, lost));
         }

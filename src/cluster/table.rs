@@ -128,6 +128,19 @@ impl Member {
     }
 }
 
+/// A node that a table has removed because it had failed, and not at its own request.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Loss {
+    /// Its identifier.
+    pub id: NodeId,
+    /// Where it listened for RESP.
+    pub address: String,
+    /// The number of its slots.
+    pub slots: usize,
+    /// The epoch of that table.
+    pub epoch: Epoch,
+}
+
 /// The state of a slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Slot {
@@ -157,12 +170,16 @@ pub struct Table {
     pub members: BTreeMap<u16, Member>,
     /// All slots.
     pub slots: Runs<Slot>,
+    /// The losses in the latest table that had any. It is for the log: the leader that proposes a table may never learn
+    /// that it was committed, and others cannot tell a lost node from one that has left.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub losses: Vec<Loss>,
 }
 
 impl Default for Table {
     fn default() -> Self {
         let slots = Runs::new(Slot { owner: None, since: 0, after: 0, next: None });
-        Table { cluster: None, epoch: 0, members: BTreeMap::new(), slots }
+        Table { cluster: None, epoch: 0, members: BTreeMap::new(), slots, losses: Vec::new() }
     }
 }
 
@@ -175,6 +192,8 @@ pub struct Update {
     epoch: Epoch,
     members: BTreeMap<u16, Member>,
     slots: Vec<(Range<u16>, Slot)>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    losses: Vec<Loss>,
 }
 
 impl Update {
@@ -257,7 +276,8 @@ impl Table {
     pub fn update_since(&self, base: Epoch) -> Update {
         let slots = self.slots.iter().filter(|(_, slot)| slot.since > base).collect();
         let Table { cluster, epoch, .. } = *self;
-        Update { cluster, base, epoch, members: self.members.clone(), slots }
+        let (members, losses) = (self.members.clone(), self.losses.clone());
+        Update { cluster, base, epoch, members, slots, losses }
     }
 
     /// Returns the table that results from applying an update to this one.
@@ -271,7 +291,7 @@ impl Table {
         }
         // An earlier release leaves the cluster out.
         (table.cluster, table.epoch) = (update.cluster.or(self.cluster), update.epoch);
-        table.members = update.members.clone();
+        (table.members, table.losses) = (update.members.clone(), update.losses.clone());
         for (run, slot) in &update.slots {
             if run.end > super::SLOTS as u16 {
                 return Err("the update names slots that do not exist");

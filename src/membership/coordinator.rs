@@ -12,6 +12,7 @@ use super::connections::{Channel, Connections, Event};
 use super::disk::DataDir;
 use super::duplicate::Duplicate;
 use super::group::{Group, Leader};
+use super::journal::LossLog;
 use super::service::{publish_service, publish_versions};
 use super::settings::{Kind, Settings};
 use super::tasks::{sleep, timeout};
@@ -37,6 +38,7 @@ pub(super) struct Driver<N> {
     network: N,
     follower: Follower,
     decides: Option<AuthorityState>,
+    losses: LossLog,
     /// Its membership in the Raft group; `None` without a data directory.
     group: Option<Group>,
     /// The members whose heartbeats it receives. A new leader needs them.
@@ -86,6 +88,7 @@ impl<N: Connections> Driver<N> {
             network,
             follower: Follower::new(identity, now),
             decides: decides.then(|| AuthorityState::alone(&settings, table, now)),
+            losses: LossLog::default(),
             group,
             sightings: Sightings::default(),
             led: None,
@@ -324,6 +327,7 @@ impl<N: Connections> Driver<N> {
         self.monitor.note_news();
         let before = self.follower.table().epoch;
         let is_news = self.follower.grant(now_ms(), grant);
+        self.losses.note(self.follower.table());
         self.belong();
         if is_news {
             self.publish();

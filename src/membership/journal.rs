@@ -1,7 +1,34 @@
-//! Logs changes of the cluster on the authority: members that join and leave, and slots that have moved.
+//! Logs changes of the cluster. The authority logs members that join and leave, and slots that have moved. Every
+//! coordinator logs nodes that are lost.
 
-use crate::cluster::{Member, NodeId, Peer, Role, SLOTS, Table};
+use crate::cluster::{Epoch, Loss, Member, NodeId, Peer, Role, SLOTS, Table};
 use std::collections::BTreeMap;
+
+/// Logs each lost node once, whether this coordinator learns of it as the authority or from the authority.
+#[derive(Default)]
+pub(super) struct LossLog {
+    /// The epoch of the newest table so far; 0 if there was none.
+    epoch: Epoch,
+}
+
+impl LossLog {
+    /// Logs the losses since the last table. Those in the first one happened before this process was started.
+    pub(super) fn note(&mut self, table: &Table) {
+        let is_new = |loss: &&Loss| self.epoch > 0 && loss.epoch > self.epoch;
+        for Loss { id, address, slots, epoch } in table.losses.iter().filter(is_new) {
+            tracing::info!(node = %id, address, slots, epoch, "a node is lost: its slots go to others, empty");
+        }
+        self.epoch = self.epoch.max(table.epoch);
+    }
+
+    /// Does the same for the table of a new leader. Nobody may have seen it yet, even if this process has just started.
+    pub(super) fn inherit(&mut self, table: &Table) {
+        if self.epoch == 0 {
+            self.epoch = table.epoch.saturating_sub(1);
+        }
+        self.note(table);
+    }
+}
 
 /// The last logged table, and the slots that have moved since the last log line about moves.
 pub(super) struct Journal {
@@ -78,8 +105,8 @@ impl Journal {
         self.table.epoch != table.epoch
     }
 
-    /// Logs the changes. `is_leaving` says whether a node has asked to leave.
-    pub(super) fn note(&mut self, table: Table, is_leaving: impl Fn(NodeId) -> bool) {
+    /// Logs the changes that the next table makes, except for lost nodes.
+    pub(super) fn note(&mut self, table: Table) {
         let epoch = table.epoch;
         for Member { id, address, capacity } in table.members.values() {
             if self.table.number(*id).is_none() {
@@ -87,15 +114,12 @@ impl Journal {
             }
         }
         for (number, Member { id, address, .. }) in &self.table.members {
-            if table.number(*id).is_some() {
+            let is_lost = table.losses.iter().any(|loss| (loss.id, loss.epoch) == (*id, epoch));
+            if is_lost || table.number(*id).is_some() {
                 continue;
             }
             let slots = self.table.owned_by(*number).map(|(run, _)| run.len()).sum::<usize>();
-            if is_leaving(*id) {
-                tracing::info!(node = %id, address, slots, epoch, "a node has left the cluster");
-            } else {
-                tracing::info!(node = %id, address, slots, epoch, "a node is lost: its slots go to others, empty");
-            }
+            tracing::info!(node = %id, address, slots, epoch, "a node has left the cluster");
         }
         let owner = |table: &Table, slot| table.owner(slot).map(|member| member.id);
         let mut is_whole = !table.members.is_empty();

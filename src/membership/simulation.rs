@@ -24,6 +24,7 @@ mod fault;
 mod hangs;
 mod histories;
 mod keys;
+mod losses;
 mod network;
 mod operator;
 mod recovery;

@@ -6,6 +6,7 @@
 use super::history::{Loss, Time, now};
 use super::load::KEYS;
 use crate::util::{Conn, Value};
+use std::collections::HashSet;
 use std::ops::Range;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -19,7 +20,7 @@ const LATE: Time = 1000 * MILLISECOND;
 const EARLY: Time = 2000 * MILLISECOND;
 /// A node may be given up this long after a fault has ended: it first has to reconnect.
 const AFTERWARDS: Time = 3000 * MILLISECOND;
-/// The log line of the authority about a node that is lost.
+/// The log line of coordinators about a node that is lost.
 const LOST: &str = "a node is lost: its slots go to others, empty";
 /// Log lines about slots that a running node gives up without their keys.
 const COLD: [&str; 3] = [
@@ -87,7 +88,15 @@ impl Losses {
         let mut losses: Vec<Loss> =
             self.faults.iter().filter(is_long).map(|fault| fault.loss.clone()).collect();
         let tells = |line: &str| line.contains(LOST) || COLD.iter().any(|cold| line.contains(cold));
-        for (at, line) in self.logged.iter().filter(|(_, line)| tells(line)) {
+        let mut lines: Vec<_> = self.logged.iter().filter(|(_, line)| tells(line)).collect();
+        // Every coordinator logs a lost node, with the same epoch; one that was frozen or cut off does so late. Only the
+        // first line tells when the keys were lost, so the others must excuse nothing.
+        lines.sort_unstable();
+        let mut known = HashSet::new();
+        lines.retain(|(_, line)| {
+            line.split_once(LOST).is_none_or(|(_, loss)| known.insert(loss.to_owned()))
+        });
+        for (at, line) in lines {
             let explains = |fault: &&Fault| {
                 let until = fault.repaired.map_or(Time::MAX, |end| end + AFTERWARDS);
                 line.contains(&format!("\"{}\"", fault.addr))
@@ -124,4 +133,14 @@ fn logged_at(line: &str) -> Option<Time> {
     let then = (seconds * 1_000_000 + number(20..26)?) * 1000;
     let today = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_nanos() as Time % DAY;
     Some(now().saturating_sub((today + DAY - then) % DAY))
+}
+
+#[test]
+fn only_the_first_line_about_a_lost_node_counts() {
+    let line = |at: Time, by: &str, epoch: u64| {
+        (at * LATE, format!("{by} INFO {LOST} node=a7 address=\"h:1\" slots=9 epoch={epoch}"))
+    };
+    let logged = vec![line(9, "h:2", 5), line(3, "h:3", 5), line(20, "h:3", 8)];
+    let losses = Losses { faults: Vec::new(), logged }.all();
+    assert_eq!(losses.iter().map(|loss| loss.began / LATE).collect::<Vec<_>>(), [2, 19]);
 }

@@ -2,7 +2,7 @@
 
 use super::super::message::Role;
 use super::super::rules::DEBOUNCE_MAX_MS;
-use super::super::table::NodeId;
+use super::super::table::{Loss, NodeId, Table};
 use super::{Authority, Peer, TableAuthority};
 
 impl<T: TableAuthority> Authority<T> {
@@ -53,6 +53,25 @@ impl<T: TableAuthority> Authority<T> {
         let table = self.decider.table();
         let is_only_member = table.members.len() == 1 && table.number(id).is_some();
         is_only_member && self.wants_to_leave(id) && !self.is_any_waiting(now_ms)
+    }
+
+    /// Records the members that the next table removes because they are `lost`, unless they have stopped in good order.
+    pub(super) fn record_losses(&self, lost: &[NodeId], next: &mut Table) {
+        let table = self.decider.table();
+        let is_whole = table.slots.iter().all(|(_, slot)| slot.owner.is_some());
+        let loss = |&id: &NodeId| {
+            let (number, address) = (table.number(id)?, table.member(id)?.address.clone());
+            let slots = table.owned_by(number).map(|(run, _)| run.len()).sum();
+            // The last node stays in the table when it stops. An earlier leader may have let it go.
+            let is_last =
+                table.members.len() == 1 || self.peers.get(&id).is_some_and(|it| it.may_go);
+            let has_left = self.wants_to_leave(id) && (is_last || slots == 0 && is_whole);
+            (!has_left).then_some(Loss { id, address, slots, epoch: next.epoch })
+        };
+        let losses: Vec<Loss> = lost.iter().filter_map(loss).collect();
+        if !losses.is_empty() {
+            next.losses = losses;
+        }
     }
 
     fn wants_to_leave(&self, id: NodeId) -> bool {

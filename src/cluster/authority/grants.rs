@@ -68,6 +68,7 @@ impl<T: TableAuthority> Authority<T> {
             left: may_go,
             moves: if is_node { self.moves.of(table, id) } else { Vec::new() },
         };
+        peer.may_go = may_go;
         if is_node {
             peer.lease_end_ms = now_ms + LEASE_MS + MARGIN_MS;
         }

@@ -27,6 +27,8 @@ pub struct Peer {
     pub(super) changed_ms: u64,
     /// When it was first heard after a restart, of itself or of the authority, or after it was down.
     pub(super) returned_ms: Option<u64>,
+    /// Its last grant has allowed it to stop.
+    pub(super) may_go: bool,
 }
 
 impl Peer {
@@ -42,6 +44,7 @@ impl Peer {
             copied_ms: heard_ms,
             changed_ms: heard_ms,
             returned_ms: None,
+            may_go: false,
         }
     }
 

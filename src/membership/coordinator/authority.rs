@@ -98,6 +98,8 @@ impl<N: Connections> Driver<N> {
     pub(super) fn act(&mut self, actions: Vec<AuthorityAction>) {
         let own = self.cluster.id;
         self.belong();
+        // Before anybody learns of a table: this process may be killed at any time.
+        self.log_changes();
         for action in actions {
             match action {
                 AuthorityAction::Grant(id, grant) if id == own => {
@@ -117,7 +119,6 @@ impl<N: Connections> Driver<N> {
                 ),
             }
         }
-        self.log_changes();
         self.write();
         if let Some(decides) = &mut self.decides {
             decides.next_ms = decides.next_ms.min(decides.authority.next_tick_ms(now_ms()));
@@ -128,9 +129,9 @@ impl<N: Connections> Driver<N> {
     fn log_changes(&mut self) {
         let Some(AuthorityState { authority, journal, .. }) = &mut self.decides else { return };
         let table = authority.decider().table();
+        self.losses.note(table);
         if journal.is_new(table) {
-            let (table, peers) = (table.clone(), authority.peers());
-            journal.note(table, |id| peers.get(&id).is_some_and(|peer| peer.heartbeat.leaving));
+            journal.note(table.clone());
         }
     }
 

@@ -196,7 +196,11 @@ impl<N: Connections> Driver<N> {
             term = leader.term,
             "this coordinator is the leader: it decides on the slot table"
         );
-        let journal = Journal::new(table.clone());
+        // The last leader may not have learned that its last table was committed, and then has not logged it.
+        self.losses.inherit(table);
+        let known = self.follower.table();
+        let is_next = known.epoch + 1 == table.epoch;
+        let journal = Journal::new(if is_next { known } else { table }.clone());
         let decides = AuthorityState::leading(authority, journal, Some(leader), now);
         let decides = self.decides.insert(decides);
         let gone = self.sightings.gone();

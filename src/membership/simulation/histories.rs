@@ -40,12 +40,12 @@ struct History {
 }
 
 /// Creates a directory, in memory if possible.
-fn directory() -> tempfile::TempDir {
+pub(super) fn directory() -> tempfile::TempDir {
     tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap()
 }
 
 /// Runs until a group of coordinators decides.
-fn form(world: &World) {
+pub(super) fn form(world: &World) {
     while !world.is_formed() && executor::now_us() < FORMED_US {
         executor::run(executor::now_us() + CHECK_INTERVAL_US);
     }

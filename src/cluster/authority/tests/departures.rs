@@ -88,3 +88,28 @@ fn a_node_that_is_about_to_join_gets_the_slots_of_one_that_leaves() {
     let moves = tester.authority.moves.of(&table, id(2));
     assert!(!moves.is_empty() && moves.iter().all(|planned| planned.to == id(3)), "{moves:?}");
 }
+
+/// Previously, a node that died while it was leaving was logged as if it had handed its slots over.
+#[test]
+fn the_table_names_a_node_as_lost_unless_it_has_left_in_good_order() {
+    // Returns the losses once the node has ended. Until then, it asks to leave.
+    let losses = |mut tester: Tester, node: u8, end: u64| {
+        let has_other = tester.table().members.len() > 1;
+        for now in (BEGIN..BEGIN + 6000).step_by(STEP_MS as usize) {
+            let epoch = tester.table().epoch;
+            if now <= end {
+                tester.beat_with(now, node, |it| (it.leaving, it.epoch) = (true, epoch));
+            }
+            if has_other {
+                tester.beat_with(now, 1, |heartbeat| heartbeat.epoch = epoch);
+            }
+            tester.write(now);
+        }
+        assert_eq!(tester.table().number(id(node)), None);
+        let table = Table::default().updated(&tester.table().update_since(0)).unwrap();
+        table.losses.iter().map(|loss| loss.id).collect::<Vec<_>>()
+    };
+    assert_eq!(losses(Tester::with_two(), 2, BEGIN + 2000), []);
+    assert_eq!(losses(Tester::new(with_one_owner()), 1, BEGIN + 2000), []);
+    assert_eq!(losses(Tester::with_two(), 2, BEGIN), [id(2)]);
+}
