@@ -1,10 +1,10 @@
 //! Nodes that crash, freeze and return: which keys are served meanwhile, and that no node serves overwritten values.
 
 use super::harness::Cluster;
+use super::load::Stop;
 use crate::tools::failed;
 use crate::util::{Conn, Value, request, wait_for};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -17,13 +17,13 @@ const LEASE_LEFT: Duration = Duration::from_secs(1);
 const NOTICED: Duration = Duration::from_millis(5 * 100);
 
 /// Reads keys, whose values are their names, until it is stopped. No key may be missing, and no read may fail.
-struct Watch(JoinHandle<usize>, Arc<AtomicBool>);
+struct Watch(JoinHandle<usize>, Stop);
 
 impl Watch {
     fn start(addr: &str, keys: impl Iterator<Item = String>) -> Watch {
         let (addr, keys) = (addr.to_owned(), keys.collect::<Vec<_>>());
-        let stop = Arc::new(AtomicBool::new(false));
-        let flag = stop.clone();
+        let stop = Stop::default();
+        let flag = stop.flag();
         let thread = std::thread::spawn(move || {
             let (mut conn, mut count) = (Conn::tcp(&addr), 0);
             while !flag.load(Ordering::Relaxed) {
@@ -39,7 +39,7 @@ impl Watch {
     }
 
     fn stop(self) {
-        self.1.store(true, Ordering::Relaxed);
+        drop(self.1);
         assert!(self.0.join().unwrap() > 0);
     }
 }
@@ -99,8 +99,8 @@ fn a_crashed_node_is_replaced() {
 
 /// Requests keys directly from a node, over one connection after another, until it is stopped. Returns all replies
 /// except errors.
-fn ask_directly(addr: &str, keys: &[String], stop: &Arc<AtomicBool>) -> JoinHandle<Vec<Value>> {
-    let (addr, keys, stop) = (addr.to_owned(), keys.to_vec(), stop.clone());
+fn ask_directly(addr: &str, keys: &[String], stop: &Stop) -> JoinHandle<Vec<Value>> {
+    let (addr, keys, stop) = (addr.to_owned(), keys.to_vec(), stop.flag());
     std::thread::spawn(move || {
         let batch: Vec<u8> =
             keys.iter().flat_map(|key| request(&[b"GET", key.as_bytes()])).collect();
@@ -141,7 +141,7 @@ fn a_thawed_node_serves_nothing_that_was_overwritten() {
     for key in &keys[0] {
         before.send(&format!("GET {key}"));
     }
-    let stop = Arc::new(AtomicBool::new(false));
+    let stop = Stop::default();
     let askers: Vec<_> = (0..2).map(|_| ask_directly(&frozen.addr, &keys[0], &stop)).collect();
     std::thread::sleep(Duration::from_millis(100));
     frozen.thaw();
@@ -155,7 +155,7 @@ fn a_thawed_node_serves_nothing_that_was_overwritten() {
     // Wait until it is a member again, and has slots again.
     cluster.wait_settled(3);
     std::thread::sleep(Duration::from_millis(100));
-    stop.store(true, Ordering::Relaxed);
+    drop(stop);
     for value in askers.into_iter().flat_map(|asker| asker.join().unwrap()) {
         assert!(value == Value::Null || value.text() == "new", "{value:?}");
     }

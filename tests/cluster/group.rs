@@ -1,12 +1,12 @@
 //! A group of three coordinators that vote: any one of them may be killed, frozen, restarted or lose its directory.
 
 use super::harness::{AGREE, Cluster, Member, cluster_command, cluster_status};
+use super::load::Stop;
 use crate::tools::failed;
 use crate::util::{Conn, Server, Value, backend, wait_for};
 use serde_json::Value as Json;
 use std::path::Path;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -66,13 +66,13 @@ fn start(nodes: usize) -> (Cluster, Vec<String>, usize) {
 }
 
 /// Reads keys through a coordinator continuously, and records the longest time without service. No key may be missing.
-struct Watch(JoinHandle<Duration>, Arc<AtomicBool>);
+struct Watch(JoinHandle<Duration>, Stop);
 
 impl Watch {
     fn start(addr: &str, keys: &[String]) -> Watch {
         let (addr, keys) = (addr.to_owned(), keys.to_vec());
-        let stop = Arc::new(AtomicBool::new(false));
-        let flag = stop.clone();
+        let stop = Stop::default();
+        let flag = stop.flag();
         let thread = std::thread::spawn(move || {
             let (mut conn, mut longest, mut last) =
                 (Conn::tcp(&addr), Duration::ZERO, Instant::now());
@@ -96,7 +96,7 @@ impl Watch {
     }
 
     fn stop(self) -> Duration {
-        self.1.store(true, Ordering::Relaxed);
+        drop(self.1);
         self.0.join().unwrap()
     }
 }

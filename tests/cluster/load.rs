@@ -2,7 +2,8 @@
 
 use super::history::{self, Event, What};
 use super::losses::Losses;
-use crate::util::{Conn, Value};
+use crate::util::{Conn, Value, wait_for};
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
@@ -12,6 +13,8 @@ use std::time::Duration;
 pub const KEYS: usize = 100;
 /// Timeout for a reply: after that, a node or coordinator is frozen.
 const REPLY: Duration = Duration::from_millis(2500);
+/// Pause of a client that has found no server.
+const RECONNECT: Duration = Duration::from_millis(20);
 
 /// Returns the number in an environment variable that configures a test.
 pub fn from_environment(name: &str, default: u64) -> u64 {
@@ -32,10 +35,28 @@ pub enum Target {
     Nodes(List),
 }
 
+/// Tells threads to stop when it is dropped, so also when the test fails. They would otherwise run, and record what they
+/// see, until all other tests have ended.
+#[derive(Default)]
+pub struct Stop(Arc<AtomicBool>);
+
+impl Stop {
+    /// Returns the flag for a thread, which is set when it must stop.
+    pub fn flag(&self) -> Arc<AtomicBool> {
+        self.0.clone()
+    }
+}
+
+impl Drop for Stop {
+    fn drop(&mut self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+}
+
 /// Running clients.
 pub struct Load {
     clients: Vec<JoinHandle<Done>>,
-    stop: Arc<AtomicBool>,
+    stop: Stop,
     /// The number of successful replies that each client has received.
     replies: Arc<[AtomicUsize]>,
 }
@@ -46,8 +67,8 @@ pub struct Done {
     pub events: Vec<Event>,
     /// Number of successful replies.
     pub replies: usize,
-    /// Errors, closed connections and timeouts, as text.
-    pub errors: Vec<String>,
+    /// Errors, closed connections and timeouts, by kind: how many, and the text of one. A long run has millions.
+    pub errors: BTreeMap<String, (usize, String)>,
 }
 
 impl Load {
@@ -72,7 +93,7 @@ impl Load {
         seed: u64,
         first: impl Fn(usize) + Clone + Send + 'static,
     ) -> Load {
-        let stop = Arc::new(AtomicBool::new(false));
+        let stop = Stop::default();
         let replies: Arc<[AtomicUsize]> = targets.iter().map(|_| AtomicUsize::new(0)).collect();
         let values = Arc::new(AtomicU64::new(1));
         let clients = targets.iter().enumerate().map(|(number, target)| {
@@ -84,7 +105,7 @@ impl Load {
                 values: values.clone(),
                 done: Done::default(),
             };
-            let (stop, replies, first) = (stop.clone(), replies.clone(), first.clone());
+            let (stop, replies, first) = (stop.flag(), replies.clone(), first.clone());
             std::thread::spawn(move || {
                 first(number);
                 client.run(&stop, &replies[number])
@@ -100,12 +121,12 @@ impl Load {
 
     /// Stops the clients, and returns what they did.
     pub fn stop(self) -> Done {
-        self.stop.store(true, Ordering::Relaxed);
+        drop(self.stop);
         let mut all = Done::default();
         for client in self.clients {
             let done = client.join().unwrap();
             all.events.extend(done.events);
-            all.errors.extend(done.errors);
+            done.errors.into_values().for_each(|(count, error)| all.add_errors(count, error));
             all.replies += done.replies;
         }
         all
@@ -113,20 +134,21 @@ impl Load {
 }
 
 impl Done {
+    fn add_errors(&mut self, count: usize, error: String) {
+        let kind = error.split_once(": ").map_or(error.as_str(), |(_, kind)| kind);
+        let kind: String = kind.chars().filter(|letter| !letter.is_ascii_digit()).collect();
+        self.errors.entry(kind).or_insert((0, error)).0 += count;
+    }
+
     /// Prints a summary, and checks that no read was stale and no write was lost, except by these faults.
     #[track_caller]
     pub fn check(&self, seed: u64, losses: &Losses) {
         let count = |is: fn(&What) -> bool| self.events.iter().filter(|one| is(&one.what)).count();
         let reads = count(|what| matches!(what, What::Read(_)));
-        let (misses, errors) = (count(|what| *what == What::Miss), self.errors.len());
+        let misses = count(|what| *what == What::Miss);
+        let errors: usize = self.errors.values().map(|(count, _)| count).sum();
         println!("{} replies, {reads} hits, {misses} misses, {errors} errors", self.replies);
-        let mut kinds = std::collections::BTreeMap::<String, usize>::new();
-        for error in &self.errors {
-            let kind = error.split_once(": ").map_or(error.as_str(), |(_, kind)| kind);
-            let kind: String = kind.chars().filter(|letter| !letter.is_ascii_digit()).collect();
-            *kinds.entry(kind).or_default() += 1;
-        }
-        println!("{kinds:#?}");
+        self.errors.values().for_each(|(count, error)| println!("{count} like: {error}"));
         assert!(reads > 100, "the cluster serves, in between");
         let wrong = history::check(&self.events, &losses.all());
         if let Some((first, _)) = wrong.first() {
@@ -208,7 +230,11 @@ impl Client {
                         self.random.choice(&*list.lock().unwrap()).cloned()
                     }
                 };
-                addr.and_then(|addr| self.connect(addr));
+                match addr {
+                    Some(addr) => _ = self.connect(addr),
+                    // All nodes have left. Without a pause, the client would record millions of requests a second.
+                    None => std::thread::sleep(RECONNECT),
+                }
             }
             // Nothing was sent.
             let Some((addr, conn)) = self.conn.as_mut() else { return Reply::None };
@@ -222,7 +248,7 @@ impl Client {
                         }
                     }
                     None => {
-                        self.done.errors.push(format!("{line} at {addr}: {text}"));
+                        self.done.add_errors(1, format!("{line} at {addr}: {text}"));
                         // Without a pause, the client would only collect immediate errors.
                         std::thread::sleep(Duration::from_millis(1));
                         if !matches!(self.target, Target::Coordinator(_)) {
@@ -240,7 +266,7 @@ impl Client {
                     return Reply::Value(reply);
                 }
                 None => {
-                    self.done.errors.push(format!("{line} at {addr}: no reply"));
+                    self.done.add_errors(1, format!("{line} at {addr}: no reply"));
                     // A node may be behind a partition, and would get the request whenever that ends.
                     if let (Some((_, conn)), Target::Nodes(_)) = (self.conn.take(), &self.target) {
                         conn.abort();
@@ -249,7 +275,7 @@ impl Client {
                 }
             }
         }
-        self.done.errors.push(format!("{line}: moved again and again"));
+        self.done.add_errors(1, format!("{line}: moved again and again"));
         self.conn = None;
         Reply::None
     }
@@ -257,9 +283,26 @@ impl Client {
     fn connect(&mut self, addr: String) -> Option<()> {
         self.conn = Conn::try_tcp(&addr).map(|conn| (addr.clone(), conn));
         if self.conn.is_none() {
-            self.done.errors.push(format!("no connection to {addr}"));
-            std::thread::sleep(Duration::from_millis(20));
+            self.done.add_errors(1, format!("no connection to {addr}"));
+            std::thread::sleep(RECONNECT);
         }
         self.conn.as_ref().map(drop)
     }
+}
+
+#[test]
+fn clients_stop_when_their_load_is_dropped() {
+    let list = List::default();
+    drop(Load::start(&[Target::Nodes(list.clone())], 0));
+    // A client has the list for as long as it runs.
+    wait_for("the client ends", Duration::from_secs(20), || Arc::strong_count(&list) == 1);
+}
+
+#[test]
+fn a_client_without_servers_records_little() {
+    let began = std::time::Instant::now();
+    let load = Load::start(&[Target::Nodes(List::default())], 0);
+    std::thread::sleep(5 * RECONNECT);
+    let events = load.stop().events.len();
+    assert!(events as u128 <= began.elapsed().as_millis() / RECONNECT.as_millis(), "{events}");
 }

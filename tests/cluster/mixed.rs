@@ -2,9 +2,9 @@
 
 use super::group::wait_voters;
 use super::harness::{AGREE, Cluster, Home, Member, cluster_command};
+use super::load::Stop;
 use crate::util::{Conn, Value, wait_for};
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
@@ -210,9 +210,9 @@ fn all_members_are_replaced_under_load() {
     cluster.owned_keys("key", 50);
     let addresses = cluster.coordinators.iter().map(|one| one.server.addr.clone());
     let coordinators: Vec<String> = addresses.collect();
-    let stop = Arc::new(AtomicBool::new(false));
+    let stop = Stop::default();
     let applications = (0..4).map(|number| {
-        let (coordinators, stop) = (coordinators.clone(), stop.clone());
+        let (coordinators, stop) = (coordinators.clone(), stop.flag());
         std::thread::spawn(move || {
             let (conn, errors, longest) = (None, Vec::new(), Duration::ZERO);
             let at = number;
@@ -238,7 +238,7 @@ fn all_members_are_replaced_under_load() {
         cluster_command(&["rebalance", coordinator, "--nodes", "3"]);
     }
 
-    stop.store(true, Ordering::Relaxed);
+    drop(stop);
     for application in applications {
         let (requests, errors, longest) = application.join().unwrap();
         println!("{requests} requests, the longest took {longest:?}");

@@ -4,10 +4,9 @@
 use super::gate::{Cut, Gate};
 use super::harness::{AGREE, Cluster, cluster_command, is_settled, overview};
 use super::history;
-use super::load::{Done, Load, Target};
+use super::load::{Done, Load, Stop, Target};
 use crate::util::{Conn, Value, free_port, ok, request, wait_for};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 /// How long a node may serve without contact to the authority.
@@ -18,8 +17,7 @@ pub const LEAVE: Duration = Duration::from_secs(30);
 
 fn assert_perfect(done: &Done) {
     assert!(done.replies > 1000, "{} replies", done.replies);
-    let some: Vec<&String> = done.errors.iter().take(20).collect();
-    assert!(some.is_empty(), "{} errors of {}: {some:#?}", done.errors.len(), done.replies);
+    assert!(done.errors.is_empty(), "errors among {} replies: {:#?}", done.replies, done.errors);
     let wrong = history::check(&done.events, &[]);
     assert!(wrong.is_empty(), "{} wrong: {:#?}", wrong.len(), &wrong[..wrong.len().min(20)]);
 }
@@ -191,8 +189,8 @@ fn flushes_of_one_database_cost_the_others_nothing() {
     let mut conn = cluster.conn();
     let keys = store_all_types(&mut conn);
     let before = contents(&mut conn, &keys);
-    let stop = Arc::new(AtomicBool::new(false));
-    let (mut other, stopped) = (cluster.conn(), stop.clone());
+    let stop = Stop::default();
+    let (mut other, stopped) = (cluster.conn(), stop.flag());
     let flushes = std::thread::spawn(move || {
         other.cmd("SELECT 5");
         while !stopped.load(Ordering::Relaxed) {
@@ -208,7 +206,7 @@ fn flushes_of_one_database_cost_the_others_nothing() {
     let mut node = cluster.nodes.remove(0);
     node.server.signal("TERM");
     assert!(node.server.wait_exit(LEAVE).success(), "{}", node.server.stderr());
-    stop.store(true, Ordering::Relaxed);
+    drop(stop);
     flushes.join().unwrap();
     cluster.wait_settled(2);
     let after = contents(&mut conn, &keys);

@@ -103,8 +103,9 @@ impl Queues {
         }
         let popped = self.pops.iter().filter(|pop| !pop.moves).filter_map(|pop| pop.given);
         let popped: HashSet<u64> = popped.map(|(_, element)| element).collect();
+        let queued: HashSet<&(usize, u64)> = self.left.iter().collect();
         for &(queue, element) in &self.moved {
-            let is_elsewhere = self.left.contains(&(queue, element)) || popped.contains(&element);
+            let is_elsewhere = queued.contains(&(queue, element)) || popped.contains(&element);
             if !left.insert(element) || is_elsewhere {
                 wrong.push(format!("moved, and delivered or left elsewhere: {element}"));
             }

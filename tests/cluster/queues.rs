@@ -8,12 +8,12 @@
 use super::fixed_list::FixedList;
 use super::harness::{Cluster, Member, is_settled, overview};
 use super::history::Time;
-use super::load::from_environment;
+use super::load::{Stop, from_environment};
 use super::queue_history::{Death, Fate, Missed, Pop, Push, Queues};
 use crate::util::{Conn, Server, Value, ok, wait_for};
 use std::collections::HashSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 /// Number of queues. Each node has some of them.
@@ -316,7 +316,7 @@ fn check(coordinators: Vec<String>, began: Instant, mut round: impl FnMut(fastra
     let seed = from_environment("LARDER_HISTORY_SEED", fastrand::u64(..1_000_000));
     let seconds = from_environment("LARDER_HISTORY_SECONDS", 15);
     println!("LARDER_HISTORY_SEED={seed} LARDER_HISTORY_SECONDS={seconds}");
-    let (stop, elements) = (Arc::new(AtomicBool::new(false)), Arc::default());
+    let (stop, elements) = (Stop::default(), Arc::default());
     let works: [fn(&mut Client); 3] = [Client::produce, Client::consume, Client::consume_safely];
     let clients: Vec<_> = [0, 0, 0, 1, 1, 1, 1, 2, 2, 2]
         .into_iter()
@@ -330,7 +330,7 @@ fn check(coordinators: Vec<String>, began: Instant, mut round: impl FnMut(fastra
                 began,
                 seen: Queues::default(),
             };
-            let stop = stop.clone();
+            let stop = stop.flag();
             std::thread::spawn(move || {
                 while !stop.load(Relaxed) {
                     works[work](&mut client);
@@ -343,7 +343,7 @@ fn check(coordinators: Vec<String>, began: Instant, mut round: impl FnMut(fastra
     while began.elapsed() < Duration::from_secs(seconds) {
         deaths.push(round(random.fork()));
     }
-    stop.store(true, Relaxed);
+    drop(stop);
     let mut seen = Queues::default();
     clients.into_iter().for_each(|client| seen.add(client.join().unwrap()));
     seen.left = left(&coordinators[0], |queue| format!("queue:{queue}"));
