@@ -27,6 +27,9 @@ pub(super) const RETURN_MS: u64 = LEASE_MS + MARGIN_MS;
 pub const DEBOUNCE_MS: u64 = 1000;
 /// ... or this long after the first one.
 pub const DEBOUNCE_MAX_MS: u64 = 2000;
+/// If no node would remain, those that ask to leave wait this long for one that has been started, but not heard yet. It
+/// is shorter than [`HEARTBEAT_MS`], so the last node may go with its next heartbeat.
+pub(super) const LAST_NODE_MS: u64 = 400;
 /// Minimum and maximum pause before retrying after a failed write of the table. It doubles with each failure.
 pub(super) const RETRY_MIN_MS: u64 = 100;
 pub(super) const RETRY_MAX_MS: u64 = 2000;

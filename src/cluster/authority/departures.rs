@@ -1,8 +1,8 @@
 //! Determines which nodes hand over their slots because they want to leave, and when they may go.
 
 use super::super::message::Role;
-use super::super::rules::DEBOUNCE_MAX_MS;
-use super::super::table::{Loss, NodeId, Table};
+use super::super::rules::{DEBOUNCE_MAX_MS, LAST_NODE_MS};
+use super::super::table::{Loss, Member, NodeId, Table};
 use super::{Authority, Peer, TableAuthority};
 
 impl<T: TableAuthority> Authority<T> {
@@ -14,13 +14,21 @@ impl<T: TableAuthority> Authority<T> {
             self.peers.values().filter(wants_to).map(|peer| peer.heartbeat.id).collect();
         let members = &self.decider.table().members;
         let is_any_staying = members.values().any(|member| !leaving.contains(&member.id));
-        let must_wait = members.len() == 1 || self.is_any_waiting(now_ms);
-        if !is_any_staying && must_wait { Vec::new() } else { leaving }
+        let must_wait = || members.len() == 1 || self.may_any_join(now_ms);
+        if !is_any_staying && must_wait() { Vec::new() } else { leaving }
     }
 
-    /// Returns whether a node is about to join.
-    fn is_any_waiting(&self, now_ms: u64) -> bool {
+    /// Returns whether a node is about to join, or may be: the first heartbeat of one that was started just before a
+    /// member was asked to leave arrives after that request.
+    fn may_any_join(&self, now_ms: u64) -> bool {
+        let has_just_asked = |member: &Member| {
+            let peer = self.peers.get(&member.id);
+            peer.is_some_and(|peer| {
+                peer.heartbeat.leaving && now_ms < peer.leaving_ms + LAST_NODE_MS
+            })
+        };
         self.waiting_nodes(now_ms).next().is_some()
+            || self.decider.table().members.values().any(has_just_asked)
     }
 
     /// Returns whether a node that has just started will join in a moment. The slots of those that leave wait for it.
@@ -52,7 +60,7 @@ impl<T: TableAuthority> Authority<T> {
     pub(super) fn is_last_node(&self, id: NodeId, now_ms: u64) -> bool {
         let table = self.decider.table();
         let is_only_member = table.members.len() == 1 && table.number(id).is_some();
-        is_only_member && self.wants_to_leave(id) && !self.is_any_waiting(now_ms)
+        is_only_member && self.wants_to_leave(id) && !self.may_any_join(now_ms)
     }
 
     /// Records the members that the next table removes because they are `lost`, unless they have stopped in good order.

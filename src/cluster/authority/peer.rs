@@ -27,6 +27,8 @@ pub struct Peer {
     pub(super) changed_ms: u64,
     /// When it was first heard after a restart, of itself or of the authority, or after it was down.
     pub(super) returned_ms: Option<u64>,
+    /// When it first asked to leave, if it does.
+    pub(super) leaving_ms: u64,
     /// Its last grant has allowed it to stop.
     pub(super) may_go: bool,
 }
@@ -44,12 +46,16 @@ impl Peer {
             copied_ms: heard_ms,
             changed_ms: heard_ms,
             returned_ms: None,
+            leaving_ms: heard_ms,
             may_go: false,
         }
     }
 
     /// Records a heartbeat that has just arrived.
     pub(super) fn record_heartbeat(&mut self, now_ms: u64, heartbeat: Heartbeat) {
+        if !self.heartbeat.leaving {
+            self.leaving_ms = now_ms;
+        }
         self.heartbeat = heartbeat;
         self.heard_ms = now_ms;
         self.quiet_from_ms = self.quiet_from_ms.max(now_ms);

@@ -1,6 +1,7 @@
 //! What the authority does when nodes want to leave.
 
 use super::*;
+use crate::cluster::rules::LAST_NODE_MS;
 
 #[test]
 fn a_node_that_wants_to_go_may_when_all_coordinators_know() {
@@ -30,7 +31,7 @@ fn a_node_that_wants_to_go_may_when_all_coordinators_know() {
 }
 
 #[test]
-fn the_last_node_goes_at_once_unless_another_one_is_about_to_join() {
+fn the_last_node_goes_soon_unless_another_one_is_about_to_join() {
     let mut tester = Tester::new(with_one_owner());
     let leaves = |tester: &mut Tester, now, copied: Option<Copied>| {
         let epoch = tester.table().epoch;
@@ -42,15 +43,17 @@ fn the_last_node_goes_at_once_unless_another_one_is_about_to_join() {
         grant.unwrap().left
     };
     let copying = |steps| Some(Copied { steps, ..Copied::default() });
-    assert!(leaves(&mut tester, BEGIN, copying(0)));
+    let mut now = BEGIN + LAST_NODE_MS;
+    assert!(!leaves(&mut tester, BEGIN, copying(0)), "another one may have just been started");
+    assert!(!leaves(&mut tester, now - 1, copying(0)));
+    assert!(leaves(&mut tester, now, copying(0)));
     // Another node joins first, and gets the keys.
-    let mut now = BEGIN;
     while tester.table().members.len() == 1 {
         now += STEP_MS;
         tester.beat(now, 2);
         assert!(!leaves(&mut tester, now, copying(now)));
     }
-    assert!(now < BEGIN + 2 * DEBOUNCE_MS);
+    assert!(now < BEGIN + LAST_NODE_MS + 2 * DEBOUNCE_MS);
     assert!(!leaves(&mut tester, now + STEP_MS, copying(0)));
     assert_eq!((tester.table().shares()[&0], tester.authority.releasing()), (16384, 0));
     // Then the slots follow.
@@ -112,4 +115,24 @@ fn the_table_names_a_node_as_lost_unless_it_has_left_in_good_order() {
     assert_eq!(losses(Tester::with_two(), 2, BEGIN + 2000), []);
     assert_eq!(losses(Tester::new(with_one_owner()), 1, BEGIN + 2000), []);
     assert_eq!(losses(Tester::with_two(), 2, BEGIN), [id(2)]);
+}
+
+/// Previously, their slots were taken at once, and went to nobody.
+#[test]
+fn the_last_two_nodes_wait_for_one_that_is_heard_a_moment_later() {
+    let mut tester = Tester::with_two();
+    let epoch = tester.table().epoch;
+    // After the pause that the authority has noticed at the start.
+    for now in [BEGIN + 2 * STEP_MS, BEGIN + 3 * STEP_MS] {
+        for node in 1..3 {
+            tester.beat_with(now, node, |heartbeat| {
+                (heartbeat.leaving, heartbeat.epoch) = (true, epoch);
+                heartbeat.copied = Some(Box::default());
+            });
+        }
+        tester.write(now);
+    }
+    tester.beat(BEGIN + 4 * STEP_MS, 3);
+    tester.write(BEGIN + 4 * STEP_MS);
+    assert_eq!((tester.table().epoch, tester.authority.releasing()), (epoch, 0));
 }
