@@ -77,7 +77,7 @@ pub(super) struct Target {
     db: u8,
     /// A bit set of the databases whose keys were sent.
     pub(super) databases: u16,
-    /// The maximum size of a value, assuming that all nodes have the same configuration.
+    /// The maximum size of a value. The next owner does not apply its own limit to copies.
     value_max: u64,
     /// Slots stay if the next owner evicts no keys and has no memory for some. Otherwise, such keys are lost.
     must_fit: Arc<AtomicBool>,

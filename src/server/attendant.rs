@@ -190,7 +190,8 @@ impl Visitor {
         while !self.session.closing && !self.session.is_paused() && self.output.len() < REPLY_BYTES
         {
             log_in_if_open(server, &mut self.session);
-            let limits = limits(server, self.session.is_authenticated(), self.session.is_link());
+            let is_prechecked = self.session.is_link() || self.session.is_import;
+            let limits = limits(server, self.session.is_authenticated(), is_prechecked);
             let decoded = decoder.decode(&self.input[at..], limits);
             let Some(decoded) = decoded.map_err(|_| ErrorKind::InvalidData)? else { break };
             let args = decoder.args(&self.input[at..], &decoded);

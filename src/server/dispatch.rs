@@ -232,10 +232,12 @@ pub(super) fn log_in_if_open(server: &Server, session: &mut Session) {
     }
 }
 
-/// Returns the limits for decoding requests. The coordinator at the other end of a link has applied its own.
+/// Returns the limits for decoding requests. They are prechecked if the sender has applied its own limit: a
+/// coordinator on a link, or a node that copies keys here. Refusing one would close the connection, and fail all others.
 #[inline]
-pub(super) fn limits(server: &Server, authenticated: bool, is_link: bool) -> Limits {
-    let bulk_max = if is_link { BULK_BYTES_MAX } else { server.config.number(Id::ProtoMaxBulkLen) };
+pub(super) fn limits(server: &Server, authenticated: bool, is_prechecked: bool) -> Limits {
+    let bulk_max =
+        if is_prechecked { BULK_BYTES_MAX } else { server.config.number(Id::ProtoMaxBulkLen) };
     Limits { bulk_max: bulk_max as i64, authenticated }
 }
 

@@ -273,6 +273,17 @@ fn keys_that_were_copied_before_the_drain_timeout_are_kept() {
 /// Previously, the next owner closed the connection at this key, again and again, and all keys were lost.
 #[test]
 fn a_collection_moves_although_it_is_larger_than_a_request_may_be() {
+    assert_moves_despite("client-query-buffer-limit");
+}
+
+/// Previously, the same happened here.
+#[test]
+fn a_value_moves_although_the_next_owner_has_a_lower_limit_for_values() {
+    assert_moves_despite("proto-max-bulk-len");
+}
+
+/// Checks that a node that leaves loses no key, although one of them exceeds this limit of the next owner.
+fn assert_moves_despite(limit: &str) {
     let mut cluster = Cluster::start(2);
     let list = format!("{{{}}}:list", cluster.owned_keys("key", 10)[0][0]);
     let mut conn = cluster.conn();
@@ -281,7 +292,7 @@ fn a_collection_moves_although_it_is_larger_than_a_request_may_be() {
         conn.args(&[b"RPUSH", list.as_bytes(), &element]);
     }
     let (all, mut next) = (conn.cmd("DBSIZE"), cluster.nodes[1].server.conn());
-    assert_eq!(next.cmd("CONFIG SET client-query-buffer-limit 1mb").text(), "OK");
+    assert_eq!(next.cmd(&format!("CONFIG SET {limit} 1mb")).text(), "OK");
     cluster.nodes[0].server.signal("TERM");
     assert!(cluster.nodes[0].server.wait_exit(LEAVE).success());
     cluster.wait_settled(1);

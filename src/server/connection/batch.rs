@@ -75,7 +75,8 @@ impl<S: Service> Connection<S> {
     /// Returns the limits for decoding its requests.
     #[inline]
     pub(super) fn limits(&self) -> Limits {
-        limits(&self.worker.server, self.session.is_authenticated(), self.session.is_link())
+        let is_prechecked = self.session.is_link() || self.session.is_import;
+        limits(&self.worker.server, self.session.is_authenticated(), is_prechecked)
     }
 
     /// Closes the connection if this many bytes of an incomplete request are too many.
