@@ -139,6 +139,13 @@ impl Link {
         self.state.get() == State::Up
     }
 
+    /// Returns whether requests wait for its connection. They would fail if it were retired now.
+    pub(super) fn has_unsent(&self) -> bool {
+        let is_request = |one: &InFlight<Target>| matches!(one.expected, Expected::Reply(_));
+        let queue = self.wire.queue.borrow();
+        self.state.get() == State::Connecting && queue.in_flight.iter().any(is_request)
+    }
+
     /// Adopts another table, which says whether the node is down. Announces it immediately even if there is nothing
     /// else to send, since the node may be waiting for the announcement.
     pub(super) fn adopt(&self, epoch: Epoch, is_down: bool) {

@@ -148,6 +148,11 @@ impl Router {
         }
     }
 
+    /// Returns whether requests wait for a slot or for a connection.
+    pub(super) fn has_unsent(&self) -> bool {
+        self.waiting.has_any() || self.routes().has_unsent()
+    }
+
     /// Removes a client's own links.
     pub(super) fn remove_own(&self, client: u64, links: &Rc<Self>) {
         let mut own = self.own.borrow_mut();

@@ -124,6 +124,11 @@ impl Routes {
         }
     }
 
+    /// Returns whether requests wait for the connection of a link.
+    pub(super) fn has_unsent(&self) -> bool {
+        self.links.iter().flat_map(Links::all).any(|link| link.has_unsent())
+    }
+
     /// Ends all links. From then on there are no nodes.
     pub(super) fn retire(&mut self) {
         self.table = Arc::new(SlotTable::nothing());

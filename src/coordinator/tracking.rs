@@ -20,16 +20,20 @@ use super::tracker::Tracker;
 use super::watching::lanes;
 use crate::command::{Found, Group, Route, flag, queued};
 use crate::resp::{Args, ArgsBuf, Error, Proto};
-use crate::server::{Call, Outcome, Queue};
+use crate::server::{Call, Outcome, Queue, sleep};
 use crate::state::Caching;
 use crate::stats::Timestamp;
 use std::cell::Cell;
 use std::rc::Rc;
+use std::time::Duration;
 use tokio::sync::oneshot;
 
 const NO_PUSHES: Error = Error::new(
     "ERR the nodes behind this coordinator are not Larder nodes: they send invalidations only to RESP3 clients (HELLO 3)",
 );
+
+/// Interval between checks whether the last requests of a client that has gone are sent.
+const UNSENT_EVERY: Duration = Duration::from_millis(10);
 
 /// Whether all nodes have replied to the PINGs for a client.
 type Pinged = Rc<Cell<bool>>;
@@ -172,8 +176,15 @@ impl Coordinator {
         caching.links = Some(Box::new(guard));
         let (router, links) = (self.router.clone(), own.clone());
         tokio::task::spawn_local(async move {
+            let done = async {
+                drop(over.await);
+                // As on the shared links, requests are executed even if their client has gone. Their waiting has timeouts.
+                while links.has_unsent() {
+                    sleep(UNSENT_EVERY).await;
+                }
+            };
             tokio::select! {
-                _ = over => {}
+                () = done => {}
                 () = links.expire_waiting() => {}
             }
             router.remove_own(client, &links);

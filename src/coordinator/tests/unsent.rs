@@ -43,3 +43,24 @@ fn a_table_waits_for_the_later_stages_of_a_transaction() {
     wait_for("the first stage", || lane.log().last().is_some_and(|line| line == "SELECT 0"));
     assert_table_waits(&mut bench);
 }
+
+/// Previously, the links of a client with tracking ended with it, and so did the requests that waited for them.
+#[test]
+fn a_write_that_waits_for_its_slot_outlives_its_client() {
+    for tracking in ["OFF", "ON"] {
+        let mut bench = Bench::with_members(2, 1);
+        bench.allow(100 * WAIT_MAX);
+        let (mut client, mut other) = (bench.client(), bench.client());
+        let id = client.ask("CLIENT ID").replace(':', "");
+        assert_eq!(client.ask(&format!("CLIENT TRACKING {tracking}")), "+OK");
+        bench.give("k", None);
+        bench.settle();
+        client.send(&["SET k 1"]);
+        let listed = format!("CLIENT LIST ID {id}");
+        wait_for("the write waits", || other.ask(&listed).contains("cmd=set"));
+        assert_eq!(other.ask(&format!("CLIENT KILL ID {id}")), ":1");
+        wait_for("the client is gone", || !other.ask(&listed).contains("cmd="));
+        bench.give("k", Some(1));
+        bench.fakes[1].received("SET k 1");
+    }
+}
