@@ -170,6 +170,8 @@ enum Reply {
     Error,
     /// No reply: the request may still be executed.
     None,
+    /// The request was not sent, or only to nodes that redirected it.
+    Unsent,
 }
 
 struct Client {
@@ -207,6 +209,8 @@ impl Client {
             Reply::Value(_) => (now, None),
             Reply::Error => (None, now),
             Reply::None => (None, None),
+            // A recorded DEL would excuse misses, and so hide lost writes.
+            Reply::Unsent => return,
         };
         let what = match (change, reply) {
             (None, Reply::Value(Value::Bulk(value))) => {
@@ -232,19 +236,18 @@ impl Client {
                 };
                 match addr {
                     Some(addr) => _ = self.connect(addr),
-                    // All nodes have left. Without a pause, the client would record millions of requests a second.
+                    // All nodes have left. Without a pause, the client would take a whole core.
                     None => std::thread::sleep(RECONNECT),
                 }
             }
-            // Nothing was sent.
-            let Some((addr, conn)) = self.conn.as_mut() else { return Reply::None };
+            let Some((addr, conn)) = self.conn.as_mut() else { return Reply::Unsent };
             conn.send(line);
             match conn.try_read(REPLY) {
                 Some(Value::Error(text)) => match text.strip_prefix("MOVED ") {
                     Some(moved) => {
                         let to = moved.split(' ').nth(1).unwrap().to_owned();
                         if self.connect(to).is_none() {
-                            return Reply::None;
+                            return Reply::Unsent;
                         }
                     }
                     None => {
@@ -277,7 +280,7 @@ impl Client {
         }
         self.done.add_errors(1, format!("{line}: moved again and again"));
         self.conn = None;
-        Reply::None
+        Reply::Unsent
     }
 
     fn connect(&mut self, addr: String) -> Option<()> {
@@ -299,10 +302,8 @@ fn clients_stop_when_their_load_is_dropped() {
 }
 
 #[test]
-fn a_client_without_servers_records_little() {
-    let began = std::time::Instant::now();
+fn requests_that_were_not_sent_are_not_recorded() {
     let load = Load::start(&[Target::Nodes(List::default())], 0);
-    std::thread::sleep(5 * RECONNECT);
-    let events = load.stop().events.len();
-    assert!(events as u128 <= began.elapsed().as_millis() / RECONNECT.as_millis(), "{events}");
+    std::thread::sleep(20 * RECONNECT);
+    assert_eq!(load.stop().events.len(), 0);
 }
