@@ -53,7 +53,7 @@ def compare_unordered(mine, theirs):
 
 
 def compare_sorted(mine, theirs):
-    """Compares replies to SORT. An error left from an earlier command is ignored: see findings/redis-sort-errno.sh.
+    """Compares replies to SORT. An error left from an earlier command is ignored: see upstream/redis-sort-errno.sh.
 
     With ALPHA, redis-server compares texts only up to their first zero byte, so LIMIT may select other elements."""
     stale = Typed(("-", b"ERR One or more scores can't be converted into double"))

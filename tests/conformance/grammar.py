@@ -26,7 +26,7 @@ VALUES = [SHORT, SHORT, INTEGERS, ODD, PLENTY]
 
 CHOICES = {
     "integer": "0 1 2 3 5 7 -1 -2 -10 100 9223372036854775807 -9223372036854775808",
-    # The least values are missing: see findings/redis-bitfield-saturation.sh.
+    # The least values are missing: see upstream/redis-bitfield-saturation.sh.
     "bits-value": "0 1 2 3 5 7 -1 -2 -10 100 9223372036854775807 -4611686018427387904",
     "float": "0 1 -1 0.1 1.5 -2.25 3e2 1e-5 1e17 100000.001 inf nan x",
     "number": "0 1 7 -3 10000 12345678901 1.5 -0.25 007 1e3",
