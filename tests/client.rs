@@ -1,5 +1,7 @@
 //! `larder client` as a process: one command, a script from standard input, the prompt on a pty.
 
+mod stats;
+
 use crate::util::{Server, Value, free_port, larder, terminal};
 use std::ffi::OsStr;
 use std::io::{BufRead, BufReader, Write};

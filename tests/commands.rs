@@ -2,7 +2,7 @@
 //! a coordinator over three nodes, in RESP2 and in RESP3.
 //!
 //! With `LARDER_TEST_ORACLE=1` the same cases run against a redis-server 7.0 instead, to check that they expect the
-//! replies of Redis.
+//! replies of Redis. Tests that need particular servers start them themselves, and run once.
 
 mod bits;
 mod blocking;
@@ -10,11 +10,16 @@ mod busy;
 mod caching;
 mod clients;
 mod cluster;
+mod config;
 mod connection;
+mod counters;
 mod databases;
 mod dumps;
 mod events;
+mod exec_checks;
 mod expiry;
+mod failed_exec;
+mod field_expiry;
 mod functions;
 mod geo;
 mod hashes;
@@ -24,15 +29,19 @@ mod introspection;
 mod keys;
 mod keyspace;
 mod larder;
+mod large_values;
 mod latency;
+mod like_redis;
 mod lists;
 mod memory;
 mod monitor;
 mod multikey;
 mod numbers;
+mod pausing;
 mod pubsub;
 mod ranges;
 mod reading;
+mod routed_messages;
 mod sandbox;
 mod scripts;
 mod server;

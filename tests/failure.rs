@@ -1,8 +1,15 @@
 //! Nodes that fail: killed, frozen, missing or not trustworthy, and what clients notice.
 
+mod abandoned_requests;
+mod busy_nodes;
+mod busy_scripts;
+mod closing;
+mod databases;
 mod frozen;
+mod impostors;
 mod large;
 mod links;
+mod own_links;
 
 use crate::commands::Cluster;
 use crate::tools::failed;

@@ -1,10 +1,19 @@
 //! Limits: memory, clients, idle time, greedy clients, and times.
 
 mod atomic;
+mod client_memory;
 pub mod clients;
 mod collections;
+mod key_walks;
+mod large_replies;
 mod memory;
+mod partial_replies;
+mod pipelines;
 mod policies;
+mod repeated_elements;
+mod slow_commands;
+mod transactions;
+mod unauthenticated;
 
 use crate::util::Server;
 use std::io::Write;

@@ -1,6 +1,8 @@
 //! Starting and stopping: addresses, invalid command lines, help, logs, and clean shutdown.
 
 mod access;
+mod environment;
+mod messages;
 mod stopping;
 
 use crate::tools::{Output, cli, redis_cli, run, run_within};

@@ -5,14 +5,17 @@
 //! share no code with the tested program.
 
 mod backend;
+pub mod busy;
 mod conn;
 pub mod http;
+mod keys;
 mod login;
 pub mod terminal;
 mod value;
 
 pub use backend::backend;
 pub use conn::{Conn, request};
+pub use keys::keys;
 pub use login::{introduce, prove};
 pub use value::{Value, ok};
 

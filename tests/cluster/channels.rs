@@ -2,8 +2,7 @@
 //! once and in order, or its connection is closed.
 
 use super::harness::{AGREE, Cluster, is_settled};
-use crate::regressions::keys;
-use crate::util::{Conn, Server, Value, ok, wait_for};
+use crate::util::{Conn, Server, Value, keys, ok, wait_for};
 use std::time::{Duration, Instant};
 
 /// Messages that each publisher sends to each channel.

@@ -1,9 +1,7 @@
-//! A script that publishes to a channel of another node gets its reply after the message is published. Previously, the
-//! reply came first, and a crash of the server that passed the message on lost it without anybody knowing.
+//! A script that publishes to a channel of another node gets its reply after the message is published.
 
 use super::harness::Cluster;
-use crate::regressions::keys;
-use crate::util::{Conn, Server, Value, ok};
+use crate::util::{Conn, Server, Value, keys, ok};
 use std::time::Duration;
 
 /// Far less than it takes to give up a frozen node.

@@ -113,7 +113,7 @@ fn readers_of_streams_notice_that_one_of_the_nodes_is_lost() {
 fn a_busy_node_does_not_hide_the_entries_of_another() {
     let nodes = [(); 2].map(|()| Server::node(&["--busy-reply-threshold", "10"]));
     let coordinator = Server::coordinator(&nodes.each_ref(), &[]);
-    let (keys, mut conn) = (crate::regressions::keys(&coordinator, &nodes), coordinator.conn());
+    let (keys, mut conn) = (crate::util::keys(&coordinator, &nodes), coordinator.conn());
     conn.send(&format!("XREAD BLOCK 0 STREAMS {} $ $", keys.join(" ")));
     wait_for("it waits", LONG, || nodes.iter().all(|node| calls(node, "larder|await") == 1));
     let mut runs = nodes[0].conn();

@@ -157,7 +157,7 @@ fn copies_of_keys(cx: &mut Cx) {
     cx.arity("larder|scan", &["LARDER SCAN"]);
 }
 
-/// `regressions::n14` tests the effects of these commands.
+/// `failure::abandoned_requests` tests the effects of these commands.
 fn links(cx: &mut Cx) {
     if oracle() {
         return;

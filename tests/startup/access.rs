@@ -1,7 +1,7 @@
 //! Access control: passwords, and protected mode for connections from other hosts.
 
-use crate::regressions::busy_nodes::{begin, check_killed, is_busy};
 use crate::tools::{redis_cli, run};
+use crate::util::busy::{begin, check_killed, is_busy};
 use crate::util::{Conn, Server, Value, larder, ok, request, wait_for};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};

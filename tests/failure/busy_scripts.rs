@@ -1,6 +1,6 @@
 //! Other clients while a script or a command takes long, and what scripts have written for blocked clients.
 
-use super::busy_nodes::is_busy;
+use crate::util::busy::is_busy;
 use crate::util::{Conn, Server, Value, introduce, ok, request, wait_for};
 use std::time::{Duration, Instant};
 

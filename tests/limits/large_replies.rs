@@ -1,7 +1,6 @@
 //! Replies that are too large for a coordinator, or that would contain the same value again and again.
 
-use super::keys;
-use crate::util::{Server, Value, ok};
+use crate::util::{Server, Value, keys, ok};
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;

@@ -1,8 +1,7 @@
 //! Limits for all clients together, applied to the data that a coordinator keeps for a request while a node is slow.
 
-use super::keys;
 use crate::limits::resident;
-use crate::util::{Conn, Server, Value, request, wait_for};
+use crate::util::{Conn, Server, Value, keys, request, wait_for};
 use std::time::Duration;
 
 const PATIENCE: Duration = Duration::from_secs(30);

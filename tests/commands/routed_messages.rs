@@ -1,9 +1,8 @@
 //! Subscriptions through a coordinator: while a node is busy with a script, and in scripts. Keys of other nodes in
 //! scripts. Clients that track keys.
 
-use super::busy_nodes::{begin, check_killed};
-use super::keys;
-use crate::util::{Conn, Server, Value, ok};
+use crate::util::busy::{begin, check_killed};
+use crate::util::{Conn, Server, Value, keys, ok};
 use std::time::Duration;
 
 const NOT_YET: Duration = Duration::from_millis(60);

@@ -1,7 +1,6 @@
 //! Clients that close their connection, or their side of it, while requests are in flight.
 
-use super::keys;
-use crate::util::{Server, Value, ok, wait_for};
+use crate::util::{Server, Value, keys, ok, wait_for};
 use std::time::Duration;
 
 /// Previously, a coordinator closed the connection at once: the element was popped, but not delivered.

@@ -1,8 +1,7 @@
 //! A transaction without enough memory to run completely is refused completely. EXECABORT means that no command was
 //! executed.
 
-use super::keys;
-use crate::util::{Conn, Server, Value};
+use crate::util::{Conn, Server, Value, keys};
 
 const OOM: &str = "OOM command not allowed when used memory > 'maxmemory'.";
 const ABORTED: &str = "EXECABORT Transaction discarded because of previous errors.";

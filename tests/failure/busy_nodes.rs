@@ -1,25 +1,10 @@
 //! Coordinators over nodes that are busy with a script, or that are also used by other coordinators.
 
+use crate::util::busy::{begin, check_killed, is_busy};
 use crate::util::{Conn, Server, Value, introduce, ok, request, wait_for};
 use std::time::Duration;
 
 const SOON: Duration = Duration::from_secs(20);
-
-pub fn is_busy(reply: &Value) -> bool {
-    matches!(reply, Value::Error(text) if text.starts_with("BUSY "))
-}
-
-/// Starts an endless script on a connection, and waits until other clients get the error.
-pub fn begin(mut runs: Conn, other: &mut Conn) -> Conn {
-    runs.send_raw(&request(&[b"EVAL", b"while true do end", b"1", b"k"]));
-    wait_for("the node is busy", SOON, || is_busy(&other.cmd("GET k")));
-    runs
-}
-
-pub fn check_killed(mut runs: Conn) {
-    let reply = runs.read().text();
-    assert!(reply.contains("Script killed by user"), "{reply}");
-}
 
 /// The requests of one client must not prevent others on the same link from getting the error.
 fn check_clients(coordinator: &Server, conn: &mut Conn) {

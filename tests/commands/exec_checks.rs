@@ -1,7 +1,6 @@
-//! Transactions through a coordinator.
+//! What EXEC checks before it executes anything: the slots of the keys, and the sizes of the values.
 
-use super::keys;
-use crate::util::{Server, Value, ok};
+use crate::util::{Server, Value, keys, ok};
 
 /// Previously, the other commands were executed: the target was deleted, and not replaced.
 #[test]

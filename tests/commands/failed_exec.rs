@@ -1,7 +1,6 @@
 //! An EXEC that fails changes nothing of the session or of the server, whatever the reason.
 
-use super::keys;
-use crate::util::{Conn, Server, Value};
+use crate::util::{Conn, Server, Value, keys};
 use std::time::Duration;
 
 const DOWN: &str = "CLUSTERDOWN Hash slot not served";

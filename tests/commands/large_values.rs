@@ -1,4 +1,4 @@
-//! Commands that fail change nothing, time advances within a pipeline, and large values are freed by another thread.
+//! Commands on large values: those that fail change nothing, and time advances behind those that are slow.
 
 use crate::util::{Server, Value, ok, request};
 

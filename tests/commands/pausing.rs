@@ -1,4 +1,4 @@
-//! Previously, keys expired and were evicted during CLIENT PAUSE.
+//! No key expires or is evicted during CLIENT PAUSE.
 
 use crate::util::{Conn, Server, Value, ok, wait_for};
 use std::time::Duration;
