@@ -1,0 +1,126 @@
+"""The part of the report about clusters: tables and CSV files."""
+
+import statistics
+
+from harness.report import table, write_csv
+from harness.servers import BenchError
+from harness.store_report import write_csv as write_dictionaries
+from suites.membership import IDLE_SECONDS, PROBED, STEADY_RATE
+
+BEGIN, END = "<!-- membership -->", "<!-- /membership -->"
+# The durations to show, in ms.
+TIMES = {
+    ("join", "known"): "a node joins: in the list of members",
+    ("join", "has its share"): "it owns its full share",
+    ("leave", "ended"): "a node leaves (SIGTERM): stopped, all slots handed over",
+    ("crash", "noticed"): "a node crashes (kill -9): noticed",
+    ("crash", "first error"): "first error at a client",
+    ("crash", "all served again"): "all its slots are served again",
+    ("freeze", "noticed"): "a node freezes (SIGSTOP): noticed",
+    ("freeze", "first error"): "first error at a client",
+    ("freeze", "all served again"): "all its slots are served again",
+    ("thaw", "evenly shared"): "it continues (SIGCONT): owns its full share again",
+    ("start of all", "evenly shared"): "the whole cluster starts: all slots are served, all nodes have their shares",
+}
+QUIET = ("join", "leave")  # Events that clients must not notice.
+PICTURE = "Kademlia: hops, table and contacts asked by the number of members"
+
+
+def values(figures, **wanted):
+    """Returns the values with these fields."""
+    return [f.value for f in figures if all(getattr(f, name) == value for name, value in wanted.items())]
+
+
+def spread(found, digits=",.0f"):
+    """Returns the median, the minimum and the maximum."""
+    if not found:
+        return ""
+    text = format(statistics.median(found), digits)
+    return text + (f" ({min(found):{digits}} to {max(found):{digits}})" if len(found) > 1 else "")
+
+
+def times(figures):
+    """Returns the table of durations, errors and balance by number of nodes."""
+    counts = sorted({figure.nodes for figure in figures if figure.kind == "ms"})
+    rows = []
+    for (event, what), words in TIMES.items():
+        cells = [spread(values(figures, kind="ms", nodes=n, event=event, what=what)) for n in counts]
+        rows.append([f"{words}, ms", *cells])
+    for event in QUIET:
+        found = [values(figures, kind="errors", nodes=n, event=event) for n in counts]
+        rows.append([f"client errors in all trials of {event}", *(f"{sum(f):,.0f}" if f else "" for f in found)])
+        found = [values(figures, kind="wait", nodes=n, event=event) for n in counts]
+        rows.append([f"longest wait of a client during {event}, ms", *(f"{max(f):,.0f}" if f else "" for f in found)])
+    found = [values(figures, kind="balance", nodes=n) for n in counts]
+    rows.append(["largest share / mean share, worst case after any event", *(f"{max(f):.4f}" if f else "" for f in found)])
+    return table(["", None, *(f"{n} nodes" for n in counts)], rows)
+
+
+def idle(figures):
+    """Returns the cost of members without any requests."""
+    mine = [figure for figure in figures if figure.kind == "idle"]
+    columns = list(dict.fromkeys(figure.what for figure in mine))
+    names = list(dict.fromkeys(figure.event for figure in mine))
+    rows = [[name, *(f"{values(mine, event=name, what=what)[0]:.2f}" for what in columns)] for name in names]
+    return table([f"idle, {mine[0].nodes} nodes" if mine else "", None, *columns], rows)
+
+
+def routing(told):
+    """Returns the table of the simulation."""
+    head = ["members", None, "hops: mean", "p99", "most", "table: mean", "p99", "most", "asked at a join: mean", "p99", "most"]
+    rows = []
+    for one in told:
+        cells = [f"{one[what][how]:.3g}" for what in ("hops", "table", "asked_at_join") for how in ("mean", "p99", "max")]
+        rows.append([f"{one['members']:,}", *cells])
+    return table([*head, "closest member found"], [[*row, f"{one['found_closest']:.1%}"] for row, one in zip(rows, told)])
+
+
+def write(folder, found):
+    """Writes the CSV files."""
+    folder.mkdir(parents=True, exist_ok=True)
+    write_csv(folder / "membership.csv", "kind nodes event what trial value".split(), found.figures)
+    columns = ["members", "lookups", "found_closest"]
+    rows = []
+    for one in found.routing:
+        row = {name: one[name] for name in columns}
+        for what in ("hops", "rounds", "asked", "table", "asked_at_join"):
+            row |= {f"{what}_{how}": value for how, value in one[what].items()}
+        rows.append(row)
+    write_dictionaries(folder / "routing.csv", list(rows[0]), rows)
+
+
+def tables(found):
+    """Returns the tables that the summary and docs/performance.md have in common."""
+    return [
+        f"Real processes on one machine: a coordinator and as many nodes as the column says. Median of the trials (least to "
+        f"greatest). Meanwhile, clients send {STEADY_RATE:,} requests a second, and a lost node's slots ({PROBED:,} at most) "
+        f"are probed without a pause.",
+        times(found.figures),
+        f"CPU over {IDLE_SECONDS} s and memory, without any requests:",
+        idle(found.figures),
+    ]
+
+
+def summary(found):
+    """Returns the sections of the summary."""
+    return "\n\n".join(
+        [
+            "## A cluster",
+            *tables(found),
+            "### Thousands of members, simulated over libp2p's own routing tables",
+            routing(found.routing),
+            f"![{PICTURE}](routing.svg)",
+        ]
+    )
+
+
+def page(found, folder):
+    """Returns the part for docs/performance.md."""
+    return "\n\n".join([*tables(found), f"![{PICTURE}]({folder}/routing.svg)"])
+
+
+def check(found):
+    """Fails if a value is implausible."""
+    for figure in found.figures:
+        if figure.kind == "ms" and figure.value <= 0 or figure.kind == "balance" and figure.value < 1:
+            raise BenchError(f"a figure that cannot be: {figure}")

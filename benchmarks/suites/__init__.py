@@ -1,0 +1,1 @@
+"""The suites that benchmarks/run starts, and the clients that they simulate."""
