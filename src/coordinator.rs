@@ -13,24 +13,18 @@
 //! A table that takes slots from their owners first waits for requests that are routed but not sent
 //! (`coordinator/unsent.rs`).
 
+mod backend;
 mod blocking;
 mod carrier;
 mod class;
-mod closing;
-mod control;
 mod deliver;
 mod exec;
 mod failure;
 mod flushing;
 mod gather;
-mod handshake;
-mod joining;
 mod lane;
-mod lane_pool;
 mod leaving;
-mod libraries;
 mod link;
-mod login;
 mod lookups;
 mod merge;
 mod peers;
@@ -38,12 +32,10 @@ mod plan;
 mod polling;
 mod publishing;
 mod queue;
-mod reply;
 mod router;
 mod routes;
 mod scripts;
 mod sent_scripts;
-mod settings;
 mod subscribing;
 mod subscriptions;
 #[cfg(test)]
@@ -57,10 +49,10 @@ mod watch;
 mod watching;
 mod withholding;
 
-pub use control::Controls;
-pub(crate) use handshake::{Member, connect_member};
-pub(crate) use reply::Replies;
-pub use settings::{NodePassword, PasswordFile, Settings};
+pub use backend::control::Controls;
+pub(crate) use backend::handshake::{Member, connect_member};
+pub(crate) use backend::reply::Replies;
+pub use backend::settings::{NodePassword, PasswordFile, Settings};
 
 use crate::cluster::{ClusterHandle, SlotTable, slot_of};
 use crate::command::{Context, Found, Group, Merge, Route, Runs, flag, queued, script_named};
@@ -68,11 +60,11 @@ use crate::resp::{Args, ArgsBuf, Error, Reply};
 use crate::server::{Call, Outcome, Queue, Server, Service, Usage};
 use crate::stats::Timestamp;
 use crate::store::Keyspace;
+use backend::libraries::Change;
 use bytes::Bytes;
 use class::{Class, LARGE_BYTES_MIN};
 use deliver::Target;
 use gather::{Caller, Sink};
-use libraries::Change;
 use merge::merged;
 use plan::{Envelope, Part, Planned, Stop};
 use router::{LinkChoice, Router};
@@ -115,7 +107,8 @@ impl Coordinator {
             let (settings, controls) = (settings.clone(), controls.clone());
             let server = server.clone();
             let control = move |id, addr: &str| controls.of(Some(id), addr, &settings, &server);
-            let following = joining::follow(cluster.ports.subscribe(), cluster.clone(), control);
+            let following =
+                backend::joining::follow(cluster.ports.subscribe(), cluster.clone(), control);
             tokio::task::spawn_local(following);
         }
         let router = Router::new(settings, controls.clone(), server.clone(), worker);

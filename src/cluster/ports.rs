@@ -2,7 +2,7 @@
 //!
 //! The authority hears a node at its port for members, but requests need its port for clients. A node gets slots only
 //! after the authority has connected to the latter, since nobody could serve them otherwise. The authority names the
-//! nodes, and a worker of the same coordinator connects to them (`coordinator/joining.rs`).
+//! nodes, and a worker of the same coordinator connects to them (`coordinator/backend/joining.rs`).
 
 use super::table::NodeId;
 use std::collections::BTreeMap;

@@ -10,11 +10,11 @@
 mod streams;
 
 use super::Coordinator;
+use super::backend::reply::{elements, encode_error, is_busy, text};
 use super::class::Class;
 use super::gather::Caller;
 use super::merge::Join;
 use super::plan::{Part, Stop, one_slot};
-use super::reply::{elements, encode_error, is_busy, text};
 use super::router::Router;
 use super::watch::{Blocked, POLL, Watched};
 use crate::cluster::slot_of;

@@ -1,8 +1,8 @@
 //! The current connection of a link: sends queued requests, and delivers the replies.
 
+use super::backend::reply::{MAY_HAVE_RUN, is_busy};
 use super::deliver::{Target, finish, hand_over};
 use super::queue::{Expected, InFlight, Queue};
-use super::reply::{MAY_HAVE_RUN, is_busy};
 use super::tracker::Tracker;
 use super::withholding::Withholding;
 use crate::net::Stream;

@@ -2,12 +2,12 @@
 //! own part of the queue. The connection retries it until there is a reply, and executes nothing else meanwhile.
 
 use super::Coordinator;
+use super::backend::reply::NodeReply;
 use super::class::Class;
 use super::failure::NOT_SENT;
 use super::gather::{Caller, Held, Sink, count};
 use super::lane::{Lane, Lanes, gather};
 use super::plan::{Part, Stop};
-use super::reply::NodeReply;
 use super::router::LinkChoice;
 use super::subscribing;
 use super::transaction::{self, Execute, Transaction};

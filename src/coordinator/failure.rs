@@ -1,7 +1,7 @@
 //! The error for a transaction that not all nodes have executed. If nothing was executed, it is a node's own error,
 //! such as EXECABORT; otherwise, it lists which commands ran on which node.
 
-use super::reply::{MAY_HAVE_RUN, NodeReply, encode_error};
+use super::backend::reply::{MAY_HAVE_RUN, NodeReply, encode_error};
 use crate::resp::Error;
 use bytes::Bytes;
 

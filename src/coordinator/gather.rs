@@ -1,7 +1,7 @@
 //! Collects the replies of several nodes to one request, and merges them when the last one has arrived.
 
+use super::backend::reply::{NodeReply, encode_error};
 use super::merge::{Join, joined, merged};
-use super::reply::{NodeReply, encode_error};
 use super::transaction::{self, Execute, Transaction};
 use crate::command::Found;
 use crate::resp::{Error, Output, Proto};

@@ -10,11 +10,11 @@
 //! A connection whose client is done with it is kept for a while for the next client: opening one for each WATCH would
 //! take several round trips, and use up the local ports.
 
-use super::control::Control;
+use super::backend::control::Control;
+use super::backend::handshake::{Opening, connect, within};
+use super::backend::lane_pool::{Batch, LanePool, channel};
+use super::backend::reply::{MAY_HAVE_RUN, NodeReply};
 use super::gather::{Gather, Sink};
-use super::handshake::{Opening, connect, within};
-use super::lane_pool::{Batch, LanePool, channel};
-use super::reply::{MAY_HAVE_RUN, NodeReply};
 use super::router::Router;
 use super::withholding::{await_published, pass_on};
 use crate::cluster::Epoch;

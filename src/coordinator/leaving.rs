@@ -3,10 +3,10 @@
 //! request on to it. The authority first asks all nodes how much memory they use.
 
 use super::Coordinator;
-use super::handshake::text_of;
+use super::backend::handshake::text_of;
+use super::backend::reply::text;
 use super::peers::{Peer, ask, encoded, result_of};
 use super::plan::Planned;
-use super::reply::text;
 use crate::cluster::ClusterHandle;
 use crate::command::{Caches, Found, needs_authority, remove_node};
 use crate::config::Id;

@@ -2,7 +2,7 @@
 //! its client. It reconnects automatically.
 //!
 //! A link does not decide whether its node is up: it waits for a reply as long as the control link considers the node
-//! up (`coordinator/control.rs`). When the node goes down, all in-flight requests fail. When only the connection
+//! up (`coordinator/backend/control.rs`). When the node goes down, all in-flight requests fail. When only the connection
 //! breaks, they fail once the node has closed its end, for a new connection or at the request of the control link:
 //! until then, it might still execute them.
 //!
@@ -11,14 +11,14 @@
 //! reconnects meanwhile. Unsent requests that were routed by an older table precede the announcement; if their slot has
 //! moved, the node refuses them.
 
+use super::backend::control::Control;
+use super::backend::handshake::{Backend, Databases, Opening, connect, within};
+use super::backend::reply::MAY_HAVE_RUN;
 use super::carrier::{Ended, Wire, serve};
 use super::class::Class;
-use super::control::Control;
 use super::deliver::{Target, finish};
-use super::handshake::{Backend, Databases, Opening, connect, within};
 use super::plan::Envelope;
 use super::queue::{Expected, InFlight};
-use super::reply::MAY_HAVE_RUN;
 use super::sent_scripts::SentScripts;
 use super::tracker::Tracker;
 use super::unsent::{Unsent, UnsentGuard};

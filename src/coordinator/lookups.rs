@@ -9,12 +9,12 @@
 //! node refuses it if nobody knows the script.
 
 use super::Coordinator;
+use super::backend::handshake::{Member, connect_member, exchange};
+use super::backend::reply::{elements, int, text};
 use super::class::Class;
 use super::gather::Sink;
-use super::handshake::{Member, connect_member, exchange};
 use super::peers::peers;
 use super::plan::Part;
-use super::reply::{elements, int, text};
 use super::router::{LinkChoice, Router};
 use super::scripts::Lookup;
 use crate::command::learn_script;
@@ -106,7 +106,7 @@ impl Search {
         let patience = Duration::from_millis(server.config.number(Id::BackendTimeoutMs));
         // A node may be busy with a script, but requests for the others must not wait for it.
         let is_found = timeout(patience / 2, self.ask_nodes()).await;
-        // Other coordinators notice a flush a moment later (`coordinator/libraries.rs`).
+        // Other coordinators notice a flush a moment later (`coordinator/backend/libraries.rs`).
         if is_found != Ok(true) && !server.scripts.were_flushed_within(patience) {
             timeout(patience / 2, self.ask_coordinators(patience / 2)).await.ok();
         }

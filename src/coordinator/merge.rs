@@ -8,8 +8,8 @@ mod streams;
 pub(super) use info::SECTIONS_OF_NODES;
 pub(super) use latency::Latency;
 
-use super::libraries::Change;
-use super::reply::{NodeReply, encode_error, is_busy, text};
+use super::backend::libraries::Change;
+use super::backend::reply::{NodeReply, encode_error, is_busy, text};
 use crate::command::{Combine, Merge};
 use crate::dump;
 use crate::report::{Form, NodeAnswer, Report};

@@ -1,13 +1,13 @@
 //! CLIENT LIST, CLIENT KILL and MONITOR with the argument `CLUSTER`, which apply to the clients of all coordinators.
 //!
 //! The request is first sent to the other coordinators, at the port for clients. This coordinator logs in there by
-//! proving that it knows the cluster's key (`coordinator/login.rs`). When all have replied, the connection retries the
+//! proving that it knows the cluster's key (`coordinator/backend/login.rs`). When all have replied, the connection retries the
 //! request, which is then executed here, too. Coordinators with a fixed list of nodes do not know each other.
 
 use super::Coordinator;
-use super::handshake::{Member, connect_member, text_of, within};
+use super::backend::handshake::{Member, connect_member, text_of, within};
+use super::backend::reply::{Replies, int, text};
 use super::plan::Planned;
-use super::reply::{Replies, int, text};
 use crate::cluster::{ClusterHandle, MemberState, NodeId, Role};
 use crate::command::{Found, Merge};
 use crate::config::Id;

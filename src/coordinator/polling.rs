@@ -1,6 +1,6 @@
 //! Asks a server that cannot send notifications, such as a redis-server, what its keys have for blocked clients.
 
-use super::reply::{elements, first_id, int, text};
+use super::backend::reply::{elements, first_id, int, text};
 use crate::collections::Kind;
 use crate::command::stream_id;
 use crate::resp::{ArgsBuf, is_nothing};

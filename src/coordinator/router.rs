@@ -1,17 +1,17 @@
 //! Routes the requests of a worker by the current table: sends them to nodes, or holds them while one of their slots is
 //! moving, and routes these again when the table changes.
 
+use super::backend::control::Controls;
+use super::backend::reply::encode_error;
+use super::backend::settings::Settings;
 use super::class::Class;
-use super::control::Controls;
 use super::deliver::Target;
 use super::gather::{Caller, Gather, Sink};
 use super::link::Link;
 use super::merge::{Join, ListedNode};
 use super::plan::{self, Part, Planned, Stop, latency};
-use super::reply::encode_error;
 use super::routes::Routes;
 use super::scripts::{self, Lookups};
-use super::settings::Settings;
 use super::tracker::Tracker;
 use super::unsent::Unsent;
 use super::waiting::{Request, Waiting};

@@ -1,8 +1,8 @@
 //! The slot table that a worker uses, and the links to the nodes of the table.
 
+use super::backend::control::Control;
+use super::backend::lane_pool::LanePool;
 use super::class::Class;
-use super::control::Control;
-use super::lane_pool::LanePool;
 use super::link::Link;
 use super::tracker::Tracker;
 use super::watch::Watch;

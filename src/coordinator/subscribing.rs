@@ -1,10 +1,10 @@
 //! SUBSCRIBE and related commands through a coordinator. See `coordinator/subscriptions.rs` for the nodes' side.
 
 use super::Coordinator;
+use super::backend::reply::encode_error;
 use super::class::Class;
 use super::gather::Caller;
 use super::plan::Stop;
-use super::reply::encode_error;
 use crate::cluster::slot_of;
 use crate::command::{Found, Route};
 use crate::resp::{Args, Error, Output};

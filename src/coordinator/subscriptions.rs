@@ -15,10 +15,10 @@
 //! subscribers are disconnected, so that they notice and subscribe again. A node that is busy with a script refuses
 //! subscriptions: they are repeated until it accepts them, and the clients wait for that.
 
-use super::control::Control;
-use super::handshake::exchange;
+use super::backend::control::Control;
+use super::backend::handshake::exchange;
+use super::backend::reply::{is_busy, text};
 use super::publishing::publish;
-use super::reply::{is_busy, text};
 use super::router::Router;
 use super::routes::Routes;
 use crate::cluster::{SlotTable, slot_of};
@@ -451,10 +451,10 @@ impl Line {
 
 #[cfg(test)]
 mod tests {
-    use super::super::control::Controls;
-    use super::super::settings::Settings;
     use super::*;
     use crate::config::Config;
+    use crate::coordinator::backend::control::Controls;
+    use crate::coordinator::backend::settings::Settings;
     use crate::server::Role;
 
     #[test]

@@ -1,6 +1,6 @@
 //! Receives invalidation messages for a client with tracking, which has its own links (`coordinator/tracking.rs`).
 
-use super::reply::{elements, text};
+use super::backend::reply::{elements, text};
 use crate::resp::{ArgsBuf, Proto};
 use crate::state::Follower;
 use std::cell::{Cell, RefCell};

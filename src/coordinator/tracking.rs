@@ -11,10 +11,10 @@
 //! were acknowledged before it was sent.
 
 use super::Coordinator;
+use super::backend::reply::NodeReply;
 use super::class::Class;
 use super::gather::{Caller, Sink};
 use super::plan::Part;
-use super::reply::NodeReply;
 use super::router::{LinkChoice, Router};
 use super::tracker::Tracker;
 use super::watching::lanes;

@@ -6,10 +6,10 @@
 //! the nodes execute their groups. When they have succeeded, this server executes its own part; until then, the
 //! connection executes nothing else (`coordinator/exec.rs`).
 
+use super::backend::reply::{MAY_HAVE_RUN, NodeReply, elements, encode_error, header};
 use super::failure::Failure;
 use super::merge::{Join, merged};
 use super::plan::{Part, Planned, Stop, one_slot};
-use super::reply::{MAY_HAVE_RUN, NodeReply, elements, encode_error, header};
 use crate::cluster::SlotTable;
 use crate::command::{
     Found, PredictedSession, Route, flag, queued, script_keys, script_named, with_text,

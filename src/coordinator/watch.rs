@@ -4,9 +4,9 @@
 //! A Larder node sends the notifications. A redis-server cannot, so it is asked at intervals (`coordinator/polling.rs`),
 //! once for all clients that wait for the same.
 
-use super::control::Control;
+use super::backend::control::Control;
+use super::backend::reply::Replies;
 use super::polling;
-use super::reply::Replies;
 use crate::command::entry_after;
 use crate::net::Stream;
 use crate::resp::{ArgsBuf, encode, parse_int};

@@ -1,10 +1,10 @@
 //! WATCH through a coordinator.
 
 use super::Coordinator;
+use super::backend::reply::{NodeReply, encode_error, text};
 use super::gather::{Caller, Held, Sink};
 use super::lane::{Lane, Lanes, answer, gather};
 use super::plan::{Part, Stop};
-use super::reply::{NodeReply, encode_error, text};
 use super::transaction::Transaction;
 use crate::cluster::slot_of;
 use crate::command::Found;

@@ -3,10 +3,10 @@
 //! A node of a fixed list sends such messages to the coordinator right before that reply. If they are lost because the
 //! link breaks or the coordinator crashes, so is the reply: the publisher cannot take them for published.
 
+use super::backend::reply::{elements, text};
 use super::deliver::{Target, finish};
 use super::gather::{Gather, Sink};
 use super::queue::Expected;
-use super::reply::{elements, text};
 use crate::config::Id;
 use crate::server::{Server, timeout};
 use crate::slot::slot_of;

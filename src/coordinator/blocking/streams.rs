@@ -3,10 +3,10 @@
 
 use super::super::merge::Join;
 use super::super::plan::{Part, Planned, Stop};
-use super::super::reply::{encode_error, first_id, is_busy};
 use super::super::watch::{Blocked, Watched};
 use super::Waiting;
 use crate::command::flag;
+use crate::coordinator::backend::reply::{encode_error, first_id, is_busy};
 use crate::resp::{ArgsBuf, is_nothing};
 use crate::server::sleep;
 use bytes::Bytes;

@@ -1,7 +1,7 @@
 //! INFO of a coordinator: its own sections, with the sums over the nodes, and a line for each node.
 
 use super::ListedNode;
-use crate::coordinator::reply::{NodeReply, is_busy, text};
+use crate::coordinator::backend::reply::{NodeReply, is_busy, text};
 use crate::inspect::info::human;
 use crate::resp::{Output, Proto, Reply};
 use bytes::{Bytes, BytesMut};

@@ -3,7 +3,7 @@
 use crate::cluster::NODES_MAX;
 use crate::command::Merge;
 use crate::config::{self, Scope};
-use crate::coordinator::reply::{NodeReply, elements, first_line, header, int, map, text};
+use crate::coordinator::backend::reply::{NodeReply, elements, first_line, header, int, map, text};
 use crate::resp::{Output, Proto, Reply, parse_int, put_bulk};
 use bytes::{Bytes, BytesMut};
 use std::collections::BTreeSet;

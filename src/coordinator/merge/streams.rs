@@ -2,7 +2,7 @@
 //! is an error.
 
 use super::rules::concat;
-use crate::coordinator::reply::{NodeReply, elements};
+use crate::coordinator::backend::reply::{NodeReply, elements};
 use crate::resp::{Output, is_nothing};
 
 /// [`Merge::Streams`](crate::command::Merge::Streams): concatenates the replies that have entries. If there are none,

@@ -1,7 +1,7 @@
 //! A fake node: logs the requests that it receives, and replies from keys that all fake nodes share.
 
 use crate::cluster::{Challenge, Secret};
-use crate::coordinator::reply::{elements, text};
+use crate::coordinator::backend::reply::{elements, text};
 use crate::resp::Framer;
 use std::collections::HashMap;
 use std::io::{Read, Write};

@@ -10,25 +10,25 @@ use tokio::sync::{mpsc, oneshot};
 const ASKED_MAX: usize = 4;
 
 /// A batch of requests.
-pub(super) struct Batch {
-    pub(super) requests: BytesMut,
+pub(crate) struct Batch {
+    pub(crate) requests: BytesMut,
     /// The number of replies.
-    pub(super) count: usize,
-    pub(super) answer: oneshot::Sender<NodeReply>,
+    pub(crate) count: usize,
+    pub(crate) answer: oneshot::Sender<NodeReply>,
 }
 
 /// Creates the channel to a connection.
-pub(super) fn channel() -> (mpsc::Sender<Batch>, mpsc::Receiver<Batch>) {
+pub(crate) fn channel() -> (mpsc::Sender<Batch>, mpsc::Receiver<Batch>) {
     mpsc::channel(ASKED_MAX)
 }
 
 /// Unused connections to a node, for the next clients.
 #[derive(Default)]
-pub(super) struct LanePool(RefCell<Vec<(Proto, mpsc::Sender<Batch>)>>);
+pub(crate) struct LanePool(RefCell<Vec<(Proto, mpsc::Sender<Batch>)>>);
 
 impl LanePool {
     /// Takes the open connection that was used last.
-    pub(super) fn take(&self, proto: Proto) -> Option<mpsc::Sender<Batch>> {
+    pub(crate) fn take(&self, proto: Proto) -> Option<mpsc::Sender<Batch>> {
         let mut all = self.0.borrow_mut();
         loop {
             let at = all.iter().rposition(|(of, _)| *of == proto)?;
@@ -40,7 +40,7 @@ impl LanePool {
     }
 
     /// Keeps a connection. Returns the receiver of its next requests.
-    pub(super) fn add(&self, proto: Proto) -> mpsc::Receiver<Batch> {
+    pub(crate) fn add(&self, proto: Proto) -> mpsc::Receiver<Batch> {
         let mut all = self.0.borrow_mut();
         // Those that nobody has used for long are closed, the first ones first.
         if all.first().is_some_and(|(_, asked)| asked.is_closed()) {

@@ -60,12 +60,12 @@ struct Status {
 }
 
 /// The control link to a node.
-pub(super) struct Control {
+pub(crate) struct Control {
     /// The node's id, if it is a cluster member.
-    pub(super) id: Option<NodeId>,
-    pub(super) addr: String,
-    pub(super) settings: Arc<Settings>,
-    pub(super) server: Arc<Server>,
+    pub(crate) id: Option<NodeId>,
+    pub(crate) addr: String,
+    pub(crate) settings: Arc<Settings>,
+    pub(crate) server: Arc<Server>,
     status: watch::Sender<Status>,
     /// Notified when the next heartbeat should not wait.
     nudge: Notify,
@@ -84,7 +84,7 @@ pub struct Controls(Mutex<HashMap<Key, Weak<Control>>>);
 
 impl Controls {
     /// Returns the control link to a node. A new one runs on the worker that first needs it.
-    pub(super) fn of(
+    pub(crate) fn of(
         &self,
         id: Option<NodeId>,
         addr: &str,
@@ -120,28 +120,28 @@ impl Controls {
 
 impl Control {
     /// Returns the name by which nodes know this coordinator.
-    pub(super) fn name(&self) -> &str {
+    pub(crate) fn name(&self) -> &str {
         &self.server.run_id
     }
 
     /// Returns the node at the other end.
-    pub(super) fn node(&self) -> Node<'_> {
+    pub(crate) fn node(&self) -> Node<'_> {
         Node { addr: &self.addr, id: self.id }
     }
 
     /// Sends the next heartbeat, or tries to reach a node that is down, immediately.
-    pub(super) fn nudge(&self) {
+    pub(crate) fn nudge(&self) {
         self.nudge.notify_one();
     }
 
     /// Returns why the node is down, if it is.
-    pub(super) fn down(&self) -> Option<Arc<str>> {
+    pub(crate) fn down(&self) -> Option<Arc<str>> {
         let status = self.status.borrow();
         (status.state == State::Down).then(|| status.reason.clone())
     }
 
     /// Waits until the node is not down any more.
-    pub(super) async fn recovered(&self) {
+    pub(crate) async fn recovered(&self) {
         // The sender lives as long as `self`, so this cannot fail.
         drop(self.status.subscribe().wait_for(|status| status.state != State::Down).await);
     }
@@ -151,7 +151,7 @@ impl Control {
     /// # Errors
     ///
     /// The node went down meanwhile.
-    pub(super) async fn up(&self) -> Result<Term> {
+    pub(crate) async fn up(&self) -> Result<Term> {
         let first = self.status.borrow().term;
         let mut status = self.status.subscribe();
         let is_decided = |status: &Status| match status.state {
@@ -167,24 +167,24 @@ impl Control {
     }
 
     /// Returns whether the node is up and known to run Larder.
-    pub(super) fn is_larder(&self) -> bool {
+    pub(crate) fn is_larder(&self) -> bool {
         matches!(self.status.borrow().state, State::Up { has_leases: true })
     }
 
     /// Returns whether the node is up and known to run something else.
-    pub(super) fn is_foreign(&self) -> bool {
+    pub(crate) fn is_foreign(&self) -> bool {
         matches!(self.status.borrow().state, State::Up { has_leases: false })
     }
 
     /// Waits until the node, which was up in term `number`, goes down. Returns the reason.
-    pub(super) async fn given_up(&self, number: u64) -> Arc<str> {
+    pub(crate) async fn given_up(&self, number: u64) -> Arc<str> {
         let mut status = self.status.subscribe();
         let ended = status.wait_for(|status| status.term != number).await;
         ended.map_or_else(|_| Arc::from("was disconnected"), |status| status.reason.clone())
     }
 
     /// Waits until the node goes down. Returns the reason.
-    pub(super) async fn lost(&self) -> Arc<str> {
+    pub(crate) async fn lost(&self) -> Arc<str> {
         let term = self.status.borrow().term;
         self.given_up(term).await
     }
@@ -192,7 +192,7 @@ impl Control {
     /// Waits until the node will not execute requests of a link's broken connection any more, which it may still
     /// consider open: it has closed the connection, or its lease is over. For links that cannot reconnect. Returns at
     /// once if the node does not run Larder.
-    pub(super) async fn unlink(&self, link: &str) {
+    pub(crate) async fn unlink(&self, link: &str) {
         let confirmed = self.unlinks().add(link);
         self.nudge();
         let mut status = self.status.subscribe();
@@ -209,7 +209,7 @@ impl Control {
     }
 
     /// Waits until the node reports that it has closed the connection of a tracking client.
-    pub(super) async fn closed(&self, generation: u64) {
+    pub(crate) async fn closed(&self, generation: u64) {
         let reported = self.tracking().add(generation);
         // The sender is kept as long as somebody waits.
         reported.await.ok();
@@ -225,7 +225,7 @@ impl Control {
     /// # Errors
     ///
     /// The node refuses the connection or the login.
-    pub(super) async fn connect_apart(&self) -> Result<Stream> {
+    pub(crate) async fn connect_apart(&self) -> Result<Stream> {
         let mut allowed = self.connect_max();
         loop {
             if let Some(stream) =
@@ -241,7 +241,7 @@ impl Control {
     }
 
     /// Sends a request on a separate connection, so that it does not wait behind requests that are blocked by a script.
-    pub(super) async fn ask(&self, proto: Proto, request: &[u8]) -> NodeReply {
+    pub(crate) async fn ask(&self, proto: Proto, request: &[u8]) -> NodeReply {
         let asking = async {
             let mut stream = self.connect_apart().await?;
             if proto == Proto::Resp3 {
@@ -258,12 +258,12 @@ impl Control {
     }
 
     /// Returns the timeout for connecting to the node.
-    pub(super) fn connect_max(&self) -> Duration {
+    pub(crate) fn connect_max(&self) -> Duration {
         Duration::from_millis(self.server.config.number(Id::ConnectTimeoutMs))
     }
 
     /// Returns how long the node's kernel may leave data of a link unacknowledged.
-    pub(super) fn unconfirmed_max(&self) -> Duration {
+    pub(crate) fn unconfirmed_max(&self) -> Duration {
         (self.patience() * UNCONFIRMED_MAX).max(UNCONFIRMED_MIN)
     }
 

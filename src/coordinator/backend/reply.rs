@@ -8,13 +8,13 @@ use std::ops::Range;
 use tokio::io::AsyncReadExt;
 
 /// The end of the error text for a request that was sent but got no reply.
-pub(super) const MAY_HAVE_RUN: &str = "the command may or may not have run";
+pub(crate) const MAY_HAVE_RUN: &str = "the command may or may not have run";
 
 /// Room for the replies of one read.
 const READ_BYTES: usize = 4096;
 
 /// The reply of a node, which may be an error reply, or the reason why there is none.
-pub(super) type NodeReply = Result<Bytes, Error>;
+pub(crate) type NodeReply = Result<Bytes, Error>;
 
 /// Data from a node that has not been read yet.
 #[derive(Default)]
@@ -49,7 +49,7 @@ impl Replies {
     /// # Errors
     ///
     /// As [`Replies::next`].
-    pub(super) async fn each(
+    pub(crate) async fn each(
         &mut self,
         stream: &mut Stream,
         mut take: impl FnMut(&[u8]),
@@ -76,25 +76,25 @@ impl Replies {
 }
 
 /// Returns whether the reply is the error of a node that is busy with a script.
-pub(super) fn is_busy(reply: &[u8]) -> bool {
+pub(crate) fn is_busy(reply: &[u8]) -> bool {
     reply.starts_with(b"-BUSY ")
 }
 
 /// Returns an error as a reply.
-pub(super) fn encode_error(error: &Error) -> Bytes {
+pub(crate) fn encode_error(error: &Error) -> Bytes {
     let mut output = Output::default();
     Reply::new(&mut output, Proto::Resp2).error(error);
     output.take()
 }
 
 /// Returns the first line of a reply, without the line end, and the start of the rest.
-pub(super) fn first_line(reply: &[u8]) -> Option<(&[u8], usize)> {
+pub(crate) fn first_line(reply: &[u8]) -> Option<(&[u8], usize)> {
     let end = reply.iter().position(|&b| b == b'\r')?;
     Some((&reply[..end], end + 2))
 }
 
 /// Returns the positions of the elements of an aggregate. The keys and values of a map are separate elements.
-pub(super) fn elements(reply: &[u8]) -> Option<Vec<Range<usize>>> {
+pub(crate) fn elements(reply: &[u8]) -> Option<Vec<Range<usize>>> {
     let (line, mut at) = first_line(reply)?;
     let (marker, count) = line.split_first()?;
     let count = parse_int(count)?.max(0) as usize * if *marker == b'%' { 2 } else { 1 };
@@ -111,7 +111,7 @@ pub(super) fn elements(reply: &[u8]) -> Option<Vec<Range<usize>>> {
 }
 
 /// Returns the bytes of a bulk, verbatim or simple string.
-pub(super) fn text(reply: &[u8]) -> Option<&[u8]> {
+pub(crate) fn text(reply: &[u8]) -> Option<&[u8]> {
     let (line, start) = first_line(reply)?;
     match line.split_first()? {
         (b'+', text) => Some(text),
@@ -123,7 +123,7 @@ pub(super) fn text(reply: &[u8]) -> Option<&[u8]> {
 }
 
 /// Returns the value of an integer reply.
-pub(super) fn int(reply: &[u8]) -> Option<i64> {
+pub(crate) fn int(reply: &[u8]) -> Option<i64> {
     match first_line(reply)?.0.split_first()? {
         (b':', digits) => parse_int(digits),
         _ => None,
@@ -131,21 +131,21 @@ pub(super) fn int(reply: &[u8]) -> Option<i64> {
 }
 
 /// Returns the id of the first of some entries of a stream, or `0` if there is none; `None` if the reply is an error.
-pub(super) fn first_id(reply: &[u8]) -> Option<&[u8]> {
+pub(crate) fn first_id(reply: &[u8]) -> Option<&[u8]> {
     let Some(entry) = elements(reply)?.first().cloned() else { return Some(b"0") };
     let entry = &reply[entry];
     text(&entry[elements(entry)?.first()?.clone()])
 }
 
 /// Writes the header of an aggregate or of a bulk string.
-pub(super) fn header(out: &mut BytesMut, marker: u8, count: i64) {
+pub(crate) fn header(out: &mut BytesMut, marker: u8, count: i64) {
     out.put_u8(marker);
     out.extend_from_slice(itoa::Buffer::new().format(count).as_bytes());
     out.extend_from_slice(b"\r\n");
 }
 
 /// Writes the header of a map.
-pub(super) fn map(out: &mut BytesMut, proto: Proto, pairs: usize) {
+pub(crate) fn map(out: &mut BytesMut, proto: Proto, pairs: usize) {
     match proto {
         Proto::Resp2 => header(out, b'*', 2 * pairs as i64),
         Proto::Resp3 => header(out, b'%', pairs as i64),

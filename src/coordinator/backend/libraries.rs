@@ -22,7 +22,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 const PATIENCE: u32 = 10;
 
 /// The change that a request has made to the libraries of this coordinator.
-pub(super) struct Change {
+pub(crate) struct Change {
     server: Arc<Server>,
     before: LibraryList,
     after: LibraryList,
@@ -30,7 +30,7 @@ pub(super) struct Change {
 
 impl Change {
     /// Runs a request. Returns its result, and the change to the libraries, if there is one.
-    pub(super) fn of<T>(server: &Arc<Server>, run: impl FnOnce() -> T) -> (T, Option<Self>) {
+    pub(crate) fn of<T>(server: &Arc<Server>, run: impl FnOnce() -> T) -> (T, Option<Self>) {
         let before = server.scripts.libraries.all();
         let done = run();
         let after = server.scripts.libraries.all();
@@ -39,21 +39,21 @@ impl Change {
     }
 
     /// Reverts the change, because the nodes have refused it.
-    pub(super) fn take_back(&self) {
+    pub(crate) fn take_back(&self) {
         self.server.scripts.libraries.take_back(&self.before, &self.after);
     }
 }
 
 /// A node whose libraries are compared with those of this coordinator.
-pub(super) struct Peer {
-    pub(super) id: Option<NodeId>,
-    pub(super) addr: String,
-    pub(super) settings: Arc<Settings>,
-    pub(super) server: Arc<Server>,
+pub(crate) struct Peer {
+    pub(crate) id: Option<NodeId>,
+    pub(crate) addr: String,
+    pub(crate) settings: Arc<Settings>,
+    pub(crate) server: Arc<Server>,
 }
 
 /// Compares libraries over the control link.
-pub(super) struct Comparison {
+pub(crate) struct Comparison {
     peer: Arc<Peer>,
     /// When they were last exchanged.
     exchanged: Option<Instant>,
@@ -64,21 +64,21 @@ pub(super) struct Comparison {
 }
 
 impl Comparison {
-    pub(super) fn new(peer: Peer) -> Self {
+    pub(crate) fn new(peer: Peer) -> Self {
         Comparison { peer: Arc::new(peer), exchanged: None, flushes: None, is_old: false }
     }
 
     /// Returns the argument of LARDER DIGEST: the time of the latest change known here. `None` if the node does not
     /// support it, or if this server is a node itself, which leaves the comparison to the coordinators: two nodes that
     /// forget their scripts whenever the other one has done so would never stop.
-    pub(super) fn request(&self) -> Option<String> {
+    pub(crate) fn request(&self) -> Option<String> {
         let server = &self.peer.server;
         let latest = || server.scripts.libraries.compare(0).1.to_string();
         (server.role == Role::Coordinator && !self.is_old).then(latest)
     }
 
     /// Handles the reply. If the libraries differ, exchanges them on another connection, because they may be large.
-    pub(super) fn note(&mut self, reply: &[u8]) {
+    pub(crate) fn note(&mut self, reply: &[u8]) {
         let numbers = numbers(reply).unwrap_or_default();
         let [digest, latest, others @ ..] = &numbers[..] else {
             self.is_old = true;

@@ -16,15 +16,15 @@ use tokio::io::AsyncWriteExt;
 
 /// The node at the other end of a link.
 #[derive(Clone, Copy)]
-pub(super) struct Node<'a> {
+pub(crate) struct Node<'a> {
     /// The address to connect to.
-    pub(super) addr: &'a str,
+    pub(crate) addr: &'a str,
     /// Its id, if it is a cluster member.
-    pub(super) id: Option<NodeId>,
+    pub(crate) id: Option<NodeId>,
 }
 
 /// Exchanges requests and replies during the handshake.
-pub(super) struct Handshake<'a> {
+pub(crate) struct Handshake<'a> {
     stream: &'a mut Stream,
     replies: Replies,
 }
@@ -40,7 +40,7 @@ enum NodeResponse {
 }
 
 impl<'a> Handshake<'a> {
-    pub(super) fn new(stream: &'a mut Stream) -> Self {
+    pub(crate) fn new(stream: &'a mut Stream) -> Self {
         Handshake { stream, replies: Replies::default() }
     }
 
@@ -119,12 +119,12 @@ enum Refusal {
 }
 
 /// Returns whether an error means that the command or subcommand is unknown.
-pub(super) fn is_unknown(text: &str) -> bool {
+pub(crate) fn is_unknown(text: &str) -> bool {
     text.starts_with("ERR unknown")
 }
 
 /// Logs in. Returns whether the node runs Larder.
-pub(super) async fn log_in(
+pub(crate) async fn log_in(
     handshake: &mut Handshake<'_>,
     settings: &Settings,
     node: Node<'_>,

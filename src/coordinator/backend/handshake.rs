@@ -21,45 +21,45 @@ const OPEN_PAUSE: Duration = Duration::from_millis(10);
 const STEPS: u32 = 8;
 
 /// The result of a handshake.
-pub(super) struct Backend {
+pub(crate) struct Backend {
     /// Whether the node is a Larder server.
-    pub(super) is_larder: bool,
-    pub(super) databases: Databases,
+    pub(crate) is_larder: bool,
+    pub(crate) databases: Databases,
     /// The term in which it was up.
-    pub(super) term: u64,
+    pub(crate) term: u64,
     /// The number by which the node knows the connection, if it has leases.
-    pub(super) generation: Option<u64>,
+    pub(crate) generation: Option<u64>,
 }
 
 /// A period in which a node is considered up.
 #[derive(Clone, Copy)]
-pub(super) struct Term {
-    pub(super) number: u64,
+pub(crate) struct Term {
+    pub(crate) number: u64,
     /// Whether the node executes requests of links only under a lease. Links must then be opened for that.
-    pub(super) has_leases: bool,
+    pub(crate) has_leases: bool,
 }
 
 /// The parameters for opening a connection of a link.
-pub(super) struct Opening<'a> {
-    pub(super) node: Node<'a>,
-    pub(super) proto: Proto,
-    pub(super) settings: &'a Settings,
+pub(crate) struct Opening<'a> {
+    pub(crate) node: Node<'a>,
+    pub(crate) proto: Proto,
+    pub(crate) settings: &'a Settings,
     /// The identifier by which nodes know this coordinator.
-    pub(super) coordinator: &'a str,
+    pub(crate) coordinator: &'a str,
     /// The name of the link. A newer connection replaces an older one, even if another link had this name before.
-    pub(super) link: &'a str,
+    pub(crate) link: &'a str,
     /// How long the kernel waits for acknowledgements of sent data.
-    pub(super) unconfirmed_max: Duration,
+    pub(crate) unconfirmed_max: Duration,
     /// The request that makes the node report changes (CLIENT TRACKING).
-    pub(super) tracking: Option<ArgsBuf>,
+    pub(crate) tracking: Option<ArgsBuf>,
 }
 
 /// The databases of a node.
-pub(super) struct Databases {
+pub(crate) struct Databases {
     /// Their number.
-    pub(super) count: u8,
+    pub(crate) count: u8,
     /// The node's reply to SELECT with the first higher number.
-    pub(super) refusal: Error,
+    pub(crate) refusal: Error,
 }
 
 impl Databases {
@@ -69,7 +69,7 @@ impl Databases {
 
 /// Waits for a future with a timeout that is measured in steps. If this process is paused meanwhile, this counts as a
 /// single step, so that the node is not blamed for it.
-pub(super) async fn within<T>(limit: Duration, what: impl Future<Output = T>) -> Option<T> {
+pub(crate) async fn within<T>(limit: Duration, what: impl Future<Output = T>) -> Option<T> {
     let mut what = pin!(what);
     for _ in 0..STEPS {
         if let Ok(done) = timeout(limit / STEPS, what.as_mut()).await {
@@ -82,7 +82,7 @@ pub(super) async fn within<T>(limit: Duration, what: impl Future<Output = T>) ->
 /// Waits until the node responds on its control link, connects, and performs the handshake: password, protocol version,
 /// name of the link, slot table. `up` is ready when the node has responded. `epoch` returns the table to announce to a
 /// member of a cluster, and is called once the connection is established. Also returns the properties of the server.
-pub(super) async fn connect(
+pub(crate) async fn connect(
     opening: &Opening<'_>,
     up: impl Future<Output = Result<Term>>,
     epoch: impl FnOnce() -> Epoch,
@@ -113,7 +113,7 @@ pub(super) async fn connect(
 
 /// Connects a control link. The kernel of a frozen node accepts connections too, so this does not prove that the node
 /// is up.
-pub(super) async fn connect_control(node: Node<'_>, settings: &Settings) -> Result<Stream> {
+pub(crate) async fn connect_control(node: Node<'_>, settings: &Settings) -> Result<Stream> {
     let mut stream = Stream::connect(node.addr).await.context("cannot connect")?;
     log_in(&mut Handshake::new(&mut stream), settings, node).await?;
     let spare = vec![&b"CLIENT"[..], b"NO-EVICT", b"ON"];
@@ -193,7 +193,7 @@ async fn say(stream: &mut Stream, requests: &[Vec<&[u8]>]) -> Result<()> {
 }
 
 /// Sends requests and reads their replies.
-pub(super) async fn exchange(
+pub(crate) async fn exchange(
     stream: &mut Stream,
     requests: &[Vec<&[u8]>],
 ) -> Result<Vec<BytesMut>> {
@@ -209,7 +209,7 @@ pub(super) async fn exchange(
 /// # Errors
 ///
 /// The connection fails, or the data received is not RESP.
-pub(super) async fn converse(
+pub(crate) async fn converse(
     stream: &mut Stream,
     requests: &[u8],
     count: usize,
@@ -219,7 +219,7 @@ pub(super) async fn converse(
 }
 
 /// Returns the text of a single-line reply.
-pub(super) fn text_of(reply: &[u8]) -> String {
+pub(crate) fn text_of(reply: &[u8]) -> String {
     String::from_utf8_lossy(reply.get(1..).unwrap_or_default()).trim_end().to_owned()
 }
 

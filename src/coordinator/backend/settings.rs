@@ -74,30 +74,30 @@ impl PasswordFile {
     }
 
     /// Returns the password to try at an address.
-    pub(super) fn password(&self, addr: &str) -> String {
+    pub(crate) fn password(&self, addr: &str) -> String {
         self.with_login(addr, |login| login.newer.clone()).unwrap_or_else(|| self.first.clone())
     }
 
     /// Reads the file again, since a node has refused a password. Returns the new one, if there is one.
-    pub(super) fn read_again(&self, refused: &str) -> Option<String> {
+    pub(crate) fn read_again(&self, refused: &str) -> Option<String> {
         // Reading a pipe again would block the worker.
         let is_file = Path::new(&self.path).is_file();
         is_file.then(|| read_secret(&self.path))?.ok().filter(|newer| newer != refused)
     }
 
     /// Records that the node at an address has accepted a new password.
-    pub(super) fn note_newer(&self, addr: &str, password: String) {
+    pub(crate) fn note_newer(&self, addr: &str, password: String) {
         self.with_login(addr, |login| login.newer = Some(password));
     }
 
     /// Records that the node at an address has proved that it knows the password.
-    pub(super) fn note_proof(&self, addr: &str) {
+    pub(crate) fn note_proof(&self, addr: &str) {
         self.with_login(addr, |login| (login.has_proved, login.is_logged) = (true, false));
     }
 
     /// Checks that the password itself may be sent to a node that has refused to prove that it knows it. `reason` is
     /// its reply, unless it just does not support proofs.
-    pub(super) fn allow_sending(&self, addr: &str, reason: Option<&str>) -> Result<()> {
+    pub(crate) fn allow_sending(&self, addr: &str, reason: Option<&str>) -> Result<()> {
         if self.only_proof {
             bail!("it does not prove that it knows the password, which --node-auth proof demands");
         }

@@ -21,7 +21,7 @@ struct Check {
 }
 
 /// Connects to the nodes that the authority names, and reports the results. `control` opens the control link to a node.
-pub(super) async fn follow(
+pub(crate) async fn follow(
     mut ports: watch::Receiver<Option<Ports>>,
     cluster: Arc<ClusterHandle>,
     control: impl Fn(NodeId, &str) -> Arc<Control>,

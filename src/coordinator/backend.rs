@@ -1,0 +1,11 @@
+//! What all connections to a node share: login, handshake, the reading of replies, and whether the node is up.
+
+mod closing;
+pub(super) mod control;
+pub(super) mod handshake;
+pub(super) mod joining;
+pub(super) mod lane_pool;
+pub(super) mod libraries;
+mod login;
+pub(super) mod reply;
+pub(super) mod settings;
