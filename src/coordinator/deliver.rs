@@ -1,7 +1,7 @@
 //! Delivers the reply of a node: to a client, or to the other parts of its request.
 
 use super::backend::reply::{NodeReply, encode_error};
-use super::gather::{Gather, count};
+use super::plan::gather::{Gather, count};
 use super::queue::Receiver;
 use crate::server::Replies;
 use crate::stats::{Timestamp, WorkerStats};

@@ -4,8 +4,8 @@
 //! node. The flush is then sent to all nodes again. The client's later requests wait, or it could delete what they write.
 
 use super::Coordinator;
-use super::gather::Caller;
-use super::merge::{Join, NOTHING_EXECUTED};
+use super::plan::gather::Caller;
+use super::plan::merge::{Join, NOTHING_EXECUTED};
 use super::plan::{Part, Planned, Stop};
 use crate::command::Found;
 use crate::resp::Args;

@@ -14,7 +14,7 @@ use super::backend::control::Control;
 use super::backend::handshake::{Opening, connect, within};
 use super::backend::lane_pool::{Batch, LanePool, channel};
 use super::backend::reply::{MAY_HAVE_RUN, NodeReply};
-use super::gather::{Gather, Sink};
+use super::plan::gather::{Gather, Sink};
 use super::router::Router;
 use super::withholding::{await_published, pass_on};
 use crate::cluster::Epoch;

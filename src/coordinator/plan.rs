@@ -2,19 +2,23 @@
 //! arguments and a slot table in, a plan out.
 
 mod combine;
+pub(super) mod failure;
+pub(super) mod gather;
 pub(super) mod latency;
+pub(super) mod merge;
+pub(super) mod transaction;
 mod walk;
 
 pub(super) use combine::combine;
 pub(super) use walk::cursor;
 
-use super::merge::{Join, ListedNode, SECTIONS_OF_NODES};
 use crate::cluster::{SlotTable, slot_of};
 use crate::command::{Apart, Found, GlobPattern, Merge, Route, flag, slowlog_wanted};
 use crate::config::{self, PARAMS, Param, Scope};
 use crate::report::Form;
 use crate::resp::{Args, ArgsBuf, Error, Output};
 use bytes::Bytes;
+use merge::{Join, ListedNode, SECTIONS_OF_NODES};
 
 /// Data that a link needs in addition to the encoded request.
 #[derive(Clone, Copy)]

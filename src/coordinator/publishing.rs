@@ -8,8 +8,8 @@
 //! a cluster (`server/connection/pause.rs`), or at the coordinator of a fixed list (`coordinator/withholding.rs`).
 
 use super::class::Class;
-use super::gather::Sink;
 use super::plan::Part;
+use super::plan::gather::Sink;
 use super::router::{LinkChoice, Router};
 use crate::cluster::slot_of;
 use crate::resp::{ArgsBuf, Proto};

@@ -3,8 +3,8 @@
 use super::Coordinator;
 use super::backend::reply::encode_error;
 use super::class::Class;
-use super::gather::Caller;
 use super::plan::Stop;
+use super::plan::gather::Caller;
 use crate::cluster::slot_of;
 use crate::command::{Found, Route};
 use crate::resp::{Args, Error, Output};

@@ -13,8 +13,8 @@
 use super::Coordinator;
 use super::backend::reply::NodeReply;
 use super::class::Class;
-use super::gather::{Caller, Sink};
 use super::plan::Part;
+use super::plan::gather::{Caller, Sink};
 use super::router::{LinkChoice, Router};
 use super::tracker::Tracker;
 use super::watching::lanes;

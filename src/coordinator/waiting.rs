@@ -6,7 +6,7 @@
 //! wait at their connection instead, which executes nothing else meanwhile.
 
 use super::class::Class;
-use super::gather::Caller;
+use super::plan::gather::Caller;
 use crate::cluster::slot_of;
 use crate::command::Found;
 use crate::resp::ArgsBuf;

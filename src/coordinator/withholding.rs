@@ -5,7 +5,7 @@
 
 use super::backend::reply::{elements, text};
 use super::deliver::{Target, finish};
-use super::gather::{Gather, Sink};
+use super::plan::gather::{Gather, Sink};
 use super::queue::Expected;
 use crate::config::Id;
 use crate::server::{Server, timeout};

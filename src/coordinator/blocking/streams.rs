@@ -1,12 +1,12 @@
 //! The attempts of XREAD and XREADGROUP with BLOCK. Unlike a pop, each of them reads all streams at once, like the same
 //! request without BLOCK.
 
-use super::super::merge::Join;
 use super::super::plan::{Part, Planned, Stop};
 use super::super::watch::{Blocked, Watched};
 use super::Waiting;
 use crate::command::flag;
 use crate::coordinator::backend::reply::{encode_error, first_id, is_busy};
+use crate::coordinator::plan::merge::Join;
 use crate::resp::{ArgsBuf, is_nothing};
 use crate::server::sleep;
 use bytes::Bytes;

@@ -1,9 +1,9 @@
 //! Plans requests whose reply combines the values of several keys.
 
+use super::merge::Join;
 use super::{Part, Planned, Stop};
 use crate::cluster::slot_of;
 use crate::command::Found;
-use crate::coordinator::merge::Join;
 use crate::resp::{Args, ArgsBuf};
 use std::collections::HashMap;
 

@@ -1,8 +1,8 @@
 //! Plans LATENCY. `command` is the event of all nodes, `command@127.0.0.1:5001` that of a single one.
 
+use super::merge::{Join, Latency};
 use super::{Part, Planned};
 use crate::command::Merge;
-use crate::coordinator::merge::{Join, Latency};
 use crate::resp::{Args, ArgsBuf};
 
 /// Splits an event that names its node. Returns the node's index and the event's name there.

@@ -1,9 +1,9 @@
 //! SCAN over all nodes: in a cluster slot by slot, in a fixed list node by node.
 
+use super::merge::Join;
 use super::{Part, Planned, Stop};
 use crate::cluster::{NODES_MAX, SlotTable};
 use crate::command::scan_cursor;
-use crate::coordinator::merge::Join;
 use crate::resp::{Args, ArgsBuf};
 use crate::store::SlotCursor;
 use bytes::Bytes;

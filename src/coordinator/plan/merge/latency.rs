@@ -7,7 +7,7 @@ use crate::stats::{Sample, Series};
 use bytes::{Bytes, BytesMut};
 
 /// How to merge the nodes' replies.
-pub(in crate::coordinator) enum Latency {
+pub(crate) enum Latency {
     /// LATEST: the events of these nodes.
     Latest { nodes: Vec<String> },
     /// HISTORY: the samples, ordered by time.

@@ -5,33 +5,33 @@ mod latency;
 mod rules;
 mod streams;
 
-pub(super) use info::SECTIONS_OF_NODES;
-pub(super) use latency::Latency;
+pub(crate) use info::SECTIONS_OF_NODES;
+pub(crate) use latency::Latency;
 
-use super::backend::libraries::Change;
-use super::backend::reply::{NodeReply, encode_error, is_busy, text};
 use crate::command::{Combine, Merge};
+use crate::coordinator::backend::libraries::Change;
+use crate::coordinator::backend::reply::{NodeReply, encode_error, is_busy, text};
 use crate::dump;
 use crate::report::{Form, NodeAnswer, Report};
 use crate::resp::{Args, ArgsBuf, Error, Output, Proto, Reply};
 use bytes::{Bytes, BytesMut};
 
 /// The end of an error by which a node refuses a request.
-pub(super) const NOTHING_EXECUTED: &[u8] = b"; nothing was executed\r\n";
+pub(crate) const NOTHING_EXECUTED: &[u8] = b"; nothing was executed\r\n";
 
 /// A node that appears in a reply, whether or not it was asked.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct ListedNode {
+pub(crate) struct ListedNode {
     /// Its address.
-    pub(super) addr: String,
+    pub(crate) addr: String,
     /// If it is down: the seconds since it was last heard from, or 0 if unknown.
-    pub(super) down_s: u64,
+    pub(crate) down_s: u64,
     /// If it is down: the reason, or nothing if unknown.
-    pub(super) problem: String,
+    pub(crate) problem: String,
 }
 
 /// How to merge the replies of nodes.
-pub(super) enum Join {
+pub(crate) enum Join {
     /// There is only one.
     Whole,
     /// EXISTS for the first of two keys in different slots. The value is the reply if that key does not exist.
@@ -65,7 +65,7 @@ pub(super) enum Join {
 
 impl Join {
     /// Returns whether a node that is down is reported in the reply instead of failing it.
-    pub(super) fn tolerates_down_nodes(&self) -> bool {
+    pub(crate) fn tolerates_down_nodes(&self) -> bool {
         matches!(
             self,
             Join::Config { .. }
@@ -79,7 +79,7 @@ impl Join {
 
     /// Sets this server's own reply, for requests that it also executes itself, and the change to revert if a node
     /// refuses.
-    pub(super) fn set_own(&mut self, reply: Bytes, changed: Option<Change>) {
+    pub(crate) fn set_own(&mut self, reply: Bytes, changed: Option<Change>) {
         if let Join::Own { change, .. } = self {
             *change = changed;
         }
@@ -97,7 +97,7 @@ impl Join {
 
 /// Merges arrays into one, without copying their large elements. `None` if the plan specifies something else, or if a
 /// node has not replied with an array.
-pub(super) fn joined(join: &Join, keys: &[Vec<u32>], replies: &[NodeReply]) -> Option<Output> {
+pub(crate) fn joined(join: &Join, keys: &[Vec<u32>], replies: &[NodeReply]) -> Option<Output> {
     match join {
         Join::Merge { merge: Merge::ByKey, keys: total } => rules::by_key(*total, keys, replies),
         Join::Merge { merge: Merge::Concat, .. } => rules::concat(replies),
@@ -108,7 +108,7 @@ pub(super) fn joined(join: &Join, keys: &[Vec<u32>], replies: &[NodeReply]) -> O
 }
 
 /// Merges the replies to the parts of a request.
-pub(super) fn merged(join: &Join, proto: Proto, keys: &[Vec<u32>], replies: &[NodeReply]) -> Bytes {
+pub(crate) fn merged(join: &Join, proto: Proto, keys: &[Vec<u32>], replies: &[NodeReply]) -> Bytes {
     if let (Join::Whole, [Ok(reply)]) = (join, replies) {
         return reply.clone();
     }

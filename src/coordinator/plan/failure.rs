@@ -1,7 +1,7 @@
 //! The error for a transaction that not all nodes have executed. If nothing was executed, it is a node's own error,
 //! such as EXECABORT; otherwise, it lists which commands ran on which node.
 
-use super::backend::reply::{MAY_HAVE_RUN, NodeReply, encode_error};
+use crate::coordinator::backend::reply::{MAY_HAVE_RUN, NodeReply, encode_error};
 use crate::resp::Error;
 use bytes::Bytes;
 
@@ -9,7 +9,7 @@ use bytes::Bytes;
 const NAMED_MAX: usize = 16;
 
 /// Stands for the reply to a part that was not sent because another node refused its own.
-pub(super) const NOT_SENT: Error =
+pub(crate) const NOT_SENT: Error =
     Error::new("ERR not sent, because another node refused its part");
 
 /// The outcome of a node's part.
@@ -31,11 +31,11 @@ struct Part<'a> {
 
 /// The parts of a transaction that failed.
 #[derive(Default)]
-pub(super) struct Failure<'a>(Vec<Part<'a>>);
+pub(crate) struct Failure<'a>(Vec<Part<'a>>);
 
 impl<'a> Failure<'a> {
     /// Adds the part of a node.
-    pub(super) fn add(&mut self, node: &'a str, commands: Vec<usize>, reply: &NodeReply) {
+    pub(crate) fn add(&mut self, node: &'a str, commands: Vec<usize>, reply: &NodeReply) {
         let (fate, error) = match reply {
             Ok(reply) if reply.first() == Some(&b'-') => {
                 (PartOutcome::NotExecuted, Some(reply.clone()))
@@ -56,7 +56,7 @@ impl<'a> Failure<'a> {
     }
 
     /// Returns the error reply to EXEC.
-    pub(super) fn encode(&self) -> Bytes {
+    pub(crate) fn encode(&self) -> Bytes {
         let strange = || encode_error(&Error::new("ERR a node sent an unexpected reply to EXEC"));
         let first = || self.0.iter().find_map(|part| part.error.clone()).unwrap_or_else(strange);
         let parts = self.0.as_slice();

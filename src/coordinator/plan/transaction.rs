@@ -6,14 +6,14 @@
 //! the nodes execute their groups. When they have succeeded, this server executes its own part; until then, the
 //! connection executes nothing else (`coordinator/exec.rs`).
 
-use super::backend::reply::{MAY_HAVE_RUN, NodeReply, elements, encode_error, header};
 use super::failure::Failure;
 use super::merge::{Join, merged};
-use super::plan::{Part, Planned, Stop, one_slot};
+use super::{Part, Planned, Stop, one_slot};
 use crate::cluster::SlotTable;
 use crate::command::{
     Found, PredictedSession, Route, flag, queued, script_keys, script_named, with_text,
 };
+use crate::coordinator::backend::reply::{MAY_HAVE_RUN, NodeReply, elements, encode_error, header};
 use crate::resp::{Args, ArgsBuf, EXEC, Error, MULTI, Output, Proto};
 use crate::script::Digest;
 use crate::server::{Queue, Server, Session};
@@ -24,8 +24,8 @@ use std::ops::Range;
 use std::sync::Arc;
 
 /// A queued command, and the origin of its reply.
-pub(super) struct Step {
-    pub(super) found: Found,
+pub(crate) struct Step {
+    pub(crate) found: Found,
     proto: Proto,
     origin: Origin,
 }
@@ -115,7 +115,7 @@ impl Group {
 }
 
 /// A planned transaction.
-pub(super) struct Transaction {
+pub(crate) struct Transaction {
     steps: Vec<Step>,
     /// The nodes of its parts, as indexes in the table.
     nodes: Vec<usize>,
@@ -128,7 +128,7 @@ pub(super) struct Transaction {
 ///
 /// A slot has no owner at the moment, a required node is down, or the keys of a command must be in one slot, but are
 /// not.
-pub(super) fn plan(
+pub(crate) fn plan(
     server: &Server,
     table: Arc<SlotTable>,
     session: &Session,
@@ -200,17 +200,17 @@ pub(super) fn plan(
 
 impl Transaction {
     /// Returns the table by which it was planned.
-    pub(super) fn table(&self) -> &SlotTable {
+    pub(crate) fn table(&self) -> &SlotTable {
         &self.table
     }
 
     /// Adds a part without commands, by which a node only checks whether a watched key has changed.
-    pub(super) fn add_check(&mut self, node: usize) {
+    pub(crate) fn add_check(&mut self, node: usize) {
         self.nodes.push(node);
     }
 
     /// Returns whether this server executes any of its commands.
-    pub(super) fn has_local(&self) -> bool {
+    pub(crate) fn has_local(&self) -> bool {
         let local =
             |step: &Step| matches!(step.origin, Origin::Local | Origin::Nodes { own: true, .. });
         self.steps.iter().any(local)
@@ -247,12 +247,12 @@ impl Transaction {
     }
 
     /// Returns the duration to record for each command. Commands are not timed individually.
-    pub(super) fn each_ns(&self, since: Timestamp, now: Timestamp) -> u64 {
+    pub(crate) fn each_ns(&self, since: Timestamp, now: Timestamp) -> u64 {
         now.ns_since(since) / (self.steps.len() as u64).max(1)
     }
 
     /// Returns the reply to EXEC. If all nodes have executed their parts, this server executes its own before.
-    pub(super) fn merge(&mut self, replies: &[NodeReply], here: &mut impl Execute) -> Output {
+    pub(crate) fn merge(&mut self, replies: &[NodeReply], here: &mut impl Execute) -> Output {
         let mut out = Output::default();
         let replies = match self.check(replies) {
             Ok(replies) => replies,
@@ -287,7 +287,7 @@ impl Transaction {
 }
 
 /// This server's share of a transaction whose parts the nodes have executed.
-pub(super) trait Execute {
+pub(crate) trait Execute {
     /// Executes a command on this server; `number` is its index in the queue.
     fn execute(&mut self, number: usize, found: Found) -> Result<Bytes, Error>;
 
@@ -296,7 +296,7 @@ pub(super) trait Execute {
 }
 
 /// Interprets a node's reply to EXEC after it has refused an earlier command with the error `reason`.
-pub(super) fn refusal(reply: &NodeReply, reason: &[u8]) -> NodeReply {
+pub(crate) fn refusal(reply: &NodeReply, reason: &[u8]) -> NodeReply {
     let text = reason.get(1..).unwrap_or_default().trim_ascii_end();
     let error = Error::from_parts(&[text]);
     match reply {

@@ -8,7 +8,7 @@ use bytes::{Bytes, BytesMut};
 use std::collections::HashMap;
 
 /// The sections that need data from the nodes.
-pub(in crate::coordinator) const SECTIONS_OF_NODES: [&str; 5] =
+pub(crate) const SECTIONS_OF_NODES: [&str; 5] =
     ["memory", "persistence", "stats", "keyspace", "nodes"];
 
 /// Fields that are summed over the nodes.

@@ -1,9 +1,9 @@
 //! Collects the replies of several nodes to one request, and merges them when the last one has arrived.
 
-use super::backend::reply::{NodeReply, encode_error};
 use super::merge::{Join, joined, merged};
 use super::transaction::{self, Execute, Transaction};
 use crate::command::Found;
+use crate::coordinator::backend::reply::{NodeReply, encode_error};
 use crate::resp::{Error, Output, Proto};
 use crate::server::{Call, Client, Replies};
 use crate::state::Receipt;
@@ -20,21 +20,21 @@ const MERGED_HERE_MAX: usize = 256 * 1024;
 
 /// The recipient of the reply to a request, with data for statistics.
 #[derive(Clone)]
-pub(super) struct Caller {
+pub(crate) struct Caller {
     replies: Rc<RefCell<Replies>>,
     place: u64,
     proto: Proto,
     command: u16,
     /// When the execution of the request started.
-    pub(super) started: Timestamp,
+    pub(crate) started: Timestamp,
     /// CLIENT NO-TOUCH is on.
-    pub(super) is_quiet: bool,
+    pub(crate) is_quiet: bool,
     stats: Arc<WorkerStats>,
 }
 
 impl Caller {
     /// Reserves a place for the reply to a request of `bytes` bytes. `short` says that the reply is known to be short.
-    pub(super) fn reserve(call: &Call<'_>, command: u16, bytes: usize, short: bool) -> Self {
+    pub(crate) fn reserve(call: &Call<'_>, command: u16, bytes: usize, short: bool) -> Self {
         Caller {
             replies: call.replies.clone(),
             place: call.replies.borrow_mut().reserve(bytes, short),
@@ -47,18 +47,18 @@ impl Caller {
     }
 
     /// Returns the protocol version of the reply.
-    pub(super) fn proto(&self) -> Proto {
+    pub(crate) fn proto(&self) -> Proto {
         self.proto
     }
 
     /// Delivers the reply.
-    pub(super) fn answer(&self, reply: &Bytes, now: Timestamp) {
+    pub(crate) fn answer(&self, reply: &Bytes, now: Timestamp) {
         self.count(self.command, now.ns_since(self.started), reply);
         self.replies.borrow_mut().fill_shared(self.place, reply);
     }
 
     /// Delivers a reply without copying its large parts.
-    pub(super) fn answer_from(&self, reply: &mut Output, now: Timestamp) {
+    pub(crate) fn answer_from(&self, reply: &mut Output, now: Timestamp) {
         self.count(self.command, now.ns_since(self.started), reply.front());
         reply.share();
         self.replies.borrow_mut().fill_from(self.place, reply);
@@ -80,13 +80,13 @@ impl Caller {
     }
 
     /// Counts a command: the request itself, or one that EXEC executed.
-    pub(super) fn count(&self, command: u16, ns: u64, reply: &[u8]) {
+    pub(crate) fn count(&self, command: u16, ns: u64, reply: &[u8]) {
         count(&self.stats, command, ns, reply);
     }
 }
 
 /// The recipient of the nodes' replies.
-pub(super) enum Sink {
+pub(crate) enum Sink {
     /// A client gets the merged reply.
     Client(Caller, Join),
     /// A client gets the merged reply to EXEC.
@@ -106,7 +106,7 @@ const HELD_STEP: usize = 64 * 1024;
 
 /// Replies of nodes that a connection waits for to continue with its request. The connection owns them, so that they
 /// are freed with it.
-pub(super) struct Held {
+pub(crate) struct Held {
     client: Arc<Client>,
     replies: RefCell<Vec<NodeReply>>,
     memory: Cell<usize>,
@@ -117,7 +117,7 @@ pub(super) struct Held {
 
 impl Held {
     /// Creates it without replies, for the connection of this client.
-    pub(super) fn new(client: Arc<Client>) -> Rc<Self> {
+    pub(crate) fn new(client: Arc<Client>) -> Rc<Self> {
         Rc::new(Held {
             client,
             replies: RefCell::default(),
@@ -128,7 +128,7 @@ impl Held {
     }
 
     /// Takes the replies once all have arrived.
-    pub(super) fn take(&self) -> Option<Vec<NodeReply>> {
+    pub(crate) fn take(&self) -> Option<Vec<NodeReply>> {
         self.is_complete.take().then(|| {
             self.memory.set(0);
             self.noted.set(0);
@@ -137,7 +137,7 @@ impl Held {
     }
 
     /// Returns the memory of the replies, in bytes.
-    pub(super) fn memory(&self) -> usize {
+    pub(crate) fn memory(&self) -> usize {
         self.memory.get()
     }
 
@@ -160,7 +160,7 @@ impl Held {
 }
 
 /// A request whose parts were sent to nodes.
-pub(super) struct Gather {
+pub(crate) struct Gather {
     sink: Sink,
     keys: Vec<Vec<u32>>,
     missing: usize,
@@ -174,7 +174,7 @@ pub(super) struct Gather {
 
 impl Gather {
     /// Starts to gather. `bytes_max` limits the total size of values to combine.
-    pub(super) fn new(sink: Sink, keys: Vec<Vec<u32>>, bytes_max: usize) -> Rc<RefCell<Self>> {
+    pub(crate) fn new(sink: Sink, keys: Vec<Vec<u32>>, bytes_max: usize) -> Rc<RefCell<Self>> {
         let (missing, values) = (keys.len(), (0, bytes_max));
         let mut gather = Gather { missing, sink, keys, refused: Vec::new(), values, arrived: 0 };
         if gather.missing == 0 {
@@ -184,20 +184,20 @@ impl Gather {
     }
 
     /// Records a node's error reply to a command of a transaction before EXEC.
-    pub(super) fn refuse(&mut self, part: usize, error: &[u8]) {
+    pub(crate) fn refuse(&mut self, part: usize, error: &[u8]) {
         if self.refused.iter().all(|(known, _)| *known != part) {
             self.refused.push((part, Bytes::copy_from_slice(error)));
         }
     }
 
     /// Counts bytes that have arrived. Returns the size of all replies so far.
-    pub(super) fn note_arrived(&mut self, bytes: usize) -> usize {
+    pub(crate) fn note_arrived(&mut self, bytes: usize) -> usize {
         self.arrived += bytes;
         self.arrived
     }
 
     /// Expects large replies to the client's next requests.
-    pub(super) fn expect_large(&self) {
+    pub(crate) fn expect_large(&self) {
         if let Sink::Client(caller, _) | Sink::Transaction(caller, _) | Sink::Merged(caller, ..) =
             &self.sink
         {
@@ -221,7 +221,7 @@ impl Gather {
     }
 
     /// Takes the reply to a part.
-    pub(super) fn fill(&mut self, part: usize, reply: NodeReply, now: Timestamp) {
+    pub(crate) fn fill(&mut self, part: usize, reply: NodeReply, now: Timestamp) {
         let reply = self.bound(reply);
         let count = self.keys.len();
         self.missing -= 1;
@@ -354,7 +354,7 @@ impl Execute for Remote<'_> {
 
 /// Counts a command by its reply: as rejected if the error means that it was not executed.
 #[inline]
-pub(super) fn count(stats: &WorkerStats, command: u16, ns: u64, reply: &[u8]) {
+pub(crate) fn count(stats: &WorkerStats, command: u16, ns: u64, reply: &[u8]) {
     if reply.first() == Some(&b'-') {
         count_error(stats, command, ns, reply);
     } else {
