@@ -11,13 +11,10 @@
 //!    (`coordinator/waiting.rs`).
 //!
 //! A table that takes slots from their owners first waits for requests that are routed but not sent
-//! (`coordinator/unsent.rs`).
+//! (`coordinator/link/unsent.rs`).
 
 mod backend;
 mod blocking;
-mod carrier;
-mod class;
-mod deliver;
 mod exec;
 mod flushing;
 mod lane;
@@ -26,24 +23,17 @@ mod link;
 mod lookups;
 mod peers;
 mod plan;
-mod polling;
 mod publishing;
-mod queue;
 mod router;
 mod routes;
 mod scripts;
-mod sent_scripts;
 mod subscribing;
 mod subscriptions;
 #[cfg(test)]
 mod tests;
-mod tracker;
 mod tracking;
-mod unsent;
 mod waiting;
-mod watch;
 mod watching;
-mod withholding;
 
 pub use backend::control::Controls;
 pub(crate) use backend::handshake::{Member, connect_member};
@@ -58,8 +48,8 @@ use crate::stats::Timestamp;
 use crate::store::Keyspace;
 use backend::libraries::Change;
 use bytes::Bytes;
-use class::{Class, LARGE_BYTES_MIN};
-use deliver::Target;
+use link::class::{Class, LARGE_BYTES_MIN};
+use link::deliver::Target;
 use plan::gather::{Caller, Sink};
 use plan::merge::merged;
 use plan::{Envelope, Part, Planned, Stop};

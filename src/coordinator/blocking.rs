@@ -1,7 +1,7 @@
 //! Commands that block on keys, which may be on several nodes.
 //!
 //! The keys are tried in order, one node at a time, so that an element is taken from only one of them. If all are
-//! empty, the nodes notify the coordinator when there may be an element (`coordinator/watch.rs`), and the keys are
+//! empty, the nodes notify the coordinator when there may be an element (`coordinator/link/wakeups.rs`), and the keys are
 //! tried again. Each request is wrapped in a transaction, where the command does not block. Streams are read all at
 //! once (`coordinator/blocking/streams.rs`).
 //!
@@ -11,12 +11,12 @@ mod streams;
 
 use super::Coordinator;
 use super::backend::reply::{elements, encode_error, is_busy, text};
-use super::class::Class;
+use super::link::class::Class;
+use super::link::wakeups::{Blocked, POLL, Watched};
 use super::plan::gather::Caller;
 use super::plan::merge::Join;
 use super::plan::{Part, Stop, one_slot};
 use super::router::Router;
-use super::watch::{Blocked, POLL, Watched};
 use crate::cluster::slot_of;
 use crate::command::{Found, Group, Waits, group_name};
 use crate::resp::{Args, EXEC, Error, MULTI, Output, Proto, Reply, encode, is_nothing};

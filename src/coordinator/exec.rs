@@ -3,15 +3,15 @@
 
 use super::Coordinator;
 use super::backend::reply::NodeReply;
-use super::class::Class;
 use super::lane::{Lane, Lanes, gather};
+use super::link::class::Class;
+use super::link::unsent::UnsentGuard;
 use super::plan::failure::NOT_SENT;
 use super::plan::gather::{Caller, Held, Sink, count};
 use super::plan::transaction::{self, Execute, Transaction};
 use super::plan::{Part, Stop};
 use super::router::LinkChoice;
 use super::subscribing;
-use super::unsent::UnsentGuard;
 use super::watching;
 use crate::command::{Found, Runs, queued};
 use crate::resp::{Args, Error};

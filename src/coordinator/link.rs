@@ -11,29 +11,40 @@
 //! reconnects meanwhile. Unsent requests that were routed by an older table precede the announcement; if their slot has
 //! moved, the node refuses them.
 
+mod carrier;
+pub(super) mod class;
+pub(super) mod deliver;
+mod polling;
+mod queue;
+mod sent_scripts;
+pub(super) mod tracker;
+pub(super) mod unsent;
+pub(super) mod wakeups;
+pub(super) mod withholding;
+
 use super::backend::control::Control;
 use super::backend::handshake::{Backend, Databases, Opening, connect, within};
 use super::backend::reply::MAY_HAVE_RUN;
-use super::carrier::{Ended, Wire, serve};
-use super::class::Class;
-use super::deliver::{Target, finish};
 use super::plan::Envelope;
-use super::queue::{Expected, InFlight};
-use super::sent_scripts::SentScripts;
-use super::tracker::Tracker;
-use super::unsent::{Unsent, UnsentGuard};
 use crate::cluster::Epoch;
 use crate::net::Stream;
 use crate::resp::{Error, Output, Proto};
 use crate::server::sleep;
 use crate::stats::{Timestamp, WorkerStats};
 use anyhow::anyhow;
+use carrier::{Ended, Wire, serve};
+use class::Class;
+use deliver::{Target, finish};
+use queue::{Expected, InFlight};
+use sent_scripts::SentScripts;
 use std::cell::{Cell, RefCell, RefMut};
 use std::collections::VecDeque;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Notify;
+use tracker::Tracker;
+use unsent::{Unsent, UnsentGuard};
 
 /// Minimum and maximum pause between attempts to connect: exponential backoff with jitter.
 const RETRY_MIN: Duration = Duration::from_millis(20);

@@ -11,7 +11,7 @@
 use super::Coordinator;
 use super::backend::handshake::{Member, connect_member, exchange};
 use super::backend::reply::{elements, int, text};
-use super::class::Class;
+use super::link::class::Class;
 use super::peers::peers;
 use super::plan::Part;
 use super::plan::gather::Sink;

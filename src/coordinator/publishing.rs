@@ -5,9 +5,9 @@
 //! links of coordinators, which then close theirs. Only the slots of lost messages are kept, which bounds the memory.
 //!
 //! A server that crashes cannot do that. So the reply to the script waits while its messages are in flight: at a node of
-//! a cluster (`server/connection/pause.rs`), or at the coordinator of a fixed list (`coordinator/withholding.rs`).
+//! a cluster (`server/connection/pause.rs`), or at the coordinator of a fixed list (`coordinator/link/withholding.rs`).
 
-use super::class::Class;
+use super::link::class::Class;
 use super::plan::Part;
 use super::plan::gather::Sink;
 use super::router::{LinkChoice, Router};

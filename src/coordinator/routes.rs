@@ -2,10 +2,10 @@
 
 use super::backend::control::Control;
 use super::backend::lane_pool::LanePool;
-use super::class::Class;
 use super::link::Link;
-use super::tracker::Tracker;
-use super::watch::Watch;
+use super::link::class::Class;
+use super::link::tracker::Tracker;
+use super::link::wakeups::Watch;
 use crate::cluster::{NodeId, Owner, SlotTable};
 use crate::resp::{Error, Proto};
 use crate::stats::Timestamp;

@@ -1,8 +1,8 @@
 //! Sends scripts to nodes. If a node may not know the script of a digest, it gets the text instead. Scripts that this
 //! coordinator does not know either are looked up first (`coordinator/lookups.rs`).
 
-use super::deliver::Target;
 use super::link::Link;
+use super::link::deliver::Target;
 use super::plan::Envelope;
 use crate::cluster::NodeId;
 use crate::command::{Found, Runs, libraries, with_text};

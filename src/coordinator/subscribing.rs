@@ -2,7 +2,7 @@
 
 use super::Coordinator;
 use super::backend::reply::encode_error;
-use super::class::Class;
+use super::link::class::Class;
 use super::plan::Stop;
 use super::plan::gather::Caller;
 use crate::cluster::slot_of;

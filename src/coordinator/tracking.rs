@@ -12,11 +12,11 @@
 
 use super::Coordinator;
 use super::backend::reply::NodeReply;
-use super::class::Class;
+use super::link::class::Class;
+use super::link::tracker::Tracker;
 use super::plan::Part;
 use super::plan::gather::{Caller, Sink};
 use super::router::{LinkChoice, Router};
-use super::tracker::Tracker;
 use super::watching::lanes;
 use crate::command::{Found, Group, Route, flag, queued};
 use crate::resp::{Args, ArgsBuf, Error, Proto};

@@ -5,7 +5,7 @@
 //! MGET. So no request of a client overtakes an earlier one for the same slot. Requests without keys, such as SWAPDB,
 //! wait at their connection instead, which executes nothing else meanwhile.
 
-use super::class::Class;
+use super::link::class::Class;
 use super::plan::gather::Caller;
 use crate::cluster::slot_of;
 use crate::command::Found;

@@ -2,10 +2,10 @@
 //! request without BLOCK.
 
 use super::super::plan::{Part, Planned, Stop};
-use super::super::watch::{Blocked, Watched};
 use super::Waiting;
 use crate::command::flag;
 use crate::coordinator::backend::reply::{encode_error, first_id, is_busy};
+use crate::coordinator::link::wakeups::{Blocked, Watched};
 use crate::coordinator::plan::merge::Join;
 use crate::resp::{ArgsBuf, is_nothing};
 use crate::server::sleep;

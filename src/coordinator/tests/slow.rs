@@ -2,7 +2,7 @@
 
 use super::bench::{Bench, PATIENCE};
 use super::fake::wait_for;
-use crate::coordinator::class::LARGE_BYTES_MIN;
+use crate::coordinator::link::class::LARGE_BYTES_MIN;
 use std::sync::atomic::Ordering::SeqCst;
 use std::thread::sleep;
 use std::time::{Duration, Instant};

@@ -2,7 +2,7 @@
 
 use super::bench::Bench;
 use super::fake::wait_for;
-use crate::coordinator::unsent::WAIT_MAX;
+use crate::coordinator::link::unsent::WAIT_MAX;
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::Instant;
 

@@ -3,11 +3,11 @@
 //! A node of a fixed list sends such messages to the coordinator right before that reply. If they are lost because the
 //! link breaks or the coordinator crashes, so is the reply: the publisher cannot take them for published.
 
-use super::backend::reply::{elements, text};
 use super::deliver::{Target, finish};
-use super::plan::gather::{Gather, Sink};
 use super::queue::Expected;
 use crate::config::Id;
+use crate::coordinator::backend::reply::{elements, text};
+use crate::coordinator::plan::gather::{Gather, Sink};
 use crate::server::{Server, timeout};
 use crate::slot::slot_of;
 use crate::state::Publications;
@@ -19,7 +19,7 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 
 /// Has a message published that a node has handed back, and adds it to those that a reply waits for.
-pub(super) fn pass_on(server: &Server, frame: &[u8], publications: &mut Publications) {
+pub(crate) fn pass_on(server: &Server, frame: &[u8], publications: &mut Publications) {
     let (outbox, parts) = (&server.relayed.outbox, elements(frame).unwrap_or_default());
     let part = |at: usize| text(&frame[parts.get(at)?.clone()]);
     if let Some((channel, text)) = part(1).zip(part(2))
@@ -30,14 +30,14 @@ pub(super) fn pass_on(server: &Server, frame: &[u8], publications: &mut Publicat
 }
 
 /// Waits until messages are published or count as lost, but not as long as their node may be busy.
-pub(super) async fn await_published(server: &Server, publications: Publications) {
+pub(crate) async fn await_published(server: &Server, publications: Publications) {
     let most = Duration::from_millis(server.config.number(Id::BackendTimeoutMs));
     timeout(most, publications.settled()).await.ok();
 }
 
 /// The reply that a link has withheld last. A script may publish any number of messages, which share one task.
 #[derive(Default)]
-pub(super) struct Withholding(RefCell<Withheld>);
+pub(crate) struct Withholding(RefCell<Withheld>);
 
 #[derive(Default)]
 struct Withheld {
@@ -49,7 +49,7 @@ struct Withheld {
 impl Withholding {
     /// Passes on a message that a node has handed back, and makes the `next` reply wait for it. This replaces the target
     /// of that reply, so others need no check.
-    pub(super) fn add(
+    pub(crate) fn add(
         &self,
         frame: &[u8],
         next: Option<&mut Expected<Target>>,

@@ -1,15 +1,15 @@
 //! Delivers the reply of a node: to a client, or to the other parts of its request.
 
-use super::backend::reply::{NodeReply, encode_error};
-use super::plan::gather::{Gather, count};
 use super::queue::Receiver;
+use crate::coordinator::backend::reply::{NodeReply, encode_error};
+use crate::coordinator::plan::gather::{Gather, count};
 use crate::server::Replies;
 use crate::stats::{Timestamp, WorkerStats};
 use std::cell::RefCell;
 use std::rc::Rc;
 
 /// The destination of a reply.
-pub(super) enum Target {
+pub(crate) enum Target {
     /// A client whose request was forwarded unchanged.
     Client { replies: Rc<RefCell<Replies>>, place: u64, command: u16, started: Timestamp },
     /// A request with parts on several nodes.
@@ -23,7 +23,7 @@ pub(super) enum Target {
 impl Target {
     /// Counts the last `new` of the `bytes` bytes of a reply that have arrived. Returns the size of all replies to the
     /// request so far.
-    pub(super) fn note_arrived(&self, bytes: usize, new: usize) -> usize {
+    pub(crate) fn note_arrived(&self, bytes: usize, new: usize) -> usize {
         match self {
             Target::Part { gather, .. } => gather.borrow_mut().note_arrived(new),
             _ => bytes,
@@ -31,7 +31,7 @@ impl Target {
     }
 
     /// Lets the client's next requests use the links for large replies, although it gets an error instead of this one.
-    pub(super) fn expect_large(&self) {
+    pub(crate) fn expect_large(&self) {
         match self {
             Target::Client { replies, .. } => replies.borrow_mut().expect_large(),
             Target::Part { gather, .. } => gather.borrow().expect_large(),
@@ -52,7 +52,7 @@ impl Receiver for Target {
 }
 
 /// Delivers a reply to its target.
-pub(super) fn finish(target: Target, reply: NodeReply, now: Timestamp, stats: &WorkerStats) {
+pub(crate) fn finish(target: Target, reply: NodeReply, now: Timestamp, stats: &WorkerStats) {
     match target {
         Target::Client { replies, place, command, started } => {
             let reply = reply.unwrap_or_else(|error| encode_error(&error));
@@ -71,7 +71,7 @@ pub(super) fn finish(target: Target, reply: NodeReply, now: Timestamp, stats: &W
 /// Delivers a short reply to a client, by copying it.
 #[inline]
 #[allow(clippy::too_many_arguments, reason = "the parts of one target, apart from its reply")]
-pub(super) fn hand_over(
+pub(crate) fn hand_over(
     replies: &Rc<RefCell<Replies>>,
     place: u64,
     reply: &[u8],

@@ -1,6 +1,6 @@
 //! Receives invalidation messages for a client with tracking, which has its own links (`coordinator/tracking.rs`).
 
-use super::backend::reply::{elements, text};
+use crate::coordinator::backend::reply::{elements, text};
 use crate::resp::{ArgsBuf, Proto};
 use crate::state::Follower;
 use std::cell::{Cell, RefCell};
@@ -9,22 +9,22 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 /// Shared by the links of a client with tracking.
-pub(super) struct Tracker {
+pub(crate) struct Tracker {
     follower: RefCell<Arc<Follower>>,
     /// The CLIENT TRACKING request that each new connection sends.
     request: RefCell<ArgsBuf>,
     /// The client's protocol version at the time of its request.
-    pub(super) proto: Proto,
+    pub(crate) proto: Proto,
     /// Broadcasting mode: the client is also notified about keys that it has not read, so it needs links to all nodes.
-    pub(super) broadcasts: bool,
+    pub(crate) broadcasts: bool,
     /// The client has been notified that everything may have changed, and has sent no request since.
     knows_nothing: Cell<bool>,
     /// Tracking is set up on all nodes that existed at the time.
-    pub(super) is_complete: Cell<bool>,
+    pub(crate) is_complete: Cell<bool>,
 }
 
 impl Tracker {
-    pub(super) fn new(follower: Arc<Follower>, proto: Proto) -> Rc<Self> {
+    pub(crate) fn new(follower: Arc<Follower>, proto: Proto) -> Rc<Self> {
         let broadcasts = follower.prefixes.is_some();
         let request = RefCell::new(request(&follower, follower.prefixes.as_ref()));
         let (follower, is_complete) = (RefCell::new(follower), Cell::new(false));
@@ -33,13 +33,13 @@ impl Tracker {
     }
 
     /// Returns the request that a new connection sends to its node.
-    pub(super) fn request(&self) -> ArgsBuf {
+    pub(crate) fn request(&self) -> ArgsBuf {
         self.request.borrow().args().to_owned()
     }
 
     /// Adapts to a new CLIENT TRACKING request of the client, if the existing connections suffice. Returns the
     /// additional request that their nodes must get, if any.
-    pub(super) fn renew(&self, new: &Arc<Follower>, proto: Proto) -> Option<Option<ArgsBuf>> {
+    pub(crate) fn renew(&self, new: &Arc<Follower>, proto: Proto) -> Option<Option<ArgsBuf>> {
         let old = self.follower.borrow().clone();
         let is_same = old.skips_own == new.skips_own;
         let more = match (&old.prefixes, &new.prefixes) {
@@ -56,7 +56,7 @@ impl Tracker {
     }
 
     /// Handles a push message of a node.
-    pub(super) fn take(&self, message: &[u8]) {
+    pub(crate) fn take(&self, message: &[u8]) {
         let parts = elements(message).unwrap_or_default();
         let [kind, keys] = parts.as_slice() else { return };
         if text(&message[kind.clone()]) != Some(b"invalidate") {
@@ -75,12 +75,12 @@ impl Tracker {
     }
 
     /// Notifies the client that these keys may have changed.
-    pub(super) fn invalidate(&self, keys: &[&[u8]]) {
+    pub(crate) fn invalidate(&self, keys: &[&[u8]]) {
         self.follower.borrow().invalidate(Some(keys));
     }
 
     /// Notifies the client that any key may have changed.
-    pub(super) fn invalidate_all(&self) {
+    pub(crate) fn invalidate_all(&self) {
         self.invalidate_once();
         if self.follower.borrow().redirect.is_some() {
             // Values that are in flight arrive after this message.
@@ -96,12 +96,12 @@ impl Tracker {
     }
 
     /// Records that the client sends a request to nodes.
-    pub(super) fn note_request(&self) {
+    pub(crate) fn note_request(&self) {
         self.knows_nothing.set(false);
     }
 
     /// Returns its name among the links to a node.
-    pub(super) fn name(&self) -> String {
+    pub(crate) fn name(&self) -> String {
         format!("client-{}", self.follower.borrow().client.id)
     }
 }

@@ -5,8 +5,8 @@
 //! has released them, and a node that does not know table n yet asks for it. So an announcement keeps its position in
 //! the order even if the connection breaks ([`Queue::begin`]).
 
-use super::plan::Envelope;
 use crate::cluster::Epoch;
+use crate::coordinator::plan::Envelope;
 use crate::resp::{ArgsBuf, Output};
 use crate::stats::Timestamp;
 use std::collections::VecDeque;
@@ -17,13 +17,13 @@ const TOGETHER_BYTES_MAX: usize = 16 * 1024;
 const HELD_BACK_MAX: usize = 4;
 
 /// The recipient of a reply.
-pub(super) trait Receiver {
+pub(crate) trait Receiver {
     /// Returns the recipient of the replies before the actual one: those to MULTI and to the commands that it queues.
     fn of_preamble(&self) -> Self;
 }
 
 /// The request that a reply is expected for.
-pub(super) enum Expected<T> {
+pub(crate) enum Expected<T> {
     /// A request of this recipient.
     Reply(T),
     /// A request of this recipient that relied on a SELECT which the node, busy with a script, has refused.
@@ -37,13 +37,13 @@ pub(super) enum Expected<T> {
 }
 
 /// A request without a reply yet.
-pub(super) struct InFlight<T> {
-    pub(super) expected: Expected<T>,
+pub(crate) struct InFlight<T> {
+    pub(crate) expected: Expected<T>,
     /// The position where it starts, among all bytes ever queued.
     begin: u64,
     /// The position where it ends.
-    pub(super) end: u64,
-    pub(super) since: Timestamp,
+    pub(crate) end: u64,
+    pub(crate) since: Timestamp,
     /// Its database.
     db: u8,
     /// The highest database that it uses or selects.
@@ -51,13 +51,13 @@ pub(super) struct InFlight<T> {
 }
 
 /// Unsent bytes, and requests in flight.
-pub(super) struct Queue<T> {
-    pub(super) out: Output,
-    pub(super) in_flight: VecDeque<InFlight<T>>,
+pub(crate) struct Queue<T> {
+    pub(crate) out: Output,
+    pub(crate) in_flight: VecDeque<InFlight<T>>,
     /// The number of bytes ever queued.
     queued: u64,
     /// The database that is selected after the last request, if known.
-    pub(super) db: Option<u8>,
+    pub(crate) db: Option<u8>,
     /// The node is busy with a script and may refuse any SELECT, so each request has its own.
     is_busy: bool,
     /// The epoch of the last announcement, sent or queued.
@@ -87,7 +87,7 @@ impl<T> Default for Queue<T> {
 
 impl<T: Receiver> Queue<T> {
     /// Appends a request. Its actual reply goes to `target`.
-    pub(super) fn push(
+    pub(crate) fn push(
         &mut self,
         Envelope { db, highest_db, preamble, is_quiet }: Envelope,
         since: Timestamp,
@@ -118,7 +118,7 @@ impl<T: Receiver> Queue<T> {
     }
 
     /// Announces a table, unless this one or a later one already was.
-    pub(super) fn announce(&mut self, epoch: Epoch) {
+    pub(crate) fn announce(&mut self, epoch: Epoch) {
         if epoch <= self.epoch {
             return;
         }
@@ -143,7 +143,7 @@ impl<T: Receiver> Queue<T> {
 
     /// Starts a connection while table `epoch` is in use. Returns the epoch to announce first: that of the oldest
     /// queued request. Announcements of later epochs are in the queue.
-    pub(super) fn begin(&mut self, epoch: Epoch) -> Epoch {
+    pub(crate) fn begin(&mut self, epoch: Epoch) -> Epoch {
         if self.in_flight.is_empty() {
             self.epoch = epoch;
         }
@@ -168,7 +168,7 @@ impl<T: Receiver> Queue<T> {
     }
 
     /// Ends the link's turn: new requests wake it.
-    pub(super) fn rest(&mut self, waker: &Waker) {
+    pub(crate) fn rest(&mut self, waker: &Waker) {
         if !self.waker.as_ref().is_some_and(|known| known.will_wake(waker)) {
             self.waker = Some(waker.clone());
         }
@@ -176,7 +176,7 @@ impl<T: Receiver> Queue<T> {
     }
 
     /// Wakes the link, once for all requests that are queued before it runs.
-    pub(super) fn wake(&mut self) {
+    pub(crate) fn wake(&mut self) {
         if std::mem::take(&mut self.rests)
             && let Some(waker) = &self.waker
         {
@@ -185,7 +185,7 @@ impl<T: Receiver> Queue<T> {
     }
 
     /// Takes the oldest request if it was sent at least partly: it gets the next reply.
-    pub(super) fn pop_sent(&mut self) -> Option<InFlight<T>> {
+    pub(crate) fn pop_sent(&mut self) -> Option<InFlight<T>> {
         let sent = self.sent();
         self.in_flight.pop_front_if(|oldest| oldest.begin < sent)
     }
@@ -193,7 +193,7 @@ impl<T: Receiver> Queue<T> {
     /// Returns whether to hold back queued requests until there are more, because the node is busy and the runtime has
     /// not polled often enough for requests of other clients. Under load, many requests thus share a system call, here
     /// and on the node, without waiting for a timer. Must be called once per turn of the link.
-    pub(super) fn holds_back(&mut self) -> bool {
+    pub(crate) fn holds_back(&mut self) -> bool {
         let unsent = self.out.len();
         let is_busy = self.in_flight.front().is_some_and(|oldest| oldest.begin < self.sent());
         let holds_back =
@@ -203,13 +203,13 @@ impl<T: Receiver> Queue<T> {
     }
 
     /// Returns the number of bytes ever sent.
-    pub(super) fn sent(&self) -> u64 {
+    pub(crate) fn sent(&self) -> u64 {
         self.queued - self.out.len() as u64
     }
 
     /// Removes and returns the requests for databases that the node does not have, since it has only `databases`.
     /// Nothing may have been sent on the connection yet.
-    pub(super) fn take_out_of_range(&mut self, databases: u8) -> VecDeque<InFlight<T>> {
+    pub(crate) fn take_out_of_range(&mut self, databases: u8) -> VecDeque<InFlight<T>> {
         if self.in_flight.iter().all(|request| request.highest_db < databases) {
             return VecDeque::new();
         }
@@ -238,7 +238,7 @@ impl<T: Receiver> Queue<T> {
     }
 
     /// Notes whether the node is busy with a script.
-    pub(super) fn note_busy(&mut self, is_busy: bool) {
+    pub(crate) fn note_busy(&mut self, is_busy: bool) {
         self.is_busy = is_busy;
         if is_busy {
             self.db = None;
@@ -247,7 +247,7 @@ impl<T: Receiver> Queue<T> {
 
     /// Handles a SELECT that the node has refused because it is busy with a script. It refuses the requests that were
     /// sent with it as well, unless the script has just ended; the unsent ones get another SELECT.
-    pub(super) fn select_again(&mut self) {
+    pub(crate) fn select_again(&mut self) {
         let sent = self.sent();
         for at in 0..self.in_flight.len() {
             let request = &mut self.in_flight[at];
@@ -285,7 +285,7 @@ impl<T: Receiver> Queue<T> {
 
     /// Removes the requests that fail because the connection is lost: those that were sent at least partly, and with
     /// `all`, also the unsent ones. The rest is as if it had just been queued for a new connection.
-    pub(super) fn fail(&mut self, all: bool) -> (VecDeque<InFlight<T>>, VecDeque<InFlight<T>>) {
+    pub(crate) fn fail(&mut self, all: bool) -> (VecDeque<InFlight<T>>, VecDeque<InFlight<T>>) {
         let sent = self.sent();
         let unsent = self.in_flight.partition_point(|request| request.begin < sent);
         let unsent = self.in_flight.split_off(unsent);

@@ -8,19 +8,19 @@ const REMEMBERED_MAX: usize = 10_000;
 
 /// The scripts and libraries that a node has received since its link connected.
 #[derive(Default)]
-pub(super) struct SentScripts {
+pub(crate) struct SentScripts {
     scripts: HashSet<Digest>,
     /// This server's count of script flushes at that time.
     flushes: u64,
     /// The number of changes of the libraries when they were last sent.
-    pub(super) libraries: u64,
+    pub(crate) libraries: u64,
     /// The numbers of the libraries that were sent one by one.
     single: HashSet<u64>,
 }
 
 impl SentScripts {
     /// Adds a library. Returns whether it had not been sent yet.
-    pub(super) fn add_library(&mut self, number: u64) -> bool {
+    pub(crate) fn add_library(&mut self, number: u64) -> bool {
         if self.single.len() >= REMEMBERED_MAX {
             self.single.clear();
         }
@@ -28,7 +28,7 @@ impl SentScripts {
     }
 
     /// Adds a script. Returns whether the node already had it.
-    pub(super) fn add(&mut self, digest: Digest, flushes: u64) -> bool {
+    pub(crate) fn add(&mut self, digest: Digest, flushes: u64) -> bool {
         if self.flushes != flushes || self.scripts.len() >= REMEMBERED_MAX {
             self.scripts.clear();
             self.flushes = flushes;

@@ -1,23 +1,23 @@
 //! Chooses the class of links for a request: fast, slow or large.
 
 use crate::command::{Found, flag};
-pub(super) use crate::spec::LinkClass as Class;
+pub(crate) use crate::spec::LinkClass as Class;
 
 /// Requests and replies of at least this many bytes use links of their own if possible: on the others, they would delay
 /// those of other clients.
-pub(super) const LARGE_BYTES_MIN: usize = 1 << 20;
+pub(crate) const LARGE_BYTES_MIN: usize = 1 << 20;
 
 impl Class {
     /// Returns the class of a command.
     #[inline]
-    pub(super) fn of(found: Found) -> Self {
+    pub(crate) fn of(found: Found) -> Self {
         if found.row.has(flag::SLOW) { Class::Slow } else { Class::Fast }
     }
 
     /// Returns the class of a request of `bytes` bytes, which consists of these commands. A slow command stays slow
     /// whatever its size: scripts rely on what their link has sent before.
     #[inline]
-    pub(super) fn of_all(bytes: usize, mut commands: impl Iterator<Item = Found>) -> Self {
+    pub(crate) fn of_all(bytes: usize, mut commands: impl Iterator<Item = Found>) -> Self {
         match commands.any(|found| Class::of(found) == Class::Slow) {
             true => Class::Slow,
             false if bytes >= LARGE_BYTES_MIN => Class::Large,

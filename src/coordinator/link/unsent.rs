@@ -11,27 +11,27 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 /// Maximum time that a table waits for them. Requests for the moving slots wait meanwhile, too.
-pub(super) const WAIT_MAX: Duration = Duration::from_millis(200);
+pub(crate) const WAIT_MAX: Duration = Duration::from_millis(200);
 
 /// Counts the unsent requests of a worker.
 #[derive(Clone, Default)]
-pub(super) struct Unsent(Rc<RefCell<watch::Sender<()>>>);
+pub(crate) struct Unsent(Rc<RefCell<watch::Sender<()>>>);
 
 /// Counts as an unsent request until it is dropped.
-pub(super) type UnsentGuard = watch::Receiver<()>;
+pub(crate) type UnsentGuard = watch::Receiver<()>;
 
 impl Unsent {
-    pub(super) fn guard(&self) -> UnsentGuard {
+    pub(crate) fn guard(&self) -> UnsentGuard {
         self.0.borrow().subscribe()
     }
 
-    pub(super) fn has_any(&self) -> bool {
+    pub(crate) fn has_any(&self) -> bool {
         !self.0.borrow().is_closed()
     }
 
     /// Waits until the guards that exist now are dropped, for [`WAIT_MAX`] at most. Later ones do not prolong the wait.
     /// Requests that wait for a slot fail after `allowed`, so most of that time is left for the handover.
-    pub(super) async fn sent(&self, allowed: Duration) {
+    pub(crate) async fn sent(&self, allowed: Duration) {
         let guards = self.0.take();
         if timeout(WAIT_MAX.min(allowed / 4), guards.closed()).await.is_err() {
             tracing::debug!("slots move before all requests for their last owners are sent");

@@ -1,14 +1,14 @@
 //! Asks a server that cannot send notifications, such as a redis-server, what its keys have for blocked clients.
 
-use super::backend::reply::{elements, first_id, int, text};
 use crate::collections::Kind;
 use crate::command::stream_id;
+use crate::coordinator::backend::reply::{elements, first_id, int, text};
 use crate::resp::{ArgsBuf, is_nothing};
 use crate::state::Awaited;
 use bytes::BytesMut;
 
 /// Appends the requests about a key. Returns their number.
-pub(super) fn ask(awaited: &Awaited, key: &[u8], out: &mut BytesMut) -> usize {
+pub(crate) fn ask(awaited: &Awaited, key: &[u8], out: &mut BytesMut) -> usize {
     let mut ask = |words: &[&[u8]]| ArgsBuf::build(words).args().encode_into(out);
     match awaited {
         Awaited::Elements(Kind::Zset) => ask(&[b"ZCARD", key]),
@@ -27,7 +27,7 @@ pub(super) fn ask(awaited: &Awaited, key: &[u8], out: &mut BytesMut) -> usize {
 
 /// Returns how many clients to wake, given the replies to [`ask`] in RESP2: `usize::MAX` for all. An error, such as that of
 /// a busy server, wakes none.
-pub(super) fn clients(awaited: &Awaited, replies: &[BytesMut]) -> usize {
+pub(crate) fn clients(awaited: &Awaited, replies: &[BytesMut]) -> usize {
     let has_news = match (awaited, replies) {
         (Awaited::Elements(_), [count]) => return int(count).unwrap_or(0).max(0) as usize,
         (Awaited::Entry(_), [entries]) => !is_nothing(entries) && !entries.starts_with(b"-"),

@@ -1,10 +1,10 @@
 //! The current connection of a link: sends queued requests, and delivers the replies.
 
-use super::backend::reply::{MAY_HAVE_RUN, is_busy};
 use super::deliver::{Target, finish, hand_over};
 use super::queue::{Expected, InFlight, Queue};
 use super::tracker::Tracker;
 use super::withholding::Withholding;
+use crate::coordinator::backend::reply::{MAY_HAVE_RUN, is_busy};
 use crate::net::Stream;
 use crate::resp::{Error, Framer};
 use crate::server::{Server, sleep};
@@ -57,26 +57,26 @@ fn too_large() -> Error {
 }
 
 /// The part of a link that its connections use.
-pub(super) struct Wire {
+pub(crate) struct Wire {
     server: Arc<Server>,
-    pub(super) stats: Arc<WorkerStats>,
-    pub(super) queue: RefCell<Queue<Target>>,
+    pub(crate) stats: Arc<WorkerStats>,
+    pub(crate) queue: RefCell<Queue<Target>>,
     /// Why the node was considered down, if this happened during the current connection.
-    pub(super) given_up: RefCell<Option<Arc<str>>>,
+    pub(crate) given_up: RefCell<Option<Arc<str>>>,
     /// No more requests are sent: the connection ends after the last reply.
-    pub(super) is_retired: Cell<bool>,
+    pub(crate) is_retired: Cell<bool>,
     /// The node has refused a script: it may not know the scripts that it was sent.
-    pub(super) refused_script: Cell<bool>,
+    pub(crate) refused_script: Cell<bool>,
     /// When the node last refused a request for lack of memory.
-    pub(super) refused_oom: Cell<Option<Timestamp>>,
+    pub(crate) refused_oom: Cell<Option<Timestamp>>,
     /// Receives the node's invalidation messages.
-    pub(super) tracker: Option<Rc<Tracker>>,
+    pub(crate) tracker: Option<Rc<Tracker>>,
     withholding: Withholding,
 }
 
 impl Wire {
     /// Creates a wire with an empty queue.
-    pub(super) fn new(
+    pub(crate) fn new(
         server: Arc<Server>,
         stats: Arc<WorkerStats>,
         tracker: Option<Rc<Tracker>>,
@@ -109,7 +109,7 @@ impl Wire {
     /// Returns whether this is more memory than all clients together may use. To be checked for bytes that no client is
     /// charged for: incomplete replies, as an MGET may name a large value any number of times, and unsent requests of
     /// clients that were closed.
-    pub(super) fn is_too_large(&self, bytes: usize) -> bool {
+    pub(crate) fn is_too_large(&self, bytes: usize) -> bool {
         if bytes < FORESEEN_BYTES_MIN {
             return false;
         }
@@ -134,7 +134,7 @@ impl Wire {
 }
 
 /// Carries requests and replies until the connection ends. Returns the reason.
-pub(super) async fn serve(wire: &Wire, stream: Stream) -> Ended {
+pub(crate) async fn serve(wire: &Wire, stream: Stream) -> Ended {
     let (buf, framer) = (Vec::new(), Framer::default());
     let mut carrier = Carrier { wire, stream, buf, framer, is_cut: false, counted: 0, burst: None };
     std::future::poll_fn(|cx| carrier.poll(cx)).await
@@ -149,7 +149,7 @@ fn room(held: usize, expected: usize) -> usize {
 }
 
 /// Why a connection has ended.
-pub(super) enum Ended {
+pub(crate) enum Ended {
     /// It was closed or broke.
     Lost(String),
     /// The node does not answer, so a new connection would not help.

@@ -1,13 +1,13 @@
 //! Notifies a worker's blocked clients when a key may have something for them. Uses one connection per node, which is
 //! opened when the first client blocks on a key there.
 //!
-//! A Larder node sends the notifications. A redis-server cannot, so it is asked at intervals (`coordinator/polling.rs`),
+//! A Larder node sends the notifications. A redis-server cannot, so it is asked at intervals (`coordinator/link/polling.rs`),
 //! once for all clients that wait for the same.
 
-use super::backend::control::Control;
-use super::backend::reply::Replies;
 use super::polling;
 use crate::command::entry_after;
+use crate::coordinator::backend::control::Control;
+use crate::coordinator::backend::reply::Replies;
 use crate::net::Stream;
 use crate::resp::{ArgsBuf, encode, parse_int};
 use crate::server::{sleep, sleep_until};
@@ -25,7 +25,7 @@ use tokio::sync::Notify;
 /// Pause before reconnecting to a node, or repeating a request that it has refused.
 const PAUSE: Duration = Duration::from_millis(20);
 /// Interval at which a redis-server is asked about keys.
-pub(super) const POLL: Duration = Duration::from_millis(50);
+pub(crate) const POLL: Duration = Duration::from_millis(50);
 
 /// Initial size of the buffer for unsent requests.
 const OUT_BYTES: usize = 1024;
@@ -37,17 +37,17 @@ type Keys = BTreeMap<(Awaited, Vec<u8>), Vec<u64>>;
 
 /// A request that is blocked on keys.
 #[derive(Clone)]
-pub(super) struct Blocked {
-    pub(super) request: BlockingRequest,
-    pub(super) db: u8,
+pub(crate) struct Blocked {
+    pub(crate) request: BlockingRequest,
+    pub(crate) db: u8,
     /// What it waits for, unless that depends on the key, as for XREAD.
-    pub(super) awaited: Option<Awaited>,
-    pub(super) ticket: Arc<Ticket>,
+    pub(crate) awaited: Option<Awaited>,
+    pub(crate) ticket: Arc<Ticket>,
 }
 
 impl Blocked {
     /// Returns what it waits for at a key, or `None` if the last id of this stream is not known yet.
-    pub(super) fn awaited_at(&self, key: usize) -> Option<Awaited> {
+    pub(crate) fn awaited_at(&self, key: usize) -> Option<Awaited> {
         self.awaited.clone().or_else(|| entry_after(self.request.id(key)))
     }
 }
@@ -74,8 +74,8 @@ impl Waiter {
 }
 
 /// The connection on which a node sends notifications about keys.
-pub(super) struct Watch {
-    pub(super) control: Arc<Control>,
+pub(crate) struct Watch {
+    pub(crate) control: Arc<Control>,
     /// The blocked clients, by the number of their request.
     waiting: RefCell<BTreeMap<u64, Waiter>>,
     last: Cell<u64>,
@@ -95,20 +95,20 @@ pub(super) struct Watch {
 }
 
 /// Registers a client for a notification about a key, until dropped.
-pub(super) struct Watched {
+pub(crate) struct Watched {
     watch: Rc<Watch>,
     number: u64,
 }
 
 impl Watched {
     /// Returns whether the client has been notified. If so, the node expects it to pop an element.
-    pub(super) fn is_ready(&self) -> bool {
+    pub(crate) fn is_ready(&self) -> bool {
         self.watch.waiting.borrow().get(&self.number).is_some_and(|waiter| waiter.is_ready)
     }
 
     /// Returns whether a notification is to come from this node. If the client has had one, requests another one by the
     /// same number, so that the client keeps its turn.
-    pub(super) fn renew(&self, watch: &Rc<Watch>) -> bool {
+    pub(crate) fn renew(&self, watch: &Rc<Watch>) -> bool {
         if !Rc::ptr_eq(&self.watch, watch) {
             return false;
         }
@@ -132,7 +132,7 @@ impl Watched {
     }
 
     /// Records that the client has popped an element after the notification, or has found none.
-    pub(super) fn note_used(&self) {
+    pub(crate) fn note_used(&self) {
         if let Some(waiter) = self.watch.waiting.borrow_mut().get_mut(&self.number) {
             waiter.is_used = true;
         }
@@ -153,7 +153,7 @@ impl Drop for Watched {
 }
 
 impl Watch {
-    pub(super) fn new(control: Arc<Control>) -> Rc<Self> {
+    pub(crate) fn new(control: Arc<Control>) -> Rc<Self> {
         Rc::new(Watch {
             control,
             waiting: RefCell::default(),
@@ -170,14 +170,14 @@ impl Watch {
     }
 
     /// Ends the connection when no client waits any more, because the node has left the table.
-    pub(super) fn retire(&self) {
+    pub(crate) fn retire(&self) {
         self.is_retired.set(true);
         self.changed.notify_one();
     }
 
     /// Calls the ticket of a request when there may be an element in its key with this number, and when the connection
     /// breaks.
-    pub(super) fn add(self: &Rc<Self>, blocked: &Rc<Blocked>, key: usize) -> Watched {
+    pub(crate) fn add(self: &Rc<Self>, blocked: &Rc<Blocked>, key: usize) -> Watched {
         let number = self.last.get() + 1;
         self.last.set(number);
         let waiter =
