@@ -8,7 +8,7 @@
 //!    connection starts with an announcement (`coordinator/link.rs`).
 //! 2. Links to nodes that are gone send nothing new, and end when all requests in flight are answered.
 //! 3. Requests that waited for a slot without an owner are routed again, before any newer ones
-//!    (`coordinator/waiting.rs`).
+//!    (`coordinator/router/waiting.rs`).
 //!
 //! A table that takes slots from their owners first waits for requests that are routed but not sent
 //! (`coordinator/link/unsent.rs`).
@@ -17,22 +17,16 @@ mod backend;
 mod blocking;
 mod exec;
 mod flushing;
-mod lane;
 mod leaving;
 mod link;
 mod lookups;
 mod peers;
 mod plan;
-mod publishing;
 mod router;
-mod routes;
-mod scripts;
 mod subscribing;
-mod subscriptions;
 #[cfg(test)]
 mod tests;
 mod tracking;
-mod waiting;
 mod watching;
 
 pub use backend::control::Controls;
@@ -53,10 +47,10 @@ use link::deliver::Target;
 use plan::gather::{Caller, Sink};
 use plan::merge::merged;
 use plan::{Envelope, Part, Planned, Stop};
+use router::waiting::Request;
 use router::{LinkChoice, Router};
 use std::rc::Rc;
 use std::sync::Arc;
-use waiting::Request;
 
 /// The service of a coordinator. Each worker has its own links to every node.
 pub struct Coordinator {
@@ -107,8 +101,11 @@ impl Coordinator {
     fn begin(router: Rc<Router>, server: &Arc<Server>, worker: usize) -> Self {
         // One worker subscribes for all.
         if worker == 0 {
-            tokio::task::spawn_local(subscriptions::follow(router.clone(), server.clone()));
-            tokio::task::spawn_local(publishing::report_losses(router.clone(), server.clone()));
+            tokio::task::spawn_local(router::subscriptions::follow(router.clone(), server.clone()));
+            tokio::task::spawn_local(router::publishing::report_losses(
+                router.clone(),
+                server.clone(),
+            ));
         }
         Coordinator { router }
     }
@@ -179,7 +176,7 @@ impl Coordinator {
         let envelope = Envelope { is_quiet, ..Envelope::single(call.session.db()) };
         if class == Class::Slow && found.row.group == Group::Scripting {
             let link_to = (link, routes.is_larder(node));
-            let request = scripts::prepare(call.server, link_to, (found, args), script);
+            let request = router::scripts::prepare(call.server, link_to, (found, args), script);
             let args = request.as_ref().map_or(args, ArgsBuf::args);
             link.send(envelope, call.started, target, |out| args.forward_into(out));
             return Outcome::Pending;

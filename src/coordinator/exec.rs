@@ -3,7 +3,6 @@
 
 use super::Coordinator;
 use super::backend::reply::NodeReply;
-use super::lane::{Lane, Lanes, gather};
 use super::link::class::Class;
 use super::link::unsent::UnsentGuard;
 use super::plan::failure::NOT_SENT;
@@ -11,6 +10,7 @@ use super::plan::gather::{Caller, Held, Sink, count};
 use super::plan::transaction::{self, Execute, Transaction};
 use super::plan::{Part, Stop};
 use super::router::LinkChoice;
+use super::router::lane::{Lane, Lanes, gather};
 use super::subscribing;
 use super::watching;
 use crate::command::{Found, Runs, queued};

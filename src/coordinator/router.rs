@@ -1,6 +1,13 @@
 //! Routes the requests of a worker by the current table: sends them to nodes, or holds them while one of their slots is
 //! moving, and routes these again when the table changes.
 
+pub(super) mod lane;
+pub(super) mod publishing;
+mod routes;
+pub(super) mod scripts;
+pub(super) mod subscriptions;
+pub(super) mod waiting;
+
 use super::backend::control::Controls;
 use super::backend::reply::encode_error;
 use super::backend::settings::Settings;
@@ -13,9 +20,6 @@ use super::link::wakeups::Watch;
 use super::plan::gather::{Caller, Gather, Sink};
 use super::plan::merge::{Join, ListedNode};
 use super::plan::{self, Part, Planned, Stop, latency};
-use super::routes::Routes;
-use super::scripts::{self, Lookups};
-use super::waiting::{Request, Waiting};
 use crate::cluster::{Owner, SlotTable, now_ms, slot_of};
 use crate::command::{Found, Group, Merge, Route, Runs, config_changes, queued, script_named};
 use crate::config::Id;
@@ -23,12 +27,15 @@ use crate::resp::{Args, Error, Proto};
 use crate::server::{Client, Queue, Server};
 use crate::stats::Timestamp;
 use bytes::Bytes;
+use routes::Routes;
+use scripts::Lookups;
 use std::cell::{Ref, RefCell};
 use std::collections::HashMap;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Notify, oneshot, watch};
+use waiting::{Request, Waiting};
 
 /// Selects the links for the parts of a request.
 #[derive(Clone, Copy)]
@@ -49,7 +56,7 @@ impl LinkChoice {
 }
 
 /// The router of a coordinator's worker.
-pub(super) struct Router {
+pub(crate) struct Router {
     settings: Arc<Settings>,
     controls: Arc<Controls>,
     server: Arc<Server>,

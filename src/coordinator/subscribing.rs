@@ -1,4 +1,4 @@
-//! SUBSCRIBE and related commands through a coordinator. See `coordinator/subscriptions.rs` for the nodes' side.
+//! SUBSCRIBE and related commands through a coordinator. See `coordinator/router/subscriptions.rs` for the nodes' side.
 
 use super::Coordinator;
 use super::backend::reply::encode_error;

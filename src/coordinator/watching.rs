@@ -2,10 +2,10 @@
 
 use super::Coordinator;
 use super::backend::reply::{NodeReply, encode_error, text};
-use super::lane::{Lane, Lanes, answer, gather};
 use super::plan::gather::{Caller, Held, Sink};
 use super::plan::transaction::Transaction;
 use super::plan::{Part, Stop};
+use super::router::lane::{Lane, Lanes, answer, gather};
 use crate::cluster::slot_of;
 use crate::command::Found;
 use crate::resp::{Args, ArgsBuf, EXEC, Error, MULTI};

@@ -1,6 +1,6 @@
 //! Messages between the nodes of a cluster. Each channel belongs to the node of its slot, but as in Redis Cluster,
 //! clients may publish and subscribe at any node. For these clients, a node acts as a coordinator does for its own: see
-//! `coordinator/subscriptions.rs`. It connects to the other nodes only when that is needed for the first time.
+//! `coordinator/router/subscriptions.rs`. It connects to the other nodes only when that is needed for the first time.
 
 use crate::cluster::{ClusterHandle, slot_of};
 use crate::command::{Found, Route, flag};

@@ -1,4 +1,4 @@
-//! Connections to a node that clients had for themselves (`coordinator/lane.rs`), and that others may use next.
+//! Connections to a node that clients had for themselves (`coordinator/router/lane.rs`), and that others may use next.
 
 use super::reply::NodeReply;
 use crate::resp::Proto;

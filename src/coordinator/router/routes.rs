@@ -1,12 +1,12 @@
 //! The slot table that a worker uses, and the links to the nodes of the table.
 
-use super::backend::control::Control;
-use super::backend::lane_pool::LanePool;
-use super::link::Link;
-use super::link::class::Class;
-use super::link::tracker::Tracker;
-use super::link::wakeups::Watch;
 use crate::cluster::{NodeId, Owner, SlotTable};
+use crate::coordinator::backend::control::Control;
+use crate::coordinator::backend::lane_pool::LanePool;
+use crate::coordinator::link::Link;
+use crate::coordinator::link::class::Class;
+use crate::coordinator::link::tracker::Tracker;
+use crate::coordinator::link::wakeups::Watch;
 use crate::resp::{Error, Proto};
 use crate::stats::Timestamp;
 use std::collections::HashMap;
@@ -14,11 +14,11 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 /// A table and its links.
-pub(super) struct Routes {
+pub(crate) struct Routes {
     table: Arc<SlotTable>,
     links: Vec<Links>,
     /// The next table, while it waits for unsent requests.
-    pub(super) next: Option<Arc<SlotTable>>,
+    pub(crate) next: Option<Arc<SlotTable>>,
 }
 
 /// The links to a node: one per protocol version, since replies are forwarded unchanged.
@@ -59,24 +59,24 @@ fn key(table: &SlotTable, index: usize) -> (Option<NodeId>, &str) {
 
 impl Routes {
     /// Routes without any nodes.
-    pub(super) fn nothing() -> Self {
+    pub(crate) fn nothing() -> Self {
         Routes { table: Arc::new(SlotTable::nothing()), links: Vec::new(), next: None }
     }
 
     /// Returns the table.
-    pub(super) fn table(&self) -> &SlotTable {
+    pub(crate) fn table(&self) -> &SlotTable {
         &self.table
     }
 
     /// Returns the table, for use beyond the time that it is current.
-    pub(super) fn shared_table(&self) -> Arc<SlotTable> {
+    pub(crate) fn shared_table(&self) -> Arc<SlotTable> {
         self.table.clone()
     }
 
     /// Adopts another table. Keeps the links to remaining nodes, and retires the others. Connected links announce the
     /// table before they carry requests that are routed by it. A client with tracking has one link per node, which
     /// connects on demand.
-    pub(super) fn adopt(
+    pub(crate) fn adopt(
         &mut self,
         table: Arc<SlotTable>,
         tracker: Option<&Rc<Tracker>>,
@@ -125,24 +125,24 @@ impl Routes {
     }
 
     /// Returns whether requests wait for the connection of a link.
-    pub(super) fn has_unsent(&self) -> bool {
+    pub(crate) fn has_unsent(&self) -> bool {
         self.links.iter().flat_map(Links::all).any(|link| link.has_unsent())
     }
 
     /// Ends all links. From then on there are no nodes.
-    pub(super) fn retire(&mut self) {
+    pub(crate) fn retire(&mut self) {
         self.table = Arc::new(SlotTable::nothing());
         self.links.drain(..).for_each(|links| links.retire());
     }
 
     /// Returns the current index of a node of another table, if it is still there.
-    pub(super) fn index_of(&self, table: &SlotTable, node: usize) -> Option<usize> {
+    pub(crate) fn index_of(&self, table: &SlotTable, node: usize) -> Option<usize> {
         let wanted = key(table, node);
         (0..self.links.len()).find(|&index| key(&self.table, index) == wanted)
     }
 
     /// Returns the node that owns a slot, whether or not requests wait for it.
-    pub(super) fn owner(&self, slot: u16) -> Option<usize> {
+    pub(crate) fn owner(&self, slot: u16) -> Option<usize> {
         match self.table().owner(slot) {
             Owner::Node(node) => Some(node),
             Owner::Unassigned | Owner::Nobody => None,
@@ -151,27 +151,27 @@ impl Routes {
 
     /// Returns whether the next table takes a slot from its owner.
     #[inline]
-    pub(super) fn is_about_to_move(&self, slot: u16) -> bool {
+    pub(crate) fn is_about_to_move(&self, slot: u16) -> bool {
         self.next.as_ref().is_some_and(|next| next.has_moved(slot, &self.table))
     }
 
     /// Returns the control link to a node.
-    pub(super) fn control(&self, node: usize) -> Arc<Control> {
+    pub(crate) fn control(&self, node: usize) -> Arc<Control> {
         self.links[node].watch.control.clone()
     }
 
     /// Returns the watch for keys of a node.
-    pub(super) fn watch(&self, node: usize) -> Rc<Watch> {
+    pub(crate) fn watch(&self, node: usize) -> Rc<Watch> {
         self.links[node].watch.clone()
     }
 
     /// Returns the unused connections to a node for clients that need their own.
-    pub(super) fn lane_pool(&self, node: usize) -> &Rc<LanePool> {
+    pub(crate) fn lane_pool(&self, node: usize) -> &Rc<LanePool> {
         &self.links[node].lane_pool
     }
 
     /// Returns the link to a node.
-    pub(super) fn link(&self, node: usize, proto: Proto, class: Class) -> &Rc<Link> {
+    pub(crate) fn link(&self, node: usize, proto: Proto, class: Class) -> &Rc<Link> {
         let [resp2, resp3] = self.links[node].of(class);
         match proto {
             Proto::Resp2 => resp2,
@@ -180,35 +180,35 @@ impl Routes {
     }
 
     /// Returns whether a node is up, as far as is known.
-    pub(super) fn is_up(&self, node: usize) -> bool {
+    pub(crate) fn is_up(&self, node: usize) -> bool {
         self.links[node].fast[0].is_up()
     }
 
     /// Returns whether a node serves requests of a class.
-    pub(super) fn serves(&self, node: usize, class: Class) -> bool {
+    pub(crate) fn serves(&self, node: usize, class: Class) -> bool {
         self.is_up(node)
             && (class == Class::Fast || self.links[node].of(class).iter().all(|link| link.is_up()))
     }
 
     /// Returns whether a node runs Larder. Assumed until it is known.
-    pub(super) fn is_larder(&self, node: usize) -> bool {
+    pub(crate) fn is_larder(&self, node: usize) -> bool {
         let links = &self.links[node];
         // Of the links of a single client, some never connect.
         links.fast[0].is_larder() && !links.watch.control.is_foreign()
     }
 
     /// Returns the error for a database that a node does not have: a redis-server may have fewer than Larder.
-    pub(super) fn missing_database(&self, node: usize, db: u8) -> Option<Error> {
+    pub(crate) fn missing_database(&self, node: usize, db: u8) -> Option<Error> {
         self.links[node].all().find_map(|link| link.missing_database(db))
     }
 
     /// Returns whether a node has recently refused a request for lack of memory.
-    pub(super) fn may_be_full(&self, node: usize, now: Timestamp) -> bool {
+    pub(crate) fn may_be_full(&self, node: usize, now: Timestamp) -> bool {
         self.links[node].all().any(|link| link.may_be_full(now))
     }
 
     /// Returns whether there are nodes, and all serve requests of a class.
-    pub(super) fn are_all_up(&self, class: Class) -> bool {
+    pub(crate) fn are_all_up(&self, class: Class) -> bool {
         !self.links.is_empty() && (0..self.links.len()).all(|node| self.serves(node, class))
     }
 }

@@ -9,19 +9,19 @@
 //!
 //! A node of a cluster does the same for clients that are connected to it directly (`node/relay.rs`). It also sends
 //! messages that its scripts have published to channels of other nodes. With a fixed list, the coordinator of the script
-//! does that (`coordinator/publishing.rs`).
+//! does that (`coordinator/router/publishing.rs`).
 //!
 //! Messages may be lost when a node goes down, when a connection breaks and when a slot moves. Then the affected
 //! subscribers are disconnected, so that they notice and subscribe again. A node that is busy with a script refuses
 //! subscriptions: they are repeated until it accepts them, and the clients wait for that.
 
-use super::backend::control::Control;
-use super::backend::handshake::exchange;
-use super::backend::reply::{is_busy, text};
+use super::Router;
 use super::publishing::publish;
-use super::router::Router;
 use super::routes::Routes;
 use crate::cluster::{SlotTable, slot_of};
+use crate::coordinator::backend::control::Control;
+use crate::coordinator::backend::handshake::exchange;
+use crate::coordinator::backend::reply::{is_busy, text};
 use crate::resp::{ArgsBuf, Framer, Proto};
 use crate::server::{Server, sleep_until};
 use crate::state::{
@@ -48,7 +48,7 @@ const DELIVERED_PER_TURN: u64 = 500_000;
 const PUBLISHED_PER_TURN: usize = 1000;
 
 /// Keeps the subscriptions at the nodes in line with those of all workers' clients.
-pub(super) async fn follow(router: Rc<Router>, server: Arc<Server>) {
+pub(crate) async fn follow(router: Rc<Router>, server: Arc<Server>) {
     let mut lines: Vec<Rc<Line>> = Vec::new();
     let mut table = router.routes().shared_table();
     loop {

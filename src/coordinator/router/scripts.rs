@@ -1,11 +1,11 @@
 //! Sends scripts to nodes. If a node may not know the script of a digest, it gets the text instead. Scripts that this
 //! coordinator does not know either are looked up first (`coordinator/lookups.rs`).
 
-use super::link::Link;
-use super::link::deliver::Target;
-use super::plan::Envelope;
 use crate::cluster::NodeId;
 use crate::command::{Found, Runs, libraries, with_text};
+use crate::coordinator::link::Link;
+use crate::coordinator::link::deliver::Target;
+use crate::coordinator::plan::Envelope;
 use crate::net::Stream;
 use crate::resp::{Args, ArgsBuf};
 use crate::script::{Digest, Script};
@@ -19,24 +19,24 @@ use tokio::sync::Mutex;
 
 /// The scripts that a worker is looking up.
 #[derive(Default)]
-pub(super) struct Lookups {
-    pub(super) under_way: RefCell<HashMap<Digest, Rc<Lookup>>>,
+pub(crate) struct Lookups {
+    pub(crate) under_way: RefCell<HashMap<Digest, Rc<Lookup>>>,
     /// A connection to each other coordinator that was asked. One lookup at a time uses them, so that many unknown
     /// scripts do not cause many connections.
-    pub(super) coordinators: Mutex<HashMap<NodeId, Stream>>,
+    pub(crate) coordinators: Mutex<HashMap<NodeId, Stream>>,
 }
 
 /// The lookup of a script.
 #[derive(Default)]
-pub(super) struct Lookup {
-    pub(super) is_over: Cell<bool>,
+pub(crate) struct Lookup {
+    pub(crate) is_over: Cell<bool>,
     /// The clients whose requests wait for it.
-    pub(super) waiting: RefCell<Vec<Arc<Client>>>,
+    pub(crate) waiting: RefCell<Vec<Arc<Client>>>,
 }
 
 /// Prepares a link for a request that runs a script or function; `is_larder` says whether the node runs Larder.
 /// `script` is the script, if it is known here. Returns the request to send instead, if it must be replaced.
-pub(super) fn prepare(
+pub(crate) fn prepare(
     server: &Server,
     (link, is_larder): (&Rc<Link>, bool),
     (found, args): (Found, Args<'_>),
@@ -60,7 +60,7 @@ pub(super) fn prepare(
 
 /// Sends the libraries that a node may not have, before a request that calls a function: the node may have joined or
 /// restarted after they were loaded. `args` is that request.
-pub(super) fn send_libraries(
+pub(crate) fn send_libraries(
     server: &Server,
     (link, is_larder): (&Rc<Link>, bool),
     args: Args<'_>,

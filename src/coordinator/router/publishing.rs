@@ -7,11 +7,11 @@
 //! A server that crashes cannot do that. So the reply to the script waits while its messages are in flight: at a node of
 //! a cluster (`server/connection/pause.rs`), or at the coordinator of a fixed list (`coordinator/link/withholding.rs`).
 
-use super::link::class::Class;
-use super::plan::Part;
-use super::plan::gather::Sink;
-use super::router::{LinkChoice, Router};
+use super::{LinkChoice, Router};
 use crate::cluster::slot_of;
+use crate::coordinator::link::class::Class;
+use crate::coordinator::plan::Part;
+use crate::coordinator::plan::gather::Sink;
 use crate::resp::{ArgsBuf, Proto};
 use crate::server::{Server, sleep};
 use crate::state::Message;
@@ -26,7 +26,7 @@ use tokio::sync::oneshot;
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// Sends a message to the node that has to publish it.
-pub(super) fn publish(router: &Router, Message { channel, text, receipt }: Message) {
+pub(crate) fn publish(router: &Router, Message { channel, text, receipt }: Message) {
     let owner = router.routes().owner(slot_of(&channel));
     if let Some(node) = owner {
         send(router, node, &[b"PUBLISH", &channel, &text], Sink::Receipt(Some(receipt)));
@@ -34,7 +34,7 @@ pub(super) fn publish(router: &Router, Message { channel, text, receipt }: Messa
 }
 
 /// Has nodes close their subscribers after messages for them were lost. Repeats that until they have.
-pub(super) async fn report_losses(router: Rc<Router>, server: Arc<Server>) {
+pub(crate) async fn report_losses(router: Rc<Router>, server: Arc<Server>) {
     let outbox = &server.relayed.outbox;
     loop {
         let mut by_node: BTreeMap<usize, Vec<u16>> = BTreeMap::new();

@@ -10,14 +10,14 @@
 //! A connection whose client is done with it is kept for a while for the next client: opening one for each WATCH would
 //! take several round trips, and use up the local ports.
 
-use super::backend::control::Control;
-use super::backend::handshake::{Opening, connect, within};
-use super::backend::lane_pool::{Batch, LanePool, channel};
-use super::backend::reply::{MAY_HAVE_RUN, NodeReply};
-use super::link::withholding::{await_published, pass_on};
-use super::plan::gather::{Gather, Sink};
-use super::router::Router;
+use super::Router;
 use crate::cluster::Epoch;
+use crate::coordinator::backend::control::Control;
+use crate::coordinator::backend::handshake::{Opening, connect, within};
+use crate::coordinator::backend::lane_pool::{Batch, LanePool, channel};
+use crate::coordinator::backend::reply::{MAY_HAVE_RUN, NodeReply};
+use crate::coordinator::link::withholding::{await_published, pass_on};
+use crate::coordinator::plan::gather::{Gather, Sink};
 use crate::net::Stream;
 use crate::resp::{ArgsBuf, Error, Framer, Proto};
 use crate::server::{Server, sleep};
@@ -41,15 +41,15 @@ const REPLY_MAX_MIN: u64 = 1 << 20;
 const CHANGED: Bytes = Bytes::from_static(b"*-1\r\n");
 
 /// The connections of a client, with the epoch of the slot table that they are based on.
-pub(super) struct Lanes {
-    pub(super) epoch: Epoch,
-    pub(super) lanes: Vec<Lane>,
+pub(crate) struct Lanes {
+    pub(crate) epoch: Epoch,
+    pub(crate) lanes: Vec<Lane>,
 }
 
 /// A client's connection to a node. When this is dropped, another client may get it.
-pub(super) struct Lane {
+pub(crate) struct Lane {
     /// The node's index in the table.
-    pub(super) node: usize,
+    pub(crate) node: usize,
     asked: mpsc::Sender<Batch>,
     /// The protocol version of the last request.
     proto: Cell<Proto>,
@@ -57,7 +57,7 @@ pub(super) struct Lane {
 
 impl Lane {
     /// Returns an unused connection to a node of the router's table, or connects.
-    pub(super) fn new(node: usize, router: &Rc<Router>, proto: Proto) -> Self {
+    pub(crate) fn new(node: usize, router: &Rc<Router>, proto: Proto) -> Self {
         let routes = router.routes();
         let kept = routes.lane_pool(node);
         let asked = kept.take(proto).unwrap_or_else(|| {
@@ -71,7 +71,7 @@ impl Lane {
     }
 
     /// Sends requests for a database, which get `count` replies. The result is the first error, or else the last reply.
-    pub(super) fn ask(
+    pub(crate) fn ask(
         &self,
         proto: Proto,
         db: u8,
@@ -94,13 +94,13 @@ impl Lane {
 }
 
 /// Waits for the result of [`Lane::ask`].
-pub(super) async fn answer(receiver: oneshot::Receiver<NodeReply>) -> NodeReply {
+pub(crate) async fn answer(receiver: oneshot::Receiver<NodeReply>) -> NodeReply {
     let lost = || Error::from(format!("ERR the connection to the node is lost; {MAY_HAVE_RUN}"));
     receiver.await.unwrap_or_else(|_| Err(lost()))
 }
 
 /// Collects the results of [`Lane::ask`] for a sink, in this order.
-pub(super) fn gather(sink: Sink, asked: Vec<oneshot::Receiver<NodeReply>>) {
+pub(crate) fn gather(sink: Sink, asked: Vec<oneshot::Receiver<NodeReply>>) {
     let gather = Gather::new(sink, vec![Vec::new(); asked.len()], usize::MAX);
     for (index, asked) in asked.into_iter().enumerate() {
         let gather = gather.clone();

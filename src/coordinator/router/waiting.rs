@@ -5,10 +5,10 @@
 //! MGET. So no request of a client overtakes an earlier one for the same slot. Requests without keys, such as SWAPDB,
 //! wait at their connection instead, which executes nothing else meanwhile.
 
-use super::link::class::Class;
-use super::plan::gather::Caller;
 use crate::cluster::slot_of;
 use crate::command::Found;
+use crate::coordinator::link::class::Class;
+use crate::coordinator::plan::gather::Caller;
 use crate::resp::ArgsBuf;
 use crate::server::{Client, sleep};
 use crate::stats::Timestamp;
@@ -19,12 +19,12 @@ use std::time::Duration;
 use tokio::sync::Notify;
 
 /// A request that outlives the client's buffer, with all data to route it later.
-pub(super) struct Request {
-    pub(super) found: Found,
-    pub(super) args: ArgsBuf,
-    pub(super) db: u8,
+pub(crate) struct Request {
+    pub(crate) found: Found,
+    pub(crate) args: ArgsBuf,
+    pub(crate) db: u8,
     /// The class of links that it uses.
-    pub(super) class: Class,
+    pub(crate) class: Class,
 }
 
 impl Request {
@@ -43,7 +43,7 @@ struct Queue {
 
 /// The waiting requests of a worker.
 #[derive(Default)]
-pub(super) struct Waiting {
+pub(crate) struct Waiting {
     queue: RefCell<Queue>,
     /// Connections that retry by themselves, and since when they have been waiting. They hold no slots, as a connection
     /// executes nothing else meanwhile.
@@ -53,18 +53,18 @@ pub(super) struct Waiting {
 
 impl Waiting {
     /// Returns whether a waiting request holds this slot.
-    pub(super) fn holds(&self, slot: u16) -> bool {
+    pub(crate) fn holds(&self, slot: u16) -> bool {
         let queue = self.queue.borrow();
         !queue.requests.is_empty() && queue.held.contains(&slot)
     }
 
     /// Returns whether any request is waiting.
-    pub(super) fn has_any(&self) -> bool {
+    pub(crate) fn has_any(&self) -> bool {
         !self.queue.borrow().requests.is_empty()
     }
 
     /// Appends a request.
-    pub(super) fn push(&self, caller: Caller, request: Request) {
+    pub(crate) fn push(&self, caller: Caller, request: Request) {
         let queue = &mut *self.queue.borrow_mut();
         if queue.requests.is_empty() {
             self.some.notify_one();
@@ -74,23 +74,23 @@ impl Waiting {
     }
 
     /// Registers a connection to be woken.
-    pub(super) fn park(&self, client: Arc<Client>, since: Timestamp) {
+    pub(crate) fn park(&self, client: Arc<Client>, since: Timestamp) {
         self.parked.borrow_mut().push((client, since));
         self.some.notify_one();
     }
 
     /// Wakes the waiting connections.
-    pub(super) fn wake_parked(&self) {
+    pub(crate) fn wake_parked(&self) {
         self.parked.take().iter().for_each(|(client, _)| client.wake());
     }
 
     /// Takes all requests, in order, and releases their slots.
-    pub(super) fn take(&self) -> impl Iterator<Item = (Caller, Request)> + use<> {
+    pub(crate) fn take(&self) -> impl Iterator<Item = (Caller, Request)> + use<> {
         std::mem::take(&mut *self.queue.borrow_mut()).requests.into_iter()
     }
 
     /// Waits until the oldest request or connection has been waiting for `allowed`.
-    pub(super) async fn overdue(&self, allowed: impl Fn() -> Duration) {
+    pub(crate) async fn overdue(&self, allowed: impl Fn() -> Duration) {
         loop {
             let oldest = self.queue.borrow().requests.front().map(|(caller, _)| caller.started);
             let parked = self.parked.borrow().iter().map(|(_, since)| *since).min();
