@@ -14,20 +14,12 @@
 //! (`coordinator/link/unsent.rs`).
 
 mod backend;
-mod blocking;
-mod exec;
-mod flushing;
-mod leaving;
+mod commands;
 mod link;
-mod lookups;
-mod peers;
 mod plan;
 mod router;
-mod subscribing;
 #[cfg(test)]
 mod tests;
-mod tracking;
-mod watching;
 
 pub use backend::control::Controls;
 pub(crate) use backend::handshake::{Member, connect_member};

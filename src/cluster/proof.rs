@@ -17,7 +17,7 @@
 //! The coordinator proves itself first. If the node did, anybody who can connect to it would get material for guessing
 //! the password offline; this way, only a process that has taken over a node's address does.
 //!
-//! When one coordinator asks another about its clients, the other takes the node's part (`coordinator/peers.rs`).
+//! When one coordinator asks another about its clients, the other takes the node's part (`coordinator/commands/peers.rs`).
 //!
 //! Nodes of a cluster are named by their [`super::NodeId`], those of a fixed list by the address of the connection. The
 //! connection itself is not encrypted: the proof authenticates the peer, but does not protect what follows from being

@@ -60,7 +60,7 @@ pub(super) fn reset(
 }
 
 /// A coordinator shows the commands of its own clients, with `CLUSTER` those of all coordinators' clients
-/// (`coordinator/peers.rs`); each node shows those that it receives.
+/// (`coordinator/commands/peers.rs`); each node shows those that it receives.
 pub(super) fn monitor(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,

@@ -1,6 +1,6 @@
 //! `LARDER LEAVE`: makes a node give its slots to others and stop, unless keys would be lost.
 //!
-//! In a cluster the authority decides, which knows all nodes that are leaving (`coordinator/leaving.rs`).
+//! In a cluster the authority decides, which knows all nodes that are leaving (`coordinator/commands/leaving.rs`).
 
 use super::row::Context;
 use crate::cluster::{ClusterHandle, MemberState, NodeId, Order, View, capacity, now_ms};

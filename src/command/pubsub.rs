@@ -1,4 +1,4 @@
-//! Publishing and subscribing. For coordinators, see `coordinator/subscribing.rs`.
+//! Publishing and subscribing. For coordinators, see `coordinator/commands/subscribing.rs`.
 
 use super::glob::{Pattern, matches};
 use super::larder::check_coordinator;

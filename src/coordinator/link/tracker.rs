@@ -1,4 +1,4 @@
-//! Receives invalidation messages for a client with tracking, which has its own links (`coordinator/tracking.rs`).
+//! Receives invalidation messages for a client with tracking, which has its own links (`coordinator/commands/tracking.rs`).
 
 use crate::coordinator::backend::reply::{elements, text};
 use crate::resp::{ArgsBuf, Proto};

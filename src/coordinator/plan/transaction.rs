@@ -4,7 +4,7 @@
 //! An EXEC that fails must not change anything, including the session and this server. So the whole queue is planned
 //! first, without executing anything: [`PredictedSession`] tracks the effects of SELECT and HELLO in the queue. Then
 //! the nodes execute their groups. When they have succeeded, this server executes its own part; until then, the
-//! connection executes nothing else (`coordinator/exec.rs`).
+//! connection executes nothing else (`coordinator/commands/exec.rs`).
 
 use super::failure::Failure;
 use super::merge::{Join, merged};

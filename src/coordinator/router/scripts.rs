@@ -1,5 +1,5 @@
 //! Sends scripts to nodes. If a node may not know the script of a digest, it gets the text instead. Scripts that this
-//! coordinator does not know either are looked up first (`coordinator/lookups.rs`).
+//! coordinator does not know either are looked up first (`coordinator/commands/lookups.rs`).
 
 use crate::cluster::NodeId;
 use crate::command::{Found, Runs, libraries, with_text};

@@ -3,22 +3,22 @@
 //! The keys are tried in order, one node at a time, so that an element is taken from only one of them. If all are
 //! empty, the nodes notify the coordinator when there may be an element (`coordinator/link/wakeups.rs`), and the keys are
 //! tried again. Each request is wrapped in a transaction, where the command does not block. Streams are read all at
-//! once (`coordinator/blocking/streams.rs`).
+//! once (`coordinator/commands/blocking/streams.rs`).
 //!
 //! A node answers the first attempt with nothing while its elements are promised to clients that it has notified.
 
 mod streams;
 
-use super::Coordinator;
-use super::backend::reply::{elements, encode_error, is_busy, text};
-use super::link::class::Class;
-use super::link::wakeups::{Blocked, POLL, Watched};
-use super::plan::gather::Caller;
-use super::plan::merge::Join;
-use super::plan::{Part, Stop, one_slot};
-use super::router::Router;
 use crate::cluster::slot_of;
 use crate::command::{Found, Group, Waits, group_name};
+use crate::coordinator::Coordinator;
+use crate::coordinator::backend::reply::{elements, encode_error, is_busy, text};
+use crate::coordinator::link::class::Class;
+use crate::coordinator::link::wakeups::{Blocked, POLL, Watched};
+use crate::coordinator::plan::gather::Caller;
+use crate::coordinator::plan::merge::Join;
+use crate::coordinator::plan::{Part, Stop, one_slot};
+use crate::coordinator::router::Router;
 use crate::resp::{Args, EXEC, Error, MULTI, Output, Proto, Reply, encode, is_nothing};
 use crate::server::{Call, Client, Outcome, sleep};
 use crate::state::{Awaited, Ended};
@@ -36,7 +36,7 @@ const ONE_REPLY: &[u8] = b"*1\r\n";
 impl Coordinator {
     /// Executes a command that may block. Returns `None` if it has to be executed like any other request, because it
     /// does not block or a node has to check its arguments.
-    pub(super) fn execute_or_wait(
+    pub(crate) fn execute_or_wait(
         &self,
         call: &mut Call<'_>,
         found: Found,

@@ -3,11 +3,11 @@
 //! A node refuses a flush that was routed by an older table than its own, since the coordinator may have left out a new
 //! node. The flush is then sent to all nodes again. The client's later requests wait, or it could delete what they write.
 
-use super::Coordinator;
-use super::plan::gather::Caller;
-use super::plan::merge::{Join, NOTHING_EXECUTED};
-use super::plan::{Part, Planned, Stop};
 use crate::command::Found;
+use crate::coordinator::Coordinator;
+use crate::coordinator::plan::gather::Caller;
+use crate::coordinator::plan::merge::{Join, NOTHING_EXECUTED};
+use crate::coordinator::plan::{Part, Planned, Stop};
 use crate::resp::Args;
 use crate::server::{Call, Outcome, sleep};
 use crate::stats::Timestamp;
@@ -18,7 +18,7 @@ const PAUSE: Duration = Duration::from_millis(10);
 
 impl Coordinator {
     /// Sends the parts of a flush. Repeats it while nodes ask for that, for at most `backend-timeout-ms`.
-    pub(super) fn flush(
+    pub(crate) fn flush(
         &self,
         call: &mut Call<'_>,
         (found, args): (Found, Args<'_>),

@@ -8,17 +8,17 @@
 //! Connections whose requests name the script wait meanwhile. Then they execute the request whatever the result is: the
 //! node refuses it if nobody knows the script.
 
-use super::Coordinator;
-use super::backend::handshake::{Member, connect_member, exchange};
-use super::backend::reply::{elements, int, text};
-use super::link::class::Class;
 use super::peers::peers;
-use super::plan::Part;
-use super::plan::gather::Sink;
-use super::router::scripts::Lookup;
-use super::router::{LinkChoice, Router};
 use crate::command::learn_script;
 use crate::config::Id;
+use crate::coordinator::Coordinator;
+use crate::coordinator::backend::handshake::{Member, connect_member, exchange};
+use crate::coordinator::backend::reply::{elements, int, text};
+use crate::coordinator::link::class::Class;
+use crate::coordinator::plan::Part;
+use crate::coordinator::plan::gather::Sink;
+use crate::coordinator::router::scripts::Lookup;
+use crate::coordinator::router::{LinkChoice, Router};
 use crate::resp::{ArgsBuf, Proto};
 use crate::script::{Digest, parse_digest};
 use crate::server::{Call, timeout};
@@ -38,7 +38,7 @@ type Awaited = Vec<Rc<Lookup>>;
 impl Coordinator {
     /// Looks up the scripts with these digests that are not known here. Returns whether the request must wait for them;
     /// the connection then retries it.
-    pub(super) fn learn<'a>(
+    pub(crate) fn learn<'a>(
         &self,
         call: &mut Call<'_>,
         digests: impl Iterator<Item = &'a [u8]>,

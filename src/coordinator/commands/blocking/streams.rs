@@ -1,12 +1,12 @@
 //! The attempts of XREAD and XREADGROUP with BLOCK. Unlike a pop, each of them reads all streams at once, like the same
 //! request without BLOCK.
 
-use super::super::plan::{Part, Planned, Stop};
 use super::Waiting;
 use crate::command::flag;
 use crate::coordinator::backend::reply::{encode_error, first_id, is_busy};
 use crate::coordinator::link::wakeups::{Blocked, Watched};
 use crate::coordinator::plan::merge::Join;
+use crate::coordinator::plan::{Part, Planned, Stop};
 use crate::resp::{ArgsBuf, is_nothing};
 use crate::server::sleep;
 use bytes::Bytes;

@@ -10,15 +10,15 @@
 //! PING makes a round trip on these connections. So, as in Redis, its reply follows the invalidations of all writes that
 //! were acknowledged before it was sent.
 
-use super::Coordinator;
-use super::backend::reply::NodeReply;
-use super::link::class::Class;
-use super::link::tracker::Tracker;
-use super::plan::Part;
-use super::plan::gather::{Caller, Sink};
-use super::router::{LinkChoice, Router};
 use super::watching::lanes;
 use crate::command::{Found, Group, Route, flag, queued};
+use crate::coordinator::Coordinator;
+use crate::coordinator::backend::reply::NodeReply;
+use crate::coordinator::link::class::Class;
+use crate::coordinator::link::tracker::Tracker;
+use crate::coordinator::plan::Part;
+use crate::coordinator::plan::gather::{Caller, Sink};
+use crate::coordinator::router::{LinkChoice, Router};
 use crate::resp::{Args, ArgsBuf, Error, Proto};
 use crate::server::{Call, Outcome, Queue, sleep};
 use crate::state::Caching;
@@ -40,7 +40,7 @@ type Pinged = Rc<Cell<bool>>;
 
 impl Coordinator {
     /// Executes CLIENT TRACKING.
-    pub(super) fn track(&self, call: &mut Call<'_>, found: Found, args: Args<'_>) -> Outcome {
+    pub(crate) fn track(&self, call: &mut Call<'_>, found: Found, args: Args<'_>) -> Outcome {
         if call.replies.borrow().waiting() > 0 {
             return Outcome::Wait;
         }
@@ -68,7 +68,7 @@ impl Coordinator {
     }
 
     /// Refuses CLIENT TRACKING if nodes cannot notify the client.
-    pub(super) fn check_pushes(&self, proto: Proto, args: Args<'_>) -> Result<(), Error> {
+    pub(crate) fn check_pushes(&self, proto: Proto, args: Args<'_>) -> Result<(), Error> {
         if args.is(2, "ON") && !self.has_pushes(proto) { Err(NO_PUSHES) } else { Ok(()) }
     }
 
@@ -197,7 +197,7 @@ impl Coordinator {
     }
 
     /// Executes a request of a client with tracking. Tracked reads and writes use its own links.
-    pub(super) fn execute_tracked(
+    pub(crate) fn execute_tracked(
         &self,
         call: &mut Call<'_>,
         found: Found,
@@ -224,7 +224,7 @@ impl Coordinator {
     }
 
     /// Executes the queue of a client with tracking, or one that `turns` it on or off.
-    pub(super) fn exec_tracked(&self, call: &mut Call<'_>, queue: Queue, turns: bool) -> Outcome {
+    pub(crate) fn exec_tracked(&self, call: &mut Call<'_>, queue: Queue, turns: bool) -> Outcome {
         if turns && call.pending.is_none() && call.replies.borrow().waiting() > 0 {
             call.session.queue = Some(Box::new(queue));
             return Outcome::Wait;

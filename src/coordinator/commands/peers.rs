@@ -4,13 +4,13 @@
 //! proving that it knows the cluster's key (`coordinator/backend/login.rs`). When all have replied, the connection retries the
 //! request, which is then executed here, too. Coordinators with a fixed list of nodes do not know each other.
 
-use super::Coordinator;
-use super::backend::handshake::{Member, connect_member, text_of, within};
-use super::backend::reply::{Replies, int, text};
-use super::plan::Planned;
 use crate::cluster::{ClusterHandle, MemberState, NodeId, Role};
 use crate::command::{Found, Merge};
 use crate::config::Id;
+use crate::coordinator::Coordinator;
+use crate::coordinator::backend::handshake::{Member, connect_member, text_of, within};
+use crate::coordinator::backend::reply::{Replies, int, text};
+use crate::coordinator::plan::Planned;
 use crate::net::Stream;
 use crate::resp::{Args, ArgsBuf, Error};
 use crate::server::{Call, Client, Outcome, sleep};
@@ -41,15 +41,15 @@ const ID_IS_LOCAL: Error = Error::new(
 
 /// Another member.
 #[derive(Clone, PartialEq)]
-pub(super) struct Peer {
-    pub(super) id: NodeId,
-    pub(super) addr: String,
+pub(crate) struct Peer {
+    pub(crate) id: NodeId,
+    pub(crate) addr: String,
 }
 
 /// A member's reply, and the connection for further ones.
-pub(super) struct Answer {
+pub(crate) struct Answer {
     peer: Peer,
-    pub(super) reply: BytesMut,
+    pub(crate) reply: BytesMut,
     stream: Stream,
     replies: Replies,
 }
@@ -57,7 +57,7 @@ pub(super) struct Answer {
 impl Coordinator {
     /// Executes a command that applies to the clients of this coordinator, or with `CLUSTER` to those of all
     /// coordinators.
-    pub(super) fn ask_peers(
+    pub(crate) fn ask_peers(
         &self,
         call: &mut Call<'_>,
         found: Found,
@@ -125,7 +125,7 @@ impl Coordinator {
 
 /// Returns the result of a task that a request needs. The first attempt of the request starts the task. The connection
 /// then retries the request until there is a result; meanwhile, and after an error, returns the outcome of the attempt.
-pub(super) fn result_of<T: 'static, F: Future<Output = Result<T, Error>> + 'static>(
+pub(crate) fn result_of<T: 'static, F: Future<Output = Result<T, Error>> + 'static>(
     call: &mut Call<'_>,
     task: impl FnOnce() -> F,
 ) -> Result<T, Outcome> {
@@ -150,7 +150,7 @@ pub(super) fn result_of<T: 'static, F: Future<Output = Result<T, Error>> + 'stat
     }
 }
 
-pub(super) fn encoded(request: Args<'_>) -> BytesMut {
+pub(crate) fn encoded(request: Args<'_>) -> BytesMut {
     let mut out = BytesMut::new();
     request.encode_into(&mut out);
     out
@@ -178,7 +178,7 @@ fn add_lines(lines: &mut String, reply: &[u8], coordinator: &str) {
 
 /// Returns the other coordinators, except those known to be down. `None` if the members of the cluster are not known
 /// yet.
-pub(super) fn peers(cluster: &ClusterHandle) -> Option<Vec<Peer>> {
+pub(crate) fn peers(cluster: &ClusterHandle) -> Option<Vec<Peer>> {
     let view = cluster.view();
     let members = view.status.as_ref()?.members.iter();
     let others = members.filter(|member| {
@@ -213,7 +213,7 @@ async fn ask_all(
 }
 
 /// Sends a request to another member. Returns its reply, which may be an error.
-pub(super) async fn ask(
+pub(crate) async fn ask(
     cluster: &ClusterHandle,
     peer: &Peer,
     request: &[u8],

@@ -2,14 +2,14 @@
 //! at several coordinators could otherwise remove nodes that were to take over each other's keys. The others pass the
 //! request on to it. The authority first asks all nodes how much memory they use.
 
-use super::Coordinator;
-use super::backend::handshake::text_of;
-use super::backend::reply::text;
 use super::peers::{Peer, ask, encoded, result_of};
-use super::plan::Planned;
 use crate::cluster::ClusterHandle;
 use crate::command::{Caches, Found, needs_authority, remove_node};
 use crate::config::Id;
+use crate::coordinator::Coordinator;
+use crate::coordinator::backend::handshake::text_of;
+use crate::coordinator::backend::reply::text;
+use crate::coordinator::plan::Planned;
 use crate::report::Report;
 use crate::resp::{Args, ArgsBuf, Error};
 use crate::server::{Call, Outcome};
@@ -33,7 +33,7 @@ enum Answer {
 
 impl Coordinator {
     /// Executes a command on which the authority decides.
-    pub(super) fn ask_authority(
+    pub(crate) fn ask_authority(
         &self,
         call: &mut Call<'_>,
         found: Found,

@@ -1,19 +1,19 @@
 //! Executes EXEC in several steps. It may have to wait for a slot, and for the nodes before this server executes its
 //! own part of the queue. The connection retries it until there is a reply, and executes nothing else meanwhile.
 
-use super::Coordinator;
-use super::backend::reply::NodeReply;
-use super::link::class::Class;
-use super::link::unsent::UnsentGuard;
-use super::plan::failure::NOT_SENT;
-use super::plan::gather::{Caller, Held, Sink, count};
-use super::plan::transaction::{self, Execute, Transaction};
-use super::plan::{Part, Stop};
-use super::router::LinkChoice;
-use super::router::lane::{Lane, Lanes, gather};
 use super::subscribing;
 use super::watching;
 use crate::command::{Found, Runs, queued};
+use crate::coordinator::Coordinator;
+use crate::coordinator::backend::reply::NodeReply;
+use crate::coordinator::link::class::Class;
+use crate::coordinator::link::unsent::UnsentGuard;
+use crate::coordinator::plan::failure::NOT_SENT;
+use crate::coordinator::plan::gather::{Caller, Held, Sink, count};
+use crate::coordinator::plan::transaction::{self, Execute, Transaction};
+use crate::coordinator::plan::{Part, Stop};
+use crate::coordinator::router::LinkChoice;
+use crate::coordinator::router::lane::{Lane, Lanes, gather};
 use crate::resp::{Args, Error};
 use crate::server::{Call, Outcome, Queue};
 use crate::state::Subscription;
@@ -59,7 +59,7 @@ impl SentTransaction {
 
 impl Coordinator {
     /// Executes a queue, or continues to do so.
-    pub(super) fn exec(&self, call: &mut Call<'_>, queue: Queue) -> Outcome {
+    pub(crate) fn exec(&self, call: &mut Call<'_>, queue: Queue) -> Outcome {
         // A client that has just received a large reply is expected to get another one.
         let bytes = queue.bytes.max(call.replies.borrow().recent());
         let class = Class::of_all(bytes, queued(&queue).map(|(found, _)| found));
