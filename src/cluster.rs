@@ -46,7 +46,7 @@
 //!
 //! With the first table, an authority founds a cluster and gives it a random id ([`ClusterId`]). A member without a
 //! table belongs to no cluster. It joins that of the first authority that grants it something and has a table. From
-//! then on, it exchanges no messages with members of other clusters (`membership/affiliation.rs`). Only a node or a
+//! then on, it exchanges no messages with members of other clusters (`membership/network/affiliation.rs`). Only a node or a
 //! coordinator that has no table on disk can change to another cluster, by a restart.
 //!
 //! # Status for users

@@ -12,10 +12,10 @@
 //!    workers                                           workers
 //! ```
 //!
-//! Each end of a connection first proves that it has the key that all members share (`membership/preface.rs`). Then the
+//! Each end of a connection first proves that it has the key that all members share (`membership/network/preface.rs`). Then the
 //! connection is encrypted twice: with that key, and by Noise, which also identifies the other end. Clusters that have
 //! the same key by mistake do not mix: each has an id, which its members say at the beginning of a connection and in
-//! every message, and they refuse those of other clusters (`membership/affiliation.rs`). A member listens for others on
+//! every message, and they refuse those of other clusters (`membership/network/affiliation.rs`). A member listens for others on
 //! one port, and joins through the address of any of them. Kademlia (`membership/network.rs`) tells it which members
 //! are coordinators. It keeps connections to them, which carry the heartbeats. A closed connection is noticed at once,
 //! silence after 1.5 s.
@@ -24,37 +24,28 @@
 //! for [`LINKS_MS`]), so that no more requests for them arrive; publishes the new fence, after which none is in flight;
 //! informs the authority; and removes their keys. So moves cause no refused requests.
 
-mod address;
-mod affiliation;
-mod connections;
 mod coordinator;
 mod copier;
 mod departure;
-mod discovery;
 mod disk;
 mod duplicate;
-mod failure_log;
 mod group;
 mod hot;
 mod journal;
 mod key;
-mod muxer;
 mod network;
 mod node;
 mod pace;
-mod preface;
 mod removal;
 mod room;
 mod service;
 mod settings;
 #[cfg(test)]
 mod simulation;
-mod socket;
 mod steps;
 mod target;
 mod tasks;
 mod transfer;
-mod transport;
 mod wire;
 
 pub use disk::DataDir;
@@ -65,10 +56,10 @@ pub use settings::{Kind, Settings};
 use crate::cluster::{ClusterHandle, Identity, NodeId, Order, Table};
 use crate::server::Server;
 use anyhow::{Context, Result, anyhow};
-use connections::Connections;
 use group::{Group, VoterAddress};
 use libp2p::identity::Keypair;
 use network::Network;
+use network::connections::Connections;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::mpsc::sync_channel;

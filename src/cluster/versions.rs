@@ -3,7 +3,7 @@
 //! Each end of a connection names the lowest and the highest version that it supports. Both use the highest common one;
 //! if there is none, they report that and disconnect. The protocols are:
 //!
-//! - the *member protocol*, on connections between members (`membership/preface.rs`, `membership/wire.rs`);
+//! - the *member protocol*, on connections between members (`membership/network/preface.rs`, `membership/wire.rs`);
 //! - the *link protocol*, on links from coordinators to nodes, from `LARDER CHALLENGE` on (`cluster/proof.rs`).
 //!
 //! Which changes need a new version:

@@ -8,11 +8,11 @@ mod sightings;
 mod stopping;
 mod voting;
 
-use super::connections::{Channel, Connections, Event};
 use super::disk::DataDir;
 use super::duplicate::Duplicate;
 use super::group::{Group, Leader};
 use super::journal::LossLog;
+use super::network::connections::{Channel, Connections, Event};
 use super::service::{publish_service, publish_versions};
 use super::settings::{Kind, Settings};
 use super::tasks::{sleep, timeout};

@@ -32,8 +32,8 @@ pub(super) use directory::{Stored, stored};
 pub(super) use runtime::{Paused, exchange_pause};
 pub(super) use types::{Leader, VoterAddress};
 
-use super::connections::Channel;
 use super::disk::DataDir;
+use super::network::connections::Channel;
 use super::tasks::spawn;
 use super::wire::{Answer, Frame};
 use crate::cluster::{ClusterId, GroupRule, Mark, NodeId, Table, Voter, VoterId, holds, now_ms};

@@ -1,19 +1,26 @@
 //! A member's network: authenticated connections, Kademlia to find coordinators, requests and answers.
 
+mod address;
+mod affiliation;
+pub(super) mod connections;
+mod discovery;
 mod drivers;
+mod failure_log;
+mod muxer;
+mod preface;
+mod socket;
+mod transport;
 
-use super::address::{host_and_port, in_words, multiaddr, socket_addr};
-use super::affiliation::{Affiliation, Own};
-use super::connections::{Channel, Connections, Event};
-use super::discovery::Discovery;
-use super::failure_log::FailureLog;
-use super::preface::Failure;
 use super::settings::{Kind, Settings};
-use super::transport::{self, Behaviour, BehaviourEvent};
 use super::wire::{Request, SentAnswer, SentRequest, is_credible, node_id};
 use crate::cluster::{self, NodeId};
 use crate::server::{Pending, PendingLimits};
+use address::{host_and_port, in_words, multiaddr, socket_addr};
+use affiliation::{Affiliation, Own};
 use anyhow::{Context, Result};
+use connections::{Channel, Connections, Event};
+use discovery::Discovery;
+use failure_log::FailureLog;
 use libp2p::core::transport::ListenerId;
 use libp2p::futures::StreamExt;
 use libp2p::identity::Keypair;
@@ -21,9 +28,11 @@ use libp2p::request_response;
 use libp2p::swarm::dial_opts::{DialOpts, PeerCondition};
 use libp2p::swarm::{DialError, ListenError, SwarmEvent};
 use libp2p::{Multiaddr, PeerId, Swarm, identify, kad};
+use preface::Failure;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::time::{Duration, Instant};
+use transport::{Behaviour, BehaviourEvent};
 
 /// The key in the DHT that coordinators provide.
 const COORDINATORS: &[u8] = b"/larder/coordinators";

@@ -1,7 +1,6 @@
 //! The part of a coordinator that decides on the slot table: stores the decisions of [`Authority`] and notifies the
 //! members.
 
-use super::super::connections::{Channel, Connections};
 use super::super::group::{Group, Leader};
 use super::super::journal::Journal;
 use super::super::settings::Settings;
@@ -13,6 +12,7 @@ use crate::cluster::{
     MemberState, NodeId, Roster, SILENT_MS, STEP_SLOTS, Status, Table, TableAuthority, now_ms,
 };
 use crate::config::Id;
+use crate::membership::network::connections::{Channel, Connections};
 use std::collections::BTreeMap;
 
 /// What a group sends in place of the start time of a single authority. It is the earliest time, so a group always

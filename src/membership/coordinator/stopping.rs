@@ -1,11 +1,11 @@
 //! A voter that is shut down stays until the others can decide without it, also if several are shut down together.
 
-use super::super::connections::Connections;
 use super::super::group::Group;
 use super::super::tasks::sleep;
 use super::Driver;
 use super::promotion::RENEW_MS;
 use crate::cluster::{Candidate, RaftMember, VoterId, now_ms};
+use crate::membership::network::connections::Connections;
 use std::time::Duration;
 
 /// A stopping voter waits at least this long after it has told the others. So of two that stop together, at least one

@@ -1,7 +1,6 @@
 //! The part of a coordinator that belongs to the Raft group: founds the group, takes over after an election, and
 //! replaces voters.
 
-use super::super::connections::{Channel, Connections};
 use super::super::group::{Event, Group, Leader, VoterAddress};
 use super::super::journal::Journal;
 use super::super::wire::{Answer, Frame, Origin, Request};
@@ -12,6 +11,7 @@ use crate::cluster::{
     SILENT_MS, STEP_SLOTS, Table, TableAuthority, VOTERS, VoterId, VoterOrder, VoterStatus,
     VotersChange, next_change, now_ms,
 };
+use crate::membership::network::connections::{Channel, Connections};
 
 /// Interval between checks of the voters.
 const CHECK_INTERVAL_MS: u64 = IDLE_TICK_MS;

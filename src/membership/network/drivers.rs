@@ -1,9 +1,9 @@
 //! The interface of the network for the drivers of nodes and coordinators.
 
-use super::super::affiliation::Affiliation;
-use super::super::connections::{Channel, Connections, Event};
 use super::super::settings::Kind;
 use super::super::wire::{Answer, Request, SentAnswer, SentRequest};
+use super::affiliation::Affiliation;
+use super::connections::{Channel, Connections, Event};
 use super::{Contact, EVICTIONS_EVERY, Network};
 use crate::cluster::{ClusterId, NegotiatedVersions, NodeId};
 use libp2p::futures::StreamExt;

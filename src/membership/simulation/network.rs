@@ -2,7 +2,7 @@
 
 use super::executor::{self, Process};
 use crate::cluster::{ClusterId, NegotiatedVersions, NodeId};
-use crate::membership::connections::{Channel, Connections, Event};
+use crate::membership::network::connections::{Channel, Connections, Event};
 use crate::membership::settings::Kind;
 use crate::membership::wire::{Answer, Frame, Request};
 use std::cell::RefCell;

@@ -8,9 +8,9 @@ use crate::cluster::{
     Order, Secret, now_ms,
 };
 use crate::config::Config as Parameters;
-use crate::membership::connections::{Connections, Event};
 use crate::membership::coordinator::Driver;
 use crate::membership::group::{self, Group, VoterAddress};
+use crate::membership::network::connections::{Connections, Event};
 use crate::membership::settings::{Kind, Settings};
 use crate::membership::tasks::sleep;
 use crate::membership::wire::{Answer, Request};

@@ -16,7 +16,7 @@ const REFUSED_FOR: Duration = Duration::from_secs(15);
 const REFUSED_MAX: usize = 64;
 
 /// What was logged recently.
-pub(super) struct FailureLog {
+pub(crate) struct FailureLog {
     fingerprint: String,
     said: BTreeMap<(String, bool), Instant>,
     /// Members that have the key but were refused, by address: why, and when each was last seen.
@@ -25,13 +25,13 @@ pub(super) struct FailureLog {
 
 impl FailureLog {
     /// Creates an empty state. The fingerprint is that of the cluster's key.
-    pub(super) fn new(fingerprint: String) -> Self {
+    pub(crate) fn new(fingerprint: String) -> Self {
         FailureLog { fingerprint, said: BTreeMap::new(), refused: BTreeMap::new() }
     }
 
     /// Returns the members that were refused recently: those without a common version, and the addresses of those that
     /// belong to another cluster.
-    pub(super) fn refused(&mut self) -> (Vec<Incompatible>, Vec<String>) {
+    pub(crate) fn refused(&mut self) -> (Vec<Incompatible>, Vec<String>) {
         self.refused.retain(|_, (_, seen)| seen.elapsed() < REFUSED_FOR);
         let (mut incompatible, mut strangers) = (Vec::new(), Vec::new());
         for (address, &(failure, _)) in &self.refused {
@@ -56,7 +56,7 @@ impl FailureLog {
     }
 
     /// Reports a member of another cluster, once while it keeps connecting or being dialled.
-    pub(super) fn stranger(&mut self, address: &str) {
+    pub(crate) fn stranger(&mut self, address: &str) {
         if self.refuse(address, Failure::OtherCluster) {
             tracing::warn!(
                 address,
@@ -67,7 +67,7 @@ impl FailureLog {
     }
 
     /// Logs that a member could not be reached.
-    pub(super) fn dialled(&mut self, address: &str, failure: Option<Failure>, error: &str) {
+    pub(crate) fn dialled(&mut self, address: &str, failure: Option<Failure>, error: &str) {
         match failure {
             Some(Failure::OtherCluster) => return self.stranger(address),
             // It connects to this member itself if it needs it.
@@ -114,7 +114,7 @@ impl FailureLog {
     }
 
     /// Logs that an incoming connection was not from a member of this cluster.
-    pub(super) fn accepted(&mut self, address: &str, failure: Option<Failure>, error: &str) {
+    pub(crate) fn accepted(&mut self, address: &str, failure: Option<Failure>, error: &str) {
         // Each attempt comes from another port. The network names IPv6 hosts without brackets.
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
         let host = host.trim_matches(['[', ']']);
@@ -144,7 +144,7 @@ impl FailureLog {
     }
 
     /// Logs that connections without the cluster's key were closed for newer ones.
-    pub(super) fn evicted(&mut self, count: u64, address: &str) {
+    pub(crate) fn evicted(&mut self, count: u64, address: &str) {
         tracing::warn!(
             count,
             "closed connections to {address} that did not show the cluster's key, to make room for others"

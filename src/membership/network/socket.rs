@@ -10,7 +10,7 @@ use std::task::{Context, Poll, ready};
 use tokio::io::ReadBuf;
 
 /// A connection between members, below the preface.
-pub(super) struct Socket(pub(super) Stream);
+pub(crate) struct Socket(pub(crate) Stream);
 
 impl Socket {
     fn inner(self: Pin<&mut Self>) -> Pin<&mut Stream> {
@@ -58,7 +58,7 @@ impl AsyncWrite for Socket {
 
 /// A transport that dials from a new port each time. By default, libp2p dials from the port on which it listens: a
 /// member that dialled another one with the same port at another address of this machine was connected to itself.
-pub(super) struct NewPorts<T>(pub(super) T);
+pub(crate) struct NewPorts<T>(pub(crate) T);
 
 impl<T: Transport + Unpin> Transport for NewPorts<T> {
     type Output = T::Output;

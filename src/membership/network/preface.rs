@@ -11,16 +11,16 @@
 //! Future releases keep this format. `versions` are the lowest and the highest version of the member protocol that an
 //! end supports. After both have proved the key, they need a common one (`cluster/versions.rs`). `more` is a length,
 //! and words separated by spaces. Older releases skip those that they do not know. So far, they name the cluster
-//! (`membership/affiliation.rs`), which must not be another one.
+//! (`membership/network/affiliation.rs`), which must not be another one.
 //!
 //! The preface distinguishes connections to members with another key, to members of another cluster, to a port for
 //! clients, to the member itself, and to other servers. Until a member has proved the key, it takes one of a limited
 //! number of places ([`Pending`]). The line break makes servers for RESP or HTTP answer at once. Everything that
 //! follows is encrypted with the same key and by Noise.
 
-use super::ClusterKey;
 use super::affiliation::{Affiliation, Own};
 use crate::cluster::{MEMBER_PROTOCOL, Versions};
+use crate::membership::ClusterKey;
 use crate::server::Pending;
 use hmac::{Hmac, KeyInit, Mac};
 use libp2p::core::ConnectedPoint;
@@ -52,7 +52,7 @@ const LIMIT: Duration = Duration::from_secs(2);
 
 /// Why a connection failed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Failure {
+pub(crate) enum Failure {
     /// The other end has another key.
     OtherKey,
     /// The other end has the key, but no common version of the member protocol.
@@ -89,7 +89,7 @@ impl Failure {
     ];
 
     /// Finds the failure that caused an error of libp2p, if there is one.
-    pub(super) fn behind(error: &dyn std::error::Error) -> Option<Self> {
+    pub(crate) fn behind(error: &dyn std::error::Error) -> Option<Self> {
         // Transports wrap each other's errors, and keep only the text.
         let text = super::address::in_words(error);
         let versions = Versions::find("member", &text).map(Failure::OtherVersion);
@@ -133,7 +133,7 @@ impl From<Failure> for io::Error {
 
 /// The state for the preface of every connection.
 #[derive(Clone)]
-pub(super) struct Preface {
+pub(crate) struct Preface {
     key: [u8; 64],
     instance: [u8; INSTANCE_BYTES],
     pending: Pending,
@@ -143,7 +143,7 @@ pub(super) struct Preface {
 impl Preface {
     /// # Errors
     /// The system provides no random numbers.
-    pub(super) fn new(key: &ClusterKey, pending: Pending, affiliation: Own) -> io::Result<Self> {
+    pub(crate) fn new(key: &ClusterKey, pending: Pending, affiliation: Own) -> io::Result<Self> {
         let digest =
             Sha256::new().chain_update(b"larder member\0").chain_update(key.bytes()).finalize();
         // HMAC pads a key that is shorter than a block of the hash with zeros.
@@ -156,7 +156,7 @@ impl Preface {
     ///
     /// # Errors
     /// The connection does not lead to another member of the cluster.
-    pub(super) async fn exchange<S>(self, mut socket: S, end: ConnectedPoint) -> io::Result<S>
+    pub(crate) async fn exchange<S>(self, mut socket: S, end: ConnectedPoint) -> io::Result<S>
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {

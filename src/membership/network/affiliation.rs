@@ -10,7 +10,7 @@ const JOINING: &str = "joining";
 
 /// What a member says about its cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Affiliation {
+pub(crate) enum Affiliation {
     /// It has no cluster yet, or one that an earlier release has founded.
     Free,
     /// It has no cluster yet, and is to join that of the members named by `--join`. Members of other clusters may still
@@ -22,7 +22,7 @@ pub(super) enum Affiliation {
 
 impl Affiliation {
     /// Returns the text that is sent.
-    pub(super) fn wire(self) -> String {
+    pub(crate) fn wire(self) -> String {
         match self {
             Affiliation::Free => String::new(),
             Affiliation::Joining => JOINING.to_owned(),
@@ -31,7 +31,7 @@ impl Affiliation {
     }
 
     /// Parses this text. Skips words that only later releases know.
-    pub(super) fn parse(text: &[u8]) -> Self {
+    pub(crate) fn parse(text: &[u8]) -> Self {
         let text = String::from_utf8_lossy(text);
         let mut words = text.split(' ');
         let cluster = words.clone().find_map(|word| word.strip_prefix(CLUSTER)?.parse().ok());
@@ -45,23 +45,23 @@ impl Affiliation {
 
 /// The standing of this process. Its connections share it.
 #[derive(Clone)]
-pub(super) struct Own(Arc<Mutex<Affiliation>>);
+pub(crate) struct Own(Arc<Mutex<Affiliation>>);
 
 impl Own {
-    pub(super) fn new(affiliation: Affiliation) -> Self {
+    pub(crate) fn new(affiliation: Affiliation) -> Self {
         Own(Arc::new(Mutex::new(affiliation)))
     }
 
-    pub(super) fn get(&self) -> Affiliation {
+    pub(crate) fn get(&self) -> Affiliation {
         *self.0.lock()
     }
 
-    pub(super) fn set(&self, affiliation: Affiliation) {
+    pub(crate) fn set(&self, affiliation: Affiliation) {
         *self.0.lock() = affiliation;
     }
 
     /// Returns the cluster, if there is one.
-    pub(super) fn cluster(&self) -> Option<ClusterId> {
+    pub(crate) fn cluster(&self) -> Option<ClusterId> {
         match self.get() {
             Affiliation::In(cluster) => Some(cluster),
             Affiliation::Free | Affiliation::Joining => None,

@@ -4,10 +4,10 @@
 use super::affiliation::Own;
 use super::muxer::Yamux;
 use super::preface::Preface;
-use super::settings::{Kind, Settings};
 use super::socket::{NewPorts, Socket};
-use super::wire::{SentAnswer, SentRequest};
 use crate::cluster::MEMBER_PROTOCOL;
+use crate::membership::settings::{Kind, Settings};
+use crate::membership::wire::{SentAnswer, SentRequest};
 use crate::net::Stream;
 use crate::server::Pending;
 use anyhow::{Context, Result, anyhow};

@@ -1,19 +1,19 @@
 //! The interface between a member and its network.
 
-use super::wire::{Answer, Request, SentAnswer};
 use crate::cluster::{ClusterId, NegotiatedVersions, NodeId};
+use crate::membership::wire::{Answer, Request, SentAnswer};
 use libp2p::request_response::ResponseChannel;
 
 /// The destination of the answer to a request.
-pub(super) enum Channel {
+pub(crate) enum Channel {
     Member(ResponseChannel<SentAnswer>),
     #[cfg(test)]
-    Simulated(super::simulation::Back),
+    Simulated(crate::membership::simulation::Back),
 }
 
 /// An event on the network.
 #[allow(clippy::large_enum_variant, reason = "there is one at a time")]
-pub(super) enum Event {
+pub(crate) enum Event {
     /// A request. [`Connections::answer`] sends the answer.
     Asked(NodeId, Request, Channel),
     /// An answer to a request.
@@ -27,7 +27,7 @@ pub(super) enum Event {
 }
 
 /// The connections to other members.
-pub(super) trait Connections {
+pub(crate) trait Connections {
     /// Returns the connected coordinators.
     fn coordinators(&self) -> Vec<NodeId>;
 

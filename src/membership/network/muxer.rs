@@ -18,7 +18,7 @@ const ROUNDS: usize = 2;
 
 /// The upgrade of a connection to yamux.
 #[derive(Clone, Default)]
-pub(super) struct Yamux(yamux::Config);
+pub(crate) struct Yamux(yamux::Config);
 
 impl UpgradeInfo for Yamux {
     type Info = &'static str;
@@ -50,7 +50,7 @@ impl<C: AsyncRead + AsyncWrite + Send + Unpin + 'static> OutboundConnectionUpgra
 }
 
 /// A buffered stream whose flushes are delayed.
-pub(super) struct Coalescing<C> {
+pub(crate) struct Coalescing<C> {
     inner: C,
     /// Ends [`ROUNDS`] after the first unflushed write. It is a task because yamux polls a flush many times in one turn.
     delay: Option<JoinHandle<()>>,

@@ -2,7 +2,7 @@
 //! coordinators whose connection was lost. Kademlia finds the unknown ones.
 
 use super::address::socket_addr;
-use super::settings::Kind;
+use crate::membership::settings::Kind;
 use libp2p::{Multiaddr, PeerId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -50,7 +50,7 @@ impl Coordinator {
 }
 
 /// The state of the search, which never ends but slows down.
-pub(super) struct Discovery {
+pub(crate) struct Discovery {
     /// Addresses from the command line and from the last incarnation, and those being resolved.
     named: Vec<String>,
     resolving: Vec<String>,
@@ -65,7 +65,7 @@ pub(super) struct Discovery {
 
 impl Discovery {
     /// Starts with the named members and the coordinators known to the last incarnation.
-    pub(super) fn new(mut named: Vec<String>, known: Vec<String>, kind: Kind) -> Self {
+    pub(crate) fn new(mut named: Vec<String>, known: Vec<String>, kind: Kind) -> Self {
         named.extend(known);
         Discovery {
             named,
@@ -80,13 +80,13 @@ impl Discovery {
     }
 
     /// Returns the time until [`Discovery::due`] must be called.
-    pub(super) fn pause(&self) -> Duration {
+    pub(crate) fn pause(&self) -> Duration {
         self.next.saturating_duration_since(Instant::now())
     }
 
     /// Returns the addresses to dial now. `has_coordinator` says whether any coordinator is connected. Addresses of
     /// names come from [`Discovery::resolved`].
-    pub(super) fn due(&mut self, has_coordinator: bool) -> Vec<SocketAddr> {
+    pub(crate) fn due(&mut self, has_coordinator: bool) -> Vec<SocketAddr> {
         let mut addresses = Vec::new();
         if !has_coordinator {
             for name in self.named.clone() {
@@ -144,7 +144,7 @@ impl Discovery {
     }
 
     /// Waits for a name to be resolved. Returns its addresses.
-    pub(super) async fn resolved(&mut self) -> Vec<SocketAddr> {
+    pub(crate) async fn resolved(&mut self) -> Vec<SocketAddr> {
         match self.results.1.recv().await {
             Some((name, found)) => {
                 self.resolving.retain(|other| *other != name);
@@ -155,12 +155,12 @@ impl Discovery {
     }
 
     /// Records an address of this member itself.
-    pub(super) fn is_own(&mut self, address: SocketAddr) {
+    pub(crate) fn is_own(&mut self, address: SocketAddr) {
         self.own.insert(address);
     }
 
     /// Records a connected member, which has said what it is.
-    pub(super) fn found(&mut self, peer: PeerId, kind: Kind, addresses: &[Multiaddr]) {
+    pub(crate) fn found(&mut self, peer: PeerId, kind: Kind, addresses: &[Multiaddr]) {
         if kind.coordinates() {
             let addresses = addresses.iter().filter_map(socket_addr).collect();
             self.coordinators.insert(peer, Coordinator { addresses, lost: None, dialled: None });
@@ -171,7 +171,7 @@ impl Discovery {
     }
 
     /// Records a lost connection.
-    pub(super) fn lost(&mut self, peer: &PeerId) {
+    pub(crate) fn lost(&mut self, peer: &PeerId) {
         if let Some(known) = self.coordinators.get_mut(peer) {
             (known.lost, known.dialled) = (Some(Instant::now()), None);
             self.retry_soon();
@@ -179,7 +179,7 @@ impl Discovery {
     }
 
     /// Forgets the coordinators that `is_meant` selects, because they belong to another cluster.
-    pub(super) fn forget(&mut self, is_meant: impl Fn(&PeerId, &[SocketAddr]) -> bool) {
+    pub(crate) fn forget(&mut self, is_meant: impl Fn(&PeerId, &[SocketAddr]) -> bool) {
         self.coordinators.retain(|peer, known| !is_meant(peer, &known.addresses));
     }
 
@@ -189,7 +189,7 @@ impl Discovery {
     }
 
     /// Returns the addresses of all known coordinators.
-    pub(super) fn coordinators(&self) -> Vec<String> {
+    pub(crate) fn coordinators(&self) -> Vec<String> {
         let addresses = self.coordinators.values().flat_map(|known| &known.addresses);
         addresses.map(SocketAddr::to_string).collect()
     }
