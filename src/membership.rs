@@ -25,25 +25,19 @@
 //! informs the authority; and removes their keys. So moves cause no refused requests.
 
 mod coordinator;
-mod copier;
 mod departure;
 mod disk;
 mod duplicate;
 mod group;
-mod hot;
 mod journal;
 mod key;
 mod network;
 mod node;
-mod pace;
-mod removal;
-mod room;
 mod service;
 mod settings;
 #[cfg(test)]
 mod simulation;
 mod steps;
-mod target;
 mod tasks;
 mod transfer;
 mod wire;

@@ -1,16 +1,16 @@
 //! The driver of a node: executes the actions of its [`Lease`], with the workers and the store of the server.
 
-use super::copier::Copier;
 use super::departure::{Departure, Time, outcome};
 use super::disk::DataDir;
 use super::duplicate::Duplicate;
 use super::network::Network;
 use super::network::connections::{Connections, Event};
-use super::removal::remove_keys;
 use super::service::{
     LeaseTimeout, notify_clients, publish_service, publish_versions, warn_of_default,
 };
 use super::steps::{Step, prolong};
+use super::transfer::copier::Copier;
+use super::transfer::removal::remove_keys;
 use super::wire::{Answer, Origin, Request};
 use crate::cluster::{
     ClusterHandle, Epoch, Fence, Grant, Identity, LEASE_MS, Lease, Monitor, NodeAction, NodeId,

@@ -3,10 +3,15 @@
 //! First, a walk through the store sends all keys. Then the transfer keeps sending what has changed. After a table has
 //! taken slots, and once no request for them is in flight, it sends their last changes and reports to the next owner
 //! that the copy is complete (`cluster/imports.rs` is the other end). A failure ends the transfer, and
-//! [`super::copier`] starts another one.
+//! [`copier`] starts another one.
 
-use super::hot::{HotValues, Key, LARGE};
-use super::target::{NO_ROOM, Put, REPLY_MAX, Target, now_ms};
+pub(super) mod copier;
+mod hot;
+mod pace;
+pub(super) mod removal;
+mod room;
+mod target;
+
 use crate::cluster::{ClusterHandle, Epoch, NodeId, SlotSet, slot_of};
 use crate::config::Id;
 use crate::coordinator::{Member, connect_member};
@@ -14,11 +19,13 @@ use crate::server::Server;
 use crate::state::{Changed, Following, KEYS_MAX};
 use crate::store::{Classes, DATABASES, ScanCursor, Store};
 use anyhow::{Result, anyhow, bail, ensure};
+use hot::{HotValues, Key, LARGE};
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
+use target::{NO_ROOM, Put, REPLY_MAX, Target, now_ms};
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::yield_now;
 use tokio::time::{sleep, timeout};

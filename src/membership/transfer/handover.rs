@@ -1,8 +1,8 @@
 //! Hands slots over that a table has taken from this node. Their keys must not get lost if this fails at first.
 
+use super::target::Target;
 use super::{Backlog, Taken, Transfer, among, databases, with_slots};
 use crate::cluster::{Epoch, SlotSet, slot_of};
-use crate::membership::target::Target;
 use crate::state::Following;
 use anyhow::{Error, Result, bail, ensure};
 use std::collections::BTreeMap;

@@ -5,13 +5,13 @@ use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 /// Minimum size of a large value, in bytes.
-pub(super) const LARGE: usize = 1 << 20;
+pub(crate) const LARGE: usize = 1 << 20;
 /// After sending a value, the node waits this many times as long before it sends the value again: encoding locks the
 /// shard.
 const SHARE: u32 = 5;
 
 /// A database and the name of a key.
-pub(super) type Key = (u8, Vec<u8>);
+pub(crate) type Key = (u8, Vec<u8>);
 
 struct Value {
     /// It has changed since it was sent.
@@ -24,22 +24,22 @@ struct Value {
 
 /// Large values that have been sent recently.
 #[derive(Default)]
-pub(super) struct HotValues(HashMap<Key, Value>);
+pub(crate) struct HotValues(HashMap<Key, Value>);
 
 impl HotValues {
     /// Records that a value was sent.
-    pub(super) fn note(&mut self, key: Key, took: Duration, now: Instant) {
+    pub(crate) fn note(&mut self, key: Key, took: Duration, now: Instant) {
         self.0.insert(key, Value { is_changed: false, due: now + took * SHARE, took });
     }
 
     /// Records that a value was encoded, but is too large to be sent. Others need not wait for it.
-    pub(super) fn note_too_long(&mut self, key: Key, took: Duration, now: Instant) {
+    pub(crate) fn note_too_long(&mut self, key: Key, took: Duration, now: Instant) {
         let (due, took) = (now + took * SHARE, Duration::ZERO);
         self.0.insert(key, Value { is_changed: false, due, took });
     }
 
     /// Handles a change of a value. Returns whether to send it later, which is never the case for the last changes.
-    pub(super) fn puts_off(&mut self, key: &Key, now: Instant, is_last: bool) -> bool {
+    pub(crate) fn puts_off(&mut self, key: &Key, now: Instant, is_last: bool) -> bool {
         let Some(value) = self.0.get_mut(key) else { return false };
         value.is_changed = !is_last && now < value.due;
         value.is_changed
@@ -47,7 +47,7 @@ impl HotValues {
 
     /// Returns the postponed values that are due. For the last changes of some slots, returns all values of these
     /// slots.
-    pub(super) fn take_due(&mut self, now: Instant, last: Option<&SlotSet>) -> Vec<Key> {
+    pub(crate) fn take_due(&mut self, now: Instant, last: Option<&SlotSet>) -> Vec<Key> {
         let is_due = |(key, value): &(&Key, &mut Value)| {
             value.is_changed && last.map_or(now >= value.due, |slots| slots.has(slot_of(&key.1)))
         };
@@ -60,7 +60,7 @@ impl HotValues {
     }
 
     /// Returns how long it takes to send the values that keep changing, and forgets the others.
-    pub(super) fn lag(&mut self, now: Instant) -> Duration {
+    pub(crate) fn lag(&mut self, now: Instant) -> Duration {
         self.0.retain(|_, value| value.is_changed || now < value.due);
         self.0.values().map(|value| value.took).sum()
     }

@@ -9,7 +9,7 @@
 
 mod failures;
 
-use super::transfer::{Backlog, Progress, Taken, Transfer, among};
+use super::{Backlog, Progress, Taken, Transfer, among};
 use crate::cluster::{ClusterHandle, Copied, DEBOUNCE_MAX_MS, Move, NodeId, SlotSet, Table};
 use crate::server::Server;
 use crate::store::Store;
@@ -72,7 +72,7 @@ struct Thread {
 }
 
 /// Copies the keys of slots that the node will lose.
-pub(super) struct Copier {
+pub(crate) struct Copier {
     server: Arc<Server>,
     cluster: Arc<ClusterHandle>,
     store: Arc<Store>,
@@ -101,7 +101,7 @@ pub(super) struct Copier {
 }
 
 impl Copier {
-    pub(super) fn new(server: Arc<Server>, cluster: Arc<ClusterHandle>, store: Arc<Store>) -> Self {
+    pub(crate) fn new(server: Arc<Server>, cluster: Arc<ClusterHandle>, store: Arc<Store>) -> Self {
         Copier {
             server,
             cluster,
@@ -123,7 +123,7 @@ impl Copier {
     }
 
     /// Sets the slots to copy. Transfers of slots that still move to the same node continue.
-    pub(super) fn set_moves(&mut self, moves: &[Move], table: &Table) {
+    pub(crate) fn set_moves(&mut self, moves: &[Move], table: &Table) {
         let mut destinations: BTreeMap<NodeId, Destination> = BTreeMap::new();
         self.has_strays = false;
         for Move { slots, to } in moves {
@@ -164,7 +164,7 @@ impl Copier {
     }
 
     /// Retries failed transfers at once. With `force`, slots move without their keys if the transfers keep failing.
-    pub(super) fn retry(&mut self, now_ms: u64, force: bool) {
+    pub(crate) fn retry(&mut self, now_ms: u64, force: bool) {
         self.forced_ms = force.then_some(now_ms);
         self.destinations
             .values_mut()
@@ -172,7 +172,7 @@ impl Copier {
     }
 
     /// Called when the node is leaving: all of its slots must move.
-    pub(super) fn leave(&mut self, now_ms: u64) {
+    pub(crate) fn leave(&mut self, now_ms: u64) {
         self.is_leaving = true;
         self.retry(now_ms, false);
     }
@@ -193,12 +193,12 @@ impl Copier {
     }
 
     /// Sets whether the remaining time is short. If so, slots that are not copied yet move without their keys.
-    pub(super) fn set_urgent(&mut self, is_urgent: bool) {
+    pub(crate) fn set_urgent(&mut self, is_urgent: bool) {
         self.is_urgent = is_urgent;
     }
 
     /// Starts the transfers that are due, and removes those that have failed.
-    pub(super) fn advance(&mut self, now_ms: u64) {
+    pub(crate) fn advance(&mut self, now_ms: u64) {
         if (std::mem::take(&mut self.has_new_moves) || self.destinations.is_empty())
             && self.forced_ms.is_some_and(|since| now_ms >= since + FORCE_MS)
         {
@@ -307,7 +307,7 @@ impl Copier {
     }
 
     /// Returns the progress, for heartbeats.
-    pub(super) fn copied(&self) -> Copied {
+    pub(crate) fn copied(&self) -> Copied {
         let (mut slots, is_forced) = (Vec::new(), self.is_forced());
         for (&to, destination) in &self.destinations {
             let mut done = SlotSet::default();
@@ -357,7 +357,7 @@ impl Copier {
 
     /// Gives up next owners that the newest table has removed. A handover would wait for them until its timeouts, and
     /// so would all other slots that move to or from this node.
-    pub(super) fn give_up_lost(&mut self, table: &Table) {
+    pub(crate) fn give_up_lost(&mut self, table: &Table) {
         self.transfers.retain(|running| table.number(running.to).is_some());
         self.destinations
             .iter_mut()
@@ -366,7 +366,7 @@ impl Copier {
 
     /// Hands slots over to their next owners. No request for the slots may be in flight. Must be called again while it
     /// returns true.
-    pub(super) fn hand_over(&mut self, taken: &Taken, now_ms: u64) -> bool {
+    pub(crate) fn hand_over(&mut self, taken: &Taken, now_ms: u64) -> bool {
         let mut slots = SlotSet::default();
         taken.iter().for_each(|(run, _)| slots.insert(run.clone()));
         if self.hand_over_by_ms.is_none() {
@@ -442,7 +442,7 @@ impl Copier {
     }
 
     /// Returns when [`Copier::advance`] or [`Copier::hand_over`] must be called, unless something changes before.
-    pub(super) fn next_ms(&self) -> u64 {
+    pub(crate) fn next_ms(&self) -> u64 {
         let waiting = self
             .destinations
             .values()
@@ -452,7 +452,7 @@ impl Copier {
     }
 
     /// Waits until a transfer has made progress or has ended.
-    pub(super) async fn changed(&self) {
+    pub(crate) async fn changed(&self) {
         self.news.notified().await;
     }
 }

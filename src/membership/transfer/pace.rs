@@ -26,7 +26,7 @@ const REQUESTS_MIN: u64 = 500;
 const WAITED_MAX: f64 = 0.1;
 
 /// The pace of a transfer or removal. Must be used by one thread only.
-pub(super) struct Pace {
+pub(crate) struct Pace {
     /// When the current step began.
     step: Instant,
     checked: Instant,
@@ -38,12 +38,12 @@ pub(super) struct Pace {
 
 impl Pace {
     /// Begins slowly, until the load is known.
-    pub(super) fn new(now: Instant) -> Self {
+    pub(crate) fn new(now: Instant) -> Self {
         Pace { step: now, checked: now, waited: waited(), slow_until: now + CHECK_INTERVAL }
     }
 
     /// Returns whether to pause, as requests need the CPU. `stats` are those of this node.
-    pub(super) fn is_pause_due(&mut self, stats: &Stats, now: Instant) -> bool {
+    pub(crate) fn is_pause_due(&mut self, stats: &Stats, now: Instant) -> bool {
         let elapsed = now.duration_since(self.checked);
         if elapsed >= CHECK_INTERVAL {
             let before = std::mem::replace(&mut self.waited, waited());
@@ -60,19 +60,19 @@ impl Pace {
     }
 
     /// Returns whether requests needed the CPU when the load was last measured.
-    pub(super) fn is_slow(&self, now: Instant) -> bool {
+    pub(crate) fn is_slow(&self, now: Instant) -> bool {
         now < self.slow_until
     }
 
     /// Pauses after a step and the replies to it.
-    pub(super) async fn pause(&mut self) {
+    pub(crate) async fn pause(&mut self) {
         sleep(PAUSE).await;
         self.step = Instant::now();
     }
 
     /// Blocks the thread for the pause, unless the last step had to wait for that long anyway: otherwise, work would
     /// hardly proceed on a busy machine.
-    pub(super) fn pause_thread(&mut self) {
+    pub(crate) fn pause_thread(&mut self) {
         if self.step.elapsed() < PAUSE {
             std::thread::sleep(PAUSE);
         }

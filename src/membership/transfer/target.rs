@@ -34,14 +34,14 @@ const COPIES_BYTES: usize = 8 << 10;
 /// Maximum number of batches in flight.
 const BATCHES_IN_FLIGHT: usize = 4;
 /// Timeout for the replies to a batch, ...
-pub(super) const REPLY_MAX: Duration = Duration::from_secs(5);
+pub(crate) const REPLY_MAX: Duration = Duration::from_secs(5);
 /// ... plus a second for this many bytes.
 const BYTES_A_SECOND: u64 = 10 << 20;
 /// Timeout for removing the keys of a database.
 const RENEW_MAX: Duration = Duration::from_secs(30);
 
 /// The result of sending a key.
-pub(super) enum Put {
+pub(crate) enum Put {
     /// It was sent. Contains the size of the value in bytes, or 0 if the key does not exist any more.
     Done(usize),
     /// Its value is too large for a request. Contains the size in bytes.
@@ -49,7 +49,7 @@ pub(super) enum Put {
 }
 
 /// Shown to operators if keys do not fit.
-pub(super) const NO_ROOM: &str =
+pub(crate) const NO_ROOM: &str =
     "its memory is too small for them: raise its maxmemory or add a node";
 
 /// A request, as far as its reply matters.
@@ -62,7 +62,7 @@ enum Sent {
 }
 
 /// The connection to the next owner.
-pub(super) struct Target {
+pub(crate) struct Target {
     stream: Stream,
     replies: Replies,
     /// Unsent requests.
@@ -76,7 +76,7 @@ pub(super) struct Target {
     /// The selected database.
     db: u8,
     /// A bit set of the databases whose keys were sent.
-    pub(super) databases: u16,
+    pub(crate) databases: u16,
     /// The maximum size of a value. The next owner does not apply its own limit to copies.
     value_max: u64,
     /// Slots stay if the next owner evicts no keys and has no memory for some. Otherwise, such keys are lost.
@@ -91,7 +91,7 @@ pub(super) struct Target {
 }
 
 impl Target {
-    pub(super) fn new(
+    pub(crate) fn new(
         stream: Stream,
         server: &Server,
         steps: &Arc<AtomicU64>,
@@ -136,7 +136,7 @@ impl Target {
 
     /// Adds the small strings among the next keys of some slots, which the next owner does not have yet. Returns the
     /// names of the other keys. Adds the number of visited keys to `seen`.
-    pub(super) fn put_strings(
+    pub(crate) fn put_strings(
         &mut self,
         store: &Store,
         db: u8,
@@ -163,7 +163,7 @@ impl Target {
 
     /// Adds the current value of a key. Unless the key is `new` to the next owner, removes its older value first: there
     /// may be no room for the current one.
-    pub(super) fn put(&mut self, store: &Store, db: u8, name: &[u8], new: bool) -> Put {
+    pub(crate) fn put(&mut self, store: &Store, db: u8, name: &[u8], new: bool) -> Put {
         self.databases |= 1 << db;
         if self.db != db {
             let number = db.to_string();
@@ -195,7 +195,7 @@ impl Target {
         Put::Done(bytes)
     }
 
-    pub(super) async fn send_if_full(&mut self) -> Result<()> {
+    pub(crate) async fn send_if_full(&mut self) -> Result<()> {
         if self.batch.len() < BATCH_BYTES && self.unsent.len() < BATCH_KEYS {
             return Ok(());
         }
@@ -208,7 +208,7 @@ impl Target {
 
     /// Sends all requests and pauses if requests of clients need the CPU. `stats` are those of this node. If the slots
     /// may move without their keys, there is no time to pause.
-    pub(super) async fn throttle(&mut self, stats: &Stats) -> Result<()> {
+    pub(crate) async fn throttle(&mut self, stats: &Stats) -> Result<()> {
         if self.must_fit.load(Relaxed) && self.pace.is_pause_due(stats, Instant::now()) {
             self.settle().await?;
             self.pace.pause().await;
@@ -264,7 +264,7 @@ impl Target {
 
     /// Fails if the keys of some slots must fit, but do not. Without this check, the copies would fill the memory of
     /// the next owner, and it would refuse writes of its clients until they are removed.
-    pub(super) async fn check_room(&mut self, store: &Store, slots: &SlotSet) -> Result<()> {
+    pub(crate) async fn check_room(&mut self, store: &Store, slots: &SlotSet) -> Result<()> {
         let info = self.ask(&["INFO", "memory"], REPLY_MAX).await?;
         if info.starts_with('-') && self.must_fit.load(Relaxed) {
             // It is unknown whether it evicts keys.
@@ -280,12 +280,12 @@ impl Target {
 
     /// Returns whether there was no memory for keys that must fit. Nodes that evict keys also refuse some, such as a
     /// value larger than their whole memory: these are lost, as if they had been evicted.
-    pub(super) fn lacks_room(&self) -> bool {
+    pub(crate) fn lacks_room(&self) -> bool {
         self.evicts_none && !self.refused.is_empty() && self.must_fit.load(Relaxed)
     }
 
     /// Reports the keys of some slots for which there was no memory: from now on, they are lost.
-    pub(super) async fn report_lost(&mut self, slots: &SlotSet, addr: &str) -> Result<()> {
+    pub(crate) async fn report_lost(&mut self, slots: &SlotSet, addr: &str) -> Result<()> {
         let keys = self.refused.take(slots);
         if keys > 0 {
             tracing::warn!(
@@ -300,7 +300,7 @@ impl Target {
     }
 
     /// Sends all requests, and waits for the replies.
-    pub(super) async fn settle(&mut self) -> Result<()> {
+    pub(crate) async fn settle(&mut self) -> Result<()> {
         self.send().await?;
         while !self.in_flight.is_empty() {
             self.read().await?;
@@ -309,7 +309,7 @@ impl Target {
     }
 
     /// Sends a request after all others. Returns its reply.
-    pub(super) async fn ask(
+    pub(crate) async fn ask(
         &mut self,
         words: &[impl AsRef<str>],
         time: Duration,
@@ -324,13 +324,13 @@ impl Target {
     }
 
     /// Returns a bit set of the databases whose copies were flushed by the next owner. It is empty for older releases.
-    pub(super) async fn flushed(&mut self) -> Result<u16> {
+    pub(crate) async fn flushed(&mut self) -> Result<u16> {
         let reply = self.ask(&["LARDER", "FLUSHED"], REPLY_MAX).await?;
         Ok(reply.strip_prefix(':').and_then(|mask| mask.parse().ok()).unwrap_or(0))
     }
 
     /// Removes the copies of a database.
-    pub(super) async fn renew(&mut self, db: u8) -> Result<()> {
+    pub(crate) async fn renew(&mut self, db: u8) -> Result<()> {
         let reply = self.ask(&["LARDER", "RENEW", &db.to_string()], RENEW_MAX).await?;
         if reply != "+OK" {
             bail!("databases were flushed or swapped, and it replied {reply}");
@@ -340,7 +340,7 @@ impl Target {
     }
 
     /// Reports that slots are complete. Returns the databases that are not, if any.
-    pub(super) async fn complete(&mut self, request: &[String]) -> Result<Option<Outdated>> {
+    pub(crate) async fn complete(&mut self, request: &[String]) -> Result<Option<Outdated>> {
         let reply = self.ask(request, REPLY_MAX).await?;
         let outdated = reply.strip_prefix("-OUTDATED ").and_then(|rest| {
             let (missing, flushed) = rest.split_once(' ')?;
@@ -390,7 +390,7 @@ impl Visitor for Strings<'_> {
     }
 }
 
-pub(super) fn now_ms() -> u64 {
+pub(crate) fn now_ms() -> u64 {
     crate::stats::now_us() / 1000
 }
 

@@ -12,7 +12,7 @@ use std::time::Instant;
 ///
 /// The thread must not yield its core after each step. On a busy machine, others then run for a whole time slice
 /// before the next step, which takes less than 0.1 ms. So the removal would take a hundred times as long.
-pub(super) fn remove_keys(
+pub(crate) fn remove_keys(
     store: &Store,
     slots: SlotSet,
     stats: &Stats,

@@ -12,34 +12,34 @@ const STRING_OVERHEAD: usize = 64;
 /// Keys for which the next owner had no memory. There may be millions, so it contains a hash of each name, with the slot
 /// in the highest bits, followed by the database.
 #[derive(Default)]
-pub(super) struct Refused(HashSet<u64>);
+pub(crate) struct Refused(HashSet<u64>);
 
 impl Refused {
     /// Returns the number by which a key is remembered.
-    pub(super) fn number(&self, db: u8, name: &[u8]) -> u64 {
+    pub(crate) fn number(&self, db: u8, name: &[u8]) -> u64 {
         let hash = self.0.hasher().hash_one(name);
         u64::from(slot_of(name)) << 50 | u64::from(db) << 46 | hash >> 18
     }
 
-    pub(super) fn insert(&mut self, number: u64) {
+    pub(crate) fn insert(&mut self, number: u64) {
         self.0.insert(number);
     }
 
-    pub(super) fn remove(&mut self, number: u64) {
+    pub(crate) fn remove(&mut self, number: u64) {
         self.0.remove(&number);
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
     /// Forgets the keys of a database.
-    pub(super) fn forget(&mut self, db: u8) {
+    pub(crate) fn forget(&mut self, db: u8) {
         self.0.retain(|number| number >> 46 & 0xF != u64::from(db));
     }
 
     /// Removes the keys of some slots. Returns how many there were.
-    pub(super) fn take(&mut self, slots: &SlotSet) -> usize {
+    pub(crate) fn take(&mut self, slots: &SlotSet) -> usize {
         let before = self.0.len();
         self.0.retain(|number| !slots.has((number >> 50) as u16));
         before - self.0.len()
@@ -69,7 +69,7 @@ impl Visitor for Sizes {
 }
 
 /// Returns how much memory the keys of some slots take, in bytes.
-pub(super) async fn bytes_of(store: &Store, slots: &SlotSet) -> u64 {
+pub(crate) async fn bytes_of(store: &Store, slots: &SlotSet) -> u64 {
     let now_ms = || crate::stats::now_us() / 1000;
     let counts = store.lock_none(0, now_ms()).db_stats();
     let mut sizes = Sizes { bytes: 0 };
