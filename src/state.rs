@@ -3,7 +3,6 @@
 
 mod assignment;
 mod attend;
-mod awaited;
 mod blocking;
 mod changes;
 mod channels;
@@ -24,11 +23,11 @@ mod ticket;
 mod topic;
 mod tracking;
 mod user;
-mod waiters;
 mod watching;
 
 pub(crate) use attend::Attend;
-pub use awaited::Awaited;
+pub use blocking::awaited::Awaited;
+pub use blocking::waiters::{Need, Notice, Position, Request, Waiter, Waiters};
 pub use blocking::{BlockingRequest, Layout};
 pub use changes::Changes;
 pub(crate) use changes::{Changed, Following, KEYS_MAX};
@@ -50,7 +49,6 @@ pub(crate) use topic::{is_of_each_node, is_of_events};
 pub(crate) use tracking::INVALIDATIONS;
 pub use tracking::{Caching, CachingMode, Follower, Tracking};
 pub use user::User;
-pub use waiters::{Need, Notice, Position, Request, Waiter, Waiters};
 pub use watching::Watching;
 
 use crate::cluster::{ClusterHandle, Order};

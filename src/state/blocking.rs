@@ -1,5 +1,8 @@
 //! A request that blocks on keys.
 
+pub(super) mod awaited;
+pub(super) mod waiters;
+
 use crate::resp::{Args, ArgsBuf};
 use std::borrow::Cow;
 use std::ops::Range;

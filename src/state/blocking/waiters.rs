@@ -4,9 +4,9 @@ mod queues;
 
 pub use queues::Position;
 
-use super::{Awaited, BlockingRequest, Client, Ticket};
 use crate::collections::Kind;
 use crate::resp::Proto;
+use crate::state::{Awaited, BlockingRequest, Client, Ticket};
 use crate::store::Store;
 use queues::{Offer, Queues};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
