@@ -1,14 +1,17 @@
 //! Subscriptions (SUBSCRIBE and related commands), and the delivery of messages to subscribers.
 
+pub(super) mod outbox;
+pub(super) mod topic;
+
 use super::Client;
-use super::outbox::Outbox;
-use super::topic::{Publication, Subscription, Topic};
 use crate::resp::{Proto, put_bulk};
 use crate::short;
 use bytes::BytesMut;
+use outbox::Outbox;
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
+use topic::{Publication, Subscription, Topic};
 
 /// A table with room for no more names than this is searched without hashing.
 const FEW_NAMES: usize = 7;

@@ -168,7 +168,7 @@ impl Outbox {
     }
 
     /// Records a subscription that may have changed.
-    pub(super) fn note_change(&self, subscription: Subscription) {
+    pub(crate) fn note_change(&self, subscription: Subscription) {
         self.lock().changed.push(subscription);
         self.filled.notify_one();
     }

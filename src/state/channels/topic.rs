@@ -1,7 +1,7 @@
 //! What clients can subscribe to.
 
-use super::tracking::INVALIDATIONS;
 use crate::resp::{Args, Proto};
+use crate::state::tracking::INVALIDATIONS;
 
 /// The kind of a subscription.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -40,10 +40,10 @@ impl Topic {
 
 /// A message to be published.
 pub struct Publication<'a> {
-    pub(super) channel: &'a [u8],
-    pub(super) text: &'a [u8],
+    pub(crate) channel: &'a [u8],
+    pub(crate) text: &'a [u8],
     /// Both as bulk strings, if the request has them in that form. That saves a copy.
-    pub(super) encoded: Option<&'a [u8]>,
+    pub(crate) encoded: Option<&'a [u8]>,
 }
 
 impl<'a> Publication<'a> {
