@@ -1,5 +1,8 @@
 //! The session state of a connection.
 
+pub(super) mod queue;
+pub(super) mod watching;
+
 use super::logins::FAILURES_MAX;
 use super::{Caching, Client, LeaseGate, Queue, Server, Subscriptions, Topic, User, Watching};
 use crate::cluster::Challenge;

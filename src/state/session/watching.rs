@@ -29,7 +29,7 @@ impl Watching {
     }
 
     /// Returns its memory, in bytes.
-    pub(super) fn memory(&self) -> usize {
+    pub(crate) fn memory(&self) -> usize {
         self.bytes
     }
 }
