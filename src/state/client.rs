@@ -1,22 +1,25 @@
 //! The shared part of a connection's state: its data for CLIENT LIST, and means for other threads to reach it.
 
+mod connection_state;
 mod line;
+mod mailbox;
 mod names;
+pub(super) mod ticket;
 mod unsent;
 
 use super::assignment::Assignment;
-use super::connection_state::ConnectionState;
-use super::mailbox::Mailbox;
 use super::memory::Share;
-use super::ticket::Ticket;
 use crate::resp::Proto;
 use crate::stats::now_us;
 use crate::store::Watch;
+use connection_state::ConnectionState;
+use mailbox::Mailbox;
 use names::Text;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU8, AtomicU16, AtomicU32, AtomicU64};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::task::Waker;
+use ticket::Ticket;
 
 const NO_COMMAND: u16 = u16::MAX;
 

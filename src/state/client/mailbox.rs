@@ -1,7 +1,7 @@
 //! Data that is pushed to a client.
 
-use super::memory::Share;
 use crate::collections::prefetch::prefetch_lines;
+use crate::state::memory::Share;
 use bytes::BytesMut;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -12,7 +12,7 @@ const FIRST_BYTES: usize = 128;
 /// Pushed bytes that the connection has not taken yet. Any worker may push. The client's share is updated under the
 /// lock.
 #[derive(Default)]
-pub(super) struct Mailbox {
+pub(crate) struct Mailbox {
     bytes: Mutex<BytesMut>,
     /// The address at which the next bytes are likely to be written. Only for prefetching.
     end: AtomicUsize,
@@ -25,7 +25,7 @@ impl Mailbox {
     /// # Errors
     /// The number of unsent bytes, if there are too many. Then nothing is added.
     #[inline]
-    pub(super) fn push(
+    pub(crate) fn push(
         &self,
         head: &[u8],
         rest: &[u8],
@@ -51,19 +51,19 @@ impl Mailbox {
 
     /// Fetches the memory that the next short push will write to.
     #[inline]
-    pub(super) fn prefetch(&self) {
+    pub(crate) fn prefetch(&self) {
         prefetch_lines(self.end.load(Relaxed), 2);
     }
 
     /// Takes all bytes.
-    pub(super) fn take(&self, share: &Share) -> BytesMut {
+    pub(crate) fn take(&self, share: &Share) -> BytesMut {
         let mut bytes = self.lock();
         share.note_pushed(0);
         std::mem::take(&mut *bytes)
     }
 
     /// Discards all bytes.
-    pub(super) fn clear(&self, share: &Share) {
+    pub(crate) fn clear(&self, share: &Share) {
         drop(self.take(share));
     }
 
