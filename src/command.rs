@@ -2,43 +2,29 @@
 //! and completion, and the list in `docs/commands.md` are derived. To add a command, add a row, a function and a test.
 
 mod arguments;
-mod bitfield;
-mod bits;
-mod blocking;
 mod caller;
 mod clients;
 mod cluster;
-mod combine;
 mod config;
 mod connection;
 mod databases;
 mod debug;
 mod dump;
-mod elements;
 mod engines;
 mod executor;
 mod expire;
-mod extended;
 mod flushing;
 mod functions;
-mod geo;
-mod geo_search;
 mod glob;
-mod hash_expiry;
-mod hashes;
-mod hyperloglog;
 mod import;
 mod index;
 mod introspect;
 mod keys;
 mod larder;
 mod latency;
-mod lcs;
 mod leaving;
 pub(crate) mod libraries;
-mod lists;
 mod lookup;
-mod numbers;
 mod options;
 mod pubsub;
 mod replicas;
@@ -46,26 +32,18 @@ mod room;
 mod row;
 mod scripts;
 mod server;
-mod set;
-mod sets;
 mod slot_scan;
 mod slowlog;
-mod sort;
-mod streams;
-mod strings;
 mod table;
 mod tracking;
 mod transactions;
+mod types;
 mod voters;
 mod walk;
-mod zset_algebra;
-mod zset_ranges;
-mod zsets;
 
 pub use crate::spec::{Apart, Group, KeyRange, Keys, Lock, Merge, Route, Touch, flag};
 pub(crate) use cluster::slot_is_moving;
 pub(crate) use config::changes as config_changes;
-pub(crate) use elements::scan_cursor;
 pub(crate) use executor::Actor;
 pub(crate) use glob::{Pattern as GlobPattern, matches as glob_matches};
 pub use index::Found;
@@ -85,9 +63,10 @@ pub(crate) use scripts::{
     learn_script, may_write, script_keys, script_named, with_node, with_text,
 };
 pub(crate) use slowlog::wanted as slowlog_wanted;
-pub(crate) use streams::{entry_after, group_name, settle, stream_id};
 pub use table::COMMANDS;
 pub(crate) use tracking::watch_link;
+pub(crate) use types::elements::scan_cursor;
+pub(crate) use types::streams::{entry_after, group_name, settle, stream_id};
 #[cfg(test)]
 pub(crate) use voters::voter_order;
 

@@ -1,12 +1,12 @@
 //! DUMP and RESTORE: values in the format of Redis's RDB files.
 
-use super::hashes::listpack_max;
 use super::keys::{is_replaced, notify_replaced};
 use super::larder::number;
 use super::options::{int, key};
 use super::row::Context;
-use super::sets::intset_max;
-use super::zsets;
+use super::types::hashes::listpack_max;
+use super::types::sets::intset_max;
+use super::types::zsets;
 use crate::dump::{Decoded, Limits, Unreadable, decode, encode};
 use crate::resp::{Args, Error, Reply};
 use crate::store::{Access, Classes, Expiry};

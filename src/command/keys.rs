@@ -1,10 +1,10 @@
 //! Keys of any type.
 
-use super::elements::{NOT_HASH, scan_cursor};
 use super::options::{db, has_one_db, key};
 use super::row::Context;
 use super::row::Walk;
 use super::slot_scan::SlotScan;
+use super::types::elements::{NOT_HASH, scan_cursor};
 use super::walk::{Collect, KeyScan, Position, Random, at_once};
 use crate::collections::Object;
 use crate::resp::{Args, Error, Reply, parse_int};

@@ -3,7 +3,7 @@
 use super::connection::WRONGPASS;
 use super::options::{db, int};
 use super::row::Context;
-use super::streams::stream_id;
+use super::types::streams::stream_id;
 use crate::cluster::{Challenge, Epoch, NodeId, Order, Overview, Secret, Versions};
 use crate::collections::Kind;
 use crate::report::{Form, Report};

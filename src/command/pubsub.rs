@@ -4,7 +4,7 @@ use super::glob::{Pattern, matches};
 use super::larder::check_coordinator;
 use super::options::int;
 use super::row::Context;
-use super::streams::groups::wrong_subcommand;
+use super::types::streams::groups::wrong_subcommand;
 use crate::cluster::slot_of;
 use crate::resp::{Args, Error, Proto, Reply};
 use crate::state::{Publication, Publications, Server, Session, Topic};

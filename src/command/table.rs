@@ -2,17 +2,19 @@
 
 use super::index::Index;
 use super::row::{Burst, Combine, Command, Follow, Growth, Handler, Run, Runs, Start, Wait};
-use super::streams::{self, groups, info, read};
+use super::types::streams::{self, groups, info, read};
+use super::types::strings::{lcs, numbers, set};
+use super::types::{bitfield, bits};
+use super::types::{blocking, sort};
+use super::types::{geo, geo_search, hyperloglog, lists};
+use super::types::{hash_expiry, hashes, sets, strings};
+use super::types::{zset_algebra, zset_ranges, zsets};
 use super::{
-    bitfield, bits, clients, cluster, config, connection, debug, expire, import, introspect, keys,
-    larder,
+    clients, cluster, config, connection, debug, expire, import, introspect, keys, larder,
 };
-use super::{blocking, databases, dump, functions, latency, leaving, libraries, scripts, sort};
-use super::{
-    geo, geo_search, hyperloglog, lcs, lists, numbers, pubsub, server, set, slowlog, voters,
-};
-use super::{hash_expiry, hashes, replicas, sets, strings, tracking, transactions};
-use super::{zset_algebra, zset_ranges, zsets};
+use super::{databases, dump, functions, latency, leaving, libraries, scripts};
+use super::{pubsub, server, slowlog, voters};
+use super::{replicas, tracking, transactions};
 use crate::resp::{Args, Error};
 use crate::spec::flag::*;
 use crate::spec::{Apart, Group, KeyRange, Keys, Lock, Merge, Route, Spec, Touch};

@@ -1,11 +1,11 @@
 //! SORT: sorts a list, a set or a sorted set by its elements, or by the values of other keys.
 
-use super::options::{
-    REPEATED_BYTES_MAX, REPLY_TOO_LARGE, bulk, check_reply, int, key, put_result,
-};
-use super::row::Context;
 use crate::cluster::slot_of;
 use crate::collections::{Collection, Data, End, Hash, List, double};
+use crate::command::options::{
+    REPEATED_BYTES_MAX, REPLY_TOO_LARGE, bulk, check_reply, int, key, put_result,
+};
+use crate::command::row::Context;
 use crate::resp::{Args, Error, Reply};
 use crate::store::{Access, Classes, Keyspace, Store, Str, Value};
 use memchr::{memchr, memmem};
@@ -146,7 +146,7 @@ impl<'a> Options<'a> {
 }
 
 /// Returns an error if a pattern may match keys in other slots than that of the sorted key.
-pub(super) fn check_slots(args: Args<'_>) -> Result<(), Error> {
+pub(crate) fn check_slots(args: Args<'_>) -> Result<(), Error> {
     const BY: Error = Error::new(
         "ERR BY option of SORT denied in Cluster mode when keys formed by the pattern may be in different slots.",
     );
@@ -261,7 +261,7 @@ fn sort(
     }))
 }
 
-pub(super) fn sort_key(
+pub(crate) fn sort_key(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,

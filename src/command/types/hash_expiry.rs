@@ -1,11 +1,11 @@
 //! Expiry of hash fields as in Redis 7.4, plus HGETEX, HSETEX and HGETDEL of 8.0.
 
-use super::expire::{Unit, expires_at};
 use super::hashes::listpack_max;
-use super::options::{REPEATED_BYTES_MAX, REPLY_TOO_LARGE, int, key};
-use super::row::Context;
 use crate::collections::Hash;
 use crate::collections::hash::Entry;
+use crate::command::expire::{Unit, expires_at};
+use crate::command::options::{REPEATED_BYTES_MAX, REPLY_TOO_LARGE, int, key};
+use crate::command::row::Context;
 use crate::resp::{Args, Error, Reply};
 use crate::store::{Classes, Effect};
 
@@ -71,7 +71,7 @@ fn remaining(
     })
 }
 
-pub(super) fn httl(
+pub(crate) fn httl(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -79,7 +79,7 @@ pub(super) fn httl(
     remaining(cx, args, reply, 1000)
 }
 
-pub(super) fn hpttl(
+pub(crate) fn hpttl(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -87,7 +87,7 @@ pub(super) fn hpttl(
     remaining(cx, args, reply, 1)
 }
 
-pub(super) fn hexpiretime(
+pub(crate) fn hexpiretime(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -97,7 +97,7 @@ pub(super) fn hexpiretime(
     })
 }
 
-pub(super) fn hpexpiretime(
+pub(crate) fn hpexpiretime(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -105,7 +105,7 @@ pub(super) fn hpexpiretime(
     for_each(cx, args, reply, |entry| entry.expires_at.map_or(NO_TIME, |at| at as i64))
 }
 
-pub(super) fn hpersist(
+pub(crate) fn hpersist(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -198,7 +198,7 @@ fn expire(
     Ok(())
 }
 
-pub(super) fn hexpire(
+pub(crate) fn hexpire(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -206,7 +206,7 @@ pub(super) fn hexpire(
     expire(cx, args, reply, (1000, false, "hexpire"))
 }
 
-pub(super) fn hpexpire(
+pub(crate) fn hpexpire(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -214,7 +214,7 @@ pub(super) fn hpexpire(
     expire(cx, args, reply, (1, false, "hpexpire"))
 }
 
-pub(super) fn hexpireat(
+pub(crate) fn hexpireat(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -222,7 +222,7 @@ pub(super) fn hexpireat(
     expire(cx, args, reply, (1000, true, "hexpireat"))
 }
 
-pub(super) fn hpexpireat(
+pub(crate) fn hpexpireat(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -270,7 +270,7 @@ fn take<'a>(
     })
 }
 
-pub(super) fn hgetdel(
+pub(crate) fn hgetdel(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -299,7 +299,7 @@ fn time_option(
     if at <= TIME_MAX as u64 { Ok(Some(at)) } else { Err(Error::invalid_expire(name)) }
 }
 
-pub(super) fn hgetex(
+pub(crate) fn hgetex(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -336,7 +336,7 @@ pub(super) fn hgetex(
     Ok(())
 }
 
-pub(super) fn hsetex(
+pub(crate) fn hsetex(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,

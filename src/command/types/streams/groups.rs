@@ -1,9 +1,9 @@
 //! Consumer groups of streams, except XREADGROUP.
 
-use super::super::options::{REPEATED_BYTES_MAX, REPLY_TOO_LARGE, int, key};
-use super::super::row::Context;
 use super::{all_ids, ids, put_entries};
 use crate::collections::stream::{Claim, Entry, GroupMut, Id, Pending, Stream};
+use crate::command::options::{REPEATED_BYTES_MAX, REPLY_TOO_LARGE, int, key};
+use crate::command::row::Context;
 use crate::resp::{Args, Error, Reply};
 use crate::store::{Classes, Effect};
 
@@ -24,7 +24,7 @@ pub(super) fn no_group_of_key(key: &[u8], group: &[u8]) -> Error {
 }
 
 /// Returns the error for invalid options of a subcommand.
-pub(in super::super) fn wrong_subcommand(args: Args<'_>) -> Error {
+pub(crate) fn wrong_subcommand(args: Args<'_>) -> Error {
     let (name, of) = (args.at(1), args.at(0).to_ascii_uppercase());
     let text = b"ERR unknown subcommand or wrong number of arguments for '";
     Error::from_parts(&[text, &name[..name.len().min(128)], b"'. Try ", &of, b" HELP."])
@@ -52,7 +52,7 @@ fn group_options(args: Args<'_>, create: bool) -> Result<(bool, Option<i64>), Er
     Ok((make, read))
 }
 
-pub(in super::super) fn create(
+pub(crate) fn create(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -82,7 +82,7 @@ pub(in super::super) fn create(
     Ok(())
 }
 
-pub(in super::super) fn setid(
+pub(crate) fn setid(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -116,7 +116,7 @@ fn check_group<'a>(cx: &'a mut Context<'_, '_>, args: Args<'_>) -> Result<&'a St
     if stream.group(name).is_some() { Ok(stream) } else { Err(no_group_of_key(key, name)) }
 }
 
-pub(in super::super) fn destroy(
+pub(crate) fn destroy(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -157,7 +157,7 @@ pub(super) fn change_group(
     Ok(())
 }
 
-pub(in super::super) fn createconsumer(
+pub(crate) fn createconsumer(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -173,7 +173,7 @@ pub(in super::super) fn createconsumer(
     Ok(())
 }
 
-pub(in super::super) fn delconsumer(
+pub(crate) fn delconsumer(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -192,7 +192,7 @@ pub(in super::super) fn delconsumer(
     Ok(())
 }
 
-pub(in super::super) fn xack(
+pub(crate) fn xack(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -214,7 +214,7 @@ pub(in super::super) fn xack(
     Ok(())
 }
 
-pub(in super::super) fn xpending(
+pub(crate) fn xpending(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -304,7 +304,7 @@ fn int_of(arg: &[u8], what: &str) -> Result<i64, Error> {
     int(arg).map_err(|_| Error::from(format!("ERR Invalid {what}")))
 }
 
-pub(in super::super) fn xclaim(
+pub(crate) fn xclaim(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -366,7 +366,7 @@ pub(in super::super) fn xclaim(
     })
 }
 
-pub(in super::super) fn xautoclaim(
+pub(crate) fn xautoclaim(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,

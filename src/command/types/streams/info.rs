@@ -1,10 +1,10 @@
 //! XINFO.
 
-use super::super::options::int;
-use super::super::row::Context;
 use super::groups::{no_group_of_key, wrong_subcommand};
 use super::{ids, put_entries, put_entry};
 use crate::collections::stream::{Entry, GroupRef, Id, Stream};
+use crate::command::options::int;
+use crate::command::row::Context;
 use crate::resp::{Args, Error, Reply};
 
 /// Default number of entries for XINFO STREAM FULL.
@@ -28,7 +28,7 @@ fn put_id(reply: &mut Reply<'_>, name: &str, id: Id) {
     ids::put(reply, id);
 }
 
-pub(in super::super) fn consumers(
+pub(crate) fn consumers(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -49,7 +49,7 @@ pub(in super::super) fn consumers(
     Ok(())
 }
 
-pub(in super::super) fn groups(
+pub(crate) fn groups(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -69,7 +69,7 @@ pub(in super::super) fn groups(
     Ok(())
 }
 
-pub(in super::super) fn stream(
+pub(crate) fn stream(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,

@@ -2,10 +2,10 @@
 //! as a transaction requires. Outside of a transaction, the node then blocks the client (`node/blocking.rs`).
 
 use super::lists;
-use super::options::{key_count, pop_count};
-use super::row::{Context, Waits};
 use super::zsets;
 use crate::collections::{End, double};
+use crate::command::options::{key_count, pop_count};
+use crate::command::row::{Context, Waits};
 use crate::resp::{Args, Error, Reply};
 use crate::state::{BlockingRequest, Layout};
 use std::time::Duration;
@@ -29,7 +29,7 @@ fn last(args: Args<'_>) -> &[u8] {
 }
 
 /// BLPOP and similar commands: keys, then the timeout.
-pub(super) fn wait_for_any(args: Args<'_>) -> Result<Option<Waits>, Error> {
+pub(crate) fn wait_for_any(args: Args<'_>) -> Result<Option<Waits>, Error> {
     let timeout = timeout(last(args))?;
     let request = BlockingRequest::new(args.to_owned(), 1..args.len() - 1, Layout::Plain);
     Ok(Some(Waits { timeout, request }))
@@ -37,19 +37,19 @@ pub(super) fn wait_for_any(args: Args<'_>) -> Result<Option<Waits>, Error> {
 
 /// BLMOVE and BRPOPLPUSH: they wait for the first key only. The command itself refuses invalid arguments, in the order
 /// in which Redis checks them.
-pub(super) fn wait_for_source(args: Args<'_>) -> Result<Option<Waits>, Error> {
+pub(crate) fn wait_for_source(args: Args<'_>) -> Result<Option<Waits>, Error> {
     let request = BlockingRequest::new(args.to_owned(), 1..2, Layout::Plain);
     let has_ends = args.len() == 4 || lists::check_ends(args).is_ok();
     Ok(timeout(last(args)).ok().filter(|_| has_ends).map(|timeout| Waits { timeout, request }))
 }
 
 /// BLMPOP.
-pub(super) fn wait_for_lists(args: Args<'_>) -> Result<Option<Waits>, Error> {
+pub(crate) fn wait_for_lists(args: Args<'_>) -> Result<Option<Waits>, Error> {
     wait_for_counted(args, ["LEFT", "RIGHT"])
 }
 
 /// BZMPOP.
-pub(super) fn wait_for_zsets(args: Args<'_>) -> Result<Option<Waits>, Error> {
+pub(crate) fn wait_for_zsets(args: Args<'_>) -> Result<Option<Waits>, Error> {
     wait_for_counted(args, ["MIN", "MAX"])
 }
 
@@ -65,7 +65,7 @@ fn wait_for_counted(args: Args<'_>, ends: [&str; 2]) -> Result<Option<Waits>, Er
     Ok(Some(Waits { timeout, request }))
 }
 
-pub(super) fn blpop(
+pub(crate) fn blpop(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -74,7 +74,7 @@ pub(super) fn blpop(
     lists::pop_first(cx, args, reply, End::Left)
 }
 
-pub(super) fn brpop(
+pub(crate) fn brpop(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -83,7 +83,7 @@ pub(super) fn brpop(
     lists::pop_first(cx, args, reply, End::Right)
 }
 
-pub(super) fn blmove(
+pub(crate) fn blmove(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -93,7 +93,7 @@ pub(super) fn blmove(
     lists::lmove(cx, args, reply)
 }
 
-pub(super) fn brpoplpush(
+pub(crate) fn brpoplpush(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -102,7 +102,7 @@ pub(super) fn brpoplpush(
     lists::rpoplpush(cx, args, reply)
 }
 
-pub(super) fn blmpop(
+pub(crate) fn blmpop(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -111,7 +111,7 @@ pub(super) fn blmpop(
     lists::lmpop(cx, args.inner(1), reply)
 }
 
-pub(super) fn bzpopmin(
+pub(crate) fn bzpopmin(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -120,7 +120,7 @@ pub(super) fn bzpopmin(
     zsets::pop_first(cx, args, reply, false)
 }
 
-pub(super) fn bzpopmax(
+pub(crate) fn bzpopmax(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -129,7 +129,7 @@ pub(super) fn bzpopmax(
     zsets::pop_first(cx, args, reply, true)
 }
 
-pub(super) fn bzmpop(
+pub(crate) fn bzmpop(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,

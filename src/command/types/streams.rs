@@ -1,16 +1,16 @@
 //! Commands for the entries of streams. Those for consumer groups are in [`groups`], XINFO is in [`info`].
 
-pub(super) mod groups;
+pub(crate) mod groups;
 mod ids;
-pub(super) mod info;
-pub(super) mod read;
+pub(crate) mod info;
+pub(crate) mod read;
 mod trimming;
 
 pub(crate) use read::{entry_after, group_name, settle, stream_id};
 
-use super::options::{int, key};
-use super::row::Context;
 use crate::collections::stream::{BlockLimits, Entry, Id, NewId, NotAdded, NotSet, Stream};
+use crate::command::options::{int, key};
+use crate::command::row::Context;
 use crate::config::Id as Param;
 use crate::resp::{Args, Error, Reply};
 use crate::store::{Classes, Effect};
@@ -82,7 +82,7 @@ fn all_ids(args: Args<'_>, from: usize) -> Result<Vec<Id>, Error> {
     args.from(from).map(|arg| ids::id(arg, 0)).collect()
 }
 
-pub(super) fn xadd(
+pub(crate) fn xadd(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -121,7 +121,7 @@ pub(super) fn xadd(
     Ok(())
 }
 
-pub(super) fn xtrim(
+pub(crate) fn xtrim(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -147,7 +147,7 @@ fn after_trim(cx: &mut Context<'_, '_>, args: Args<'_>, trimmed: usize, rest: Op
     }
 }
 
-pub(super) fn xdel(
+pub(crate) fn xdel(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -170,7 +170,7 @@ pub(super) fn xdel(
     Ok(())
 }
 
-pub(super) fn xlen(
+pub(crate) fn xlen(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -201,7 +201,7 @@ fn range<'a>(
     Ok(None)
 }
 
-pub(super) fn xrange(
+pub(crate) fn xrange(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -213,7 +213,7 @@ pub(super) fn xrange(
     Ok(())
 }
 
-pub(super) fn xrevrange(
+pub(crate) fn xrevrange(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -225,7 +225,7 @@ pub(super) fn xrevrange(
     Ok(())
 }
 
-pub(super) fn xsetid(
+pub(crate) fn xsetid(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,

@@ -1,9 +1,9 @@
 //! Options of XADD and XTRIM.
 
-use super::super::options::int;
-use super::super::row::Context;
 use super::{ids, limits};
 use crate::collections::stream::{Keep, NewId, Stream};
+use crate::command::options::int;
+use crate::command::row::Context;
 use crate::resp::{Args, Error};
 
 /// Maximum number of blocks that `~` removes without LIMIT.

@@ -1,8 +1,8 @@
 //! Lists.
 
-use super::options::{elements, int, key, key_count, pop_count, positive};
-use super::row::Context;
 use crate::collections::{End, List, ListRef};
+use crate::command::options::{elements, int, key, key_count, pop_count, positive};
+use crate::command::row::Context;
 use crate::resp::{Args, Error, Reply};
 use crate::store::{Classes, Effect};
 
@@ -45,7 +45,7 @@ fn push(
     Ok(())
 }
 
-pub(super) fn lpush(
+pub(crate) fn lpush(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -53,7 +53,7 @@ pub(super) fn lpush(
     push(cx, args, reply, (End::Left, true))
 }
 
-pub(super) fn rpush(
+pub(crate) fn rpush(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -61,7 +61,7 @@ pub(super) fn rpush(
     push(cx, args, reply, (End::Right, true))
 }
 
-pub(super) fn lpushx(
+pub(crate) fn lpushx(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -69,7 +69,7 @@ pub(super) fn lpushx(
     push(cx, args, reply, (End::Left, false))
 }
 
-pub(super) fn rpushx(
+pub(crate) fn rpushx(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -113,7 +113,7 @@ fn pop(
     Ok(())
 }
 
-pub(super) fn lpop(
+pub(crate) fn lpop(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -121,7 +121,7 @@ pub(super) fn lpop(
     pop(cx, args, reply, (End::Left, "lpop"))
 }
 
-pub(super) fn rpop(
+pub(crate) fn rpop(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -138,12 +138,12 @@ fn end(args: Args<'_>, at: usize) -> Result<End, Error> {
 }
 
 /// Checks the ends in the arguments of LMOVE.
-pub(super) fn check_ends(args: Args<'_>) -> Result<(), Error> {
+pub(crate) fn check_ends(args: Args<'_>) -> Result<(), Error> {
     end(args, 3).and(end(args, 4)).map(drop)
 }
 
 /// Pops an element from the first existing list, and replies with key and element. The last argument is not a key.
-pub(super) fn pop_first(
+pub(crate) fn pop_first(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -164,7 +164,7 @@ pub(super) fn pop_first(
     Ok(())
 }
 
-pub(super) fn lmpop(
+pub(crate) fn lmpop(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -188,7 +188,7 @@ pub(super) fn lmpop(
     Ok(())
 }
 
-pub(super) fn llen(
+pub(crate) fn llen(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -198,7 +198,7 @@ pub(super) fn llen(
     Ok(())
 }
 
-pub(super) fn lrange(
+pub(crate) fn lrange(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -221,7 +221,7 @@ fn position(index: i64, len: usize) -> Option<usize> {
     usize::try_from(at).ok().filter(|&at| at < len)
 }
 
-pub(super) fn lindex(
+pub(crate) fn lindex(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -238,7 +238,7 @@ pub(super) fn lindex(
     Ok(())
 }
 
-pub(super) fn lset(
+pub(crate) fn lset(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -252,7 +252,7 @@ pub(super) fn lset(
     Ok(())
 }
 
-pub(super) fn linsert(
+pub(crate) fn linsert(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -276,7 +276,7 @@ pub(super) fn linsert(
     Ok(())
 }
 
-pub(super) fn lrem(
+pub(crate) fn lrem(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -299,7 +299,7 @@ pub(super) fn lrem(
     Ok(())
 }
 
-pub(super) fn ltrim(
+pub(crate) fn ltrim(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -357,7 +357,7 @@ impl Search {
     }
 }
 
-pub(super) fn lpos(
+pub(crate) fn lpos(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -420,7 +420,7 @@ fn transfer(
     Ok(())
 }
 
-pub(super) fn lmove(
+pub(crate) fn lmove(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -429,7 +429,7 @@ pub(super) fn lmove(
     transfer(cx, args, reply, ends)
 }
 
-pub(super) fn rpoplpush(
+pub(crate) fn rpoplpush(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,

@@ -2,16 +2,16 @@
 
 use super::elements::{Scan, check_pairs, check_repeated, distinct, random_count};
 use super::extended::Extended;
-use super::options::{REPEATED_BYTES_MAX, REPLY_TOO_LARGE, int, key};
-use super::row::Context;
 use crate::collections::hash::{Entry, ListpackMax};
 use crate::collections::{Hash, HashRef};
+use crate::command::options::{REPEATED_BYTES_MAX, REPLY_TOO_LARGE, int, key};
+use crate::command::row::Context;
 use crate::config::Id;
 use crate::resp::{Args, Error, Reply, parse_int};
 use crate::store::{Classes, Effect};
 
 /// Returns the maximum size of a hash that is stored as a listpack.
-pub(super) fn listpack_max(cx: &Context<'_, '_>) -> ListpackMax {
+pub(crate) fn listpack_max(cx: &Context<'_, '_>) -> ListpackMax {
     let number = |id| cx.server.config.number(id) as usize;
     ListpackMax {
         entries: number(Id::HashMaxListpackEntries),
@@ -37,7 +37,7 @@ fn set_pairs(cx: &mut Context<'_, '_>, args: Args<'_>, name: &str) -> Result<usi
     Ok(added)
 }
 
-pub(super) fn hset(
+pub(crate) fn hset(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -46,7 +46,7 @@ pub(super) fn hset(
     Ok(())
 }
 
-pub(super) fn hmset(
+pub(crate) fn hmset(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -56,7 +56,7 @@ pub(super) fn hmset(
     Ok(())
 }
 
-pub(super) fn hsetnx(
+pub(crate) fn hsetnx(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -74,7 +74,7 @@ pub(super) fn hsetnx(
     Ok(())
 }
 
-pub(super) fn hget(
+pub(crate) fn hget(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -88,7 +88,7 @@ pub(super) fn hget(
     Ok(())
 }
 
-pub(super) fn hmget(
+pub(crate) fn hmget(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -113,7 +113,7 @@ pub(super) fn hmget(
     Ok(())
 }
 
-pub(super) fn hdel(
+pub(crate) fn hdel(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -133,7 +133,7 @@ pub(super) fn hdel(
     Ok(())
 }
 
-pub(super) fn hexists(
+pub(crate) fn hexists(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -144,7 +144,7 @@ pub(super) fn hexists(
     Ok(())
 }
 
-pub(super) fn hlen(
+pub(crate) fn hlen(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -153,7 +153,7 @@ pub(super) fn hlen(
     Ok(())
 }
 
-pub(super) fn hstrlen(
+pub(crate) fn hstrlen(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -177,7 +177,7 @@ fn fields<'a>(hash: Option<HashRef<'a>>, now: u64) -> (usize, impl Iterator<Item
     (count, all)
 }
 
-pub(super) fn hgetall(
+pub(crate) fn hgetall(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -192,7 +192,7 @@ pub(super) fn hgetall(
     Ok(())
 }
 
-pub(super) fn hkeys(
+pub(crate) fn hkeys(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -204,7 +204,7 @@ pub(super) fn hkeys(
     Ok(())
 }
 
-pub(super) fn hvals(
+pub(crate) fn hvals(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -237,7 +237,7 @@ fn change<T>(
     })?
 }
 
-pub(super) fn hincrby(
+pub(crate) fn hincrby(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -257,7 +257,7 @@ pub(super) fn hincrby(
     Ok(())
 }
 
-pub(super) fn hincrbyfloat(
+pub(crate) fn hincrbyfloat(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -310,7 +310,7 @@ fn random_fields(hash: HashRef<'_>, now: u64) -> impl Iterator<Item = Entry<'_>>
     }))
 }
 
-pub(super) fn hrandfield(
+pub(crate) fn hrandfield(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -351,7 +351,7 @@ pub(super) fn hrandfield(
     Ok(())
 }
 
-pub(super) fn hscan(
+pub(crate) fn hscan(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,

@@ -1,8 +1,8 @@
 //! Shared by the commands of sets, hashes and sorted sets: scans within a key, and random elements.
 
-use super::glob::Pattern;
-use super::options::REPEATED_BYTES_MAX;
 use crate::collections::buckets::Seed;
+use crate::command::glob::Pattern;
+use crate::command::options::REPEATED_BYTES_MAX;
 use crate::resp::{Args, Error, Reply, parse_int};
 use std::collections::HashSet;
 
@@ -15,27 +15,27 @@ const POSITION: u64 = u32::MAX as u64;
 const PROCESS: u64 = ((1 << 53) - 1) & !POSITION;
 
 /// The error for the option `NOVALUES` of other commands than HSCAN.
-pub(super) const NOT_HASH: Error = Error::new("ERR NOVALUES option can only be used in HSCAN");
+pub(crate) const NOT_HASH: Error = Error::new("ERR NOVALUES option can only be used in HSCAN");
 
 /// A step of SSCAN, HSCAN or ZSCAN.
-pub(super) struct Scan {
-    pub(super) cursor: u64,
-    pub(super) count: usize,
+pub(crate) struct Scan {
+    pub(crate) cursor: u64,
+    pub(crate) count: usize,
     /// Whether to return field names without their values.
-    pub(super) names_only: bool,
+    pub(crate) names_only: bool,
     pattern: Option<Pattern>,
 }
 
 impl Scan {
     /// Parses the cursor of a request, and returns its position. Each process has its own order of elements. So if the key
     /// has moved here from another node, the scan starts again, and misses no element.
-    pub(super) fn cursor(args: Args<'_>) -> Result<u64, Error> {
+    pub(crate) fn cursor(args: Args<'_>) -> Result<u64, Error> {
         let cursor = scan_cursor(args.at(2))?;
         Ok(if cursor & !POSITION == process_mark() { cursor & POSITION } else { 0 })
     }
 
     /// Parses the options of a request. As in Redis, they are not checked if the key does not exist.
-    pub(super) fn parse(args: Args<'_>) -> Result<Self, Error> {
+    pub(crate) fn parse(args: Args<'_>) -> Result<Self, Error> {
         let mut scan =
             Scan { cursor: Self::cursor(args)?, count: 10, names_only: false, pattern: None };
         let mut at = 3;
@@ -63,12 +63,12 @@ impl Scan {
     }
 
     /// Returns whether an element matches the pattern.
-    pub(super) fn wants(&self, name: &[u8]) -> bool {
+    pub(crate) fn wants(&self, name: &[u8]) -> bool {
         self.pattern.as_ref().is_none_or(|pattern| pattern.matches(name))
     }
 
     /// Writes the cursor for the `next` position, and the header of an array of `strings` elements.
-    pub(super) fn reply(reply: &mut Reply<'_>, next: u64, strings: usize) {
+    pub(crate) fn reply(reply: &mut Reply<'_>, next: u64, strings: usize) {
         let cursor = if next == 0 { 0 } else { next | process_mark() };
         reply.array(2);
         reply.bulk(itoa::Buffer::new().format(cursor).as_bytes());
@@ -88,7 +88,7 @@ fn process_mark() -> u64 {
 }
 
 /// Parses the number of random elements, and whether they must be distinct.
-pub(super) fn random_count(arg: &[u8]) -> Result<(usize, bool), Error> {
+pub(crate) fn random_count(arg: &[u8]) -> Result<(usize, bool), Error> {
     let count = parse_int(arg).ok_or(Error::NOT_INTEGER)?;
     if count < -REPEATED_MAX {
         return Err(Error::new(
@@ -99,7 +99,7 @@ pub(super) fn random_count(arg: &[u8]) -> Result<(usize, bool), Error> {
 }
 
 /// Checks a number of random elements that are returned with a value each, so that there are twice as many replies.
-pub(super) fn check_pairs(count: usize) -> Result<(), Error> {
+pub(crate) fn check_pairs(count: usize) -> Result<(), Error> {
     if count > i64::MAX as usize / 2 {
         return Err(Error::new("ERR value is out of range"));
     }
@@ -108,7 +108,7 @@ pub(super) fn check_pairs(count: usize) -> Result<(), Error> {
 
 /// Checks the expected size of a reply with `count` random elements that may repeat. `sizes` are those of all `len`
 /// elements. They are read only if there are fewer than `count`.
-pub(super) fn check_repeated(
+pub(crate) fn check_repeated(
     count: usize,
     len: usize,
     sizes: impl Iterator<Item = usize>,
@@ -121,7 +121,7 @@ pub(super) fn check_repeated(
 
 /// Picks `count` distinct random elements of `len`: draws them one by one if they are few, and otherwise removes random
 /// ones from all. Elements with different `name`s are distinct.
-pub(super) fn distinct<'a, T: Copy>(
+pub(crate) fn distinct<'a, T: Copy>(
     (count, len): (usize, usize),
     all: impl Iterator<Item = T>,
     mut draw: impl FnMut() -> Option<T>,

@@ -1,10 +1,10 @@
 //! Ranges of sorted sets, by rank, by score and by member.
 
-use super::options::{elements, int, key, put_result};
-use super::row::Context;
 use super::zsets::{in_order, limits, members};
 use crate::collections::zset::{LexEnd, ScoreEnd};
 use crate::collections::{Data, Zset, ZsetRef};
+use crate::command::options::{elements, int, key, put_result};
+use crate::command::row::Context;
 use crate::resp::{Args, Error, Reply};
 use crate::store::{Classes, Effect};
 use std::ops::Range;
@@ -138,7 +138,7 @@ fn reply_with(
     Ok(())
 }
 
-pub(super) fn zrange(
+pub(crate) fn zrange(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -146,7 +146,7 @@ pub(super) fn zrange(
     reply_with(cx, args, reply, (None, None))
 }
 
-pub(super) fn zrevrange(
+pub(crate) fn zrevrange(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -154,7 +154,7 @@ pub(super) fn zrevrange(
     reply_with(cx, args, reply, (Some(By::Rank), Some(true)))
 }
 
-pub(super) fn zrangebyscore(
+pub(crate) fn zrangebyscore(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -162,7 +162,7 @@ pub(super) fn zrangebyscore(
     reply_with(cx, args, reply, (Some(By::Score), Some(false)))
 }
 
-pub(super) fn zrevrangebyscore(
+pub(crate) fn zrevrangebyscore(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -170,7 +170,7 @@ pub(super) fn zrevrangebyscore(
     reply_with(cx, args, reply, (Some(By::Score), Some(true)))
 }
 
-pub(super) fn zrangebylex(
+pub(crate) fn zrangebylex(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -178,7 +178,7 @@ pub(super) fn zrangebylex(
     reply_with(cx, args, reply, (Some(By::Member), Some(false)))
 }
 
-pub(super) fn zrevrangebylex(
+pub(crate) fn zrevrangebylex(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -186,7 +186,7 @@ pub(super) fn zrevrangebylex(
     reply_with(cx, args, reply, (Some(By::Member), Some(true)))
 }
 
-pub(super) fn zrangestore(
+pub(crate) fn zrangestore(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -204,7 +204,7 @@ pub(super) fn zrangestore(
 
 /// Stores a sorted set in a key, replacing any value. Publishes `event` and replies with the
 /// length.
-pub(super) fn store(
+pub(crate) fn store(
     cx: &mut Context<'_, '_>,
     (target, event): (&[u8], &str),
     zset: Zset,
@@ -233,7 +233,7 @@ fn count(
     Ok(())
 }
 
-pub(super) fn zcount(
+pub(crate) fn zcount(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -241,7 +241,7 @@ pub(super) fn zcount(
     count(cx, args, reply, By::Score)
 }
 
-pub(super) fn zlexcount(
+pub(crate) fn zlexcount(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -274,7 +274,7 @@ fn remove(
     Ok(())
 }
 
-pub(super) fn zremrangebyrank(
+pub(crate) fn zremrangebyrank(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -282,7 +282,7 @@ pub(super) fn zremrangebyrank(
     remove(cx, args, reply, By::Rank)
 }
 
-pub(super) fn zremrangebyscore(
+pub(crate) fn zremrangebyscore(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -290,7 +290,7 @@ pub(super) fn zremrangebyscore(
     remove(cx, args, reply, By::Score)
 }
 
-pub(super) fn zremrangebylex(
+pub(crate) fn zremrangebylex(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,

@@ -1,15 +1,15 @@
 //! Geographic positions as members of sorted sets. Searches are in `geo_search.rs`.
 
-use super::options::key;
-use super::row::Context;
 use super::zsets::Add;
 use crate::collections::geohash::Point;
 use crate::collections::{Zset, ZsetRef, double};
+use crate::command::options::key;
+use crate::command::row::Context;
 use crate::resp::{Args, Error, Reply};
 use smallvec::SmallVec;
 
 /// Parses a position.
-pub(super) fn point(longitude: &[u8], latitude: &[u8]) -> Result<Point, Error> {
+pub(crate) fn point(longitude: &[u8], latitude: &[u8]) -> Result<Point, Error> {
     let number = |text| double::parse(text).ok_or(Error::NOT_FLOAT);
     let (longitude, latitude) = (number(longitude)?, number(latitude)?);
     Point::new(longitude, latitude).ok_or_else(|| {
@@ -19,7 +19,7 @@ pub(super) fn point(longitude: &[u8], latitude: &[u8]) -> Result<Point, Error> {
 }
 
 /// Parses a unit of length. Returns its size in metres.
-pub(super) fn unit(name: &[u8]) -> Result<f64, Error> {
+pub(crate) fn unit(name: &[u8]) -> Result<f64, Error> {
     const UNKNOWN: Error = Error::new("ERR unsupported unit provided. please use M, KM, FT, MI");
     match name.to_ascii_lowercase().as_slice() {
         b"m" => Ok(1.0),
@@ -31,24 +31,24 @@ pub(super) fn unit(name: &[u8]) -> Result<f64, Error> {
 }
 
 /// Replies with a distance with four decimals.
-pub(super) fn distance(reply: &mut Reply<'_>, distance: f64) {
+pub(crate) fn distance(reply: &mut Reply<'_>, distance: f64) {
     let parts = (distance * 1e4).round_ties_even() as i64;
     reply.bulk(format!("{}.{:04}", parts / 10_000, parts % 10_000).as_bytes());
 }
 
 /// Replies with longitude and latitude.
-pub(super) fn coordinates(reply: &mut Reply<'_>, point: Point) {
+pub(crate) fn coordinates(reply: &mut Reply<'_>, point: Point) {
     reply.array(2);
     reply.coordinate(point.longitude);
     reply.coordinate(point.latitude);
 }
 
 /// Returns the position of a member.
-pub(super) fn point_of(zset: ZsetRef<'_>, member: &[u8]) -> Option<Point> {
+pub(crate) fn point_of(zset: ZsetRef<'_>, member: &[u8]) -> Option<Point> {
     zset.score(member).map(Point::of_score)
 }
 
-pub(super) fn geoadd(
+pub(crate) fn geoadd(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -73,7 +73,7 @@ pub(super) fn geoadd(
     add.run(cx, key(args), args.from(start + 2).step_by(3).zip(scores), reply)
 }
 
-pub(super) fn geopos(
+pub(crate) fn geopos(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -89,7 +89,7 @@ pub(super) fn geopos(
     Ok(())
 }
 
-pub(super) fn geohash(
+pub(crate) fn geohash(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -105,7 +105,7 @@ pub(super) fn geohash(
     Ok(())
 }
 
-pub(super) fn geodist(
+pub(crate) fn geodist(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,

@@ -2,10 +2,10 @@
 
 use super::combine::{distinct_values, here};
 use super::elements::{Scan, check_repeated, distinct, random_count};
-use super::options::{key, key_count, limit, positive, put_result};
-use super::row::Context;
 use super::zset_algebra::{Source, only_in_first};
 use crate::collections::{Collection, Data, Set, SetRef};
+use crate::command::options::{key, key_count, limit, positive, put_result};
+use crate::command::row::Context;
 use crate::config::Id;
 use crate::resp::{Args, Error, Reply};
 use crate::spec::Keys;
@@ -13,11 +13,11 @@ use crate::store::{Classes, Effect, Value};
 use std::collections::HashSet;
 
 /// Returns the maximum number of integers in an intset.
-pub(super) fn intset_max(cx: &Context<'_, '_>) -> usize {
+pub(crate) fn intset_max(cx: &Context<'_, '_>) -> usize {
     cx.server.config.number(Id::SetMaxIntsetEntries) as usize
 }
 
-pub(super) fn sadd(
+pub(crate) fn sadd(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -35,7 +35,7 @@ pub(super) fn sadd(
     Ok(())
 }
 
-pub(super) fn srem(
+pub(crate) fn srem(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -52,7 +52,7 @@ pub(super) fn srem(
     Ok(())
 }
 
-pub(super) fn scard(
+pub(crate) fn scard(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -61,7 +61,7 @@ pub(super) fn scard(
     Ok(())
 }
 
-pub(super) fn sismember(
+pub(crate) fn sismember(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -71,7 +71,7 @@ pub(super) fn sismember(
     Ok(())
 }
 
-pub(super) fn smismember(
+pub(crate) fn smismember(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -84,7 +84,7 @@ pub(super) fn smismember(
     Ok(())
 }
 
-pub(super) fn smembers(
+pub(crate) fn smembers(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -95,7 +95,7 @@ pub(super) fn smembers(
     Ok(())
 }
 
-pub(super) fn smove(
+pub(crate) fn smove(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -123,7 +123,7 @@ pub(super) fn smove(
     Ok(())
 }
 
-pub(super) fn spop(
+pub(crate) fn spop(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -167,7 +167,7 @@ pub(super) fn spop(
     Ok(())
 }
 
-pub(super) fn srandmember(
+pub(crate) fn srandmember(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -200,7 +200,7 @@ pub(super) fn srandmember(
     Ok(())
 }
 
-pub(super) fn sscan(
+pub(crate) fn sscan(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -283,7 +283,7 @@ fn reply_with(
     Ok(())
 }
 
-pub(super) fn sinter(
+pub(crate) fn sinter(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -291,7 +291,7 @@ pub(super) fn sinter(
     here(cx, args, reply, (Keys::ALL, intersection))
 }
 
-pub(super) fn intersection(
+pub(crate) fn intersection(
     values: &[Option<Value<'_>>],
     _: Args<'_>,
     reply: &mut Reply<'_>,
@@ -299,7 +299,7 @@ pub(super) fn intersection(
     reply_with(Algebra::Intersection, values, reply)
 }
 
-pub(super) fn sunion(
+pub(crate) fn sunion(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -307,7 +307,7 @@ pub(super) fn sunion(
     here(cx, args, reply, (Keys::ALL, union))
 }
 
-pub(super) fn union(
+pub(crate) fn union(
     values: &[Option<Value<'_>>],
     _: Args<'_>,
     reply: &mut Reply<'_>,
@@ -315,7 +315,7 @@ pub(super) fn union(
     reply_with(Algebra::Union, values, reply)
 }
 
-pub(super) fn sdiff(
+pub(crate) fn sdiff(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -323,7 +323,7 @@ pub(super) fn sdiff(
     here(cx, args, reply, (Keys::ALL, difference))
 }
 
-pub(super) fn difference(
+pub(crate) fn difference(
     values: &[Option<Value<'_>>],
     _: Args<'_>,
     reply: &mut Reply<'_>,
@@ -331,7 +331,7 @@ pub(super) fn difference(
     reply_with(Algebra::Difference, values, reply)
 }
 
-pub(super) fn sintercard(
+pub(crate) fn sintercard(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -339,7 +339,7 @@ pub(super) fn sintercard(
     here(cx, args, reply, (Keys::COUNTED, cardinality))
 }
 
-pub(super) fn cardinality(
+pub(crate) fn cardinality(
     values: &[Option<Value<'_>>],
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -388,7 +388,7 @@ fn store(
     Ok(())
 }
 
-pub(super) fn sinterstore(
+pub(crate) fn sinterstore(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -396,7 +396,7 @@ pub(super) fn sinterstore(
     store(cx, args, reply, Algebra::Intersection)
 }
 
-pub(super) fn sunionstore(
+pub(crate) fn sunionstore(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -404,7 +404,7 @@ pub(super) fn sunionstore(
     store(cx, args, reply, Algebra::Union)
 }
 
-pub(super) fn sdiffstore(
+pub(crate) fn sdiffstore(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,

@@ -1,8 +1,8 @@
 //! Commands whose reply combines the values of several keys: a node reads them itself, a coordinator gets them from the
 //! nodes.
 
-use super::row::{Combine, Context};
 use crate::collections::{Collection, SetRef, ZsetRef};
+use crate::command::row::{Combine, Context};
 use crate::resp::{Args, Error, Reply};
 use crate::spec::Keys;
 use crate::store::Value;
@@ -11,10 +11,10 @@ use std::collections::HashMap;
 use std::ptr::from_ref;
 
 /// To combine so many values takes less than to look for repeated ones.
-pub(super) const FEW: usize = 16;
+pub(crate) const FEW: usize = 16;
 
 /// Reads the values of the keys and combines them into the reply.
-pub(super) fn here(
+pub(crate) fn here(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -26,14 +26,14 @@ pub(super) fn here(
 
 /// Returns the values without repeated ones, which are those of keys that a request names repeatedly. Must be used only
 /// if they do not change the result.
-pub(super) fn distinct_values<'v, 'a>(
+pub(crate) fn distinct_values<'v, 'a>(
     values: &'v [Option<Value<'a>>],
 ) -> Cow<'v, [Option<Value<'a>>]> {
     fewer_values(values, |_| 1)
 }
 
 /// Returns the values, but repeated ones only as often as `needed` returns for the number of times that they occur.
-pub(super) fn fewer_values<'v, 'a>(
+pub(crate) fn fewer_values<'v, 'a>(
     values: &'v [Option<Value<'a>>],
     needed: impl Fn(usize) -> usize,
 ) -> Cow<'v, [Option<Value<'a>>]> {
@@ -53,7 +53,7 @@ pub(super) fn fewer_values<'v, 'a>(
 
 /// Returns where a string, a set or a sorted set is stored, and its length there: no two have both in common, unless
 /// they are equal.
-pub(super) fn identity(value: &Value<'_>) -> (*const u8, usize) {
+pub(crate) fn identity(value: &Value<'_>) -> (*const u8, usize) {
     match value {
         Value::Str(string) => (string.as_ptr(), string.len()),
         Value::Collection(Collection::Set(SetRef::Big(set))) => (from_ref(*set).cast(), 0),

@@ -1,10 +1,10 @@
 //! Sorted sets. Ranges are in `zset_ranges.rs`; unions, intersections and differences in `zset_algebra.rs`.
 
 use super::elements::{Scan, check_pairs, check_repeated, distinct, random_count};
-use super::options::{key, key_count, pop_count, positive};
-use super::row::Context;
 use crate::collections::zset::Limits;
 use crate::collections::{Zset, ZsetRef, double};
+use crate::command::options::{key, key_count, pop_count, positive};
+use crate::command::row::Context;
 use crate::config::Id;
 use crate::resp::{Args, Error, Reply};
 use crate::store::{Classes, Effect};
@@ -13,13 +13,13 @@ use std::ops::Range;
 const NOT_A_NUMBER: Error = Error::new("ERR resulting score is not a number (NaN)");
 
 /// Returns the maximum size of a sorted set that is stored as a listpack.
-pub(super) fn limits(cx: &Context<'_, '_>) -> Limits {
+pub(crate) fn limits(cx: &Context<'_, '_>) -> Limits {
     let number = |id| cx.server.config.number(id) as usize;
     Limits { entries: number(Id::ZsetMaxListpackEntries), value: number(Id::ZsetMaxListpackValue) }
 }
 
 /// Replies with members, optionally with their scores.
-pub(super) fn members<'a>(
+pub(crate) fn members<'a>(
     reply: &mut Reply<'_>,
     members: impl Iterator<Item = (&'a [u8], f64)>,
     count: usize,
@@ -44,12 +44,12 @@ pub(super) fn members<'a>(
 
 /// The options of ZADD and GEOADD.
 #[derive(Default)]
-pub(super) struct Add {
-    pub(super) if_absent: bool,
-    pub(super) if_present: bool,
+pub(crate) struct Add {
+    pub(crate) if_absent: bool,
+    pub(crate) if_present: bool,
     if_greater: bool,
     if_less: bool,
-    pub(super) changed: bool,
+    pub(crate) changed: bool,
     increment: bool,
 }
 
@@ -102,7 +102,7 @@ impl Add {
     }
 
     /// Adds members with their scores to the sorted set of a key, and replies.
-    pub(super) fn run<'a>(
+    pub(crate) fn run<'a>(
         &self,
         cx: &mut Context<'_, '_>,
         key: &[u8],
@@ -138,7 +138,7 @@ impl Add {
     }
 }
 
-pub(super) fn zadd(
+pub(crate) fn zadd(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -153,7 +153,7 @@ pub(super) fn zadd(
     add.run(cx, key(args), members, reply)
 }
 
-pub(super) fn zincrby(
+pub(crate) fn zincrby(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -182,7 +182,7 @@ pub(super) fn zincrby(
     Ok(())
 }
 
-pub(super) fn zrem(
+pub(crate) fn zrem(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -199,7 +199,7 @@ pub(super) fn zrem(
     Ok(())
 }
 
-pub(super) fn zcard(
+pub(crate) fn zcard(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -208,7 +208,7 @@ pub(super) fn zcard(
     Ok(())
 }
 
-pub(super) fn zscore(
+pub(crate) fn zscore(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -221,7 +221,7 @@ pub(super) fn zscore(
     Ok(())
 }
 
-pub(super) fn zmscore(
+pub(crate) fn zmscore(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -267,7 +267,7 @@ fn rank(
     Ok(())
 }
 
-pub(super) fn zrank(
+pub(crate) fn zrank(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -275,7 +275,7 @@ pub(super) fn zrank(
     rank(cx, args, reply, (false, "zrank"))
 }
 
-pub(super) fn zrevrank(
+pub(crate) fn zrevrank(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -290,7 +290,7 @@ fn first_ranks(zset: ZsetRef<'_>, greatest: bool, count: usize) -> Range<usize> 
 }
 
 /// Returns the members in a range of ranks, in ascending order or in reverse.
-pub(super) fn in_order<'a>(
+pub(crate) fn in_order<'a>(
     zset: ZsetRef<'a>,
     ranks: Range<usize>,
     reverse: bool,
@@ -340,7 +340,7 @@ fn pop(
     Ok(())
 }
 
-pub(super) fn zpopmin(
+pub(crate) fn zpopmin(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -348,7 +348,7 @@ pub(super) fn zpopmin(
     pop(cx, args, reply, false)
 }
 
-pub(super) fn zpopmax(
+pub(crate) fn zpopmax(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -358,7 +358,7 @@ pub(super) fn zpopmax(
 
 /// Pops a member from the first existing sorted set, and replies with key, member and score. The last argument is not a
 /// key.
-pub(super) fn pop_first(
+pub(crate) fn pop_first(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -384,7 +384,7 @@ pub(super) fn pop_first(
     Ok(())
 }
 
-pub(super) fn zmpop(
+pub(crate) fn zmpop(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -418,7 +418,7 @@ pub(super) fn zmpop(
     Ok(())
 }
 
-pub(super) fn zrandmember(
+pub(crate) fn zrandmember(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -462,7 +462,7 @@ fn random(zset: ZsetRef<'_>) -> Option<(&[u8], f64)> {
     zset.iter(rank..rank + 1).next()
 }
 
-pub(super) fn zscan(
+pub(crate) fn zscan(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,

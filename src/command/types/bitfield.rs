@@ -1,7 +1,7 @@
 //! BITFIELD: integers of any width, anywhere in a string.
 
-use super::options::{int, key, padding, room_to_grow};
-use super::row::Context;
+use crate::command::options::{int, key, padding, room_to_grow};
+use crate::command::row::Context;
 use crate::config::Id;
 use crate::resp::{Args, Error, Reply, parse_int};
 use crate::state::Server;
@@ -174,7 +174,7 @@ impl Step {
 }
 
 /// Returns the number of bytes that BITFIELD pads the string with.
-pub(super) fn bitfield_growth(
+pub(crate) fn bitfield_growth(
     server: &Server,
     keyspace: &mut Keyspace<'_>,
     args: Args<'_>,
@@ -184,7 +184,7 @@ pub(super) fn bitfield_growth(
     Step::end(&steps).map_or(0, |end| padding(server, keyspace, key(args), (end, 0)))
 }
 
-pub(super) fn bitfield(
+pub(crate) fn bitfield(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -205,7 +205,7 @@ pub(super) fn bitfield(
     Ok(())
 }
 
-pub(super) fn bitfield_ro(
+pub(crate) fn bitfield_ro(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,

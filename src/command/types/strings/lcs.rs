@@ -1,7 +1,7 @@
 //! LCS: the longest common subsequence of two strings.
 
-use super::options::int;
-use super::row::Context;
+use crate::command::options::int;
+use crate::command::row::Context;
 use crate::config::Id;
 use crate::resp::{Args, Error, Reply};
 
@@ -104,7 +104,7 @@ impl Table {
     }
 }
 
-pub(super) fn lcs(
+pub(crate) fn lcs(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,

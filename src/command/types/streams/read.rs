@@ -1,10 +1,10 @@
 //! XREAD and XREADGROUP.
 
-use super::super::options::{check_reply, int, timeout_ms};
-use super::super::row::{Context, Waits};
 use super::groups::{change_group, no_group};
 use super::{ids, put_entries, put_entry};
 use crate::collections::stream::{Entry, Id, Stream};
+use crate::command::options::{check_reply, int, timeout_ms};
+use crate::command::row::{Context, Waits};
 use crate::resp::{Args, ArgsBuf, Error, Proto, Reply};
 use crate::state::{Awaited, BlockingRequest, Layout};
 use crate::store::Keyspace;
@@ -105,7 +105,7 @@ impl Reading<'_> {
 ///
 /// The arguments are invalid. Without BLOCK, the command itself says so. With it, a coordinator must not forward the
 /// request: a newer redis-server may know the option, and would block the link that all clients share.
-pub(in super::super) fn wait(args: Args<'_>) -> Result<Option<Waits>, Error> {
+pub(crate) fn wait(args: Args<'_>) -> Result<Option<Waits>, Error> {
     let reading = match parse(0, args, args.is(0, "xreadgroup")) {
         Ok(reading) => reading,
         Err(error) if (1..args.len()).any(|at| args.is(at, "BLOCK")) => return Err(error),
@@ -122,7 +122,7 @@ pub(in super::super) fn wait(args: Args<'_>) -> Result<Option<Waits>, Error> {
 /// # Errors
 ///
 /// The arguments are invalid. A node would find that out, too, but others might have delivered entries by then.
-pub(in super::super) fn each(args: Args<'_>) -> Result<Vec<(Vec<u8>, ArgsBuf)>, Error> {
+pub(crate) fn each(args: Args<'_>) -> Result<Vec<(Vec<u8>, ArgsBuf)>, Error> {
     let by_group = args.is(0, "xreadgroup");
     let reading = parse(0, args, by_group)?;
     for (_, last) in reading.streams.iter().filter(|_| by_group) {
@@ -212,7 +212,7 @@ fn put_history(reply: &mut Reply<'_>, entries: &[(Id, Option<Entry<'_>>)]) {
     }
 }
 
-pub(in super::super) fn xread(
+pub(crate) fn xread(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -258,7 +258,7 @@ pub(in super::super) fn xread(
     Ok(())
 }
 
-pub(in super::super) fn xreadgroup(
+pub(crate) fn xreadgroup(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,

@@ -1,8 +1,8 @@
 //! Setting strings: SET with its options, and its older variants.
 
-use super::expire::{Unit, change_expiry, expires_at, persist_key};
-use super::options::{key, string, upper};
-use super::row::Context;
+use crate::command::expire::{Unit, change_expiry, expires_at, persist_key};
+use crate::command::options::{key, string, upper};
+use crate::command::row::Context;
 use crate::resp::{Args, Error, Reply};
 use crate::store::{Access, Classes, Expiry};
 
@@ -27,7 +27,7 @@ fn time_option<'a>(args: Args<'a>, at: usize, last: Option<Time<'a>>) -> Result<
     }
 }
 
-pub(super) fn set(
+pub(crate) fn set(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -101,7 +101,7 @@ fn is_taken(cx: &mut Context<'_, '_>, key: &[u8]) -> bool {
     cx.keyspace.view(key, Access::Write).is_some()
 }
 
-pub(super) fn setnx(
+pub(crate) fn setnx(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -114,7 +114,7 @@ pub(super) fn setnx(
     Ok(())
 }
 
-pub(super) fn setex(
+pub(crate) fn setex(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -125,7 +125,7 @@ pub(super) fn setex(
     Ok(())
 }
 
-pub(super) fn psetex(
+pub(crate) fn psetex(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -136,7 +136,7 @@ pub(super) fn psetex(
     Ok(())
 }
 
-pub(super) fn getset(
+pub(crate) fn getset(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -150,7 +150,7 @@ pub(super) fn getset(
     Ok(())
 }
 
-pub(super) fn getex(
+pub(crate) fn getex(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -186,7 +186,7 @@ pub(super) fn getex(
     Ok(())
 }
 
-pub(super) fn mset(
+pub(crate) fn mset(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -196,7 +196,7 @@ pub(super) fn mset(
     Ok(())
 }
 
-pub(super) fn msetnx(
+pub(crate) fn msetnx(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,

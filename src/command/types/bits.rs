@@ -1,8 +1,8 @@
 //! Strings as bits, the most significant bit of each byte first.
 
 use super::combine::{distinct_values, fewer_values};
-use super::options::{check_len, clamped, int, key, len, padding, range, room_to_grow};
-use super::row::Context;
+use crate::command::options::{check_len, clamped, int, key, len, padding, range, room_to_grow};
+use crate::command::row::Context;
 use crate::resp::{Args, Error, Reply, parse_int};
 use crate::state::Server;
 use crate::store::{Classes, Effect, Expiry, Form, Keyspace, Str};
@@ -20,12 +20,12 @@ fn offset(cx: &Context<'_, '_>, arg: &[u8]) -> Result<usize, Error> {
 }
 
 /// Returns the number of bytes that SETBIT pads the string with.
-pub(super) fn setbit_growth(server: &Server, keyspace: &mut Keyspace<'_>, args: Args<'_>) -> usize {
+pub(crate) fn setbit_growth(server: &Server, keyspace: &mut Keyspace<'_>, args: Args<'_>) -> usize {
     let offset = int(args.at(2)).ok().and_then(|offset| usize::try_from(offset).ok());
     padding(server, keyspace, key(args), (offset.unwrap_or(0) / 8, 1))
 }
 
-pub(super) fn setbit(
+pub(crate) fn setbit(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -57,7 +57,7 @@ pub(super) fn setbit(
     Ok(())
 }
 
-pub(super) fn getbit(
+pub(crate) fn getbit(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -80,7 +80,7 @@ fn is_by_bit(args: Args<'_>, at: usize) -> Result<bool, Error> {
     }
 }
 
-pub(super) fn bitcount(
+pub(crate) fn bitcount(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -115,7 +115,7 @@ fn ones(bytes: &[u8]) -> i64 {
     of_words.sum::<i64>() + rest.iter().map(|byte| i64::from(byte.count_ones())).sum::<i64>()
 }
 
-pub(super) fn bitpos(
+pub(crate) fn bitpos(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -205,11 +205,11 @@ impl Operation {
 }
 
 /// Returns the length of the longest string that BITOP reads.
-pub(super) fn bitop_growth(_: &Server, keyspace: &mut Keyspace<'_>, args: Args<'_>) -> usize {
+pub(crate) fn bitop_growth(_: &Server, keyspace: &mut Keyspace<'_>, args: Args<'_>) -> usize {
     args.from(3).map(|key| len(keyspace, key)).max().unwrap_or(0)
 }
 
-pub(super) fn bitop(
+pub(crate) fn bitop(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,

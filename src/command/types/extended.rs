@@ -17,7 +17,7 @@ const DIGITS_MAX: i64 = 5000;
 
 /// A number: its sign, and `mantissa` times 2 to the power of `exponent`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Extended {
+pub(crate) enum Extended {
     Infinite,
     Finite { negative: bool, mantissa: u64, exponent: i64 },
 }
@@ -26,7 +26,7 @@ use Extended::{Finite, Infinite};
 
 impl Extended {
     /// Parses a number as Redis does: also hexadecimal ones and infinities, but not those that overflow or underflow.
-    pub(super) fn parse(text: &[u8]) -> Option<Self> {
+    pub(crate) fn parse(text: &[u8]) -> Option<Self> {
         if text.len() > TEXT_MAX {
             return None;
         }
@@ -51,7 +51,7 @@ impl Extended {
     }
 
     /// Returns the sum, rounded to the nearest number.
-    pub(super) fn add(self, other: Self) -> Self {
+    pub(crate) fn add(self, other: Self) -> Self {
         let parts = |number| match number {
             Infinite => None,
             Finite { negative, mantissa, exponent } => Some((negative, mantissa, exponent)),
@@ -77,7 +77,7 @@ impl Extended {
     }
 
     /// Formats it as Redis does; `None` if it is infinite.
-    pub(super) fn print(self) -> Option<String> {
+    pub(crate) fn print(self) -> Option<String> {
         let Finite { negative, mantissa, exponent } = self else { return None };
         let mut scaled = Big::from(mantissa);
         scaled.multiply_by_ten_to(DECIMALS);

@@ -1,9 +1,9 @@
 //! HyperLogLogs: strings that estimate the number of distinct elements.
 
 use super::combine::{distinct_values, here};
-use super::options::key;
-use super::row::Context;
 use crate::collections::hyperloglog::{Damaged, Mark, Registers, Sketch, SketchRef, keep_estimate};
+use crate::command::options::key;
+use crate::command::row::Context;
 use crate::config::Id;
 use crate::resp::{Args, Error, Reply};
 use crate::spec::Keys;
@@ -44,7 +44,7 @@ fn put(cx: &mut Context<'_, '_>, key: &[u8], sketch: Sketch) -> Result<(), Error
     Ok(cx.keyspace.put_as(key, (&bytes).into(), expiry, Form::raw(bytes.len()))?)
 }
 
-pub(super) fn pfadd(
+pub(crate) fn pfadd(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -75,7 +75,7 @@ pub(super) fn pfadd(
     Ok(())
 }
 
-pub(super) fn pfcount(
+pub(crate) fn pfcount(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -101,7 +101,7 @@ pub(super) fn pfcount(
 }
 
 /// Replies with the estimate for the union.
-pub(super) fn count(
+pub(crate) fn count(
     values: &[Option<Value<'_>>],
     _: Args<'_>,
     reply: &mut Reply<'_>,
@@ -122,7 +122,7 @@ fn merged(values: &[Option<Value<'_>>]) -> Result<(Registers, bool), Error> {
     Ok((registers, any_dense))
 }
 
-pub(super) fn pfmerge(
+pub(crate) fn pfmerge(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -136,7 +136,7 @@ pub(super) fn pfmerge(
     Ok(())
 }
 
-pub(super) fn pfdebug(
+pub(crate) fn pfdebug(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -170,7 +170,7 @@ pub(super) fn pfdebug(
 }
 
 /// Counts elements with sparse and dense registers. Both estimates must be equal and close to the true count.
-pub(super) fn pfselftest(
+pub(crate) fn pfselftest(
     cx: &mut Context<'_, '_>,
     _: Args<'_>,
     reply: &mut Reply<'_>,

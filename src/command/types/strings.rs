@@ -1,12 +1,16 @@
 //! Reading and changing strings.
 
-use super::options::{bulk, check_reply, int, key, padding, range, room_to_grow};
-use super::row::Context;
+pub(crate) mod lcs;
+pub(crate) mod numbers;
+pub(crate) mod set;
+
+use crate::command::options::{bulk, check_reply, int, key, padding, range, room_to_grow};
+use crate::command::row::Context;
 use crate::resp::{Args, Error, Reply};
 use crate::state::Server;
 use crate::store::{Classes, Expiry, Keyspace, Str};
 
-pub(super) fn get(
+pub(crate) fn get(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -18,7 +22,7 @@ pub(super) fn get(
     Ok(())
 }
 
-pub(super) fn mget(
+pub(crate) fn mget(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -36,7 +40,7 @@ pub(super) fn mget(
     Ok(())
 }
 
-pub(super) fn getdel(
+pub(crate) fn getdel(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -51,7 +55,7 @@ pub(super) fn getdel(
     Ok(())
 }
 
-pub(super) fn strlen(
+pub(crate) fn strlen(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -61,7 +65,7 @@ pub(super) fn strlen(
     Ok(())
 }
 
-pub(super) fn getrange(
+pub(crate) fn getrange(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -81,7 +85,7 @@ pub(super) fn getrange(
     Ok(())
 }
 
-pub(super) fn append(
+pub(crate) fn append(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -100,7 +104,7 @@ pub(super) fn append(
 }
 
 /// Returns the number of bytes that SETRANGE pads the string with.
-pub(super) fn setrange_growth(
+pub(crate) fn setrange_growth(
     server: &Server,
     keyspace: &mut Keyspace<'_>,
     args: Args<'_>,
@@ -112,7 +116,7 @@ pub(super) fn setrange_growth(
     padding(server, keyspace, key(args), (offset, new.len()))
 }
 
-pub(super) fn setrange(
+pub(crate) fn setrange(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,

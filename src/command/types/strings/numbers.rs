@@ -1,8 +1,8 @@
 //! Strings as numbers.
 
-use super::extended::Extended;
-use super::options::{int, key};
-use super::row::Context;
+use crate::command::options::{int, key};
+use crate::command::row::Context;
+use crate::command::types::extended::Extended;
 use crate::resp::{Args, Error, Reply, parse_int};
 use crate::store::{Classes, Expiry, Form};
 
@@ -24,7 +24,7 @@ fn add(
     Ok(())
 }
 
-pub(super) fn incr(
+pub(crate) fn incr(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -32,7 +32,7 @@ pub(super) fn incr(
     add(cx, args, reply, 1)
 }
 
-pub(super) fn decr(
+pub(crate) fn decr(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -40,7 +40,7 @@ pub(super) fn decr(
     add(cx, args, reply, -1)
 }
 
-pub(super) fn incrby(
+pub(crate) fn incrby(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -49,7 +49,7 @@ pub(super) fn incrby(
     add(cx, args, reply, by)
 }
 
-pub(super) fn decrby(
+pub(crate) fn decrby(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -59,7 +59,7 @@ pub(super) fn decrby(
     add(cx, args, reply, by)
 }
 
-pub(super) fn incrbyfloat(
+pub(crate) fn incrbyfloat(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,

@@ -1,13 +1,13 @@
 //! Searches for positions within a circle or a rectangle.
 
 use super::geo::{coordinates, distance, point, point_of, unit};
-use super::options::int;
-use super::row::Context;
 use super::zset_ranges::store;
 use super::zsets::limits;
 use crate::collections::geohash::{Point, Shape};
 use crate::collections::zset::ScoreEnd;
 use crate::collections::{Zset, ZsetRef, double};
+use crate::command::options::int;
+use crate::command::row::Context;
 use crate::resp::{Args, Error, Reply};
 
 /// The syntax of a search command.
@@ -305,7 +305,7 @@ fn search(
     store(cx, (target, event), kept, reply)
 }
 
-pub(super) fn georadius(
+pub(crate) fn georadius(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -313,7 +313,7 @@ pub(super) fn georadius(
     search(cx, args, reply, Form::AroundPlace { stores: true })
 }
 
-pub(super) fn georadius_ro(
+pub(crate) fn georadius_ro(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -321,7 +321,7 @@ pub(super) fn georadius_ro(
     search(cx, args, reply, Form::AroundPlace { stores: false })
 }
 
-pub(super) fn georadiusbymember(
+pub(crate) fn georadiusbymember(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -329,7 +329,7 @@ pub(super) fn georadiusbymember(
     search(cx, args, reply, Form::AroundMember { stores: true })
 }
 
-pub(super) fn georadiusbymember_ro(
+pub(crate) fn georadiusbymember_ro(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -337,7 +337,7 @@ pub(super) fn georadiusbymember_ro(
     search(cx, args, reply, Form::AroundMember { stores: false })
 }
 
-pub(super) fn geosearch(
+pub(crate) fn geosearch(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -345,7 +345,7 @@ pub(super) fn geosearch(
     search(cx, args, reply, Form::Search)
 }
 
-pub(super) fn geosearchstore(
+pub(crate) fn geosearchstore(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,

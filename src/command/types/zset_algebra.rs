@@ -1,11 +1,11 @@
 //! Unions, intersections and differences of sorted sets and of sets. Members of sets have the score 1.
 
 use super::combine::{FEW, distinct_values, here, identity};
-use super::options::{int, limit};
-use super::row::Context;
 use super::zset_ranges::store;
 use super::zsets::{limits, members};
 use crate::collections::{Collection, SetRef, Zset, ZsetRef, double};
+use crate::command::options::{int, limit};
+use crate::command::row::Context;
 use crate::resp::{Args, Error, Reply};
 use crate::spec::Keys;
 use crate::store::Value;
@@ -134,7 +134,7 @@ impl Query {
 
 /// Returns the members of the first source that are in none of the others: looks each of them up there, or removes the
 /// members of the others from a copy, whichever probably takes less. Redis chooses in the same way.
-pub(super) fn only_in_first<'a>(sources: &[Source<'a>]) -> Vec<(&'a [u8], f64)> {
+pub(crate) fn only_in_first<'a>(sources: &[Source<'a>]) -> Vec<(&'a [u8], f64)> {
     let Some((&first, others)) = sources.split_first() else { return Vec::new() };
     let mut others: Vec<_> = others.iter().copied().filter(|other| other.len() > 0).collect();
     if others.len() > FEW {
@@ -176,7 +176,7 @@ fn key_count(args: Args<'_>, at: usize) -> Result<usize, Error> {
 
 /// A source of members with scores.
 #[derive(Clone, Copy)]
-pub(super) enum Source<'a> {
+pub(crate) enum Source<'a> {
     None,
     Zset(ZsetRef<'a>),
     Set(SetRef<'a>),
@@ -239,7 +239,7 @@ fn reply_with(
     Ok(())
 }
 
-pub(super) fn zunion(
+pub(crate) fn zunion(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -247,7 +247,7 @@ pub(super) fn zunion(
     here(cx, args, reply, (Keys::COUNTED, union))
 }
 
-pub(super) fn union(
+pub(crate) fn union(
     values: &[Option<Value<'_>>],
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -255,7 +255,7 @@ pub(super) fn union(
     reply_with(Algebra::Union, values, args, reply)
 }
 
-pub(super) fn zinter(
+pub(crate) fn zinter(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -263,7 +263,7 @@ pub(super) fn zinter(
     here(cx, args, reply, (Keys::COUNTED, intersection))
 }
 
-pub(super) fn intersection(
+pub(crate) fn intersection(
     values: &[Option<Value<'_>>],
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -271,7 +271,7 @@ pub(super) fn intersection(
     reply_with(Algebra::Intersection, values, args, reply)
 }
 
-pub(super) fn zdiff(
+pub(crate) fn zdiff(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -279,7 +279,7 @@ pub(super) fn zdiff(
     here(cx, args, reply, (Keys::COUNTED, difference))
 }
 
-pub(super) fn difference(
+pub(crate) fn difference(
     values: &[Option<Value<'_>>],
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -287,7 +287,7 @@ pub(super) fn difference(
     reply_with(Algebra::Difference, values, args, reply)
 }
 
-pub(super) fn zintercard(
+pub(crate) fn zintercard(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -295,7 +295,7 @@ pub(super) fn zintercard(
     here(cx, args, reply, (Keys::COUNTED, cardinality))
 }
 
-pub(super) fn cardinality(
+pub(crate) fn cardinality(
     values: &[Option<Value<'_>>],
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -332,7 +332,7 @@ fn keep(
     store(cx, (target, event), kept, reply)
 }
 
-pub(super) fn zunionstore(
+pub(crate) fn zunionstore(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -340,7 +340,7 @@ pub(super) fn zunionstore(
     keep(cx, args, reply, Algebra::Union)
 }
 
-pub(super) fn zinterstore(
+pub(crate) fn zinterstore(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -348,7 +348,7 @@ pub(super) fn zinterstore(
     keep(cx, args, reply, Algebra::Intersection)
 }
 
-pub(super) fn zdiffstore(
+pub(crate) fn zdiffstore(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
