@@ -2,7 +2,6 @@
 //! and completion, and the list in `docs/commands.md` are derived. To add a command, add a row, a function and a test.
 
 mod arguments;
-mod caller;
 mod clients;
 mod cluster;
 mod config;
@@ -10,11 +9,9 @@ mod connection;
 mod databases;
 mod debug;
 mod dump;
-mod engines;
 mod executor;
 mod expire;
 mod flushing;
-mod functions;
 mod glob;
 mod import;
 mod index;
@@ -23,14 +20,13 @@ mod keys;
 mod larder;
 mod latency;
 mod leaving;
-pub(crate) mod libraries;
 mod lookup;
 mod options;
 mod pubsub;
 mod replicas;
 mod room;
 mod row;
-mod scripts;
+pub(crate) mod scripting;
 mod server;
 mod slot_scan;
 mod slowlog;
@@ -59,7 +55,7 @@ pub use row::{
     Burst, Check, Combine, Command, Context, Follow, Growth, Handler, PredictedSession, Run, Runs,
     Start, Wait, Waits, Walk,
 };
-pub(crate) use scripts::{
+pub(crate) use scripting::scripts::{
     learn_script, may_write, script_keys, script_named, with_node, with_text,
 };
 pub(crate) use slowlog::wanted as slowlog_wanted;

@@ -2,6 +2,7 @@
 
 use super::index::Index;
 use super::row::{Burst, Combine, Command, Follow, Growth, Handler, Run, Runs, Start, Wait};
+use super::scripting::{functions, libraries, scripts};
 use super::types::streams::{self, groups, info, read};
 use super::types::strings::{lcs, numbers, set};
 use super::types::{bitfield, bits};
@@ -12,7 +13,7 @@ use super::types::{zset_algebra, zset_ranges, zsets};
 use super::{
     clients, cluster, config, connection, debug, expire, import, introspect, keys, larder,
 };
-use super::{databases, dump, functions, latency, leaving, libraries, scripts};
+use super::{databases, dump, latency, leaving};
 use super::{pubsub, server, slowlog, voters};
 use super::{replicas, tracking, transactions};
 use crate::resp::{Args, Error};

@@ -7,7 +7,7 @@ use super::login::Node;
 use super::reply::{elements, text};
 use super::settings::Settings;
 use crate::cluster::NodeId;
-use crate::command::libraries;
+use crate::command::scripting::libraries;
 use crate::config::Id;
 use crate::script::LibraryList;
 use crate::server::{Role, Server};

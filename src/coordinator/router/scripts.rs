@@ -2,7 +2,8 @@
 //! coordinator does not know either are looked up first (`coordinator/commands/lookups.rs`).
 
 use crate::cluster::NodeId;
-use crate::command::{Found, Runs, libraries, with_text};
+use crate::command::scripting::libraries;
+use crate::command::{Found, Runs, with_text};
 use crate::coordinator::link::Link;
 use crate::coordinator::link::deliver::Target;
 use crate::coordinator::plan::Envelope;

@@ -2,11 +2,11 @@
 
 use super::caller::{ScriptHost, show_first};
 use super::engines::{keep_known, with_functions};
-use super::glob::Pattern;
-use super::index::Index;
-use super::pubsub::hand_back;
-use super::row::Context;
 use super::scripts::{check_keys, with_node};
+use crate::command::glob::Pattern;
+use crate::command::index::Index;
+use crate::command::pubsub::hand_back;
+use crate::command::row::Context;
 use crate::dump;
 use crate::resp::{Args, Error, Reply, parse_int};
 use crate::script::{Flags, Function, Invocation, Library, Metadata, digest};
@@ -17,7 +17,7 @@ use std::sync::atomic::AtomicU64;
 const NOT_FOUND: Error = Error::new("ERR Function not found");
 
 /// Calls a function, which may call the commands of `index`.
-pub(super) fn fcall(
+pub(crate) fn fcall(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -44,7 +44,7 @@ pub(super) fn fcall(
 }
 
 /// Loads a library, but does not add it to those of the server.
-pub(super) fn library(server: &Server, code: &[u8]) -> Result<Library, Error> {
+pub(crate) fn library(server: &Server, code: &[u8]) -> Result<Library, Error> {
     let Metadata { name, start } = Metadata::parse(code)?;
     let number = server.scripts.libraries.next_number();
     let functions = with_functions(server, |engine| engine.load(number, &code[start..]))?;
@@ -83,7 +83,7 @@ fn check_count(args: Args<'_>, most: usize) -> Result<(), Error> {
 }
 
 /// FUNCTION LOAD.
-pub(super) fn load(
+pub(crate) fn load(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -107,7 +107,7 @@ pub(super) fn load(
 }
 
 /// FUNCTION DELETE.
-pub(super) fn delete(
+pub(crate) fn delete(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -120,7 +120,7 @@ pub(super) fn delete(
 }
 
 /// FUNCTION FLUSH.
-pub(super) fn flush(
+pub(crate) fn flush(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -135,7 +135,7 @@ pub(super) fn flush(
 }
 
 /// FUNCTION KILL.
-pub(super) fn kill(
+pub(crate) fn kill(
     cx: &mut Context<'_, '_>,
     _: Args<'_>,
     reply: &mut Reply<'_>,
@@ -146,7 +146,7 @@ pub(super) fn kill(
 }
 
 /// FUNCTION LIST.
-pub(super) fn list(
+pub(crate) fn list(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -206,7 +206,7 @@ fn describe(function: &Function, reply: &mut Reply<'_>) {
 }
 
 /// FUNCTION STATS.
-pub(super) fn stats(
+pub(crate) fn stats(
     cx: &mut Context<'_, '_>,
     _: Args<'_>,
     reply: &mut Reply<'_>,
@@ -240,7 +240,7 @@ pub(super) fn stats(
 }
 
 /// FUNCTION DUMP.
-pub(super) fn dump(
+pub(crate) fn dump(
     cx: &mut Context<'_, '_>,
     _: Args<'_>,
     reply: &mut Reply<'_>,
@@ -251,7 +251,7 @@ pub(super) fn dump(
 }
 
 /// FUNCTION RESTORE.
-pub(super) fn restore(
+pub(crate) fn restore(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,

@@ -1,9 +1,9 @@
 //! Executes the commands that a script calls. The shards that they use stay locked until the script ends.
 
-use super::index::Index;
-use super::room::make_room;
-use super::row::Context;
 use crate::cluster::{Fence, SLOTS, slot_of};
+use crate::command::index::Index;
+use crate::command::room::make_room;
+use crate::command::row::Context;
 use crate::config::Id;
 use crate::resp::{Args, Error, Output, Proto, Reply};
 use crate::script::{Details, Flags, Host};
@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 
 const ARITY: Error = Error::new("ERR Wrong number of args calling Redis command from script");
 const UNKNOWN: Error = Error::new("ERR Unknown Redis command called from script");
-pub(super) const NOT_ALLOWED: Error =
+pub(crate) const NOT_ALLOWED: Error =
     Error::new("ERR This Redis command is not allowed from script");
 const KILLED: Error = Error::new("ERR Script killed by user with SCRIPT KILL...");
 const READ_ONLY: Error = Error::new("ERR Write commands are not allowed from read-only scripts.");
@@ -35,12 +35,12 @@ const SEVERAL_SLOTS: Error =
 const LINKS_MS: u64 = 50;
 
 /// Shows a request that runs a script to monitors, before the commands that the script calls.
-pub(super) fn show_first(cx: &Context<'_, '_>, spec: &Spec, args: Args<'_>) {
+pub(crate) fn show_first(cx: &Context<'_, '_>, spec: &Spec, args: Args<'_>) {
     cx.server.show_from(&cx.session.client.addr, cx.session.db(), spec, args);
 }
 
 /// Executes the commands that a script calls.
-pub(super) struct ScriptHost<'c, 'a, 's> {
+pub(crate) struct ScriptHost<'c, 'a, 's> {
     cx: &'c mut Context<'a, 's>,
     index: &'static Index,
     stats: Option<&'a WorkerStats>,
@@ -78,7 +78,7 @@ impl<'c, 'a, 's> ScriptHost<'c, 'a, 's> {
     ///
     /// The script must not run on this server, or not now.
     #[inline(always)]
-    pub(super) fn new(
+    pub(crate) fn new(
         cx: &'c mut Context<'a, 's>,
         index: &'static Index,
         (spec, args, keys): (&Spec, Args<'c>, usize),
@@ -136,7 +136,7 @@ impl<'c, 'a, 's> ScriptHost<'c, 'a, 's> {
     }
 
     /// Restores the client's session. `is_counted` says whether the script ended with an error that is already counted.
-    pub(super) fn end(self, is_counted: bool) {
+    pub(crate) fn end(self, is_counted: bool) {
         self.cx.session.error_counted = is_counted;
         self.cx.keyspace.admits_all = false;
         if self.defers_eviction {

@@ -2,9 +2,9 @@
 
 use super::caller::{ScriptHost, show_first};
 use super::engines::with_scripts;
-use super::index::Index;
-use super::pubsub::hand_back;
-use super::row::{Command, Context, Runs};
+use crate::command::index::Index;
+use crate::command::pubsub::hand_back;
+use crate::command::row::{Command, Context, Runs};
 use crate::resp::{Args, ArgsBuf, Error, Reply, parse_int};
 use crate::script::{Compiled, Engine, Flags, Invocation, Script, digest, parse_digest};
 use crate::spec::flag;
@@ -95,7 +95,7 @@ fn compiled(
 }
 
 /// Runs the script whose text or digest is the first argument. It may call the commands of `index`.
-pub(super) fn eval(
+pub(crate) fn eval(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -130,7 +130,7 @@ pub(crate) fn script_keys(args: Args<'_>) -> Result<usize, Error> {
 }
 
 /// Checks the number of keys that a request states.
-pub(super) fn check_keys(keys: i64, args: Args<'_>) -> Result<usize, Error> {
+pub(crate) fn check_keys(keys: i64, args: Args<'_>) -> Result<usize, Error> {
     if keys > args.len() as i64 - 3 {
         return Err(Error::new("ERR Number of keys can't be greater than number of args"));
     }
@@ -138,7 +138,7 @@ pub(super) fn check_keys(keys: i64, args: Args<'_>) -> Result<usize, Error> {
 }
 
 /// SCRIPT LOAD.
-pub(super) fn load(
+pub(crate) fn load(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -149,7 +149,7 @@ pub(super) fn load(
 }
 
 /// SCRIPT EXISTS.
-pub(super) fn exists(
+pub(crate) fn exists(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -164,7 +164,7 @@ pub(super) fn exists(
 
 /// `LARDER SCRIPT sha1`: replies with the text of a script and whether it was loaded explicitly, or with null if this
 /// server does not know it.
-pub(super) fn text(
+pub(crate) fn text(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -182,7 +182,7 @@ pub(super) fn text(
 }
 
 /// SCRIPT FLUSH.
-pub(super) fn flush(
+pub(crate) fn flush(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -206,7 +206,7 @@ pub(crate) fn with_node(error: Error, session: &Session) -> Error {
 }
 
 /// SCRIPT KILL.
-pub(super) fn kill(
+pub(crate) fn kill(
     cx: &mut Context<'_, '_>,
     _: Args<'_>,
     reply: &mut Reply<'_>,
@@ -217,7 +217,7 @@ pub(super) fn kill(
 }
 
 /// SCRIPT DEBUG.
-pub(super) fn debug(
+pub(crate) fn debug(
     _: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,

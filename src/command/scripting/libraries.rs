@@ -2,8 +2,8 @@
 //! they differ, both sides adopt the newer versions.
 
 use super::functions::library;
-use super::larder::{check_coordinator, number};
-use super::row::Context;
+use crate::command::larder::{check_coordinator, number};
+use crate::command::row::Context;
 use crate::resp::{Args, ArgsBuf, Error, Reply};
 use crate::script::Notice;
 use crate::state::Server;
@@ -61,7 +61,7 @@ pub(crate) fn notices_request(server: &Server) -> ArgsBuf {
 
 /// `LARDER DIGEST latest`: replies with a checksum of the libraries, the time of the latest change, and how often the
 /// scripts were flushed.
-pub(super) fn compare(
+pub(crate) fn compare(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -78,7 +78,7 @@ pub(super) fn compare(
 
 /// `LARDER LIBRARIES [stamp name code ...]`: applies the notices of a coordinator, and replies with those of this
 /// server.
-pub(super) fn exchange(
+pub(crate) fn exchange(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,

@@ -25,7 +25,7 @@ thread_local! {
 }
 
 /// Runs `work` with the state for scripts.
-pub(super) fn with_scripts<T>(
+pub(crate) fn with_scripts<T>(
     server: &Server,
     work: impl FnOnce(&mut Engine) -> Result<T, Error>,
 ) -> Result<T, Error> {
@@ -42,7 +42,7 @@ pub(super) fn with_scripts<T>(
 }
 
 /// Runs `work` with the state for functions.
-pub(super) fn with_functions<T>(
+pub(crate) fn with_functions<T>(
     server: &Server,
     work: impl FnOnce(&mut Engine) -> Result<T, Error>,
 ) -> Result<T, Error> {
@@ -60,7 +60,7 @@ pub(super) fn with_functions<T>(
 }
 
 /// Drops the loaded libraries that the server does not have.
-pub(super) fn keep_known(engine: &mut Engine, libraries: &Libraries) {
+pub(crate) fn keep_known(engine: &mut Engine, libraries: &Libraries) {
     let list = libraries.all();
     engine.keep_libraries(|number| list.iter().any(|known| known.number == number));
 }

@@ -1,0 +1,7 @@
+//! Scripts and functions: their commands, and the commands that they call.
+
+mod caller;
+mod engines;
+pub(super) mod functions;
+pub(crate) mod libraries;
+pub(super) mod scripts;
