@@ -1,25 +1,20 @@
 //! The commands. Each is one row of [`COMMANDS`], from which the node, the coordinator, `COMMAND`, the client's help
 //! and completion, and the list in `docs/commands.md` are derived. To add a command, add a row, a function and a test.
 
+mod admin;
 mod arguments;
 mod clients;
 mod cluster;
-mod config;
 mod connection;
 mod databases;
-mod debug;
 mod dump;
 mod executor;
 mod expire;
 mod flushing;
 mod glob;
-mod import;
 mod index;
 mod introspect;
 mod keys;
-mod larder;
-mod latency;
-mod leaving;
 mod lookup;
 mod options;
 mod pubsub;
@@ -27,24 +22,24 @@ mod replicas;
 mod room;
 mod row;
 pub(crate) mod scripting;
-mod server;
 mod slot_scan;
-mod slowlog;
 mod table;
 mod tracking;
 mod transactions;
 mod types;
-mod voters;
 mod walk;
 
 pub use crate::spec::{Apart, Group, KeyRange, Keys, Lock, Merge, Route, Touch, flag};
+pub(crate) use admin::config::changes as config_changes;
+pub(crate) use admin::latency::no_samples;
+pub(crate) use admin::leaving::{Caches, needs_authority, remove_node};
+pub(crate) use admin::slowlog::wanted as slowlog_wanted;
+#[cfg(test)]
+pub(crate) use admin::voters::voter_order;
 pub(crate) use cluster::slot_is_moving;
-pub(crate) use config::changes as config_changes;
 pub(crate) use executor::Actor;
 pub(crate) use glob::{Pattern as GlobPattern, matches as glob_matches};
 pub use index::Found;
-pub(crate) use latency::no_samples;
-pub(crate) use leaving::{Caches, needs_authority, remove_node};
 pub use lookup::{LastCommand, all, entries, lookup};
 pub(crate) use lookup::{find, queued, with_wrong_arity};
 pub(crate) use options::REPEATED_BYTES_MAX;
@@ -58,13 +53,10 @@ pub use row::{
 pub(crate) use scripting::scripts::{
     learn_script, may_write, script_keys, script_named, with_node, with_text,
 };
-pub(crate) use slowlog::wanted as slowlog_wanted;
 pub use table::COMMANDS;
 pub(crate) use tracking::watch_link;
 pub(crate) use types::elements::scan_cursor;
 pub(crate) use types::streams::{entry_after, group_name, settle, stream_id};
-#[cfg(test)]
-pub(crate) use voters::voter_order;
 
 #[cfg(test)]
 mod tests {

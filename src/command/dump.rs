@@ -1,7 +1,7 @@
 //! DUMP and RESTORE: values in the format of Redis's RDB files.
 
+use super::admin::larder::number;
 use super::keys::{is_replaced, notify_replaced};
-use super::larder::number;
 use super::options::{int, key};
 use super::row::Context;
 use super::types::hashes::listpack_max;

@@ -1,7 +1,7 @@
 //! Publishing and subscribing. For coordinators, see `coordinator/commands/subscribing.rs`.
 
+use super::admin::larder::check_coordinator;
 use super::glob::{Pattern, matches};
-use super::larder::check_coordinator;
 use super::options::int;
 use super::row::Context;
 use super::types::streams::groups::wrong_subcommand;

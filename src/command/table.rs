@@ -1,6 +1,10 @@
 //! The table of commands: one row each.
 
+use super::admin::{config, debug, import, larder};
+use super::admin::{latency, leaving};
+use super::admin::{server, slowlog, voters};
 use super::index::Index;
+use super::pubsub;
 use super::row::{Burst, Combine, Command, Follow, Growth, Handler, Run, Runs, Start, Wait};
 use super::scripting::{functions, libraries, scripts};
 use super::types::streams::{self, groups, info, read};
@@ -10,11 +14,8 @@ use super::types::{blocking, sort};
 use super::types::{geo, geo_search, hyperloglog, lists};
 use super::types::{hash_expiry, hashes, sets, strings};
 use super::types::{zset_algebra, zset_ranges, zsets};
-use super::{
-    clients, cluster, config, connection, debug, expire, import, introspect, keys, larder,
-};
-use super::{databases, dump, latency, leaving};
-use super::{pubsub, server, slowlog, voters};
+use super::{clients, cluster, connection, expire, introspect, keys};
+use super::{databases, dump};
 use super::{replicas, tracking, transactions};
 use crate::resp::{Args, Error};
 use crate::spec::flag::*;

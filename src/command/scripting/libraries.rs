@@ -2,7 +2,7 @@
 //! they differ, both sides adopt the newer versions.
 
 use super::functions::library;
-use crate::command::larder::{check_coordinator, number};
+use crate::command::admin::larder::{check_coordinator, number};
 use crate::command::row::Context;
 use crate::resp::{Args, ArgsBuf, Error, Reply};
 use crate::script::Notice;

@@ -1,17 +1,17 @@
 //! Commands for the whole server: DBSIZE, INFO, MEMORY, flushing, shutdown.
 
-use super::flushing::Flushing;
-use super::options::int;
-use super::row::Context;
-use super::row::Walk;
-use super::walk::{Flush, at_once};
+use crate::command::flushing::Flushing;
+use crate::command::options::int;
+use crate::command::row::Context;
+use crate::command::row::Walk;
+use crate::command::walk::{Flush, at_once};
 use crate::inspect::doctor;
 use crate::inspect::info;
 use crate::resp::{Args, Error, Reply};
 use crate::stats::process;
 use crate::store::Access;
 
-pub(super) fn dbsize(
+pub(crate) fn dbsize(
     cx: &mut Context<'_, '_>,
     _: Args<'_>,
     reply: &mut Reply<'_>,
@@ -26,7 +26,7 @@ fn check_flush(args: Args<'_>) -> Result<(), Error> {
     if known { Ok(()) } else { Err(Error::SYNTAX) }
 }
 
-pub(super) fn flushall(
+pub(crate) fn flushall(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -39,7 +39,7 @@ pub(super) fn flushall(
 }
 
 /// If other databases contain keys, the memory is freed before the reply, as in Redis, unless ASYNC is given.
-pub(super) fn flushdb_walk(
+pub(crate) fn flushdb_walk(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
 ) -> Result<Box<dyn Walk>, Error> {
@@ -50,7 +50,7 @@ pub(super) fn flushdb_walk(
     Ok(Box::new(Flush::new(db, waits, flushing)))
 }
 
-pub(super) fn flushdb(
+pub(crate) fn flushdb(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -58,7 +58,7 @@ pub(super) fn flushdb(
     at_once(flushdb_walk, cx, args, reply)
 }
 
-pub(super) fn info(
+pub(crate) fn info(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -68,7 +68,7 @@ pub(super) fn info(
     Ok(())
 }
 
-pub(super) fn memory_usage(
+pub(crate) fn memory_usage(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -89,7 +89,7 @@ pub(super) fn memory_usage(
     Ok(())
 }
 
-pub(super) fn memory_stats(
+pub(crate) fn memory_stats(
     cx: &mut Context<'_, '_>,
     _: Args<'_>,
     reply: &mut Reply<'_>,
@@ -141,7 +141,7 @@ pub(super) fn memory_stats(
     Ok(())
 }
 
-pub(super) fn memory_doctor(
+pub(crate) fn memory_doctor(
     cx: &mut Context<'_, '_>,
     _: Args<'_>,
     reply: &mut Reply<'_>,
@@ -150,7 +150,7 @@ pub(super) fn memory_doctor(
     Ok(())
 }
 
-pub(super) fn memory_malloc_stats(
+pub(crate) fn memory_malloc_stats(
     _: &mut Context<'_, '_>,
     _: Args<'_>,
     reply: &mut Reply<'_>,
@@ -160,7 +160,7 @@ pub(super) fn memory_malloc_stats(
 }
 
 /// Replies at once: a separate thread does the work.
-pub(super) fn memory_purge(
+pub(crate) fn memory_purge(
     cx: &mut Context<'_, '_>,
     _: Args<'_>,
     reply: &mut Reply<'_>,
@@ -172,7 +172,7 @@ pub(super) fn memory_purge(
     Ok(())
 }
 
-pub(super) fn module_list(
+pub(crate) fn module_list(
     _: &mut Context<'_, '_>,
     _: Args<'_>,
     reply: &mut Reply<'_>,
@@ -181,7 +181,7 @@ pub(super) fn module_list(
     Ok(())
 }
 
-pub(super) fn role(
+pub(crate) fn role(
     _: &mut Context<'_, '_>,
     _: Args<'_>,
     reply: &mut Reply<'_>,
@@ -193,7 +193,7 @@ pub(super) fn role(
     Ok(())
 }
 
-pub(super) fn time(
+pub(crate) fn time(
     cx: &mut Context<'_, '_>,
     _: Args<'_>,
     reply: &mut Reply<'_>,
@@ -205,7 +205,7 @@ pub(super) fn time(
     Ok(())
 }
 
-pub(super) fn shutdown(
+pub(crate) fn shutdown(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     _: &mut Reply<'_>,

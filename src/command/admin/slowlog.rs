@@ -1,6 +1,6 @@
 //! SLOWLOG: slow commands. A coordinator shows those of its nodes.
 
-use super::row::Context;
+use crate::command::row::Context;
 use crate::resp::{Args, Error, Reply, parse_int};
 
 /// Default number of entries for SLOWLOG GET.
@@ -20,7 +20,7 @@ pub(crate) fn wanted(args: Args<'_>) -> Result<usize, Error> {
     }
 }
 
-pub(super) fn get(
+pub(crate) fn get(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -45,7 +45,7 @@ pub(super) fn get(
     Ok(())
 }
 
-pub(super) fn len(
+pub(crate) fn len(
     cx: &mut Context<'_, '_>,
     _: Args<'_>,
     reply: &mut Reply<'_>,
@@ -54,7 +54,7 @@ pub(super) fn len(
     Ok(())
 }
 
-pub(super) fn reset(
+pub(crate) fn reset(
     cx: &mut Context<'_, '_>,
     _: Args<'_>,
     reply: &mut Reply<'_>,

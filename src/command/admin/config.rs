@@ -1,7 +1,7 @@
 //! CONFIG: the parameters.
 
-use super::glob::Pattern;
-use super::row::Context;
+use crate::command::glob::Pattern;
+use crate::command::row::Context;
 use crate::config::{Access, Config, Id, PARAMS, Param, Scope, find_named};
 use crate::logging;
 use crate::resp::{Args, Error, Reply};
@@ -15,7 +15,7 @@ pub(crate) fn is_own(server: &Server, param: &Param) -> bool {
     }
 }
 
-pub(super) fn get(
+pub(crate) fn get(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -80,7 +80,7 @@ pub(crate) fn changes<'a>(
     checked.collect()
 }
 
-pub(super) fn set(
+pub(crate) fn set(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -108,7 +108,7 @@ pub(super) fn set(
     Ok(())
 }
 
-pub(super) fn rewrite(
+pub(crate) fn rewrite(
     _: &mut Context<'_, '_>,
     _: Args<'_>,
     _: &mut Reply<'_>,
@@ -116,7 +116,7 @@ pub(super) fn rewrite(
     Err(Error::new("ERR The server is running without a config file"))
 }
 
-pub(super) fn resetstat(
+pub(crate) fn resetstat(
     cx: &mut Context<'_, '_>,
     _: Args<'_>,
     reply: &mut Reply<'_>,

@@ -1,14 +1,14 @@
 //! `LARDER VOTERS`: changes the coordinators that decide on the slot table, and their leader.
 
-use super::row::Context;
 use crate::cluster::{
     GroupStatus, MemberState, MemberStatus, NodeId, Order, Role, VOTERS, VOTERS_MAX, View,
     VoterOrder,
 };
+use crate::command::row::Context;
 use crate::resp::{Args, Error, Reply};
 
 /// `LARDER VOTERS ADD|REMOVE|PROMOTE coordinator`, by its address or an id prefix.
-pub(super) fn change(
+pub(crate) fn change(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,

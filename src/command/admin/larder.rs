@@ -1,11 +1,11 @@
 //! The LARDER command: statistics, administration of the cluster, and requests that only Larder's servers send.
 
-use super::connection::WRONGPASS;
-use super::options::{db, int};
-use super::row::Context;
-use super::types::streams::stream_id;
 use crate::cluster::{Challenge, Epoch, NodeId, Order, Overview, Secret, Versions};
 use crate::collections::Kind;
+use crate::command::connection::WRONGPASS;
+use crate::command::options::{db, int};
+use crate::command::row::Context;
+use crate::command::types::streams::stream_id;
 use crate::report::{Form, Report};
 use crate::resp::{Args, Error, Reply};
 use crate::state::{Awaited, Need, Notice, Role, Waiter};
@@ -17,7 +17,7 @@ const NO_NODE: Error = Error::new("ERR this server has no keys");
 const NO_MEMBER: Error = Error::new("ERR this server is not a cluster member");
 
 /// `LARDER STATS [JSON | TEXT] [section ...]`.
-pub(super) fn stats(
+pub(crate) fn stats(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -36,7 +36,7 @@ pub(super) fn stats(
 /// `LARDER AWAIT number db <list key | zset key | entry key id | group key name>`: requests the message `+READY number` as
 /// soon as the key has something for a client that is blocked at a coordinator ([`Awaited`]). Numbers increase; with an
 /// earlier one, the client keeps its turn.
-pub(super) fn await_key(
+pub(crate) fn await_key(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -64,7 +64,7 @@ pub(super) fn await_key(
 
 /// `LARDER FORGO number key`: cancels a notice. If it has already been sent, the next waiter is notified instead. A
 /// coordinator need not cancel the notice if it has popped the element or has found none.
-pub(super) fn forgo_key(
+pub(crate) fn forgo_key(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -79,7 +79,7 @@ pub(super) fn forgo_key(
 
 /// `LARDER CHALLENGE versions coordinator node nonce`: starts the mutual authentication of a coordinator and this node,
 /// by the cluster key or the password.
-pub(super) fn challenge(
+pub(crate) fn challenge(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -133,7 +133,7 @@ fn check_name(cx: &Context<'_, '_>, wanted: &str) -> Result<(), Error> {
 }
 
 /// `LARDER PROVE proof`: answers the challenge. The reply is the proof of this node.
-pub(super) fn prove(
+pub(crate) fn prove(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -166,7 +166,7 @@ pub(super) fn prove(
 }
 
 /// `LARDER TABLE hash`: announces the slot table of a coordinator that has introduced itself.
-pub(super) fn table(
+pub(crate) fn table(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -188,7 +188,7 @@ pub(super) fn table(
 }
 
 /// `LARDER SLOTS first last`: sets the slots that scripts of a coordinator may use on this node.
-pub(super) fn slots(
+pub(crate) fn slots(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -203,7 +203,7 @@ pub(super) fn slots(
 }
 
 /// `LARDER EPOCH epoch`: announces the slot table by which a coordinator routes the requests that follow.
-pub(super) fn epoch(
+pub(crate) fn epoch(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -219,7 +219,7 @@ pub(super) fn epoch(
 }
 
 /// `LARDER ALIVE coordinator heard patience-ms`: extends the lease of a coordinator. Replies with a new clock reading.
-pub(super) fn alive(
+pub(crate) fn alive(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -234,7 +234,7 @@ pub(super) fn alive(
 
 /// `LARDER LINK coordinator link generation`: opens a link of a coordinator on this connection. Closes the link's older
 /// connection.
-pub(super) fn link(
+pub(crate) fn link(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -249,7 +249,7 @@ pub(super) fn link(
 }
 
 /// `LARDER UNLINK coordinator link`: closes the connection of a link.
-pub(super) fn unlink(
+pub(crate) fn unlink(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -262,7 +262,7 @@ pub(super) fn unlink(
 }
 
 /// `LARDER CLOSED coordinator`: returns the generations of its tracking links that were closed lately.
-pub(super) fn closed(
+pub(crate) fn closed(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -276,7 +276,7 @@ pub(super) fn closed(
 }
 
 /// Checks that this server is a node, and that the client may be a coordinator.
-pub(super) fn check_coordinator(cx: &Context<'_, '_>) -> Result<(), Error> {
+pub(crate) fn check_coordinator(cx: &Context<'_, '_>) -> Result<(), Error> {
     if cx.server.role == Role::Coordinator {
         return Err(Error::new("ERR this server is a coordinator, not a node"));
     }
@@ -292,13 +292,13 @@ pub(super) fn check_coordinator(cx: &Context<'_, '_>) -> Result<(), Error> {
     Ok(())
 }
 
-pub(super) fn number(arg: &[u8]) -> Result<u64, Error> {
+pub(crate) fn number(arg: &[u8]) -> Result<u64, Error> {
     let text = std::str::from_utf8(arg).ok();
     text.and_then(|text| text.parse().ok()).ok_or(Error::NOT_INTEGER)
 }
 
 /// `LARDER CLUSTER`: replies with what this server knows about its cluster, as JSON.
-pub(super) fn cluster(
+pub(crate) fn cluster(
     cx: &mut Context<'_, '_>,
     _: Args<'_>,
     reply: &mut Reply<'_>,
@@ -311,7 +311,7 @@ pub(super) fn cluster(
 
 /// `LARDER REBALANCE [FORCE]`: makes the nodes retry at once to copy the keys of slots that are to move. With FORCE,
 /// slots whose keys still cannot be copied move without them.
-pub(super) fn rebalance(
+pub(crate) fn rebalance(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,

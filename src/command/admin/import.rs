@@ -1,10 +1,10 @@
 //! The commands by which another node copies keys to this node before it owns their slots: LARDER IMPORT, KEYS,
 //! IMPORTED and LOST. With LARDER FLUSHED and RENEW, it copies databases again that were flushed meanwhile.
 
-use super::options::{db, positive};
-use super::row::{Context, Walk};
-use super::walk::at_once;
 use crate::cluster::{ClusterHandle, Epoch, Incomplete, Order, SLOTS, SlotSet, StringCopy};
+use crate::command::options::{db, positive};
+use crate::command::row::{Context, Walk};
+use crate::command::walk::at_once;
 use crate::resp::{Args, Error, Reply};
 use crate::store::{Busy, Expiry, Keyspace, LockSet, PrefetchStage, Sweep};
 use bytes::BytesMut;
@@ -32,7 +32,7 @@ fn runs(args: Args<'_>, from: usize) -> Result<Vec<Range<u16>>, Error> {
 }
 
 /// `LARDER IMPORT first last [first last ...]`.
-pub(super) fn begin(
+pub(crate) fn begin(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -52,7 +52,7 @@ pub(super) fn begin(
 }
 
 /// `LARDER KEYS database copies`. If there is no memory for some strings, replies with their names, in the same format.
-pub(super) fn keys(
+pub(crate) fn keys(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -105,7 +105,7 @@ pub(super) fn keys(
 }
 
 /// `LARDER LOST keys`: completed slots lack this many keys, for which there was no memory.
-pub(super) fn lost(
+pub(crate) fn lost(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -122,7 +122,7 @@ pub(super) fn lost(
 }
 
 /// `LARDER IMPORTED epoch first last [first last ...]`.
-pub(super) fn end(
+pub(crate) fn end(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -143,7 +143,7 @@ pub(super) fn end(
 
 /// `LARDER FLUSHED`: replies with a bit set of the databases in which keys that the connection has copied may be
 /// missing.
-pub(super) fn flushed(
+pub(crate) fn flushed(
     cx: &mut Context<'_, '_>,
     _: Args<'_>,
     reply: &mut Reply<'_>,
@@ -173,7 +173,7 @@ impl Walk for Removal {
 }
 
 /// `LARDER RENEW database`: removes what the connection has copied to a database, before it copies the database again.
-pub(super) fn renew_walk(cx: &mut Context<'_, '_>, args: Args<'_>) -> Result<Box<dyn Walk>, Error> {
+pub(crate) fn renew_walk(cx: &mut Context<'_, '_>, args: Args<'_>) -> Result<Box<dyn Walk>, Error> {
     let (cluster, client) = (member(cx)?.clone(), cx.session.client.id);
     let db = db(args.at(2))?;
     let slots = cluster.imports.renew(client, db);
@@ -181,7 +181,7 @@ pub(super) fn renew_walk(cx: &mut Context<'_, '_>, args: Args<'_>) -> Result<Box
     Ok(Box::new(Removal { sweep, cluster, client, slots }))
 }
 
-pub(super) fn renew(
+pub(crate) fn renew(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,

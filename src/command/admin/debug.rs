@@ -1,10 +1,10 @@
 //! DEBUG, for tests.
 
-use super::keys::encoding;
-use super::options::float;
-use super::row::Context;
 use crate::collections::stream::Id as StreamId;
 use crate::collections::{Collection, double};
+use crate::command::keys::encoding;
+use crate::command::options::float;
+use crate::command::row::Context;
 use crate::resp::{Args, Error, Proto, Reply};
 use crate::store::{Access, Value};
 use sha2::{Digest, Sha256};
@@ -15,7 +15,7 @@ use std::time::Duration;
 #[allow(clippy::approx_constant, reason = "this number is Redis's, not the circle's")]
 const DOUBLE: f64 = 3.141;
 
-pub(super) fn object(
+pub(crate) fn object(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -36,7 +36,7 @@ pub(super) fn object(
 }
 
 /// Accepts settings of features that do not exist here.
-pub(super) fn accept(
+pub(crate) fn accept(
     _: &mut Context<'_, '_>,
     _: Args<'_>,
     reply: &mut Reply<'_>,
@@ -46,7 +46,7 @@ pub(super) fn accept(
 }
 
 /// Blocks the whole server for up to an hour, since all shards are locked meanwhile.
-pub(super) fn sleep(
+pub(crate) fn sleep(
     _: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -57,7 +57,7 @@ pub(super) fn sleep(
     Ok(())
 }
 
-pub(super) fn set_disable_deny_scripts(
+pub(crate) fn set_disable_deny_scripts(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -67,7 +67,7 @@ pub(super) fn set_disable_deny_scripts(
     Ok(())
 }
 
-pub(super) fn set_active_expire(
+pub(crate) fn set_active_expire(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -78,7 +78,7 @@ pub(super) fn set_active_expire(
 }
 
 /// Moves every connection to the next worker, as load balancing does.
-pub(super) fn move_clients(
+pub(crate) fn move_clients(
     cx: &mut Context<'_, '_>,
     _: Args<'_>,
     reply: &mut Reply<'_>,
@@ -88,7 +88,7 @@ pub(super) fn move_clients(
     Ok(())
 }
 
-pub(super) fn protocol(
+pub(crate) fn protocol(
     _: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -148,7 +148,7 @@ pub(super) fn protocol(
 }
 
 /// Replies with a digest of each value. It does not depend on the order in which elements are stored.
-pub(super) fn digest_value(
+pub(crate) fn digest_value(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,

@@ -1,12 +1,12 @@
 //! LATENCY: slow events over time, and histograms of the latency of commands. A coordinator shows the events of its
 //! nodes, but its own histograms, which are what its clients experience.
 
-use super::options::check_reply;
-use super::row::Context;
+use crate::command::options::check_reply;
+use crate::command::row::Context;
 use crate::inspect::doctor;
 use crate::resp::{Args, Error, Reply};
 
-pub(super) fn doctor(
+pub(crate) fn doctor(
     cx: &mut Context<'_, '_>,
     _: Args<'_>,
     reply: &mut Reply<'_>,
@@ -20,7 +20,7 @@ pub(crate) fn no_samples(event: &[u8]) -> Error {
     Error::from_parts(&[b"ERR No samples available for event '", event, b"'"])
 }
 
-pub(super) fn graph(
+pub(crate) fn graph(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -31,7 +31,7 @@ pub(super) fn graph(
     Ok(())
 }
 
-pub(super) fn history(
+pub(crate) fn history(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -46,7 +46,7 @@ pub(super) fn history(
     Ok(())
 }
 
-pub(super) fn latest(
+pub(crate) fn latest(
     cx: &mut Context<'_, '_>,
     _: Args<'_>,
     reply: &mut Reply<'_>,
@@ -64,7 +64,7 @@ pub(super) fn latest(
     Ok(())
 }
 
-pub(super) fn reset(
+pub(crate) fn reset(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -78,7 +78,7 @@ pub(super) fn reset(
 }
 
 /// The name of a container selects all its subcommands. Unknown names are ignored.
-pub(super) fn histogram(
+pub(crate) fn histogram(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,

@@ -2,8 +2,8 @@
 //!
 //! In a cluster the authority decides, which knows all nodes that are leaving (`coordinator/commands/leaving.rs`).
 
-use super::row::Context;
 use crate::cluster::{ClusterHandle, MemberState, NodeId, Order, View, capacity, now_ms};
+use crate::command::row::Context;
 use crate::config::format_size;
 use crate::report::Cache;
 use crate::resp::{Args, Error, Reply};
@@ -21,7 +21,7 @@ const NOEVICTION: &str = "noeviction";
 pub(crate) type Caches = BTreeMap<NodeId, Cache>;
 
 /// `LARDER LEAVE node [FORCE]`. The node is named by its address or an id prefix.
-pub(super) fn leave(
+pub(crate) fn leave(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,

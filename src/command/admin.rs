@@ -1,0 +1,11 @@
+//! Commands for operators, and those that members send to each other.
+
+pub(super) mod config;
+pub(super) mod debug;
+pub(super) mod import;
+pub(super) mod larder;
+pub(super) mod latency;
+pub(super) mod leaving;
+pub(super) mod server;
+pub(super) mod slowlog;
+pub(super) mod voters;
