@@ -23,8 +23,8 @@ mod tests;
 
 pub use backend::control::Controls;
 pub(crate) use backend::handshake::{Member, connect_member};
-pub(crate) use backend::reply::Replies;
 pub use backend::settings::{NodePassword, PasswordFile, Settings};
+pub(crate) use backend::socket::Socket;
 
 use crate::cluster::{ClusterHandle, SlotTable, slot_of};
 use crate::command::{Context, Found, Group, Merge, Route, Runs, flag, queued, script_named};

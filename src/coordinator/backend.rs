@@ -9,3 +9,5 @@ pub(super) mod libraries;
 mod login;
 pub(super) mod reply;
 pub(super) mod settings;
+pub(super) mod side;
+pub(super) mod socket;

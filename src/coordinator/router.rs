@@ -16,7 +16,7 @@ use super::link::class::Class;
 use super::link::deliver::Target;
 use super::link::tracker::Tracker;
 use super::link::unsent::Unsent;
-use super::link::wakeups::Watch;
+use super::link::wakeups::Wakeups;
 use super::plan::gather::{Caller, Gather, Sink};
 use super::plan::merge::{Join, ListedNode};
 use super::plan::{self, Part, Planned, Stop, latency};
@@ -226,10 +226,10 @@ impl Router {
         self.changed.notified().await;
     }
 
-    /// Returns the watch that notifies clients about keys in this slot, if the slot has an owner.
-    pub(super) fn watch(&self, slot: u16) -> Option<Rc<Watch>> {
+    /// Returns what notifies clients about keys in this slot, if the slot has an owner.
+    pub(super) fn wakeups(&self, slot: u16) -> Option<Rc<Wakeups>> {
         let routes = self.routes();
-        self.node_of(&routes, slot).ok().map(|node| routes.watch(node))
+        self.node_of(&routes, slot).ok().map(|node| routes.wakeups(node))
     }
 
     /// Returns the current table and its links.

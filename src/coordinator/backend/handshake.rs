@@ -1,8 +1,9 @@
 //! The handshake of a link: a coordinator's first requests to a node, and how it handles the replies.
 
 use super::login::{Handshake, Node, is_unknown, log_in};
-use super::reply::{Replies, is_busy};
+use super::reply::is_busy;
 use super::settings::Settings;
+use super::socket::Socket;
 use crate::cluster::{Epoch, NodeId, Secret};
 use crate::net::Stream;
 use crate::resp::{ArgsBuf, Error, Proto};
@@ -13,7 +14,6 @@ use bytes::BytesMut;
 use std::pin::pin;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
-use tokio::io::AsyncWriteExt;
 
 /// Pause before retrying to open a link.
 const OPEN_PAUSE: Duration = Duration::from_millis(10);
@@ -214,8 +214,9 @@ pub(crate) async fn converse(
     requests: &[u8],
     count: usize,
 ) -> Result<Vec<BytesMut>> {
-    stream.write_all(requests).await.context("cannot send")?;
-    Replies::default().next(stream, count).await
+    let mut socket = Socket::new(stream);
+    socket.send(requests).await.context("cannot send")?;
+    socket.replies(count).await
 }
 
 /// Returns the text of a single-line reply.

@@ -5,14 +5,13 @@
 //! the challenge is sent the password, unless `--node-auth proof` requires all nodes to prove themselves, or the node
 //! at this address once did: an impostor of a Larder node cannot obtain the password by posing as a redis-server.
 
-use super::reply::Replies;
 use super::settings::{NodePassword, PasswordFile, Settings};
+use super::socket::Socket;
 use crate::cluster::{Asked, NodeId, Secret, Versions};
 use crate::net::Stream;
 use crate::resp::{ArgsBuf, parse_int};
 use anyhow::{Context, Result, anyhow, bail};
 use bytes::BytesMut;
-use tokio::io::AsyncWriteExt;
 
 /// The node at the other end of a link.
 #[derive(Clone, Copy)]
@@ -25,8 +24,7 @@ pub(crate) struct Node<'a> {
 
 /// Exchanges requests and replies during the handshake.
 pub(crate) struct Handshake<'a> {
-    stream: &'a mut Stream,
-    replies: Replies,
+    socket: Socket<&'a mut Stream>,
 }
 
 /// A reply of a node.
@@ -41,7 +39,7 @@ enum NodeResponse {
 
 impl<'a> Handshake<'a> {
     pub(crate) fn new(stream: &'a mut Stream) -> Self {
-        Handshake { stream, replies: Replies::default() }
+        Handshake { socket: Socket::new(stream) }
     }
 
     /// Sends requests together.
@@ -50,12 +48,12 @@ impl<'a> Handshake<'a> {
         for request in requests {
             ArgsBuf::build(request).args().encode_into(&mut out);
         }
-        self.stream.write_all(&out).await.context("cannot send the handshake")
+        self.socket.send(&out).await.context("cannot send the handshake")
     }
 
     async fn ask(&mut self, request: &[&str]) -> Result<NodeResponse> {
         self.send(&[request.iter().map(|word| word.as_bytes()).collect()]).await?;
-        let reply = self.replies.next(self.stream, 1).await?.swap_remove(0);
+        let reply = self.socket.replies(1).await?.swap_remove(0);
         let text = String::from_utf8_lossy(&reply);
         let lines: Vec<&str> = text.split("\r\n").collect();
         Ok(match (reply[0], lines.as_slice()) {
@@ -186,7 +184,7 @@ impl Handshake<'_> {
         digest: Option<[u8; 32]>,
         coordinator: &str,
     ) -> Result<Result<(), Refusal>> {
-        let node = crate::server::canonical(self.stream.peer_addr()?);
+        let node = crate::server::canonical(self.socket.stream().peer_addr()?);
         match self.prove(&Secret::of_password(digest.as_ref()), coordinator, &node).await? {
             Err(Refusal::Challenge(text)) if text.contains("is a coordinator") => {
                 bail!("it is a coordinator: list nodes only")

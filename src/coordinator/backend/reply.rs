@@ -1,79 +1,14 @@
-//! Reads, parses and writes the replies of nodes.
+//! Parses and writes the replies of nodes.
 
-use crate::net::Stream;
 use crate::resp::{Error, Framer, Output, Proto, Reply, parse_int};
-use anyhow::{Result, anyhow, bail};
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use bytes::{BufMut, Bytes, BytesMut};
 use std::ops::Range;
-use tokio::io::AsyncReadExt;
 
 /// The end of the error text for a request that was sent but got no reply.
 pub(crate) const MAY_HAVE_RUN: &str = "the command may or may not have run";
 
-/// Room for the replies of one read.
-const READ_BYTES: usize = 4096;
-
 /// The reply of a node, which may be an error reply, or the reason why there is none.
 pub(crate) type NodeReply = Result<Bytes, Error>;
-
-/// Data from a node that has not been read yet.
-#[derive(Default)]
-pub(crate) struct Replies {
-    framer: Framer,
-    buf: BytesMut,
-}
-
-impl Replies {
-    /// Reads the next `count` replies.
-    ///
-    /// # Errors
-    ///
-    /// The connection fails, or the data received is not RESP.
-    pub(crate) async fn next(
-        &mut self,
-        stream: &mut Stream,
-        count: usize,
-    ) -> Result<Vec<BytesMut>> {
-        let mut replies = Vec::with_capacity(count);
-        while replies.len() < count {
-            match self.frame()? {
-                Some(length) => replies.push(self.buf.split_to(length)),
-                None => self.read(stream).await?,
-            }
-        }
-        Ok(replies)
-    }
-
-    /// Reads once, and passes all complete replies to `take`. Nothing is lost if this is cancelled.
-    ///
-    /// # Errors
-    ///
-    /// As [`Replies::next`].
-    pub(crate) async fn each(
-        &mut self,
-        stream: &mut Stream,
-        mut take: impl FnMut(&[u8]),
-    ) -> Result<()> {
-        self.buf.reserve(READ_BYTES);
-        self.read(stream).await?;
-        while let Some(length) = self.frame()? {
-            take(&self.buf[..length]);
-            self.buf.advance(length);
-        }
-        Ok(())
-    }
-
-    fn frame(&mut self) -> Result<Option<usize>> {
-        self.framer.frame(&self.buf).map_err(|_| anyhow!("it does not speak the Redis protocol"))
-    }
-
-    async fn read(&mut self, stream: &mut Stream) -> Result<()> {
-        if stream.read_buf(&mut self.buf).await? == 0 {
-            bail!("it closed the connection");
-        }
-        Ok(())
-    }
-}
 
 /// Returns whether the reply is the error of a node that is busy with a script.
 pub(crate) fn is_busy(reply: &[u8]) -> bool {

@@ -14,7 +14,7 @@ use crate::command::{Found, Group, Waits, group_name};
 use crate::coordinator::Coordinator;
 use crate::coordinator::backend::reply::{elements, encode_error, is_busy, text};
 use crate::coordinator::link::class::Class;
-use crate::coordinator::link::wakeups::{Blocked, POLL, Watched};
+use crate::coordinator::link::wakeups::{Blocked, POLL, Wakeup};
 use crate::coordinator::plan::gather::Caller;
 use crate::coordinator::plan::merge::Join;
 use crate::coordinator::plan::{Part, Stop, one_slot};
@@ -156,7 +156,7 @@ impl Waiting {
     async fn reply(&mut self) -> Bytes {
         // Must be kept while the request waits. Empty at the first attempt, because most requests succeed at once and
         // need no notification.
-        let mut watched: Vec<Option<Watched>> = Vec::new();
+        let mut watched: Vec<Option<Wakeup>> = Vec::new();
         loop {
             // In a box, since it takes no memory while the client is blocked.
             if let Some(reply) = Box::pin(self.attempt(&watched)).await {
@@ -189,7 +189,7 @@ impl Waiting {
     }
 
     /// Tries the request. `watched` is empty at the first attempt. Returns the reply, if there is one.
-    async fn attempt(&mut self, watched: &[Option<Watched>]) -> Option<Bytes> {
+    async fn attempt(&mut self, watched: &[Option<Wakeup>]) -> Option<Bytes> {
         if !watched.is_empty() {
             // The time for which the client was blocked does not count as latency.
             self.caller.started = Timestamp::now();
@@ -201,11 +201,11 @@ impl Waiting {
     }
 
     /// Asks the nodes for a notification about each key, unless one in `before` is still to come. It calls the ticket.
-    fn watch(&self, before: Vec<Option<Watched>>) -> Vec<Option<Watched>> {
+    fn watch(&self, before: Vec<Option<Wakeup>>) -> Vec<Option<Wakeup>> {
         let mut before = before.into_iter();
         let watch = |key| {
             let before = before.next().flatten();
-            let watch = self.router.watch(slot_of(self.blocked.request.key(key)))?;
+            let watch = self.router.wakeups(slot_of(self.blocked.request.key(key)))?;
             let add = || self.blocked.awaited_at(key).map(|_| watch.add(&self.blocked, key));
             before.filter(|before| before.renew(&watch)).or_else(add)
         };
@@ -215,7 +215,7 @@ impl Waiting {
     /// Tries the keys in order. `watched` is empty at the first attempt. Returns the reply, if there is one. A value of
     /// another type is an error at the first attempt. Later, it is ignored, because the client does not wait for such a
     /// value, unless it is the target of BLMOVE. A node that is busy with a script is not an error later either.
-    async fn pop(&self, watched: &[Option<Watched>]) -> Option<Bytes> {
+    async fn pop(&self, watched: &[Option<Wakeup>]) -> Option<Bytes> {
         let has_waited = !watched.is_empty();
         for number in self.blocked.request.numbers() {
             let notice = watched.get(number).and_then(Option::as_ref).filter(|one| one.is_ready());

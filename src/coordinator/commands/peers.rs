@@ -9,16 +9,15 @@ use crate::command::{Found, Merge};
 use crate::config::Id;
 use crate::coordinator::Coordinator;
 use crate::coordinator::backend::handshake::{Member, connect_member, text_of, within};
-use crate::coordinator::backend::reply::{Replies, int, text};
+use crate::coordinator::backend::reply::{int, text};
+use crate::coordinator::backend::socket::Socket;
 use crate::coordinator::plan::Planned;
-use crate::net::Stream;
 use crate::resp::{Args, ArgsBuf, Error};
 use crate::server::{Call, Client, Outcome, sleep};
 use anyhow::{Context, Result, anyhow, bail};
 use bytes::BytesMut;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tokio::io::AsyncWriteExt;
 use tokio::sync::oneshot;
 use tokio::sync::oneshot::error::TryRecvError;
 use tokio::task::{AbortHandle, spawn_local};
@@ -50,8 +49,7 @@ pub(crate) struct Peer {
 pub(crate) struct Answer {
     peer: Peer,
     pub(crate) reply: BytesMut,
-    stream: Stream,
-    replies: Replies,
+    socket: Socket,
 }
 
 impl Coordinator {
@@ -222,11 +220,10 @@ pub(crate) async fn ask(
     let asking = async {
         let (secret, own) = (&cluster.secret, cluster.id);
         let member = Member { addr: &peer.addr, id: peer.id, secret, own };
-        let mut stream = connect_member(member).await?;
-        stream.write_all(request).await.context("cannot send")?;
-        let mut replies = Replies::default();
-        let reply = replies.next(&mut stream, 1).await?.swap_remove(0);
-        Ok(Answer { peer: peer.clone(), reply, stream, replies })
+        let mut socket = Socket::new(connect_member(member).await?);
+        socket.send(request).await.context("cannot send")?;
+        let reply = socket.replies(1).await?.swap_remove(0);
+        Ok(Answer { peer: peer.clone(), reply, socket })
     };
     let silent = || anyhow!("no answer within {} ms", patience.as_millis());
     within(patience, asking).await.unwrap_or_else(|| Err(silent()))
@@ -305,8 +302,8 @@ async fn relay(
     let request = encoded(ArgsBuf::build(&[b"MONITOR"]).args());
     let (mut answer, mut shown) = (first, Instant::now());
     loop {
-        if let Some(Answer { mut stream, mut replies, .. }) = answer.take() {
-            while let Ok(lines) = replies.next(&mut stream, 1).await {
+        if let Some(Answer { mut socket, .. }) = answer.take() {
+            while let Ok(lines) = socket.replies(1).await {
                 // The client may have sent RESET meanwhile.
                 if !client.is_monitor() {
                     return;

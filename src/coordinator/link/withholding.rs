@@ -57,7 +57,7 @@ impl Withholding {
         stats: &Arc<WorkerStats>,
     ) {
         let Some(Expected::Reply(target)) = next else {
-            // An older release sends messages after the reply.
+            // No reply is left to withhold.
             return pass_on(server, frame, &mut Publications::default());
         };
         let mut last = self.0.borrow_mut();

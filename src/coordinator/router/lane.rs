@@ -16,10 +16,10 @@ use crate::coordinator::backend::control::Control;
 use crate::coordinator::backend::handshake::{Opening, connect, within};
 use crate::coordinator::backend::lane_pool::{Batch, LanePool, channel};
 use crate::coordinator::backend::reply::{MAY_HAVE_RUN, NodeReply};
+use crate::coordinator::backend::socket::Socket;
 use crate::coordinator::link::withholding::{await_published, pass_on};
 use crate::coordinator::plan::gather::{Gather, Sink};
-use crate::net::Stream;
-use crate::resp::{ArgsBuf, Error, Framer, Proto};
+use crate::resp::{ArgsBuf, Error, Proto};
 use crate::server::{Server, sleep};
 use crate::state::{HANDED_BACK, Publications};
 use crate::stats::Timestamp;
@@ -30,7 +30,6 @@ use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::{mpsc, oneshot};
 
 /// How long an unused connection is kept.
@@ -159,15 +158,15 @@ impl Line {
                 return true;
             }
         };
-        let (framer, buf, server) = (Framer::default(), BytesMut::new(), &*control.server);
-        let mut socket = Socket { stream, framer, buf, server, publications: None };
+        let (socket, server) = (Socket::new(stream), &*control.server);
+        let mut connection = Connection { socket, server, publications: None };
         let (mut has_client, mut next) = (true, None);
         loop {
             let current = router.routes().table().epoch();
             if std::mem::replace(&mut epoch, current) != current {
                 let request = announcement(epoch);
                 let announced = tokio::select! {
-                    announced = socket.exchange(&request, 1, u64::MAX) => announced.is_ok(),
+                    announced = connection.exchange(&request, 1, u64::MAX) => announced.is_ok(),
                     _ = control.given_up(backend.term) => false,
                 };
                 if !announced {
@@ -182,14 +181,14 @@ impl Line {
                 asked = asked => asked,
                 () = router.table_changed() => continue,
                 // A node sends no reply without a request, so it has closed the connection.
-                _ = socket.next_reply(u64::MAX) => return has_client,
+                _ = connection.next_reply(u64::MAX) => return has_client,
                 _ = control.given_up(backend.term) => return has_client,
                 () = sleep(KEPT_FOR), if !has_client => return false,
             };
             let Some(Batch { requests, count, mut answer }) = asked else {
                 let is_clean = has_client
                     && tokio::select! {
-                        is_clean = socket.clean(proto) => is_clean,
+                        is_clean = connection.clean(proto) => is_clean,
                         _ = control.given_up(backend.term) => false,
                     };
                 let kept = self.kept.upgrade().filter(|_| is_clean);
@@ -212,7 +211,7 @@ impl Line {
                 limit => limit.max(REPLY_MAX_MIN),
             };
             let exchanged = tokio::select! {
-                exchanged = socket.exchange(&requests, count, reply_max) => exchanged,
+                exchanged = connection.exchange(&requests, count, reply_max) => exchanged,
                 reason = control.given_up(backend.term) => Err(anyhow!("{reason}")),
                 // The client has disconnected, so the connection can be closed.
                 () = answer.closed() => return true,
@@ -243,17 +242,14 @@ impl Line {
 }
 
 /// The open connection of a lane.
-struct Socket<'a> {
-    stream: Stream,
-    framer: Framer,
-    /// What has arrived, but is not handled yet.
-    buf: BytesMut,
+struct Connection<'a> {
+    socket: Socket,
     server: &'a Server,
     /// Messages of scripts that the next result waits for.
     publications: Option<Publications>,
 }
 
-impl Socket<'_> {
+impl Connection<'_> {
     /// Prepares it for the next client. Returns whether the node has done so.
     ///
     /// It forgets the keys that the last client has watched, and uses the protocol version that this client may have
@@ -267,7 +263,7 @@ impl Socket<'_> {
 
     /// Sends requests. Returns the first error among `count` replies, or else the last reply.
     async fn exchange(&mut self, requests: &[u8], count: usize, reply_max: u64) -> Result<Bytes> {
-        self.stream.write_all(requests).await?;
+        self.socket.send(requests).await?;
         let (mut error, mut last) = (None, Bytes::new());
         for _ in 0..count {
             last = self.next_reply(reply_max).await?;
@@ -285,23 +281,18 @@ impl Socket<'_> {
     /// incomplete reply have arrived. Cancelling this call loses nothing.
     async fn next_reply(&mut self, reply_max: u64) -> Result<Bytes> {
         loop {
-            let length = self.framer.frame(&self.buf);
-            match length.map_err(|_| anyhow!("answered something that is not RESP"))? {
-                Some(length) => {
-                    let frame = self.buf.split_to(length).freeze();
-                    if self.buf.is_empty() {
-                        // It would keep the memory of a large reply.
-                        self.buf = BytesMut::new();
-                    }
+            match self.socket.take().map_err(|_| anyhow!("answered something that is not RESP"))? {
+                Some(frame) => {
+                    self.socket.shrink();
                     if !frame.starts_with(HANDED_BACK) {
-                        return Ok(frame);
+                        return Ok(frame.freeze());
                     }
                     pass_on(self.server, &frame, self.publications.get_or_insert_default());
                 }
-                None if self.buf.len() as u64 > reply_max => {
+                None if self.socket.buffered() as u64 > reply_max => {
                     bail!("sent a reply larger than maxmemory-clients")
                 }
-                None if self.stream.read_buf(&mut self.buf).await? == 0 => {
+                None if !self.socket.receive().await? => {
                     bail!("closed the connection")
                 }
                 None => {}

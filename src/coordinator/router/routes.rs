@@ -6,7 +6,7 @@ use crate::coordinator::backend::lane_pool::LanePool;
 use crate::coordinator::link::Link;
 use crate::coordinator::link::class::Class;
 use crate::coordinator::link::tracker::Tracker;
-use crate::coordinator::link::wakeups::Watch;
+use crate::coordinator::link::wakeups::Wakeups;
 use crate::resp::{Error, Proto};
 use crate::stats::Timestamp;
 use std::collections::HashMap;
@@ -28,7 +28,7 @@ struct Links {
     slow: [Rc<Link>; 2],
     large: [Rc<Link>; 2],
     /// Notifies about keys that clients are blocked on.
-    watch: Rc<Watch>,
+    wakeups: Rc<Wakeups>,
     /// Unused connections for clients that need their own.
     lane_pool: Rc<LanePool>,
 }
@@ -48,7 +48,7 @@ impl Links {
 
     fn retire(&self) {
         self.all().for_each(|link| link.retire());
-        self.watch.retire();
+        self.wakeups.retire();
     }
 }
 
@@ -100,8 +100,8 @@ impl Routes {
                     Some(_) => fast.clone(),
                     None => of(class),
                 });
-                let watch = Watch::new(control.clone());
-                Links { fast, slow, large, watch, lane_pool: Rc::default() }
+                let wakeups = Wakeups::new(control.clone());
+                Links { fast, slow, large, wakeups, lane_pool: Rc::default() }
             };
             let links = links.remove(&key).unwrap_or_else(new);
             for link in links.all() {
@@ -157,12 +157,12 @@ impl Routes {
 
     /// Returns the control link to a node.
     pub(crate) fn control(&self, node: usize) -> Arc<Control> {
-        self.links[node].watch.control.clone()
+        self.links[node].wakeups.side.control.clone()
     }
 
-    /// Returns the watch for keys of a node.
-    pub(crate) fn watch(&self, node: usize) -> Rc<Watch> {
-        self.links[node].watch.clone()
+    /// Returns the wakeups for keys of a node.
+    pub(crate) fn wakeups(&self, node: usize) -> Rc<Wakeups> {
+        self.links[node].wakeups.clone()
     }
 
     /// Returns the unused connections to a node for clients that need their own.
@@ -194,7 +194,7 @@ impl Routes {
     pub(crate) fn is_larder(&self, node: usize) -> bool {
         let links = &self.links[node];
         // Of the links of a single client, some never connect.
-        links.fast[0].is_larder() && !links.watch.control.is_foreign()
+        links.fast[0].is_larder() && !links.wakeups.side.control.is_foreign()
     }
 
     /// Returns the error for a database that a node does not have: a redis-server may have fewer than Larder.

@@ -22,26 +22,24 @@ use crate::cluster::{SlotTable, slot_of};
 use crate::coordinator::backend::control::Control;
 use crate::coordinator::backend::handshake::exchange;
 use crate::coordinator::backend::reply::{is_busy, text};
-use crate::resp::{ArgsBuf, Framer, Proto};
-use crate::server::{Server, sleep_until};
+use crate::coordinator::backend::side::Side;
+use crate::coordinator::backend::socket::Socket;
+use crate::resp::Proto;
+use crate::server::Server;
 use crate::state::{
     INVALIDATIONS, Subscription, Topic, Unconfirmed, is_of_each_node, is_of_events,
 };
-use anyhow::{Result, anyhow, bail};
-use bytes::{Buf, BytesMut};
+use anyhow::{Result, bail};
 use std::cell::{Cell, RefCell};
 use std::collections::{HashMap, VecDeque};
 use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::sync::{Notify, oneshot};
+use std::time::Duration;
+use tokio::sync::oneshot;
 
 /// Pause before a request is repeated that a node has refused because it was busy.
 const BUSY_PAUSE: Duration = Duration::from_millis(50);
-/// Minimum room for messages that arrive together.
-const READ_BYTES: usize = 16 * 1024;
 /// Number of deliveries after which other tasks run. If there were fewer, clients would write each message separately.
 const DELIVERED_PER_TURN: u64 = 500_000;
 /// Number of messages sent to their nodes after which other tasks run.
@@ -113,7 +111,7 @@ fn close_moved(router: &Router, server: &Server, lines: &[Rc<Line>], last: &Slot
             let mut nodes = sources(&routes, &subscription);
             let is_asked = |node| {
                 let control = routes.control(node);
-                lines.iter().any(|line| Arc::ptr_eq(&line.control, &control) && has(line))
+                lines.iter().any(|line| Arc::ptr_eq(&line.side.control, &control) && has(line))
             };
             let has_moved = is_from_all(&subscription)
                 || routes.table().has_moved(slot_of(&subscription.1), last);
@@ -160,10 +158,10 @@ fn follow_one(
     }
     // The slot of the channel may have moved.
     let is_asked =
-        |line: &Rc<Line>| nodes.iter().any(|(_, control)| Arc::ptr_eq(&line.control, control));
+        |line: &Rc<Line>| nodes.iter().any(|(_, control)| Arc::ptr_eq(&line.side.control, control));
     lines.iter().filter(|line| !is_asked(line)).for_each(|line| line.unsubscribe(&subscription));
     for (node, control) in nodes {
-        let line = match lines.iter().find(|line| Arc::ptr_eq(&line.control, &control)) {
+        let line = match lines.iter().find(|line| Arc::ptr_eq(&line.side.control, &control)) {
             Some(line) => line.clone(),
             None => {
                 let line = Line::new(control, server.clone());
@@ -226,34 +224,21 @@ struct Sent {
 
 /// A connection on which a node sends messages.
 struct Line {
-    control: Arc<Control>,
+    side: Side<Sent, Subscription>,
     server: Arc<Server>,
     announced: RefCell<HashMap<Subscription, Announced>>,
-    /// In order. The node replies to each request exactly once.
-    sent: RefCell<VecDeque<Sent>>,
-    /// What the node has refused because it was busy, and when to repeat it.
-    refused: RefCell<Vec<Subscription>>,
-    repeats_at: Cell<Option<Instant>>,
     /// Number of deliveries since other tasks ran.
     delivered: Cell<u64>,
-    /// Unsent requests.
-    out: RefCell<BytesMut>,
-    changed: Notify,
     is_over: Cell<bool>,
 }
 
 impl Line {
     fn new(control: Arc<Control>, server: Arc<Server>) -> Rc<Self> {
         Rc::new(Line {
-            control,
+            side: Side::new(control),
             server,
             announced: RefCell::default(),
-            sent: RefCell::default(),
-            refused: RefCell::default(),
-            repeats_at: Cell::new(None),
             delivered: Cell::new(0),
-            out: RefCell::default(),
-            changed: Notify::new(),
             is_over: Cell::new(false),
         })
     }
@@ -268,9 +253,7 @@ impl Line {
     fn send(&self, subscription: &Subscription, words: &[&[u8]]) {
         self.announced.borrow_mut().entry(subscription.clone()).or_default().sent += 1;
         let is_audience = words[0] == b"LARDER";
-        self.sent.borrow_mut().push_back(Sent { subscription: subscription.clone(), is_audience });
-        ArgsBuf::build(words).args().encode_into(&mut self.out.borrow_mut());
-        self.changed.notify_one();
+        self.side.send(Sent { subscription: subscription.clone(), is_audience }, words);
     }
 
     fn send_start(&self, subscription: &Subscription) {
@@ -320,33 +303,27 @@ impl Line {
     }
 
     /// Sends again what the node has refused.
-    fn repeat(&self) {
-        self.repeats_at.set(None);
-        for subscription in self.refused.take() {
-            let audience =
-                self.announced.borrow().get(&subscription).and_then(|announced| announced.audience);
-            match audience {
-                Some(audience) => {
-                    self.send_start(&subscription);
-                    self.send_audience(&subscription, audience);
-                }
-                None => self.send_end(&subscription),
+    fn repeat(&self, subscription: Subscription) {
+        let audience =
+            self.announced.borrow().get(&subscription).and_then(|announced| announced.audience);
+        match audience {
+            Some(audience) => {
+                self.send_start(&subscription);
+                self.send_audience(&subscription, audience);
             }
-            if let Some(announced) = self.announced.borrow_mut().get_mut(&subscription) {
-                announced.is_refused = false;
-                announced.asked.iter_mut().for_each(|(number, _)| *number = announced.sent);
-            }
+            None => self.send_end(&subscription),
+        }
+        if let Some(announced) = self.announced.borrow_mut().get_mut(&subscription) {
+            announced.is_refused = false;
+            announced.asked.iter_mut().for_each(|(number, _)| *number = announced.sent);
         }
     }
 
     async fn run(self: Rc<Self>) {
-        let ended = tokio::select! {
-            ended = self.run_connection() => ended,
-            reason = self.control.lost() => Err(anyhow!("{reason}")),
-        };
+        let ended = self.side.run(self.run_connection()).await;
         self.is_over.set(true);
         if let Err(error) = ended {
-            let node = self.control.addr.as_str();
+            let node = self.side.control.addr.as_str();
             tracing::debug!(node, "cannot receive the messages of its channels: {error:#}");
         }
         let announced = self.announced.take();
@@ -360,52 +337,31 @@ impl Line {
     }
 
     async fn run_connection(&self) -> Result<()> {
-        let mut stream = self.control.connect_apart().await?;
+        let mut stream = self.side.control.connect_apart().await?;
         let hello = exchange(&mut stream, &[vec![b"HELLO", b"3"]]).await?.swap_remove(0);
         if hello.starts_with(b"-") {
             // Messages could not be distinguished from replies.
             bail!("it refuses RESP3: {}", String::from_utf8_lossy(&hello).trim_end());
         }
-        let (mut framer, mut buf) = (Framer::default(), BytesMut::new());
+        let mut socket = Socket::new(stream);
         loop {
-            let out = self.out.borrow_mut().split();
-            if !out.is_empty() {
-                stream.write_all(&out).await?;
-            }
-            buf.reserve(READ_BYTES);
-            tokio::select! {
-                read = stream.read_buf(&mut buf) => {
-                    if read? == 0 {
-                        bail!("it closed the connection");
-                    }
-                }
-                () = self.changed.notified() => continue,
-                () = sleep_until(self.repeats_at.get()) => {
-                    self.repeat();
-                    continue;
-                }
-            }
-            self.take_in(&mut framer, &mut buf).await?;
+            self.side.turn(&mut socket, |subscription| self.repeat(subscription)).await?;
+            self.take_in(&mut socket).await?;
         }
     }
 
     /// Handles what has arrived. The worker must not be busy for long, since it also sends heartbeats to the nodes.
-    async fn take_in(&self, framer: &mut Framer, buf: &mut BytesMut) -> Result<()> {
-        let mut rest = &buf[..];
-        while let Some(length) = framer.frame(rest).map_err(|_| anyhow!("no RESP"))? {
-            let reply;
-            (reply, rest) = rest.split_at(length);
-            match self.deliver(reply) {
-                Some(count) => self.delivered.set(self.delivered.get() + count),
-                None => self.note_reply(reply),
-            }
+    async fn take_in<S>(&self, socket: &mut Socket<S>) -> Result<()> {
+        let handle = |reply: &[u8]| match self.deliver(reply) {
+            Some(count) => self.delivered.set(self.delivered.get() + count),
+            None => self.note_reply(reply),
+        };
+        while socket.take_with(handle)? {
             if self.delivered.get() >= DELIVERED_PER_TURN {
                 self.delivered.set(0);
                 tokio::task::yield_now().await;
             }
         }
-        let taken = buf.len() - rest.len();
-        buf.advance(taken);
         Ok(())
     }
 
@@ -418,13 +374,13 @@ impl Line {
 
     /// Handles the reply to the oldest request.
     fn note_reply(&self, reply: &[u8]) {
-        let Some(Sent { subscription, is_audience }) = self.sent.borrow_mut().pop_front() else {
+        let Some(Sent { subscription, is_audience }) = self.side.answered() else {
             return;
         };
         let (is_error, is_busy) = (reply.starts_with(b"-"), is_busy(reply));
         if is_error && !is_busy && !is_audience {
             let reason = String::from_utf8_lossy(reply);
-            tracing::debug!(node = self.control.addr, "refuses a subscription: {reason}");
+            tracing::debug!(node = self.side.control.addr, "refuses a subscription: {reason}");
             close(&self.server, &subscription);
         }
         let mut all = self.announced.borrow_mut();
@@ -435,9 +391,7 @@ impl Line {
             announced.audience = None;
         }
         if is_busy && !std::mem::replace(&mut announced.is_refused, true) {
-            self.refused.borrow_mut().push(subscription.clone());
-            let at = self.repeats_at.get().unwrap_or_else(|| Instant::now() + BUSY_PAUSE);
-            self.repeats_at.set(Some(at));
+            self.side.repeat_later(subscription.clone(), BUSY_PAUSE);
         }
         if announced.is_refused {
             return;
@@ -481,8 +435,7 @@ mod tests {
             });
             let message = b">3\r\n$7\r\nmessage\r\n$4\r\nnews\r\n$2\r\nhi\r\n";
             let messages = message.repeat(5 * DELIVERED_PER_TURN as usize / 1000);
-            let (mut framer, mut buf) = (Framer::default(), BytesMut::from(&messages[..]));
-            Line::new(control, server).take_in(&mut framer, &mut buf).await.unwrap();
+            Line::new(control, server).take_in(&mut Socket::with_input(&messages)).await.unwrap();
         });
         assert!(turns.get() >= 4, "{} turns", turns.get());
     }

@@ -4,7 +4,7 @@ use super::pace::Pace;
 use super::room::{Refused, bytes_of};
 use crate::cluster::{Outdated, SlotSet, StringCopy};
 use crate::config::Id;
-use crate::coordinator::Replies;
+use crate::coordinator::Socket;
 use crate::dump::encode_whole;
 use crate::net::Stream;
 use crate::resp::encode as encode_request;
@@ -17,7 +17,6 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
-use tokio::io::AsyncWriteExt;
 use tokio::time::timeout;
 
 /// A batch of requests is sent when it has this many bytes, ...
@@ -63,8 +62,7 @@ enum Sent {
 
 /// The connection to the next owner.
 pub(crate) struct Target {
-    stream: Stream,
-    replies: Replies,
+    socket: Socket,
     /// Unsent requests.
     batch: BytesMut,
     unsent: Vec<Sent>,
@@ -98,8 +96,7 @@ impl Target {
         must_fit: &Arc<AtomicBool>,
     ) -> Self {
         Target {
-            stream,
-            replies: Replies::default(),
+            socket: Socket::new(stream),
             batch: BytesMut::new(),
             unsent: Vec::new(),
             in_flight: VecDeque::new(),
@@ -220,7 +217,7 @@ impl Target {
         self.end_copies();
         if !self.unsent.is_empty() {
             let time = REPLY_MAX + Duration::from_secs(self.batch.len() as u64 / BYTES_A_SECOND);
-            timeout(time, self.stream.write_all(&self.batch)).await?.context("cannot send")?;
+            timeout(time, self.socket.send(&self.batch)).await?.context("cannot send")?;
             self.batch.clear();
             if self.batch.capacity() > BATCH_KEPT {
                 self.batch = BytesMut::new();
@@ -233,7 +230,7 @@ impl Target {
     /// Reads the replies to the oldest batch.
     async fn read(&mut self) -> Result<()> {
         let Some((sent, time)) = self.in_flight.pop_front() else { return Ok(()) };
-        let replies = timeout(time, self.replies.next(&mut self.stream, sent.len())).await??;
+        let replies = timeout(time, self.socket.replies(sent.len())).await??;
         self.steps.fetch_add(1, Relaxed);
         for (sent, reply) in sent.into_iter().zip(&replies) {
             self.record_refused(&sent, reply)?;
@@ -293,7 +290,6 @@ impl Target {
                 to = addr,
                 "another node had no memory for keys of slots that moved: they are lost"
             );
-            // Older releases do not know this request, and reply with an error.
             self.ask(&["LARDER", "LOST", &keys.to_string()], REPLY_MAX).await?;
         }
         Ok(())
@@ -318,12 +314,12 @@ impl Target {
         self.request(Sent::Other, words.iter().map(|word| word.as_ref().as_bytes()));
         self.send().await?;
         self.in_flight.clear();
-        let reply = timeout(time, self.replies.next(&mut self.stream, 1)).await??;
+        let reply = timeout(time, self.socket.replies(1)).await??;
         self.steps.fetch_add(1, Relaxed);
         Ok(String::from_utf8_lossy(&reply[0]).trim_end().to_owned())
     }
 
-    /// Returns a bit set of the databases whose copies were flushed by the next owner. It is empty for older releases.
+    /// Returns a bit set of the databases whose copies were flushed by the next owner.
     pub(crate) async fn flushed(&mut self) -> Result<u16> {
         let reply = self.ask(&["LARDER", "FLUSHED"], REPLY_MAX).await?;
         Ok(reply.strip_prefix(':').and_then(|mask| mask.parse().ok()).unwrap_or(0))

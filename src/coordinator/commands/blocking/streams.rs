@@ -4,7 +4,7 @@
 use super::Waiting;
 use crate::command::flag;
 use crate::coordinator::backend::reply::{encode_error, first_id, is_busy};
-use crate::coordinator::link::wakeups::{Blocked, Watched};
+use crate::coordinator::link::wakeups::{Blocked, Wakeup};
 use crate::coordinator::plan::merge::Join;
 use crate::coordinator::plan::{Part, Planned, Stop};
 use crate::resp::{ArgsBuf, is_nothing};
@@ -19,7 +19,7 @@ const PAUSE: Duration = Duration::from_millis(10);
 impl Waiting {
     /// Reads the streams whose slots have an owner. After a notification, leaves out those that have had none: their nodes
     /// may be busy. `watched` is empty at the first attempt. Returns the reply, if there is one.
-    pub(super) async fn read(&mut self, watched: &[Option<Watched>]) -> Option<Bytes> {
+    pub(super) async fn read(&mut self, watched: &[Option<Wakeup>]) -> Option<Bytes> {
         self.settle().await;
         if self.is_over() {
             return None;
