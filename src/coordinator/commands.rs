@@ -1,4 +1,5 @@
-//! Commands that take more than one plan: they wait, keep state for their client, or ask other coordinators.
+//! Dispatches a request by its route. The modules below run the commands that take several steps: they wait, keep
+//! state for their client, or ask other coordinators.
 
 mod blocking;
 mod exec;
@@ -9,3 +10,377 @@ mod peers;
 mod subscribing;
 mod tracking;
 mod watching;
+
+use super::Coordinator;
+use super::backend::libraries::Change;
+use super::link::class::{Class, LARGE_BYTES_MIN};
+use super::link::deliver::Target;
+use super::plan::gather::{Caller, Held, Sink};
+use super::plan::merge::merged;
+use super::plan::{self, Envelope, Part, Planned, Stop};
+use super::router::LinkChoice;
+use super::router::scripts::{self, Lookup};
+use super::router::waiting::Request;
+use crate::cluster::slot_of;
+use crate::command::{Context, Found, Group, Merge, Route, Runs, flag, queued, script_named};
+use crate::resp::{Args, ArgsBuf, Error, Reply};
+use crate::server::{Call, Outcome, Queue, Replies, Service, Usage};
+use crate::stats::Timestamp;
+use crate::store::Keyspace;
+use bytes::Bytes;
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+
+/// What a request waits for while its connection retries it. A coordinator keeps nothing else in [`Call::pending`].
+enum Retry {
+    /// An owner for one of its slots, since its first attempt.
+    Slots { since: Timestamp },
+    /// Scripts that this coordinator does not know.
+    Scripts(Vec<Rc<Lookup>>),
+    /// PING: invalidations that nodes may have sent. True when they have arrived.
+    Invalidations(Rc<Cell<bool>>),
+    /// The replies of the other coordinators.
+    Peers(peers::Task<Vec<peers::Answer>>),
+    /// The decision of the authority.
+    Authority(peers::Task<leaving::Answer>),
+    /// EXEC: whether any watched key has changed.
+    Watches { since: Timestamp, held: Rc<Held> },
+    /// EXEC: nodes that are executing parts of it.
+    Nodes(exec::SentTransaction),
+}
+
+impl Retry {
+    /// Returns the state of a request, or `None` at its first attempt.
+    fn of<'a>(call: &'a Call<'_>) -> Option<&'a Retry> {
+        call.pending.as_ref()?.downcast_ref()
+    }
+
+    fn take(call: &mut Call<'_>) -> Option<Retry> {
+        call.pending.take()?.downcast().ok().map(|retry| *retry)
+    }
+
+    /// Keeps this for the next attempt.
+    fn keep(self, call: &mut Call<'_>) {
+        *call.pending = Some(Box::new(self));
+    }
+}
+
+/// Switches a client from its `current` links to others. Returns false while replies are pending, whose requests the
+/// next one could overtake.
+#[inline]
+fn switch_links<T: PartialEq>(replies: &RefCell<Replies>, current: &mut T, next: T) -> bool {
+    if *current != next {
+        if replies.borrow().waiting() > 0 {
+            return false;
+        }
+        *current = next;
+    }
+    true
+}
+
+impl Coordinator {
+    /// Returns whether `route_key` is the slot of the command's only key.
+    fn has_one_key(found: Found) -> bool {
+        found.row.route == Route::OneSlot && found.row.keys.is_one()
+    }
+
+    /// Forwards a request whose keys or channel are in one slot, and its reply, without changes.
+    fn forward(
+        &self,
+        call: &mut Call<'_>,
+        found: Found,
+        args: Args<'_>,
+        route_key: u64,
+    ) -> Outcome {
+        let class = Self::class_of(call, found, args);
+        if !Self::is_in_turn(call, class) {
+            return Outcome::Wait;
+        }
+        let mut script = None;
+        if class == Class::Slow
+            && let Some(runs) = found.row.run.runs
+        {
+            script = script_named(call.server, runs, args);
+            let is_digest = matches!(runs, Runs::Digest(_));
+            if is_digest && script.is_none() && self.learn(call, std::iter::once(args.at(1))) {
+                return Outcome::Wait;
+            }
+        }
+        let mut since = call.started;
+        let slot = if Self::has_one_key(found) {
+            route_key as u16
+        } else if found.row.route == Route::Channel {
+            since = Self::first_try(call);
+            slot_of(args.at(1))
+        } else {
+            since = Self::first_try(call);
+            match plan::one_slot(found, args) {
+                Ok(slot) => slot,
+                Err(_) if found.row.apart.is_some() => {
+                    let planned = self.router.plan(class, found, call.session.db(), args);
+                    return self.run_plan(call, found, args, since, planned);
+                }
+                Err(error) => return call.reject_request(error),
+            }
+        };
+        let routes = self.router.routes();
+        let node = match self.router.node_of(&routes, slot) {
+            Ok(node) => node,
+            Err(Stop::Wait) => return self.wait_for_one(call, found, args, since),
+            Err(Stop::Fail(error)) => return call.reject_request(error),
+        };
+        let link = routes.link(node, call.session.proto(), class);
+        if !link.is_up() {
+            return call.reject_request(Error::CLUSTER_DOWN);
+        }
+        let place =
+            call.replies.borrow_mut().reserve(args.payload_len(), found.row.is_reply_short(args));
+        let target = Target::Client {
+            replies: call.replies.clone(),
+            place,
+            command: found.id,
+            started: call.started,
+        };
+        let is_quiet = call.session.is_quiet;
+        let envelope = Envelope { is_quiet, ..Envelope::single(call.session.db()) };
+        if class == Class::Slow && found.row.group == Group::Scripting {
+            let link_to = (link, routes.is_larder(node));
+            let request = scripts::prepare(call.server, link_to, (found, args), script);
+            let args = request.as_ref().map_or(args, ArgsBuf::args);
+            link.send(envelope, call.started, target, |out| args.forward_into(out));
+            return Outcome::Pending;
+        }
+        link.send(envelope, call.started, target, |out| args.forward_into(out));
+        Outcome::Pending
+    }
+
+    /// Returns the class of the links for a request. A client that has just received large replies is expected to get
+    /// more of them, but not in reply to CONFIG SET and the like.
+    #[inline]
+    fn class_of(call: &Call<'_>, found: Found, args: Args<'_>) -> Class {
+        let are_large = call.replies.borrow().recent() >= LARGE_BYTES_MIN;
+        let is_large = are_large
+            && (found.row.has(flag::READONLY) || found.row.route == Route::OneSlot)
+            && !found.row.is_reply_short(args);
+        let bytes = if is_large { LARGE_BYTES_MIN } else { args.buffer_len() };
+        Class::of_all(bytes, std::iter::once(found))
+    }
+
+    /// Returns whether a request may use links of this class now. Waiting costs little: while a large reply is
+    /// expected, no other request of the client is executed anyway (`Replies::has_room`).
+    #[inline]
+    fn is_in_turn(call: &mut Call<'_>, class: Class) -> bool {
+        switch_links(call.replies, &mut call.session.link_class, class)
+    }
+
+    /// Executes a plan for a request that was first tried at `since`.
+    fn run_plan(
+        &self,
+        call: &mut Call<'_>,
+        found: Found,
+        args: Args<'_>,
+        since: Timestamp,
+        planned: Result<Planned, Stop>,
+    ) -> Outcome {
+        let done = planned.and_then(|planned| {
+            self.execute_planned(call, found, args, planned).map_err(Stop::Fail)
+        });
+        match done {
+            Ok(outcome) => outcome,
+            Err(Stop::Wait) => self.wait_for_one(call, found, args, since),
+            Err(Stop::Fail(error)) if error == Error::CLUSTER_DOWN => call.reject_request(error),
+            Err(Stop::Fail(error)) => call.refuse(error),
+        }
+    }
+
+    /// Makes a request wait for its slots. One without keys may concern all of them, as SWAPDB does, so later requests
+    /// of its client wait as well.
+    fn wait_for_one(
+        &self,
+        call: &mut Call<'_>,
+        found: Found,
+        args: Args<'_>,
+        since: Timestamp,
+    ) -> Outcome {
+        if found.row.keys.first(args).is_none() {
+            return self.try_later(call, since);
+        }
+        let short = found.row.is_reply_short(args);
+        let (args, db) = (args.to_owned(), call.session.db());
+        let class = call.session.link_class;
+        let caller = Caller::reserve(call, found.id, args.memory(), short);
+        self.router.wait(caller, Request { found, args, db, class });
+        Outcome::Pending
+    }
+
+    /// Returns when a request was first tried. It may be one that the connection retries.
+    fn first_try(call: &mut Call<'_>) -> Timestamp {
+        match Retry::take(call) {
+            Some(Retry::Slots { since }) => since,
+            _ => call.started,
+        }
+    }
+
+    /// Makes the connection retry a request when the table changes, because one of its slots has no owner now.
+    fn try_later(&self, call: &mut Call<'_>, since: Timestamp) -> Outcome {
+        if self.router.is_overdue(since, Timestamp::now()) {
+            return call.reject_request(Error::CLUSTER_DOWN);
+        }
+        self.park(call, since)
+    }
+
+    /// Makes the connection retry a request when the table changes, or when it is overdue.
+    fn park(&self, call: &mut Call<'_>, since: Timestamp) -> Outcome {
+        self.router.park(call.session.client.clone(), since);
+        Retry::Slots { since }.keep(call);
+        Outcome::Wait
+    }
+
+    /// Executes a command without keys, and returns the encoded reply.
+    fn run_here(&self, call: &mut Call<'_>, found: Found, args: Args<'_>) -> Result<Bytes, Error> {
+        if found.row.route == Route::Track {
+            self.check_pushes(call.session.proto(), args)?;
+        }
+        call.session.client.note_command(found.id);
+        let mut output = crate::resp::Output::default();
+        let mut reply = Reply::new(&mut output, call.session.proto());
+        let keyspace = &mut Keyspace::nowhere(call.session.db(), call.now);
+        Context::new(call.server, call.session, keyspace).execute(found, args, &mut reply)?;
+        Ok(output.take())
+    }
+
+    /// Executes a planned request: here, on nodes, or both.
+    fn execute_planned(
+        &self,
+        call: &mut Call<'_>,
+        found: Found,
+        args: Args<'_>,
+        planned: Planned,
+    ) -> Result<Outcome, Error> {
+        let reply = match planned {
+            Planned::Here(reply) => reply,
+            Planned::Local => self.run_here(call, found, args)?,
+            Planned::Parts(parts, join) if found.row.has(flag::FLUSH) && !parts.is_empty() => {
+                return Ok(self.flush(call, (found, args), parts, join));
+            }
+            Planned::Parts(parts, mut join) => {
+                if matches!(found.row.route, Route::LocalAndNodes(_)) {
+                    let run = || self.run_here(call, found, args);
+                    let (own, change) = Change::of(self.router.server(), run);
+                    join.set_own(own?, change);
+                }
+                if parts.is_empty() {
+                    merged(&join, call.session.proto(), &[], &[])
+                } else {
+                    let bytes = parts.iter().map(Part::memory).sum();
+                    let short = found.row.is_reply_short(args);
+                    let caller = Caller::reserve(call, found.id, bytes, short);
+                    let choice = LinkChoice::of(&caller, call.session.link_class);
+                    let sink = Sink::Client(caller, join);
+                    if found.row.has(flag::ALLOW_BUSY) {
+                        self.router.scatter_apart(sink, choice, parts);
+                    } else {
+                        self.router.scatter(sink, choice, parts);
+                    }
+                    return Ok(Outcome::Pending);
+                }
+            }
+        };
+        Ok(call.answer(|_, out| {
+            out.out.extend_shared(&reply);
+            Ok(())
+        }))
+    }
+
+    /// Executes a request over the links of this worker, or of one client.
+    pub(crate) fn execute_by_links(
+        &self,
+        call: &mut Call<'_>,
+        found: Found,
+        args: Args<'_>,
+        route_key: u64,
+    ) -> Outcome {
+        if found.row.run.wait.is_some()
+            && let Some(outcome) = self.execute_or_wait(call, found, args)
+        {
+            return outcome;
+        }
+        match found.row.route {
+            Route::OneSlot | Route::Channel => self.forward(call, found, args, route_key),
+            Route::Watch => self.watch(call, found, args),
+            Route::Track => self.track(call, found, args),
+            Route::Subscribe => self.subscribe(call, found, args),
+            Route::Unsubscribe => self.update_subscriptions(call, found, args),
+            Route::Coordinators(merge) => self.ask_peers(call, found, args, merge),
+            Route::Authority => self.ask_authority(call, found, args),
+            // EXEC gets here only without MULTI.
+            Route::Local | Route::Transaction => {
+                let since = Self::first_try(call);
+                self.run_plan(call, found, args, since, Ok(Planned::Local))
+            }
+            Route::Split(_)
+            | Route::Combine
+            | Route::AllNodes(_)
+            | Route::LocalAndNodes(_)
+            | Route::Cursor => self.distribute(call, found, args),
+        }
+    }
+
+    /// Executes a request that may concern several nodes.
+    fn distribute(&self, call: &mut Call<'_>, found: Found, args: Args<'_>) -> Outcome {
+        let class = Self::class_of(call, found, args);
+        let names_scripts = found.row.route == Route::LocalAndNodes(Merge::Known);
+        if !Self::is_in_turn(call, class) || names_scripts && self.learn(call, args.from(2)) {
+            return Outcome::Wait;
+        }
+        let since = Self::first_try(call);
+        let planned = self.router.plan(class, found, call.session.db(), args);
+        self.run_plan(call, found, args, since, planned)
+    }
+}
+
+impl Service for Coordinator {
+    const USAGE: Usage = Usage::Forward;
+    const HAS_BURSTS: bool = false;
+
+    type Held<'a> = ();
+
+    /// Returns the slot of the key, if there is only one. The processor overlaps this chain of lookups with decoding
+    /// the next request.
+    fn route_key(&self, found: Found, args: Args<'_>) -> u64 {
+        let one = Self::has_one_key(found);
+        if one { u64::from(slot_of(args.at(1))) } else { 0 }
+    }
+
+    fn begin_batch(&self) {}
+
+    fn execute(
+        &self,
+        (): &mut (),
+        call: &mut Call<'_>,
+        found: Found,
+        &args: &Args<'_>,
+        route_key: u64,
+    ) -> Outcome {
+        if call.session.caching.is_some() {
+            return self.execute_tracked(call, found, args, route_key);
+        }
+        self.execute_by_links(call, found, args, route_key)
+    }
+
+    fn execute_queue(&self, (): &mut (), call: &mut Call<'_>, queue: Queue) -> Outcome {
+        let turns = queued(&queue).any(|(found, _)| found.row.route == Route::Track);
+        if turns || call.session.caching.is_some() {
+            return self.exec_tracked(call, queue, turns);
+        }
+        self.exec(call, queue)
+    }
+
+    fn admit(&self, (): &mut (), _: &Call<'_>, _: Found, _: Args<'_>) -> Result<(), Error> {
+        Ok(())
+    }
+
+    fn may_reply(&self, (): &()) -> bool {
+        true
+    }
+}

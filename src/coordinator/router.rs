@@ -2,6 +2,7 @@
 //! moving, and routes these again when the table changes.
 
 pub(super) mod lane;
+mod planner;
 pub(super) mod publishing;
 mod routes;
 pub(super) mod scripts;
@@ -18,10 +19,10 @@ use super::link::tracker::Tracker;
 use super::link::unsent::Unsent;
 use super::link::wakeups::Wakeups;
 use super::plan::gather::{Caller, Gather, Sink};
-use super::plan::merge::{Join, ListedNode};
-use super::plan::{self, Part, Planned, Stop, latency};
-use crate::cluster::{Owner, SlotTable, now_ms, slot_of};
-use crate::command::{Found, Group, Merge, Route, Runs, config_changes, queued, script_named};
+use super::plan::merge::Join;
+use super::plan::{Part, Planned, Stop};
+use crate::cluster::{Owner, SlotTable};
+use crate::command::{Found, Runs, queued, script_named};
 use crate::config::Id;
 use crate::resp::{Args, Error, Proto};
 use crate::server::{Client, Queue, Server};
@@ -247,140 +248,6 @@ impl Router {
             Owner::Unassigned => Err(Stop::Wait),
             Owner::Nobody => Err(Stop::Fail(Error::CLUSTER_DOWN)),
         }
-    }
-
-    /// Plans a request for links of a class, without executing anything.
-    pub(super) fn plan(
-        &self,
-        class: Class,
-        found: Found,
-        db: u8,
-        args: Args<'_>,
-    ) -> Result<Planned, Stop> {
-        let routes = self.routes();
-        let table = routes.table();
-        let node_of = |slot| self.node_of(&routes, slot);
-        let any = found.row.route == Route::AllNodes(Merge::AnyOk);
-        let all = !any && matches!(found.row.route, Route::AllNodes(_) | Route::Cursor);
-        let needs_all = match found.row.route {
-            Route::LocalAndNodes(merge) => plan::needs_all(merge, args),
-            _ => all,
-        };
-        // Requests about all keys must not overtake those that wait for a slot.
-        if all && self.waiting.has_any() || (any || needs_all) && table.is_awaited() {
-            return Err(Stop::Wait);
-        }
-        // No node shows the keys of a slot that is between two owners.
-        if all && plan::reads_all_keys(found) && table.has_unassigned() {
-            return Err(Stop::Wait);
-        }
-        let planned = match found.row.route {
-            Route::Local
-            | Route::Coordinators(_)
-            | Route::Authority
-            | Route::Transaction
-            | Route::Watch
-            | Route::Subscribe
-            | Route::Unsubscribe
-            | Route::Track => {
-                return Ok(Planned::Local);
-            }
-            Route::Channel => {
-                let node = node_of(slot_of(args.at(1)))?;
-                Planned::Parts(vec![Part::whole(node, db, args)], Join::Whole)
-            }
-            Route::OneSlot => match plan::one_slot(found, args) {
-                Ok(slot) => {
-                    Planned::Parts(vec![Part::whole(node_of(slot)?, db, args)], Join::Whole)
-                }
-                Err(error) => plan::apart(node_of, db, found, args, error)?,
-            },
-            Route::Split(merge) => {
-                plan::split(table.nodes().len(), node_of, db, found, args, merge)?
-            }
-            Route::Combine => {
-                let bytes_max = self.server.config.number(Id::GatherMax);
-                // Links of a single client may not know it.
-                let is_larder = |node: usize| routes.control(node).is_larder();
-                plan::combine(node_of, is_larder, bytes_max, db, found, args)?
-            }
-            // This server refuses it if it does not act as a cluster.
-            Route::AllNodes(_)
-                if found.row.group == Group::Cluster && !self.server.is_cluster() =>
-            {
-                return Ok(Planned::Local);
-            }
-            Route::AllNodes(merge) if latency::has(merge) => {
-                latency::plan(table.nodes(), db, args, merge, self.server.now_us() / 1_000_000)
-            }
-            Route::AllNodes(Merge::AnyOk) => {
-                let up = (0..table.nodes().len()).filter(|&node| routes.is_up(node));
-                let parts: Vec<Part> = up.map(|node| Part::whole(node, 0, args)).collect();
-                if parts.is_empty() {
-                    return Err(Stop::Fail(Error::CLUSTER_DOWN));
-                }
-                Planned::Parts(parts, Join::Merge { merge: Merge::AnyOk, keys: 0 })
-            }
-            Route::AllNodes(merge) => plan::all_nodes(table, db, args, merge)?,
-            Route::Cursor => plan::cursor(table, node_of, db, args)?,
-            Route::LocalAndNodes(merge) => {
-                // Otherwise, the change would be applied only partly.
-                if needs_all && !routes.are_all_up(class) {
-                    return Err(Stop::Fail(Error::CLUSTER_DOWN));
-                }
-                if merge == Merge::ConfigSet {
-                    config_changes(&self.server.config, args)?;
-                }
-                let up = (0..table.nodes().len()).filter(|&node| routes.is_up(node)).collect();
-                let is_larder = |node: usize| routes.is_larder(node);
-                let known = plan::Nodes { table, up, down: self.down_nodes(&routes) };
-                // These commands do not depend on the database, so use one that every node has.
-                plan::local_and_nodes(&known, is_larder, 0, args, merge)?
-            }
-        };
-        // Checked before anything is sent, so that a command that cannot succeed changes nothing.
-        let served = match &planned {
-            Planned::Parts(parts, join) if !join.tolerates_down_nodes() => {
-                parts.iter().all(|part| routes.serves(part.node, class))
-            }
-            _ => true,
-        };
-        if !served || (all && !routes.are_all_up(Class::Fast)) {
-            return Err(Stop::Fail(Error::CLUSTER_DOWN));
-        }
-        if let Planned::Parts(parts, _) = &planned
-            && let Some(error) =
-                parts.iter().find_map(|part| routes.missing_database(part.node, part.highest_db))
-        {
-            return Err(Stop::Fail(error));
-        }
-        Ok(planned)
-    }
-
-    /// Returns the nodes that are down, according to the authority or to the links.
-    fn down_nodes(&self, routes: &Routes) -> Vec<ListedNode> {
-        let mut down: Vec<ListedNode> = Vec::new();
-        if let Some(cluster) = self.server.cluster_handle() {
-            down.extend(cluster.view().down_nodes(now_ms()).into_iter().map(|(addr, ms)| {
-                ListedNode {
-                    addr: addr.to_owned(),
-                    down_s: ms.unwrap_or(0) / 1000,
-                    problem: String::new(),
-                }
-            }));
-        }
-        for (position, addr) in routes.table().nodes().iter().enumerate() {
-            let Some(problem) = routes.control(position).down() else { continue };
-            match down.iter_mut().find(|node| node.addr == *addr) {
-                Some(node) => node.problem = problem.to_string(),
-                None => down.push(ListedNode {
-                    addr: addr.clone(),
-                    down_s: 0,
-                    problem: problem.to_string(),
-                }),
-            }
-        }
-        down
     }
 
     /// Holds a request until the table changes.

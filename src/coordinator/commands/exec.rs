@@ -1,8 +1,7 @@
 //! Executes EXEC in several steps. It may have to wait for a slot, and for the nodes before this server executes its
 //! own part of the queue. The connection retries it until there is a reply, and executes nothing else meanwhile.
 
-use super::subscribing;
-use super::watching;
+use super::{Retry, subscribing, watching};
 use crate::command::{Found, Runs, queued};
 use crate::coordinator::Coordinator;
 use crate::coordinator::backend::reply::NodeReply;
@@ -21,18 +20,8 @@ use crate::stats::Timestamp;
 use bytes::Bytes;
 use std::rc::Rc;
 
-/// The state of an EXEC that was tried before.
-enum Pending {
-    /// It has been waiting for a slot since the first attempt.
-    Slots { since: Timestamp },
-    /// The nodes of the watched keys are asked whether any of them has changed.
-    Watches { since: Timestamp, held: Rc<Held> },
-    /// Nodes are executing parts of it.
-    Nodes(SentTransaction),
-}
-
 /// A transaction that has been sent at least partly.
-struct SentTransaction {
+pub(super) struct SentTransaction {
     choice: LinkChoice,
     transaction: Transaction,
     replies: Vec<NodeReply>,
@@ -76,22 +65,21 @@ impl Coordinator {
             call.session.queue = Some(Box::new(queue));
             return Outcome::Wait;
         }
-        let pending = call.pending.take().and_then(|pending| pending.downcast::<Pending>().ok());
-        let since = match pending.map(|pending| *pending) {
-            Some(Pending::Nodes(underway)) => return self.go_on(call, queue, underway),
-            Some(Pending::Slots { since }) => since,
-            Some(Pending::Watches { since, held }) => match held.take() {
-                None => return hold(call, queue, Pending::Watches { since, held }),
+        let since = match Retry::take(call) {
+            Some(Retry::Nodes(underway)) => return self.go_on(call, queue, underway),
+            Some(Retry::Slots { since }) => since,
+            Some(Retry::Watches { since, held }) => match held.take() {
+                None => return hold(call, queue, Retry::Watches { since, held }),
                 Some(replies) if replies.iter().any(watching::has_changed) => {
                     return Self::cancel(call);
                 }
                 Some(_) => since,
             },
-            None => match watching::lanes(call.session).filter(|lanes| lanes.lanes.len() > 1) {
+            _ => match watching::lanes(call.session).filter(|lanes| lanes.lanes.len() > 1) {
                 // Otherwise, the first nodes would execute their parts before another refuses its own.
                 Some(lanes) => {
                     let held = lanes.ask_for_changes(call.session);
-                    return hold(call, queue, Pending::Watches { since: call.started, held });
+                    return hold(call, queue, Retry::Watches { since: call.started, held });
                 }
                 None => call.started,
             },
@@ -103,7 +91,7 @@ impl Coordinator {
             Ok(planned) => planned,
             Err(Stop::Wait) if !self.router.is_overdue(since, Timestamp::now()) => {
                 self.router.park(call.session.client.clone(), since);
-                return hold(call, queue, Pending::Slots { since });
+                return hold(call, queue, Retry::Slots { since });
             }
             Err(Stop::Wait) => return call.reject_request(Error::CLUSTER_DOWN),
             Err(Stop::Fail(error)) => return call.reject_request(error),
@@ -146,7 +134,7 @@ impl Coordinator {
         if !self.send_next(&mut underway, lanes) {
             return self.finish(call, &queue, underway);
         }
-        hold(call, queue, Pending::Nodes(underway))
+        hold(call, queue, Retry::Nodes(underway))
     }
 
     fn may_refuse(&self, parts: &[Part], now: Timestamp) -> bool {
@@ -209,7 +197,7 @@ impl Coordinator {
 
     fn go_on(&self, call: &mut Call<'_>, queue: Queue, mut underway: SentTransaction) -> Outcome {
         let Some(replies) = underway.held.take() else {
-            return hold(call, queue, Pending::Nodes(underway));
+            return hold(call, queue, Retry::Nodes(underway));
         };
         let good =
             replies.iter().all(|reply| matches!(reply, Ok(reply) if reply.starts_with(b"*")));
@@ -233,7 +221,7 @@ impl Coordinator {
             return Self::leave_out(call, &underway);
         }
         if good && self.send_next(&mut underway, lanes) {
-            return hold(call, queue, Pending::Nodes(underway));
+            return hold(call, queue, Retry::Nodes(underway));
         }
         self.finish(call, &queue, underway)
     }
@@ -314,15 +302,15 @@ fn digests(queue: &Queue) -> impl Iterator<Item = &[u8]> {
 }
 
 /// Makes the connection retry EXEC.
-fn hold(call: &mut Call<'_>, mut queue: Queue, mut pending: Pending) -> Outcome {
-    if let Pending::Nodes(underway) = &mut pending {
+fn hold(call: &mut Call<'_>, mut queue: Queue, mut retry: Retry) -> Outcome {
+    if let Retry::Nodes(underway) = &mut retry {
         // Counts for the client, like the queue itself.
         let memory = underway.memory();
         queue.bytes = queue.bytes - underway.counted + memory;
         underway.counted = memory;
         queue.is_sent = true;
     }
-    *call.pending = Some(Box::new(pending));
+    retry.keep(call);
     call.session.queue = Some(Box::new(queue));
     Outcome::Wait
 }

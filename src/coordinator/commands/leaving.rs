@@ -2,7 +2,8 @@
 //! at several coordinators could otherwise remove nodes that were to take over each other's keys. The others pass the
 //! request on to it. The authority first asks all nodes how much memory they use.
 
-use super::peers::{Peer, ask, encoded, result_of};
+use super::Retry;
+use super::peers::{Peer, Task, ask, encoded};
 use crate::cluster::ClusterHandle;
 use crate::command::{Caches, Found, needs_authority, remove_node};
 use crate::config::Id;
@@ -24,7 +25,7 @@ const NOBODY: Error = Error::new(
 );
 
 /// What a coordinator needs for its reply.
-enum Answer {
+pub(super) enum Answer {
     /// The reply of the authority.
     Reply(BytesMut),
     /// This coordinator is the authority. The memory that the nodes use.
@@ -48,9 +49,11 @@ impl Coordinator {
         let patience = Duration::from_millis(call.server.config.number(Id::BackendTimeoutMs));
         // If the authority has just changed, coordinators could pass the request on in circles.
         let is_passed_on = call.session.is_internal();
-        let ask = || {
+        let task = if let Some(Retry::Authority(task)) = Retry::take(call) {
+            task
+        } else {
             let request = encoded(args);
-            async move {
+            Task::spawn(call, async move {
                 match authority(&cluster) {
                     Some(peer) if peer.id == cluster.id => {
                         ask_nodes(&cluster, patience).await.map(Answer::Caches)
@@ -60,9 +63,9 @@ impl Coordinator {
                     }
                     _ => Err(NOBODY),
                 }
-            }
+            })
         };
-        let done = match result_of(call, ask) {
+        let done = match task.result(call, Retry::Authority) {
             Ok(Answer::Caches(caches)) => remove_node(call.server, args, Some(&caches)),
             Ok(Answer::Reply(reply)) if reply.starts_with(b"-") => {
                 Err(Error::from(text_of(&reply)))

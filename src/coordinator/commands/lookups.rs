@@ -8,6 +8,7 @@
 //! Connections whose requests name the script wait meanwhile. Then they execute the request whatever the result is: the
 //! node refuses it if nobody knows the script.
 
+use super::Retry;
 use super::peers::peers;
 use crate::command::learn_script;
 use crate::config::Id;
@@ -32,9 +33,6 @@ use tokio::task::{JoinSet, spawn_local};
 /// Maximum number of scripts that a worker looks up at a time. Requests for others are executed at once.
 const LOOKUPS_MAX: usize = 1_000;
 
-/// What a request waits for.
-type Awaited = Vec<Rc<Lookup>>;
-
 impl Coordinator {
     /// Looks up the scripts with these digests that are not known here. Returns whether the request must wait for them;
     /// the connection then retries it.
@@ -43,12 +41,13 @@ impl Coordinator {
         call: &mut Call<'_>,
         digests: impl Iterator<Item = &'a [u8]>,
     ) -> bool {
-        if let Some(pending) = call.pending.as_ref() {
-            // If the request waits for anything else, this is already done.
-            let awaited = pending.downcast_ref::<Awaited>();
-            return awaited.is_some_and(|all| all.iter().any(|lookup| !lookup.is_over.get()));
+        match Retry::of(call) {
+            Some(Retry::Scripts(all)) => return all.iter().any(|lookup| !lookup.is_over.get()),
+            // Looking up comes before all other waiting.
+            Some(_) => return false,
+            None => {}
         }
-        let awaited: Awaited = digests
+        let awaited: Vec<Rc<Lookup>> = digests
             .filter_map(|name| {
                 let digest = parse_digest(name)?;
                 let is_known = call.server.scripts.contains(&digest);
@@ -59,7 +58,7 @@ impl Coordinator {
             .collect();
         let waits = !awaited.is_empty();
         if waits {
-            *call.pending = Some(Box::new(awaited));
+            Retry::Scripts(awaited).keep(call);
         }
         waits
     }

@@ -4,6 +4,7 @@
 //! proving that it knows the cluster's key (`coordinator/backend/login.rs`). When all have replied, the connection retries the
 //! request, which is then executed here, too. Coordinators with a fixed list of nodes do not know each other.
 
+use super::Retry;
 use crate::cluster::{ClusterHandle, MemberState, NodeId, Role};
 use crate::command::{Found, Merge};
 use crate::config::Id;
@@ -69,17 +70,17 @@ impl Coordinator {
         };
         let words: Vec<&[u8]> = args.from(0).take(at).chain(args.from(at + 1)).collect();
         let request = ArgsBuf::build(&words);
-        if call.pending.is_none()
-            && let Err(error) = check(call, args, merge)
-        {
-            return call.refuse(error);
-        }
-        let patience = Duration::from_millis(call.server.config.number(Id::BackendTimeoutMs));
-        let ask = || {
+        let task = if let Some(Retry::Peers(task)) = Retry::take(call) {
+            task
+        } else {
+            if let Err(error) = check(call, args, merge) {
+                return call.refuse(error);
+            }
+            let patience = Duration::from_millis(call.server.config.number(Id::BackendTimeoutMs));
             let (cluster, request) = (cluster.clone(), encoded(request.args()));
-            async move { ask_all(&cluster, &request, patience).await }
+            Task::spawn(call, async move { ask_all(&cluster, &request, patience).await })
         };
-        let answers = match result_of(call, ask) {
+        let answers = match task.result(call, Retry::Peers) {
             Ok(answers) => answers,
             Err(outcome) => return outcome,
         };
@@ -121,29 +122,37 @@ impl Coordinator {
     }
 }
 
-/// Returns the result of a task that a request needs. The first attempt of the request starts the task. The connection
-/// then retries the request until there is a result; meanwhile, and after an error, returns the outcome of the attempt.
-pub(crate) fn result_of<T: 'static, F: Future<Output = Result<T, Error>> + 'static>(
-    call: &mut Call<'_>,
-    task: impl FnOnce() -> F,
-) -> Result<T, Outcome> {
-    let pending = call.pending.take().and_then(|pending| pending.downcast().ok());
-    let mut pending: Box<oneshot::Receiver<Result<T, Error>>> = pending.unwrap_or_else(|| {
-        let (client, task) = (call.session.client.clone(), task());
+/// A task whose result a request needs. The connection retries the request until there is one.
+pub(super) struct Task<T>(oneshot::Receiver<Result<T, Error>>);
+
+impl<T: 'static> Task<T> {
+    pub(super) fn spawn(
+        call: &Call<'_>,
+        work: impl Future<Output = Result<T, Error>> + 'static,
+    ) -> Self {
+        let client = call.session.client.clone();
         let (sender, result) = oneshot::channel();
         spawn_local(async move {
             // The client may have disconnected.
-            drop(sender.send(task.await));
+            drop(sender.send(work.await));
             client.wake();
         });
-        Box::new(result)
-    });
-    match pending.try_recv() {
-        Ok(result) => result.map_err(|error| call.refuse(error)),
-        Err(TryRecvError::Closed) => Err(call.refuse(STOPPING)),
-        Err(TryRecvError::Empty) => {
-            *call.pending = Some(pending);
-            Err(Outcome::Wait)
+        Task(result)
+    }
+
+    /// Returns the result. Until there is one, and after an error, returns the outcome of this attempt.
+    pub(super) fn result(
+        mut self,
+        call: &mut Call<'_>,
+        retry: fn(Self) -> Retry,
+    ) -> Result<T, Outcome> {
+        match self.0.try_recv() {
+            Ok(result) => result.map_err(|error| call.refuse(error)),
+            Err(TryRecvError::Closed) => Err(call.refuse(STOPPING)),
+            Err(TryRecvError::Empty) => {
+                retry(self).keep(call);
+                Err(Outcome::Wait)
+            }
         }
     }
 }

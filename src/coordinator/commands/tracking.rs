@@ -11,6 +11,7 @@
 //! were acknowledged before it was sent.
 
 use super::watching::lanes;
+use super::{Retry, switch_links};
 use crate::command::{Found, Group, Route, flag, queued};
 use crate::coordinator::Coordinator;
 use crate::coordinator::backend::reply::NodeReply;
@@ -34,9 +35,6 @@ const NO_PUSHES: Error = Error::new(
 
 /// Interval between checks whether the last requests of a client that has gone are sent.
 const UNSENT_EVERY: Duration = Duration::from_millis(10);
-
-/// Whether all nodes have replied to the PINGs for a client.
-type Pinged = Rc<Cell<bool>>;
 
 impl Coordinator {
     /// Executes CLIENT TRACKING.
@@ -110,8 +108,8 @@ impl Coordinator {
     /// Returns whether a PING must wait for invalidations that nodes may have sent. If so, the client is woken when they
     /// have arrived.
     fn awaits_invalidations(&self, call: &mut Call<'_>) -> bool {
-        if let Some(pending) = call.pending.as_ref() {
-            return pending.downcast_ref::<Pinged>().is_some_and(|pinged| !pinged.get());
+        if let Some(Retry::Invalidations(pinged)) = Retry::of(call) {
+            return !pinged.get();
         }
         let Some(own) = self.router.own(call.session.client.id) else { return false };
         let (request, mut asked) = (ArgsBuf::build(&[b"PING"]), Vec::new());
@@ -125,8 +123,8 @@ impl Coordinator {
         if asked.is_empty() {
             return false;
         }
-        let (pinged, client) = (Pinged::default(), call.session.client.clone());
-        *call.pending = Some(Box::new(pinged.clone()));
+        let (pinged, client) = (Rc::new(Cell::new(false)), call.session.client.clone());
+        Retry::Invalidations(pinged.clone()).keep(call);
         tokio::task::spawn_local(async move {
             for reply in asked {
                 // A link that breaks invalidates all keys.
@@ -283,12 +281,6 @@ impl Coordinator {
 
     /// Switches between the client's own and the shared links. Returns false while replies on the others are pending.
     fn switch_to(call: &mut Call<'_>, own: bool) -> bool {
-        if call.session.uses_own_links != own {
-            if call.replies.borrow().waiting() > 0 {
-                return false;
-            }
-            call.session.uses_own_links = own;
-        }
-        true
+        switch_links(call.replies, &mut call.session.uses_own_links, own)
     }
 }
