@@ -88,7 +88,7 @@ impl Context<'_, '_> {
     #[inline(always)]
     pub(crate) fn signal_keys(&mut self, spec: &Spec, args: Args<'_>) {
         // Imported keys are not served yet.
-        if spec.has(flag::WRITE) && !self.server.waiters.is_empty() && !self.session.is_import {
+        if spec.has(flag::WRITE) && !self.server.waiters.is_empty() && !self.session.is_import() {
             self.signal_awaited(spec, args);
         }
     }

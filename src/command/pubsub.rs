@@ -138,7 +138,7 @@ pub(super) fn publish(
     }
     // The nodes of a fixed list do not know each other, so there the coordinator of the script passes it on.
     let is_foreign = |own: &RangeInclusive<u16>| !own.contains(&slot_of(channel));
-    if cx.session.in_exec && cx.session.slots.as_ref().is_some_and(is_foreign) {
+    if cx.session.in_exec && cx.session.slots().is_some_and(is_foreign) {
         cx.session.publications.get_or_insert_default().hand_back(channel, message)?;
         reply.int(0);
         return Ok(());

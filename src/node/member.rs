@@ -67,7 +67,7 @@ impl Member {
                 guard.used = true;
                 return Ok(());
             }
-            if session.is_import {
+            if session.is_import() {
                 // Copies are stored under the fence. When slots are closed to copies, a fence is published, which waits
                 // until no copy is in flight.
                 if let Some(fences) = &self.cluster.fences {
@@ -95,7 +95,7 @@ impl Member {
     ) -> Result<(), Error> {
         let Some(fences) = &self.cluster.fences else { return Ok(()) };
         let checked = self.check_slot(fences, guard, session, slot);
-        guard.used |= checked.is_ok() && !session.is_import;
+        guard.used |= checked.is_ok() && !session.is_import();
         checked.map_err(|why| self.refusal(session, slot, why))
     }
 
@@ -110,7 +110,7 @@ impl Member {
         session: &Session,
         requests: impl Iterator<Item = (Found, Args<'r>)>,
     ) -> Result<(), Error> {
-        guard.used |= self.check(guard, session, requests)? && !session.is_import;
+        guard.used |= self.check(guard, session, requests)? && !session.is_import();
         Ok(())
     }
 
@@ -242,13 +242,13 @@ impl Member {
             // Copies need no lease, since nobody can read them yet. After a restart of the authority, their current
             // owner may get a lease earlier than this node, and sends the last changes at once.
             Err(_)
-                if session.is_import
+                if session.is_import()
                     && self.cluster.imports.admits(session.client.id, slot, session.db()) =>
             {
                 Ok(())
             }
             // A copy must not overwrite keys that this node serves.
-            Ok(()) if session.is_import => Err(Refusal::NotMine(0)),
+            Ok(()) if session.is_import() => Err(Refusal::NotMine(0)),
             checked => checked,
         }
     }

@@ -190,34 +190,25 @@ impl Visitor {
         while !self.session.closing && !self.session.is_paused() && self.output.len() < REPLY_BYTES
         {
             log_in_if_open(server, &mut self.session);
-            let is_prechecked = self.session.is_link() || self.session.is_import;
+            let is_prechecked = self.session.is_prechecked();
             let limits = limits(server, self.session.is_authenticated(), is_prechecked);
             let decoded = decoder.decode(&self.input[at..], limits);
             let Some(decoded) = decoded.map_err(|_| ErrorKind::InvalidData)? else { break };
             let args = decoder.args(&self.input[at..], &decoded);
-            if is_transaction(args) {
-                let rest = &self.input[at..];
-                let is_link = self.session.is_link();
-                let refused =
-                    is_link.then(|| refuse_whole(server, &self.session, rest, &mut self.output));
-                let Some(length) = refused.flatten() else { break };
-                at += length;
-                continue;
-            }
-            if !args.is_empty() {
-                let found = lookup(args);
-                let is_locking = found.as_ref().is_ok_and(|found| found.row.has(flag::LOCKING));
-                if is_locking && self.session.is_coordinator() {
-                    break;
-                }
-                let result = found.and_then(|found| {
-                    answer(server, &mut self.session, (found, args), &mut self.output)
-                });
-                if let Err(error) = result {
-                    Reply::new(&mut self.output, self.session.proto()).error(&error);
-                }
-            }
-            at += decoded.length;
+            let (rest, is_link) = (&self.input[at..], self.session.is_link());
+            let is_coordinator = self.session.is_coordinator();
+            let must_wait = |found: Option<Found>| match found {
+                Some(found) if is_transaction(found) => !is_link,
+                Some(found) => is_coordinator && found.row.has(flag::LOCKING),
+                None => false,
+            };
+            let request = Request { args, length: decoded.length, rest };
+            let Some(length) =
+                step(server, &mut self.session, request, must_wait, &mut self.output)
+            else {
+                break;
+            };
+            at += length;
         }
         self.input.drain(..at);
         hold(server, &self.session.client, &mut self.input, held);
@@ -244,6 +235,39 @@ fn hold(server: &Server, client: &Client, input: &mut Vec<u8>, held: usize) {
     }
 }
 
+/// A decoded request.
+struct Request<'a> {
+    args: Args<'a>,
+    length: usize,
+    /// The input from its beginning on.
+    rest: &'a [u8],
+}
+
+/// Answers a request, or refuses the transaction that it begins. Returns the length of what was answered, or `None` if
+/// it waits for the end of the script. `must_wait` gets `None` for an invalid request.
+fn step(
+    server: &Server,
+    session: &mut Session,
+    Request { args, length, rest }: Request<'_>,
+    must_wait: impl FnOnce(Option<Found>) -> bool,
+    output: &mut Output,
+) -> Option<usize> {
+    if args.is_empty() {
+        return Some(length);
+    }
+    let found = lookup(args);
+    if must_wait(found.as_ref().ok().copied()) {
+        return None;
+    }
+    if found.as_ref().is_ok_and(|&found| is_transaction(found)) {
+        return refuse_whole(server, session, rest, output);
+    }
+    if let Err(error) = found.and_then(|found| answer(server, session, (found, args), output)) {
+        Reply::new(output, session.proto()).error(&error);
+    }
+    Some(length)
+}
+
 /// Executes a request that needs no locks held by the script, or returns the error that the server is busy.
 fn answer(
     server: &Server,
@@ -256,9 +280,8 @@ fn answer(
     }
     // A coordinator must be able to connect; otherwise its clients would not even see that the node is busy.
     let is_about_link = concerns_session(found);
-    let is_link = session.is_internal() || session.coordinator().is_some();
     let is_open = found.row.flags & (flag::ALLOW_BUSY | flag::NO_AUTH) != 0;
-    let is_allowed = is_open || (is_link && is_about_link);
+    let is_allowed = is_open || (session.is_coordinator() && is_about_link);
     if !is_allowed {
         return Err(with_node(server.scripts.running.busy(), session));
     }
@@ -269,8 +292,8 @@ fn answer(
 
 /// Returns whether a request is about a transaction, which waits for the end of the script as a whole. If its beginning
 /// were refused, the rest of it could be executed later, without MULTI.
-fn is_transaction(args: Args<'_>) -> bool {
-    !args.is_empty() && lookup(args).is_ok_and(|found| found.row.group == Group::Transactions)
+fn is_transaction(found: Found) -> bool {
+    found.row.group == Group::Transactions
 }
 
 /// Refuses a transaction on a coordinator's link, as Redis does: other clients' requests come after it. Returns its
@@ -364,50 +387,39 @@ fn answer_all(
     is_busy: bool,
 ) -> (usize, Output) {
     let (mut at, mut output, mut decoder) = (0, Output::default(), Decoder::default());
-    let (is_known, is_link) =
+    let (is_known, is_coordinator) =
         (client.connection_state.is_logged_in(), client.connection_state.is_coordinator());
+    // The connection's own session is not accessible here.
+    let needs_session = |found: Found| {
+        let is_of_link = is_coordinator && concerns_session(found);
+        let is_possible = found.row.flags & (flag::ALLOW_BUSY | flag::SHARED) != 0;
+        found.row.has(flag::NO_AUTH) || (is_of_link && !is_possible)
+    };
+    let must_wait = |found: Option<Found>| match found {
+        Some(found) if is_transaction(found) => !(is_coordinator && is_busy),
+        Some(found) if needs_session(found) => true,
+        // A script can only be killed once it has run for too long.
+        Some(found) if found.row.has(flag::ALLOW_BUSY) => {
+            !is_busy && found.row.group == Group::Scripting
+        }
+        _ => !is_busy,
+    };
     while output.len() < REPLY_BYTES
         && let Ok(Some(decoded)) =
-            decoder.decode(&requests[at..], limits(server, is_known, is_link))
+            decoder.decode(&requests[at..], limits(server, is_known, is_coordinator))
     {
-        let args = decoder.args(&requests[at..], &decoded);
-        if !args.is_empty() {
-            let mut session = Session::new(client.clone(), server);
-            if is_link {
-                session.stand_in(server.member().is_some());
-            }
-            session.user = server.users.get(is_known);
-            session.set_proto(client.proto());
-            if is_transaction(args) {
-                let rest = &requests[at..];
-                let refuses = is_link && is_busy;
-                let refused = refuses.then(|| refuse_whole(server, &session, rest, &mut output));
-                let Some(length) = refused.flatten() else { break };
-                at += length;
-                continue;
-            }
-            let needs_session = |found: Found| {
-                let is_of_link = is_link && concerns_session(found);
-                let is_possible = found.row.flags & (flag::ALLOW_BUSY | flag::SHARED) != 0;
-                found.row.has(flag::NO_AUTH) || (is_of_link && !is_possible)
-            };
-            // A script can only be killed once it has run for too long.
-            let waits = |found: Found| {
-                !found.row.has(flag::ALLOW_BUSY) || found.row.group == Group::Scripting
-            };
-            let result = match lookup(args) {
-                // It changes the session, which is not accessible here, so it must wait.
-                Ok(found) if needs_session(found) => break,
-                Ok(found) if !is_busy && waits(found) => break,
-                Err(_) if !is_busy => break,
-                Ok(found) => answer(server, &mut session, (found, args), &mut output),
-                Err(error) => Err(error),
-            };
-            if let Err(error) = result {
-                Reply::new(&mut output, client.proto()).error(&error);
-            }
+        let mut session = Session::new(client.clone(), server);
+        if is_coordinator {
+            session.stand_in(server.member().is_some());
         }
-        at += decoded.length;
+        session.user = server.users.get(is_known);
+        session.set_proto(client.proto());
+        let rest = &requests[at..];
+        let request = Request { args: decoder.args(rest, &decoded), length: decoded.length, rest };
+        let Some(length) = step(server, &mut session, request, must_wait, &mut output) else {
+            break;
+        };
+        at += length;
     }
     (at, output)
 }

@@ -32,6 +32,18 @@ pub enum ReplyMode {
     SkipNext,
 }
 
+/// Who is at the other end of a connection.
+enum Peer {
+    /// An application or a tool.
+    Client,
+    /// A member of this server's cluster, which has proved that it knows the key.
+    Member,
+    /// A member that copies keys of slots that are moving to this node ([`crate::cluster::Imports`]).
+    Copier,
+    /// A coordinator with a fixed list of nodes, and the slots that it assigns to this node.
+    Listed { name: Box<str>, slots: Option<RangeInclusive<u16>> },
+}
+
 /// The state of a connection.
 pub struct Session {
     /// The shared part of the state.
@@ -40,16 +52,9 @@ pub struct Session {
     db: u8,
     /// Decides which commands it may send.
     pub user: Arc<User>,
-    /// Whether the client is a coordinator of the cluster.
-    internal: bool,
-    /// Whether it copies keys of slots that are moving to this node ([`crate::cluster::Imports`]).
-    pub(crate) is_import: bool,
+    peer: Peer,
     /// The pending challenge of a coordinator, which has not sent its proof yet.
     challenge: Option<Box<Challenge>>,
-    /// The name of the coordinator, if the client has identified itself as one with a fixed list of nodes.
-    coordinator: Option<Arc<String>>,
-    /// The slots that this coordinator assigns to the node. Scripts may only use their keys.
-    pub(crate) slots: Option<RangeInclusive<u16>>,
     /// On a node: messages for other nodes, which its replies wait for.
     pub(crate) publications: Option<Box<super::Publications>>,
     /// The number of failed logins.
@@ -82,7 +87,7 @@ pub struct Session {
     subscriptions: Option<Box<Subscriptions>>,
     /// It is a monitor or has subscriptions.
     pub(crate) listens: bool,
-    /// For a coordinator's link: the gate for each batch.
+    /// For a coordinator's link: the gate for each batch. It outlasts `peer`, so that RESET does not lift the lease.
     gate: Option<Arc<LeaseGate>>,
     /// On a coordinator: pending replies come from links of this class.
     pub(crate) link_class: LinkClass,
@@ -99,11 +104,8 @@ impl Session {
             proto: Proto::Resp2,
             db: 0,
             user: server.users.get(client.is_inner() || !server.config.has_password()),
-            internal: false,
-            is_import: false,
+            peer: Peer::Client,
             challenge: None,
-            coordinator: None,
-            slots: None,
             publications: None,
             failed_logins: 0,
             pause_us: 0,
@@ -136,8 +138,7 @@ impl Session {
         self.set_db(0);
         self.set_proto(Proto::Resp2);
         self.set_user(server.users.get(!server.config.has_password() && !self.restricted));
-        (self.internal, self.is_import) = (false, false);
-        (self.challenge, self.coordinator, self.slots) = (None, None, None);
+        (self.peer, self.challenge) = (Peer::Client, None);
         self.client.connection_state.note_coordinator(false);
         server.clients.drop_claim(&self.client);
         self.forget_routes(server);
@@ -183,13 +184,13 @@ impl Session {
 
     /// Returns whether the client is a coordinator.
     pub(crate) fn is_coordinator(&self) -> bool {
-        self.internal || self.coordinator.is_some() || self.gate.is_some()
+        !matches!(self.peer, Peer::Client) || self.is_link()
     }
 
     /// Returns whether it may be a coordinator's control link, on which heartbeats arrive.
     #[inline]
     pub(crate) fn is_control(&self) -> bool {
-        (self.internal || self.coordinator.is_some()) && self.gate.is_none()
+        self.is_coordinator() && !self.is_link()
     }
 
     /// Returns whether this is a coordinator's link.
@@ -199,12 +200,40 @@ impl Session {
 
     /// Returns whether the client has proved to be a coordinator of this node's cluster.
     pub fn is_internal(&self) -> bool {
-        self.internal
+        matches!(self.peer, Peer::Member | Peer::Copier)
+    }
+
+    /// Returns whether it copies keys of slots that are moving to this node.
+    pub(crate) fn is_import(&self) -> bool {
+        matches!(self.peer, Peer::Copier)
+    }
+
+    /// Records that a member copies keys on this connection.
+    pub(crate) fn begin_import(&mut self) {
+        self.peer = Peer::Copier;
+    }
+
+    /// Returns whether the sender has applied its own limits to its requests.
+    pub(crate) fn is_prechecked(&self) -> bool {
+        self.is_link() || self.is_import()
+    }
+
+    /// Returns the slots that a coordinator with a fixed list assigns to this node. Scripts may only use their keys.
+    pub(crate) fn slots(&self) -> Option<&RangeInclusive<u16>> {
+        let Peer::Listed { slots, .. } = &self.peer else { return None };
+        slots.as_ref()
+    }
+
+    /// Sets these slots, if the client is such a coordinator.
+    pub(crate) fn assign_slots(&mut self, assigned: RangeInclusive<u16>) {
+        if let Peer::Listed { slots, .. } = &mut self.peer {
+            *slots = Some(assigned);
+        }
     }
 
     /// Logs in a coordinator of the cluster, after its proof.
     pub(crate) fn log_in_internal(&mut self, server: &Server) {
-        self.internal = true;
+        self.peer = Peer::Member;
         self.set_user(server.users.get(true));
         self.client.note_coordinator();
     }
@@ -221,22 +250,20 @@ impl Session {
 
     /// Marks the client as a coordinator with a fixed list of nodes.
     pub(crate) fn introduce(&mut self, coordinator: &str) {
-        self.coordinator = Some(Arc::new(coordinator.to_owned()));
+        self.peer = Peer::Listed { name: coordinator.into(), slots: None };
         self.client.note_coordinator();
     }
 
     /// Makes this a substitute for the session of a coordinator whose connection is blocked.
     pub(crate) fn stand_in(&mut self, is_internal: bool) {
-        if is_internal {
-            self.internal = true;
-        } else {
-            self.coordinator = Some(Arc::default());
-        }
+        self.peer =
+            if is_internal { Peer::Member } else { Peer::Listed { name: "".into(), slots: None } };
     }
 
     /// Returns the name of the coordinator, if the client has identified itself as one with a fixed list of nodes.
     pub(crate) fn coordinator(&self) -> Option<&str> {
-        self.coordinator.as_deref().map(String::as_str)
+        let Peer::Listed { name, .. } = &self.peer else { return None };
+        Some(name)
     }
 
     /// Returns whether the client has logged in, or does not need to.
@@ -253,7 +280,8 @@ impl Session {
     /// Logs in the default user.
     pub(crate) fn log_in(&mut self, server: &Server) {
         self.set_user(server.users.get(true));
-        if std::mem::take(&mut self.internal) {
+        if self.is_internal() {
+            self.peer = Peer::Client;
             self.set_db(0);
             self.forget_routes(server);
         }

@@ -46,7 +46,7 @@ pub(crate) fn begin(
         cluster.order(Order::Import);
         return Err(Error::new("TRYAGAIN These slots are not free yet"));
     }
-    cx.session.is_import = true;
+    cx.session.begin_import();
     reply.ok();
     Ok(())
 }

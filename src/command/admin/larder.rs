@@ -197,7 +197,7 @@ pub(crate) fn slots(
         return Err(NOT_INTRODUCED);
     }
     let slot = |at: usize| u16::try_from(number(args.at(at))?).map_err(|_| Error::NOT_INTEGER);
-    cx.session.slots = Some(slot(2)?..=slot(3)?);
+    cx.session.assign_slots(slot(2)?..=slot(3)?);
     reply.ok();
     Ok(())
 }

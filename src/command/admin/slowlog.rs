@@ -27,7 +27,7 @@ pub(crate) fn get(
 ) -> Result<(), Error> {
     let entries = cx.server.slowlog.latest(wanted(args)?);
     // A coordinator sorts the entries of all nodes, for which seconds are too coarse.
-    let is_link = cx.session.is_internal() || cx.session.coordinator().is_some();
+    let is_link = cx.session.is_coordinator();
     reply.array(entries.len());
     for entry in entries {
         reply.array(6 + usize::from(is_link));

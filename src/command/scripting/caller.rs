@@ -91,8 +91,7 @@ impl<'c, 'a, 's> ScriptHost<'c, 'a, 's> {
         if !flags.has(Flags::UNDECLARED) {
             // A coordinator with a fixed list names the slots of this node: all, if there is no other.
             let is_one_of_many = |slots: &RangeInclusive<u16>| slots.len() < SLOTS;
-            let is_cluster =
-                fence.is_some() || cx.session.slots.as_ref().is_some_and(is_one_of_many);
+            let is_cluster = fence.is_some() || cx.session.slots().is_some_and(is_one_of_many);
             if flags.has(Flags::NO_CLUSTER) && is_cluster {
                 return Err(NO_CLUSTER);
             }
@@ -128,7 +127,7 @@ impl<'c, 'a, 's> ScriptHost<'c, 'a, 's> {
             is_attended: false,
             before,
             slot: (fence.is_some() && keys > 0).then(|| slot_of(args.at(3))),
-            slots: cx.session.slots.clone(),
+            slots: cx.session.slots().cloned(),
             fence,
             index,
             cx,

@@ -75,14 +75,14 @@ impl<S: Service> Connection<S> {
     /// Returns the limits for decoding its requests.
     #[inline]
     pub(super) fn limits(&self) -> Limits {
-        let is_prechecked = self.session.is_link() || self.session.is_import;
+        let is_prechecked = self.session.is_prechecked();
         limits(&self.worker.server, self.session.is_authenticated(), is_prechecked)
     }
 
     /// Closes the connection if this many bytes of an incomplete request are too many.
     pub(super) fn check_incomplete(&self, bytes: usize) {
         // A collection that moves here is a single request, however it was built.
-        if !self.session.is_import {
+        if !self.session.is_import() {
             let configured = self.worker.server.config.number(Id::ClientQueryBufferLimit);
             let limit = if self.session.is_link() { REQUEST_BYTES_MAX } else { configured };
             self.session.client.check_request(bytes as u64, limit);
