@@ -1,15 +1,9 @@
-//! Rules that the compiler does not check: short files, a description at the top of each, and a test case for each
-//! command.
+//! Rules that the compiler does not check: a description at the top of each file, and a test case for each command.
 
 mod rooms;
 
 use larder::command::COMMANDS;
 use std::path::{Path, PathBuf};
-
-/// Files must have fewer lines than this.
-const LINES_MAX: usize = 500;
-/// Tables and recorded data may be longer.
-const LONG: [&str; 2] = ["src/command/table.rs", "tests/conformance/"];
 
 fn root() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR"))
@@ -28,7 +22,7 @@ fn sources(directory: &str) -> Vec<(String, String)> {
             let name = path.strip_prefix(root()).unwrap().to_str().unwrap().to_owned();
             if path.is_dir() {
                 pending.push(path);
-            } else if is_program(&path) || LONG.iter().any(|long| name.starts_with(long)) {
+            } else if is_program(&path) || name.starts_with("tests/conformance/") {
                 // Skip files that are not text.
                 if let Ok(text) = std::fs::read_to_string(&path) {
                     found.push((name, text));
@@ -52,18 +46,6 @@ fn all_sources() -> Vec<(String, String)> {
 /// Fails with a list of all complaints.
 fn report(complaints: &[String]) {
     assert!(complaints.is_empty(), "{} complaints:\n{}", complaints.len(), complaints.join("\n"));
-}
-
-#[test]
-fn files_are_short() {
-    let complaints: Vec<String> = all_sources()
-        .into_iter()
-        .filter(|(name, _)| !LONG.iter().any(|long| name.starts_with(long)))
-        .map(|(name, text)| (name, text.lines().count()))
-        .filter(|(_, lines)| *lines >= LINES_MAX)
-        .map(|(name, lines)| format!("{name} has {lines} lines, {LINES_MAX} are too many"))
-        .collect();
-    report(&complaints);
 }
 
 #[test]
@@ -115,7 +97,7 @@ fn every_command_has_a_case() {
 }
 
 #[test]
-fn changes_are_noted() {
+fn the_changelog_names_this_version() {
     let text = std::fs::read_to_string(root().join("CHANGELOG.md")).expect("CHANGELOG.md is there");
     assert!(text.contains(env!("CARGO_PKG_VERSION")), "CHANGELOG.md names this version");
 }

@@ -33,6 +33,9 @@ const ROOMS: [&str; 25] = [
     "short",
 ];
 
+/// The layers of the coordinator, in the same way.
+const LAYERS: [&str; 5] = ["commands", "router", "link", "plan", "backend"];
+
 /// A source text as names, `::` and single characters, without comments, literals and test-only code.
 type Tokens = Vec<String>;
 
@@ -371,27 +374,43 @@ fn circles(graph: &Graph) -> Vec<String> {
     complaints
 }
 
-#[test]
-fn modules_depend_on_what_is_below_them() {
-    let all = dependencies();
-    let top = graph(&all, |name| name.first().cloned());
+/// Returns the dependencies between the children of a module.
+fn siblings(all: &BTreeSet<(Name, Name)>, parent: &[String]) -> Graph {
+    graph(all, |name| name.strip_prefix(parent)?.first().cloned())
+}
+
+/// Returns the dependencies that go against an order.
+fn upward(graph: &Graph, order: &[&str]) -> Vec<String> {
     let mut complaints = Vec::new();
-    for (from, to) in top.iter().flat_map(|(from, all)| all.iter().map(move |to| (from, to))) {
-        let place = |name: &str| ROOMS.iter().position(|room| *room == name);
+    for (from, to) in graph.iter().flat_map(|(from, all)| all.iter().map(move |to| (from, to))) {
+        let place = |name: &str| order.iter().position(|room| *room == name);
         match (place(from), place(to)) {
             (Some(above), Some(below)) if above < below => {}
             (Some(_), Some(_)) => {
                 complaints.push(format!("{from} depends on {to}, which is above it"))
             }
-            _ => complaints.push(format!("{from} or {to} is not in ROOMS")),
+            _ => complaints.push(format!("{from} or {to} is not in {order:?}")),
         }
     }
+    complaints
+}
+
+#[test]
+fn modules_depend_on_what_is_below_them() {
+    let all = dependencies();
+    let mut complaints = upward(&graph(&all, |name| name.first().cloned()), &ROOMS);
+    complaints.extend(upward(&siblings(&all, &["coordinator".to_owned()]), &LAYERS));
     // Within a module, `coordinator` stands for `coordinator.rs`, and `coordinator::plan` for `coordinator/plan.rs` with
     // everything below it.
     for room in ROOMS {
         let short =
             |name: &Name| (name.first()? == room).then(|| name[..name.len().min(2)].join("::"));
         complaints.extend(circles(&graph(&all, short)));
+    }
+    // One level further down, files may extend the types of their parent, but not need each other.
+    for parent in all.iter().filter_map(|(from, _)| from.get(..2)).collect::<BTreeSet<_>>() {
+        let found = circles(&siblings(&all, parent)).into_iter();
+        complaints.extend(found.map(|circle| format!("{}: {circle}", parent.join("::"))));
     }
     report(&complaints);
 }
