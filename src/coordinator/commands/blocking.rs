@@ -36,7 +36,7 @@ const ONE_REPLY: &[u8] = b"*1\r\n";
 impl Coordinator {
     /// Executes a command that may block. Returns `None` if it has to be executed like any other request, because it
     /// does not block or a node has to check its arguments.
-    pub(crate) fn execute_or_wait(
+    pub(super) fn execute_or_wait(
         &self,
         call: &mut Call<'_>,
         found: Found,

@@ -48,7 +48,7 @@ impl SentTransaction {
 
 impl Coordinator {
     /// Executes a queue, or continues to do so.
-    pub(crate) fn exec(&self, call: &mut Call<'_>, queue: Queue) -> Outcome {
+    pub(super) fn exec(&self, call: &mut Call<'_>, queue: Queue) -> Outcome {
         // A client that has just received a large reply is expected to get another one.
         let bytes = queue.bytes.max(call.replies.borrow().recent());
         let class = Class::of_all(bytes, queued(&queue).map(|(found, _)| found));

@@ -18,7 +18,7 @@ const PAUSE: Duration = Duration::from_millis(10);
 
 impl Coordinator {
     /// Sends the parts of a flush. Repeats it while nodes ask for that, for at most `backend-timeout-ms`.
-    pub(crate) fn flush(
+    pub(super) fn flush(
         &self,
         call: &mut Call<'_>,
         (found, args): (Found, Args<'_>),

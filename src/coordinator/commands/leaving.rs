@@ -34,7 +34,7 @@ pub(super) enum Answer {
 
 impl Coordinator {
     /// Executes a command on which the authority decides.
-    pub(crate) fn ask_authority(
+    pub(super) fn ask_authority(
         &self,
         call: &mut Call<'_>,
         found: Found,

@@ -36,7 +36,7 @@ const LOOKUPS_MAX: usize = 1_000;
 impl Coordinator {
     /// Looks up the scripts with these digests that are not known here. Returns whether the request must wait for them;
     /// the connection then retries it.
-    pub(crate) fn learn<'a>(
+    pub(super) fn learn<'a>(
         &self,
         call: &mut Call<'_>,
         digests: impl Iterator<Item = &'a [u8]>,

@@ -41,22 +41,22 @@ const ID_IS_LOCAL: Error = Error::new(
 
 /// Another member.
 #[derive(Clone, PartialEq)]
-pub(crate) struct Peer {
-    pub(crate) id: NodeId,
-    pub(crate) addr: String,
+pub(super) struct Peer {
+    pub(super) id: NodeId,
+    pub(super) addr: String,
 }
 
 /// A member's reply, and the connection for further ones.
-pub(crate) struct Answer {
+pub(super) struct Answer {
     peer: Peer,
-    pub(crate) reply: BytesMut,
+    pub(super) reply: BytesMut,
     socket: Socket,
 }
 
 impl Coordinator {
     /// Executes a command that applies to the clients of this coordinator, or with `CLUSTER` to those of all
     /// coordinators.
-    pub(crate) fn ask_peers(
+    pub(super) fn ask_peers(
         &self,
         call: &mut Call<'_>,
         found: Found,
@@ -157,7 +157,7 @@ impl<T: 'static> Task<T> {
     }
 }
 
-pub(crate) fn encoded(request: Args<'_>) -> BytesMut {
+pub(super) fn encoded(request: Args<'_>) -> BytesMut {
     let mut out = BytesMut::new();
     request.encode_into(&mut out);
     out
@@ -185,7 +185,7 @@ fn add_lines(lines: &mut String, reply: &[u8], coordinator: &str) {
 
 /// Returns the other coordinators, except those known to be down. `None` if the members of the cluster are not known
 /// yet.
-pub(crate) fn peers(cluster: &ClusterHandle) -> Option<Vec<Peer>> {
+pub(super) fn peers(cluster: &ClusterHandle) -> Option<Vec<Peer>> {
     let view = cluster.view();
     let members = view.status.as_ref()?.members.iter();
     let others = members.filter(|member| {
@@ -220,7 +220,7 @@ async fn ask_all(
 }
 
 /// Sends a request to another member. Returns its reply, which may be an error.
-pub(crate) async fn ask(
+pub(super) async fn ask(
     cluster: &ClusterHandle,
     peer: &Peer,
     request: &[u8],

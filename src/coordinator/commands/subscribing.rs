@@ -15,7 +15,7 @@ use bytes::Bytes;
 
 impl Coordinator {
     /// Subscribes, if the nodes that send the messages are up. No message after the reply is missed.
-    pub(crate) fn subscribe(&self, call: &mut Call<'_>, found: Found, args: Args<'_>) -> Outcome {
+    pub(super) fn subscribe(&self, call: &mut Call<'_>, found: Found, args: Args<'_>) -> Outcome {
         let since = Self::first_try(call);
         {
             let routes = self.router.routes();
@@ -40,7 +40,7 @@ impl Coordinator {
     }
 
     /// Changes the client's subscriptions. Replies when the nodes are up to date, so that PUBLISH counts the client.
-    pub(crate) fn update_subscriptions(
+    pub(super) fn update_subscriptions(
         &self,
         call: &mut Call<'_>,
         found: Found,
@@ -58,7 +58,7 @@ impl Coordinator {
 
     /// Sends a reply when the nodes are up to date about these subscriptions. With `ends`, the messages that have
     /// arrived until then come first: the reply says that there will be no more.
-    pub(crate) fn answer_confirmed(
+    pub(super) fn answer_confirmed(
         &self,
         call: &Call<'_>,
         caller: Caller,
@@ -87,12 +87,12 @@ impl Coordinator {
 }
 
 /// Returns whether a command begins or ends subscriptions.
-pub(crate) fn concerns(found: Found) -> bool {
+pub(super) fn concerns(found: Found) -> bool {
     matches!(found.row.route, Route::Subscribe | Route::Unsubscribe)
 }
 
 /// Returns the subscriptions that a request is about: those that it names, or else all of its kind.
-pub(crate) fn named(session: &Session, found: Found, args: Args<'_>) -> Vec<Subscription> {
+pub(super) fn named(session: &Session, found: Found, args: Args<'_>) -> Vec<Subscription> {
     if !concerns(found) {
         return Vec::new();
     }

@@ -38,7 +38,7 @@ const UNSENT_EVERY: Duration = Duration::from_millis(10);
 
 impl Coordinator {
     /// Executes CLIENT TRACKING.
-    pub(crate) fn track(&self, call: &mut Call<'_>, found: Found, args: Args<'_>) -> Outcome {
+    pub(super) fn track(&self, call: &mut Call<'_>, found: Found, args: Args<'_>) -> Outcome {
         if call.replies.borrow().waiting() > 0 {
             return Outcome::Wait;
         }
@@ -66,7 +66,7 @@ impl Coordinator {
     }
 
     /// Refuses CLIENT TRACKING if nodes cannot notify the client.
-    pub(crate) fn check_pushes(&self, proto: Proto, args: Args<'_>) -> Result<(), Error> {
+    pub(super) fn check_pushes(&self, proto: Proto, args: Args<'_>) -> Result<(), Error> {
         if args.is(2, "ON") && !self.has_pushes(proto) { Err(NO_PUSHES) } else { Ok(()) }
     }
 
@@ -195,7 +195,7 @@ impl Coordinator {
     }
 
     /// Executes a request of a client with tracking. Tracked reads and writes use its own links.
-    pub(crate) fn execute_tracked(
+    pub(super) fn execute_tracked(
         &self,
         call: &mut Call<'_>,
         found: Found,
@@ -222,7 +222,7 @@ impl Coordinator {
     }
 
     /// Executes the queue of a client with tracking, or one that `turns` it on or off.
-    pub(crate) fn exec_tracked(&self, call: &mut Call<'_>, queue: Queue, turns: bool) -> Outcome {
+    pub(super) fn exec_tracked(&self, call: &mut Call<'_>, queue: Queue, turns: bool) -> Outcome {
         if turns && call.pending.is_none() && call.replies.borrow().waiting() > 0 {
             call.session.queue = Some(Box::new(queue));
             return Outcome::Wait;

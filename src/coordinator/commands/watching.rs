@@ -15,18 +15,18 @@ use bytes::{Bytes, BytesMut};
 use std::rc::Rc;
 
 /// Returns the lanes of a client, if it watches keys.
-pub(crate) fn lanes(session: &Session) -> Option<&Lanes> {
+pub(super) fn lanes(session: &Session) -> Option<&Lanes> {
     session.watching.as_ref()?.lanes.as_ref()?.downcast_ref()
 }
 
 /// Returns whether a node's reply to EXEC says that a watched key has changed.
-pub(crate) fn is_changed(reply: &[u8]) -> bool {
+pub(super) fn is_changed(reply: &[u8]) -> bool {
     matches!(reply, b"*-1\r\n" | b"_\r\n")
 }
 
 /// Returns whether a node's reply to [`Lanes::ask_for_changes`] says that a watched key has changed. If the connection
 /// is lost, one may have.
-pub(crate) fn has_changed(reply: &NodeReply) -> bool {
+pub(super) fn has_changed(reply: &NodeReply) -> bool {
     let Ok(reply) = reply else { return true };
     let info = text(reply).unwrap_or_default();
     let flags = info.split(|&byte| byte == b' ').find_map(|field| field.strip_prefix(b"flags="));
@@ -35,7 +35,7 @@ pub(crate) fn has_changed(reply: &NodeReply) -> bool {
 
 impl Lanes {
     /// Asks all nodes whether a key that this client watches there has changed. They continue to watch the keys.
-    pub(crate) fn ask_for_changes(&self, session: &Session) -> Rc<Held> {
+    pub(super) fn ask_for_changes(&self, session: &Session) -> Rc<Held> {
         let mut request = BytesMut::new();
         ArgsBuf::build(&[b"CLIENT", b"INFO"]).args().encode_into(&mut request);
         let ask = |lane: &Lane| lane.ask(session.proto(), session.db(), &request, 1);
@@ -47,7 +47,7 @@ impl Lanes {
 
 impl Coordinator {
     /// Watches keys at their nodes, on separate connections for this client.
-    pub(crate) fn watch(&self, call: &mut Call<'_>, found: Found, args: Args<'_>) -> Outcome {
+    pub(super) fn watch(&self, call: &mut Call<'_>, found: Found, args: Args<'_>) -> Outcome {
         if call.session.queue.is_some() {
             return call.refuse(Error::new("ERR WATCH inside MULTI is not allowed"));
         }
@@ -116,7 +116,7 @@ impl Coordinator {
     }
 
     /// Adds parts for nodes that have watched keys but no commands, to check whether a key has changed.
-    pub(crate) fn add_checks(lanes: &Lanes, transaction: &mut Transaction, parts: &mut Vec<Part>) {
+    pub(super) fn add_checks(lanes: &Lanes, transaction: &mut Transaction, parts: &mut Vec<Part>) {
         for lane in &lanes.lanes {
             if parts.iter().all(|part| part.node != lane.node) {
                 let mut request = BytesMut::new();
