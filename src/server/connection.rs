@@ -50,7 +50,7 @@ enum Gate {
     UntilAnswered,
 }
 
-/// A connection. Its task just fits into 640 bytes (see `benchmarks/conversations.py --blocked`).
+/// A connection. Its task just fits into 640 bytes (see `benchmarks/run --only conversations blocked`).
 pub(super) struct Connection<S> {
     worker: Rc<Worker<S>>,
     /// The worker's counters. The server's own requests have separate ones, which are discarded.
