@@ -42,7 +42,7 @@
 //!    serves all connections, it first locks the shards of all these keys; otherwise each request locks its own.
 //! 4. `dispatch` (`server/dispatch.rs`) checks the session: login, MULTI, subscriptions. In a cluster, `Node::execute`
 //!    (`node/service.rs`) checks that the node serves the key's slot (`node/member.rs`). `Context::execute`
-//!    (`command/executor.rs`) then runs the handler of the row, `get` in `command/strings.rs`.
+//!    (`command/executor.rs`) then runs the handler of the row, `get` in `command/types/strings.rs`.
 //! 5. `Keyspace::get` (`store/keyspace.rs`) finds the entry in the index of its shard and marks it as used. The handler
 //!    writes the value to the connection's [`server::Replies`].
 //! 6. `Service::may_reply` checks that the lease has not ended meanwhile, and the shards are unlocked.
@@ -52,16 +52,16 @@
 //! ## An MGET through a coordinator
 //!
 //! 1. Steps 1 to 4 are the same, except that a coordinator has nothing to lock or to prefetch. They lead to
-//!    `Coordinator::execute` (`coordinator.rs`).
-//! 2. The row of MGET says `Split(ByKey)`, so `Router::plan` (`coordinator/router.rs`) groups the keys by the owner of
+//!    `Coordinator::execute` (`coordinator/commands.rs`).
+//! 2. The row of MGET says `Split(ByKey)`, so `Router::plan` (`coordinator/router/planner.rs`) groups the keys by the owner of
 //!    their slot and encodes one MGET for each node (`plan::split`).
-//! 3. `Caller::reserve` (`coordinator/gather.rs`) reserves a place in the client's replies. `Router::scatter` gives
+//! 3. `Caller::reserve` (`coordinator/plan/gather.rs`) reserves a place in the client's replies. `Router::scatter` gives
 //!    each part to the worker's link to its node (`Link::send` in `coordinator/link.rs`), which queues it
-//!    (`coordinator/queue.rs`).
-//! 4. The task of the link (`coordinator/carrier.rs`) sends what all clients have queued, with one system call. The
+//!    (`coordinator/link/queue.rs`).
+//! 4. The task of the link (`coordinator/link/carrier.rs`) sends what all clients have queued, with one system call. The
 //!    node executes each MGET like the GET above, except that `Node::lock` locks the shards of its keys.
-//! 5. The same task reads the replies, and passes each to its target (`coordinator/deliver.rs`), here `Gather::fill`.
-//!    When the last one is there, `joined` (`coordinator/merge.rs`) puts the values into the order of the keys.
+//! 5. The same task reads the replies, and passes each to its target (`coordinator/link/deliver.rs`), here `Gather::fill`.
+//!    When the last one is there, `joined` (`coordinator/plan/merge.rs`) puts the values into the order of the keys.
 //! 6. The merged reply fills the reserved place (`server/replies.rs`), and the client's connection sends it as soon as
 //!    the replies before it are complete.
 //!
