@@ -1,0 +1,45 @@
+//! Builds Lua's table of strings so that it hashes every byte.
+//!
+//! Lua 5.1 hashes at most 32 bytes of a string. Documents that differ only in an id then collide, and a script that
+//! reads many takes quadratic time. The object built here is linked in place of the one in mlua's archive.
+
+use std::error::Error;
+use std::path::{Path, PathBuf};
+use std::{env, fs};
+
+/// The distance between hashed bytes in `luaS_newlstr`.
+const SAMPLED: &str = "step = (l>>5)+1;";
+const WHOLE: &str = "step = 1;";
+
+fn main() -> Result<(), Box<dyn Error>> {
+    println!("cargo::rerun-if-changed=build.rs");
+    let out = PathBuf::from(env::var_os("OUT_DIR").ok_or("OUT_DIR is not set")?);
+    let source = preprocessed(&out.join("lua"))?;
+    if source.matches(SAMPLED).count() != 1 {
+        return Err(format!("Lua's lstring.c has changed: expected `{SAMPLED}` once").into());
+    }
+    let adjusted = out.join("lstring.i");
+    fs::write(&adjusted, source.replace(SAMPLED, WHOLE))?;
+    cc::Build::new()
+        .file(adjusted)
+        .warnings(false)
+        .link_lib_modifier("+whole-archive")
+        .try_compile("lua_strings")?;
+    Ok(())
+}
+
+/// Returns `lstring.c` with its headers. lua-src does not tell where its sources are, so the compiler keeps a copy.
+#[allow(unsafe_code, reason = "lua-src takes compiler flags only from the environment")]
+fn preprocessed(out: &Path) -> Result<String, Box<dyn Error>> {
+    let flags = env::var("CFLAGS").unwrap_or_default();
+    // SAFETY: no other thread has been started.
+    unsafe { env::set_var("CFLAGS", format!("{flags} -save-temps=obj")) };
+    let lua = lua_src::Build::new().out_dir(out).opt_level("0").try_build(lua_src::Lua51)?;
+    for entry in fs::read_dir(lua.lib_dir())? {
+        let path = entry?.path();
+        if path.to_string_lossy().ends_with("lstring.i") {
+            return Ok(fs::read_to_string(path)?);
+        }
+    }
+    Err("the C compiler has ignored -save-temps=obj: set CC to gcc or clang".into())
+}
