@@ -120,6 +120,9 @@
 //! its parts (`index.rs`, `arena.rs`, `order.rs`, `evict.rs`, `wheel.rs`), then `keyspace.rs`. [`stats`] with
 //! [`report`], then [`metrics`].
 
+#[cfg(not(target_os = "linux"))]
+compile_error!("Larder runs on Linux only: use a container, a virtual machine or WSL");
+
 pub mod cli;
 pub mod client;
 pub mod cluster;
