@@ -1,6 +1,8 @@
 //! The files of a member in `--data-dir`: its identity, the number of its incarnation, the members that it was to join,
 //! known coordinators and, on the authority, the slot table.
 
+pub(super) mod format;
+
 use super::tasks::spawn_blocking;
 use crate::cluster::Table;
 use anyhow::{Context, Result, anyhow};
@@ -25,11 +27,14 @@ const GROUP: &str = "group";
 const TABLE_HELP: &str = "restore the file from a copy that is not older; if there is none, stop all nodes and \
                           coordinators, remove it, and start this coordinator first";
 
-/// The number of an incarnation, as stored. An object, so that a truncated file is not read as a smaller number.
+/// The number of an incarnation, as stored.
 #[derive(Serialize, Deserialize)]
-struct Incarnation {
-    #[serde(rename = "boot")]
-    incarnation: u64,
+#[serde(untagged, expecting = "it has no start counter")]
+enum Incarnation {
+    /// An object, so that a truncated file is not read as a smaller number.
+    Object { boot: u64 },
+    /// Format 1.
+    Bare(u64),
 }
 
 /// Replaces the slot table when a group of coordinators has taken over. Earlier releases then report the table as
@@ -52,7 +57,7 @@ impl DataDir {
     /// Opens a directory, and creates it if necessary.
     ///
     /// # Errors
-    /// The directory cannot be used, or another process uses it.
+    /// The directory cannot be used, another process uses it, or a newer release has written it.
     pub fn open(path: &str) -> Result<Self> {
         let what = || format!("--data-dir {path}");
         std::fs::create_dir_all(path).with_context(what)?;
@@ -62,7 +67,12 @@ impl DataDir {
         let lock = OpenOptions::new().create(true).append(true).open(path.join("lock"));
         let lock = lock.with_context(what)?;
         match lock.try_lock() {
-            Ok(()) => Ok(DataDir { path, _lock: lock, noting: Mutex::default() }),
+            Ok(()) => {
+                let data = DataDir { path, _lock: lock, noting: Mutex::default() };
+                // A newer format is refused before any file is changed or taken for damaged.
+                data.last_incarnation()?;
+                Ok(data)
+            }
             Err(TryLockError::WouldBlock) => {
                 Err(anyhow!("another process uses it: every member needs a directory of its own"))
                     .with_context(what)
@@ -98,11 +108,14 @@ impl DataDir {
     /// # Errors
     /// The file cannot be read or written, or is damaged.
     pub fn next_incarnation(&self) -> Result<u64> {
-        let help = "remove it, unless this machine's clock was set back";
-        let last = self.read::<Incarnation>(INCARNATION, help)?.map_or(0, |last| last.incarnation);
-        let incarnation = incarnation_now().max(last.saturating_add(1));
-        self.write(INCARNATION, &Incarnation { incarnation })?;
-        Ok(incarnation)
+        let boot = incarnation_now().max(self.last_incarnation()?.saturating_add(1));
+        self.write(INCARNATION, &Incarnation::Object { boot })?;
+        Ok(boot)
+    }
+
+    fn last_incarnation(&self) -> Result<u64> {
+        let last = self.read(INCARNATION, "remove it, unless this machine's clock was set back")?;
+        Ok(last.map_or(0, |(Incarnation::Object { boot } | Incarnation::Bare(boot))| boot))
     }
 
     /// Returns the slot table, if this member has ever decided on one.
@@ -149,7 +162,7 @@ impl DataDir {
     /// # Errors
     /// It cannot be written.
     pub(super) fn check_table(&self, table: &Table) -> Result<()> {
-        let (path, bytes) = (self.path.join(TABLE), serde_json::to_vec(table)?);
+        let (path, bytes) = (self.path.join(TABLE), format::encode(table)?);
         let temporary = temporary(&path);
         let checked = write_new(&temporary, &bytes).and_then(|_| std::fs::remove_file(&temporary));
         checked.with_context(|| not_written(&path))
@@ -189,7 +202,7 @@ impl DataDir {
                 }
             }
         }
-        self.write(JOIN, &names)
+        self.write_list(JOIN, names)
     }
 
     /// Stores the addresses of coordinators in the background, if one is new: the caller has to renew leases, while a
@@ -213,26 +226,22 @@ impl DataDir {
         if self.has_noted(addresses) {
             return;
         }
-        if let Err(error) = self.write(COORDINATORS, &addresses) {
+        if let Err(error) = self.write_list(COORDINATORS, addresses) {
             tracing::warn!(error = format!("{error:#}"), "cannot note the coordinators");
         }
     }
 
     /// Reads a file if it exists. `help` is the advice if it is damaged.
     fn read<T: DeserializeOwned>(&self, name: &str, help: &str) -> Result<Option<T>> {
-        let path = self.path.join(name);
-        match std::fs::read(&path) {
-            Ok(bytes) => {
-                let value = serde_json::from_slice(&bytes);
-                value.map(Some).with_context(|| format!("{} is damaged: {help}", path.display()))
-            }
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
-            Err(error) => Err(error).with_context(|| path.display().to_string()),
-        }
+        format::read(&self.path.join(name), help)
     }
 
     fn write<T: Serialize>(&self, name: &str, value: &T) -> Result<()> {
-        replace(&self.path.join(name), &serde_json::to_vec(value)?)
+        replace(&self.path.join(name), &format::encode(value)?)
+    }
+
+    fn write_list(&self, name: &str, list: &[String]) -> Result<()> {
+        replace(&self.path.join(name), &serde_json::to_vec(list)?)
     }
 }
 
@@ -382,7 +391,7 @@ mod tests {
         // A file cannot replace a directory.
         let blocked = dir.path().join(COORDINATORS);
         std::fs::create_dir(&blocked).unwrap();
-        assert!(data.write(COORDINATORS, &["h:1"]).is_err());
+        assert!(data.write_list(COORDINATORS, &["h:1".to_owned()]).is_err());
         assert!(!blocked.with_extension("new").exists());
         assert_eq!(data.table().unwrap(), Some(table));
     }

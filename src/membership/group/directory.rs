@@ -63,7 +63,8 @@ impl VoterDir {
     pub(super) fn open(data: &DataDir, member: NodeId) -> Result<Self> {
         let path = data.group_dir();
         let file = path.join(VOTER);
-        if !file.exists() {
+        let help = format!("remove {}, and this coordinator becomes a new voter", path.display());
+        let Some(identity) = disk::format::read::<VoterIdentity>(&file, &help)? else {
             if path.join(LOG).exists() {
                 bail!(
                     "{} is missing beside the log of a voter: restore it, or remove {}, and this coordinator becomes a new voter",
@@ -72,16 +73,7 @@ impl VoterDir {
                 );
             }
             return Self::create(path, member);
-        }
-        let bytes = std::fs::read(&file).with_context(|| file.display().to_string())?;
-        let damaged = || {
-            format!(
-                "{} is damaged: remove {}, and this coordinator becomes a new voter",
-                file.display(),
-                path.display()
-            )
         };
-        let identity: VoterIdentity = serde_json::from_slice(&bytes).with_context(damaged)?;
         if identity.member != member {
             bail!(
                 "{} is the log of the coordinator {}, and this one is {member}: restore the file `identity`, or remove \
@@ -105,7 +97,7 @@ impl VoterDir {
     }
 
     fn write(&self) -> Result<()> {
-        disk::replace(&self.path.join(VOTER), &serde_json::to_vec(&self.identity)?)
+        disk::replace(&self.path.join(VOTER), &disk::format::encode(&self.identity)?)
     }
 
     /// Enters a group whose log has been created. The log is ignored until the membership is on disk.

@@ -3,7 +3,7 @@
 use super::super::{disk, tasks};
 use super::types::{Entry, LogId, Membership, Meta, StorageError, Tables};
 use crate::cluster::{ClusterId, GroupRule, Table, holds};
-use anyhow::{Context, Result};
+use anyhow::Result;
 use openraft::storage::RaftStateMachine;
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder, Snapshot, StorageIOError};
 use serde::{Deserialize, Serialize};
@@ -85,7 +85,7 @@ impl Snapshots {
         if self.last() > new.meta.last_log_id {
             return Ok(());
         }
-        let (path, bytes) = (self.path.clone(), serde_json::to_vec(&new)?);
+        let (path, bytes) = (self.path.clone(), disk::format::encode(&new)?);
         let write = move || disk::replace(&path, &bytes).map_err(std::io::Error::other);
         tasks::blocking(write).await?;
         *self.stored() = Some(new);
@@ -107,16 +107,8 @@ impl Machine {
     /// # Errors
     /// It cannot be read.
     pub(super) fn open(path: &Path) -> Result<Self> {
-        let stored: Option<Stored> = match std::fs::read(path) {
-            Ok(bytes) => Some(serde_json::from_slice(&bytes).with_context(|| {
-                format!(
-                    "{} is damaged: remove its directory, and this coordinator becomes a new voter",
-                    path.display()
-                )
-            })?),
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => None,
-            Err(error) => return Err(error).with_context(|| path.display().to_string()),
-        };
+        let help = "remove its directory, and this coordinator becomes a new voter";
+        let stored: Option<Stored> = disk::format::read(path, help)?;
         let state = stored.as_ref().map_or_else(State::default, |stored| State {
             last: stored.meta.last_log_id,
             membership: stored.meta.last_membership.clone(),

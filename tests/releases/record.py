@@ -1,0 +1,156 @@
+#!/usr/bin/env python3
+"""Records what a build of Larder promises to later ones.
+
+record.py names PROGRAM              prints the names that programs may rely on
+record.py data PROGRAM DIR NET N     lets a node and N coordinators at NET.1, NET.2, ... write DIR
+"""
+
+import contextlib
+import json
+import os
+import re
+import subprocess
+import sys
+import tempfile
+import time
+import urllib.request
+from pathlib import Path
+
+ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith("LARDER_")}
+NODE = "--maxmemory 64mb"
+METRICS = "--metrics 127.0.0.1:0"
+
+
+def run(*words):
+    return subprocess.run(words, env=ENVIRONMENT, check=True, capture_output=True, text=True).stdout
+
+
+def ask(address, *words):
+    return run("redis-cli", "-u", f"redis://{address}", *words)
+
+
+def wait_for(condition):
+    deadline = time.monotonic() + 60
+    while not condition():
+        assert time.monotonic() < deadline, "the cluster does not settle"
+        time.sleep(0.05)
+
+
+@contextlib.contextmanager
+def server(program, line, folder):
+    """Runs a server. Yields the addresses that it prints, by the first word of their line."""
+    words = [program, *line.split()]
+    with subprocess.Popen(words, cwd=folder, env=ENVIRONMENT, stdout=subprocess.PIPE, text=True) as process:
+        try:
+            addresses = {}
+            for printed in process.stdout:
+                if printed.startswith("Ready"):
+                    break
+                if address := re.search(r"127[.\d]+:\d+", printed):
+                    addresses.setdefault(printed.split()[0], address[0])
+            yield addresses
+        finally:
+            process.kill()
+
+
+def options(program, *command):
+    """Yields the subcommands, flags and variables of a command, from its help."""
+    text, name = run(program, *command, "--help"), " ".join(("larder", *command))
+    for flags in re.findall(r"^ {2,6}(-\w\b)?(?:, )?(--[\w-]+)?", text, re.MULTILINE):
+        yield from ((f"flag of {name}", flag) for flag in flags if flag)
+    for variable in re.findall(r"\[env:\s+(\w+)", text):
+        yield f"variable of {name}", variable
+    listed = text.partition("\nCommands:\n")[2].partition("\n\n")[0]
+    for subcommand in set(re.findall(r"^  (\w+)", listed, re.MULTILINE)) - {"help"}:
+        yield f"subcommand of {name}", subcommand
+        yield from options(program, *command, subcommand)
+
+
+def paths(value, prefix=""):
+    """Yields the paths to all keys of a JSON value."""
+    if isinstance(value, list):
+        for element in value:
+            yield from paths(element, f"{prefix}[]")
+    elif isinstance(value, dict):
+        for key, inner in value.items():
+            yield f"{prefix}.{key}"
+            yield from paths(inner, f"{prefix}.{key}")
+
+
+def served(program, role, address, metrics):
+    """Yields the names that a running server shows."""
+    wait_for(lambda: ask(address, "SET", "a:big", "x" * 100_000, "EX", "1000") == "OK\n")
+    ask(address, "CONFIG", "SET", "slowlog-log-slower-than", "0")
+    ask(address, "INCR", "a:big")
+    # Statistics about keys are sampled.
+    run("redis-benchmark", "-u", f"redis://{address}", "-n", "20000", "-P", "100", "-c", "1", "SET", "a:hot", "x")
+    yield from (("command", name) for name in ask(address, "COMMAND", "LIST").split())
+    for name in ask(address, "CONFIG", "GET", "*").splitlines()[::2]:
+        yield f"CONFIG of {role}", name
+    for name, value in re.findall(r"^([^#:\s]+):(.*)", ask(address, "INFO", "everything"), re.MULTILINE):
+        # Which commands and errors are listed depends on what has happened.
+        name = re.sub(r"^(cmdstat|errorstat|latency_percentiles_usec)_.*", r"\1_*", name)
+        yield f"INFO of {role}", name
+        yield from ((f"INFO of {role}", f"{name}.{part}") for part in re.findall(r"([\w.]+)=", value))
+    direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    with direct.open(f"http://{metrics}/metrics") as page:
+        for name, labels in re.findall(r"^(\w+)(.*)", page.read().decode(), re.MULTILINE):
+            yield f"metric of {role}", name
+            yield from ((f"metric of {role}", f"{name}.{label}") for label in re.findall(r'(\w+)="', labels))
+    for path in paths(json.loads(run(program, "stats", address, "--json"))):
+        yield f"stats of {role}", path
+
+
+def names(program):
+    found = set(options(program))
+    with tempfile.TemporaryDirectory() as folder, contextlib.ExitStack() as stack:
+
+        def start(role, flags):
+            return stack.enter_context(server(program, f"{role} 127.0.0.1:0 {METRICS} {flags}", folder))
+
+        run(program, "cluster", "keygen", f"{folder}/key")
+        member = "--cluster-key-file key --cluster-addr 127.0.0.1:0"
+        first = start("coordinator", f"{member} --data-dir data")
+        for name, role, addresses in [
+            ("a lone node", "node", start("node", NODE)),
+            ("a member node", "node", start("node", f"{NODE} {member} --join {first['member']}")),
+            ("a coordinator", "coordinator", first),
+        ]:
+            found.update(served(program, name, addresses[role], addresses["metrics"]))
+    for kind in sorted({kind for kind, _ in found}):
+        print(f"{kind}:", *sorted(name for of, name in found if of == kind))
+
+
+def data(program, folder, net, count):
+    folder, count, first = Path(folder), int(count), f"{net}.1:7351"
+    folder.mkdir(parents=True)
+    run(program, "cluster", "keygen", folder / "key")
+
+    def line(role, number):
+        join = f" --join {net}.1:17351" if number > 1 else ""
+        return f"{role} {net}.{number}:7351 --cluster-key-file key --data-dir {role}-{number}{join}"
+
+    def overview():
+        return json.loads(ask(first, "LARDER", "CLUSTER"))
+
+    def voters():
+        return [voter for voter in (overview()["status"].get("group") or {}).get("voters", []) if voter["is_voter"]]
+
+    lines = [line("coordinator", number + 1) for number in range(count)] + [f"{line('node', 8)} {NODE}"]
+    with contextlib.ExitStack() as stack:
+        for member in lines:
+            stack.enter_context(server(program, member, folder))
+        wait_for(lambda: ask(first, "SET", "a", "1") == "OK\n" and (count == 1 or len(voters()) == count))
+        # A node comes and goes until the log is long enough for a snapshot.
+        while count > 1 and len(list(folder.glob("*/group/snapshot.json"))) < count:
+            with server(program, f"node {net}.9:7351 --cluster-key-file key --join {net}.1:17351 {NODE}", folder):
+                run(program, "cluster", "rebalance", first, "--nodes", "2")
+                run(program, "cluster", "leave", f"{net}.9:7351", first)
+        wait_for((folder / "node-8/coordinators.json").exists)
+        (folder / "cluster.json").write_text(json.dumps({"members": lines, "overview": overview()}) + "\n")
+
+
+if __name__ == "__main__":
+    if len(sys.argv) < 3:
+        sys.exit(__doc__)
+    {"names": names, "data": data}[sys.argv[1]](os.path.abspath(sys.argv[2]), *sys.argv[3:])
