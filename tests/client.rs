@@ -2,7 +2,7 @@
 
 mod stats;
 
-use crate::util::{Server, Value, free_port, larder, terminal};
+use crate::util::{Server, Value, free_addr, larder, terminal};
 use std::ffi::OsStr;
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::ffi::OsStrExt;
@@ -105,7 +105,7 @@ fn script_from_standard_input() {
 
 #[test]
 fn nobody_listens() {
-    let addr = format!("127.0.0.1:{}", free_port());
+    let addr = free_addr();
     for args in [&[addr.as_str(), "get", "k"][..], &[&addr]] {
         let output = client(args, b"get k\n");
         assert_eq!(output.status.code(), Some(1));

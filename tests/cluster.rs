@@ -29,7 +29,7 @@ mod losses;
 mod lost_nodes;
 mod mixed;
 mod moving;
-mod partition;
+pub mod partition;
 mod pauses;
 mod peers;
 mod ports;

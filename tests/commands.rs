@@ -2,7 +2,9 @@
 //! a coordinator over three nodes, in RESP2 and in RESP3.
 //!
 //! With `LARDER_TEST_ORACLE=1` the same cases run against a redis-server 7.0 instead, to check that they expect the
-//! replies of Redis. Tests that need particular servers start them themselves, and run once.
+//! replies of Redis, except those that `tests/needs.txt` marks with `larder`.
+//!
+//! Tests that need particular servers start them themselves, and run once.
 
 mod bits;
 mod blocking;
@@ -137,17 +139,11 @@ type Case = fn(&mut Cx);
 
 /// Runs a case on the shared servers.
 fn run_shared(role: Role, name: &str, case: Case) {
-    if role == Role::Coordinator && oracle() {
-        return;
-    }
     run(Target::shared(role).server(), role, name, case);
 }
 
 /// Runs a case on servers of its own, because it affects all keys or settings.
 fn run_private(role: Role, name: &str, case: Case) {
-    if role == Role::Coordinator && oracle() {
-        return;
-    }
     run(Target::start(role, &[]).server(), role, name, case);
 }
 
@@ -336,21 +332,19 @@ const NOT_FLOAT: &str = "ERR value is not a valid float";
 const SYNTAX: &str = "ERR syntax error";
 const WRONG_TYPE: &str = "WRONGTYPE Operation against a key holding the wrong kind of value";
 
-/// Defines two tests for each case function: `node::NAME` and `coordinator::NAME`.
+/// Defines two tests for each case function: `node::NAME` and `coordinator::NAME`. Cases that apply to one role follow
+/// the others: `cases!(run_shared: a, b; node: c; coordinator: d)`.
 macro_rules! cases {
-    ($run:ident: $($name:ident),* $(,)?) => {
-        mod node {
+    ($run:ident: $($both:ident),* $(,)? $(; node: $($node:ident),+)? $(; coordinator: $($coordinator:ident),+)?) => {
+        crate::commands::cases!(@ $run node Node $($both)* $($($node)+)?);
+        crate::commands::cases!(@ $run coordinator Coordinator $($both)* $($($coordinator)+)?);
+    };
+    (@ $run:ident $module:ident $role:ident $($name:ident)*) => {
+        mod $module {
             $(#[test]
             fn $name() {
                 let name = concat!(module_path!(), "::", stringify!($name));
-                crate::commands::$run(crate::commands::Role::Node, name, super::$name);
-            })*
-        }
-        mod coordinator {
-            $(#[test]
-            fn $name() {
-                let name = concat!(module_path!(), "::", stringify!($name));
-                crate::commands::$run(crate::commands::Role::Coordinator, name, super::$name);
+                crate::commands::$run(crate::commands::Role::$role, name, super::$name);
             })*
         }
     };

@@ -377,7 +377,8 @@ fn flags_and_variables_exist() {
     // These are added by clap.
     flags.extend(["--help", "--version"].map(str::to_owned));
     let mut texts = pages();
-    texts.retain(|(page, _)| page != "benchmarks/README.md");
+    // These are about the flags and variables of other programs.
+    texts.retain(|(page, _)| !["benchmarks/README.md", "docs/CONTRIBUTING.md"].contains(&&**page));
     for entry in std::fs::read_dir(root().join("deploy")).expect("deploy/ is there") {
         let path = entry.unwrap().path();
         let name = path.file_name().unwrap().to_string_lossy().into_owned();

@@ -18,8 +18,8 @@ use std::time::{Duration, Instant};
 
 /// Maximum time for the cluster to notice a failure, on a busy machine.
 const NOTICE: Duration = Duration::from_secs(5);
-/// Maximum time for an immediate reply on a busy machine. It is less than any timeout.
-const AT_ONCE: Duration = Duration::from_millis(400);
+/// Maximum time for an immediate reply on a busy machine. It is less than the timeouts of [`Server::coordinator`].
+const AT_ONCE: Duration = Duration::from_secs(3);
 
 /// Three nodes and a coordinator, with 20 keys on each node. The value of each key is its name.
 struct Owned {

@@ -16,13 +16,6 @@ mod transactions;
 mod unauthenticated;
 
 use crate::util::Server;
-use std::io::Write;
-
-/// Prints a note for the person who runs the tests. Standard output would only be shown if the test fails.
-pub fn say(what: &str) {
-    let told = writeln!(std::io::stderr(), "\nnote: {what}");
-    told.unwrap();
-}
 
 /// Returns the resident memory of a server in bytes (Linux; 0 elsewhere).
 pub fn resident(server: &Server) -> u64 {

@@ -2,7 +2,7 @@
 
 use crate::tools::{redis_cli, run, run_within};
 use crate::util::http::{Page, exchange, get, get_with};
-use crate::util::{Server, Value, free_port, larder, wait_for};
+use crate::util::{Server, Value, free_ports, larder, wait_for};
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::time::{Duration, Instant};
@@ -344,16 +344,8 @@ fn addresses_that_cannot_be_had() {
 
 #[test]
 fn up_serves_the_coordinator_and_behind_it_the_nodes() {
-    let up = (0..20).find_map(|_| {
-        let port = free_port();
-        let free = |port: u16| TcpListener::bind(("127.0.0.1", port)).is_ok();
-        let found = port < u16::MAX - 2 && free(port + 1) && free(port + 2);
-        found.then(|| {
-            let metrics = format!("127.0.0.1:{port}");
-            (port, Server::up(&["--nodes", "2", "--metrics", &metrics]))
-        })
-    });
-    let (port, up) = up.expect("three free ports in a row");
+    let port = free_ports(3);
+    let up = Server::up(&["--nodes", "2", "--metrics", &format!("127.0.0.1:{port}")]);
     run(&mut redis_cli(&up, &["mset", "a", "1", "b", "2", "c", "3"]), b"").ok();
     let page = |offset: u16| get(&format!("127.0.0.1:{}", port + offset), "/metrics");
     let coordinator = page(0);

@@ -6,7 +6,7 @@ mod messages;
 mod stopping;
 
 use crate::tools::{Output, cli, redis_cli, run, run_within};
-use crate::util::{Conn, Server, Value, free_port, larder, wait_for};
+use crate::util::{Conn, Server, Value, free_addr, larder, wait_for};
 use std::net::TcpListener;
 use std::time::{Duration, Instant};
 
@@ -243,11 +243,8 @@ fn a_cache_without_a_limit_has_one() {
 }
 
 #[test]
+#[ignore = "needs IPv6: tests/run"]
 fn ipv6() {
-    if TcpListener::bind("[::1]:0").is_err() {
-        crate::limits::say("startup::ipv6: this machine has no IPv6 loopback, nothing was tested");
-        return;
-    }
     let node = Server::spawn(&["node", "[::1]:0"]);
     let coordinator = Server::spawn(&["coordinator", "[::1]:0", &node.addr]);
     assert!(node.addr.starts_with("[::1]:"), "{}", node.addr);
@@ -318,7 +315,7 @@ fn unix_sockets() {
 
 #[test]
 fn an_unreachable_node_is_no_obstacle() {
-    let addr = format!("127.0.0.1:{}", free_port());
+    let addr = free_addr();
     let began = Instant::now();
     let coordinator = Server::spawn(&["coordinator", "127.0.0.1:0", &addr]);
     assert!(began.elapsed() < Duration::from_secs(10));
@@ -344,9 +341,9 @@ fn log_levels_and_formats() {
     cli(&plain, &["-r", "100", "get", "k"]);
     assert_eq!(plain.stderr(), before, "nothing is logged per request at the default level");
 
-    let dead = format!("127.0.0.1:{}", free_port());
+    let dead = free_addr();
     // Messages at start are also in the log.
-    let addr = format!("127.0.0.1:{}", free_port());
+    let addr = free_addr();
     let args = ["coordinator", &addr, &dead, &plain.addr, "--log-format", "json"];
     let mut json = Server::program(larder(&[&args[..], &["--log-level", "debug"]].concat()), &addr);
     cli(&json, &["ping"]);
@@ -354,8 +351,7 @@ fn log_levels_and_formats() {
     assert!(unanswered.out.contains("CLUSTERDOWN"), "{unanswered:?}");
     wait_for("something logged", Duration::from_secs(5), || json.stderr().contains(&dead));
     assert_eq!(json.terminate().code(), Some(0));
-    std::thread::sleep(Duration::from_millis(50));
     let check = "import json, sys\nfor line in sys.stdin:\n  entry = json.loads(line)\n  assert 'level' in entry, entry";
     let mut python = std::process::Command::new(crate::tools::interpreter());
-    run(python.args(["-c", check]), json.stderr().as_bytes()).ok();
+    run(python.args(["-c", check]), json.last_words().as_bytes()).ok();
 }

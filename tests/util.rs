@@ -10,6 +10,7 @@ mod conn;
 pub mod http;
 mod keys;
 mod login;
+mod ports;
 pub mod terminal;
 mod value;
 
@@ -17,6 +18,7 @@ pub use backend::backend;
 pub use conn::{Conn, request};
 pub use keys::keys;
 pub use login::{introduce, prove};
+pub use ports::{free_addr, free_port, free_ports};
 pub use value::{Value, ok};
 
 use std::io::{BufRead, BufReader, Read};
@@ -44,16 +46,16 @@ pub struct Server {
 }
 
 impl Server {
-    /// Starts `larder node 127.0.0.1:0 args...`.
+    /// Starts `larder node ADDRESS args...`.
     pub fn node(args: &[&str]) -> Server {
-        Server::spawn(&[&["node", "127.0.0.1:0"], args].concat())
+        Server::spawn(&[&["node", &free_addr()], args].concat())
     }
 
-    /// Starts `larder coordinator 127.0.0.1:0 NODE... args...`, with long timeouts for nodes unless the arguments set
+    /// Starts `larder coordinator ADDRESS NODE... args...`, with long timeouts for nodes unless the arguments set
     /// others.
     pub fn coordinator(nodes: &[&Server], args: &[&str]) -> Server {
         let addresses: Vec<&str> = nodes.iter().map(|node| node.addr.as_str()).collect();
-        Server::spawn_patient(&[&["coordinator", "127.0.0.1:0"], &addresses[..], args].concat())
+        Server::spawn_patient(&[&["coordinator", &free_addr()], &addresses[..], args].concat())
     }
 
     /// Starts `larder up --port 0 args...`, also with long timeouts for nodes.
@@ -345,12 +347,6 @@ pub fn larder_of(program: &str, args: &[&str]) -> Command {
     }
     command.args(args);
     command
-}
-
-/// Returns a TCP port of 127.0.0.1 that was free a moment ago.
-pub fn free_port() -> u16 {
-    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    listener.local_addr().unwrap().port()
 }
 
 /// Polls every 5 ms until `f` returns true. Panics with `what` after the timeout.

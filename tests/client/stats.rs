@@ -1,6 +1,6 @@
 //! `larder stats` as a process: the overview, by prefix and command, as JSON, and live.
 
-use crate::util::{Server, free_port, larder, terminal, wait_for};
+use crate::util::{Server, free_addr, larder, terminal, wait_for};
 use serde_json::Value;
 use std::io::{Read, Write};
 use std::net::TcpListener;
@@ -137,7 +137,7 @@ fn any_redis_server() {
 
 #[test]
 fn what_is_wrong_and_what_to_do() {
-    let addr = format!("127.0.0.1:{}", free_port());
+    let addr = free_addr();
     for args in [&[addr.as_str()][..], &["--watch", &addr], &[&addr, "--json"]] {
         let message = complaint(args);
         assert!(message.contains(&format!("could not connect to {addr}: ")), "{message}");

@@ -170,7 +170,7 @@ fn lose_a_message([one, other]: [&Server; 2], node: &Server) {
     assert_eq!(admin.cmd("SCRIPT KILL"), ok());
     for listener in &mut listeners {
         // On a slow machine, the message may have arrived after the script.
-        assert!(listener.try_read(Duration::from_secs(2)).is_some() || listener.closed());
+        assert!(listener.try_read(AGREE).is_some() || listener.closed());
     }
 }
 

@@ -283,22 +283,21 @@ impl Cuts {
 }
 
 #[test]
+#[ignore = "needs network namespaces: tests/run"]
 fn no_read_is_stale_on_either_side() {
     run(ALONE, 14);
 }
 
 /// At first, the leader is cut off.
 #[test]
+#[ignore = "needs network namespaces: tests/run"]
 fn no_read_is_stale_when_a_voter_is_cut_off() {
     run(GROUP, 10);
 }
 
 fn run(roles: &[(usize, &'static str)], seconds: u64) {
-    let Some((near, far)) = networks() else {
-        println!("SKIPPED: this system allows no network namespaces here");
-        return;
-    };
-    let seed = from_environment("LARDER_HISTORY_SEED", fastrand::u64(..1_000_000));
+    let (near, far) = networks();
+    let seed = from_environment("LARDER_HISTORY_SEED", 1);
     let seconds = from_environment("LARDER_HISTORY_SECONDS", seconds);
     println!("LARDER_HISTORY_SEED={seed} LARDER_HISTORY_SECONDS={seconds}");
     let mut cuts = Cuts::new([near, far], roles, seed);

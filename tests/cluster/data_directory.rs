@@ -115,12 +115,10 @@ fn a_directory_that_is_gone_is_reported_before_a_slot_has_to_move() {
 }
 
 #[test]
+#[ignore = "needs mounts: tests/run"]
 fn a_full_disk_is_waited_for() {
     let mut home = Home::new();
-    if !home.use_small_disks() {
-        println!("SKIPPED: this system allows no file systems to be mounted here");
-        return;
-    }
+    assert!(home.use_small_disks(), "mounts are not permitted");
     let member = home.coordinator(&[], &["--metrics", "127.0.0.1:0"]);
     let filler = member.fill_disk();
     let node = home.node(&[&member.control], &[]);

@@ -2,7 +2,7 @@
 
 use crate::cluster::harness::{AGREE, Cluster, Home, cluster_command};
 use crate::tools::run;
-use crate::util::{Server, free_port, larder, wait_for};
+use crate::util::{Server, free_addr, larder, wait_for};
 use std::io::{BufRead, BufReader};
 use std::net::TcpListener;
 use std::process::{Command, Stdio};
@@ -62,7 +62,7 @@ fn joining_at_a_port_for_clients_is_told_as_such() {
 
 #[test]
 fn a_coordinator_is_no_node_of_itself_or_of_others() {
-    let addr = format!("127.0.0.1:{}", free_port());
+    let addr = free_addr();
     let node = Server::node(&[]);
     let said = failed(&["coordinator", &addr, &node.addr, &addr], 2);
     assert!(said.contains(&addr) && said.contains("this coordinator itself"), "{said}");
@@ -87,7 +87,7 @@ fn a_list_that_names_one_server_twice_is_refused() {
 fn members_that_dial_themselves_say_so() {
     let home = Home::new();
     for _ in 0..2 {
-        let control = format!("127.0.0.1:{}", free_port());
+        let control = free_addr();
         let (own, key) = (["--cluster-addr", &control, "--join", &control], home.key());
         let node = ["node", "127.0.0.1:0", "--cluster-key-file", &key];
         let server = Server::spawn(&[&node[..], &own].concat());

@@ -7,6 +7,7 @@ use super::losses::Losses;
 use std::sync::{Arc, Mutex};
 
 #[test]
+#[ignore = "needs mounts: tests/run"]
 fn a_leader_with_a_full_disk_costs_no_write() {
     let home = Home::new();
     let authority = home.coordinator(&[], &[]);
@@ -15,10 +16,7 @@ fn a_leader_with_a_full_disk_costs_no_write() {
     cluster.add_node();
     cluster.add_node();
     cluster.coordinators.push(cluster.home.coordinator(&[&join], &[]));
-    if !cluster.home.use_small_disks() {
-        println!("SKIPPED: this system allows no file systems to be mounted here");
-        return;
-    }
+    assert!(cluster.home.use_small_disks(), "mounts are not permitted");
     cluster.coordinators.push(cluster.home.coordinator(&[&join], &[]));
     cluster.wait_settled(2);
     wait_voters(&cluster, 3, None);

@@ -64,8 +64,8 @@ fn a_crashed_node_is_replaced() {
         .map(|one| Watch::start(&one.server.addr, keys[1..].iter().flatten().cloned()))
         .collect();
     let mut conns: Vec<Conn> = cluster.coordinators.iter().map(|one| one.server.conn()).collect();
-    cluster.nodes[0].server.kill();
     let began = Instant::now();
+    cluster.nodes[0].server.kill();
     // Every coordinator replies with an error immediately, instead of waiting.
     for conn in &mut conns {
         wait_for("the node counts as down", NOTICED, || {

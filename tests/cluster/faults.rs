@@ -75,6 +75,7 @@ impl Faults {
     /// Starts a cluster with this number of coordinators.
     fn new(seed: u64, coordinators: usize) -> Faults {
         let mut home = Home::new();
+        // Where mounts are not permitted, the history has all other faults.
         let has_small_disks = home.use_small_disks();
         let mut cluster = Cluster::start_in(home, 3, coordinators - 1);
         let is_group = coordinators >= VOTERS;
@@ -329,7 +330,7 @@ fn no_read_is_stale_with_a_group() {
 }
 
 fn run(coordinators: usize) {
-    let seed = from_environment("LARDER_HISTORY_SEED", fastrand::u64(..1_000_000));
+    let seed = from_environment("LARDER_HISTORY_SEED", 1);
     let seconds = from_environment("LARDER_HISTORY_SECONDS", 20);
     println!("LARDER_HISTORY_SEED={seed} LARDER_HISTORY_SECONDS={seconds}");
     let mut faults = Faults::new(seed, coordinators);

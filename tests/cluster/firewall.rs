@@ -38,10 +38,7 @@ impl Pair {
 
 /// Runs a test on the coordinator's side.
 fn with_pair(test: fn(&Pair)) {
-    let can_route = |side: &Side| side.ip(&["rule", "add", "dport", "9", "table", "9"]);
-    let Some((near, far)) = networks().filter(|(near, _)| can_route(near)) else {
-        return println!("SKIPPED: this system allows no network namespaces or routing rules here");
-    };
+    let (near, far) = networks();
     let home = Home::new();
     let coordinator = near.member(&home, "coordinator", 0, None);
     let node = far.member(&home, "node", 1, Some(&near.control(0)));
@@ -74,6 +71,7 @@ fn check_invalidated(pair: &Pair, open: impl FnOnce(&mut Conn)) {
 }
 
 #[test]
+#[ignore = "needs network namespaces: tests/run"]
 fn a_cache_is_invalidated_if_the_packets_of_its_link_are_dropped() {
     with_pair(|pair| {
         check_invalidated(pair, |cache| assert_eq!(cache.cmd("CLIENT TRACKING ON"), ok()));
@@ -81,6 +79,7 @@ fn a_cache_is_invalidated_if_the_packets_of_its_link_are_dropped() {
 }
 
 #[test]
+#[ignore = "needs network namespaces: tests/run"]
 fn a_cache_is_invalidated_if_its_link_was_opened_during_a_long_script() {
     with_pair(|pair| {
         check_invalidated(pair, |cache| {
@@ -101,6 +100,7 @@ fn a_cache_is_invalidated_if_its_link_was_opened_during_a_long_script() {
 }
 
 #[test]
+#[ignore = "needs network namespaces: tests/run"]
 fn a_subscriber_is_closed_if_the_packets_of_its_link_are_dropped() {
     with_pair(|pair| {
         let mut subscriber = pair.coordinator.conn();

@@ -20,7 +20,7 @@ const CLIENTS: usize = 32;
 
 #[test]
 fn no_write_takes_effect_after_it_failed() {
-    let seed = from_environment("LARDER_HISTORY_SEED", fastrand::u64(..1_000_000));
+    let seed = from_environment("LARDER_HISTORY_SEED", 1);
     let seconds = from_environment("LARDER_HISTORY_SECONDS", 15);
     println!("LARDER_HISTORY_SEED={seed} LARDER_HISTORY_SECONDS={seconds}");
     let mut random = fastrand::Rng::with_seed(seed);

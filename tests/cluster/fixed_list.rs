@@ -1,8 +1,6 @@
 //! A fixed list of nodes with two coordinators that know nothing of each other, for histories with faults.
 
-use crate::util::Server;
-
-const ANY: &str = "127.0.0.1:0";
+use crate::util::{Server, free_addr};
 
 /// A server with default settings that can be started again at its address.
 pub struct Restartable {
@@ -13,7 +11,7 @@ pub struct Restartable {
 impl Restartable {
     fn start(line: String) -> Self {
         let server = Server::spawn(&line.split(' ').collect::<Vec<_>>());
-        Restartable { line: line.replace(ANY, &server.addr), server }
+        Restartable { server, line }
     }
 
     /// Starts it again after it was killed.
@@ -29,9 +27,9 @@ pub struct FixedList {
 
 impl FixedList {
     pub fn start() -> Self {
-        let nodes = [(); 3].map(|()| Restartable::start(format!("node {ANY}")));
+        let nodes = [(); 3].map(|()| Restartable::start(format!("node {}", free_addr())));
         let list = nodes.each_ref().map(|node| node.server.addr.as_str()).join(" ");
-        let coordinator = |()| Restartable::start(format!("coordinator {ANY} {list}"));
+        let coordinator = |()| Restartable::start(format!("coordinator {} {list}", free_addr()));
         FixedList { coordinators: [(); 2].map(coordinator), nodes }
     }
 }

@@ -1,7 +1,7 @@
 //! How a cluster forms: whom members may join, in which order they start, and what users see meanwhile.
 
 use super::harness::{AGREE, Cluster, Home, cluster_command, overview, shares};
-use crate::util::{Server, Value, free_port, wait_for};
+use crate::util::{Server, Value, free_addr, wait_for};
 use std::collections::BTreeSet;
 
 #[test]
@@ -67,7 +67,7 @@ fn any_member_will_do_to_join() {
     // One node joins through another node, and one with several addresses, the first of which are dead.
     let node = cluster.nodes[0].control.clone();
     cluster.nodes.push(cluster.home.node(&[&node], &[]));
-    let dead = format!("127.0.0.1:{}", free_port());
+    let dead = free_addr();
     let last = cluster.nodes[1].control.clone();
     cluster.nodes.push(cluster.home.node(&[&dead, "no-such-host.invalid:7", &last], &[]));
     // A coordinator joins through a node. It follows the authority, and serves the same keys.
@@ -100,7 +100,7 @@ fn the_first_member_may_be_a_node() {
 fn a_member_waits_for_those_it_is_to_join() {
     // Members are often started at the same time, in any order.
     let home = Home::new();
-    let control = format!("127.0.0.1:{}", free_port());
+    let control = free_addr();
     let nodes = [home.node(&[&control], &[]), home.node(&[&control], &[])];
     nodes[0].wait_logged(&["WARN", "nobody listens there", control.rsplit(':').next().unwrap()]);
     // The last occurrence of a flag is used.

@@ -1,6 +1,6 @@
 //! Starts members of a cluster, each a process with its own directory, and waits until they agree on a state.
 
-use crate::util::{Conn, Server, Value, larder, larder_of};
+use crate::util::{Conn, Server, Value, free_addr, larder, larder_of};
 use serde_json::Value as Json;
 use std::io::{Read, Write};
 use std::path::PathBuf;
@@ -76,7 +76,8 @@ impl Home {
             disks.lock().unwrap().push(disk);
         }
         let (key, join) = (self.key(), join.join(","));
-        let mut args = vec![role, "127.0.0.1:0", "--cluster-addr", "127.0.0.1:0"];
+        let (addr, control) = (free_addr(), free_addr());
+        let mut args = vec![role, &addr, "--cluster-addr", &control];
         args.extend(["--cluster-key-file", &key, "--data-dir", &data]);
         if !join.is_empty() {
             args.extend(["--join", &join]);

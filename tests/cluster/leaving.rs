@@ -194,8 +194,8 @@ fn a_node_that_leaves_copies_keys_no_longer_than_its_drain_timeout() {
     let mut busy = cluster.nodes[1].server.conn();
     busy.send(&format!("EVAL \"while true do end\" 1 {}", keys[1][0]));
     let node = &mut cluster.nodes[0].server;
-    node.signal("TERM");
     let began = Instant::now();
+    node.signal("TERM");
     assert!(node.wait_exit(AGREE).success());
     let (took, log) = (began.elapsed(), node.last_words());
     // Without the flag, it would copy for 10 s.
@@ -287,8 +287,9 @@ fn assert_moves_despite(limit: &str) {
     let mut cluster = Cluster::start(2);
     let list = format!("{{{}}}:list", cluster.owned_keys("key", 10)[0][0]);
     let mut conn = cluster.conn();
+    let mut random = fastrand::Rng::with_seed(1);
     for _ in 0..10 {
-        let element: Vec<u8> = (0..500_000).map(|_| fastrand::u8(..)).collect();
+        let element: Vec<u8> = (0..500_000).map(|_| random.u8(..)).collect();
         conn.args(&[b"RPUSH", list.as_bytes(), &element]);
     }
     let (all, mut next) = (conn.cmd("DBSIZE"), cluster.nodes[1].server.conn());

@@ -222,7 +222,7 @@ fn all_members_are_replaced_under_load() {
     });
     let applications = Vec::from_iter(applications);
 
-    // Upgrade in the order and with the commands that `docs/operate.md` recommends.
+    // Upgrade in the order and with the commands that `docs/upgrade.md` recommends.
     for number in 0..3 {
         assert!(cluster.coordinators[number].server.terminate().success());
         cluster.coordinators[number].program = next();

@@ -5,7 +5,7 @@ use super::gate::{Cut, Gate};
 use super::harness::{AGREE, Cluster, cluster_command, is_settled, overview};
 use super::history;
 use super::load::{Done, Load, Stop, Target};
-use crate::util::{Conn, Value, free_port, ok, request, wait_for};
+use crate::util::{Conn, Value, free_addr, ok, request, wait_for};
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
@@ -255,8 +255,7 @@ fn no_key_is_lost_when_the_connection_breaks_at_the_last_request() {
     for is_forwarded in [false, true] {
         let cluster = Cluster::start(1);
         cluster.owned_keys("key", 20);
-        let (join, announced) =
-            (cluster.authority().control.clone(), format!("127.0.0.1:{}", free_port()));
+        let (join, announced) = (cluster.authority().control.clone(), free_addr());
         let node = cluster.home.node(&[&join], &["--cluster-announce", &announced]);
         let cut = Cut { word: "IMPORTED", is_forwarded };
         let _gate = Gate::open_with(&announced, &node.server.addr, Some(cut));

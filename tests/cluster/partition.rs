@@ -1,7 +1,7 @@
 //! Network partitions, by network namespaces: the side with the authority keeps serving, the other one stops.
 //!
 //! Two idle processes hold one namespace each, connected by a pair of virtual network interfaces. All of these
-//! disappear when the processes end. If the system does not permit namespaces, the test is skipped.
+//! disappear when the processes end.
 
 use super::harness::{AGREE, Home};
 use crate::tools::run;
@@ -99,7 +99,7 @@ impl Side {
     }
 
     /// Returns the reply of a server to a client on this side.
-    fn ask(&self, server: &Server, args: &[&str]) -> String {
+    pub fn ask(&self, server: &Server, args: &[&str]) -> String {
         let port = server.port.to_string();
         let all = [&["-h", &server.host, "-p", &port], args].concat();
         let output = run(&mut self.command("redis-cli", &all), b"");
@@ -113,9 +113,10 @@ pub fn enter(door: &File) {
     move_into_link_name_space(door.as_fd(), kind).unwrap();
 }
 
-/// Returns two connected networks, or `None` if namespaces are not permitted.
-pub fn networks() -> Option<(Side, Side)> {
-    let (here, there) = (Side::new("10.77.0.1")?, Side::new("10.77.0.2")?);
+/// Returns two connected networks.
+pub fn networks() -> (Side, Side) {
+    let [here, there] =
+        ["10.77.0.1", "10.77.0.2"].map(|host| Side::new(host).expect("namespaces are permitted"));
     let peer = there.holder.id().to_string();
     let is_made = here
         .ip(&["link", "add", "wire", "type", "veth", "peer", "name", "wire", "netns", &peer])
@@ -124,15 +125,14 @@ pub fn networks() -> Option<(Side, Side)> {
                 && side.ip(&["link", "set", "wire", "up"])
                 && side.ip(&["link", "set", "lo", "up"])
         });
-    is_made.then_some((here, there))
+    assert!(is_made, "`ip` cannot connect the namespaces");
+    (here, there)
 }
 
 #[test]
+#[ignore = "needs network namespaces: tests/run"]
 fn the_side_without_the_authority_stops() {
-    let Some((here, there)) = networks() else {
-        println!("SKIPPED: this system allows no network namespaces here");
-        return;
-    };
+    let (here, there) = networks();
     let home = Home::new();
     let authority = here.member(&home, "coordinator", 0, None);
     let join = Some("10.77.0.1:17000");

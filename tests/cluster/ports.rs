@@ -4,14 +4,14 @@ use super::gate::Gate;
 use super::harness::{AGREE, Home, cluster_status};
 use crate::metrics::addrs;
 use crate::util::http::get;
-use crate::util::{free_port, wait_for};
+use crate::util::{free_addr, wait_for};
 
 #[test]
 fn a_node_gets_slots_once_its_port_for_clients_can_be_reached() {
     let home = Home::new();
     let authority = home.coordinator(&[], &["--metrics", "127.0.0.1:0"]);
     let join = [authority.control.as_str()];
-    let [announced, other] = [0; 2].map(|_| format!("127.0.0.1:{}", free_port()));
+    let [announced, other] = [0; 2].map(|_| free_addr());
     // They are first, so they would certainly get slots.
     let node = home.node(&join, &["--cluster-announce", &announced]);
     let _other = home.node(&join, &["--cluster-announce", &other]);

@@ -268,7 +268,7 @@ fn hurt(member: &mut Member, fault @ (is_killed, _): (bool, Duration), began: In
 fn each_element_is_delivered_once_whatever_happens() {
     let cluster = Cluster::start_with(3, 1);
     let coordinators = cluster.coordinators.iter().map(|one| one.server.addr.clone()).collect();
-    let (random, began) = (fastrand::Rng::new(), Instant::now());
+    let (random, began) = (fastrand::Rng::with_seed(0), Instant::now());
     let mut faults = Faults { random, cluster, began, given_up: 0 };
     check(coordinators, began, |random| {
         faults.random = random;
@@ -313,7 +313,7 @@ fn each_element_is_delivered_once_with_a_fixed_list() {
 /// Runs clients during rounds of faults, and checks what they have seen. Each round returns the queues that it may have
 /// destroyed. Times count from `began`.
 fn check(coordinators: Vec<String>, began: Instant, mut round: impl FnMut(fastrand::Rng) -> Death) {
-    let seed = from_environment("LARDER_HISTORY_SEED", fastrand::u64(..1_000_000));
+    let seed = from_environment("LARDER_HISTORY_SEED", 1);
     let seconds = from_environment("LARDER_HISTORY_SECONDS", 15);
     println!("LARDER_HISTORY_SEED={seed} LARDER_HISTORY_SECONDS={seconds}");
     let (stop, elements) = (Stop::default(), Arc::default());

@@ -112,7 +112,7 @@ fn the_log_has_a_line_when_it_begins_and_one_when_it_ends() {
 #[test]
 fn a_member_that_starts_without_an_authority_says_so() {
     let home = Home::new();
-    let nobody = format!("127.0.0.1:{}", crate::util::free_port());
+    let nobody = crate::util::free_addr();
     let follower = home.coordinator(&[&nobody], &super::screens::METRICS);
     let node = home.node(&[&follower.control], &super::screens::METRICS);
     for member in [&follower, &node] {

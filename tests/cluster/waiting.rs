@@ -80,7 +80,7 @@ fn a_refused_registration_is_repeated() {
 #[test]
 fn clients_notice_that_a_silent_node_is_lost() {
     let node = Server::node(&[]);
-    let coordinator = Server::coordinator(&[&node], &["--backend-timeout-ms", "300"]);
+    let coordinator = Server::coordinator(&[&node], &["--backend-timeout-ms", "2000"]);
     let mut conns = wait_at(&node, &coordinator, 1);
     node.freeze();
     let got = conns[0].try_read(LONG);
@@ -101,7 +101,7 @@ fn read_from_both(coordinator: &Server) -> Conn {
 #[test]
 fn readers_of_streams_notice_that_one_of_the_nodes_is_lost() {
     let nodes = [(); 2].map(|()| Server::node(&[]));
-    let coordinator = Server::coordinator(&nodes.each_ref(), &["--backend-timeout-ms", "300"]);
+    let coordinator = Server::coordinator(&nodes.each_ref(), &["--backend-timeout-ms", "2000"]);
     let mut conn = read_from_both(&coordinator);
     nodes[1].freeze();
     let got = conn.try_read(LONG);

@@ -1,11 +1,12 @@
 //! Scripts that take too much time or memory, or access keys of other nodes.
 
 use super::scripts::{MISSING, eval, without_digest};
-use super::{Cx, Role, Value, array, bulk, cases, oracle, simple};
+use super::{Cx, Role, Value, array, bulk, cases, simple};
 use crate::util::{Conn, request, wait_for};
 use std::time::{Duration, Instant};
 
-cases!(run_private: flushed, without_memory, too_much_memory, too_much_text, nested_calls, empty_strings, busy, busy_after_writing, others_slots);
+cases!(run_private: flushed, without_memory, nested_calls, empty_strings, busy, busy_after_writing;
+    node: too_much_memory, too_much_text; coordinator: others_slots);
 
 fn flushed(cx: &mut Cx) {
     let digest = cx.conn.args(&[b"SCRIPT", b"LOAD", b"return 1"]).text();
@@ -45,9 +46,6 @@ fn without_memory(cx: &mut Cx) {
 }
 
 fn too_much_memory(cx: &mut Cx) {
-    if oracle() || cx.role == Role::Coordinator {
-        return;
-    }
     let own = cx.fresh(&["--script-memory-max", "16mb"]);
     let mut conn = own.server().conn();
     let text = "ERR Error running script: it needs more memory than script-memory-max allows";
@@ -92,9 +90,6 @@ fn too_much_memory(cx: &mut Cx) {
 
 /// A string is in memory once, but a script can pass it to a command many times.
 fn too_much_text(cx: &mut Cx) {
-    if oracle() || cx.role == Role::Coordinator {
-        return;
-    }
     let own = cx.fresh(&["--script-memory-max", "1mb"]);
     let mut conn = own.server().conn();
     let got = conn.args(&[b"SET", b"k", &[b'x'; 100_000]]);
@@ -125,9 +120,6 @@ fn nested_calls(cx: &mut Cx) {
 }
 
 fn empty_strings(cx: &mut Cx) {
-    if oracle() {
-        return;
-    }
     let start = Instant::now();
     let script = "local n=0 for i=1,20 do n=n+#(''):rep(2147483647) end return n";
     let got = eval(cx, script, &["{t}a"], &[]);
@@ -211,9 +203,6 @@ fn busy_after_writing(cx: &mut Cx) {
 
 /// A node knows which keys belong to other nodes.
 fn others_slots(cx: &mut Cx) {
-    if cx.role == Role::Node {
-        return;
-    }
     let script =
         "local n=0 for i=1,30 do if redis.pcall('set',ARGV[1]..i,1).ok then n=n+1 end end return n";
     let got = eval(cx, script, &[], &["key"]);

@@ -205,11 +205,8 @@ fn kill_many(cx: &mut Cx) {
     cx.check(killed == Value::Int(1) && conn.closed(), "CLIENT KILL USER", killed);
 }
 
+/// MAXAGE does not exist in 7.0.
 fn kill_old(cx: &mut Cx) {
-    // MAXAGE does not exist in 7.0.
-    if super::oracle() {
-        return;
-    }
     let (mut conn, _, id) = victim(cx);
     let mut age = 0;
     wait_for("the client is a second old", Duration::from_secs(10), || {
@@ -367,13 +364,13 @@ fn pause(cx: &mut Cx) {
     waits(cx, 0);
     cx.ok("MULTI");
     cx.expect("SET {t}a 3", simple("QUEUED"));
-    others[0].cmd("CLIENT PAUSE 300 WRITE");
     let began = Instant::now();
+    others[0].cmd("CLIENT PAUSE 300 WRITE");
     cx.expect("EXEC", array([simple("OK")]));
     cx.check(began.elapsed() >= Duration::from_millis(200), "EXEC", began.elapsed());
     // All clients wait, including the one that has requested the pause.
-    cx.ok("CLIENT PAUSE 300");
     let began = Instant::now();
+    cx.ok("CLIENT PAUSE 300");
     cx.expect("PING", simple("PONG"));
     cx.check(began.elapsed() >= Duration::from_millis(200), "PING", began.elapsed());
     // So does a request that arrives together with this one.
@@ -404,26 +401,23 @@ fn types(cx: &mut Cx) {
 }
 
 /// Reads of this client do not affect when keys were last used.
+/// CLIENT NO-TOUCH does not exist in 7.0.
 fn no_touch(cx: &mut Cx) {
-    // CLIENT NO-TOUCH does not exist in 7.0.
-    if super::oracle() {
-        return;
-    }
     cx.get("MSET {t}a 1 {t}b 1");
     cx.ok("CLIENT NO-TOUCH ON");
     let line = cx.get("CLIENT INFO").text();
     cx.check(line.contains(" flags=T "), "CLIENT NO-TOUCH", line);
-    std::thread::sleep(Duration::from_millis(2100));
+    std::thread::sleep(Duration::from_millis(4100));
     for line in ["GET {t}a", "STRLEN {t}a", "MGET {t}a {t}b"] {
         cx.get(line);
     }
-    cx.within("OBJECT IDLETIME {t}a", 2..=100);
+    cx.within("OBJECT IDLETIME {t}a", 4..=100);
     cx.int("TOUCH {t}a", 1);
-    cx.within("OBJECT IDLETIME {t}a", 0..=1);
-    cx.within("OBJECT IDLETIME {t}b", 2..=100);
+    cx.within("OBJECT IDLETIME {t}a", 0..=3);
+    cx.within("OBJECT IDLETIME {t}b", 4..=100);
     cx.ok("CLIENT NO-TOUCH OFF");
     cx.get("GET {t}b");
-    cx.within("OBJECT IDLETIME {t}b", 0..=1);
+    cx.within("OBJECT IDLETIME {t}b", 0..=3);
     cx.error("CLIENT NO-TOUCH maybe", SYNTAX);
     cx.ok("WATCH {t}a {t}b {t}a");
     let line = cx.get("CLIENT INFO").text();

@@ -1,5 +1,6 @@
 //! CONFIG knows every parameter of Redis 7.0. DEBUG must be enabled.
 
+use crate::cluster::partition::networks;
 use crate::commands::Cluster;
 use crate::tools::on_both;
 use crate::util::{Conn, Server, Value, request};
@@ -52,21 +53,20 @@ fn debug_for_clients_of_this_machine() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("s");
     let unix = ["--unixsocket", path.to_str().unwrap()];
-    let node = Server::spawn(
-        &[&["node", "0.0.0.0:0", "--protected-mode", "no"], &unix[..], &debug("local")].concat(),
-    );
-    let near = format!("127.0.0.1:{}", node.port);
-    for mut conn in [Conn::tcp(&near), Conn::unix(&path)] {
+    let node = Server::node(&[unix, debug("local")].concat());
+    for mut conn in [node.conn(), Conn::unix(&path)] {
         assert_eq!(conn.cmd("DEBUG SLEEP 0"), Value::Simple("OK".into()));
     }
-    // This sends nothing, but selects the local address for connections to the outside.
-    let socket = std::net::UdpSocket::bind("0.0.0.0:0").unwrap();
-    let address = socket.connect("192.0.2.1:9").and_then(|()| socket.local_addr());
-    let Some(address) = address.ok().map(|addr| addr.ip()).filter(|ip| !ip.is_loopback()) else {
-        return crate::limits::say("n17: this machine has loopback alone: no client is elsewhere");
-    };
-    let mut elsewhere = Conn::tcp(&format!("{address}:{}", node.port));
-    assert_eq!(elsewhere.cmd("DEBUG SLEEP 0"), Value::Error(NO_DEBUG.into()));
+}
+
+#[test]
+#[ignore = "needs network namespaces: tests/run"]
+fn debug_is_not_for_clients_of_other_machines() {
+    let (here, there) = networks();
+    let addr = format!("{}:0", here.host);
+    let args = [&["node", &addr, "--protected-mode", "no"], &debug("local")[..]].concat();
+    let node = Server::spawn_command(here.larder(&args));
+    assert_eq!(there.ask(&node, &["DEBUG", "SLEEP", "0"]), NO_DEBUG);
 }
 
 /// A coordinator decides for the nodes of its cluster, which trust it. The nodes of a fixed list decide for themselves.

@@ -232,9 +232,6 @@ fn streams(cx: &mut Cx) {
 }
 
 fn fields_that_expire(cx: &mut Cx) {
-    if oracle() {
-        return;
-    }
     cx.int("HSET {t}a x 1 y 2", 2);
     cx.expect("HPEXPIREAT {t}a 4102444800123 FIELDS 1 x", super::array([Value::Int(1)]));
     let Value::Bulk(payload) = cx.get("DUMP {t}a") else { panic!("a payload") };

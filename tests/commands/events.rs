@@ -343,9 +343,6 @@ fn keys(cx: &mut Cx) {
 
 /// Fields that expire do not exist in Redis 7.0.
 fn collections_that_expire(cx: &mut Cx) {
-    if oracle() {
-        return;
-    }
     all(
         cx,
         "EAnm",

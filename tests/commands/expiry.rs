@@ -150,11 +150,14 @@ fn ttl(cx: &mut Cx) {
         cx.arity(name, &[&command, &format!("{command} a b")]);
     }
     // TTL rounds to the nearest second.
+    let before = now_ms();
     cx.ok("SET {p}a 1 PX 100400");
-    cx.int("TTL {p}a", 100);
-    cx.within("PTTL {p}a", 99_500..=100_400);
-    cx.within("EXPIRETIME {p}a", now_ms() / 1000 + 99..=now_ms() / 1000 + 101);
-    cx.within("PEXPIRETIME {p}a", now_ms() + 99_000..=now_ms() + 100_400);
+    let end = cx.within("PEXPIRETIME {p}a", before + 100_300..=now_ms() + 100_400);
+    cx.int("EXPIRETIME {p}a", (end + 500) / 1000);
+    let [most, seconds, least] =
+        ["PTTL {p}a", "TTL {p}a", "PTTL {p}a"].map(|line| cx.get(line).int());
+    cx.check(((least + 500) / 1000..=(most + 500) / 1000).contains(&seconds), "TTL", seconds);
+    cx.check((end - now_ms() - 100..=100_400).contains(&least), "PTTL", least);
 }
 
 fn persist(cx: &mut Cx) {

@@ -199,7 +199,7 @@ fn an_exec_that_succeeds_changes_what_comes_behind() {
     assert_eq!(other.cmd(&format!("GET {one}")), Value::Bulk(b"zero".to_vec()));
     let mut bytes = coordinator.conn();
     bytes.send(&format!("GET {two}"));
-    let (reply, _) = bytes.drain_raw(Duration::from_millis(200));
+    let reply = bytes.read_raw();
     assert_eq!(String::from_utf8_lossy(&reply), "$-1\r\n");
 }
 

@@ -1,9 +1,9 @@
 //! Cases of FUNCTION, FCALL and FCALL_RO.
 
 use super::scripts::without_digest;
-use super::{Cx, NOT_INT, Role, Value, array, bulk, cases, oracle, simple};
+use super::{Cx, NOT_INT, Role, Value, array, bulk, cases, simple};
 
-cases!(run_private: called, loading, without_memory, listed, dumped, read_only, busy, of_other_servers);
+cases!(run_private: called, loading, listed, dumped, read_only, busy, of_other_servers; node: without_memory);
 
 const LIBRARY: &str = "#!lua name=mylib\n\
     redis.register_function('put', function(keys, args) return redis.call('set', keys[1], args[1]) end)\n\
@@ -91,9 +91,6 @@ fn loading(cx: &mut Cx) {
 
 /// Libraries that leave different amounts of memory when they fail.
 fn without_memory(cx: &mut Cx) {
-    if oracle() || cx.role == Role::Coordinator {
-        return;
-    }
     let own = cx.fresh(&["--script-memory-max", "2mb"]);
     let mut conn = own.server().conn();
     let mut load = |code: &str| conn.args(&[b"FUNCTION", b"LOAD", code.as_bytes()]);
@@ -202,9 +199,6 @@ fn busy(cx: &mut Cx) {
 
 /// The commands with which a coordinator sends libraries to a node.
 fn of_other_servers(cx: &mut Cx) {
-    if oracle() {
-        return;
-    }
     cx.arity("larder|digest", &["LARDER DIGEST"]);
     if cx.role == Role::Coordinator {
         let wrong = "ERR this server is a coordinator, not a node";

@@ -125,9 +125,6 @@ fn numbers_of(numbers: &[i64]) -> Value {
 }
 
 fn fields_expire(cx: &mut Cx) {
-    if oracle() {
-        return;
-    }
     cx.int("HSET {p}a one 1 two 2 three 3", 3);
     cx.expect("HEXPIRE {p}a 100 FIELDS 2 one nosuch", numbers_of(&[1, -2]));
     cx.expect("HTTL {p}a FIELDS 3 one two nosuch", numbers_of(&[100, -1, -2]));
@@ -156,9 +153,6 @@ fn fields_expire(cx: &mut Cx) {
 }
 
 fn hashes_with_times_are_counted(cx: &mut Cx) {
-    if oracle() {
-        return;
-    }
     let own = cx.fresh(&[]);
     let mut conn = own.server().conn();
     for (line, db, count) in [
@@ -182,9 +176,6 @@ fn hashes_with_times_are_counted(cx: &mut Cx) {
 }
 
 fn fields_expire_errors(cx: &mut Cx) {
-    if oracle() {
-        return;
-    }
     cx.int("HSET {p}a one 1", 1);
     cx.error("HEXPIRE {p}a -1 FIELDS 1 one", "ERR invalid expire time, must be >= 0");
     cx.error("HEXPIRE {p}a x FIELDS 1 one", NOT_INT);
@@ -204,9 +195,6 @@ fn fields_expire_errors(cx: &mut Cx) {
 }
 
 fn values_with_times(cx: &mut Cx) {
-    if oracle() {
-        return;
-    }
     cx.int("HSETEX {p}a EX 100 FIELDS 2 one 1 two 2", 1);
     cx.expect("HTTL {p}a FIELDS 2 one two", numbers_of(&[100, 100]));
     cx.int("HSETEX {p}a FNX FIELDS 1 one 9", 0);
@@ -231,15 +219,14 @@ fn values_with_times(cx: &mut Cx) {
 }
 
 fn fields_that_nobody_reads_expire(cx: &mut Cx) {
-    if oracle() {
-        return;
-    }
     cx.int("HSET {p}a one 1 two 2", 2);
     cx.int("HSET {p}b one 1", 1);
     cx.expect("HPEXPIRE {p}a 30 FIELDS 1 one", numbers_of(&[1]));
-    cx.expect("HPEXPIRE {p}b 30 FIELDS 1 one", numbers_of(&[1]));
     // Fields also expire in a key that has its own expiry time.
-    cx.int("EXPIRE {p}b 1000", 1);
+    cx.ok("MULTI");
+    cx.get("HPEXPIRE {p}b 30 FIELDS 1 one");
+    cx.get("EXPIRE {p}b 1000");
+    cx.expect("EXEC", Value::Array(vec![numbers_of(&[1]), Value::Int(1)]));
     std::thread::sleep(Duration::from_millis(40));
     cx.nil("HGET {p}a one");
     cx.unordered("HKEYS {p}a", &["two"]);

@@ -1,14 +1,11 @@
 //! Cases of LARDER, which does not exist in Redis. `statistics` checks the statistics against known traffic.
 
-use super::{Cx, Role, Value, bulk, cases, oracle};
+use super::{Cx, Role, Value, bulk, cases};
 use crate::util::introduce;
 
-cases!(run_private: stats, stats_settings, epoch, links, of_members, copies_of_keys, keys_that_are_awaited);
+cases!(run_private: stats, stats_settings, epoch, links, of_members, copies_of_keys; node: keys_that_are_awaited);
 
 fn stats(cx: &mut Cx) {
-    if oracle() {
-        return;
-    }
     cx.ok("SET user:1 value");
     let all = cx.get("LARDER STATS");
     let names: Vec<String> = all.pairs().iter().map(|(name, _)| name.text()).collect();
@@ -37,9 +34,6 @@ fn stats(cx: &mut Cx) {
 
 /// The commands with which coordinators wait for keys on behalf of their clients.
 fn keys_that_are_awaited(cx: &mut Cx) {
-    if oracle() || cx.role == Role::Coordinator {
-        return;
-    }
     let ready = |number: u32| Value::Simple(format!("READY {number}"));
     let mut conn = cx.connect();
     assert!(introduce(&mut conn, "test", &cx.server.addr, None));
@@ -76,9 +70,6 @@ fn keys_that_are_awaited(cx: &mut Cx) {
 }
 
 fn stats_settings(cx: &mut Cx) {
-    if oracle() {
-        return;
-    }
     cx.ok("CONFIG SET stats-sample-every 1 stats-separator ->");
     for number in 0..100 {
         cx.ok(&format!("SET a->{number} value"));
@@ -113,9 +104,6 @@ fn stats_settings(cx: &mut Cx) {
 
 /// These servers are not members of a cluster.
 fn epoch(cx: &mut Cx) {
-    if oracle() {
-        return;
-    }
     cx.errors(
         "ERR LARDER EPOCH is for coordinators that joined the cluster of this node",
         &["LARDER EPOCH 1", "LARDER EPOCH x"],
@@ -129,9 +117,6 @@ fn epoch(cx: &mut Cx) {
 
 /// `cluster::moving` tests the effects of these commands.
 fn copies_of_keys(cx: &mut Cx) {
-    if oracle() {
-        return;
-    }
     cx.errors(
         "ERR this is for nodes of the same cluster",
         &[
@@ -159,9 +144,6 @@ fn copies_of_keys(cx: &mut Cx) {
 
 /// `failure::abandoned_requests` tests the effects of these commands.
 fn links(cx: &mut Cx) {
-    if oracle() {
-        return;
-    }
     let integer = "ERR value is not an integer or out of range";
     match cx.role {
         Role::Node => {
@@ -227,9 +209,6 @@ fn links(cx: &mut Cx) {
 
 /// `cluster` tests these commands on members of a cluster.
 fn of_members(cx: &mut Cx) {
-    if oracle() {
-        return;
-    }
     let no_member = "ERR this server is not a cluster member";
     cx.error("LARDER CLUSTER", no_member);
     cx.error("LARDER LEAVE 00", no_member);

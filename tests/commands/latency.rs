@@ -136,9 +136,6 @@ fn only_while_wanted(cx: &mut Cx) {
 
 /// Evicting many keys for a large value takes some time.
 fn cycles(cx: &mut Cx) {
-    if oracle() {
-        return;
-    }
     cx.ok("FLUSHALL");
     cx.ok("CONFIG SET latency-monitor-threshold 1 maxmemory 0");
     let batch: Vec<u8> = (0..60_000)

@@ -16,11 +16,14 @@ fn both() -> (Server, Server) {
     (Server::node(&["--maxmemory", "0"]), Server::redis(&[]))
 }
 
-/// Sends these bytes. Returns everything that arrives until a pause.
+/// Sends these bytes. Returns everything that arrives until the server closes the connection.
 fn raw(server: &Server, bytes: &[u8]) -> Vec<u8> {
     let mut conn = server.conn();
     conn.send_raw(bytes);
-    conn.drain_raw(Duration::from_millis(300)).0
+    conn.send("QUIT");
+    let (replies, is_closed) = conn.drain_raw(Duration::from_secs(10));
+    assert!(is_closed, "{}", replies.escape_ascii());
+    replies
 }
 
 #[test]

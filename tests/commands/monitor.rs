@@ -1,6 +1,6 @@
 //! Cases of MONITOR, on servers of their own.
 
-use super::{Cx, Role, Value, bulk, cases, oracle};
+use super::{Cx, Role, Value, bulk, cases};
 use crate::util::{Conn, request};
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -230,9 +230,6 @@ fn reset(cx: &mut Cx) {
 
 /// Clients of two workers at the same time: the commands of each client are in order, and the times increase.
 fn two_workers(cx: &mut Cx) {
-    if oracle() {
-        return;
-    }
     const CLIENTS: usize = 4;
     const EACH: usize = 500;
     let target = cx.fresh(&["--workers", "2"]);

@@ -4,7 +4,9 @@ use super::{Cx, Role, SYNTAX, Value, array, bulk, cases, oracle, simple};
 use crate::util::{Conn, introduce, request};
 use std::time::{Duration, Instant};
 
-cases!(run_private: messages, pipelines, muted_and_queued_pipelines, own_messages, own_messages_follow_their_replies, patterns, shard_channels, several_channels, listings, only_subscribers, transactions, blocked_clients, clients_that_leave, slow_subscribers, errors);
+cases!(run_private: messages, pipelines, muted_and_queued_pipelines, own_messages, patterns, shard_channels,
+    several_channels, listings, only_subscribers, transactions, blocked_clients, clients_that_leave, slow_subscribers,
+    errors; node: own_messages_follow_their_replies);
 
 /// Expects the next message of a subscriber.
 fn told(cx: &mut Cx, conn: &mut Conn, what: &str, rest: &[Value]) {
@@ -122,9 +124,9 @@ fn muted_and_queued_pipelines(cx: &mut Cx) {
 }
 
 /// A client that publishes to itself gets the message before the end of its subscription.
+/// Redis 7.0 sends the message before the reply to PUBLISH.
 fn own_messages(cx: &mut Cx) {
-    // Redis 7.0 sends the message before the reply to PUBLISH.
-    if cx.proto == 2 || super::oracle() {
+    if cx.proto == 2 {
         return;
     }
     let mut conns = Vec::new();
@@ -153,7 +155,7 @@ fn own_messages(cx: &mut Cx) {
 
 /// Previously they were sent after the whole pipeline: in RESP3 after HELLO 2, and not at all after QUIT.
 fn own_messages_follow_their_replies(cx: &mut Cx) {
-    if cx.proto == 2 || cx.role != Role::Node || oracle() {
+    if cx.proto == 2 {
         return;
     }
     for (last, channel) in [("HELLO 2", "one"), ("QUIT", "other")] {

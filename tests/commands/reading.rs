@@ -1,6 +1,6 @@
 //! Cases of XREAD and XREADGROUP over several streams. With a coordinator, these are on several nodes.
 
-use super::blocking::begin;
+use super::blocking::{begin, disconnect};
 use super::{Cx, Role, SYNTAX, Value, WRONG_TYPE, array, bulk, bulks, cases, oracle, simple};
 use crate::util::{request, wait_for};
 use std::iter::repeat_n;
@@ -8,7 +8,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::time::{Duration, Instant};
 
-cases!(run_shared: in_order, errors, deliveries, waiting, waiting_in_groups, woken_by_several, woken_once, waiting_consumers, ends_of_waiting, nothing_is_lost);
+cases!(run_shared: in_order, errors, deliveries, waiting, waiting_in_groups, waiting_consumers, ends_of_waiting,
+    nothing_is_lost; node: woken_by_several, woken_once);
 
 const NAMES: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
 const ALL: &str = "STREAMS {p}a {p}b {p}c {p}d {p}e {p}f";
@@ -185,18 +186,15 @@ fn waiting_in_groups(cx: &mut Cx) {
         cx.int(&format!("XACK {{p}}{name} g 1-0 2-0"), 2);
     }
     // Nothing is delivered to a client that has disconnected.
-    drop([(); 3].map(|()| begin(cx, &line)));
-    std::thread::sleep(Duration::from_millis(200));
+    let conns = [(); 3].map(|()| begin(cx, &line));
+    disconnect(cx, conns);
     NAMES.iter().for_each(|name| add(cx, name, "3-0"));
     nothing_is_pending(cx);
 }
 
 /// A client that continues with `$` for the streams that are not in the reply would miss their entries.
+/// A coordinator reads each stream when it is notified of it.
 fn woken_by_several(cx: &mut Cx) {
-    // A coordinator reads each stream when it is notified of it.
-    if cx.role != Role::Node {
-        return;
-    }
     create_groups(cx);
     let lines = [
         format!("XREAD BLOCK 0 {ALL} $ $ $ $ $ $"),
@@ -217,9 +215,6 @@ fn woken_by_several(cx: &mut Cx) {
 /// The work must not grow with the square of the number of streams: that would take minutes.
 fn woken_once(cx: &mut Cx) {
     const TIMES: usize = 30_000;
-    if cx.role != Role::Node {
-        return;
-    }
     let (mut conn, key) = (cx.connect(), cx.key("{p}a"));
     let id = conn.cmd("CLIENT ID").int();
     let mut words: Vec<&[u8]> = vec![b"XREAD", b"BLOCK", b"0", b"STREAMS"];

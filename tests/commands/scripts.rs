@@ -4,8 +4,8 @@ use super::{Cx, NOT_INT, Role, Value, WRONG_TYPE, array, bulk, bulks, cases, sim
 use crate::util::wait_for;
 use std::time::Duration;
 
-cases!(run_shared: results, typed_results, errors, calls, replies_in_resp3, keys, digests, headers, read_only, in_transactions,
-    who_waits_is_served, time_stands_still, monitored, arguments, fresh_tables);
+cases!(run_shared: results, typed_results, errors, calls, replies_in_resp3, keys, digests, headers, read_only,
+    in_transactions, who_waits_is_served, time_stands_still, arguments, fresh_tables; node: monitored);
 
 /// Runs a script with keys, which may contain `{t}`, and arguments.
 pub(super) fn eval(cx: &mut Cx, script: &str, keys: &[&str], args: &[&str]) -> Value {
@@ -423,9 +423,6 @@ fn time_stands_still(cx: &mut Cx) {
 }
 
 fn monitored(cx: &mut Cx) {
-    if cx.role == Role::Coordinator {
-        return;
-    }
     let mut monitor = cx.connect();
     monitor.cmd("MONITOR");
     let got = eval(cx, "return redis.call('incr',KEYS[1])", &["{t}a"], &[]);

@@ -1,6 +1,6 @@
 //! Cases of SLOWLOG, on servers of their own.
 
-use super::{Cx, Role, Value, bulk, bulks, cases, oracle};
+use super::{Cx, Role, Value, bulk, bulks, cases};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 cases!(run_private: entries, together, what_is_kept, only_what_takes_long, transactions, errors);
@@ -141,9 +141,6 @@ fn what_is_kept(cx: &mut Cx) {
 }
 
 fn only_what_takes_long(cx: &mut Cx) {
-    if oracle() {
-        return;
-    }
     cx.ok("CONFIG SET slowlog-log-slower-than 10000");
     cx.ok("SLOWLOG RESET");
     cx.ok("SET {p}a b");

@@ -1,6 +1,6 @@
 //! Cases of streams.
 
-use super::{Cx, NOT_INT, SYNTAX, Value, WRONG_TYPE, array, bulk, bulks, cases, oracle};
+use super::{Cx, NOT_INT, SYNTAX, Value, WRONG_TYPE, array, bulk, bulks, cases};
 use crate::util::Value::{Int, Null, NullArray};
 use std::time::Duration;
 
@@ -156,13 +156,8 @@ fn reading(cx: &mut Cx) {
 
 /// This does not exist in Redis 7.0.
 fn last_entry(cx: &mut Cx) {
-    if oracle() {
-        return;
-    }
     cx.nil_array("XREAD STREAMS {p}s +");
-    let mut conn = cx.connect();
-    conn.send(&cx.key("XREAD BLOCK 0 STREAMS {p}s +"));
-    std::thread::sleep(Duration::from_millis(50));
+    let mut conn = super::blocking::begin(cx, "XREAD BLOCK 0 STREAMS {p}s +");
     fill(cx, 1);
     let got = format!("{:?}", conn.read());
     cx.check(got.contains("1-0"), "XREAD BLOCK STREAMS s +", got);
@@ -236,9 +231,6 @@ fn delivery(cx: &mut Cx) {
 
 /// Since Redis 7.2, a request updates the idle time of a consumer even if no entry is returned.
 fn idle_consumers(cx: &mut Cx) {
-    if oracle() {
-        return;
-    }
     cx.ok("XGROUP CREATE {p}s g $ MKSTREAM");
     let asks = [
         "XREADGROUP GROUP g ann STREAMS {p}s >",
@@ -248,11 +240,17 @@ fn idle_consumers(cx: &mut Cx) {
     for ask in asks {
         cx.get(ask);
         std::thread::sleep(Duration::from_millis(150));
+        let asked = std::time::Instant::now();
         cx.get(ask);
         let consumers = cx.get("XINFO CONSUMERS {p}s g");
         let seen =
             consumers.items().first().map(|ann| ["idle", "inactive"].map(|it| field(ann, it)));
-        cx.check(matches!(seen, Some([Int(0..150), Int(-1)])), ask, &consumers);
+        let since = 0..asked.elapsed().as_millis() as i64 + 100;
+        cx.check(
+            matches!(seen, Some([Int(idle), Int(-1)]) if since.contains(&idle)),
+            ask,
+            &consumers,
+        );
         cx.int("XGROUP DELCONSUMER {p}s g ann", 0);
     }
     cx.nil_array("XREADGROUP GROUP g bob BLOCK 200 STREAMS {p}s >");

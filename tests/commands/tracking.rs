@@ -4,7 +4,9 @@ use super::{Cx, Role, SYNTAX, Value, array, bulk, bulks, cases, oracle, simple};
 use crate::util::{Conn, wait_for};
 use std::time::Duration;
 
-cases!(run_private: changes, blocked_reads, no_changes, reads, several_nodes, own_changes, beginnings, another_protocol, redirects, flushes, transactions, within_transactions, expiry_and_eviction, expiry_during_own_script, many_keys, descriptions, refusals);
+cases!(run_private: changes, blocked_reads, no_changes, reads, several_nodes, own_changes, beginnings, another_protocol,
+    redirects, flushes, transactions, within_transactions, expiry_and_eviction, descriptions, refusals;
+    node: expiry_during_own_script, many_keys);
 
 /// Returns a connection with tracking enabled.
 pub fn tracking(cx: &mut Cx, options: &str) -> Conn {
@@ -343,11 +345,17 @@ fn within_transactions(cx: &mut Cx) {
     told(cx, &mut conn, "BCAST", &["{t}b"]);
 }
 
+/// Writes a key that lives for half a second, and reads it before it expires.
+fn read_expiring(cx: &Cx, conn: &mut Conn) {
+    crate::util::wait_for("the key is read in time", Duration::from_secs(10), || {
+        conn.cmd(&cx.key("SET {t}a 1 PX 500"));
+        conn.cmd(&cx.key("GET {t}a")) == bulk("1")
+    });
+}
+
 fn expiry_and_eviction(cx: &mut Cx) {
     let mut conn = tracking(cx, "NOLOOP");
-    // The key lives long enough to be read on a busy machine.
-    conn.cmd(&cx.key("SET {t}a 1 PX 500"));
-    conn.cmd(&cx.key("GET {t}a"));
+    read_expiring(cx, &mut conn);
     told(cx, &mut conn, "PX 500", &["{t}a"]);
     if oracle() {
         return;
@@ -366,9 +374,6 @@ fn expiry_and_eviction(cx: &mut Cx) {
 
 /// A script that needs memory first removes expired keys. This is not a change by its client.
 fn expiry_during_own_script(cx: &mut Cx) {
-    if cx.role == Role::Coordinator || oracle() {
-        return;
-    }
     cx.ok("CONFIG SET maxmemory-policy allkeys-lru");
     cx.ok("CONFIG SET maxmemory 4mb");
     for number in 0..500 {
@@ -376,9 +381,7 @@ fn expiry_during_own_script(cx: &mut Cx) {
     }
     cx.ok("DEBUG SET-ACTIVE-EXPIRE 0");
     let mut conn = tracking(cx, "NOLOOP");
-    conn.cmd(&cx.key("SET {t}a 1 PX 500"));
-    let got = conn.cmd(&cx.key("GET {t}a"));
-    cx.check(got == bulk("1"), "PX 500", got);
+    read_expiring(cx, &mut conn);
     std::thread::sleep(Duration::from_millis(600));
     // The first key of a script is locked while the script runs.
     let script = "\"return redis.call('SETRANGE', KEYS[2], 2999999, 'x')\"";
@@ -391,9 +394,6 @@ fn expiry_during_own_script(cx: &mut Cx) {
 
 /// If more keys are tracked than allowed, some of them are invalidated.
 fn many_keys(cx: &mut Cx) {
-    if cx.role == Role::Coordinator {
-        return;
-    }
     let mut conn = tracking(cx, "");
     for number in 0..300 {
         // Missing keys are tracked, too.

@@ -187,9 +187,13 @@ fn changed_by_itself(cx: &mut Cx) {
     cx.ok("MULTI");
     cx.expect("PING", simple("QUEUED"));
     cx.nil_array("EXEC");
-    cx.ok("SET {t}a 1 PX 30");
-    cx.ok("WATCH {t}a");
-    std::thread::sleep(Duration::from_millis(50));
+    crate::util::wait_for("the key is watched before it expires", Duration::from_secs(10), || {
+        cx.ok("UNWATCH");
+        cx.ok("SET {t}a 1 PX 100");
+        cx.ok("WATCH {t}a");
+        cx.get("EXISTS {t}a") == Value::Int(1)
+    });
+    std::thread::sleep(Duration::from_millis(120));
     cx.ok("MULTI");
     cx.expect("PING", simple("QUEUED"));
     cx.nil_array("EXEC");

@@ -231,9 +231,9 @@ fn a_node_is_not_down_during_a_slow_command() {
     let coordinator = Server::coordinator(&[&node], &["--backend-timeout-ms", "500"]);
     let (mut conn, mut direct) = (coordinator.conn(), node.conn());
     assert_eq!(conn.cmd("SET k 1"), ok());
+    let start = Instant::now();
     direct.send("DEBUG SLEEP 1.5");
     std::thread::sleep(Duration::from_millis(100));
-    let start = Instant::now();
     assert_eq!(conn.cmd("GET k").text(), "1");
     assert!(start.elapsed() > Duration::from_secs(1), "{:?}", start.elapsed());
     assert_eq!(direct.read(), ok());

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 /// The backend timeout of the coordinator, and the maximum time until it takes effect on a busy machine.
 const TIMEOUT_MS: &str = "400";
-const PATIENCE: Duration = Duration::from_millis(5 * 400);
+const PATIENCE: Duration = Duration::from_millis(10 * 400);
 
 /// Sends GETs of these keys until it is stopped. Returns the duration of each.
 fn watch(

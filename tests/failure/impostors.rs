@@ -2,7 +2,7 @@
 //! later.
 
 use crate::cluster::harness::{AGREE, Cluster, Home};
-use crate::util::{Conn, Server, Value, free_port, request, wait_for};
+use crate::util::{Conn, Server, Value, free_addr, request, wait_for};
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
@@ -137,8 +137,9 @@ fn a_listener_at_a_dead_nodes_port_gets_nothing_that_opens_another() {
         let mut conn = cluster.nodes[1].server.conn();
         conn.send_raw(said);
         conn.send("ACL WHOAMI");
+        conn.finish();
         let mut last = conn.read();
-        while let Some(reply) = conn.try_read(Duration::from_millis(300)) {
+        while let Some(reply) = conn.try_read(Duration::from_secs(10)) {
             last = reply;
         }
         assert_eq!(last.text(), "default");
@@ -149,7 +150,7 @@ fn a_listener_at_a_dead_nodes_port_gets_nothing_that_opens_another() {
 fn a_living_node_refuses_a_proof_for_another() {
     let home = Home::new();
     let authority = home.coordinator(&[], &[]);
-    let fake = format!("127.0.0.1:{}", free_port());
+    let fake = free_addr();
     let living = home.node(&[&authority.control], &[]);
     let listener = Listener::relay(&fake, &living.server.addr);
     // The node whose address the listener has taken.
@@ -160,7 +161,7 @@ fn a_living_node_refuses_a_proof_for_another() {
     assert!(said.contains(&absent.id), "{said}");
     assert!(!said.contains("PROVE") && !said.contains("EPOCH"), "{said}");
     // The listener may also be between the coordinator and the right node. In that case it can only forward data.
-    let other = format!("127.0.0.1:{}", free_port());
+    let other = free_addr();
     let behind = home.node(&[&authority.control], &["--cluster-announce", &other]);
     let relay = Listener::relay(&other, &behind.server.addr);
     relay.wait_heard("EPOCH", 1);
@@ -170,7 +171,7 @@ fn a_living_node_refuses_a_proof_for_another() {
 fn a_proof_serves_once() {
     let home = Home::new();
     let authority = home.coordinator(&[], &[]);
-    let fake = format!("127.0.0.1:{}", free_port());
+    let fake = free_addr();
     let node = home.node(&[&authority.control], &["--cluster-announce", &fake]);
     let relay = Listener::relay(&fake, &node.server.addr);
     relay.wait_heard("EPOCH", 1);
@@ -222,7 +223,7 @@ fn the_password_of_a_fixed_list_is_not_sent_to_what_takes_a_nodes_place() {
 fn a_password_is_never_sent_where_proof_is_demanded() {
     let dir = tempfile::tempdir().unwrap();
     let file = password_file(&dir);
-    let addr = format!("127.0.0.1:{}", free_port());
+    let addr = free_addr();
     let listener = Listener::start(&addr, pretend_redis);
     let args = ["--node-password-file", &file, "--node-auth", "proof"];
     let coordinator = Server::spawn(&[&["coordinator", "127.0.0.1:0", &addr], &args[..]].concat());

@@ -3,13 +3,13 @@
 
 use super::{NOTICE, Owned, down};
 use crate::tools::failed;
-use crate::util::{Server, Value, free_port, larder, wait_for};
+use crate::util::{Server, Value, free_addr, larder, wait_for};
 use std::time::Duration;
 
 #[test]
 fn a_node_that_comes_later() {
     let here = Server::node(&[]);
-    let late = format!("127.0.0.1:{}", free_port());
+    let late = free_addr();
     let coordinator = Server::spawn(&["coordinator", "127.0.0.1:0", &here.addr, &late]);
     let mut conn = coordinator.conn();
     let mut answers = [0, 0];
@@ -45,7 +45,7 @@ fn a_node_that_comes_later() {
 #[test]
 fn a_down_node_does_not_fill_the_log() {
     let here = Server::node(&[]);
-    let dead = format!("127.0.0.1:{}", free_port());
+    let dead = free_addr();
     let coordinator = Server::spawn(&["coordinator", "127.0.0.1:0", &here.addr, &dead]);
     let mut conn = coordinator.conn();
     for number in 0..2000 {

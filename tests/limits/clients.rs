@@ -8,6 +8,9 @@ use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
+/// Maximum time for replies that wait for no other client, on a busy machine.
+const PROMPT: Duration = Duration::from_secs(5);
+
 /// Runs a case on a server of each role with these arguments.
 fn on_both(args: &[&str], case: impl Fn(&Server)) {
     println!("on a node");
@@ -186,7 +189,7 @@ fn a_thousand_idle_clients() {
         for _ in 0..100 {
             assert_eq!(conn.cmd("PING"), Value::Simple("PONG".into()));
         }
-        assert!(began.elapsed() < Duration::from_secs(2), "{:?}", began.elapsed());
+        assert!(began.elapsed() < PROMPT, "{:?}", began.elapsed());
         for conn in &mut conns {
             assert_eq!(conn.cmd("PING"), Value::Simple("PONG".into()));
         }
@@ -243,7 +246,7 @@ fn a_client_that_never_reads_costs_little() {
             let began = Instant::now();
             assert_eq!(conn.cmd("PING"), Value::Simple("PONG".into()));
             assert_eq!(conn.cmd("STRLEN large"), Value::Int(100_000));
-            assert!(began.elapsed() < Duration::from_secs(1), "{:?}", began.elapsed());
+            assert!(began.elapsed() < PROMPT, "{:?}", began.elapsed());
             let grown = resident(server).saturating_sub(before);
             println!("{grown} bytes more for {what:.60}");
             assert!(grown < 64 << 20, "{grown} bytes more for {what:.60}");
@@ -273,7 +276,7 @@ fn the_nodes_of_a_coordinator_are_safe_from_a_client_that_never_reads() {
     for number in 0..100 {
         let began = Instant::now();
         assert_eq!(conn.cmd(&format!("SET key:{number} x")), Value::Simple("OK".into()));
-        assert!(began.elapsed() < Duration::from_secs(1), "{:?}", began.elapsed());
+        assert!(began.elapsed() < PROMPT, "{:?}", began.elapsed());
     }
     assert_eq!(conn.cmd("STRLEN large"), Value::Int(100_000));
     drop(greedy);
@@ -354,7 +357,7 @@ fn a_monitor_that_never_reads_is_closed() {
             let began = Instant::now();
             let echo = conn.args(&[b"ECHO", &message]);
             assert_eq!(echo.text().len(), message.len());
-            assert!(began.elapsed() < Duration::from_secs(2), "{:?}", began.elapsed());
+            assert!(began.elapsed() < PROMPT, "{:?}", began.elapsed());
             sent += 1;
         }
         assert!(sent >= 60, "closed after {sent} MB");

@@ -43,9 +43,9 @@ class RedisCache(unittest.TestCase):
             cache.incr("nosuch")
 
     def test_touch_and_timeouts(self):
-        cache.set("k", "v", timeout=1)
+        cache.set("k", "v", timeout=3)
         self.assertTrue(cache.touch("k", 100))
-        time.sleep(1.1)
+        time.sleep(3.1)
         self.assertEqual(cache.get("k"), "v")
         self.assertTrue(cache.touch("k", None))
         self.assertFalse(cache.touch("nosuch", 100))

@@ -123,6 +123,9 @@ impl Network {
         command.args(["-n", "sh", "-c", "ip link set lo up && exec \"$0\" \"$@\""]);
         let server = larder(&["node", "0.0.0.0:0"]);
         command.arg(server.get_program()).args(server.get_args());
+        for (name, _) in server.get_envs() {
+            command.env_remove(name);
+        }
         let server = Server::spawn_command(command);
         let client = Command::new("unshare")
             .args(["-n", "sleep", "60"])
@@ -185,18 +188,9 @@ fn on_host(pid: u32, program: &str) -> Command {
 }
 
 #[test]
+#[ignore = "needs network namespaces: tests/run"]
 fn protected_mode() {
-    let Some(network) = Network::start() else {
-        crate::limits::say(
-            "startup::access::protected_mode: needs root and network namespaces, \
-             refusing foreign clients was NOT tested",
-        );
-        let server = Server::spawn(&["node", "0.0.0.0:0"]);
-        let loopback = format!("127.0.0.1:{}", server.port);
-        let reply = crate::util::Conn::tcp(&loopback).cmd("PING");
-        assert_eq!(reply, Value::Simple("PONG".into()));
-        return;
-    };
+    let network = Network::start().expect("namespaces are permitted");
     assert_eq!(network.near(&["set", "k", "v"]), "OK\n");
     let refused = network.far(&["get", "k"]);
     assert!(refused.contains("DENIED"), "{refused}");

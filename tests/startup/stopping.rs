@@ -198,7 +198,9 @@ fn a_batch_that_was_taken_is_answered_whole() {
         assert_eq!(conn.args(&[b"SET", b"big", &value]), Value::Simple("OK".into()));
         // This exceeds the buffers of the socket, and the client does not read yet.
         conn.send_raw(&request(&[b"GET", b"big"]).repeat(200));
-        std::thread::sleep(Duration::from_millis(300));
+        wait_for("the batch is taken", LIMIT, || {
+            !server.conn().cmd("INFO stats").text().contains("keyspace_hits:0\r")
+        });
         server.signal("TERM");
         let (bytes, closed) = conn.drain_raw(LIMIT);
         assert!(closed);

@@ -22,16 +22,22 @@ fn benchmark(server: &Server, requests: i64, options: &[&str]) {
     check(&mut conn, requests);
 }
 
+fn run_default_tests(server: &Server) {
+    let mut command = Command::new("redis-benchmark");
+    command.args(["-h", &server.host, "-p", &server.port.to_string(), "-q", "-n", "600"]);
+    let printed = run(&mut command, b"").ok();
+    let results = printed.split(['\r', '\n']).filter(|line| line.contains("requests per second"));
+    assert!(results.count() >= 20, "{printed}");
+}
+
 #[test]
 fn all_default_tests_run_to_their_end() {
-    on_both(|server| {
-        let mut command = Command::new("redis-benchmark");
-        command.args(["-h", &server.host, "-p", &server.port.to_string(), "-q", "-n", "600"]);
-        let printed = run(&mut command, b"").ok();
-        let results =
-            printed.split(['\r', '\n']).filter(|line| line.contains("requests per second"));
-        assert!(results.count() >= 20, "{printed}");
-    });
+    on_both(run_default_tests);
+}
+
+#[test]
+fn up_serves_all_default_tests() {
+    run_default_tests(&Server::up(&[]));
 }
 
 /// Checks that every INCR was counted exactly once, and that every value is one of those that were set.

@@ -3,7 +3,7 @@
 
 use super::on_both;
 use crate::util::http::{Page, get};
-use crate::util::{Server, free_port};
+use crate::util::{Server, free_addr};
 use std::collections::BTreeSet;
 use std::process::Command;
 
@@ -16,7 +16,7 @@ const MISSING: &[(&str, &str)] = &[(
 
 /// Returns the metrics that it exports for a server, and its log.
 fn exported(server: &Server) -> (Page, String) {
-    let addr = format!("127.0.0.1:{}", free_port());
+    let addr = free_addr();
     let mut command = Command::new("prometheus-redis-exporter");
     command.args([
         "-redis.addr",

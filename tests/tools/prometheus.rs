@@ -3,7 +3,7 @@
 use super::run;
 use crate::metrics::{ON, addrs};
 use crate::util::http::get;
-use crate::util::{Server, free_port, wait_for};
+use crate::util::{Server, free_addr, wait_for};
 use std::process::Command;
 use std::time::Duration;
 
@@ -72,7 +72,7 @@ fn prometheus_counts_the_traffic() {
     );
     let path = folder.path().join("prometheus.yml");
     std::fs::write(&path, config).unwrap();
-    let addr = format!("127.0.0.1:{}", free_port());
+    let addr = free_addr();
     let mut command = Command::new("prometheus");
     command.arg(format!("--config.file={}", path.display()));
     command.arg(format!("--storage.tsdb.path={}", folder.path().join("data").display()));
