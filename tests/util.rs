@@ -43,6 +43,8 @@ pub struct Server {
     child: Child,
     watchdog: Child,
     logged: Arc<Mutex<Vec<u8>>>,
+    /// The working directory of a redis-server, which would load a snapshot that another one has left there.
+    directory: Option<tempfile::TempDir>,
 }
 
 impl Server {
@@ -117,10 +119,12 @@ impl Server {
             let mut command = Command::new("redis-server");
             command.args(["--port", &port, "--bind", "127.0.0.1", "--save", ""]);
             command.args(["--appendonly", "no", "--enable-debug-command", "yes"]);
-            command.args(args).current_dir(std::env::temp_dir());
+            let directory = tempfile::tempdir().unwrap();
+            command.args(args).current_dir(&directory);
             let probe = Command::new("redis-server").arg("--version").output();
             assert!(probe.is_ok(), "redis-server is missing: tests/run installs it");
             let (mut server, lines) = Server::launch(&mut command);
+            server.directory = Some(directory);
             // The process ends if another one has taken the port meanwhile. In that case, try another port.
             if server.try_read_until(&lines, |line| line.contains("Ready to accept")).is_ok() {
                 server.set_addr(format!("127.0.0.1:{port}"));
@@ -189,6 +193,7 @@ impl Server {
             child,
             watchdog,
             logged,
+            directory: None,
         };
         (server, lines)
     }

@@ -16,7 +16,6 @@ pub fn begin(cx: &mut Cx, line: &str) -> Conn {
 fn begin_in(cx: &mut Cx, db: u8, line: &str) -> Conn {
     let mut conn = cx.connect();
     conn.cmd(&format!("SELECT {db}"));
-    conn.cmd(&cx.key("CLIENT SETNAME {p}blocked"));
     let id = conn.cmd("CLIENT ID").int();
     conn.send(&cx.key(line));
     // A coordinator blocks its clients in another way, but shows the same flag.
@@ -28,14 +27,12 @@ fn begin_in(cx: &mut Cx, db: u8, line: &str) -> Conn {
     conn
 }
 
-/// Closes connections from [`begin`], and waits until the server has noticed it.
-pub fn disconnect<const N: usize>(cx: &mut Cx, conns: [Conn; N]) {
-    let name = cx.key(" name={p}blocked ");
-    let is_blocked = |line: &&str| line.contains(&name) && line.contains("flags=b");
-    let mut count = || cx.get("CLIENT LIST").text().lines().filter(is_blocked).count();
-    let left = count() - N;
-    drop(conns);
-    wait_for("the clients are gone", Duration::from_secs(10), || count() <= left);
+/// Closes the connections of blocked clients, and waits until the server has noticed it.
+pub fn disconnect<const N: usize>(conns: [Conn; N]) {
+    conns.iter().for_each(Conn::finish);
+    for mut conn in conns {
+        assert!(conn.closed(), "the server closes its side too");
+    }
 }
 
 /// INFO counts blocked clients.
@@ -363,13 +360,13 @@ fn unblocked(cx: &mut Cx) {
 fn clients_that_leave(cx: &mut Cx) {
     for _ in 0..10 {
         let conn = begin(cx, "BLPOP {t}a 0");
-        disconnect(cx, [conn]);
+        disconnect([conn]);
         cx.int("RPUSH {t}a x", 1);
         cx.bulk("LPOP {t}a", "x");
     }
     cx.ok("XGROUP CREATE {t}s g $ MKSTREAM");
     let conns = [(); 3].map(|()| begin(cx, "XREADGROUP GROUP g gone BLOCK 0 STREAMS {t}s >"));
-    disconnect(cx, conns);
+    disconnect(conns);
     cx.bulk("XADD {t}s 1-1 a 1", "1-1");
     let pending = array([Value::Int(0), Value::Null, Value::Null, Value::NullArray]);
     cx.expect("XPENDING {t}s g", pending);
@@ -452,7 +449,7 @@ fn groups_of_streams(cx: &mut Cx) {
         "XREAD COUNT 1 BLOCK 0 STREAMS {t}s $",
     ]
     .map(|line| begin(cx, line));
-    disconnect(cx, [left]);
+    disconnect([left]);
     cx.bulk("XADD {t}s 3-1 a 1", "3-1");
     // Two workers of a coordinator may read in either order.
     wait_for("3-1", Duration::from_secs(10), || cx.get("XPENDING {t}s g").items()[0].int() == 3);

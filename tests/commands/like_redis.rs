@@ -20,7 +20,8 @@ fn both() -> (Server, Server) {
 fn raw(server: &Server, bytes: &[u8]) -> Vec<u8> {
     let mut conn = server.conn();
     conn.send_raw(bytes);
-    conn.send("QUIT");
+    // While replies are off, redis-server does not close the connection after QUIT.
+    conn.send_raw(b"RESET\r\nQUIT\r\n");
     let (replies, is_closed) = conn.drain_raw(Duration::from_secs(10));
     assert!(is_closed, "{}", replies.escape_ascii());
     replies

@@ -187,7 +187,7 @@ fn waiting_in_groups(cx: &mut Cx) {
     }
     // Nothing is delivered to a client that has disconnected.
     let conns = [(); 3].map(|()| begin(cx, &line));
-    disconnect(cx, conns);
+    disconnect(conns);
     NAMES.iter().for_each(|name| add(cx, name, "3-0"));
     nothing_is_pending(cx);
 }

@@ -146,6 +146,8 @@ fn a_slow_reader_is_slowed_down_and_not_closed() {
 /// written.
 fn write_until_closed(server: &Server, request: &[u8], most: usize) -> usize {
     let mut stream = connect(server);
+    // The server may work through megabytes of short requests before it reads again.
+    stream.set_write_timeout(Some(4 * PATIENCE)).unwrap();
     let (chunk, mut written) = (request.repeat((1 << 20) / request.len() + 1), 0);
     loop {
         match stream.write(&chunk) {
