@@ -342,11 +342,14 @@ fn a_write_waits_for_shards_with_something_to_free() {
         scope.spawn(|| {
             let others = store.lock_set(0, 1000, ALL & !own);
             locked.send(()).unwrap();
+            // Until the first write is refused, and then while the second one waits.
+            locked.send(()).unwrap();
             std::thread::sleep(Duration::from_millis(20));
             drop(others);
         });
         is_locked.recv().unwrap();
         let refused = keyspace.make_room(1 << 20);
+        is_locked.recv().unwrap();
         assert_eq!((refused, keyspace.has_skipped), (Err(Error::OutOfMemory), true));
         keyspace.release();
         assert_eq!(store.lock_none(0, 1000).make_room(1 << 20), Ok(()));

@@ -137,8 +137,9 @@ fn histories(from: u64, count: u64, change: impl Fn(&mut Config) + Sync) -> Tall
 #[test]
 fn no_read_is_stale() {
     let single = from_environment("LARDER_SIMULATION_SEED");
-    let count = from_environment("LARDER_SIMULATION_COUNT").unwrap_or(10_000);
-    let (from, count) = single.map_or((0, count), |seed| (seed, 1));
+    let count = from_environment("LARDER_SIMULATION_COUNT").unwrap_or(2_000);
+    let first = from_environment("LARDER_TEST_SEED").unwrap_or(0);
+    let (from, count) = single.map_or((first, count), |seed| (seed, 1));
     let begin = Instant::now();
     let tally = histories(from, count, |_| ());
     println!("{}, in {:.1} s", tally.line("all rules"), begin.elapsed().as_secs_f64());

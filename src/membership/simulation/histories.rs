@@ -185,7 +185,8 @@ fn from_environment(name: &str) -> Option<u64> {
 pub(super) fn check_histories(count: u64, plan: Plan) -> Tally {
     let single = from_environment("LARDER_GROUP_SEED");
     let count = from_environment("LARDER_GROUP_COUNT").unwrap_or(count);
-    let (from, count) = single.map_or((0, count), |seed| (seed, 1));
+    let first = from_environment("LARDER_TEST_SEED").unwrap_or(0);
+    let (from, count) = single.map_or((first, count), |seed| (seed, 1));
     if single.is_some() {
         tracing_subscriber::fmt().with_timer(Clock).with_test_writer().init();
     }
