@@ -1,8 +1,8 @@
 //! The format of values in DUMP and RESTORE: that of Redis's snapshots, followed by a version and a checksum.
 //!
 //! redis-server 7.0 and later can read the payloads that are written here; those of hashes with fields that expire need
-//! 7.4. All encodings of redis-server 2.6 to 8.0 can be read. Payloads are untrusted: reading one takes no more memory
-//! than its content can need, including compressed strings.
+//! 7.4. All encodings of redis-server 2.6 to 8.8 and of Valkey up to 9.1 can be read. Payloads are untrusted: reading
+//! one takes no more memory than its content can need, including compressed strings.
 
 mod kind;
 mod limits;
@@ -17,6 +17,7 @@ mod values;
 mod write;
 
 pub use limits::Limits;
+pub(crate) use read::Refusal;
 pub use read::Unreadable;
 
 use crate::collections::{Collection, Object};
@@ -27,8 +28,12 @@ use read::Reader;
 
 /// The version that redis-server 7.0 writes.
 const VERSION: u16 = 10;
-/// The latest version that can be read: that of redis-server 7.4 to 8.2.
-const VERSION_MAX: u16 = 12;
+/// The version of redis-server 7.4, for what 7.0 cannot express. Earlier releases of Larder read no later one.
+const VERSION_7_4: u16 = 12;
+/// The latest version of redis-server that can be read: that of 8.8.
+const VERSION_MAX: u16 = 14;
+/// The version of Valkey 9, which numbers the encodings after [`kind::STREAM_3`] in its own way.
+const VERSION_VALKEY: u16 = 80;
 
 /// Maximum total size of the libraries in a payload, in bytes.
 const LIBRARIES_BYTES_MAX: usize = 64 << 20;
@@ -80,7 +85,7 @@ pub fn encode_whole(value: Value<'_>) -> Vec<u8> {
 /// Appends the version and the checksum to an encoded value.
 fn with_footer(mut out: Vec<u8>) -> Vec<u8> {
     let is_new = matches!(out.first(), Some(&(kind::HASH_EXPIRING | kind::STREAM_3)));
-    out.extend_from_slice(&if is_new { VERSION_MAX } else { VERSION }.to_le_bytes());
+    out.extend_from_slice(&if is_new { VERSION_7_4 } else { VERSION }.to_le_bytes());
     let checksum = CRC.checksum(&out);
     out.extend_from_slice(&checksum.to_le_bytes());
     out
@@ -92,10 +97,18 @@ fn with_footer(mut out: Vec<u8>) -> Vec<u8> {
 ///
 /// The payload is damaged, or in an unknown format.
 pub fn decode(payload: &[u8], limits: Limits) -> Result<Decoded, Unreadable> {
-    let content = content(payload).ok_or(Unreadable::Footer)?;
+    Ok(decode_or_explain(payload, limits)?)
+}
+
+/// Like [`decode`], but tells an intact value that Larder cannot hold from an invalid one.
+pub(crate) fn decode_or_explain(payload: &[u8], limits: Limits) -> Result<Decoded, Refusal> {
+    let (content, version) = content(payload).ok_or(Unreadable::Footer)?;
     let mut reader = Reader { rest: content, room: limits.bytes / 4 };
     match reader.byte()? {
         kind::STRING => Ok(Decoded::Str(Bytes::copy_from_slice(&reader.string()?))),
+        kind if version == VERSION_VALKEY && kind > kind::STREAM_3 => {
+            values::of_valkey(kind, &mut reader, limits).map(Decoded::Object)
+        }
         kind => values::object(kind, &mut reader, limits).map(Decoded::Object),
     }
 }
@@ -119,7 +132,7 @@ pub fn encode_libraries<'a>(codes: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
 ///
 /// The same as for [`decode`].
 pub fn decode_libraries(payload: &[u8]) -> Result<Vec<Vec<u8>>, Unreadable> {
-    let content = content(payload).ok_or(Unreadable::Footer)?;
+    let (content, _) = content(payload).ok_or(Unreadable::Footer)?;
     let mut reader = Reader { rest: content, room: LIBRARIES_BYTES_MAX };
     let mut codes = Vec::new();
     while !reader.rest.is_empty() {
@@ -131,10 +144,12 @@ pub fn decode_libraries(payload: &[u8]) -> Result<Vec<Vec<u8>>, Unreadable> {
     Ok(codes)
 }
 
-/// Returns the content before the footer, if the footer is valid.
-fn content(payload: &[u8]) -> Option<&[u8]> {
+/// Returns the content before the footer and the version, if the footer is valid.
+fn content(payload: &[u8]) -> Option<(&[u8], u16)> {
     let (signed, checksum) = payload.split_last_chunk::<8>()?;
     let (content, version) = signed.split_last_chunk::<2>()?;
-    let is_known = u16::from_le_bytes(*version) <= VERSION_MAX;
-    (is_known && CRC.checksum(signed) == u64::from_le_bytes(*checksum)).then_some(content)
+    let version = u16::from_le_bytes(*version);
+    let is_known = version <= VERSION_MAX || version == VERSION_VALKEY;
+    (is_known && CRC.checksum(signed) == u64::from_le_bytes(*checksum))
+        .then_some((content, version))
 }

@@ -7,7 +7,7 @@ use super::row::Context;
 use super::types::hashes::listpack_max;
 use super::types::sets::intset_max;
 use super::types::zsets;
-use crate::dump::{Decoded, Limits, Unreadable, decode, encode};
+use crate::dump::{Decoded, Limits, Refusal, Unreadable, decode_or_explain, encode};
 use crate::resp::{Args, Error, Reply};
 use crate::store::{Access, Classes, Expiry};
 use bytes::Bytes;
@@ -108,10 +108,15 @@ pub(super) fn restore(
         hash: listpack_max(cx),
         zset: zsets::limits(cx),
     };
-    let value = decode(args.at(3), limits).map_err(|error| match error {
-        Unreadable::Footer => Error::new("ERR DUMP payload version or checksum are wrong"),
-        Unreadable::Content => Error::new("ERR Bad data format"),
-        Unreadable::TooLarge => Error::OOM,
+    let value = decode_or_explain(args.at(3), limits).map_err(|error| match error {
+        Refusal::Unreadable(Unreadable::Footer) => {
+            Error::new("ERR DUMP payload version or checksum are wrong")
+        }
+        Refusal::Unreadable(Unreadable::Content) => Error::new("ERR Bad data format"),
+        Refusal::Unreadable(Unreadable::TooLarge) => Error::OOM,
+        Refusal::Unsupported(what) => {
+            Error::from(format!("ERR the payload has what Larder does not support: {what}"))
+        }
     })?;
     if expires_at > 0 && expires_at <= cx.now() {
         if cx.keyspace.remove(key) {

@@ -15,6 +15,29 @@ pub enum Unreadable {
     TooLarge,
 }
 
+/// Why a payload yields no value.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Refusal {
+    Unreadable(Unreadable),
+    /// It has what this text names, for which Larder has no place. It is no string, set or sorted set.
+    Unsupported(&'static str),
+}
+
+impl From<Unreadable> for Refusal {
+    fn from(reason: Unreadable) -> Self {
+        Refusal::Unreadable(reason)
+    }
+}
+
+impl From<Refusal> for Unreadable {
+    fn from(refusal: Refusal) -> Self {
+        match refusal {
+            Refusal::Unreadable(reason) => reason,
+            Refusal::Unsupported(_) => Unreadable::Content,
+        }
+    }
+}
+
 /// Encodings of a length, by the two highest bits of the first byte, or by all of them.
 const BITS_14: u8 = 1;
 const ENCODED: u8 = 3;

@@ -5,7 +5,7 @@
 
 use super::read::{Reader, Text};
 use super::scalars::{number, string};
-use super::{Unreadable, kind, packed};
+use super::{Refusal, Unreadable, kind, packed};
 use crate::collections::Stream;
 use crate::collections::stream::{BlockLimits, GroupRef, Id, NewId};
 use crate::resp::parse_int;
@@ -15,6 +15,11 @@ const ENTRIES: usize = 100;
 /// Flags of an entry: it is deleted, or has the shared fields of the listpack.
 const DELETED: i64 = 1;
 const SAME_FIELDS: i64 = 2;
+
+const NACKED: Refusal =
+    Refusal::Unsupported("entries released by XNACK; claim or acknowledge them before DUMP");
+const IDEMPOTENT: Refusal =
+    Refusal::Unsupported("ids remembered by XADD IDMP; let them expire before DUMP");
 
 /// Appends a stream in a format: [`kind::STREAM_2`] of redis-server 7.0, or [`kind::STREAM_3`], which also has the times at
 /// which consumers were last active.
@@ -153,7 +158,7 @@ impl Listpack {
 }
 
 /// Reads a stream of this format, which may take `most` bytes.
-pub(super) fn read(kind: u8, reader: &mut Reader<'_>, most: usize) -> Result<Stream, Unreadable> {
+pub(super) fn read(kind: u8, reader: &mut Reader<'_>, most: usize) -> Result<Stream, Refusal> {
     let mut stream = Stream::new();
     for _ in 0..reader.number()? {
         let key = reader.string()?;
@@ -173,15 +178,35 @@ pub(super) fn read(kind: u8, reader: &mut Reader<'_>, most: usize) -> Result<Str
     let added = i64::try_from(added).unwrap_or(i64::MAX);
     let is_set = stream.log.set_last(last, Some(added), Some(deleted));
     if len != stream.log.len() as u64 || is_set.is_err() {
-        return Err(Unreadable::Content);
+        return Err(Unreadable::Content.into());
     }
     let mut before = None;
     for _ in 0..reader.number()? {
         let name = next_name(reader, &mut before)?;
         read_group(kind, &mut stream, name, reader, most)?;
         check_size(&stream, most)?;
+        // The number of pending entries without a consumer.
+        if kind >= kind::STREAM_5 && reader.number()? > 0 {
+            return Err(NACKED);
+        }
+    }
+    if kind >= kind::STREAM_4 {
+        skip_producers(reader)?;
     }
     Ok(stream)
+}
+
+/// Reads the state of XADD IDMP, which must not remember any entry. Its settings and counters mean nothing then.
+fn skip_producers(reader: &mut Reader<'_>) -> Result<(), Refusal> {
+    let (_duration, _size) = (reader.number()?, reader.number()?);
+    for _ in 0..reader.number()? {
+        reader.string()?;
+        if reader.number()? > 0 {
+            return Err(IDEMPOTENT);
+        }
+    }
+    let (_added, _duplicates) = (reader.number()?, reader.number()?);
+    Ok(())
 }
 
 fn check_size(stream: &Stream, most: usize) -> Result<(), Unreadable> {
@@ -270,7 +295,7 @@ fn read_group(
     let mut before = None;
     for _ in 0..reader.number()? {
         let (consumer, seen) = (next_name(reader, &mut before)?, reader.time()?);
-        let active = if kind == kind::STREAM_3 { reader.time()? } else { seen };
+        let active = if kind >= kind::STREAM_3 { reader.time()? } else { seen };
         // A consumer takes ten times as much memory as in the payload.
         check_size(stream, most)?;
         let mut group = stream.group_mut(name).ok_or(Unreadable::Content)?;

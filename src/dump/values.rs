@@ -1,7 +1,7 @@
-//! Reads collections in all formats of redis-server.
+//! Reads collections in all formats of redis-server and Valkey.
 
 use super::read::{Reader, Text};
-use super::{Limits, Unreadable, kind, packed, streams};
+use super::{Limits, Refusal, Unreadable, kind, packed, streams};
 use crate::collections::hash::Entry;
 use crate::collections::{End, Hash, List, Object, Set, Zset, double};
 use crate::resp::parse_int;
@@ -17,11 +17,7 @@ const EXPIRY_END: u64 = 1 << 48;
 type Item<'a> = Result<Text<'a>, Unreadable>;
 
 /// Reads a collection of this format.
-pub(super) fn object(
-    kind: u8,
-    reader: &mut Reader<'_>,
-    limits: Limits,
-) -> Result<Object, Unreadable> {
+pub(super) fn object(kind: u8, reader: &mut Reader<'_>, limits: Limits) -> Result<Object, Refusal> {
     let object = match kind {
         kind::LIST | kind::LIST_ZIPLIST | kind::LIST_QUICKLIST | kind::LIST_QUICKLIST_2 => {
             Object::List(list(kind, reader)?)
@@ -37,12 +33,40 @@ pub(super) fn object(
         kind::HASH_LISTPACK => Object::Hash(hash(packed::listpack(&reader.string()?)?, limits)?),
         kind::HASH_EXPIRING => Object::Hash(expiring(reader, limits)?),
         kind::HASH_LISTPACK_EXPIRING => Object::Hash(packed_expiring(reader, limits)?),
-        kind::STREAM | kind::STREAM_2 | kind::STREAM_3 => {
+        kind::STREAM | kind::STREAM_2 | kind::STREAM_3 | kind::STREAM_4 | kind::STREAM_5 => {
             Object::Stream(streams::read(kind, reader, limits.bytes)?.into())
         }
-        _ => return Err(Unreadable::Content),
+        kind::MODULE => return Err(Refusal::Unsupported("a vector set or a value of a module")),
+        kind::ARRAY => return Err(Refusal::Unsupported("an array (ARSET)")),
+        _ => return Err(Unreadable::Content.into()),
     };
-    if object.is_vacant() { Err(Unreadable::Content) } else { Ok(object) }
+    unless_vacant(object)
+}
+
+/// Reads a collection in a format that only Valkey has: a hash of fields, values and times, -1 for none.
+pub(super) fn of_valkey(
+    kind: u8,
+    reader: &mut Reader<'_>,
+    limits: Limits,
+) -> Result<Object, Refusal> {
+    if kind != kind::VALKEY_HASH_EXPIRING {
+        return Err(Unreadable::Content.into());
+    }
+    let mut hash = Hash::new();
+    for _ in 0..reader.number()? {
+        let (field, value) = (reader.string()?, reader.string()?);
+        let expires_at = match reader.time()? {
+            u64::MAX => 0,
+            time if time < EXPIRY_END => time.max(1),
+            _ => return Err(Refusal::Unsupported("a field that expires after the year 10000")),
+        };
+        put(&mut hash, &field, &value, expires_at, limits)?;
+    }
+    unless_vacant(Object::Hash(hash))
+}
+
+fn unless_vacant(object: Object) -> Result<Object, Refusal> {
+    if object.is_vacant() { Err(Unreadable::Content.into()) } else { Ok(object) }
 }
 
 fn list(kind: u8, reader: &mut Reader<'_>) -> Result<List, Unreadable> {

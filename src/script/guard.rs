@@ -119,6 +119,11 @@ pub(super) fn protect(lua: Stack, for_functions: bool) -> i32 {
         }
         lua.pop(1);
     }
+    if for_functions {
+        // Its name in libraries from Valkey.
+        lua.raw_field(globals, "redis");
+        lua.raw_set_field(globals, "server");
+    }
     protect_strings(lua, globals);
 
     lua.push_value(globals);

@@ -9,14 +9,16 @@ use super::registered::LOADING;
 use super::stack::{Kind, Stack};
 use std::ffi::c_int;
 
-/// Pushes the globals for a library that is being loaded: only `redis`.
+/// Pushes the globals for a library that is being loaded: only `redis`, which those from Valkey call `server`.
 pub(super) fn push_globals(lua: Stack) {
-    lua.push_table(0, 1);
+    lua.push_table(0, 2);
     api::push_constants(lua);
     lua.push_function(register_function, 0);
     lua.raw_set_field(-2, "register_function");
     refuse_missing(lua);
     push_shared(lua);
+    lua.push_value(lua.top());
+    lua.raw_set_field(-4, "server");
     lua.raw_set_field(-3, "redis");
     lua.pop(1);
     refuse_missing(lua);

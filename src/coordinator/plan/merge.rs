@@ -199,7 +199,7 @@ fn combined(
     let unreadable = || Error::new("ERR a node sent a value in an unknown format");
     let read = |reply: &Bytes| match text(reply) {
         Some(dump) if !reply.starts_with(b"$-") => {
-            dump::decode(dump, dump::Limits::default()).map(Some)
+            dump::decode_or_explain(dump, dump::Limits::default()).map(Some)
         }
         _ => Ok(None),
     };
@@ -217,7 +217,8 @@ fn combined(
                 reply.error(&error);
             }
         }
-        Err(_) => reply.error(&unreadable()),
+        Err(dump::Refusal::Unsupported(_)) => reply.error(&Error::WRONG_TYPE),
+        Err(dump::Refusal::Unreadable(_)) => reply.error(&unreadable()),
     }
     output.take()
 }
