@@ -45,13 +45,13 @@ pub(crate) use lookup::{find, queued, with_wrong_arity};
 pub(crate) use options::REPEATED_BYTES_MAX;
 pub(crate) use pubsub::hand_back;
 pub(crate) use replicas::ReplicaWait;
-pub(crate) use room::{adds_elements, make_room, stored_bytes};
+pub(crate) use room::{adds_elements, freed_bytes, make_room, stored_bytes};
 pub use row::{
     Burst, Check, Combine, Command, Context, Follow, Growth, Handler, PredictedSession, Run, Runs,
     Start, Wait, Waits, Walk,
 };
 pub(crate) use scripting::scripts::{
-    learn_script, may_write, script_keys, script_named, with_node, with_text,
+    check_debugging, learn_script, may_write, script_keys, script_named, with_node, with_text,
 };
 pub use table::COMMANDS;
 pub(crate) use tracking::watch_link;
@@ -116,7 +116,8 @@ mod tests {
             assert_eq!(has_lock, keyed, "{name}: keys go with their lock");
             if let Route::Split(_) = row.route {
                 let range = row.keys.ranges;
-                let is_splittable = matches!(range, [KeyRange::At { last: -1, .. }]);
+                let is_splittable =
+                    matches!(range, [KeyRange::At { last: -1, .. } | KeyRange::Counted(1)]);
                 assert!(is_splittable, "{name}: only one range of keys can be split");
             }
             let access = row.flags & (flag::WRITE | flag::READONLY);

@@ -127,13 +127,13 @@ impl Node {
         now: u64,
     ) -> Result<(), Error> {
         let (spec, args) = (&request.0.row.spec, *request.1);
-        match command::make_room(held, spec, args) {
+        match command::make_room(&self.server, held, spec, args) {
             Err(store::Error::OutOfMemory) if held.has_skipped && self.full_at.get() != now => {
                 held.release();
                 let room = self.store.lock_none(db, now).make_room(stored_bytes(spec, args));
                 room.inspect_err(|_| self.full_at.set(now))?;
                 self.switch_to(held, request, db, now)?;
-                Ok(command::make_room(held, spec, args)?)
+                Ok(command::make_room(&self.server, held, spec, args)?)
             }
             room => Ok(room?),
         }

@@ -1,6 +1,7 @@
 //! The properties of a command, without its handler: the part of a row of the command table that lower modules may use.
 
 mod keys;
+pub(crate) mod tip;
 
 pub use keys::{KeyRange, Keys};
 
@@ -73,7 +74,7 @@ pub enum Apart {
 
 /// The flags of commands.
 pub mod flag {
-    /// Modifies keys.
+    /// Modifies keys or libraries of functions.
     pub const WRITE: u64 = 1;
     /// Reads keys.
     pub const READONLY: u64 = 1 << 1;
@@ -139,6 +140,16 @@ pub mod flag {
     pub const REPLICAS: u64 = 1 << 30;
     /// Makes the server forget its scripts.
     pub const FORGETS_SCRIPTS: u64 = 1 << 28;
+    /// Asks for the debugger of scripts.
+    pub(crate) const DEBUGS_SCRIPTS: u64 = 1 << 31;
+    /// May trim the stream that it adds to.
+    pub(crate) const TRIMS: u64 = 1 << 32;
+    /// Redis allows it while it loads its data. Only COMMAND uses this flag and the next two.
+    pub(crate) const LOADING: u64 = 1 << 33;
+    /// Redis allows it on a replica that has lost its master.
+    pub(crate) const STALE: u64 = 1 << 34;
+    /// In the ACL category `admin`, but without the effects of [`ADMIN`].
+    pub(crate) const ACL_ADMIN: u64 = 1 << 35;
 }
 
 /// The subject of a command.
@@ -256,7 +267,7 @@ pub enum Merge {
     ByKey,
     /// The sum of the integers.
     Sum,
-    /// `+OK` if all replies are, otherwise the first error.
+    /// `+OK`, or the 1 of MSETEX, if all replies are that. Otherwise the first error.
     AllOk,
     /// The concatenated arrays.
     Concat,

@@ -2,6 +2,7 @@
 
 mod benchmark;
 mod cli;
+mod debugger;
 mod exporter;
 mod prometheus;
 mod python;

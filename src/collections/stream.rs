@@ -32,6 +32,18 @@ pub use value::Value;
 /// Maximum number of allocations that are freed at once.
 const SLICE: usize = 1000;
 
+/// How the deletion of an entry treats the groups.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) enum References {
+    /// KEEPREF: it stays pending.
+    #[default]
+    Keep,
+    /// DELREF: it ceases to be pending.
+    Delete,
+    /// ACKED: it is deleted only if all groups have read and acknowledged it.
+    Respect,
+}
+
 /// A stream: its entries, and its groups.
 #[derive(Default)]
 pub struct Stream {
@@ -110,6 +122,55 @@ impl Stream {
         (len, is_long.then(|| Stream { log, ..Self::default() }))
     }
 
+    /// Like [`Stream::trim`], with regard to the groups. Only with [`References::Keep`] does `about` mean whole blocks.
+    pub(crate) fn trim_with(
+        &mut self,
+        keep: Keep,
+        about: Option<u64>,
+        references: References,
+    ) -> (usize, Option<Self>) {
+        let Stream { log, groups, heap, .. } = self;
+        let deleted = match references {
+            References::Keep => return self.trim(keep, about),
+            References::Delete => log.trim_if(keep, about, Id::MAX, |id| {
+                groups.for_each_mut(|group| _ = group.acknowledge(id, heap));
+                true
+            }),
+            References::Respect => log.trim_if(keep, about, read_by_all(groups), |id| {
+                !groups.all().any(|group| group.needs(id))
+            }),
+        };
+        (deleted, None)
+    }
+
+    /// Returns the memory of the blocks that [`Stream::trim_with`] would remove for certain.
+    pub(crate) fn trimmed_bytes(
+        &self,
+        keep: Keep,
+        about: Option<u64>,
+        references: References,
+    ) -> usize {
+        let respects = references == References::Respect;
+        let end = if respects { read_by_all(&self.groups) } else { Id::MAX };
+        let blocks = self.log.excess_blocks(keep, about).take_while(|(first, _)| *first <= end);
+        let blocks = blocks.filter(|(first, block)| {
+            !respects || !block.entries(*first, Id::ZERO).any(|entry| self.is_needed(entry.id))
+        });
+        blocks.map(|(_, block)| block.heap_bytes()).sum()
+    }
+
+    /// Returns whether a group has yet to read or to acknowledge an entry.
+    pub(crate) fn is_needed(&self, id: Id) -> bool {
+        self.groups.all().any(|group| group.needs(id))
+    }
+
+    /// Acknowledges an entry in all groups. Returns whether it was pending in any.
+    pub(crate) fn acknowledge_everywhere(&mut self, id: Id) -> bool {
+        let mut was_pending = false;
+        self.groups.for_each_mut(|group| was_pending |= group.acknowledge(id, &mut self.heap));
+        was_pending
+    }
+
     /// Removes a group. Returns it in a stream of its own, since it may take long to free.
     pub fn remove_group(&mut self, name: &[u8]) -> Option<Self> {
         let group = self.groups.remove(name, &mut self.heap)?;
@@ -126,6 +187,11 @@ impl Stream {
         self.log.free_slice(&mut budget)
             || self.groups.free_slice(&mut budget, &mut self.heap, Group::free_slice)
     }
+}
+
+/// Returns the last id that every group has read.
+fn read_by_all(groups: &Names<Group>) -> Id {
+    groups.all().map(|group| group.last).min().unwrap_or(Id::MAX)
 }
 
 impl Clone for Stream {

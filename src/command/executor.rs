@@ -98,7 +98,7 @@ impl Context<'_, '_> {
         let keys = spec.keys.positions(args).map(|at| args.at(at));
         keys.filter(|key| waiters.contains(key)).for_each(|key| add_ready(ready, key.to_vec()));
         // SWAPDB can make any key appear.
-        if spec.keys.is_none() {
+        if spec.keys.is_none() && spec.lock.is_whole() {
             waiters.keys().into_iter().for_each(|key| add_ready(ready, key));
         }
     }

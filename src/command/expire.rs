@@ -17,8 +17,8 @@ pub(super) struct Unit {
 impl Unit {
     pub(super) const SECONDS: Unit = Unit { ms: 1000, absolute: false };
     pub(super) const MILLISECONDS: Unit = Unit { ms: 1, absolute: false };
-    const UNIX_SECONDS: Unit = Unit { ms: 1000, absolute: true };
-    const UNIX_MILLISECONDS: Unit = Unit { ms: 1, absolute: true };
+    pub(super) const UNIX_SECONDS: Unit = Unit { ms: 1000, absolute: true };
+    pub(super) const UNIX_MILLISECONDS: Unit = Unit { ms: 1, absolute: true };
 
     /// Returns the unit that an option of SET or GETEX stands for; `None` if it is another option.
     pub(super) fn of_option(option: &[u8]) -> Option<Unit> {
@@ -32,7 +32,7 @@ impl Unit {
     }
 
     /// Converts a time to Unix milliseconds; `None` if it is out of range.
-    fn at(self, number: i64, now: u64) -> Option<i64> {
+    pub(super) fn at(self, number: i64, now: u64) -> Option<i64> {
         let ms = number.checked_mul(self.ms)?;
         if self.absolute { Some(ms) } else { ms.checked_add(now as i64) }
     }

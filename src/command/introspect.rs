@@ -5,7 +5,7 @@ use super::glob::Pattern;
 use super::options::check_reply;
 use super::row::Context;
 use crate::resp::{Args, Error, Reply};
-use crate::spec::{Entry, Group, KeyRange, Lock, Merge, Route, Spec, Touch, flag};
+use crate::spec::{Entry, Group, KeyRange, Lock, Spec, Touch, flag, tip};
 
 /// All commands and subcommands, as clients see them.
 type Entries = &'static [Entry];
@@ -41,13 +41,14 @@ fn flag_names(row: &Spec) -> Vec<&'static str> {
         (flag::PUBSUB, "pubsub"),
         (flag::NO_SCRIPT, "noscript"),
         (flag::BLOCKING, "blocking"),
-        (flag::MAY_REPLICATE, "may_replicate"),
-        (flag::NO_MULTI, "no_multi"),
-        (flag::FAST, "fast"),
-        (flag::NO_AUTH, "no_auth"),
+        (flag::LOADING, "loading"),
+        (flag::STALE, "stale"),
         (flag::SKIP_MONITOR, "skip_monitor"),
         (flag::SKIP_SLOWLOG, "skip_slowlog"),
+        (flag::FAST, "fast"),
+        (flag::NO_AUTH, "no_auth"),
         (flag::OPTIONAL_KEYS, "no_mandatory_keys"),
+        (flag::NO_MULTI, "no_multi"),
         (flag::ALLOW_BUSY, "allow_busy"),
     ];
     // SORT_RO also reads keys that depend on the elements, so it locks all shards.
@@ -56,84 +57,43 @@ fn flag_names(row: &Spec) -> Vec<&'static str> {
     named.iter().filter(|(bit, _)| row.has(*bit)).map(|(_, name)| *name).chain(movable).collect()
 }
 
-/// Returns the ACL categories of a row, without the `@`.
-fn categories(row: &Spec) -> Vec<&'static str> {
-    let mut names = Vec::new();
-    let mut add = |holds: bool, name| {
-        if holds {
-            names.push(name);
-        }
-    };
-    add(
-        row.group == Group::Generic || (row.group == Group::Server && keyspace_wide(row)),
-        "keyspace",
-    );
-    add(row.has(flag::READONLY), "read");
-    add(row.has(flag::WRITE), "write");
-    add(row.group == Group::String, "string");
-    add(row.group == Group::Bitmap, "bitmap");
-    add(row.group == Group::List, "list");
-    add(row.group == Group::Set, "set");
-    add(row.group == Group::Hash, "hash");
-    add(row.group == Group::SortedSet, "sortedset");
-    add(row.group == Group::Stream, "stream");
-    add(row.group == Group::Geo, "geo");
-    add(row.group == Group::HyperLogLog, "hyperloglog");
-    add(row.has(flag::BLOCKING), "blocking");
-    add(row.has(flag::ADMIN), "admin");
-    add(row.has(flag::FAST), "fast");
-    add(!row.has(flag::FAST), "slow");
-    add(row.has(flag::DANGEROUS) || row.has(flag::ADMIN), "dangerous");
-    add(row.has(flag::CONNECTION), "connection");
-    add(row.group == Group::Transactions, "transaction");
-    add(row.group == Group::Scripting, "scripting");
-    add(row.has(flag::PUBSUB), "pubsub");
-    names
+/// Returns the ACL categories of a command, without the `@`, in Redis's order.
+fn categories(entry: &Entry) -> Vec<&'static str> {
+    let row = entry.spec;
+    // A container does nothing itself.
+    let is_of = |group| row.group == group && entry.subcommands == 0;
+    let sorts = is_of(Group::Generic) && row.lock == Lock::All;
+    let is_generic = is_of(Group::Generic) && !sorts && !row.has(flag::CONNECTION);
+    let is_of_all_keys = row.keys.is_none() && row.flags & (flag::WRITE | flag::READONLY) != 0;
+    let is_admin = row.has(flag::ADMIN) || row.has(flag::ACL_ADMIN);
+    let named = [
+        (is_generic || (is_of(Group::Server) && is_of_all_keys), "keyspace"),
+        (row.has(flag::READONLY) && !is_of(Group::Scripting), "read"),
+        (row.has(flag::WRITE), "write"),
+        (is_of(Group::Set) || sorts, "set"),
+        (is_of(Group::SortedSet) || sorts, "sortedset"),
+        (is_of(Group::List) || sorts, "list"),
+        (is_of(Group::Hash), "hash"),
+        (is_of(Group::String), "string"),
+        (is_of(Group::Bitmap), "bitmap"),
+        (is_of(Group::HyperLogLog), "hyperloglog"),
+        (is_of(Group::Geo), "geo"),
+        (is_of(Group::Stream), "stream"),
+        (row.has(flag::PUBSUB), "pubsub"),
+        (is_admin, "admin"),
+        (row.has(flag::FAST), "fast"),
+        (!row.has(flag::FAST), "slow"),
+        (row.has(flag::BLOCKING), "blocking"),
+        (row.has(flag::DANGEROUS) || is_admin, "dangerous"),
+        (row.has(flag::CONNECTION) || is_of(Group::Connection), "connection"),
+        (is_of(Group::Transactions), "transaction"),
+        (is_of(Group::Scripting), "scripting"),
+    ];
+    named.into_iter().filter(|(holds, _)| *holds).map(|(_, name)| name).collect()
 }
 
-fn keyspace_wide(row: &Spec) -> bool {
-    row.flags & (flag::WRITE | flag::READONLY) != 0
-}
-
-/// Describes the routing to cluster-aware clients by Redis's command tips.
 fn tips(row: &Spec) -> Vec<&'static str> {
-    let response = |merge| match merge {
-        Merge::Sum | Merge::Counts => Some("response_policy:agg_sum"),
-        Merge::AllOk | Merge::LatencyReset => Some("response_policy:all_succeeded"),
-        Merge::RandomKey
-        | Merge::Fields
-        | Merge::Slowlog
-        | Merge::SlowlogLen
-        | Merge::Report
-        | Merge::Running => Some("response_policy:special"),
-        Merge::Known => Some("response_policy:agg_logical_and"),
-        Merge::AnyOk => Some("response_policy:one_succeeded"),
-        Merge::Own => Some("response_policy:all_succeeded"),
-        Merge::LatencyGraph | Merge::LatencyHistory | Merge::LatencyLatest | Merge::Texts => {
-            Some("response_policy:special")
-        }
-        Merge::ByKey | Merge::Concat | Merge::Distinct => None,
-        Merge::Streams | Merge::Deliveries => None,
-        Merge::Info | Merge::ConfigGet | Merge::ConfigSet => None,
-    };
-    let (request, merge) = match row.route {
-        Route::Split(merge) => ("request_policy:multi_shard", Some(merge)),
-        Route::AllNodes(merge) | Route::LocalAndNodes(merge) => {
-            ("request_policy:all_shards", Some(merge))
-        }
-        Route::Cursor | Route::Combine => ("request_policy:special", None),
-        Route::Local
-        | Route::Coordinators(_)
-        | Route::Authority
-        | Route::OneSlot
-        | Route::Transaction
-        | Route::Watch
-        | Route::Channel
-        | Route::Subscribe
-        | Route::Unsubscribe
-        | Route::Track => return Vec::new(),
-    };
-    std::iter::once(request).chain(merge.and_then(response)).collect()
+    tip::NAMED.into_iter().filter(|(bit, _)| row.has(*bit)).map(|(_, name)| name).collect()
 }
 
 fn describe(entries: Entries, entry: &Entry, reply: &mut Reply<'_>) {
@@ -146,7 +106,7 @@ fn describe(entries: Entries, entry: &Entry, reply: &mut Reply<'_>) {
     reply.int(i64::from(first));
     reply.int(i64::from(last));
     reply.int(i64::from(step));
-    let categories: Vec<String> = categories(row).iter().map(|name| format!("@{name}")).collect();
+    let categories: Vec<String> = categories(entry).iter().map(|name| format!("@{name}")).collect();
     reply.names(categories.iter().map(String::as_str));
     reply.set(tips(row).len());
     for tip in tips(row) {
@@ -176,7 +136,8 @@ fn key_specs(row: &Spec, reply: &mut Reply<'_>) {
         reply.bulk(b"find_keys");
         let (last, step, limit) = match *range {
             KeyRange::Counted(_) => {
-                let fields = [("keynumidx", 0), ("firstkey", 1), ("keystep", 1)];
+                let step = row.keys.counted_step as i8;
+                let fields = [("keynumidx", 0), ("firstkey", 1), ("keystep", step)];
                 search(reply, "keynum", None, &fields);
                 continue;
             }
@@ -302,7 +263,7 @@ pub(super) fn list(
         (5, Some(_)) if !args.is(2, "FILTERBY") => return Err(Error::SYNTAX),
         (5, Some(_)) if args.is(3, "MODULE") => Box::new(|_| false),
         (5, Some(category)) if args.is(3, "ACLCAT") => Box::new(move |entry: &Entry| {
-            let mut names = categories(entry.spec).into_iter();
+            let mut names = categories(entry).into_iter();
             names.any(|name| name.as_bytes().eq_ignore_ascii_case(category))
         }),
         (5, Some(pattern)) if args.is(3, "PATTERN") => {
@@ -340,12 +301,13 @@ fn inner(entries: Entries, args: Args<'_>) -> Result<Vec<(usize, &'static Touch)
         return Err(Error::new("ERR Invalid number of arguments specified for command"));
     }
     let request = args.inner(2);
+    let positions = |range: &KeyRange| spec.keys.positions_in(*range, request);
     let touched = spec.keys.ranges.iter().zip(spec.touches);
     let keys: Vec<_> = touched
-        .flat_map(|(range, touch)| range.positions(request).map(move |at| (at + 2, touch)))
+        .flat_map(|(range, touch)| positions(range).map(move |at| (at + 2, touch)))
         .collect();
     let is_missing = |range: &KeyRange| {
-        matches!(range, KeyRange::Counted(_)) && range.positions(request).next().is_none()
+        matches!(range, KeyRange::Counted(_)) && positions(range).next().is_none()
     };
     let are_missing = keys.is_empty() || spec.keys.ranges.iter().any(is_missing);
     if are_missing && !spec.has(flag::OPTIONAL_KEYS) {

@@ -1,8 +1,10 @@
 //! Estimates the memory that a write needs, before it is executed.
 
+use super::types::streams::trimmed_bytes;
 use crate::resp::Args;
 use crate::spec::{Group, Spec, flag};
-use crate::store::{Error, Keyspace};
+use crate::state::Server;
+use crate::store::{Error, Keyspace, Policy};
 
 /// With at most this many arguments, the overhead of their elements hardly matters.
 const FEW_ARGUMENTS: usize = 32;
@@ -27,17 +29,36 @@ pub(crate) fn stored_bytes(spec: &Spec, args: Args<'_>) -> usize {
     payload + each * args.len() + payload / 8 * eighths
 }
 
+/// Returns how much memory a write frees by trimming a collection that may fill the store. To make room for it first
+/// would fail, or evict the collection. With `noeviction` this does not count, as in Redis.
+#[inline]
+pub(crate) fn freed_bytes(
+    server: &Server,
+    keyspace: &mut Keyspace<'_>,
+    spec: &Spec,
+    args: Args<'_>,
+) -> usize {
+    let counts = spec.has(flag::TRIMS)
+        && keyspace.has_large_shard()
+        && keyspace.store().is_some_and(|store| store.budget.policy() != Policy::NoEviction);
+    if counts { trimmed_bytes(server, keyspace, args).unwrap_or(0) } else { 0 }
+}
+
 /// Makes room for a write whose shards are locked.
 ///
 /// # Errors
 /// As [`Keyspace::make_room`] and [`Keyspace::check_growth`].
 #[inline]
 pub(crate) fn make_room(
+    server: &Server,
     keyspace: &mut Keyspace<'_>,
     spec: &Spec,
     args: Args<'_>,
 ) -> Result<(), Error> {
     let bytes = stored_bytes(spec, args);
+    if freed_bytes(server, keyspace, spec, args) >= bytes {
+        return Ok(());
+    }
     if adds_elements(spec) {
         keyspace.check_growth(args.at(1), bytes)?;
     }

@@ -5,10 +5,10 @@ use super::admin::{latency, leaving};
 use super::admin::{server, slowlog, voters};
 use super::index::Index;
 use super::pubsub;
-use super::row::{Burst, Combine, Command, Follow, Growth, Handler, Run, Runs, Start, Wait};
+use super::row::{Burst, Check, Combine, Command, Follow, Growth, Handler, Run, Runs, Start, Wait};
 use super::scripting::{functions, libraries, scripts};
-use super::types::streams::{self, groups, info, read};
-use super::types::strings::{lcs, numbers, set};
+use super::types::streams::{self, deleting, groups, info, read};
+use super::types::strings::{compare, lcs, numbers, set};
 use super::types::{bitfield, bits};
 use super::types::{blocking, sort};
 use super::types::{geo, geo_search, hyperloglog, lists};
@@ -19,11 +19,13 @@ use super::{databases, dump};
 use super::{replicas, tracking, transactions};
 use crate::resp::{Args, Error};
 use crate::spec::flag::*;
+use crate::spec::tip::*;
 use crate::spec::{Apart, Group, KeyRange, Keys, Lock, Merge, Route, Spec, Touch};
 use std::sync::LazyLock;
 
 const READ: u64 = READONLY | FAST;
 const UPDATE: u64 = WRITE | DENYOOM | FAST;
+const ANYTIME: u64 = LOADING | STALE;
 const SESSION: u64 = CONNECTION | FAST;
 /// Messages reach a coordinator on connections of their own, so a change of subscriptions must not overtake PUBLISH.
 const LISTEN: u64 = PUBSUB | SUBSCRIBED | BARRIER;
@@ -84,12 +86,17 @@ const PUT: Touch = touch(&["OW", "update"]);
 const ADD: Touch = touch(&["OW", "insert"]);
 const REMOVE: Touch = touch(&["RM", "delete"]);
 const ERASE: Touch = touch(&["RW", "delete"]);
+const SETTLE: Touch = touch(&["RW", "update", "delete"]);
 const TAKE: Touch = touch(&["RW", "access", "delete"]);
 /// Shard channels are no keys, but clients of Redis Cluster find their nodes in the same way.
 const CHANNEL: Touch = touch(&["not_key"]);
 const SET: Touch = Touch {
     flags: &["RW", "access", "update", "variable_flags"],
     option: Some((&["GET"], &["RW", "access", "update"], &["OW", "update"])),
+};
+const REMOVE_IF: Touch = Touch {
+    flags: &["RW", "delete", "variable_flags"],
+    option: Some((&["IFEQ", "IFNE", "IFDEQ", "IFDNE"], &["RW", "delete"], &["RM", "delete"])),
 };
 const FIELDS: Touch = Touch {
     flags: &["RW", "access", "update", "variable_flags"],
@@ -187,7 +194,12 @@ const fn of_channels(about: About, merge: Merge, handler: Handler) -> Command {
 /// Returns SORT or SORT_RO, which also read keys that depend on the elements.
 const fn sorting(about: About, keys: Keys) -> Command {
     let command = row(about, Group::Generic, keys, Route::OneSlot, Lock::All, sort::sort_key);
-    Command { run: Run { check_slots: Some(sort::check_slots), ..command.run }, ..command }
+    checked(command, sort::check_slots)
+}
+
+/// Returns a command whose options decide whether a coordinator can execute it.
+const fn checked(command: Command, check: Check) -> Command {
+    Command { run: Run { check_slots: Some(check), ..command.run }, ..command }
 }
 
 /// Returns a command that both nodes and coordinators execute locally.
@@ -248,7 +260,7 @@ const fn script(
     since: &'static str,
     summary: &'static str,
 ) -> Command {
-    let flags = NO_SCRIPT | SKIP_MONITOR | OPTIONAL_KEYS | SLOW | VALUE | more;
+    let flags = NO_SCRIPT | SKIP_MONITOR | OPTIONAL_KEYS | SLOW | VALUE | STALE | more;
     let syntax = "script numkeys [key [key ...]] [arg [arg ...]]";
     let about = (name, -3, flags, since, syntax, summary);
     let handler: Handler = |cx, args, reply| scripts::eval(cx, args, reply, &INDEX);
@@ -276,8 +288,8 @@ const fn of_scripts(about: About, route: Route, handler: Handler) -> Command {
     row(about, Group::Scripting, Keys::NONE, route, Lock::None, handler)
 }
 
-const fn help(container: &'static str) -> Command {
-    local((container, 2, 0, "5.0.0", "", "Lists the subcommands."), Group::Server, introspect::help)
+const fn help(group: Group) -> Command {
+    local(("help", 2, ANYTIME, "5.0.0", "", "Lists the subcommands."), group, introspect::help)
 }
 
 /// The streams of XREAD, and those of XREADGROUP.
@@ -290,6 +302,9 @@ pub static COMMANDS: &[Command] = &[
     on(&[EXTEND], keyed(("append", 3, UPDATE, "2.0.0", "key value", "Appends to a string, creating it if needed."), Group::String, Keys::ONE, strings::append)),
     on(&[MODIFY], keyed(("decr", 2, UPDATE, "1.0.0", "key", "Decrements an integer by one; a missing key counts as 0."), Group::String, Keys::ONE, numbers::decr)),
     on(&[MODIFY], keyed(("decrby", 3, UPDATE, "1.0.0", "key decrement", "Decrements an integer by a number."), Group::String, Keys::ONE, numbers::decrby)),
+    on(&[REMOVE_IF], keyed(("delex", -2, WRITE | FAST, "8.4.0", "key [IFEQ ifeq-value | IFNE ifne-value | IFDEQ ifdeq-digest | IFDNE ifdne-digest]", "Deletes a key if its value or digest meets a condition."), Group::String, Keys::ONE, compare::delex)),
+    on(&[REMOVE], keyed(("delifeq", 3, WRITE | FAST, "9.0.0", "key value", "Deletes a key if it has this value; Valkey's form of DELEX."), Group::String, Keys::ONE, compare::delifeq)),
+    on(&[GET], keyed(("digest", 2, READ, "8.4.0", "key", "Returns the XXH3 hash of a string, for the conditions of SET and DELEX."), Group::String, Keys::ONE, compare::digest)),
     on(&[GET], keyed(("get", 2, READ | VALUE, "1.0.0", "key", "Returns the value of a key."), Group::String, Keys::ONE, strings::get)),
     on(&[TAKE], keyed(("getdel", 2, WRITE | FAST | VALUE, "6.2.0", "key", "Returns the value of a key and deletes it."), Group::String, Keys::ONE, strings::getdel)),
     on(&[MODIFY], keyed(("getex", -2, WRITE | FAST | VALUE, "6.2.0", "key [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | PERSIST]", "Returns the value of a key and changes its TTL."), Group::String, Keys::ONE, set::getex)),
@@ -299,11 +314,12 @@ pub static COMMANDS: &[Command] = &[
     on(&[MODIFY], keyed(("incrby", 3, UPDATE, "1.0.0", "key increment", "Increments an integer by a number."), Group::String, Keys::ONE, numbers::incrby)),
     on(&[MODIFY], keyed(("incrbyfloat", 3, UPDATE, "2.6.0", "key increment", "Increments a floating-point number."), Group::String, Keys::ONE, numbers::incrbyfloat)),
     on(&[GET], keyed(("lcs", -3, READONLY | VALUE | SLOW, "7.0.0", "key1 key2 [LEN] [IDX] [MINMATCHLEN min-match-len] [WITHMATCHLEN]", "Finds the longest common subsequence of two strings of the same slot."), Group::String, Keys::PAIR, lcs::lcs)),
-    on(&[GET], split(("mget", -2, READ, "1.0.0", "key [key ...]", "Returns the values of several keys."), Group::String, Keys::ALL, Merge::ByKey, strings::mget)),
-    on(&[PUT], split(("mset", -3, WRITE | DENYOOM, "1.0.1", "key value [key value ...]", "Sets several keys; not atomic across nodes."), Group::String, Keys::PAIRS, Merge::AllOk, set::mset)),
+    on(&[GET], split(("mget", -2, READ | BY_KEY, "1.0.0", "key [key ...]", "Returns the values of several keys."), Group::String, Keys::ALL, Merge::ByKey, strings::mget)),
+    on(&[PUT], split(("mset", -3, WRITE | DENYOOM | BY_KEY | ALL_OK, "1.0.1", "key value [key value ...]", "Sets several keys; not atomic across nodes."), Group::String, Keys::PAIRS, Merge::AllOk, set::mset)),
+    on(&[PUT], checked(split(("msetex", -4, WRITE | DENYOOM | BY_KEY | ALL_OK, "8.4.0", "numkeys key value [key value ...] [NX | XX] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL]", "Sets several keys with one TTL; not atomic across nodes. NX and XX need keys of one slot."), Group::String, Keys::COUNTED_PAIRS, Merge::AllOk, set::msetex), set::check_msetex)),
     on(&[ADD], keyed(("msetnx", -3, WRITE | DENYOOM, "1.0.1", "key value [key value ...]", "Sets several keys of one slot if none of them exists."), Group::String, Keys::PAIRS, set::msetnx)),
     on(&[PUT], keyed(("psetex", 4, WRITE | DENYOOM | BRIEF, "2.6.0", "key milliseconds value", "Sets a key with a TTL in milliseconds."), Group::String, Keys::ONE, set::psetex)),
-    on(&[SET], keyed(("set", -3, WRITE | DENYOOM | BRIEF, "1.0.0", "key value [NX | XX] [GET] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL]", "Sets a key, replacing any value."), Group::String, Keys::ONE, set::set)),
+    on(&[SET], keyed(("set", -3, WRITE | DENYOOM | BRIEF, "1.0.0", "key value [NX | XX | IFEQ ifeq-value | IFNE ifne-value | IFDEQ ifdeq-digest | IFDNE ifdne-digest] [GET] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL]", "Sets a key, replacing any value."), Group::String, Keys::ONE, set::set)),
     on(&[PUT], keyed(("setex", 4, WRITE | DENYOOM | BRIEF, "2.0.0", "key seconds value", "Sets a key with a TTL in seconds."), Group::String, Keys::ONE, set::setex)),
     on(&[ADD], keyed(("setnx", 3, UPDATE, "1.0.0", "key value", "Sets a key if it does not exist."), Group::String, Keys::ONE, set::setnx)),
     on(&[ALTER], growing(keyed(("setrange", 4, WRITE | DENYOOM, "2.2.0", "key offset value", "Overwrites a part of a string, padding it with zeros."), Group::String, Keys::ONE, strings::setrange), strings::setrange_growth)),
@@ -313,7 +329,7 @@ pub static COMMANDS: &[Command] = &[
     on(&[GET], keyed(("bitcount", -2, READONLY | SLOW, "2.6.0", "key [start end [BYTE | BIT]]", "Counts the bits that are set in a string."), Group::Bitmap, Keys::ONE, bits::bitcount)),
     on(&[FIELDS], growing(keyed(("bitfield", -2, WRITE | DENYOOM | VALUE, "3.2.0", "key [GET encoding offset | [OVERFLOW <WRAP | SAT | FAIL>] <SET encoding offset value | INCRBY encoding offset increment> ...]", "Reads and changes integers of any width within a string."), Group::Bitmap, Keys::ONE, bitfield::bitfield), bitfield::bitfield_growth)),
     on(&[GET], keyed(("bitfield_ro", -2, READ | VALUE, "6.0.0", "key [GET encoding offset [GET encoding offset ...]]", "Reads integers of any width within a string."), Group::Bitmap, Keys::ONE, bitfield::bitfield_ro)),
-    on(&[PUT, GET], growing(keyed(("bitop", -4, WRITE | DENYOOM | SLOW, "2.6.0", "<AND | OR | XOR | NOT> destkey key [key ...]", "Stores the result of a bitwise operation on strings of the same slot."), Group::Bitmap, Keys::SECOND_AND_REST, bits::bitop), bits::bitop_growth)),
+    on(&[PUT, GET], growing(keyed(("bitop", -4, WRITE | DENYOOM | SLOW, "2.6.0", "<AND | OR | XOR | NOT | DIFF | DIFF1 | ANDOR | ONE> destkey key [key ...]", "Stores the result of a bitwise operation on strings of the same slot."), Group::Bitmap, Keys::SECOND_AND_REST, bits::bitop), bits::bitop_growth)),
     on(&[GET], keyed(("bitpos", -3, READONLY | SLOW, "2.8.7", "key bit [start [end [BYTE | BIT]]]", "Finds the first bit of a string that is set or clear."), Group::Bitmap, Keys::ONE, bits::bitpos)),
     on(&[GET], keyed(("getbit", 3, READ, "2.2.0", "key offset", "Returns a bit of a string."), Group::Bitmap, Keys::ONE, bits::getbit)),
     on(&[MODIFY], growing(keyed(("setbit", 4, WRITE | DENYOOM, "2.2.0", "key offset value", "Sets or clears a bit of a string and returns the old one."), Group::Bitmap, Keys::ONE, bits::setbit), bits::setbit_growth)),
@@ -341,51 +357,51 @@ pub static COMMANDS: &[Command] = &[
     on(&[EXTEND], keyed(("rpush", -3, UPDATE, "1.0.0", "key element [element ...]", "Adds elements at the end of a list, creating it if needed."), Group::List, Keys::ONE, lists::rpush)),
     on(&[EXTEND], keyed(("rpushx", -3, UPDATE, "2.2.0", "key element [element ...]", "Adds elements at the end of a list if it exists."), Group::List, Keys::ONE, lists::rpushx)),
 
-    on(&[TAKE], keyed(("hdel", -3, WRITE | FAST, "2.0.0", "key field [field ...]", "Deletes fields of a hash."), Group::Hash, Keys::ONE, hashes::hdel)),
+    on(&[ERASE], keyed(("hdel", -3, WRITE | FAST, "2.0.0", "key field [field ...]", "Deletes fields of a hash."), Group::Hash, Keys::ONE, hashes::hdel)),
     on(&[LOOK], keyed(("hexists", 3, READ, "2.0.0", "key field", "Returns whether a field of a hash exists."), Group::Hash, Keys::ONE, hashes::hexists)),
-    on(&[ALTER], keyed(("hexpire", -6, UPDATE, "7.4.0", "key seconds [NX | XX | GT | LT] FIELDS numfields field [field ...]", "Sets the TTL of fields, in seconds."), Group::Hash, Keys::ONE, hash_expiry::hexpire)),
-    on(&[ALTER], keyed(("hexpireat", -6, UPDATE, "7.4.0", "key unix-time-seconds [NX | XX | GT | LT] FIELDS numfields field [field ...]", "Sets the expiry time of fields, in seconds since 1970."), Group::Hash, Keys::ONE, hash_expiry::hexpireat)),
+    on(&[ALTER], keyed(("hexpire", -6, WRITE | FAST, "7.4.0", "key seconds [NX | XX | GT | LT] FIELDS numfields field [field ...]", "Sets the TTL of fields, in seconds."), Group::Hash, Keys::ONE, hash_expiry::hexpire)),
+    on(&[ALTER], keyed(("hexpireat", -6, WRITE | FAST, "7.4.0", "key unix-time-seconds [NX | XX | GT | LT] FIELDS numfields field [field ...]", "Sets the expiry time of fields, in seconds since 1970."), Group::Hash, Keys::ONE, hash_expiry::hexpireat)),
     on(&[GET], keyed(("hexpiretime", -5, READ, "7.4.0", "key FIELDS numfields field [field ...]", "Returns the expiry times of fields, in seconds since 1970."), Group::Hash, Keys::ONE, hash_expiry::hexpiretime)),
     on(&[GET], keyed(("hget", 3, READ | VALUE, "2.0.0", "key field", "Returns the value of a field of a hash."), Group::Hash, Keys::ONE, hashes::hget)),
-    on(&[GET], keyed(("hgetall", 2, READONLY | VALUE, "2.0.0", "key", "Returns all fields of a hash with their values."), Group::Hash, Keys::ONE, hashes::hgetall)),
+    on(&[GET], keyed(("hgetall", 2, READONLY | VALUE | ANY_ORDER, "2.0.0", "key", "Returns all fields of a hash with their values."), Group::Hash, Keys::ONE, hashes::hgetall)),
     on(&[TAKE], keyed(("hgetdel", -5, WRITE | FAST | VALUE, "8.0.0", "key FIELDS numfields field [field ...]", "Returns the values of fields and deletes them."), Group::Hash, Keys::ONE, hash_expiry::hgetdel)),
-    on(&[MODIFY], keyed(("hgetex", -5, UPDATE | VALUE, "8.0.0", "key [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | PERSIST] FIELDS numfields field [field ...]", "Returns the values of fields and changes their TTL."), Group::Hash, Keys::ONE, hash_expiry::hgetex)),
+    on(&[MODIFY], keyed(("hgetex", -5, WRITE | FAST | VALUE, "8.0.0", "key [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | PERSIST] FIELDS numfields field [field ...]", "Returns the values of fields and changes their TTL."), Group::Hash, Keys::ONE, hash_expiry::hgetex)),
     on(&[MODIFY], keyed(("hincrby", 4, UPDATE, "2.0.0", "key field increment", "Increments an integer in a field; a missing one counts as 0."), Group::Hash, Keys::ONE, hashes::hincrby)),
     on(&[MODIFY], keyed(("hincrbyfloat", 4, UPDATE, "2.6.0", "key field increment", "Increments a floating-point number in a field."), Group::Hash, Keys::ONE, hashes::hincrbyfloat)),
-    on(&[GET], keyed(("hkeys", 2, READONLY | VALUE, "2.0.0", "key", "Returns the names of all fields of a hash."), Group::Hash, Keys::ONE, hashes::hkeys)),
+    on(&[GET], keyed(("hkeys", 2, READONLY | VALUE | ANY_ORDER, "2.0.0", "key", "Returns the names of all fields of a hash."), Group::Hash, Keys::ONE, hashes::hkeys)),
     on(&[LOOK], keyed(("hlen", 2, READ, "2.0.0", "key", "Counts the fields of a hash."), Group::Hash, Keys::ONE, hashes::hlen)),
     on(&[GET], keyed(("hmget", -3, READ | VALUE, "2.0.0", "key field [field ...]", "Returns the values of fields."), Group::Hash, Keys::ONE, hashes::hmget)),
     on(&[ALTER], keyed(("hmset", -4, UPDATE, "2.0.0", "key field value [field value ...]", "Sets fields of a hash; the old form of HSET."), Group::Hash, Keys::ONE, hashes::hmset)),
     on(&[ALTER], keyed(("hpersist", -5, WRITE | FAST, "7.4.0", "key FIELDS numfields field [field ...]", "Removes the TTL of fields."), Group::Hash, Keys::ONE, hash_expiry::hpersist)),
-    on(&[ALTER], keyed(("hpexpire", -6, UPDATE, "7.4.0", "key milliseconds [NX | XX | GT | LT] FIELDS numfields field [field ...]", "Sets the TTL of fields, in milliseconds."), Group::Hash, Keys::ONE, hash_expiry::hpexpire)),
-    on(&[ALTER], keyed(("hpexpireat", -6, UPDATE, "7.4.0", "key unix-time-milliseconds [NX | XX | GT | LT] FIELDS numfields field [field ...]", "Sets the expiry time of fields, in milliseconds since 1970."), Group::Hash, Keys::ONE, hash_expiry::hpexpireat)),
+    on(&[ALTER], keyed(("hpexpire", -6, WRITE | FAST, "7.4.0", "key milliseconds [NX | XX | GT | LT] FIELDS numfields field [field ...]", "Sets the TTL of fields, in milliseconds."), Group::Hash, Keys::ONE, hash_expiry::hpexpire)),
+    on(&[ALTER], keyed(("hpexpireat", -6, WRITE | FAST, "7.4.0", "key unix-time-milliseconds [NX | XX | GT | LT] FIELDS numfields field [field ...]", "Sets the expiry time of fields, in milliseconds since 1970."), Group::Hash, Keys::ONE, hash_expiry::hpexpireat)),
     on(&[GET], keyed(("hpexpiretime", -5, READ, "7.4.0", "key FIELDS numfields field [field ...]", "Returns the expiry times of fields, in milliseconds since 1970."), Group::Hash, Keys::ONE, hash_expiry::hpexpiretime)),
-    on(&[GET], keyed(("hpttl", -5, READ, "7.4.0", "key FIELDS numfields field [field ...]", "Returns the remaining TTL of fields, in milliseconds."), Group::Hash, Keys::ONE, hash_expiry::hpttl)),
-    on(&[GET], keyed(("hrandfield", -2, READONLY | VALUE, "6.2.0", "key [count [WITHVALUES]]", "Returns random fields of a hash."), Group::Hash, Keys::ONE, hashes::hrandfield)),
-    on(&[GET], keyed(("hscan", -3, READONLY | VALUE, "2.8.0", "key cursor [MATCH pattern] [COUNT count] [NOVALUES]", "Iterates over the fields of a hash in steps."), Group::Hash, Keys::ONE, hashes::hscan)),
+    on(&[GET], keyed(("hpttl", -5, READ | ANY_OUTPUT, "7.4.0", "key FIELDS numfields field [field ...]", "Returns the remaining TTL of fields, in milliseconds."), Group::Hash, Keys::ONE, hash_expiry::hpttl)),
+    on(&[GET], keyed(("hrandfield", -2, READONLY | VALUE | ANY_OUTPUT, "6.2.0", "key [count [WITHVALUES]]", "Returns random fields of a hash."), Group::Hash, Keys::ONE, hashes::hrandfield)),
+    on(&[GET], keyed(("hscan", -3, READONLY | VALUE | ANY_OUTPUT, "2.8.0", "key cursor [MATCH pattern] [COUNT count] [NOVALUES]", "Iterates over the fields of a hash in steps."), Group::Hash, Keys::ONE, hashes::hscan)),
     on(&[ALTER], keyed(("hset", -4, UPDATE, "2.0.0", "key field value [field value ...]", "Sets fields of a hash, creating it if needed."), Group::Hash, Keys::ONE, hashes::hset)),
     on(&[ALTER], keyed(("hsetex", -6, UPDATE, "8.0.0", "key [FNX | FXX] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL] FIELDS numfields field value [field value ...]", "Sets fields with a TTL."), Group::Hash, Keys::ONE, hash_expiry::hsetex)),
     on(&[EXTEND], keyed(("hsetnx", 4, UPDATE, "2.0.0", "key field value", "Sets a field of a hash if it does not exist."), Group::Hash, Keys::ONE, hashes::hsetnx)),
     on(&[LOOK], keyed(("hstrlen", 3, READ, "3.2.0", "key field", "Returns the length of the value of a field."), Group::Hash, Keys::ONE, hashes::hstrlen)),
-    on(&[GET], keyed(("httl", -5, READ, "7.4.0", "key FIELDS numfields field [field ...]", "Returns the remaining TTL of fields, in seconds."), Group::Hash, Keys::ONE, hash_expiry::httl)),
-    on(&[GET], keyed(("hvals", 2, READONLY | VALUE, "2.0.0", "key", "Returns the values of all fields of a hash."), Group::Hash, Keys::ONE, hashes::hvals)),
+    on(&[GET], keyed(("httl", -5, READ | ANY_OUTPUT, "7.4.0", "key FIELDS numfields field [field ...]", "Returns the remaining TTL of fields, in seconds."), Group::Hash, Keys::ONE, hash_expiry::httl)),
+    on(&[GET], keyed(("hvals", 2, READONLY | VALUE | ANY_ORDER, "2.0.0", "key", "Returns the values of all fields of a hash."), Group::Hash, Keys::ONE, hashes::hvals)),
 
     on(&[EXTEND], keyed(("sadd", -3, UPDATE, "1.0.0", "key member [member ...]", "Adds members to a set, creating it if needed."), Group::Set, Keys::ONE, sets::sadd)),
     on(&[LOOK], keyed(("scard", 2, READ, "1.0.0", "key", "Counts the members of a set."), Group::Set, Keys::ONE, sets::scard)),
-    on(&[GET], combined(("sdiff", -2, READONLY | SLOW, "1.0.0", "key [key ...]", "Returns the members of the first set that no other one has."), Group::Set, Keys::ALL, (sets::sdiff, sets::difference))),
+    on(&[GET], combined(("sdiff", -2, READONLY | SLOW | ANY_ORDER, "1.0.0", "key [key ...]", "Returns the members of the first set that no other one has."), Group::Set, Keys::ALL, (sets::sdiff, sets::difference))),
     on(&[PUT, GET], keyed(("sdiffstore", -3, WRITE | DENYOOM | SLOW, "1.0.0", "destination key [key ...]", "Stores the difference of sets of the same slot in a key."), Group::Set, Keys::FIRST_AND_REST, sets::sdiffstore)),
-    on(&[GET], combined(("sinter", -2, READONLY | SLOW, "1.0.0", "key [key ...]", "Returns the members that all sets have."), Group::Set, Keys::ALL, (sets::sinter, sets::intersection))),
+    on(&[GET], combined(("sinter", -2, READONLY | SLOW | ANY_ORDER, "1.0.0", "key [key ...]", "Returns the members that all sets have."), Group::Set, Keys::ALL, (sets::sinter, sets::intersection))),
     on(&[GET], combined(("sintercard", -3, READONLY | SLOW, "7.0.0", "numkeys key [key ...] [LIMIT limit]", "Counts the members that all sets have."), Group::Set, Keys::COUNTED, (sets::sintercard, sets::cardinality))),
     on(&[PUT, GET], keyed(("sinterstore", -3, WRITE | DENYOOM | SLOW, "1.0.0", "destination key [key ...]", "Stores the intersection of sets of the same slot in a key."), Group::Set, Keys::FIRST_AND_REST, sets::sinterstore)),
     on(&[LOOK], keyed(("sismember", 3, READ, "1.0.0", "key member", "Returns whether a set has a member."), Group::Set, Keys::ONE, sets::sismember)),
-    on(&[GET], keyed(("smembers", 2, READONLY | VALUE, "1.0.0", "key", "Returns all members of a set."), Group::Set, Keys::ONE, sets::smembers)),
-    on(&[LOOK], keyed(("smismember", -3, READ | VALUE, "6.2.0", "key member [member ...]", "Returns whether a set has each of several members."), Group::Set, Keys::ONE, sets::smismember)),
+    on(&[GET], keyed(("smembers", 2, READONLY | VALUE | ANY_ORDER, "1.0.0", "key", "Returns all members of a set."), Group::Set, Keys::ONE, sets::smembers)),
+    on(&[GET], keyed(("smismember", -3, READ | VALUE, "6.2.0", "key member [member ...]", "Returns whether a set has each of several members."), Group::Set, Keys::ONE, sets::smismember)),
     on(&[TAKE, EXTEND], keyed(("smove", 4, WRITE | FAST, "1.0.0", "source destination member", "Moves a member from one set to another of the same slot."), Group::Set, Keys::TWO, sets::smove)),
-    on(&[TAKE], keyed(("spop", -2, WRITE | FAST | VALUE, "1.0.0", "key [count]", "Removes random members of a set and returns them."), Group::Set, Keys::ONE, sets::spop)),
-    on(&[GET], keyed(("srandmember", -2, READONLY | VALUE, "1.0.0", "key [count]", "Returns random members of a set."), Group::Set, Keys::ONE, sets::srandmember)),
+    on(&[TAKE], keyed(("spop", -2, WRITE | FAST | VALUE | ANY_OUTPUT, "1.0.0", "key [count]", "Removes random members of a set and returns them."), Group::Set, Keys::ONE, sets::spop)),
+    on(&[GET], keyed(("srandmember", -2, READONLY | VALUE | ANY_OUTPUT, "1.0.0", "key [count]", "Returns random members of a set."), Group::Set, Keys::ONE, sets::srandmember)),
     on(&[ERASE], keyed(("srem", -3, WRITE | FAST, "1.0.0", "key member [member ...]", "Removes members of a set."), Group::Set, Keys::ONE, sets::srem)),
-    on(&[GET], keyed(("sscan", -3, READONLY | VALUE, "2.8.0", "key cursor [MATCH pattern] [COUNT count]", "Iterates over the members of a set in steps."), Group::Set, Keys::ONE, sets::sscan)),
-    on(&[GET], combined(("sunion", -2, READONLY | SLOW, "1.0.0", "key [key ...]", "Returns the members that any of the sets has."), Group::Set, Keys::ALL, (sets::sunion, sets::union))),
+    on(&[GET], keyed(("sscan", -3, READONLY | VALUE | ANY_OUTPUT, "2.8.0", "key cursor [MATCH pattern] [COUNT count]", "Iterates over the members of a set in steps."), Group::Set, Keys::ONE, sets::sscan)),
+    on(&[GET], combined(("sunion", -2, READONLY | SLOW | ANY_ORDER, "1.0.0", "key [key ...]", "Returns the members that any of the sets has."), Group::Set, Keys::ALL, (sets::sunion, sets::union))),
     on(&[PUT, GET], keyed(("sunionstore", -3, WRITE | DENYOOM | SLOW, "1.0.0", "destination key [key ...]", "Stores the union of sets of the same slot in a key."), Group::Set, Keys::FIRST_AND_REST, sets::sunionstore)),
 
     waiting(on(&[TAKE], keyed(("bzmpop", -5, WRITE | BLOCKING | VALUE, "7.0.0", "timeout numkeys key [key ...] <MIN | MAX> [COUNT count]", "Removes members from the first sorted set that is not empty, and returns them; blocks until there is one."), Group::SortedSet, Keys::COUNTED_SECOND, blocking::bzmpop)), blocking::wait_for_zsets),
@@ -396,7 +412,7 @@ pub static COMMANDS: &[Command] = &[
     on(&[GET], keyed(("zcount", 4, READ, "2.0.0", "key min max", "Counts the members with scores in a range."), Group::SortedSet, Keys::ONE, zset_ranges::zcount)),
     on(&[GET], combined(("zdiff", -3, READONLY | SLOW, "6.2.0", "numkeys key [key ...] [WITHSCORES]", "Returns the members of the first sorted set that no other one has."), Group::SortedSet, Keys::COUNTED, (zset_algebra::zdiff, zset_algebra::difference))),
     on(&[PUT, GET], keyed(("zdiffstore", -4, WRITE | DENYOOM | SLOW, "6.2.0", "destination numkeys key [key ...]", "Stores the difference of sorted sets of the same slot in a key."), Group::SortedSet, Keys::FIRST_AND_COUNTED, zset_algebra::zdiffstore)),
-    on(&[ALTER], keyed(("zincrby", 4, UPDATE | VALUE, "1.2.0", "key increment member", "Adds to the score of a member."), Group::SortedSet, Keys::ONE, zsets::zincrby)),
+    on(&[MODIFY], keyed(("zincrby", 4, UPDATE | VALUE, "1.2.0", "key increment member", "Adds to the score of a member."), Group::SortedSet, Keys::ONE, zsets::zincrby)),
     on(&[GET], combined(("zinter", -3, READONLY | SLOW, "6.2.0", "numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE <SUM | MIN | MAX>] [WITHSCORES]", "Returns the members that all sorted sets have."), Group::SortedSet, Keys::COUNTED, (zset_algebra::zinter, zset_algebra::intersection))),
     on(&[GET], combined(("zintercard", -3, READONLY | SLOW, "7.0.0", "numkeys key [key ...] [LIMIT limit]", "Counts the members that all sorted sets have."), Group::SortedSet, Keys::COUNTED, (zset_algebra::zintercard, zset_algebra::cardinality))),
     on(&[PUT, GET], keyed(("zinterstore", -4, WRITE | DENYOOM | SLOW, "2.0.0", "destination numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE <SUM | MIN | MAX>]", "Stores the intersection of sorted sets of the same slot in a key."), Group::SortedSet, Keys::FIRST_AND_COUNTED, zset_algebra::zinterstore)),
@@ -405,7 +421,7 @@ pub static COMMANDS: &[Command] = &[
     on(&[GET], keyed(("zmscore", -3, READ | VALUE, "6.2.0", "key member [member ...]", "Returns the scores of members."), Group::SortedSet, Keys::ONE, zsets::zmscore)),
     on(&[TAKE], keyed(("zpopmax", -2, WRITE | FAST | VALUE, "5.0.0", "key [count]", "Removes the members with the highest scores and returns them."), Group::SortedSet, Keys::ONE, zsets::zpopmax)),
     on(&[TAKE], keyed(("zpopmin", -2, WRITE | FAST | VALUE, "5.0.0", "key [count]", "Removes the members with the lowest scores and returns them."), Group::SortedSet, Keys::ONE, zsets::zpopmin)),
-    on(&[GET], keyed(("zrandmember", -2, READONLY | VALUE, "6.2.0", "key [count [WITHSCORES]]", "Returns random members of a sorted set."), Group::SortedSet, Keys::ONE, zsets::zrandmember)),
+    on(&[GET], keyed(("zrandmember", -2, READONLY | VALUE | ANY_OUTPUT, "6.2.0", "key [count [WITHSCORES]]", "Returns random members of a sorted set."), Group::SortedSet, Keys::ONE, zsets::zrandmember)),
     on(&[GET], keyed(("zrange", -4, READONLY | VALUE, "1.2.0", "key start stop [BYSCORE | BYLEX] [REV] [LIMIT offset count] [WITHSCORES]", "Returns a range of members by rank, score or name."), Group::SortedSet, Keys::ONE, zset_ranges::zrange)),
     on(&[GET], keyed(("zrangebylex", -4, READONLY | VALUE, "2.8.9", "key min max [LIMIT offset count]", "Returns the members in a lexicographical range."), Group::SortedSet, Keys::ONE, zset_ranges::zrangebylex)),
     on(&[GET], keyed(("zrangebyscore", -4, READONLY | VALUE, "1.0.5", "key min max [WITHSCORES] [LIMIT offset count]", "Returns the members with scores in a range."), Group::SortedSet, Keys::ONE, zset_ranges::zrangebyscore)),
@@ -419,38 +435,40 @@ pub static COMMANDS: &[Command] = &[
     on(&[GET], keyed(("zrevrangebylex", -4, READONLY | VALUE, "2.8.9", "key max min [LIMIT offset count]", "Returns the members in a lexicographical range, the last one first."), Group::SortedSet, Keys::ONE, zset_ranges::zrevrangebylex)),
     on(&[GET], keyed(("zrevrangebyscore", -4, READONLY | VALUE, "2.2.0", "key max min [WITHSCORES] [LIMIT offset count]", "Returns the members with scores in a range, the highest first."), Group::SortedSet, Keys::ONE, zset_ranges::zrevrangebyscore)),
     on(&[GET], keyed(("zrevrank", -3, READ | VALUE, "2.0.0", "key member [WITHSCORE]", "Returns the rank of a member, the highest score first."), Group::SortedSet, Keys::ONE, zsets::zrevrank)),
-    on(&[GET], keyed(("zscan", -3, READONLY | VALUE, "2.8.0", "key cursor [MATCH pattern] [COUNT count]", "Iterates over the members of a sorted set in steps."), Group::SortedSet, Keys::ONE, zsets::zscan)),
+    on(&[GET], keyed(("zscan", -3, READONLY | VALUE | ANY_OUTPUT, "2.8.0", "key cursor [MATCH pattern] [COUNT count]", "Iterates over the members of a sorted set in steps."), Group::SortedSet, Keys::ONE, zsets::zscan)),
     on(&[GET], keyed(("zscore", 3, READ | VALUE, "1.2.0", "key member", "Returns the score of a member."), Group::SortedSet, Keys::ONE, zsets::zscore)),
     on(&[GET], combined(("zunion", -3, READONLY | SLOW, "6.2.0", "numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE <SUM | MIN | MAX>] [WITHSCORES]", "Returns the members that any of the sorted sets has."), Group::SortedSet, Keys::COUNTED, (zset_algebra::zunion, zset_algebra::union))),
     on(&[PUT, GET], keyed(("zunionstore", -4, WRITE | DENYOOM | SLOW, "2.0.0", "destination numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE <SUM | MIN | MAX>]", "Stores the union of sorted sets of the same slot in a key."), Group::SortedSet, Keys::FIRST_AND_COUNTED, zset_algebra::zunionstore)),
 
     on(&[ALTER], keyed(("xack", -4, WRITE | FAST, "5.0.0", "key group id [id ...]", "Acknowledges entries that were delivered to a group; returns how many were pending."), Group::Stream, Keys::ONE, groups::xack)),
-    on(&[ALTER], keyed(("xadd", -5, UPDATE, "5.0.0", "key [NOMKSTREAM] [<MAXLEN | MINID> [= | ~] threshold [LIMIT count]] <* | id> field value [field value ...]", "Adds an entry to a stream and returns its id."), Group::Stream, Keys::ONE, streams::xadd)),
-    on(&[ERASE], keyed(("xautoclaim", -6, WRITE | FAST | VALUE, "6.2.0", "key group consumer min-idle-time start [COUNT count] [JUSTID]", "Transfers idle pending entries to a consumer, starting at an id."), Group::Stream, Keys::ONE, groups::xautoclaim)),
-    on(&[ALTER], keyed(("xclaim", -6, WRITE | FAST | VALUE, "5.0.0", "key group consumer min-idle-time id [id ...] [IDLE ms] [TIME unix-time-milliseconds] [RETRYCOUNT count] [FORCE] [JUSTID] [LASTID lastid]", "Transfers pending entries to a consumer."), Group::Stream, Keys::ONE, groups::xclaim)),
+    on(&[SETTLE], keyed(("xackdel", -6, WRITE | FAST | VALUE, "8.2.0", "key group [KEEPREF | DELREF | ACKED] IDS numids id [id ...]", "Acknowledges entries for a group, and deletes them."), Group::Stream, Keys::ONE, deleting::xackdel)),
+    on(&[ALTER], keyed(("xadd", -5, UPDATE | TRIMS | ANY_OUTPUT, "5.0.0", "key [NOMKSTREAM] [KEEPREF | DELREF | ACKED] [<MAXLEN | MINID> [= | ~] threshold [LIMIT count]] <* | id> field value [field value ...]", "Adds an entry to a stream and returns its id."), Group::Stream, Keys::ONE, streams::xadd)),
+    on(&[ERASE], keyed(("xautoclaim", -6, WRITE | FAST | VALUE | ANY_OUTPUT, "6.2.0", "key group consumer min-idle-time start [COUNT count] [JUSTID]", "Transfers idle pending entries to a consumer, starting at an id."), Group::Stream, Keys::ONE, groups::xautoclaim)),
+    on(&[ALTER], keyed(("xclaim", -6, WRITE | FAST | VALUE | ANY_OUTPUT, "5.0.0", "key group consumer min-idle-time id [id ...] [IDLE ms] [TIME unix-time-milliseconds] [RETRYCOUNT count] [FORCE] [JUSTID] [LASTID lastid]", "Transfers pending entries to a consumer."), Group::Stream, Keys::ONE, groups::xclaim)),
     on(&[ERASE], keyed(("xdel", -3, WRITE | FAST, "5.0.0", "key id [id ...]", "Deletes entries of a stream; returns how many were there."), Group::Stream, Keys::ONE, streams::xdel)),
+    on(&[ERASE], keyed(("xdelex", -5, WRITE | FAST | VALUE, "8.2.0", "key [KEEPREF | DELREF | ACKED] IDS numids id [id ...]", "Deletes entries of a stream with regard to its consumer groups."), Group::Stream, Keys::ONE, deleting::xdelex)),
     container(("xgroup", -2, 0, "5.0.0", "subcommand", "Manages the consumer groups of a stream."), Group::Stream, introspect::help, &[
         on(&[EXTEND], keyed(("create", -5, WRITE | DENYOOM, "5.0.0", "key group <id | $> [MKSTREAM] [ENTRIESREAD entries-read]", "Creates a consumer group."), Group::Stream, Keys::SUBCOMMAND, groups::create)),
         on(&[EXTEND], keyed(("createconsumer", 5, WRITE | DENYOOM, "6.2.0", "key group consumer", "Creates a consumer in a group."), Group::Stream, Keys::SUBCOMMAND, groups::createconsumer)),
         on(&[ERASE], keyed(("delconsumer", 5, WRITE, "5.0.0", "key group consumer", "Deletes a consumer; returns how many entries it had pending."), Group::Stream, Keys::SUBCOMMAND, groups::delconsumer)),
         on(&[ERASE], keyed(("destroy", 4, WRITE, "5.0.0", "key group", "Deletes a consumer group."), Group::Stream, Keys::SUBCOMMAND, groups::destroy)),
-        help("help"),
+        help(Group::Stream),
         on(&[ALTER], keyed(("setid", -5, WRITE, "5.0.0", "key group <id | $> [ENTRIESREAD entries-read]", "Sets the last id that counts as delivered to a group."), Group::Stream, Keys::SUBCOMMAND, groups::setid)),
     ]),
     container(("xinfo", -2, 0, "5.0.0", "subcommand", "Describes a stream."), Group::Stream, introspect::help, &[
-        on(&[GET], keyed(("consumers", 4, READONLY | VALUE, "5.0.0", "key group", "Lists the consumers of a group."), Group::Stream, Keys::SUBCOMMAND, info::consumers)),
+        on(&[GET], keyed(("consumers", 4, READONLY | VALUE | ANY_OUTPUT, "5.0.0", "key group", "Lists the consumers of a group."), Group::Stream, Keys::SUBCOMMAND, info::consumers)),
         on(&[GET], keyed(("groups", 3, READONLY | VALUE, "5.0.0", "key", "Lists the consumer groups of a stream."), Group::Stream, Keys::SUBCOMMAND, info::groups)),
-        help("help"),
+        help(Group::Stream),
         on(&[GET], keyed(("stream", -3, READONLY | VALUE, "5.0.0", "key [FULL [COUNT count]]", "Describes a stream, with its groups and entries if asked to."), Group::Stream, Keys::SUBCOMMAND, info::stream)),
     ]),
     on(&[LOOK], keyed(("xlen", 2, READ, "5.0.0", "key", "Returns the number of entries of a stream."), Group::Stream, Keys::ONE, streams::xlen)),
-    on(&[GET], keyed(("xpending", -3, READONLY | VALUE, "5.0.0", "key group [[IDLE min-idle-time] start end count [consumer]]", "Describes the entries of a group that are not acknowledged, or lists them."), Group::Stream, Keys::ONE, groups::xpending)),
+    on(&[GET], keyed(("xpending", -3, READONLY | VALUE | ANY_OUTPUT, "5.0.0", "key group [[IDLE min-idle-time] start end count [consumer]]", "Describes the entries of a group that are not acknowledged, or lists them."), Group::Stream, Keys::ONE, groups::xpending)),
     on(&[GET], keyed(("xrange", -4, READONLY | VALUE, "5.0.0", "key start end [COUNT count]", "Returns the entries of a range of ids."), Group::Stream, Keys::ONE, streams::xrange)),
     reading(on(&[GET], keyed(("xread", -4, READONLY | BLOCKING | VALUE, "5.0.0", "[COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...]", "Returns the entries of streams after the given ids."), Group::Stream, STREAMS, read::xread)), Merge::Streams),
     reading(on(&[GET], keyed(("xreadgroup", -7, WRITE | BLOCKING | VALUE, "5.0.0", "GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key [key ...] id [id ...]", "Delivers entries of streams to a consumer of a group."), Group::Stream, STREAMS_OF_GROUP, read::xreadgroup)), Merge::Deliveries),
     on(&[GET], keyed(("xrevrange", -4, READONLY | VALUE, "5.0.0", "key end start [COUNT count]", "Returns the entries of a range of ids, the last one first."), Group::Stream, Keys::ONE, streams::xrevrange)),
     on(&[ALTER], keyed(("xsetid", -3, UPDATE, "5.0.0", "key last-id [ENTRIESADDED entries-added] [MAXDELETEDID max-deleted-id]", "Sets the last id of a stream."), Group::Stream, Keys::ONE, streams::xsetid)),
-    on(&[ERASE], keyed(("xtrim", -4, WRITE, "5.0.0", "key <MAXLEN | MINID> [= | ~] threshold [LIMIT count]", "Deletes the first entries of a stream."), Group::Stream, Keys::ONE, streams::xtrim)),
+    on(&[ERASE], keyed(("xtrim", -4, WRITE | ANY_OUTPUT, "5.0.0", "key <MAXLEN | MINID> [= | ~] threshold [LIMIT count] [KEEPREF | DELREF | ACKED]", "Deletes the first entries of a stream."), Group::Stream, Keys::ONE, streams::xtrim)),
 
     on(&[ALTER], keyed(("geoadd", -5, WRITE | DENYOOM, "3.2.0", "key [NX | XX] [CH] longitude latitude member [longitude latitude member ...]", "Adds locations to a sorted set, or moves them."), Group::Geo, Keys::ONE, geo::geoadd)),
     on(&[GET], keyed(("geodist", -4, READONLY | VALUE, "3.2.0", "key member1 member2 [M | KM | FT | MI]", "Returns the distance between two locations."), Group::Geo, Keys::ONE, geo::geodist)),
@@ -470,90 +488,90 @@ pub static COMMANDS: &[Command] = &[
     local(("pfselftest", 1, ADMIN, "2.8.9", "", "Checks the estimates of HyperLogLogs."), Group::HyperLogLog, hyperloglog::pfselftest),
 
     on(&[GET, PUT], apart(keys::check_copy, ZERO, growing(keyed(("copy", -3, WRITE | DENYOOM, "6.2.0", "source destination [DB destination-db] [REPLACE]", "Copies a value to another key of the same slot."), Group::Generic, Keys::TWO, keys::copy), keys::copy_growth))),
-    on(&[REMOVE], split(("del", -2, WRITE, "1.0.0", "key [key ...]", "Deletes keys."), Group::Generic, Keys::ALL, Merge::Sum, keys::del)),
-    on(&[GET], keyed(("dump", 2, READONLY | VALUE, "2.6.0", "key", "Returns a value in the format of Redis's snapshots, for RESTORE."), Group::Generic, Keys::ONE, dump::dump)),
-    on(&[LOOK], split(("exists", -2, READ, "1.0.0", "key [key ...]", "Counts how many of the keys exist."), Group::Generic, Keys::ALL, Merge::Sum, keys::exists)),
+    on(&[REMOVE], split(("del", -2, WRITE | BY_KEY | AGG_SUM, "1.0.0", "key [key ...]", "Deletes keys."), Group::Generic, Keys::ALL, Merge::Sum, keys::del)),
+    on(&[GET], keyed(("dump", 2, READONLY | VALUE | ANY_OUTPUT, "2.6.0", "key", "Returns a value in the format of Redis's snapshots, for RESTORE."), Group::Generic, Keys::ONE, dump::dump)),
+    on(&[LOOK], split(("exists", -2, READ | BY_KEY | AGG_SUM, "1.0.0", "key [key ...]", "Counts how many of the keys exist."), Group::Generic, Keys::ALL, Merge::Sum, keys::exists)),
     on(&[ALTER], keyed(("expire", -3, WRITE | FAST, "1.0.0", "key seconds [NX | XX | GT | LT]", "Sets the TTL of a key, in seconds."), Group::Generic, Keys::ONE, expire::expire)),
     on(&[ALTER], keyed(("expireat", -3, WRITE | FAST, "1.2.0", "key unix-time-seconds [NX | XX | GT | LT]", "Sets the expiry time of a key, in seconds since 1970."), Group::Generic, Keys::ONE, expire::expireat)),
     on(&[GET], keyed(("expiretime", 2, READ, "7.0.0", "key", "Returns the expiry time of a key, in seconds since 1970."), Group::Generic, Keys::ONE, expire::expiretime)),
-    walk(("keys", 2, READONLY | DANGEROUS | SLOW, "1.0.0", "pattern", "Lists all keys that match a pattern; SCAN does it in steps."), Group::Generic, Route::AllNodes(Merge::Concat), (keys::keys_walk, keys::keys)),
+    walk(("keys", 2, READONLY | DANGEROUS | SLOW | TO_SHARDS | ANY_ORDER, "1.0.0", "pattern", "Lists all keys that match a pattern; SCAN does it in steps."), Group::Generic, Route::AllNodes(Merge::Concat), (keys::keys_walk, keys::keys)),
     on(&[MODIFY], keyed(("move", 3, WRITE | FAST, "1.0.0", "key db", "Moves a key to another database."), Group::Generic, Keys::ONE, databases::move_key)),
-    container(("object", -2, READONLY, "2.2.3", "subcommand", "Describes the value of a key."), Group::Generic, introspect::help, &[
-        on(&[LOOK], keyed(("encoding", 3, READONLY, "2.2.3", "key", "Returns how a value is stored."), Group::Generic, Keys::SUBCOMMAND, keys::object_encoding)),
-        on(&[LOOK], keyed(("freq", 3, READONLY, "4.0.0", "key", "Returns how often a key is used, under an LFU policy."), Group::Generic, Keys::SUBCOMMAND, keys::object_freq)),
-        help("help"),
-        on(&[LOOK], keyed(("idletime", 3, READONLY, "2.2.3", "key", "Returns the seconds since a key was last used."), Group::Generic, Keys::SUBCOMMAND, keys::object_idletime)),
-        on(&[LOOK], keyed(("refcount", 3, READONLY, "2.2.3", "key", "Returns the references to a value: 1, or as Redis for small integers."), Group::Generic, Keys::SUBCOMMAND, keys::object_refcount)),
+    container(("object", -2, 0, "2.2.3", "subcommand", "Describes the value of a key."), Group::Generic, introspect::help, &[
+        on(&[LOOK], keyed(("encoding", 3, READONLY | ANY_OUTPUT, "2.2.3", "key", "Returns how a value is stored."), Group::Generic, Keys::SUBCOMMAND, keys::object_encoding)),
+        on(&[LOOK], keyed(("freq", 3, READONLY | ANY_OUTPUT, "4.0.0", "key", "Returns how often a key is used, under an LFU policy."), Group::Generic, Keys::SUBCOMMAND, keys::object_freq)),
+        help(Group::Generic),
+        on(&[LOOK], keyed(("idletime", 3, READONLY | ANY_OUTPUT, "2.2.3", "key", "Returns the seconds since a key was last used."), Group::Generic, Keys::SUBCOMMAND, keys::object_idletime)),
+        on(&[LOOK], keyed(("refcount", 3, READONLY | ANY_OUTPUT, "2.2.3", "key", "Returns the references to a value: 1, or as Redis for small integers."), Group::Generic, Keys::SUBCOMMAND, keys::object_refcount)),
     ]),
     on(&[ALTER], keyed(("persist", 2, WRITE | FAST, "2.2.0", "key", "Removes the TTL of a key."), Group::Generic, Keys::ONE, expire::persist)),
     on(&[ALTER], keyed(("pexpire", -3, WRITE | FAST, "2.6.0", "key milliseconds [NX | XX | GT | LT]", "Sets the TTL of a key, in milliseconds."), Group::Generic, Keys::ONE, expire::pexpire)),
     on(&[ALTER], keyed(("pexpireat", -3, WRITE | FAST, "2.6.0", "key unix-time-milliseconds [NX | XX | GT | LT]", "Sets the expiry time of a key, in milliseconds since 1970."), Group::Generic, Keys::ONE, expire::pexpireat)),
     on(&[GET], keyed(("pexpiretime", 2, READ, "7.0.0", "key", "Returns the expiry time of a key, in milliseconds since 1970."), Group::Generic, Keys::ONE, expire::pexpiretime)),
-    on(&[GET], keyed(("pttl", 2, READ, "2.6.0", "key", "Returns the remaining TTL of a key, in milliseconds."), Group::Generic, Keys::ONE, expire::pttl)),
-    walk(("randomkey", 1, READONLY | SLOW, "1.0.0", "", "Returns a random key."), Group::Generic, Route::AllNodes(Merge::RandomKey), (keys::randomkey_walk, keys::randomkey)),
+    on(&[GET], keyed(("pttl", 2, READ | ANY_OUTPUT, "2.6.0", "key", "Returns the remaining TTL of a key, in milliseconds."), Group::Generic, Keys::ONE, expire::pttl)),
+    walk(("randomkey", 1, READONLY | SLOW | ANY_OUTPUT | TO_SHARDS | AGG_SPECIAL, "1.0.0", "", "Returns a random key."), Group::Generic, Route::AllNodes(Merge::RandomKey), (keys::randomkey_walk, keys::randomkey)),
     on(&[TAKE, PUT], apart(|_| Ok(()), NO_KEY, keyed(("rename", 3, WRITE, "1.0.0", "key newkey", "Renames a key within its slot."), Group::Generic, Keys::TWO, keys::rename))),
     on(&[TAKE, ADD], apart(|_| Ok(()), NO_KEY, keyed(("renamenx", 3, WRITE | FAST, "1.0.0", "key newkey", "Renames a key within its slot if the new name is free."), Group::Generic, Keys::TWO, keys::renamenx))),
     on(&[PUT], keyed(("restore", -4, WRITE | DENYOOM | DANGEROUS, "2.6.0", "key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]", "Sets a key to a value that DUMP has returned."), Group::Generic, Keys::ONE, dump::restore)),
-    walk(("scan", -2, READONLY | SLOW, "2.8.0", "cursor [MATCH pattern] [COUNT count] [TYPE type]", "Iterates over the keys in steps; returns every key that exists throughout."), Group::Generic, Route::Cursor, (keys::scan_walk, keys::scan)),
+    walk(("scan", -2, READONLY | SLOW | ANY_OUTPUT | BY_CURSOR | AGG_SPECIAL, "2.8.0", "cursor [MATCH pattern] [COUNT count] [TYPE type]", "Iterates over the keys in steps; returns every key that exists throughout."), Group::Generic, Route::Cursor, (keys::scan_walk, keys::scan)),
     on(&[GET, PUT], sorting(("sort", -2, WRITE | DENYOOM | DANGEROUS | SLOW | VALUE, "1.0.0", "key [BY pattern] [LIMIT offset count] [GET pattern [GET pattern ...]] [ASC | DESC] [ALPHA] [STORE destination]", "Sorts the elements of a list, a set or a sorted set, and returns or stores them."), Keys::FIRST_AND_STORE)),
     on(&[GET], sorting(("sort_ro", -2, READONLY | DANGEROUS | SLOW | VALUE, "7.0.0", "key [BY pattern] [LIMIT offset count] [GET pattern [GET pattern ...]] [ASC | DESC] [ALPHA]", "Sorts the elements of a list, a set or a sorted set, and returns them."), Keys::FIRST)),
-    on(&[LOOK], split(("touch", -2, READ, "3.2.1", "key [key ...]", "Marks keys as used; returns how many of them exist."), Group::Generic, Keys::ALL, Merge::Sum, keys::touch)),
-    on(&[GET], keyed(("ttl", 2, READ, "1.0.0", "key", "Returns the remaining TTL of a key, in seconds."), Group::Generic, Keys::ONE, expire::ttl)),
+    on(&[LOOK], split(("touch", -2, READ | BY_KEY | AGG_SUM, "3.2.1", "key [key ...]", "Marks keys as used; returns how many of them exist."), Group::Generic, Keys::ALL, Merge::Sum, keys::touch)),
+    on(&[GET], keyed(("ttl", 2, READ | ANY_OUTPUT, "1.0.0", "key", "Returns the remaining TTL of a key, in seconds."), Group::Generic, Keys::ONE, expire::ttl)),
     on(&[LOOK], keyed(("type", 2, READ, "1.0.0", "key", "Returns the type of a value."), Group::Generic, Keys::ONE, keys::key_type)),
-    on(&[REMOVE], split(("unlink", -2, WRITE | FAST, "4.0.0", "key [key ...]", "Deletes keys; their memory is freed in the background."), Group::Generic, Keys::ALL, Merge::Sum, keys::del)),
-    local(("wait", 3, CONNECTION | BLOCKING | REPLICAS, "3.0.0", "numreplicas timeout", "Waits for replicas, of which there are none, and returns 0."), Group::Generic, replicas::wait),
-    local(("waitaof", 4, CONNECTION | BLOCKING | REPLICAS, "7.2.0", "numlocal numreplicas timeout", "Returns how many copies of the data are on disk, here and at replicas: none."), Group::Generic, replicas::wait),
+    on(&[REMOVE], split(("unlink", -2, WRITE | FAST | BY_KEY | AGG_SUM, "4.0.0", "key [key ...]", "Deletes keys; their memory is freed in the background."), Group::Generic, Keys::ALL, Merge::Sum, keys::del)),
+    local(("wait", 3, CONNECTION | BLOCKING | REPLICAS | TO_SHARDS | AGG_MIN, "3.0.0", "numreplicas timeout", "Waits for replicas, of which there are none, and returns 0."), Group::Generic, replicas::wait),
+    local(("waitaof", 4, CONNECTION | BLOCKING | REPLICAS | TO_SHARDS | AGG_MIN, "7.2.0", "numlocal numreplicas timeout", "Returns how many copies of the data are on disk, here and at replicas: none."), Group::Generic, replicas::wait),
 
-    local(("auth", -2, SESSION | NO_AUTH | NO_SCRIPT | ALLOW_BUSY, "1.0.0", "[username] password", "Authenticates the connection."), Group::Connection, connection::auth),
-    container(("client", -2, CONNECTION, "2.4.0", "subcommand", "Shows and controls client connections."), Group::Connection, introspect::help, &[
-        local(("caching", 3, SESSION | NO_SCRIPT, "6.0.0", "YES | NO", "Sets whether the keys of the next command are tracked."), Group::Connection, tracking::caching),
-        local(("getname", 2, SESSION | NO_SCRIPT, "2.6.9", "", "Returns the name of the connection."), Group::Connection, clients::getname),
-        local(("getredir", 2, SESSION | NO_SCRIPT, "6.0.0", "", "Returns the id of the client that receives the invalidation messages."), Group::Connection, tracking::getredir),
-        help("help"),
-        local(("id", 2, SESSION | NO_SCRIPT, "5.0.0", "", "Returns the id of the connection."), Group::Connection, clients::id),
-        local(("info", 2, SESSION | NO_SCRIPT, "6.2.0", "", "Describes the connection."), Group::Connection, clients::info),
-        of_clients(("kill", -3, ADMIN | CONNECTION | DANGEROUS | NO_SCRIPT, "2.4.0", "ip:port | [CLUSTER] [ID client-id | TYPE <NORMAL | MASTER | REPLICA | PUBSUB> | USER username | ADDR ip:port | LADDR ip:port | SKIPME yes/no | MAXAGE seconds ...]", "Closes connections; with CLUSTER those of all coordinators."), Group::Connection, Merge::Sum, clients::kill),
-        of_clients(("list", -2, ADMIN | CONNECTION | DANGEROUS | NO_SCRIPT, "2.4.0", "[CLUSTER] [TYPE <NORMAL | MASTER | REPLICA | PUBSUB>] [ID client-id [client-id ...]]", "Lists the connections; with CLUSTER those of all coordinators."), Group::Connection, Merge::Texts, clients::list),
-        local(("no-evict", 3, ADMIN | CONNECTION | NO_SCRIPT, "7.0.0", "ON | OFF", "Keeps the connection from being closed by maxmemory-clients."), Group::Connection, clients::no_evict),
-        local(("no-touch", 3, SESSION | NO_SCRIPT | SHARED, "7.2.0", "ON | OFF", "Keeps the commands of the connection from counting as uses of their keys."), Group::Connection, clients::no_touch),
-        local(("pause", -3, ADMIN | CONNECTION | DANGEROUS | NO_SCRIPT, "3.0.0", "timeout [WRITE | ALL]", "Suspends the requests of all clients, or only writes, for a number of milliseconds."), Group::Connection, clients::pause),
-        local(("reply", 3, SESSION | UNMUTED | NO_SCRIPT, "3.2.0", "ON | OFF | SKIP", "Turns the replies of the connection on or off."), Group::Connection, clients::reply),
-        local(("setinfo", 4, SESSION | NO_SCRIPT, "7.2.0", "LIB-NAME libname | LIB-VER libver", "Names the client library."), Group::Connection, clients::setinfo),
-        local(("setname", 3, SESSION | NO_SCRIPT, "2.6.9", "connection-name", "Names the connection."), Group::Connection, clients::setname),
-        row(("tracking", -3, CONNECTION | NO_SCRIPT, "6.0.0", "<ON | OFF> [REDIRECT client-id] [PREFIX prefix [PREFIX prefix ...]] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]", "Enables invalidation messages for keys that the connection has read, or that have given prefixes."), Group::Connection, Keys::NONE, Route::Track, Lock::None, tracking::tracking),
-        local(("trackinginfo", 2, SESSION | NO_SCRIPT, "6.2.0", "", "Returns the tracking options of the connection."), Group::Connection, tracking::trackinginfo),
-        local(("unblock", -3, ADMIN | DANGEROUS | NO_SCRIPT, "5.0.0", "client-id [TIMEOUT | ERROR]", "Unblocks a client that is blocked on a key."), Group::Connection, clients::unblock),
-        local(("unpause", 2, ADMIN | CONNECTION | DANGEROUS | NO_SCRIPT, "6.2.0", "", "Ends what CLIENT PAUSE began."), Group::Connection, clients::unpause),
+    local(("auth", -2, SESSION | NO_AUTH | NO_SCRIPT | ALLOW_BUSY | ANYTIME, "1.0.0", "[username] password", "Authenticates the connection."), Group::Connection, connection::auth),
+    container(("client", -2, 0, "2.4.0", "subcommand", "Shows and controls client connections."), Group::Connection, introspect::help, &[
+        local(("caching", 3, CONNECTION | BRIEF | NO_SCRIPT | ANYTIME, "6.0.0", "YES | NO", "Sets whether the keys of the next command are tracked."), Group::Connection, tracking::caching),
+        local(("getname", 2, CONNECTION | BRIEF | NO_SCRIPT | ANYTIME, "2.6.9", "", "Returns the name of the connection."), Group::Connection, clients::getname),
+        local(("getredir", 2, CONNECTION | BRIEF | NO_SCRIPT | ANYTIME, "6.0.0", "", "Returns the id of the client that receives the invalidation messages."), Group::Connection, tracking::getredir),
+        help(Group::Connection),
+        local(("id", 2, CONNECTION | BRIEF | NO_SCRIPT | ANYTIME, "5.0.0", "", "Returns the id of the connection."), Group::Connection, clients::id),
+        local(("info", 2, CONNECTION | BRIEF | NO_SCRIPT | ANYTIME | ANY_OUTPUT, "6.2.0", "", "Describes the connection."), Group::Connection, clients::info),
+        of_clients(("kill", -3, ADMIN | CONNECTION | DANGEROUS | NO_SCRIPT | ANYTIME, "2.4.0", "ip:port | [CLUSTER] [ID client-id | TYPE <NORMAL | MASTER | REPLICA | PUBSUB> | USER username | ADDR ip:port | LADDR ip:port | SKIPME yes/no | MAXAGE seconds ...]", "Closes connections; with CLUSTER those of all coordinators."), Group::Connection, Merge::Sum, clients::kill),
+        of_clients(("list", -2, ADMIN | CONNECTION | DANGEROUS | NO_SCRIPT | ANYTIME | ANY_OUTPUT, "2.4.0", "[CLUSTER] [TYPE <NORMAL | MASTER | REPLICA | PUBSUB>] [ID client-id [client-id ...]]", "Lists the connections; with CLUSTER those of all coordinators."), Group::Connection, Merge::Texts, clients::list),
+        local(("no-evict", 3, ADMIN | CONNECTION | NO_SCRIPT | ANYTIME, "7.0.0", "ON | OFF", "Keeps the connection from being closed by maxmemory-clients."), Group::Connection, clients::no_evict),
+        local(("no-touch", 3, CONNECTION | BRIEF | NO_SCRIPT | SHARED | ANYTIME, "7.2.0", "ON | OFF", "Keeps the commands of the connection from counting as uses of their keys."), Group::Connection, clients::no_touch),
+        local(("pause", -3, ADMIN | CONNECTION | DANGEROUS | NO_SCRIPT | ANYTIME, "3.0.0", "timeout [WRITE | ALL]", "Suspends the requests of all clients, or only writes, for a number of milliseconds."), Group::Connection, clients::pause),
+        local(("reply", 3, CONNECTION | BRIEF | UNMUTED | NO_SCRIPT | ANYTIME, "3.2.0", "ON | OFF | SKIP", "Turns the replies of the connection on or off."), Group::Connection, clients::reply),
+        local(("setinfo", 4, CONNECTION | BRIEF | NO_SCRIPT | ANYTIME | TO_NODES | ALL_OK, "7.2.0", "LIB-NAME libname | LIB-VER libver", "Names the client library."), Group::Connection, clients::setinfo),
+        local(("setname", 3, CONNECTION | BRIEF | NO_SCRIPT | ANYTIME | TO_NODES | ALL_OK, "2.6.9", "connection-name", "Names the connection."), Group::Connection, clients::setname),
+        row(("tracking", -3, CONNECTION | NO_SCRIPT | ANYTIME, "6.0.0", "<ON | OFF> [REDIRECT client-id] [PREFIX prefix [PREFIX prefix ...]] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]", "Enables invalidation messages for keys that the connection has read, or that have given prefixes."), Group::Connection, Keys::NONE, Route::Track, Lock::None, tracking::tracking),
+        local(("trackinginfo", 2, CONNECTION | BRIEF | NO_SCRIPT | ANYTIME, "6.2.0", "", "Returns the tracking options of the connection."), Group::Connection, tracking::trackinginfo),
+        local(("unblock", -3, ADMIN | DANGEROUS | NO_SCRIPT | ANYTIME, "5.0.0", "client-id [TIMEOUT | ERROR]", "Unblocks a client that is blocked on a key."), Group::Connection, clients::unblock),
+        local(("unpause", 2, ADMIN | CONNECTION | DANGEROUS | NO_SCRIPT | ANYTIME, "6.2.0", "", "Ends what CLIENT PAUSE began."), Group::Connection, clients::unpause),
     ]),
-    local(("echo", 2, SESSION, "1.0.0", "message", "Returns its argument."), Group::Connection, connection::echo),
-    followed(local(("hello", -1, SESSION | NO_AUTH | BARRIER | NO_SCRIPT | ALLOW_BUSY, "6.0.0", "[protover [AUTH username password] [SETNAME clientname]]", "Chooses the protocol version; authenticates."), Group::Connection, connection::hello), connection::follow_hello),
-    local(("ping", -1, SESSION | SUBSCRIBED, "1.0.0", "[message]", "Returns PONG, or its argument."), Group::Connection, connection::ping),
-    local(("quit", -1, SESSION | SUBSCRIBED | NO_AUTH | IMMEDIATE | NO_SCRIPT | ALLOW_BUSY, "1.0.0", "", "Closes the connection."), Group::Connection, connection::quit),
-    local(("reset", 1, SESSION | SUBSCRIBED | NO_AUTH | IMMEDIATE | BARRIER | UNMUTED | NO_SCRIPT | ALLOW_BUSY, "6.2.0", "", "Resets the connection to its initial state."), Group::Connection, connection::reset),
-    followed(local(("select", 2, SESSION | SHARED, "1.0.0", "index", "Chooses one of 16 databases."), Group::Connection, connection::select), connection::follow_select),
+    local(("echo", 2, SESSION | ANYTIME, "1.0.0", "message", "Returns its argument."), Group::Connection, connection::echo),
+    followed(local(("hello", -1, SESSION | NO_AUTH | BARRIER | NO_SCRIPT | ALLOW_BUSY | ANYTIME, "6.0.0", "[protover [AUTH username password] [SETNAME clientname]]", "Chooses the protocol version; authenticates."), Group::Connection, connection::hello), connection::follow_hello),
+    local(("ping", -1, SESSION | SUBSCRIBED | TO_SHARDS | ALL_OK, "1.0.0", "[message]", "Returns PONG, or its argument."), Group::Connection, connection::ping),
+    local(("quit", -1, SESSION | SUBSCRIBED | NO_AUTH | IMMEDIATE | NO_SCRIPT | ALLOW_BUSY | ANYTIME, "1.0.0", "", "Closes the connection."), Group::Connection, connection::quit),
+    local(("reset", 1, SESSION | SUBSCRIBED | NO_AUTH | IMMEDIATE | BARRIER | UNMUTED | NO_SCRIPT | ALLOW_BUSY | ANYTIME, "6.2.0", "", "Resets the connection to its initial state."), Group::Connection, connection::reset),
+    followed(local(("select", 2, SESSION | SHARED | ANYTIME, "1.0.0", "index", "Chooses one of 16 databases."), Group::Connection, connection::select), connection::follow_select),
 
-    container(("acl", -2, ADMIN, "6.0.0", "subcommand", "Access control: one user, `default`."), Group::Server, introspect::help, &[
-        help("help"),
-        local(("whoami", 2, NO_SCRIPT, "6.0.0", "", "Returns the user of the connection."), Group::Server, connection::acl_whoami),
+    container(("acl", -2, 0, "6.0.0", "subcommand", "Access control: one user, `default`."), Group::Server, introspect::help, &[
+        help(Group::Server),
+        local(("whoami", 2, NO_SCRIPT | ANYTIME, "6.0.0", "", "Returns the user of the connection."), Group::Server, connection::acl_whoami),
     ]),
-    container(("command", -1, CONNECTION, "2.8.13", "[subcommand]", "Describes the commands."), Group::Server, introspect::command, &[
-        local(("count", 2, 0, "2.8.13", "", "Counts the commands."), Group::Server, introspect::count),
-        local(("docs", -2, 0, "7.0.0", "[command-name [command-name ...]]", "Documents commands."), Group::Server, introspect::docs),
-        local(("getkeys", -3, 0, "2.8.13", "command [arg [arg ...]]", "Finds the keys in a request."), Group::Server, introspect::getkeys),
-        local(("getkeysandflags", -3, 0, "7.0.0", "command [arg [arg ...]]", "Finds the keys in a request and what is done with them."), Group::Server, introspect::getkeysandflags),
-        help("help"),
-        local(("info", -2, 0, "2.8.13", "[command-name [command-name ...]]", "Describes commands."), Group::Server, introspect::info),
-        local(("list", -2, 0, "7.0.0", "[FILTERBY <MODULE module-name | ACLCAT category | PATTERN pattern>]", "Lists the commands."), Group::Server, introspect::list),
+    container(("command", -1, CONNECTION | ANYTIME | ANY_ORDER, "2.8.13", "[subcommand]", "Describes the commands."), Group::Server, introspect::command, &[
+        local(("count", 2, CONNECTION | ANYTIME, "2.8.13", "", "Counts the commands."), Group::Server, introspect::count),
+        local(("docs", -2, CONNECTION | ANYTIME | ANY_ORDER, "7.0.0", "[command-name [command-name ...]]", "Documents commands."), Group::Server, introspect::docs),
+        local(("getkeys", -3, CONNECTION | ANYTIME, "2.8.13", "command [arg [arg ...]]", "Finds the keys in a request."), Group::Server, introspect::getkeys),
+        local(("getkeysandflags", -3, CONNECTION | ANYTIME, "7.0.0", "command [arg [arg ...]]", "Finds the keys in a request and what is done with them."), Group::Server, introspect::getkeysandflags),
+        local(("help", 2, CONNECTION | ANYTIME, "5.0.0", "", "Lists the subcommands."), Group::Server, introspect::help),
+        local(("info", -2, CONNECTION | ANYTIME | ANY_ORDER, "2.8.13", "[command-name [command-name ...]]", "Describes commands."), Group::Server, introspect::info),
+        local(("list", -2, CONNECTION | ANYTIME | ANY_ORDER, "7.0.0", "[FILTERBY <MODULE module-name | ACLCAT category | PATTERN pattern>]", "Lists the commands."), Group::Server, introspect::list),
     ]),
-    container(("config", -2, ADMIN, "2.0.0", "subcommand", "Reads and changes parameters."), Group::Server, introspect::help, &[
-        row(("get", -3, ADMIN | DANGEROUS | NO_SCRIPT, "2.0.0", "parameter [parameter ...]", "Returns parameters that match patterns."), Group::Server, Keys::NONE, Route::LocalAndNodes(Merge::ConfigGet), Lock::None, config::get),
-        help("help"),
-        row(("resetstat", 2, ADMIN | DANGEROUS | NO_SCRIPT, "2.0.0", "", "Resets the statistics."), Group::Server, Keys::NONE, Route::LocalAndNodes(Merge::AllOk), Lock::Each, config::resetstat),
-        local(("rewrite", 2, ADMIN | DANGEROUS | NO_SCRIPT, "2.8.0", "", "Fails: there is no configuration file."), Group::Server, config::rewrite),
-        row(("set", -4, ADMIN | DANGEROUS | NO_SCRIPT, "2.0.0", "parameter value [parameter value ...]", "Changes parameters at run time."), Group::Server, Keys::NONE, Route::LocalAndNodes(Merge::ConfigSet), Lock::None, config::set),
+    container(("config", -2, 0, "2.0.0", "subcommand", "Reads and changes parameters."), Group::Server, introspect::help, &[
+        row(("get", -3, ADMIN | DANGEROUS | NO_SCRIPT | ANYTIME, "2.0.0", "parameter [parameter ...]", "Returns parameters that match patterns."), Group::Server, Keys::NONE, Route::LocalAndNodes(Merge::ConfigGet), Lock::None, config::get),
+        help(Group::Server),
+        row(("resetstat", 2, ADMIN | DANGEROUS | NO_SCRIPT | ANYTIME | TO_NODES | ALL_OK, "2.0.0", "", "Resets the statistics."), Group::Server, Keys::NONE, Route::LocalAndNodes(Merge::AllOk), Lock::Each, config::resetstat),
+        local(("rewrite", 2, ADMIN | DANGEROUS | NO_SCRIPT | ANYTIME | TO_NODES | ALL_OK, "2.8.0", "", "Fails: there is no configuration file."), Group::Server, config::rewrite),
+        row(("set", -4, ADMIN | DANGEROUS | NO_SCRIPT | ANYTIME | TO_NODES | ALL_OK, "2.0.0", "parameter value [parameter value ...]", "Changes parameters at run time."), Group::Server, Keys::NONE, Route::LocalAndNodes(Merge::ConfigSet), Lock::None, config::set),
     ]),
-    each(("dbsize", 1, READ, "1.0.0", "", "Counts the keys of the database."), Group::Server, Route::AllNodes(Merge::Sum), server::dbsize),
-    container(("debug", -2, ADMIN | DANGEROUS | LOOSE | PROTECTED | NO_SCRIPT, "1.0.0", "subcommand", "Commands for tests."), Group::Server, introspect::help, &[
+    each(("dbsize", 1, READ | TO_SHARDS | AGG_SUM, "1.0.0", "", "Counts the keys of the database."), Group::Server, Route::AllNodes(Merge::Sum), server::dbsize),
+    container(("debug", -2, ADMIN | DANGEROUS | LOOSE | PROTECTED | NO_SCRIPT | ANYTIME, "1.0.0", "subcommand", "Commands for tests."), Group::Server, introspect::help, &[
         on(&[GET], keyed(("digest-value", -3, READONLY | ADMIN | PROTECTED | NO_SCRIPT, "5.0.0", "key [key ...]", "Returns a digest of each value, the same for equal values."), Group::Server, Keys::SUBCOMMAND_ALL, debug::digest_value)),
         local(("help", 2, PROTECTED, "5.0.0", "", "Lists the subcommands."), Group::Server, introspect::help),
         on(&[LOOK], keyed(("object", 3, READONLY | ADMIN | PROTECTED | NO_SCRIPT, "1.0.0", "key", "Describes how a value is stored."), Group::Server, Keys::SUBCOMMAND, debug::object)),
@@ -565,64 +583,64 @@ pub static COMMANDS: &[Command] = &[
         row(("set-disable-deny-scripts", 3, ADMIN | PROTECTED | NO_SCRIPT, "7.0.0", "0 | 1", "Lets scripts call commands that are refused otherwise."), Group::Server, Keys::NONE, Route::AllNodes(Merge::AllOk), Lock::None, debug::set_disable_deny_scripts),
         whole(("sleep", 3, ADMIN | PROTECTED | SLOW | NO_SCRIPT, "1.0.0", "seconds", "Blocks the server for a while."), Group::Server, Route::AllNodes(Merge::AllOk), debug::sleep),
     ]),
-    whole(("flushall", -1, WRITE | FLUSH | DANGEROUS | SLOW, "1.0.0", "[ASYNC | SYNC]", "Deletes all keys."), Group::Server, Route::AllNodes(Merge::AllOk), server::flushall),
-    walk(("flushdb", -1, WRITE | FLUSH | DANGEROUS | SLOW, "1.0.0", "[ASYNC | SYNC]", "Deletes all keys of the database."), Group::Server, Route::AllNodes(Merge::AllOk), (server::flushdb_walk, server::flushdb)),
-    row(("info", -1, DANGEROUS, "1.0.0", "[section [section ...]]", "Returns statistics and state."), Group::Server, Keys::NONE, Route::LocalAndNodes(Merge::Info), Lock::Each, server::info),
+    whole(("flushall", -1, WRITE | FLUSH | DANGEROUS | SLOW | TO_SHARDS | ALL_OK, "1.0.0", "[ASYNC | SYNC]", "Deletes all keys."), Group::Server, Route::AllNodes(Merge::AllOk), server::flushall),
+    walk(("flushdb", -1, WRITE | FLUSH | DANGEROUS | SLOW | TO_SHARDS | ALL_OK, "1.0.0", "[ASYNC | SYNC]", "Deletes all keys of the database."), Group::Server, Route::AllNodes(Merge::AllOk), (server::flushdb_walk, server::flushdb)),
+    row(("info", -1, DANGEROUS | ANYTIME | ANY_OUTPUT | TO_SHARDS | AGG_SPECIAL, "1.0.0", "[section [section ...]]", "Returns statistics and state."), Group::Server, Keys::NONE, Route::LocalAndNodes(Merge::Info), Lock::Each, server::info),
     container(("latency", -2, 0, "2.8.13", "subcommand", "Shows what took longer than `latency-monitor-threshold`; through a coordinator of all nodes, each event named event@node."), Group::Server, introspect::help, &[
-        row(("doctor", 2, ADMIN | DANGEROUS | NO_SCRIPT, "2.8.13", "", "Explains latency events and suggests remedies."), Group::Server, Keys::NONE, Route::AllNodes(Merge::Texts), Lock::None, latency::doctor),
-        row(("graph", 3, ADMIN | DANGEROUS | NO_SCRIPT, "2.8.13", "event", "Draws the samples of an event (through a coordinator also of event@node)."), Group::Server, Keys::NONE, Route::AllNodes(Merge::LatencyGraph), Lock::None, latency::graph),
-        help("help"),
-        local(("histogram", -2, ADMIN | DANGEROUS | NO_SCRIPT, "7.0.0", "[command [command ...]]", "Returns latency histograms of commands, as clients of this server see them."), Group::Server, latency::histogram),
-        row(("history", 3, ADMIN | DANGEROUS | NO_SCRIPT, "2.8.13", "event", "Returns the samples of an event (through a coordinator also of event@node)."), Group::Server, Keys::NONE, Route::AllNodes(Merge::LatencyHistory), Lock::None, latency::history),
-        row(("latest", 2, ADMIN | DANGEROUS | NO_SCRIPT, "2.8.13", "", "Returns the latest sample of each event, and the longest one."), Group::Server, Keys::NONE, Route::AllNodes(Merge::LatencyLatest), Lock::None, latency::latest),
-        row(("reset", -2, ADMIN | DANGEROUS | NO_SCRIPT, "2.8.13", "[event [event ...]]", "Removes the samples of events, or all of them."), Group::Server, Keys::NONE, Route::AllNodes(Merge::LatencyReset), Lock::None, latency::reset),
+        row(("doctor", 2, ADMIN | DANGEROUS | NO_SCRIPT | ANYTIME | ANY_OUTPUT | TO_NODES | AGG_SPECIAL, "2.8.13", "", "Explains latency events and suggests remedies."), Group::Server, Keys::NONE, Route::AllNodes(Merge::Texts), Lock::None, latency::doctor),
+        row(("graph", 3, ADMIN | DANGEROUS | NO_SCRIPT | ANYTIME | ANY_OUTPUT | TO_NODES | AGG_SPECIAL, "2.8.13", "event", "Draws the samples of an event (through a coordinator also of event@node)."), Group::Server, Keys::NONE, Route::AllNodes(Merge::LatencyGraph), Lock::None, latency::graph),
+        help(Group::Server),
+        local(("histogram", -2, ADMIN | DANGEROUS | NO_SCRIPT | ANYTIME | ANY_OUTPUT | TO_NODES | AGG_SPECIAL, "7.0.0", "[command [command ...]]", "Returns latency histograms of commands, as clients of this server see them."), Group::Server, latency::histogram),
+        row(("history", 3, ADMIN | DANGEROUS | NO_SCRIPT | ANYTIME | ANY_OUTPUT | TO_NODES | AGG_SPECIAL, "2.8.13", "event", "Returns the samples of an event (through a coordinator also of event@node)."), Group::Server, Keys::NONE, Route::AllNodes(Merge::LatencyHistory), Lock::None, latency::history),
+        row(("latest", 2, ADMIN | DANGEROUS | NO_SCRIPT | ANYTIME | ANY_OUTPUT | TO_NODES | AGG_SPECIAL, "2.8.13", "", "Returns the latest sample of each event, and the longest one."), Group::Server, Keys::NONE, Route::AllNodes(Merge::LatencyLatest), Lock::None, latency::latest),
+        row(("reset", -2, ADMIN | DANGEROUS | NO_SCRIPT | ANYTIME | TO_NODES | AGG_SUM, "2.8.13", "[event [event ...]]", "Removes the samples of events, or all of them."), Group::Server, Keys::NONE, Route::AllNodes(Merge::LatencyReset), Lock::None, latency::reset),
     ]),
-    container(("memory", -2, READONLY, "4.0.0", "subcommand", "Shows what memory is used for."), Group::Server, introspect::help, &[
-        each(("doctor", 2, READONLY, "4.0.0", "", "Diagnoses problems of memory."), Group::Server, Route::AllNodes(Merge::Texts), server::memory_doctor),
-        help("help"),
-        row(("malloc-stats", 2, READONLY, "4.0.0", "", "Returns the statistics of the allocator."), Group::Server, Keys::NONE, Route::AllNodes(Merge::Texts), Lock::None, server::memory_malloc_stats),
-        row(("purge", 2, READONLY, "4.0.0", "", "Makes the allocator return free memory to the system."), Group::Server, Keys::NONE, Route::AllNodes(Merge::AllOk), Lock::None, server::memory_purge),
-        each(("stats", 2, READONLY, "4.0.0", "", "Returns what memory is used for."), Group::Server, Route::AllNodes(Merge::Fields), server::memory_stats),
+    container(("memory", -2, 0, "4.0.0", "subcommand", "Shows what memory is used for."), Group::Server, introspect::help, &[
+        each(("doctor", 2, ANY_OUTPUT | TO_SHARDS | AGG_SPECIAL, "4.0.0", "", "Diagnoses problems of memory."), Group::Server, Route::AllNodes(Merge::Texts), server::memory_doctor),
+        help(Group::Server),
+        row(("malloc-stats", 2, ANY_OUTPUT | TO_SHARDS | AGG_SPECIAL, "4.0.0", "", "Returns the statistics of the allocator."), Group::Server, Keys::NONE, Route::AllNodes(Merge::Texts), Lock::None, server::memory_malloc_stats),
+        row(("purge", 2, TO_SHARDS | ALL_OK, "4.0.0", "", "Makes the allocator return free memory to the system."), Group::Server, Keys::NONE, Route::AllNodes(Merge::AllOk), Lock::None, server::memory_purge),
+        each(("stats", 2, ANY_OUTPUT | TO_SHARDS | AGG_SPECIAL, "4.0.0", "", "Returns what memory is used for."), Group::Server, Route::AllNodes(Merge::Fields), server::memory_stats),
         on(&[LOOK], keyed(("usage", -3, READONLY, "4.0.0", "key [SAMPLES count]", "Returns the bytes that a key takes."), Group::Server, Keys::SUBCOMMAND, server::memory_usage)),
     ]),
-    container(("module", -2, ADMIN, "4.0.0", "subcommand", "Modules: there are none."), Group::Server, introspect::help, &[
-        help("help"),
-        local(("list", 2, ADMIN | NO_SCRIPT, "4.0.0", "", "Lists the modules: none."), Group::Server, server::module_list),
+    container(("module", -2, 0, "4.0.0", "subcommand", "Modules: there are none."), Group::Server, introspect::help, &[
+        help(Group::Server),
+        local(("list", 2, ADMIN | NO_SCRIPT | ANY_ORDER, "4.0.0", "", "Lists the modules: none."), Group::Server, server::module_list),
     ]),
-    of_clients(("monitor", -1, ADMIN | NO_SCRIPT, "1.0.0", "[CLUSTER]", "Streams the commands of all clients of this server as they are executed; with CLUSTER those of all coordinators' clients."), Group::Server, Merge::Own, connection::monitor),
-    local(("role", 1, FAST | ADMIN | NO_SCRIPT, "2.8.12", "", "Returns the replication role: a master without replicas."), Group::Server, server::role),
-    local(("shutdown", -1, ADMIN | NO_MULTI | DANGEROUS | BARRIER | NO_SCRIPT | ALLOW_BUSY, "1.0.0", "[NOSAVE | SAVE] [NOW] [FORCE] [ABORT]", "Stops the server after pending replies have been sent."), Group::Server, server::shutdown),
-    container(("slowlog", -2, ADMIN, "2.2.12", "subcommand", "Shows commands that took longer than `slowlog-log-slower-than`; through a coordinator those of all nodes."), Group::Server, introspect::help, &[
-        row(("get", -2, ADMIN | DANGEROUS, "2.2.12", "[count]", "Returns the latest entries: id, time, microseconds, arguments, client, and its name (through a coordinator: name@node)."), Group::Server, Keys::NONE, Route::AllNodes(Merge::Slowlog), Lock::None, slowlog::get),
-        help("help"),
-        row(("len", 2, ADMIN | DANGEROUS, "2.2.12", "", "Counts the entries."), Group::Server, Keys::NONE, Route::AllNodes(Merge::SlowlogLen), Lock::None, slowlog::len),
-        row(("reset", 2, ADMIN | DANGEROUS, "2.2.12", "", "Removes all entries."), Group::Server, Keys::NONE, Route::AllNodes(Merge::AllOk), Lock::None, slowlog::reset),
+    of_clients(("monitor", -1, ADMIN | NO_SCRIPT | ANYTIME, "1.0.0", "[CLUSTER]", "Streams the commands of all clients of this server as they are executed; with CLUSTER those of all coordinators' clients."), Group::Server, Merge::Own, connection::monitor),
+    local(("role", 1, FAST | ACL_ADMIN | NO_SCRIPT | ANYTIME, "2.8.12", "", "Returns the replication role: a master without replicas."), Group::Server, server::role),
+    local(("shutdown", -1, ADMIN | NO_MULTI | DANGEROUS | BARRIER | NO_SCRIPT | ALLOW_BUSY | ANYTIME, "1.0.0", "[NOSAVE | SAVE] [NOW] [FORCE] [ABORT]", "Stops the server after pending replies have been sent."), Group::Server, server::shutdown),
+    container(("slowlog", -2, 0, "2.2.12", "subcommand", "Shows commands that took longer than `slowlog-log-slower-than`; through a coordinator those of all nodes."), Group::Server, introspect::help, &[
+        row(("get", -2, ADMIN | DANGEROUS | ANYTIME | ANY_OUTPUT | TO_NODES, "2.2.12", "[count]", "Returns the latest entries: id, time, microseconds, arguments, client, and its name (through a coordinator: name@node)."), Group::Server, Keys::NONE, Route::AllNodes(Merge::Slowlog), Lock::None, slowlog::get),
+        help(Group::Server),
+        row(("len", 2, ADMIN | DANGEROUS | ANYTIME | ANY_OUTPUT | TO_NODES | AGG_SUM, "2.2.12", "", "Counts the entries."), Group::Server, Keys::NONE, Route::AllNodes(Merge::SlowlogLen), Lock::None, slowlog::len),
+        row(("reset", 2, ADMIN | DANGEROUS | ANYTIME | TO_NODES | ALL_OK, "2.2.12", "", "Removes all entries."), Group::Server, Keys::NONE, Route::AllNodes(Merge::AllOk), Lock::None, slowlog::reset),
     ]),
     whole(("swapdb", 3, WRITE | FAST | DANGEROUS, "4.0.0", "index1 index2", "Exchanges the keys of two databases."), Group::Server, Route::AllNodes(Merge::AllOk), databases::swapdb),
-    local(("time", 1, FAST, "2.6.0", "", "Returns the time, as seconds and microseconds."), Group::Server, server::time),
+    local(("time", 1, FAST | ANYTIME | ANY_OUTPUT, "2.6.0", "", "Returns the time, as seconds and microseconds."), Group::Server, server::time),
 
-    subscription(("psubscribe", -2, LISTEN | NO_SCRIPT, "2.0.0", "pattern [pattern ...]", "Subscribes to the channels that match patterns."), pubsub::psubscribe),
-    publishing(("publish", 3, PUBSUB | FAST | MAY_REPLICATE, "2.0.0", "channel message", "Sends a message to the subscribers of a channel, and returns their number."), pubsub::publish, pubsub::publish_all),
+    subscription(("psubscribe", -2, LISTEN | NO_SCRIPT | ANYTIME, "2.0.0", "pattern [pattern ...]", "Subscribes to the channels that match patterns."), pubsub::psubscribe),
+    publishing(("publish", 3, PUBSUB | FAST | MAY_REPLICATE | ANYTIME, "2.0.0", "channel message", "Sends a message to the subscribers of a channel, and returns their number."), pubsub::publish, pubsub::publish_all),
     container(("pubsub", -2, 0, "2.8.0", "subcommand", "Shows what clients have subscribed to."), Group::Pubsub, introspect::help, &[
-        of_channels(("channels", -2, PUBSUB, "2.8.0", "[pattern]", "Lists the channels that have subscribers."), Merge::Distinct, pubsub::channels),
-        help("help"),
-        of_channel(("numpat", 2, PUBSUB, "2.8.0", "", "Counts the patterns that have subscribers."), pubsub::numpat),
-        of_channels(("numsub", -2, PUBSUB, "2.8.0", "[channel [channel ...]]", "Counts the subscribers of channels."), Merge::Counts, pubsub::numsub),
-        of_channels(("shardchannels", -2, PUBSUB, "7.0.0", "[pattern]", "Lists the shard channels that have subscribers."), Merge::Concat, pubsub::shardchannels),
-        of_channels(("shardnumsub", -2, PUBSUB, "7.0.0", "[shardchannel [shardchannel ...]]", "Counts the subscribers of shard channels."), Merge::Counts, pubsub::shardnumsub),
+        of_channels(("channels", -2, PUBSUB | ANYTIME, "2.8.0", "[pattern]", "Lists the channels that have subscribers."), Merge::Distinct, pubsub::channels),
+        help(Group::Pubsub),
+        of_channel(("numpat", 2, PUBSUB | ANYTIME, "2.8.0", "", "Counts the patterns that have subscribers."), pubsub::numpat),
+        of_channels(("numsub", -2, PUBSUB | ANYTIME, "2.8.0", "[channel [channel ...]]", "Counts the subscribers of channels."), Merge::Counts, pubsub::numsub),
+        of_channels(("shardchannels", -2, PUBSUB | ANYTIME, "7.0.0", "[pattern]", "Lists the shard channels that have subscribers."), Merge::Concat, pubsub::shardchannels),
+        of_channels(("shardnumsub", -2, PUBSUB | ANYTIME, "7.0.0", "[shardchannel [shardchannel ...]]", "Counts the subscribers of shard channels."), Merge::Counts, pubsub::shardnumsub),
     ]),
-    unsubscription(("punsubscribe", -1, LISTEN | NO_SCRIPT, "2.0.0", "[pattern [pattern ...]]", "Unsubscribes from the given patterns, or from all."), pubsub::punsubscribe),
-    on(&[CHANNEL], publishing(("spublish", 3, PUBSUB | FAST | MAY_REPLICATE, "7.0.0", "shardchannel message", "Sends a message to the subscribers of a shard channel, and returns their number."), pubsub::spublish, pubsub::spublish_all)),
-    on(&[CHANNEL], subscription(("ssubscribe", -2, LISTEN | NO_SCRIPT, "7.0.0", "shardchannel [shardchannel ...]", "Subscribes to shard channels."), pubsub::ssubscribe)),
-    subscription(("subscribe", -2, LISTEN | NO_SCRIPT, "2.0.0", "channel [channel ...]", "Subscribes to channels."), pubsub::subscribe),
-    on(&[CHANNEL], unsubscription(("sunsubscribe", -1, LISTEN | NO_SCRIPT, "7.0.0", "[shardchannel [shardchannel ...]]", "Unsubscribes from the given shard channels, or from all."), pubsub::sunsubscribe)),
-    unsubscription(("unsubscribe", -1, LISTEN | NO_SCRIPT, "2.0.0", "[channel [channel ...]]", "Unsubscribes from the given channels, or from all."), pubsub::unsubscribe),
+    unsubscription(("punsubscribe", -1, LISTEN | NO_SCRIPT | ANYTIME, "2.0.0", "[pattern [pattern ...]]", "Unsubscribes from the given patterns, or from all."), pubsub::punsubscribe),
+    on(&[CHANNEL], publishing(("spublish", 3, PUBSUB | FAST | MAY_REPLICATE | ANYTIME, "7.0.0", "shardchannel message", "Sends a message to the subscribers of a shard channel, and returns their number."), pubsub::spublish, pubsub::spublish_all)),
+    on(&[CHANNEL], subscription(("ssubscribe", -2, LISTEN | NO_SCRIPT | ANYTIME, "7.0.0", "shardchannel [shardchannel ...]", "Subscribes to shard channels."), pubsub::ssubscribe)),
+    subscription(("subscribe", -2, LISTEN | NO_SCRIPT | ANYTIME, "2.0.0", "channel [channel ...]", "Subscribes to channels."), pubsub::subscribe),
+    on(&[CHANNEL], unsubscription(("sunsubscribe", -1, LISTEN | NO_SCRIPT | ANYTIME, "7.0.0", "[shardchannel [shardchannel ...]]", "Unsubscribes from the given shard channels, or from all."), pubsub::sunsubscribe)),
+    unsubscription(("unsubscribe", -1, LISTEN | NO_SCRIPT | ANYTIME, "2.0.0", "[channel [channel ...]]", "Unsubscribes from the given channels, or from all."), pubsub::unsubscribe),
 
-    local(("discard", 1, FAST | IMMEDIATE | NO_SCRIPT, "2.0.0", "", "Discards the queued commands."), Group::Transactions, transactions::discard),
-    row(("exec", 1, IMMEDIATE | SKIP_SLOWLOG | NO_SCRIPT, "1.2.0", "", "Executes the queued commands; atomic on each node."), Group::Transactions, Keys::NONE, Route::Transaction, Lock::Queue, transactions::exec),
-    local(("multi", 1, FAST | IMMEDIATE | NO_SCRIPT, "1.2.0", "", "Queues the commands that follow."), Group::Transactions, transactions::multi),
-    local(("unwatch", 1, FAST | NO_SCRIPT, "2.2.0", "", "Forgets the watched keys."), Group::Transactions, transactions::unwatch),
-    on(&[LOOK], row(("watch", -2, FAST | IMMEDIATE | NO_SCRIPT, "2.2.0", "key [key ...]", "Watches keys: the next EXEC executes nothing if one of them has changed."), Group::Transactions, Keys::ALL, Route::Watch, Lock::Keys, transactions::watch)),
+    local(("discard", 1, FAST | IMMEDIATE | NO_SCRIPT | ALLOW_BUSY | ANYTIME, "2.0.0", "", "Discards the queued commands."), Group::Transactions, transactions::discard),
+    row(("exec", 1, IMMEDIATE | SKIP_SLOWLOG | NO_SCRIPT | ANYTIME, "1.2.0", "", "Executes the queued commands; atomic on each node."), Group::Transactions, Keys::NONE, Route::Transaction, Lock::Queue, transactions::exec),
+    local(("multi", 1, FAST | IMMEDIATE | NO_SCRIPT | ALLOW_BUSY | ANYTIME, "1.2.0", "", "Queues the commands that follow."), Group::Transactions, transactions::multi),
+    local(("unwatch", 1, FAST | NO_SCRIPT | ALLOW_BUSY | ANYTIME, "2.2.0", "", "Forgets the watched keys."), Group::Transactions, transactions::unwatch),
+    on(&[LOOK], row(("watch", -2, FAST | IMMEDIATE | NO_SCRIPT | ALLOW_BUSY | ANYTIME, "2.2.0", "key [key ...]", "Watches keys: the next EXEC executes nothing if one of them has changed."), Group::Transactions, Keys::ALL, Route::Watch, Lock::Keys, transactions::watch)),
 
     on(&[MODIFY], script("eval", MAY_REPLICATE, "2.6.0", "Runs a script in Lua.")),
     on(&[GET], script("eval_ro", READONLY, "7.0.0", "Runs a read-only Lua script.")),
@@ -631,40 +649,40 @@ pub static COMMANDS: &[Command] = &[
     on(&[MODIFY], function("fcall", MAY_REPLICATE, "Calls a function of a library.")),
     on(&[GET], function("fcall_ro", READONLY, "Calls a read-only function of a library.")),
     container(("function", -2, 0, "7.0.0", "subcommand", "Manages the libraries of functions."), Group::Scripting, introspect::help, &[
-        of_scripts(("delete", 3, NO_SCRIPT, "7.0.0", "library-name", "Deletes a library."), Route::LocalAndNodes(Merge::Own), functions::delete),
+        of_scripts(("delete", 3, WRITE | NO_SCRIPT | TO_SHARDS | ALL_OK, "7.0.0", "library-name", "Deletes a library."), Route::LocalAndNodes(Merge::Own), functions::delete),
         local(("dump", 2, NO_SCRIPT, "7.0.0", "", "Returns all libraries in the format of Redis's snapshots, for RESTORE."), Group::Scripting, functions::dump),
-        of_scripts(("flush", -2, NO_SCRIPT, "7.0.0", "[ASYNC | SYNC]", "Deletes all libraries."), Route::LocalAndNodes(Merge::Own), functions::flush),
-        help("help"),
-        of_scripts(("kill", 2, NO_SCRIPT | ALLOW_BUSY, "7.0.0", "", "Ends the function that is running, unless it has written."), Route::AllNodes(Merge::AnyOk), functions::kill),
-        local(("list", -2, NO_SCRIPT, "7.0.0", "[LIBRARYNAME library-name-pattern] [WITHCODE]", "Lists the libraries and their functions."), Group::Scripting, functions::list),
-        of_scripts(("load", -3, NO_SCRIPT, "7.0.0", "[REPLACE] function-code", "Adds a library, and returns its name."), Route::LocalAndNodes(Merge::Own), functions::load),
-        of_scripts(("restore", -3, NO_SCRIPT, "7.0.0", "serialized-value [FLUSH | APPEND | REPLACE]", "Adds the libraries that DUMP has returned."), Route::LocalAndNodes(Merge::Own), functions::restore),
-        of_scripts(("stats", 2, NO_SCRIPT | ALLOW_BUSY, "7.0.0", "", "Returns which function is running, and how many there are."), Route::LocalAndNodes(Merge::Running), functions::stats),
+        of_scripts(("flush", -2, WRITE | NO_SCRIPT | TO_SHARDS | ALL_OK, "7.0.0", "[ASYNC | SYNC]", "Deletes all libraries."), Route::LocalAndNodes(Merge::Own), functions::flush),
+        help(Group::Scripting),
+        of_scripts(("kill", 2, NO_SCRIPT | ALLOW_BUSY | TO_SHARDS | ONE_OK, "7.0.0", "", "Ends the function that is running, unless it has written."), Route::AllNodes(Merge::AnyOk), functions::kill),
+        local(("list", -2, NO_SCRIPT | ANY_ORDER, "7.0.0", "[LIBRARYNAME library-name-pattern] [WITHCODE]", "Lists the libraries and their functions."), Group::Scripting, functions::list),
+        of_scripts(("load", -3, WRITE | DENYOOM | NO_SCRIPT | TO_SHARDS | ALL_OK, "7.0.0", "[REPLACE] function-code", "Adds a library, and returns its name."), Route::LocalAndNodes(Merge::Own), functions::load),
+        of_scripts(("restore", -3, WRITE | DENYOOM | NO_SCRIPT | TO_SHARDS | ALL_OK, "7.0.0", "serialized-value [FLUSH | APPEND | REPLACE]", "Adds the libraries that DUMP has returned."), Route::LocalAndNodes(Merge::Own), functions::restore),
+        of_scripts(("stats", 2, NO_SCRIPT | ALLOW_BUSY | ANY_OUTPUT | TO_SHARDS | AGG_SPECIAL, "7.0.0", "", "Returns which function is running, and how many there are."), Route::LocalAndNodes(Merge::Running), functions::stats),
     ]),
     container(("script", -2, 0, "2.6.0", "subcommand", "Manages the script cache."), Group::Scripting, introspect::help, &[
-        local(("debug", 3, NO_SCRIPT, "3.2.0", "YES | SYNC | NO", "Accepts NO: there is no debugger."), Group::Scripting, scripts::debug),
-        of_scripts(("exists", -3, NO_SCRIPT, "2.6.0", "sha1 [sha1 ...]", "Returns whether each script is in the script cache."), Route::LocalAndNodes(Merge::Known), scripts::exists),
-        of_scripts(("flush", -2, NO_SCRIPT | FORGETS_SCRIPTS, "2.6.0", "[ASYNC | SYNC]", "Forgets all scripts."), Route::LocalAndNodes(Merge::Own), scripts::flush),
-        help("help"),
-        of_scripts(("kill", 2, NO_SCRIPT | ALLOW_BUSY, "2.6.0", "", "Ends the script that is running, unless it has written."), Route::AllNodes(Merge::AnyOk), scripts::kill),
-        of_scripts(("load", 3, NO_SCRIPT, "2.6.0", "script", "Adds a script to the script cache, and returns its SHA-1 digest."), Route::LocalAndNodes(Merge::Own), scripts::load),
+        local(("debug", 3, NO_SCRIPT | DEBUGS_SCRIPTS, "3.2.0", "YES | SYNC | NO", "Accepts NO. There is no debugger: YES and SYNC are refused, and so is the next script."), Group::Scripting, scripts::debug),
+        of_scripts(("exists", -3, NO_SCRIPT | TO_SHARDS | AGG_AND, "2.6.0", "sha1 [sha1 ...]", "Returns whether each script is in the script cache."), Route::LocalAndNodes(Merge::Known), scripts::exists),
+        of_scripts(("flush", -2, NO_SCRIPT | FORGETS_SCRIPTS | TO_NODES | ALL_OK, "2.6.0", "[ASYNC | SYNC]", "Forgets all scripts."), Route::LocalAndNodes(Merge::Own), scripts::flush),
+        help(Group::Scripting),
+        of_scripts(("kill", 2, NO_SCRIPT | ALLOW_BUSY | TO_SHARDS | ONE_OK, "2.6.0", "", "Ends the script that is running, unless it has written."), Route::AllNodes(Merge::AnyOk), scripts::kill),
+        of_scripts(("load", 3, NO_SCRIPT | STALE | TO_NODES | ALL_OK, "2.6.0", "script", "Adds a script to the script cache, and returns its SHA-1 digest."), Route::LocalAndNodes(Merge::Own), scripts::load),
     ]),
 
     local(("asking", 1, SESSION, "3.0.0", "", "Accepted without effect on a cluster's nodes: slots move without ASK redirects."), Group::Cluster, cluster::accept),
     container(("cluster", -2, 0, "3.0.0", "subcommand", "Describes the cluster, for cluster-aware clients."), Group::Cluster, cluster::help, &[
-        local(("count-failure-reports", 3, ADMIN, "3.0.0", "node-id", "Returns 0: nodes do not report failures of other nodes."), Group::Cluster, cluster::count_failure_reports),
-        row(("countkeysinslot", 3, NO_MULTI, "3.0.0", "slot", "Counts the keys of a slot that this node has."), Group::Cluster, Keys::NONE, Route::AllNodes(Merge::Sum), Lock::Each, cluster::count_keys),
-        row(("getkeysinslot", 4, NO_MULTI, "3.0.0", "slot count", "Returns keys of a slot that this node has."), Group::Cluster, Keys::NONE, Route::AllNodes(Merge::Concat), Lock::Each, cluster::get_keys),
-        local(("help", 2, 0, "5.0.0", "", "Lists the subcommands."), Group::Cluster, cluster::help),
-        local(("info", 2, 0, "3.0.0", "", "Returns the state of the cluster as this node sees it."), Group::Cluster, cluster::info),
-        local(("keyslot", 3, 0, "3.0.0", "key", "Returns the slot of a key."), Group::Cluster, cluster::keyslot),
-        local(("links", 2, 0, "7.0.0", "", "Lists the connections to other members."), Group::Cluster, cluster::links),
-        local(("myid", 2, 0, "3.0.0", "", "Returns the id of this node."), Group::Cluster, cluster::myid),
-        local(("myshardid", 2, 0, "7.2.0", "", "Returns the id of this node's shard: that of the node, since there are no replicas."), Group::Cluster, cluster::myid),
-        local(("nodes", 2, 0, "3.0.0", "", "Lists the nodes and their slots, one line each."), Group::Cluster, cluster::nodes),
-        local(("replicas", 3, ADMIN, "5.0.0", "node-id", "Returns an empty list: there are no replicas."), Group::Cluster, cluster::replicas),
-        local(("shards", 2, 0, "7.0.0", "", "Lists the nodes and their slots."), Group::Cluster, cluster::shards),
-        local(("slots", 2, 0, "3.0.0", "", "Lists the ranges of slots and their nodes."), Group::Cluster, cluster::slots),
+        local(("count-failure-reports", 3, ADMIN | ANYTIME | ANY_OUTPUT, "3.0.0", "node-id", "Returns 0: nodes do not report failures of other nodes."), Group::Cluster, cluster::count_failure_reports),
+        row(("countkeysinslot", 3, NO_MULTI | STALE, "3.0.0", "slot", "Counts the keys of a slot that this node has."), Group::Cluster, Keys::NONE, Route::AllNodes(Merge::Sum), Lock::Each, cluster::count_keys),
+        row(("getkeysinslot", 4, NO_MULTI | STALE | ANY_OUTPUT, "3.0.0", "slot count", "Returns keys of a slot that this node has."), Group::Cluster, Keys::NONE, Route::AllNodes(Merge::Concat), Lock::Each, cluster::get_keys),
+        local(("help", 2, ANYTIME, "5.0.0", "", "Lists the subcommands."), Group::Cluster, cluster::help),
+        local(("info", 2, ANYTIME | ANY_OUTPUT, "3.0.0", "", "Returns the state of the cluster as this node sees it."), Group::Cluster, cluster::info),
+        local(("keyslot", 3, ANYTIME, "3.0.0", "key", "Returns the slot of a key."), Group::Cluster, cluster::keyslot),
+        local(("links", 2, ANYTIME | ANY_OUTPUT, "7.0.0", "", "Lists the connections to other members."), Group::Cluster, cluster::links),
+        local(("myid", 2, ANYTIME, "3.0.0", "", "Returns the id of this node."), Group::Cluster, cluster::myid),
+        local(("myshardid", 2, ANYTIME | ANY_OUTPUT, "7.2.0", "", "Returns the id of this node's shard: that of the node, since there are no replicas."), Group::Cluster, cluster::myid),
+        local(("nodes", 2, ANYTIME | ANY_OUTPUT, "3.0.0", "", "Lists the nodes and their slots, one line each."), Group::Cluster, cluster::nodes),
+        local(("replicas", 3, ADMIN | ANYTIME | ANY_OUTPUT, "5.0.0", "node-id", "Returns an empty list: there are no replicas."), Group::Cluster, cluster::replicas),
+        local(("shards", 2, ANYTIME | ANY_OUTPUT, "7.0.0", "", "Lists the nodes and their slots."), Group::Cluster, cluster::shards),
+        local(("slots", 2, ANYTIME | ANY_OUTPUT, "3.0.0", "", "Lists the ranges of slots and their nodes."), Group::Cluster, cluster::slots),
     ]),
     container(("larder", -2, ADMIN, "7.4.0", "subcommand", "Larder's own commands."), Group::Cluster, introspect::help, &[
         local(("alive", 5, ADMIN | NO_MULTI | NO_SCRIPT | ALLOW_BUSY, "7.4.0", "coordinator heard patience-ms", "Extends the lease of a coordinator, which promises to wait for the replies to its requests until then; returns a clock reading."), Group::Cluster, larder::alive),
@@ -678,7 +696,7 @@ pub static COMMANDS: &[Command] = &[
         local(("epoch", 3, ADMIN | FAST | NO_SCRIPT | ALLOW_BUSY, "7.4.0", "epoch", "Announces the epoch of the slot table by which a coordinator routes the requests that follow."), Group::Cluster, larder::epoch),
         local(("flushed", 2, ADMIN | NO_MULTI | NO_SCRIPT, "7.4.0", "", "Returns a bit set of the databases that were flushed or swapped after this connection copied keys to them."), Group::Cluster, import::flushed),
         local(("forgo", 4, ADMIN | NO_MULTI | NO_SCRIPT | LOCKING, "7.4.0", "number key", "Cancels an AWAIT."), Group::Cluster, larder::forgo_key),
-        help("help"),
+        help(Group::Cluster),
         local(("import", -4, ADMIN | NO_MULTI | NO_SCRIPT, "7.4.0", "first last [first last ...]", "Prepares this node to receive the keys of slots that it will own next; TRYAGAIN until it is ready."), Group::Cluster, import::begin),
         local(("imported", -5, ADMIN | NO_MULTI | NO_SCRIPT, "7.4.0", "epoch first last [first last ...]", "Reports that all keys of slots have been copied: those that the previous owner had when the table of this epoch took the slots from it."), Group::Cluster, import::end),
         local(("keys", 4, ADMIN | NO_MULTI | NO_SCRIPT | LOCKING, "7.4.0", "database copies", "Stores strings that another node copies here before this node owns their slots."), Group::Cluster, import::keys),
@@ -697,8 +715,8 @@ pub static COMMANDS: &[Command] = &[
         local(("unlink", 4, ADMIN | NO_MULTI | NO_SCRIPT | ALLOW_BUSY, "7.4.0", "coordinator link", "Closes the connection of a coordinator's link. Its unread requests are not executed."), Group::Cluster, larder::unlink),
         local(("voters", 4, ADMIN | NO_SCRIPT, "7.4.0", "<ADD | REMOVE | PROMOTE> coordinator", "Changes the coordinators that decide on the slot table, or their leader. ADD accepts two, separated by a comma, to make five voters."), Group::Cluster, voters::change),
     ]),
-    local(("readonly", 1, SESSION, "3.0.0", "", "Accepted without effect on a cluster's nodes: there are no replicas."), Group::Cluster, cluster::accept),
-    local(("readwrite", 1, SESSION, "3.0.0", "", "Accepted without effect on a cluster's nodes."), Group::Cluster, cluster::accept),
+    local(("readonly", 1, SESSION | ANYTIME, "3.0.0", "", "Accepted without effect on a cluster's nodes: there are no replicas."), Group::Cluster, cluster::accept),
+    local(("readwrite", 1, SESSION | ANYTIME, "3.0.0", "", "Accepted without effect on a cluster's nodes."), Group::Cluster, cluster::accept),
 ];
 
 /// The index of [`COMMANDS`].

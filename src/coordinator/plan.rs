@@ -13,10 +13,10 @@ pub(super) use combine::combine;
 pub(super) use walk::cursor;
 
 use crate::cluster::{SlotTable, slot_of};
-use crate::command::{Apart, Found, GlobPattern, Merge, Route, flag, slowlog_wanted};
+use crate::command::{Apart, Found, GlobPattern, KeyRange, Merge, Route, flag, slowlog_wanted};
 use crate::config::{self, PARAMS, Param, Scope};
 use crate::report::Form;
-use crate::resp::{Args, ArgsBuf, Error, Output};
+use crate::resp::{Args, ArgsBuf, Error, Output, encode};
 use bytes::Bytes;
 use merge::{Join, ListedNode, SECTIONS_OF_NODES};
 
@@ -169,9 +169,14 @@ pub(super) fn split(
     args: Args<'_>,
     merge: Merge,
 ) -> Result<Planned, Stop> {
-    let (keys, (first, _, step)) = (found.row.keys, found.row.keys.legacy());
-    let step = usize::from(step.unsigned_abs());
+    let keys = found.row.keys;
+    // Keys that are counted may be followed by options.
+    let (first, step, is_counted) = match (keys.ranges, keys.legacy()) {
+        (&[KeyRange::Counted(at)], _) => (at as usize + 1, usize::from(keys.counted_step), true),
+        (_, (first, _, step)) => (first as usize, usize::from(step.unsigned_abs()), false),
+    };
     check_groups(found, args)?;
+    found.row.run.check_slots.map_or(Ok(()), |check| check(args))?;
     let mut by_node: Vec<Vec<u32>> = vec![Vec::new(); nodes];
     for (ordinal, at) in keys.positions(args).enumerate() {
         by_node[node_of(slot_of(args.at(at)))?].push(ordinal as u32);
@@ -180,17 +185,25 @@ pub(super) fn split(
     if let (Some((node, _)), None) = (owners.next(), owners.next()) {
         return Ok(Planned::Parts(vec![Part::whole(node, db, args)], Join::Whole));
     }
-    let total = by_node.iter().map(Vec::len).sum();
+    let total: usize = by_node.iter().map(Vec::len).sum();
     let parts = by_node.into_iter().enumerate().filter(|(_, keys)| !keys.is_empty());
     let parts = parts.map(|(node, ordinals)| {
         let mut indexes = Vec::with_capacity(1 + ordinals.len() * step);
         indexes.push(0);
         for &ordinal in &ordinals {
-            let at = first as usize + ordinal as usize * step;
+            let at = first + ordinal as usize * step;
             indexes.extend(at..at + step);
         }
         let mut request = Output::default();
-        args.forward_some(&indexes, &mut request);
+        if is_counted {
+            let count = ordinals.len().to_string();
+            let mut words = vec![args.at(0), count.as_bytes()];
+            words.extend(indexes[1..].iter().map(|&at| args.at(at)));
+            words.extend(args.from(first + total * step));
+            encode(request.buffer(), words.into_iter());
+        } else {
+            args.forward_some(&indexes, &mut request);
+        }
         Part { keys: ordinals, ..Part::new(node, db, request) }
     });
     Ok(Planned::Parts(parts.collect(), Join::Merge { merge, keys: total }))

@@ -73,7 +73,7 @@ impl Member {
                 if let Some(fences) = &self.cluster.fences {
                     guard.entered.get_or_insert_with(|| fences.enter(self.worker));
                 }
-            } else if !found.row.has(flag::FAST) {
+            } else if found.row.flags & (flag::FAST | flag::BRIEF) == 0 {
                 guard.leave();
             }
             return Ok(());
@@ -173,7 +173,7 @@ impl Member {
     /// Checks whether a coordinator may send a command about all keys. For a flush, its slot table must be up to date.
     /// Otherwise, it might miss a new node, and keys that another coordinator has just written there would remain.
     fn check_keyless(&self, session: &Session, found: Found) -> Result<(), Error> {
-        let is_flush = found.row.has(flag::WRITE);
+        let is_flush = found.row.has(flag::WRITE) && found.row.lock.is_whole();
         let is_of_all_keys = is_flush || found.row.has(flag::READONLY);
         let Some(fences) =
             self.cluster.fences.as_ref().filter(|_| is_of_all_keys && session.is_internal())

@@ -165,13 +165,10 @@ impl Service for Node {
         {
             member.check(&mut held.guard, call.session, std::iter::once((found, args)))?;
         }
-        let (budget, may_write) = (&self.store.budget, found.row.has(flag::DENYOOM));
-        // The queue of a coordinator takes memory only briefly, because EXEC arrives together with it.
-        if !may_write && call.session.is_coordinator() {
+        if !found.row.has(flag::DENYOOM) {
             return Ok(());
         }
-        // As in Redis, no command at all is queued while more memory is used than allowed.
-        let bytes = if may_write { args.payload_len() } else { 0 };
+        let (budget, bytes) = (&self.store.budget, args.payload_len());
         let full = budget.policy() == Policy::NoEviction && budget.excess(bytes) > 0;
         if full {
             // Eviction cannot use shards that the batch has locked.

@@ -2,12 +2,12 @@
 
 use super::blocking;
 use crate::command::{
-    Context, PredictedSession, REPEATED_BYTES_MAX, adds_elements, flag, hand_back, queued,
-    stored_bytes,
+    self, Context, PredictedSession, REPEATED_BYTES_MAX, adds_elements, flag, freed_bytes,
+    hand_back, queued, stored_bytes,
 };
 use crate::resp::{Args, Error, Reply};
 use crate::server::{Call, Outcome, Queue, Server, Session};
-use crate::spec::Spec;
+use crate::spec::{Group, Spec};
 use crate::state::Watching;
 use crate::stats::{Event, Timestamp, WorkerStats};
 use crate::store::{self, Keyspace, Store};
@@ -79,7 +79,7 @@ fn execute_each(
     for (found, args) in queued(queue) {
         // A short queue may ask for a large value any number of times. SELECT and HELLO must be executed: on a
         // coordinator's link, they also apply to the requests of other clients.
-        if reply.out.len() - first > REPEATED_BYTES_MAX && !found.row.has(flag::CONNECTION) {
+        if reply.out.len() - first > REPEATED_BYTES_MAX && found.row.group != Group::Connection {
             reply.error(&NOT_EXECUTED);
             stats.error(NOT_EXECUTED.code());
             stats.rejected(found.id);
@@ -91,7 +91,7 @@ fn execute_each(
         // refused by itself, before its first write.
         cx.keyspace.admits_all = found.row.has(flag::DENYOOM);
         if cx.keyspace.admits_all {
-            cx.keyspace.make_room(stored_bytes(found.row, args)).ok();
+            command::make_room(cx.server, cx.keyspace, found.row, args).ok();
         }
         let result = if blocking::is_behind_notified(cx, found, args) {
             cx.signal_keys(found.row, args);
@@ -125,6 +125,8 @@ fn make_room(
     let mut predicted = PredictedSession { db: session.db(), proto: session.proto() };
     let mut sizes = SmallVec::<[(usize, usize); 16]>::new();
     let mut growth = keyspace.has_large_shard().then(Growth::new);
+    // What trimming will have freed, and later writes have not taken.
+    let mut spare = 0;
     for (found, args) in queued(queue) {
         if let Some(follow) = found.row.run.follow {
             follow(server, args, &mut predicted);
@@ -132,7 +134,15 @@ fn make_room(
         keyspace.db = predicted.db;
         if found.row.has(flag::DENYOOM) {
             let beyond = found.row.run.growth.map_or(0, |growth| growth(server, keyspace, args));
-            sizes.push((stored_bytes(found.row, args), beyond));
+            let stored = stored_bytes(found.row, args);
+            if spare < stored {
+                spare = freed_bytes(server, keyspace, found.row, args);
+            }
+            if let Some(left) = spare.checked_sub(stored.saturating_add(beyond)) {
+                spare = left;
+                continue;
+            }
+            sizes.push((stored, beyond));
         }
         // A script or a flush may shrink any collection.
         growth.take_if(|_| found.row.lock.is_whole() && !found.row.has(flag::READONLY));

@@ -284,7 +284,9 @@ fn check_and_execute<'a, S: Service>(
     found: Found,
     route_key: u64,
 ) -> Outcome {
-    if let Some(error) = refusal(call, found) {
+    let refused = refusal(call, found)
+        .or_else(|| command::check_debugging(call.session, found.row, args).err());
+    if let Some(error) = refused {
         call.stats.rejected(found.id);
         return reject(call, args, error);
     }

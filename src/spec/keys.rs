@@ -35,6 +35,8 @@ pub struct Keys {
     pub ranges: &'static [KeyRange],
     /// Whether the first argument is the only key. This common case has a fast path.
     is_one: bool,
+    /// The distance between the keys of a [`KeyRange::Counted`].
+    pub(crate) counted_step: u8,
 }
 
 impl Keys {
@@ -62,6 +64,8 @@ impl Keys {
     pub const SUBCOMMAND_ALL: Keys = Keys::new(&[at(2, -1, 1)]);
     /// The first argument is the number of keys, which follow it.
     pub const COUNTED: Keys = Keys::new(&[KeyRange::Counted(1)]);
+    /// The first argument is the number of keys, which follow it, each with a value.
+    pub(crate) const COUNTED_PAIRS: Keys = Keys { counted_step: 2, ..Keys::COUNTED };
     /// The second argument is the number of keys, which follow it.
     pub const COUNTED_SECOND: Keys = Keys::new(&[KeyRange::Counted(2)]);
     /// The first argument, and the keys whose number is the second one.
@@ -73,7 +77,7 @@ impl Keys {
 
     /// Creates a set of key ranges.
     pub const fn new(ranges: &'static [KeyRange]) -> Self {
-        Keys { ranges, is_one: false }
+        Keys { ranges, is_one: false, counted_step: 1 }
     }
 
     /// Returns whether no argument is a key.
@@ -108,11 +112,24 @@ impl Keys {
     /// Returns the indexes of the keys. There are none if a number of keys is invalid.
     #[inline]
     pub fn positions(self, args: Args<'_>) -> impl Iterator<Item = usize> + Clone + use<> {
-        let range =
-            |at| self.ranges.get(at).map_or((0, 0, 1), |range: &KeyRange| range.resolve(args));
+        let range = |at| {
+            self.ranges
+                .get(at)
+                .map_or((0, 0, 1), |range: &KeyRange| range.resolve(args, self.counted_step))
+        };
         // No command has more than three ranges.
         let ranges = [range(0), range(1), range(2)];
         ranges.into_iter().flat_map(|(start, end, step)| (start..end).step_by(step))
+    }
+
+    /// Returns the indexes of the keys in one of the ranges.
+    pub(crate) fn positions_in(
+        self,
+        range: KeyRange,
+        args: Args<'_>,
+    ) -> impl Iterator<Item = usize> + Clone + use<> {
+        let (start, end, step) = range.resolve(args, self.counted_step);
+        (start..end).step_by(step)
     }
 
     /// Returns the first key.
@@ -122,7 +139,7 @@ impl Keys {
             return args.get(1);
         }
         // Faster than with `positions`, which resolves all ranges.
-        let mut ranges = self.ranges.iter().map(|range| range.resolve(args));
+        let mut ranges = self.ranges.iter().map(|range| range.resolve(args, self.counted_step));
         ranges.find(|(start, end, _)| start < end).map(|(start, ..)| args.at(start))
     }
 }
@@ -134,12 +151,11 @@ const fn at(first: i8, last: i8, step: i8) -> KeyRange {
 impl KeyRange {
     /// Returns the indexes of the keys in this range.
     pub fn positions(self, args: Args<'_>) -> impl Iterator<Item = usize> + Clone + use<> {
-        let (start, end, step) = self.resolve(args);
-        (start..end).step_by(step)
+        Keys::NONE.positions_in(self, args)
     }
 
     /// Returns the keys as a half-open range of indexes with a step, within the arguments.
-    fn resolve(self, args: Args<'_>) -> (usize, usize, usize) {
+    fn resolve(self, args: Args<'_>, counted_step: u8) -> (usize, usize, usize) {
         let (none, count) = ((0, 0, 1), args.len());
         match self {
             KeyRange::At { first, last, step } => {
@@ -151,11 +167,12 @@ impl KeyRange {
             }
             KeyRange::Counted(at) => {
                 let (start, given) = (at as usize + 1, args.get(at as usize));
+                let step = usize::from(counted_step);
                 let keys = given
                     .and_then(parse_int)
                     .and_then(|keys| usize::try_from(keys).ok())
-                    .filter(|&keys| keys <= count.saturating_sub(start));
-                keys.map_or(none, |keys| (start, start + keys, 1))
+                    .filter(|&keys| keys.saturating_mul(step) <= count.saturating_sub(start));
+                keys.map_or(none, |keys| (start, start + keys * step, step))
             }
             KeyRange::Option(word, from) => {
                 let (mut at, mut found) = (from as usize, none);

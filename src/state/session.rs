@@ -81,6 +81,8 @@ pub struct Session {
     pub error_counted: bool,
     /// A script is running.
     pub in_script: bool,
+    /// SCRIPT DEBUG was refused, so the next script is, too.
+    pub(crate) expects_debugger: bool,
     monitoring: bool,
     /// On a coordinator: shows it the commands of other coordinators' clients, until this is dropped.
     relays: Option<Box<oneshot::Sender<()>>>,
@@ -120,6 +122,7 @@ impl Session {
             in_exec: false,
             error_counted: false,
             in_script: false,
+            expects_debugger: false,
             monitoring: false,
             relays: None,
             subscriptions: None,
@@ -144,7 +147,7 @@ impl Session {
         self.forget_routes(server);
         (self.queue, self.watching) = (None, None);
         self.reply_mode = ReplyMode::On;
-        self.is_quiet = false;
+        (self.is_quiet, self.expects_debugger) = (false, false);
         self.client.note_quiet(false);
         self.client.set_no_evict(false);
         self.stop_monitoring(server);
@@ -342,10 +345,10 @@ impl Session {
         self.monitoring
     }
 
-    /// Returns whether its commands are not limited by MULTI, MONITOR or subscriptions.
+    /// Returns whether its commands are not limited by MULTI, MONITOR, SCRIPT DEBUG or subscriptions.
     #[inline]
     pub(crate) fn is_unbound(&self) -> bool {
-        self.queue.is_none() && !self.listens
+        self.queue.is_none() && !self.listens && !self.expects_debugger
     }
 
     /// Makes it a monitor.

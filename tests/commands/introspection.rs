@@ -45,8 +45,8 @@ fn info(cx: &mut Cx) {
         ("ping", -1, &["fast"], [0, 0, 0]),
         ("bitcount", -2, &["readonly"], [1, 1, 1]),
         // Cluster-aware clients send these to the node of the channel.
-        ("ssubscribe", -2, &["pubsub", "noscript"], [1, -1, 1]),
-        ("sunsubscribe", -1, &["pubsub", "noscript"], [1, -1, 1]),
+        ("ssubscribe", -2, &["pubsub", "noscript", "loading", "stale"], [1, -1, 1]),
+        ("sunsubscribe", -1, &["pubsub", "noscript", "loading", "stale"], [1, -1, 1]),
     ];
     for (name, arity, flags, keys) in table {
         let reply = cx.get(&format!("COMMAND INFO {}", name.to_uppercase()));

@@ -48,6 +48,8 @@ CHOICES = {
     "at": "4102444800 4102444900 4102445000 4102445100",
     "atms": "4102444800000 4102444800001 4102444900000 4102445000000",
     "pattern": "* *a* {a}* {b}*1 ?a}set[01] nothing *[^01]",
+    # Those of a, b, -3 and m0, the most frequent values.
+    "digest": "e6c632b61e964e1f 575a0b1c44d8843f c3cb02dd06d01485 4fce858f2c81b5e0",
     "group": "g1 g1 g2",
     "consumer": "alice alice bob",
     "unit": "m km km mi ft",

@@ -122,9 +122,8 @@ fn a_lowered_limit_refuses_as_redis_does() {
         other.cmd("CONFIG SET maxmemory 1");
         assert_eq!(conn.cmd("EXEC"), because_of_oom());
         assert_eq!(conn.cmd("EXISTS a b"), Value::Int(1));
-        // No command can be queued, as that needs memory too.
         conn.cmd("MULTI");
-        assert_eq!(conn.cmd("GET a"), error(OOM));
+        assert_eq!(conn.cmd("SET b 1"), error(OOM));
         assert_eq!(conn.cmd("EXEC"), error(ABORTED));
         // A transaction that was admitted is executed completely.
         other.cmd("CONFIG SET maxmemory 0");

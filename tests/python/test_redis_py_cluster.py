@@ -4,6 +4,7 @@ import os
 import unittest
 
 import redis
+from redis.commands.policies import DynamicPolicyResolver
 
 HOST, PORT = os.environ["LARDER_TEST_HOST"], int(os.environ["LARDER_TEST_PORT"])
 NODES = int(os.environ["LARDER_TEST_NODES"])
@@ -40,6 +41,15 @@ class Cases:
         self.assertEqual(found, [str(n).encode() for n in range(50)])
         self.assertTrue(self.r.mset({"{tag}a": 1, "{tag}b": 2}))
         self.assertEqual(self.r.mget("{tag}a", "{tag}b"), [b"1", b"2"])
+
+    def test_policies_from_the_tips_of_commands(self):
+        resolver = DynamicPolicyResolver(self.r.commands_parser)
+        with redis.RedisCluster(host=HOST, port=PORT, socket_timeout=30, policy_resolver=resolver, **self.options) as r:
+            r.sadd("{tag}a", 1, 2)
+            r.sadd("{tag}b", 2, 3)
+            self.assertEqual(r.sinter("{tag}a", "{tag}b"), {b"2"})
+            r.pfadd("visitors", "a", "b")
+            self.assertEqual(r.pfcount("visitors"), 2)
 
     def test_pipeline(self):
         with self.r.pipeline() as pipe:

@@ -221,6 +221,15 @@ impl Block {
         found.len()
     }
 
+    /// Deletes the entries for whose ids `goes` returns true. Returns how many.
+    pub(super) fn delete_if(&mut self, first: Id, mut goes: impl FnMut(Id) -> bool) -> usize {
+        let live = self.raw(first).filter(Raw::is_live);
+        let found: Vec<_> = live.filter(|raw| goes(raw.id)).map(|raw| raw.left).collect();
+        found.iter().for_each(|left| self.mark(*left));
+        self.compact(first);
+        found.len()
+    }
+
     /// Marks an entry as deleted. The entry is given by its [`Raw::left`].
     fn mark(&mut self, (from, after): (usize, usize)) {
         let at = self.bytes.len() - from;

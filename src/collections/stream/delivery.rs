@@ -109,11 +109,7 @@ impl<'a> GroupMut<'a> {
 
     /// Acknowledges an entry. Returns whether it was pending.
     pub fn acknowledge(&mut self, id: Id) -> bool {
-        let Some(delivery) = self.group.pending.remove(id, self.heap) else { return false };
-        if let Some(consumer) = self.group.consumers.get_mut(delivery.consumer) {
-            consumer.pending.remove(id, self.heap);
-        }
-        true
+        self.group.acknowledge(id, self.heap)
     }
 
     /// Notes that a consumer has sent a request, whatever it gets. It is created if needed.

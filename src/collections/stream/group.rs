@@ -33,6 +33,20 @@ impl Group {
         Group { last, read, pending: Deliveries::default(), consumers: Names::default() }
     }
 
+    /// Acknowledges an entry. Returns whether it was pending.
+    pub(super) fn acknowledge(&mut self, id: Id, heap: &mut usize) -> bool {
+        let Some(delivery) = self.pending.remove(id, heap) else { return false };
+        if let Some(consumer) = self.consumers.get_mut(delivery.consumer) {
+            consumer.pending.remove(id, heap);
+        }
+        true
+    }
+
+    /// Returns whether it has yet to read or to acknowledge an entry.
+    pub(super) fn needs(&self, id: Id) -> bool {
+        self.last < id || self.pending.get(id).is_some()
+    }
+
     /// Returns the number of bytes allocated on the heap. Iterates over all consumers.
     pub(super) fn heap_bytes(&self) -> usize {
         let consumers = self.consumers.all().map(|consumer| consumer.pending.heap_bytes());

@@ -202,8 +202,7 @@ impl Log {
     /// Deletes entries from the front. With `about`, deletes only whole blocks, of at most this many entries in total;
     /// 0 for no limit. Returns the deleted entries: their number, and what is to be freed.
     pub fn trim(&mut self, keep: Keep, about: Option<u64>) -> Self {
-        let most = about.filter(|&most| most > 0).unwrap_or(u64::MAX);
-        let mut trimmed = self.cut_blocks(keep, most);
+        let mut trimmed = self.cut_blocks(keep, about);
         while about.is_none()
             && let Some((first, block)) = self.blocks.first_mut()
         {
@@ -234,19 +233,65 @@ impl Log {
         trimmed
     }
 
-    /// Removes the first blocks as long as all of their entries go, `most` in total.
-    fn cut_blocks(&mut self, keep: Keep, most: u64) -> Self {
-        let (mut count, mut entries) = (0, 0);
-        for (_, block) in self.blocks.iter() {
-            let after = entries + block.live();
-            let should_remove = match keep {
-                Keep::Last(len) => (self.len - after) as u64 >= len,
-                Keep::From(id) => block.last() < id,
-            };
-            if !should_remove || after as u64 > most {
+    /// Trims entry by entry, in the blocks that begin at `end` or before, and skips those for which `goes` returns
+    /// false. Stops before a block that might bring their number above the limit in `about`. Returns that number.
+    pub(super) fn trim_if(
+        &mut self,
+        keep: Keep,
+        about: Option<u64>,
+        end: Id,
+        mut goes: impl FnMut(Id) -> bool,
+    ) -> usize {
+        let is_excess = |id: Id, len: usize| match keep {
+            Keep::Last(kept) => len as u64 > kept,
+            Keep::From(from) => id < from,
+        };
+        let (before, mut next) = (self.len, self.blocks.iter().next().map(|(first, _)| *first));
+        while let Some(first) = next.filter(|&first| first <= end && is_excess(first, self.len)) {
+            next = self.blocks.since(first).map(|(id, _)| *id).find(|id| *id > first);
+            let Some(block) = self.blocks.get_mut(first) else { break };
+            if (before - self.len + block.live()) as u64 > most(about) {
                 break;
             }
-            (count, entries) = (count + 1, after);
+            let (heap, mut len) = (block.heap_bytes(), self.len);
+            self.len -= block.delete_if(first, |id| {
+                let is_deleted = is_excess(id, len) && goes(id);
+                len -= usize::from(is_deleted);
+                is_deleted
+            });
+            self.heap = self.heap + block.heap_bytes() - heap;
+            if block.live() == 0 {
+                self.remove_block(first);
+            }
+        }
+        if self.len < before {
+            self.find_first();
+        }
+        before - self.len
+    }
+
+    /// Returns the first blocks as long as trimming deletes all of their entries.
+    pub(super) fn excess_blocks(
+        &self,
+        keep: Keep,
+        about: Option<u64>,
+    ) -> impl Iterator<Item = &(Id, Block)> {
+        let mut entries = 0;
+        self.blocks.iter().take_while(move |(_, block)| {
+            entries += block.live();
+            let is_excess = match keep {
+                Keep::Last(len) => (self.len - entries) as u64 >= len,
+                Keep::From(id) => block.last() < id,
+            };
+            is_excess && entries as u64 <= most(about)
+        })
+    }
+
+    /// Removes these blocks.
+    fn cut_blocks(&mut self, keep: Keep, about: Option<u64>) -> Self {
+        let (mut count, mut entries) = (0, 0);
+        for (_, block) in self.excess_blocks(keep, about) {
+            (count, entries) = (count + 1, entries + block.live());
         }
         if count == 0 {
             return Log::default();
@@ -336,6 +381,11 @@ impl Log {
         let blocks = self.blocks.iter().map(|(_, block)| block.heap_bytes());
         self.blocks.heap_bytes() + blocks.sum::<usize>()
     }
+}
+
+/// Returns how many entries trimming may delete: see [`Log::trim`].
+fn most(about: Option<u64>) -> u64 {
+    about.filter(|&most| most > 0).unwrap_or(u64::MAX)
 }
 
 impl Clone for Log {

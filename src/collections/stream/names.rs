@@ -51,6 +51,15 @@ impl<T> Names<T> {
         self.things.get_mut(number).map(|named| &mut named.thing)
     }
 
+    /// Calls `change` for each item.
+    pub(super) fn for_each_mut(&mut self, mut change: impl FnMut(&mut T)) {
+        for &number in &self.order {
+            if let Some(named) = self.things.get_mut(number) {
+                change(&mut named.thing);
+            }
+        }
+    }
+
     /// Returns the first item, by name, for which `is_it` returns true.
     pub(super) fn find_mut(&mut self, is_it: impl Fn(&T) -> bool) -> Option<&mut T> {
         let is_it = |number: &&u64| self.get(**number).is_some_and(|(_, thing)| is_it(thing));

@@ -249,7 +249,7 @@ impl<'c, 'a, 's> ScriptHost<'c, 'a, 's> {
         if spec.has(flag::DENYOOM) {
             self.cx.keyspace.db = self.cx.session.db();
             self.cx.keyspace.admits_all |= self.has_written || self.flags.has(Flags::ALLOW_OOM);
-            make_room(self.cx.keyspace, spec, args)?;
+            make_room(self.cx.server, self.cx.keyspace, spec, args)?;
             self.cx.keyspace.admits_all = true;
         }
         if spec.has(flag::WRITE) && !self.has_written {

@@ -88,7 +88,6 @@ pub(crate) fn load(
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    cx.keyspace.make_room(args.payload_len())?;
     let last = args.len() - 1;
     for at in 2..last {
         if !args.is(at, "REPLACE") {
@@ -257,7 +256,6 @@ pub(crate) fn restore(
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
     check_count(args, 4)?;
-    cx.keyspace.make_room(args.payload_len())?;
     let given = |policy: &str| args.is(3, policy);
     if args.len() > 3 && !["APPEND", "REPLACE", "FLUSH"].into_iter().any(given) {
         let text =

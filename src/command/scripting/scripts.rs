@@ -12,6 +12,10 @@ use crate::state::{Server, Session};
 use std::sync::Arc;
 
 const NO_SCRIPT: Error = Error::new("NOSCRIPT No matching script. Please use EVAL.");
+const NOT_DEBUGGED: Error = Error::new(
+    "ERR the script was not run: SCRIPT DEBUG asked for a debugger, and there is none. Without --ldb or SCRIPT DEBUG \
+     it runs, and its writes stay.",
+);
 
 /// Returns the script of a request that contains its text.
 fn script_of(
@@ -218,20 +222,43 @@ pub(crate) fn kill(
 
 /// SCRIPT DEBUG.
 pub(crate) fn debug(
-    _: &mut Context<'_, '_>,
+    cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    if args.is(2, "NO") {
-        reply.ok();
-        return Ok(());
+    let wanted = wants_debugger(args).ok_or(Error::new("ERR Use SCRIPT DEBUG YES/SYNC/NO"))?;
+    cx.session.expects_debugger = wanted;
+    if wanted {
+        return Err(Error::new("ERR there is no debugger for scripts"));
     }
-    let is_known = args.is(2, "YES") || args.is(2, "SYNC");
-    Err(Error::new(if is_known {
-        "ERR there is no debugger for scripts"
-    } else {
-        "ERR Use SCRIPT DEBUG YES/SYNC/NO"
-    }))
+    reply.ok();
+    Ok(())
+}
+
+/// Parses the argument of SCRIPT DEBUG.
+fn wants_debugger(args: Args<'_>) -> Option<bool> {
+    let wanted = args.is(2, "YES") || args.is(2, "SYNC");
+    (wanted || args.is(2, "NO")).then_some(wanted)
+}
+
+/// Checks a request before it is executed or queued.
+///
+/// # Errors
+///
+/// It is the first script after SCRIPT DEBUG YES or SYNC. `redis-cli --ldb` ignores the reply to that, and tells its
+/// user that the script's writes will be rolled back.
+pub(crate) fn check_debugging(
+    session: &mut Session,
+    row: &Command,
+    args: Args<'_>,
+) -> Result<(), Error> {
+    if row.has(flag::DEBUGS_SCRIPTS) {
+        // In a transaction, its handler would be too late for the scripts that are queued next.
+        session.expects_debugger = wants_debugger(args).unwrap_or(session.expects_debugger);
+    } else if row.run.runs.is_some() && std::mem::take(&mut session.expects_debugger) {
+        return Err(NOT_DEBUGGED);
+    }
+    Ok(())
 }
 
 #[cfg(test)]

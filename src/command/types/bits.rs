@@ -176,32 +176,85 @@ enum Operation {
     Or,
     Xor,
     Not,
+    /// The bits of the first string that no other one has.
+    Diff,
+    /// The bits of the other strings that the first one lacks.
+    Diff1,
+    /// The bits of the first string that another one has.
+    AndOr,
+    /// The bits that exactly one string has.
+    One,
 }
 
 impl Operation {
+    const NAMED: [(&str, Operation); 8] = [
+        ("AND", Operation::And),
+        ("OR", Operation::Or),
+        ("XOR", Operation::Xor),
+        ("NOT", Operation::Not),
+        ("DIFF", Operation::Diff),
+        ("DIFF1", Operation::Diff1),
+        ("ANDOR", Operation::AndOr),
+        ("ONE", Operation::One),
+    ];
+
+    /// Parses the operation of a request, and checks its number of sources.
+    fn parse(args: Args<'_>) -> Result<Self, Error> {
+        let named = Self::NAMED.into_iter().find(|(name, _)| args.is(1, name));
+        let (name, operation) = named.ok_or(Error::SYNTAX)?;
+        let wanted = match (operation, args.len() - 3) {
+            (Operation::Not, 2..) => "a single source key",
+            (Operation::Diff | Operation::Diff1 | Operation::AndOr, 1) => {
+                "at least two source keys"
+            }
+            _ => return Ok(operation),
+        };
+        Err(Error::from(format!("ERR BITOP {name} must be called with {wanted}.")))
+    }
+
     /// Combines the strings; shorter ones are padded with zeros.
     fn of(self, strings: &[&[u8]]) -> Vec<u8> {
         let len = strings.iter().map(|string| string.len()).max().unwrap_or(0);
-        let Some((first, others)) = strings.split_first() else { return Vec::new() };
-        let mut result = first.to_vec();
-        result.resize(len, 0);
-        if self == Operation::Not {
-            result.iter_mut().for_each(|byte| *byte = !*byte);
-        }
-        for other in others {
-            let (common, rest) = result.split_at_mut(other.len());
-            let pairs = common.iter_mut().zip(*other);
-            match self {
-                Operation::And => {
-                    pairs.for_each(|(byte, other)| *byte &= other);
-                    rest.fill(0);
+        let Some((&first, others)) = strings.split_first() else { return Vec::new() };
+        let start = || {
+            let mut padded = first.to_vec();
+            padded.resize(len, 0);
+            padded
+        };
+        let union_of_others = || fold(vec![0; len], others, |a, b| a | b);
+        match self {
+            Operation::And => fold(start(), others, |a, b| a & b),
+            Operation::Or => fold(start(), others, |a, b| a | b),
+            Operation::Xor => fold(start(), others, |a, b| a ^ b),
+            Operation::Not => first.iter().map(|byte| !byte).collect(),
+            Operation::Diff => fold(start(), others, |a, b| a & !b),
+            Operation::Diff1 => fold(union_of_others(), &[first], |a, b| a & !b),
+            Operation::AndOr => fold(union_of_others(), &[first], |a, b| a & b),
+            Operation::One => {
+                let (mut seen, mut repeated) = (start(), vec![0u8; len]);
+                for other in others {
+                    for ((seen, repeated), byte) in seen.iter_mut().zip(&mut repeated).zip(*other) {
+                        *repeated |= *seen & byte;
+                        *seen |= byte;
+                    }
                 }
-                Operation::Or => pairs.for_each(|(byte, other)| *byte |= other),
-                Operation::Xor | Operation::Not => pairs.for_each(|(byte, other)| *byte ^= other),
+                fold(seen, &[&repeated[..]], |a, b| a & !b)
             }
         }
-        result
     }
+}
+
+/// Combines `result` with each of the strings, none of which is longer.
+fn fold(mut result: Vec<u8>, strings: &[&[u8]], combine: impl Fn(u8, u8) -> u8) -> Vec<u8> {
+    for string in strings {
+        let (common, rest) = result.split_at_mut(string.len());
+        common.iter_mut().zip(*string).for_each(|(byte, other)| *byte = combine(*byte, *other));
+        // The padding either clears all bits or changes none.
+        if combine(0xff, 0) == 0 {
+            rest.fill(0);
+        }
+    }
+    result
 }
 
 /// Returns the length of the longest string that BITOP reads.
@@ -214,28 +267,23 @@ pub(crate) fn bitop(
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    let operation = match args {
-        _ if args.is(1, "AND") => Operation::And,
-        _ if args.is(1, "OR") => Operation::Or,
-        _ if args.is(1, "XOR") => Operation::Xor,
-        _ if args.is(1, "NOT") => Operation::Not,
-        _ => return Err(Error::SYNTAX),
-    };
-    if operation == Operation::Not && args.len() != 4 {
-        return Err(Error::new("ERR BITOP NOT must be called with a single source key."));
-    }
+    let operation = Operation::parse(args)?;
     let values = cx.keyspace.read_all(args.from(3));
     let values = match operation {
         Operation::And | Operation::Or => distinct_values(&values),
         // A string and itself cancel out, but the result is as long.
         Operation::Xor => fewer_values(&values, |count| 2 - count % 2),
+        Operation::One => fewer_values(&values, |count| count.min(2)),
+        Operation::Diff | Operation::Diff1 | Operation::AndOr => {
+            Cow::Owned([&values[..1], &distinct_values(&values[1..])[..]].concat())
+        }
         Operation::Not => Cow::Borrowed(&values[..]),
     };
-    let strings = values.iter().flatten().map(|value| value.string());
-    let strings = strings.collect::<Result<Vec<Str<'_>>, _>>()?;
-    let mut strings: Vec<&[u8]> = strings.iter().map(|string| &**string).collect();
     // A missing key counts as an empty string.
-    strings.resize(values.len(), &[]);
+    let strings =
+        values.iter().map(|value| value.map_or(Ok(Str::Slice(&[])), |value| value.string()));
+    let strings = strings.collect::<Result<Vec<Str<'_>>, _>>()?;
+    let strings: Vec<&[u8]> = strings.iter().map(|string| &**string).collect();
     let result = Bytes::from(operation.of(&strings));
     if result.is_empty() {
         if cx.keyspace.remove(args.at(2)) {

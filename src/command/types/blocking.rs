@@ -8,6 +8,7 @@ use crate::command::options::{key_count, pop_count};
 use crate::command::row::{Context, Waits};
 use crate::resp::{Args, Error, Reply};
 use crate::state::{BlockingRequest, Layout};
+use crate::stats::now_us;
 use std::time::Duration;
 
 /// Parses the timeout of a request in seconds; 0 means none.
@@ -19,7 +20,7 @@ fn timeout(arg: &[u8]) -> Result<Option<Duration>, Error> {
     }
     let timeout = Duration::try_from_secs_f64(seconds)
         .ok()
-        .filter(|time| time.as_secs() <= i64::MAX as u64 / 1000);
+        .filter(|time| time.as_millis() + u128::from(now_us() / 1000) <= i64::MAX as u128);
     let timeout = timeout.ok_or(Error::new("ERR timeout is out of range"))?;
     Ok((seconds > 0.0).then_some(timeout))
 }
@@ -35,12 +36,15 @@ pub(crate) fn wait_for_any(args: Args<'_>) -> Result<Option<Waits>, Error> {
     Ok(Some(Waits { timeout, request }))
 }
 
-/// BLMOVE and BRPOPLPUSH: they wait for the first key only. The command itself refuses invalid arguments, in the order
-/// in which Redis checks them.
+/// BLMOVE and BRPOPLPUSH: they wait for the first key only. A coordinator must not forward an invalid request: a node of
+/// another release may accept it, and would block the link that all clients share.
 pub(crate) fn wait_for_source(args: Args<'_>) -> Result<Option<Waits>, Error> {
+    if args.len() > 4 {
+        lists::check_ends(args)?;
+    }
+    let timeout = timeout(last(args))?;
     let request = BlockingRequest::new(args.to_owned(), 1..2, Layout::Plain);
-    let has_ends = args.len() == 4 || lists::check_ends(args).is_ok();
-    Ok(timeout(last(args)).ok().filter(|_| has_ends).map(|timeout| Waits { timeout, request }))
+    Ok(Some(Waits { timeout, request }))
 }
 
 /// BLMPOP.

@@ -3,7 +3,7 @@
 use super::hashes::listpack_max;
 use crate::collections::Hash;
 use crate::collections::hash::Entry;
-use crate::command::expire::{Unit, expires_at};
+use crate::command::expire::Unit;
 use crate::command::options::{REPEATED_BYTES_MAX, REPLY_TOO_LARGE, int, key};
 use crate::command::row::Context;
 use crate::resp::{Args, Error, Reply};
@@ -147,24 +147,25 @@ fn may_change(args: Args<'_>, old: Option<u64>, new: u64) -> Option<bool> {
     })
 }
 
+/// Parses the expiry time of a field. Unlike that of a key that is set, it may be 0.
+fn expires_at(time: &[u8], unit: Unit, now: u64, name: &str) -> Result<u64, Error> {
+    let time = int(time)?;
+    if time < 0 {
+        return Err(Error::new("ERR invalid expire time, must be >= 0"));
+    }
+    let at = unit.at(time, now).filter(|&at| at <= TIME_MAX);
+    at.map(|at| at as u64).ok_or_else(|| Error::invalid_expire(name))
+}
+
 fn expire(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
-    (unit_ms, is_absolute, name): (i64, bool, &str),
+    (unit, name): (Unit, &str),
 ) -> Result<(), Error> {
     let now = cx.now();
     cx.keyspace.find::<Hash>(key(args))?;
-    let time = int(args.at(2))?;
-    if time < 0 {
-        return Err(Error::new("ERR invalid expire time, must be >= 0"));
-    }
-    let base = if is_absolute { 0 } else { now as i64 };
-    let at = time.checked_mul(unit_ms).and_then(|time| time.checked_add(base));
-    let at = at.filter(|&at| at <= TIME_MAX);
-    let at = at
-        .ok_or_else(|| Error::from(format!("ERR invalid expire time in '{name}' command")))?
-        as u64;
+    let at = expires_at(args.at(2), unit, now, name)?;
     let has_condition = may_change(args, None, 0).is_some();
     let not_positive = (1, "ERR Parameter `numFields` should be greater than 0");
     let fields = fields(args, 3 + usize::from(has_condition), not_positive)?;
@@ -203,7 +204,7 @@ pub(crate) fn hexpire(
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    expire(cx, args, reply, (1000, false, "hexpire"))
+    expire(cx, args, reply, (Unit::SECONDS, "hexpire"))
 }
 
 pub(crate) fn hpexpire(
@@ -211,7 +212,7 @@ pub(crate) fn hpexpire(
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    expire(cx, args, reply, (1, false, "hpexpire"))
+    expire(cx, args, reply, (Unit::MILLISECONDS, "hpexpire"))
 }
 
 pub(crate) fn hexpireat(
@@ -219,7 +220,7 @@ pub(crate) fn hexpireat(
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    expire(cx, args, reply, (1000, true, "hexpireat"))
+    expire(cx, args, reply, (Unit::UNIX_SECONDS, "hexpireat"))
 }
 
 pub(crate) fn hpexpireat(
@@ -227,7 +228,7 @@ pub(crate) fn hpexpireat(
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    expire(cx, args, reply, (1, true, "hpexpireat"))
+    expire(cx, args, reply, (Unit::UNIX_MILLISECONDS, "hpexpireat"))
 }
 
 /// Replies with the values of fields, and applies `change` to each field that exists. `change` returns whether it has
@@ -295,8 +296,7 @@ fn time_option(
 ) -> Result<Option<u64>, Error> {
     let unit = args.get(at).and_then(Unit::of_option);
     let (Some(unit), Some(time)) = (unit, args.get(at + 1)) else { return Ok(None) };
-    let at = expires_at(time, unit, cx.now(), name)?;
-    if at <= TIME_MAX as u64 { Ok(Some(at)) } else { Err(Error::invalid_expire(name)) }
+    expires_at(time, unit, cx.now(), name).map(Some)
 }
 
 pub(crate) fn hgetex(

@@ -1,5 +1,6 @@
 //! Commands for the entries of streams. Those for consumer groups are in [`groups`], XINFO is in [`info`].
 
+pub(crate) mod deleting;
 pub(crate) mod groups;
 mod ids;
 pub(crate) mod info;
@@ -7,20 +8,22 @@ pub(crate) mod read;
 mod trimming;
 
 pub(crate) use read::{entry_after, group_name, settle, stream_id};
+pub(crate) use trimming::trimmed_bytes;
 
 use crate::collections::stream::{BlockLimits, Entry, Id, NewId, NotAdded, NotSet, Stream};
 use crate::command::options::{int, key};
 use crate::command::row::Context;
 use crate::config::Id as Param;
 use crate::resp::{Args, Error, Reply};
+use crate::state::Server;
 use crate::store::{Classes, Effect};
 
 /// Maximum number of decoded entries that are kept for a reply.
 const ENTRIES_KEPT: usize = 64;
 
 /// Returns the maximum size of a block of entries.
-fn limits(cx: &Context<'_, '_>) -> BlockLimits {
-    let config = &cx.server.config;
+fn limits(server: &Server) -> BlockLimits {
+    let config = &server.config;
     BlockLimits {
         entries: config.number(Param::StreamNodeMaxEntries) as usize,
         bytes: config.number(Param::StreamNodeMaxBytes) as usize,
@@ -87,7 +90,7 @@ pub(crate) fn xadd(
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    let trimming::Adding { trimming, create, id, at } = trimming::adding(cx, args)?;
+    let trimming::Adding { trimming, create, id, at } = trimming::adding(cx.server, args)?;
     let fields = args.from(at + 1);
     if fields.len() < 2 || fields.len() % 2 == 1 {
         return Err(Error::arity("xadd"));
@@ -95,7 +98,7 @@ pub(crate) fn xadd(
     if id == NewId::Exactly(Id::ZERO) {
         return Err(Error::new("ERR The ID specified in XADD must be greater than 0-0"));
     }
-    let (now, limits) = (cx.now(), limits(cx));
+    let (now, limits) = (cx.now(), limits(cx.server));
     let (mut trimmed, mut rest) = (0, None);
     let add = |stream: &mut Stream| {
         let added = stream.log.add(id, fields, now, limits);
@@ -126,7 +129,7 @@ pub(crate) fn xtrim(
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    let trimming = trimming::trimming(cx, args)?;
+    let trimming = trimming::trimming(cx.server, args)?;
     let trimmed = cx.keyspace.try_update_existing(key(args), |stream: &mut Stream| {
         let (trimmed, rest) = trimming.apply(stream);
         ((trimmed, rest), Effect::of(trimmed > 0))

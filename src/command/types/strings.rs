@@ -1,5 +1,6 @@
 //! Reading and changing strings.
 
+pub(crate) mod compare;
 pub(crate) mod lcs;
 pub(crate) mod numbers;
 pub(crate) mod set;

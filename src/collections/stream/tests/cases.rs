@@ -176,3 +176,25 @@ fn ids_are_given_in_order() {
         assert!(added.is_err() || log.get(log.last_id()).is_some());
     }
 }
+
+#[test]
+fn trimming_with_regard_to_groups_counts_memory() {
+    for (references, left) in [(References::Delete, 10), (References::Respect, 106)] {
+        let (mut stream, limits) = (Stream::new(), BlockLimits { entries: 7, bytes: 0 });
+        for ms in 1..=700 {
+            stream.log.add(NewId::At(ms), [&b"f"[..], b"v"].into_iter(), 0, limits).unwrap();
+        }
+        stream.add_group(b"g", Id::ZERO, Some(0));
+        let mut group = stream.group_mut(b"g").unwrap();
+        group.read(b"c", 600, false, 0);
+        for ms in (1..=600).filter(|ms| ms % 100 != 0) {
+            group.acknowledge(Id::new(ms, 0));
+        }
+        let (before, keep) = (stream.heap_bytes(), Keep::Last(10));
+        let predicted = stream.trimmed_bytes(keep, None, references);
+        assert_eq!(stream.trim_with(keep, None, references).0, 700 - left);
+        assert_eq!(stream.log.range(Id::ZERO, Id::MAX).count(), left);
+        assert_eq!(stream.heap_bytes(), stream.count_heap());
+        assert!(predicted > 0 && predicted <= before - stream.heap_bytes());
+    }
+}

@@ -7,6 +7,7 @@ use crate::command::options::{check_reply, int, timeout_ms};
 use crate::command::row::{Context, Waits};
 use crate::resp::{Args, ArgsBuf, Error, Proto, Reply};
 use crate::state::{Awaited, BlockingRequest, Layout};
+use crate::stats::now_us;
 use crate::store::Keyspace;
 use std::collections::HashMap;
 use std::time::Duration;
@@ -106,7 +107,7 @@ impl Reading<'_> {
 /// The arguments are invalid. Without BLOCK, the command itself says so. With it, a coordinator must not forward the
 /// request: a newer redis-server may know the option, and would block the link that all clients share.
 pub(crate) fn wait(args: Args<'_>) -> Result<Option<Waits>, Error> {
-    let reading = match parse(0, args, args.is(0, "xreadgroup")) {
+    let reading = match parse(now_us() / 1000, args, args.is(0, "xreadgroup")) {
         Ok(reading) => reading,
         Err(error) if (1..args.len()).any(|at| args.is(at, "BLOCK")) => return Err(error),
         Err(_) => return Ok(None),
@@ -124,7 +125,7 @@ pub(crate) fn wait(args: Args<'_>) -> Result<Option<Waits>, Error> {
 /// The arguments are invalid. A node would find that out, too, but others might have delivered entries by then.
 pub(crate) fn each(args: Args<'_>) -> Result<Vec<(Vec<u8>, ArgsBuf)>, Error> {
     let by_group = args.is(0, "xreadgroup");
-    let reading = parse(0, args, by_group)?;
+    let reading = parse(now_us() / 1000, args, by_group)?;
     for (_, last) in reading.streams.iter().filter(|_| by_group) {
         history(last)?;
     }

@@ -1,10 +1,11 @@
 //! Options of XADD and XTRIM.
 
 use super::{ids, limits};
-use crate::collections::stream::{Keep, NewId, Stream};
-use crate::command::options::int;
-use crate::command::row::Context;
+use crate::collections::stream::{Keep, NewId, References, Stream};
+use crate::command::options::{int, key};
 use crate::resp::{Args, Error};
+use crate::state::Server;
+use crate::store::Keyspace;
 
 /// Maximum number of blocks that `~` removes without LIMIT.
 const BLOCKS: usize = 100;
@@ -18,12 +19,13 @@ pub(super) struct Trimming {
     keep: Keep,
     /// If set, only whole blocks are removed, with at most this many entries.
     about: Option<u64>,
+    references: References,
 }
 
 impl Trimming {
     /// Trims the stream. Returns the number of deleted entries, and the part that is still to be freed.
     pub(super) fn apply(&self, stream: &mut Stream) -> (usize, Option<Stream>) {
-        stream.trim(self.keep, self.about)
+        stream.trim_with(self.keep, self.about, self.references)
     }
 }
 
@@ -42,6 +44,7 @@ struct Options {
     keep: Option<Keep>,
     about: bool,
     limit: Option<u64>,
+    references: Option<References>,
 }
 
 impl Options {
@@ -71,11 +74,15 @@ impl Options {
                 Some(limit.map_err(|_| Error::new("ERR The LIMIT argument must be >= 0."))?);
             return Ok(Some(at + 2));
         }
+        if self.references.is_none() {
+            self.references = references(args, at);
+            return Ok(self.references.map(|_| at + 1));
+        }
         Ok(None)
     }
 
     /// Returns how to trim the stream, if at all. XTRIM must have a trimming strategy.
-    fn finish(self, cx: &Context<'_, '_>, is_xtrim: bool) -> Result<Option<Trimming>, Error> {
+    fn finish(self, server: &Server, is_xtrim: bool) -> Result<Option<Trimming>, Error> {
         if self.keep.is_none() && self.limit.is_some_and(|limit| limit > 0) {
             let text =
                 "ERR syntax error, LIMIT cannot be used without specifying a trimming strategy";
@@ -89,26 +96,37 @@ impl Options {
             let text = "ERR syntax error, LIMIT cannot be used without the special ~ option";
             return Err(Error::new(text));
         }
-        let of_blocks = match limits(cx).entries {
+        let of_blocks = match limits(server).entries {
             0 => WITHOUT_LIMIT,
             entries => (BLOCKS.saturating_mul(entries) as u64).min(*ENTRIES.end()),
         };
         let about = self.about.then(|| self.limit.unwrap_or(of_blocks));
-        Ok(self.keep.map(|keep| Trimming { keep, about }))
+        let references = self.references.unwrap_or_default();
+        Ok(self.keep.map(|keep| Trimming { keep, about, references }))
+    }
+}
+
+/// Parses KEEPREF, DELREF or ACKED; `None` if there is another argument at `at`.
+pub(super) fn references(args: Args<'_>, at: usize) -> Option<References> {
+    match args {
+        _ if args.is(at, "KEEPREF") => Some(References::Keep),
+        _ if args.is(at, "DELREF") => Some(References::Delete),
+        _ if args.is(at, "ACKED") => Some(References::Respect),
+        _ => None,
     }
 }
 
 /// Parses the options of XTRIM.
-pub(super) fn trimming(cx: &Context<'_, '_>, args: Args<'_>) -> Result<Trimming, Error> {
+pub(super) fn trimming(server: &Server, args: Args<'_>) -> Result<Trimming, Error> {
     let (mut options, mut at) = (Options::default(), 2);
     while at < args.len() {
         at = options.read(args, at)?.ok_or(Error::SYNTAX)?;
     }
-    options.finish(cx, true)?.ok_or(Error::SYNTAX)
+    options.finish(server, true)?.ok_or(Error::SYNTAX)
 }
 
 /// Parses the options of XADD and the id.
-pub(super) fn adding(cx: &Context<'_, '_>, args: Args<'_>) -> Result<Adding, Error> {
+pub(super) fn adding(server: &Server, args: Args<'_>) -> Result<Adding, Error> {
     let (mut options, mut at, mut create) = (Options::default(), 2, true);
     let id = loop {
         let arg = args.get(at).ok_or_else(|| Error::arity("xadd"))?;
@@ -120,5 +138,20 @@ pub(super) fn adding(cx: &Context<'_, '_>, args: Args<'_>) -> Result<Adding, Err
             break ids::new_id(arg)?;
         }
     };
-    Ok(Adding { trimming: options.finish(cx, false)?, create, id, at })
+    Ok(Adding { trimming: options.finish(server, false)?, create, id, at })
+}
+
+/// Returns how much memory XADD will free at least, if it trims a stream.
+pub(crate) fn trimmed_bytes(
+    server: &Server,
+    keyspace: &mut Keyspace<'_>,
+    args: Args<'_>,
+) -> Option<usize> {
+    let Trimming { keep, about, references } = adding(server, args).ok()?.trimming?;
+    let keep = match keep {
+        // The new entry will be one of them.
+        Keep::Last(len) => Keep::Last(len.saturating_sub(1)),
+        from => from,
+    };
+    Some(keyspace.find::<Stream>(key(args)).ok()??.trimmed_bytes(keep, about, references))
 }

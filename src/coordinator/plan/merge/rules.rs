@@ -21,8 +21,11 @@ pub(super) fn merge(
             let sum = replies.iter().map(|reply| int(reply)).sum::<Option<i64>>()?;
             header(out, b':', sum);
         }
-        // Errors have been handled before.
-        Merge::AllOk => out.extend_from_slice(b"+OK\r\n"),
+        // Errors have been handled before. MSETEX reports success as 1.
+        Merge::AllOk => match replies.first().filter(|reply| reply.starts_with(b":")) {
+            Some(success) => out.extend_from_slice(success),
+            None => out.extend_from_slice(b"+OK\r\n"),
+        },
         Merge::Distinct => {
             let mut found = BTreeSet::new();
             for reply in replies {
