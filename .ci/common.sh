@@ -35,7 +35,7 @@ need_tool() {
     local home=$PWD/target/tools/$1-$2
     PATH=$home/bin:$PATH
     [[ $("$1" --version 2>/dev/null) != *"$2"* ]] || return 0
-    if [ "$1" != cargo-fuzz ] && command -v micromamba >/dev/null; then
+    if [[ ! $1 =~ ^cargo-(fuzz|semver-checks)$ ]] && command -v micromamba >/dev/null; then
         micromamba create -q -y -p "$home" -c conda-forge "$1=$2"
     elif [[ $1 == cargo-* ]]; then
         cargo install --locked --quiet --root "$home" "$1@$2"
