@@ -33,6 +33,7 @@ mod journal;
 mod key;
 mod network;
 mod node;
+mod prefetch;
 mod service;
 mod settings;
 #[cfg(test)]
@@ -122,6 +123,7 @@ impl Member {
                 Ok(runtime) => runtime,
                 Err(error) => return drop(started.send(Err(error))),
             };
+            runtime.spawn_local(prefetch::run(handle.view.subscribe()));
             // Waking the future of `block_on` would take a system call each time.
             let participation = runtime.spawn_local(async move {
                 let Member { settings, pair, incarnation } = self;
@@ -167,7 +169,7 @@ impl Member {
             if let Err(error) = runtime.block_on(participation) {
                 std::panic::resume_unwind(error.into_panic());
             }
-            // Do not wait for background work, such as a name that is being resolved.
+            // Do not wait for background work, such as keys that are being removed.
             runtime.shutdown_background();
         });
         let thread = thread.context("cannot start the membership's thread")?;

@@ -7,6 +7,8 @@
 //! There are two ways to use it. Clients' connections and links poll it ([`Stream::poll_read`], [`Stream::try_write`]),
 //! with one system call for everything that is available. Less performance-critical code uses the traits of tokio.
 
+pub(crate) mod names;
+
 use rustix::buffer::spare_capacity;
 use rustix::io::Errno;
 use rustix::net::{RecvFlags, SendFlags, Shutdown, recv, send, shutdown};
@@ -130,7 +132,7 @@ impl Stream {
 
     /// Connects to `host:port`. Small writes are not delayed.
     pub(crate) async fn connect(addr: &str) -> io::Result<Self> {
-        let stream = TcpStream::connect(addr).await?;
+        let stream = names::connect(addr).await?;
         stream.set_nodelay(true)?;
         if let Err(error) = SockRef::from(&stream).set_tcp_keepalive(&PROBES) {
             tracing::debug!(%error, "cannot set keep-alive probes");

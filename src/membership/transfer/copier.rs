@@ -11,6 +11,7 @@ mod failures;
 
 use super::{Backlog, Progress, Taken, Transfer, among};
 use crate::cluster::{ClusterHandle, Copied, DEBOUNCE_MAX_MS, Move, NodeId, SlotSet, Table};
+use crate::net::names;
 use crate::server::Server;
 use crate::store::Store;
 use failures::{Failures, RETRY_MS};
@@ -184,7 +185,10 @@ impl Copier {
 
     /// Returns whether the slots for a destination may move without their keys.
     fn gives_up(&self, destination: &Destination) -> bool {
-        self.is_urgent || self.is_forced() && destination.failures.reason.is_some()
+        let Destination { failures, addr, .. } = destination;
+        // The next owner may be well, and DNS back before the time to leave is over.
+        let awaits_name = || self.is_leaving && failures.is_unreachable && names::is_failing(addr);
+        self.is_urgent || self.is_forced() && failures.reason.is_some() && !awaits_name()
     }
 
     /// Returns whether transfers to a destination are started. One that is given up may return before the slots move.
