@@ -17,6 +17,26 @@ groups:
         for: 30s
         annotations:
           summary: "node {{ $labels.node }} is down"
+      - alert: LarderVoterDown
+        expr: max(larder_warning{kind="voter_down"}) == 1
+        for: 1m
+        annotations:
+          summary: "a voter is down, and the cluster may stop with the next one: see `larder cluster status`"
+      - alert: LarderPoliciesDiffer
+        expr: max(larder_warning{kind="mixed_policies"}) == 1
+        for: 10m
+        annotations:
+          summary: "nodes have different eviction policies: see /healthz of a coordinator"
+      - alert: LarderNodeWithoutPassword
+        expr: max(larder_warning{kind="open_node"}) == 1
+        for: 10m
+        annotations:
+          summary: "a node has no password, although its coordinator has one: see /healthz of the coordinator"
+      - alert: LarderCannotJoin
+        expr: larder_warning{kind="wrong_join"} == 1
+        for: 1m
+        annotations:
+          summary: "{{ $labels.instance }} has a wrong cluster key or --join port: see its /healthz"
       - alert: LarderTableNotWritable
         expr: larder_cluster_table_writable == 0
         for: 30s

@@ -118,6 +118,7 @@ mod status;
 mod table;
 mod versions;
 mod voters;
+mod warnings;
 
 pub use crate::slot::{SLOTS, SlotSet, slot_of};
 pub use authority::{
@@ -149,12 +150,16 @@ pub use rules::{
     TICK_MS, holds,
 };
 pub use runs::Runs;
+pub(crate) use service::JoinFailure;
 pub use service::{Change, Monitor, Service, Situation, Unreachable};
 pub use slots::{NODES_MAX, Owner, SlotTable};
+pub(crate) use status::Description;
 pub use status::{MemberState, MemberStatus, Overview, Status, View};
 pub use table::{ClusterId, Epoch, Loss, Member, NodeId, Slot, Table, Update};
 pub use versions::{Incompatible, LINK_PROTOCOL, MEMBER_PROTOCOL, NegotiatedVersions, Versions};
+pub(crate) use voters::outage;
 pub use voters::{
     Candidate, Change as VotersChange, GroupStatus, Mark, ORDER_MS, PendingOrders, RaftMember,
     VOTERS, VOTERS_MAX, Voter, VoterId, VoterOrder, VoterStatus, next_change,
 };
+pub(crate) use warnings::{Profile, Warning};

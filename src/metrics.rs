@@ -8,10 +8,11 @@
 mod families;
 mod histogram;
 
-use crate::cluster::Status;
+use crate::cluster::{Status, Warning};
 use crate::config::Id;
+use crate::coordinator::Settings;
 use crate::net::Stream;
-use crate::report::{Form, Report};
+use crate::report::{Form, NodeReport, Report};
 use crate::resp::ArgsBuf;
 use crate::server::{
     LoopbackConnector, Pending, PendingLimits, Registration, Role, Running, Server, bind_tcp,
@@ -29,6 +30,7 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use std::convert::Infallible;
 use std::future::poll_fn;
 use std::net::{SocketAddr, TcpListener};
+use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::Poll;
 use std::time::Duration;
@@ -65,7 +67,7 @@ const INDEX: &str = "Larder: metrics of this server
 /stats.json       the same and more, as LARDER STATS JSON answers; a coordinator's has the whole cluster
 /healthz          200 when it serves, else 503 and why: no node of a coordinator is up, or a member of a cluster holds no
                   lease or does not hear the authority. It also lists, one per line, what is wrong although it serves:
-                  for example, the slot table cannot be written, or a coordinator cannot connect to a node that is up
+                  for example, a voter is down, the slot table cannot be written, or a node lacks a password
 /dashboard.json   a dashboard for Grafana: import it
 ";
 const DASHBOARD: &str = include_str!("metrics/dashboard.json");
@@ -73,6 +75,8 @@ const DASHBOARD: &str = include_str!("metrics/dashboard.json");
 /// The listener for metrics, opened before the server starts.
 pub struct Metrics {
     listener: TcpListener,
+    /// The wrapper keeps this public type unwind safe.
+    logins: AssertUnwindSafe<Option<Arc<Settings>>>,
     /// The actual address, also if port 0 was requested.
     pub addr: SocketAddr,
 }
@@ -86,7 +90,12 @@ impl Metrics {
     pub fn bind(addr: &str) -> Result<Self> {
         let listener = bind_tcp(addr, BACKLOG, "--metrics").context("--metrics")?;
         let addr = listener.local_addr().context("the address of the metrics")?;
-        Ok(Metrics { listener, addr })
+        Ok(Metrics { listener, logins: AssertUnwindSafe(None), addr })
+    }
+
+    /// Records how a coordinator logs in to a fixed list of nodes, to warn of those without a password.
+    pub(crate) fn with_logins(self, logins: Arc<Settings>) -> Self {
+        Metrics { logins: AssertUnwindSafe(Some(logins)), ..self }
     }
 
     /// Serves the metrics of a server until it stops.
@@ -102,6 +111,7 @@ impl Metrics {
         let source = Arc::new(Source {
             server: running.server.clone(),
             loopback: running.loopback.clone(),
+            logins: self.logins.0,
             answers: Arc::new(Semaphore::new(ANSWERS_MAX)),
         });
         let thread = std::thread::Builder::new().name("metrics".to_owned()).spawn(move || {
@@ -174,6 +184,7 @@ async fn exchange(stream: Stream, source: Arc<Source>, registration: Registratio
 struct Source {
     server: Arc<Server>,
     loopback: LoopbackConnector,
+    logins: Option<Arc<Settings>>,
     /// Limits the number of concurrent reports.
     answers: Arc<Semaphore>,
 }
@@ -192,16 +203,7 @@ impl Source {
                 Ok(report) => json(serde_json::to_vec(&report).unwrap_or_default()),
                 Err(error) => unavailable(&error),
             },
-            "/healthz" => match self.problem().await {
-                Ok(None) => text(StatusCode::OK, self.health()),
-                Ok(Some(problem)) => {
-                    let mut lines = self.flaws();
-                    lines.retain(|flaw| *flaw != problem);
-                    lines.insert(0, problem);
-                    unavailable(&anyhow!(lines.join("\n")))
-                }
-                Err(error) => unavailable(&error),
-            },
+            "/healthz" => self.health().await.unwrap_or_else(|error| unavailable(&error)),
             "/dashboard.json" => json(DASHBOARD),
             _ => text(StatusCode::NOT_FOUND, "there is no such page; / lists them\n"),
         }
@@ -216,24 +218,53 @@ impl Source {
                 (Report::without_keys(&self.server), false)
             }
         };
-        let figures = Figures { report, has_keys, table: self.table_state() };
+        let warnings = self.warnings(&report.nodes);
+        let figures = Figures { report, has_keys, table: self.table_state(), warnings };
         match families::encode(figures, format) {
             Ok(metrics) => respond(StatusCode::OK, format.content_type(), metrics),
             Err(error) => text(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()),
         }
     }
 
-    /// Returns why the server cannot serve, if it cannot. A coordinator needs at least one node that is up.
-    async fn problem(&self) -> Result<Option<String>> {
+    /// Returns the health page. A coordinator needs at least one node that is up. A flaw or a warning is no reason to
+    /// take a server out of service: all coordinators may have it, and they keep serving.
+    async fn health(&self) -> Result<Response<Full<Bytes>>> {
         let service = self.server.cluster_handle().map(|cluster| cluster.service_report());
-        if let Some(service) = service.filter(|service| !service.serving) {
-            return Ok(Some(service.problem));
+        let mut problem = service.filter(|service| !service.serving).map(|service| service.problem);
+        let mut nodes = Vec::new();
+        if problem.is_none() && self.server.role != Role::Node {
+            nodes = self.report(&["nodes"]).await?.nodes;
+            problem = nodes.iter().all(|node| !node.up).then(|| "no node is up".to_owned());
         }
-        if self.server.role == Role::Node {
-            return Ok(None);
+        let mut lines: Vec<String> = problem.iter().cloned().collect();
+        let warnings = self.warnings(&nodes).into_iter().map(|warning| warning.text);
+        for flaw in self.flaws().into_iter().chain(warnings) {
+            if !lines.iter().any(|line| line.contains(&flaw)) {
+                lines.push(flaw);
+            }
         }
-        let is_any_up = self.report(&["nodes"]).await?.nodes.iter().any(|node| node.up);
-        Ok((!is_any_up).then(|| "no node is up".to_owned()))
+        Ok(match problem {
+            Some(_) => unavailable(&anyhow!(lines.join("\n"))),
+            None if lines.is_empty() => text(StatusCode::OK, "ok\n"),
+            None => text(StatusCode::OK, format!("degraded: {}\n", lines.join("\ndegraded: "))),
+        })
+    }
+
+    /// Returns the warnings of a member, or those about the `nodes` of a fixed list.
+    fn warnings(&self, nodes: &[NodeReport]) -> Vec<Warning> {
+        let has_password = self.server.config.has_password();
+        if let Some(cluster) = self.server.cluster_handle() {
+            return cluster.warnings(has_password);
+        }
+        let known = nodes.iter().filter(|node| !node.cache.policy.is_empty());
+        let policies = Warning::of_policies(known.map(|node| (&*node.addr, &*node.cache.policy)));
+        let is_open = |node: &&NodeReport| {
+            has_password
+                && node.up
+                && self.logins.iter().any(|logins| logins.lacks_password(&node.addr))
+        };
+        let open = nodes.iter().filter(is_open).map(|node| node.addr.as_str()).collect();
+        policies.into_iter().chain(Warning::of_open_nodes(open, false)).collect()
     }
 
     /// Returns what a coordinator of a cluster knows of the slot table. `None` for all other servers.
@@ -255,15 +286,6 @@ impl Source {
         let (service, view) = (cluster.service_report(), cluster.view());
         let problem = (service.serving && !service.problem.is_empty()).then_some(service.problem);
         problem.into_iter().chain(view.status.iter().flat_map(Status::flaws)).collect()
-    }
-
-    /// Returns the health text of a server that serves, with a line for each flaw. A flaw is no reason to take the
-    /// server out of service: all coordinators may have it, and they keep serving the other slots.
-    fn health(&self) -> String {
-        match self.flaws() {
-            flaws if flaws.is_empty() => "ok\n".to_owned(),
-            flaws => flaws.iter().map(|flaw| format!("degraded: {flaw}\n")).collect(),
-        }
     }
 
     /// Returns the report of a node, or of a coordinator's whole cluster. For the latter, `sections` selects parts of

@@ -291,6 +291,7 @@ fn start_coordinator(
         name: format!("{addr}/{}", &server.run_id[..8]),
     });
     warn_if_open(&server, addr);
+    let metrics = metrics.map(|metrics| metrics.with_logins(settings.clone()));
     let (controls, shared) = (Arc::<Controls>::default(), server.clone());
     let nodes = table.is_fixed_list().then(|| table.nodes().join(" "));
     let mut running =

@@ -29,6 +29,7 @@ mod losses;
 mod lost_nodes;
 mod mixed;
 mod moving;
+mod names;
 pub mod partition;
 mod pauses;
 mod peers;
@@ -50,5 +51,6 @@ mod unreachable_authority;
 mod usage;
 mod versions;
 mod waiting;
+mod warnings;
 
 use harness::Member;

@@ -9,7 +9,9 @@ use super::rebalance;
 use super::stats::json;
 use super::table::{Kind, Table};
 use super::voters;
-use crate::cluster::{Member, MemberState, MemberStatus, Overview, Role, Status};
+use crate::cluster::{
+    Description, Member, MemberState, MemberStatus, Overview, Role, Status, Warning,
+};
 use crate::report::NodeReport;
 use anyhow::{Context, Result};
 use std::io::{self, Write};
@@ -34,14 +36,15 @@ pub fn status(options: &Options, as_json: bool) -> Result<ExitCode> {
     let done = Connection::open(options).and_then(|mut connection| {
         let body = ask(&mut connection, &["LARDER", "CLUSTER"])?;
         let not_understood = "this version of larder does not understand its reply";
-        let overview: Overview = serde_json::from_str(&body).context(not_understood)?;
+        let Description { overview, warnings } =
+            serde_json::from_str(&body).context(not_understood)?;
         let rescue = overview.status.as_ref().and_then(Status::rescue);
         is_well =
             overview.service.serves_all() && overview.service.authority_heard && rescue.is_none();
         if as_json {
             writeln!(io::stdout(), "{}", json::pretty(&serde_json::from_str(&body)?))?;
         } else {
-            show(&mut connection, &overview)?;
+            show(&mut connection, &overview, &warnings)?;
         }
         Ok(true)
     });
@@ -49,17 +52,22 @@ pub fn status(options: &Options, as_json: bool) -> Result<ExitCode> {
     Ok(if is_well { code } else { ExitCode::from(NOT_SERVING) })
 }
 
-fn show(connection: &mut Connection, overview: &Overview) -> Result<()> {
+fn show(connection: &mut Connection, overview: &Overview, warnings: &[Warning]) -> Result<()> {
     // The page is useful without the statistics, too.
     let nodes = node_reports(connection);
     let terminal = wide_terminal();
-    let page = paint::text(lines(overview, &nodes, terminal.width), terminal);
+    let page = paint::text(lines(overview, warnings, &nodes, terminal.width), terminal);
     io::stdout().write_all(page.as_bytes())?;
     Ok(())
 }
 
 /// Returns the lines of the page.
-fn lines(overview: &Overview, nodes: &[NodeReport], width: usize) -> Vec<Line> {
+fn lines(
+    overview: &Overview,
+    warnings: &[Warning],
+    nodes: &[NodeReport],
+    width: usize,
+) -> Vec<Line> {
     let mut lines = Vec::new();
     let problem = &overview.service.problem;
     if !problem.is_empty() {
@@ -75,6 +83,17 @@ fn lines(overview: &Overview, nodes: &[NodeReport], width: usize) -> Vec<Line> {
              restart one of them with --join to the other; a coordinator also needs an empty --data-dir"
         );
         lines.extend(paint::wrap(Style::Bad, &paint::harmless(&text), width));
+    }
+    let group = overview.status.as_ref().and_then(|status| status.group.as_ref());
+    for Warning { text, .. } in warnings {
+        // The advice about voters is shown below.
+        if !problem.contains(text) && group.is_none_or(|group| group.advice != *text) {
+            lines.extend(paint::wrap(
+                Style::Bad,
+                &format!("Warning: {}", paint::harmless(text)),
+                width,
+            ));
+        }
     }
     let Some(status) = &overview.status else {
         lines.push(headline(overview, &[]));
@@ -113,7 +132,9 @@ fn lines(overview: &Overview, nodes: &[NodeReport], width: usize) -> Vec<Line> {
         }
         if !group.advice.is_empty() && ![problem, &rescue].contains(&&group.advice) {
             let advice = paint::sentence(&paint::harmless(&group.advice));
-            lines.extend(paint::wrap(Style::Plain, &advice, width));
+            let is_warning = warnings.iter().any(|warning| warning.text == group.advice);
+            let style = if is_warning { Style::Bad } else { Style::Plain };
+            lines.extend(paint::wrap(style, &advice, width));
         }
     }
     for problem in status.members.iter().filter_map(MemberStatus::join_problem) {
@@ -371,7 +392,7 @@ mod tests {
     fn a_node_that_knows_no_others_shows_no_table() {
         let own =
             ClusterHandle::new(NodeId([9; 20]), "h:1".to_owned(), Secret::of(b"key"), Some(1));
-        let page = lines(&Overview::of(&own.0), &[], 80);
+        let page = lines(&Overview::of(&own.0), &[], &[], 80);
         let page: Vec<String> = page.iter().map(|line| line.paint(false)).collect();
         assert!(page.iter().any(|line| line.starts_with("A node knows only")), "{page:?}");
         assert!(!page.windows(2).any(|pair| pair == ["", ""]), "{page:?}");

@@ -13,7 +13,8 @@ use super::slots::SlotTable;
 use super::status::{MemberState, MemberStatus, Overview, Status, View};
 use super::table::{Epoch, NodeId, Table};
 use super::versions::{MEMBER_PROTOCOL, NegotiatedVersions};
-use super::voters::VoterOrder;
+use super::voters::{VoterOrder, outage};
+use super::warnings::{Profile, Warning};
 use crate::report::ClusterReport;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -84,6 +85,8 @@ pub struct ClusterHandle {
     links: Links,
     /// The nodes to which a coordinator's links cannot connect, each with its client address, and why.
     failures: Mutex<BTreeMap<(NodeId, String), Arc<str>>>,
+    /// The settings of the nodes whose heartbeats a coordinator receives.
+    profiles: Mutex<BTreeMap<NodeId, Profile>>,
 }
 
 impl ClusterHandle {
@@ -112,6 +115,7 @@ impl ClusterHandle {
             orders,
             links: Links::default(),
             failures: Mutex::default(),
+            profiles: Mutex::default(),
         };
         (Arc::new(cluster), arriving)
     }
@@ -164,6 +168,32 @@ impl ClusterHandle {
             report.copied_percent = status.copied_percent();
         }
         report
+    }
+
+    /// Records the settings of the connected nodes.
+    pub(crate) fn set_profiles(&self, profiles: Vec<(NodeId, Profile)>) {
+        *self.profiles.lock() = profiles.into_iter().collect();
+    }
+
+    /// Returns the warnings of this member. `has_password` says whether it asks its own clients for one.
+    pub(crate) fn warnings(&self, has_password: bool) -> Vec<Warning> {
+        let mistake = |text: &str| Warning::new(Warning::WRONG_JOIN, text.to_owned());
+        let mut warnings: Vec<Warning> = self.service.borrow().mistakes().map(mistake).collect();
+        let view = self.view();
+        let Some(status) = &view.status else { return warnings };
+        let down = status.rescue().or_else(|| outage(&status.group.as_ref()?.voters));
+        warnings.extend(down.map(|text| Warning::new(Warning::VOTER_DOWN, text)));
+        let profiles = self.profiles.lock();
+        let up = status.members.iter().filter(|member| member.state != MemberState::Down);
+        let nodes = up.filter_map(|node| Some((node.address.as_str(), profiles.get(&node.id)?)));
+        warnings.extend(Warning::of_policies(nodes.clone().map(|(at, node)| (at, &*node.policy))));
+        let open = nodes.filter(|(_, node)| has_password && !node.has_password);
+        for is_protected in [false, true] {
+            let alike = open.clone().filter(|(_, node)| node.is_protected == is_protected);
+            warnings
+                .extend(Warning::of_open_nodes(alike.map(|(at, _)| at).collect(), is_protected));
+        }
+        warnings
     }
 
     /// Sends an order to the membership. Returns false if the queue is full.

@@ -5,13 +5,15 @@ use super::message::Role;
 use super::slots::NODES_MAX;
 use super::status::{MemberState, MemberStatus, Status};
 use super::table::{NodeId, Table};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The nodes that an authority has known.
 #[derive(Default)]
 pub struct Roster {
     /// The last known status of each node, and when it was last heard, by the authority's clock.
     nodes: BTreeMap<NodeId, (MemberStatus, u64)>,
+    /// Members that are down, and whose address another one has had since. That one may be gone by now.
+    replaced: BTreeSet<NodeId>,
 }
 
 impl Roster {
@@ -41,13 +43,17 @@ impl Roster {
             })
             .collect();
         status.members.extend(lost);
-        let all = status.members.clone();
+        let down = status.members.iter().filter(|member| member.state == MemberState::Down);
+        let replaced = down.filter(|one| {
+            self.replaced.contains(&one.id) || self.is_replaced(one, &status.members)
+        });
+        self.replaced = replaced.map(|member| member.id).collect();
         // Nobody takes the slots of the last node, so it stays in the table when it leaves.
         let is_last = |member: &MemberStatus| member.is_leaving && table.members.len() == 1;
         status.members.retain(|member| {
             (table.number(member.id).is_some() && !is_last(member))
                 || member.state != MemberState::Down
-                || !self.is_over(now_ms, forget_ms, member, &all)
+                || !self.is_over(now_ms, forget_ms, member)
         });
         let is_shown = |id: &NodeId| status.members.iter().any(|member| member.id == *id);
         self.nodes.retain(|id, _| is_shown(id));
@@ -58,26 +64,25 @@ impl Roster {
         }
     }
 
-    /// Returns whether a member that is down need not be shown any longer.
-    fn is_over(
-        &self,
-        now_ms: u64,
-        forget_ms: u64,
-        member: &MemberStatus,
-        all: &[MemberStatus],
-    ) -> bool {
+    /// Returns whether a later member has the address of one that is down.
+    fn is_replaced(&self, member: &MemberStatus, all: &[MemberStatus]) -> bool {
         let heard_ms = |member: &MemberStatus| member.heard_ms.unwrap_or(u64::MAX);
-        let is_replaced = all.iter().any(|other| {
+        all.iter().any(|other| {
             let is_same_address = (other.role, &other.address) == (member.role, &member.address);
             let is_later = other.state != MemberState::Down
-                || (heard_ms(other), other.id) < (heard_ms(member), member.id);
+                || !self.replaced.contains(&other.id)
+                    && (heard_ms(other), other.id) < (heard_ms(member), member.id);
             other.id != member.id && is_same_address && is_later
-        });
+        })
+    }
+
+    /// Returns whether a member that is down need not be shown any longer.
+    fn is_over(&self, now_ms: u64, forget_ms: u64, member: &MemberStatus) -> bool {
         let is_old = self
             .nodes
             .get(&member.id)
             .is_some_and(|(_, heard_ms)| now_ms.saturating_sub(*heard_ms) >= forget_ms);
-        member.is_leaving || is_replaced || is_old
+        member.is_leaving || self.replaced.contains(&member.id) || is_old
     }
 }
 

@@ -26,6 +26,8 @@ const START_MS: u64 = 5000;
 const CHECK_INTERVAL_MS: u64 = 50;
 /// How long a node may be unreachable before this is reported. After a restart, links need a moment to connect.
 const UNREACHABLE_MS: u64 = 2000;
+/// Maximum number of addresses whose failures the description of a problem lists.
+const FAILURES_SHOWN: usize = 3;
 
 /// Why nothing is served, or what is wrong although requests are served.
 #[derive(Clone, Debug, PartialEq)]
@@ -57,6 +59,15 @@ pub struct Unreachable {
     pub reason: Arc<str>,
 }
 
+/// Why an address with which a member has started leads to no other member.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct JoinFailure {
+    /// A sentence with the address and the reason.
+    pub(crate) text: String,
+    /// Waiting does not help: the key or the port is wrong.
+    pub(crate) is_mistake: bool,
+}
+
 /// Whether a member serves, as last determined by its membership.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Service {
@@ -74,6 +85,7 @@ pub struct Service {
     lease_end_ms: Option<u64>,
     /// The nodes that have been unreachable for a while. Empty on nodes.
     unreachable: Vec<Unreachable>,
+    join_failures: Vec<JoinFailure>,
 }
 
 impl Service {
@@ -89,6 +101,7 @@ impl Service {
             granted_ms: None,
             lease_end_ms: None,
             unreachable: Vec::new(),
+            join_failures: Vec::new(),
         }
     }
 
@@ -116,6 +129,33 @@ impl Service {
         }
         self.has_served |= is_serving;
         self.cause = cause;
+    }
+
+    /// Returns whether no authority answers this member's heartbeats with grants.
+    pub(crate) fn lacks_authority(&self) -> bool {
+        matches!(self.cause, Some(Cause::Unheard | Cause::Silent | Cause::GrantsNothing))
+    }
+
+    /// Describes the addresses that this member dials with a wrong key, or that have a wrong port.
+    pub(super) fn mistakes(&self) -> impl Iterator<Item = &str> {
+        self.join_failures.iter().filter(|one| one.is_mistake).map(|one| one.text.as_str())
+    }
+
+    /// Says why no authority was ever heard, as far as known, and what to do.
+    fn unheard_advice(&self) -> String {
+        const START: &str =
+            "If coordinators are down, start them, also the one that was stopped last";
+        let has_mistakes = self.mistakes().next().is_some();
+        let shown = self.join_failures.iter().filter(|one| one.is_mistake == has_mistakes);
+        let sentences = shown.take(FAILURES_SHOWN).map(|one| format!("It {}", one.text));
+        match sentences.collect::<Vec<_>>().join(". ") {
+            reasons if has_mistakes => reasons,
+            reasons if reasons.is_empty() => START.to_owned(),
+            reasons => format!(
+                "{reasons}. Check that --join has the --cluster-addr of a member, by default its port for clients + \
+                 10000. {START}"
+            ),
+        }
     }
 
     /// Describes the problem in a sentence, or returns an empty string.
@@ -147,9 +187,9 @@ impl Service {
                 )
             }
             Some(Cause::Unheard) => format!(
-                "no authority has been heard since this member started {} ago: {stopped}. If coordinators are down, \
-                 start them, also the one that was stopped last",
-                span(ago_ms)
+                "no authority has been heard since this member started {} ago: {stopped}. {}",
+                span(ago_ms),
+                self.unheard_advice()
             ),
             Some(Cause::Silent) => format!("{silent}: {stopped}"),
             Some(Cause::GrantsNothing) => {
@@ -297,6 +337,11 @@ impl Monitor {
         if self.service.authority != address {
             address.clone_into(&mut self.service.authority);
         }
+    }
+
+    /// Records why addresses lead to no member.
+    pub(crate) fn set_join_failures(&mut self, failures: Vec<JoinFailure>) {
+        self.service.join_failures = failures;
     }
 
     /// Records any answer of a member.

@@ -6,6 +6,7 @@ use super::rules::SILENT_MS;
 use super::table::{ClusterId, Epoch, Member, NodeId, Table};
 use super::versions::{Incompatible, Versions};
 use super::voters::GroupStatus;
+use super::warnings::Warning;
 use crate::report::ClusterReport;
 use serde::{Deserialize, Serialize};
 
@@ -254,4 +255,13 @@ pub struct Overview {
     /// The addresses of members of other clusters that have the same key, and were refused.
     #[serde(default)]
     pub strangers: Vec<String>,
+}
+
+/// The reply to `LARDER CLUSTER`.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Description {
+    #[serde(flatten)]
+    pub(crate) overview: Overview,
+    #[serde(default)]
+    pub(crate) warnings: Vec<Warning>,
 }

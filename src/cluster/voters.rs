@@ -369,6 +369,26 @@ pub struct GroupStatus {
     pub advice: String,
 }
 
+/// Returns what to do about a minority of voters that is down, if there is one.
+pub(crate) fn outage(voters: &[VoterStatus]) -> Option<String> {
+    let mut down = voters.iter().filter(|voter| voter.is_voter && !voter.is_up);
+    let (first, second) = (down.next()?, down.next());
+    let address = &first.address;
+    Some(match second {
+        _ if first.is_failing => {
+            format!("the voter at {address} runs, but cannot use its --data-dir: check its disk")
+        }
+        Some(second) => format!(
+            "the voters at {address} and {} are down, and no other may fail: start them again, or replace them with \
+             `larder cluster voters remove`",
+            second.address
+        ),
+        None => format!(
+            "the voter at {address} is down: start it again, or replace it with `larder cluster voters remove`"
+        ),
+    })
+}
+
 impl GroupStatus {
     /// Returns what to do if too few voters are up to decide.
     pub fn rescue(&self) -> Option<String> {

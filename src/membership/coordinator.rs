@@ -374,8 +374,18 @@ impl<N: Connections> Driver<N> {
                 unreachable: cluster.unreachable(),
             }
         });
+        self.network.set_missing(self.monitor.service().lacks_authority() || self.misses_voter());
+        self.monitor.set_join_failures(self.network.join_failures());
         publish_service(&self.cluster, &self.monitor, change);
         publish_versions(&self.cluster, self.network.spoken());
+    }
+
+    /// Returns whether there is a voter without a connection to this coordinator.
+    fn misses_voter(&self) -> bool {
+        let view = self.cluster.view();
+        let group = view.status.as_ref().and_then(|status| status.group.as_ref());
+        let mut voters = group.into_iter().flat_map(|group| &group.voters);
+        voters.any(|voter| voter.member != self.cluster.id && !self.network.reaches(voter.member))
     }
 
     /// Publishes the routes to the workers if they have changed, and the current view for status commands.
@@ -405,6 +415,7 @@ impl<N: Connections> Driver<N> {
             status,
             at_ms: now_ms(),
         });
+        self.cluster.set_profiles(self.network.profiles());
         self.cluster.view.send_replace(view.clone());
         if let Some(status) = &view.status {
             self.cluster.leavers.lock().forget(status);

@@ -8,12 +8,13 @@ mod drivers;
 mod failure_log;
 mod muxer;
 mod preface;
+mod seeds;
 mod socket;
 mod transport;
 
 use super::settings::{Kind, Settings};
 use super::wire::{Request, SentAnswer, SentRequest, is_credible, node_id};
-use crate::cluster::{self, NodeId};
+use crate::cluster::{self, NodeId, Profile};
 use crate::server::{Pending, PendingLimits};
 use address::{host_and_port, in_words, multiaddr, socket_addr};
 use affiliation::{Affiliation, Own};
@@ -29,6 +30,7 @@ use libp2p::swarm::dial_opts::{DialOpts, PeerCondition};
 use libp2p::swarm::{DialError, ListenError, SwarmEvent};
 use libp2p::{Multiaddr, PeerId, Swarm, identify, kad};
 use preface::Failure;
+use seeds::Outcome;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::time::{Duration, Instant};
@@ -63,6 +65,8 @@ struct Contact {
     dialled: Vec<SocketAddr>,
     /// The version of the member protocol used with it.
     protocol: Option<u16>,
+    /// The settings that a node has sent with its last heartbeat.
+    profile: Option<Profile>,
 }
 
 /// A member's network.
@@ -75,6 +79,8 @@ pub(super) struct Network {
     looked_up: BTreeSet<PeerId>,
     kind: Kind,
     affiliation: Own,
+    /// The settings that this node sends with its heartbeats.
+    pub(super) profile: Option<Profile>,
     failure_log: FailureLog,
     pending: Pending,
     /// When evicted connections were last counted.
@@ -131,6 +137,7 @@ impl Network {
             looked_up: BTreeSet::new(),
             kind,
             affiliation,
+            profile: None,
             failure_log: FailureLog::new(settings.key.fingerprint()),
             pending,
             counted: Instant::now(),
@@ -234,7 +241,9 @@ impl Network {
     fn dial_all(&mut self, addresses: Vec<SocketAddr>) {
         for address in addresses {
             let is_there = |contact: &Contact| contact.dialled.contains(&address);
-            if !self.contacts.values().any(is_there) {
+            if self.contacts.values().any(is_there) {
+                self.discovery.dialled(address, &Outcome::Connected);
+            } else {
                 let dial = DialOpts::unknown_peer_id().address(multiaddr(address)).build();
                 // Immediate failures are retried later, except that libp2p refuses to dial an address on which it
                 // listens.
@@ -283,6 +292,7 @@ impl Network {
                     host: remote.map_or_else(String::new, |addr| addr.ip().to_string()),
                     dialled: Vec::new(),
                     protocol: None,
+                    profile: None,
                 };
                 (self.is_changed, self.provide_after) = (true, PROVIDE_SOON);
                 self.looked_up.remove(&peer_id);
@@ -291,6 +301,7 @@ impl Network {
                     self.pending.know(addr.ip());
                     if endpoint.is_dialer() {
                         contact.dialled.push(addr);
+                        self.discovery.dialled(addr, &Outcome::Connected);
                     }
                 }
                 None
@@ -348,6 +359,15 @@ impl Network {
     /// Handles a dialled address that leads to no other member.
     fn cannot_reach(&mut self, address: &Multiaddr, error: &(dyn std::error::Error + 'static)) {
         let (failure, at) = (Failure::behind(error), socket_addr(address));
+        let (words, is_spare) = (in_words(error), at.is_some_and(|at| self.discovery.is_spare(at)));
+        if let Some(at) = at {
+            let outcome = match failure {
+                Some(failure) => Outcome::Failed(failure),
+                None if words.contains("refused") => Outcome::Refused,
+                None => Outcome::Error(words.clone()),
+            };
+            self.discovery.dialled(at, &outcome);
+        }
         if failure == Some(Failure::Oneself)
             && let Some(at) = at
         {
@@ -357,12 +377,16 @@ impl Network {
                 return;
             }
         }
-        // A member without a coordinator keeps looking: its own may return to this address.
-        let is_served = self.kind == Kind::Authority || !self.coordinators().is_empty();
+        // A member that misses a coordinator keeps looking: it may return to this address.
+        let is_served = self.kind == Kind::Authority
+            || !self.coordinators().is_empty() && !self.discovery.is_missing();
         if let Some(at) = at.filter(|_| is_served && failure == Some(Failure::OtherCluster)) {
             self.discovery.forget(|_, addresses| addresses.contains(&at));
         }
-        self.failure_log.dialled(&host_and_port(address), failure, &in_words(error));
+        // `--join` may name members that are gone for good.
+        if failure.is_some() || !is_spare {
+            self.failure_log.dialled(&host_and_port(address), failure, &words);
+        }
     }
 
     /// Closes the connection to a member of another cluster. One of both had no cluster when it was opened.
@@ -397,7 +421,7 @@ impl Network {
         }
         match message {
             request_response::Message::Request {
-                request: SentRequest { request, .. },
+                request: SentRequest { request, profile, .. },
                 channel,
                 ..
             } => {
@@ -405,6 +429,9 @@ impl Network {
                 {
                     tracing::warn!(member = %id, "ignored an impossible heartbeat");
                     return None;
+                }
+                if let Some(contact) = self.contacts.get_mut(&id).filter(|_| profile.is_some()) {
+                    contact.profile = profile;
                 }
                 Some(Event::Asked(id, request, Channel::Member(channel)))
             }
@@ -428,7 +455,7 @@ impl Network {
         contact.protocol = transport::common_version(&info.protocols);
         if cfg!(feature = "next-protocol") {
             // Tests that this release ignores unknown requests of the next one.
-            let empty = SentRequest { cluster: None, request: Request::Empty };
+            let empty = SentRequest { cluster: None, profile: None, request: Request::Empty };
             self.swarm.behaviour_mut().rpc.send_request(&peer_id, empty);
         }
         self.discovery.found(peer_id, kind, &info.listen_addrs);

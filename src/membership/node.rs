@@ -6,7 +6,7 @@ use super::duplicate::Duplicate;
 use super::network::Network;
 use super::network::connections::{Connections, Event};
 use super::service::{
-    LeaseTimeout, notify_clients, publish_service, publish_versions, warn_of_default,
+    LeaseTimeout, notify_clients, profile, publish_service, publish_versions, warn_of_default,
 };
 use super::steps::{Step, prolong};
 use super::transfer::copier::Copier;
@@ -284,6 +284,7 @@ impl Driver {
                 NodeAction::Send(mut heartbeat) => {
                     // CONFIG SET may just have changed it.
                     heartbeat.capacity = capacity(self.server.config.number(Id::Maxmemory));
+                    self.network.profile = Some(profile(&self.server, &self.store));
                     self.network.ask_coordinators(&Request::Heartbeat(heartbeat));
                 }
                 NodeAction::Publish(fence) => {
@@ -460,6 +461,8 @@ impl Driver {
             let now = now_ms();
             let change = self.monitor.check_as_node(now, fences.current().until_ms());
             self.lapse.check(now, change.as_ref(), &self.server);
+            self.network.set_missing(self.monitor.service().lacks_authority());
+            self.monitor.set_join_failures(self.network.join_failures());
             publish_service(&self.cluster, &self.monitor, change);
             publish_versions(&self.cluster, self.network.spoken());
         }

@@ -2,10 +2,11 @@
 //! that others may serve.
 
 use crate::cluster::{
-    Change, ClusterHandle, Monitor, NegotiatedVersions, NodeId, SlotSet, Table, slot_of,
+    Change, ClusterHandle, Monitor, NegotiatedVersions, NodeId, Profile, SlotSet, Table, slot_of,
 };
-use crate::config::format_size;
+use crate::config::{Id, format_size};
 use crate::server::Server;
+use crate::store::Store;
 
 /// How long a node may be without a lease before its subscribers are disconnected. Often nobody has missed a message:
 /// while the authority restarts, no node serves, and then each keeps its slots. If a node has lost slots meanwhile, it
@@ -77,6 +78,16 @@ pub(super) fn publish_versions(cluster: &ClusterHandle, spoken: NegotiatedVersio
         }
         is_new
     });
+}
+
+/// Returns the settings of this node that coordinators check.
+pub(super) fn profile(server: &Server, store: &Store) -> Profile {
+    let is_loopback = server.addr().is_some_and(|addr| addr.ip().is_loopback());
+    Profile {
+        policy: store.budget.policy().name().to_owned(),
+        has_password: server.config.has_password(),
+        is_protected: is_loopback || server.config.is_on(Id::ProtectedMode),
+    }
 }
 
 /// Explains why this node gets most of the slots, if other nodes offer much less memory than its default.

@@ -3,7 +3,9 @@
 //! A message is a map. One of its fields depends on the kind of message, and one names the sender's cluster. Most
 //! values are maps, too. So older releases can skip fields and kinds that newer ones add (`cluster/versions.rs`).
 
-use crate::cluster::{ClusterId, Epoch, Grant, Heartbeat, NodeId, Status, VoterId, VoterOrder};
+use crate::cluster::{
+    ClusterId, Epoch, Grant, Heartbeat, NodeId, Profile, Status, VoterId, VoterOrder,
+};
 use libp2p::PeerId;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -17,6 +19,8 @@ const ADDRESS_MAX: usize = 300;
 pub(super) struct SentRequest {
     /// The sender's cluster. `None` if it has none yet, or does not know clusters by id.
     pub(super) cluster: Option<ClusterId>,
+    /// The settings of a node, with its heartbeats.
+    pub(super) profile: Option<Profile>,
     pub(super) request: Request,
 }
 
@@ -51,6 +55,8 @@ struct RequestFields {
     cluster: Option<ClusterId>,
     #[serde(skip_serializing_if = "Option::is_none")]
     heartbeat: Option<Heartbeat>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    profile: Option<Profile>,
     #[serde(skip_serializing_if = "Option::is_none")]
     news: Option<News>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -111,8 +117,8 @@ struct Duplicate {
 }
 
 impl From<SentRequest> for RequestFields {
-    fn from(SentRequest { cluster, request }: SentRequest) -> Self {
-        let mut fields = RequestFields { cluster, ..RequestFields::default() };
+    fn from(SentRequest { cluster, profile, request }: SentRequest) -> Self {
+        let mut fields = RequestFields { cluster, profile, ..RequestFields::default() };
         match request {
             Request::Heartbeat(heartbeat) => fields.heartbeat = Some(heartbeat),
             Request::News(epoch) => fields.news = Some(News { epoch }),
@@ -130,8 +136,8 @@ impl From<SentRequest> for RequestFields {
 }
 
 impl From<RequestFields> for SentRequest {
-    fn from(fields: RequestFields) -> Self {
-        let cluster = fields.cluster;
+    fn from(mut fields: RequestFields) -> Self {
+        let (cluster, profile) = (fields.cluster, fields.profile.take());
         let request = match fields {
             RequestFields { heartbeat: Some(heartbeat), .. } => Request::Heartbeat(heartbeat),
             RequestFields { news: Some(News { epoch }), .. } => Request::News(epoch),
@@ -144,7 +150,7 @@ impl From<RequestFields> for SentRequest {
             RequestFields { voters: Some(order), .. } => Request::Voters(order),
             _ => Request::Empty,
         };
-        SentRequest { cluster, request }
+        SentRequest { cluster, profile, request }
     }
 }
 
@@ -327,7 +333,9 @@ mod tests {
             Request::Voters(VoterOrder { removed: Some(NodeId([1; 20])), ..VoterOrder::default() }),
             Request::Empty,
         ] {
-            let sent = SentRequest { cluster: Some(ClusterId(7)), request };
+            let policy = "noeviction".to_owned();
+            let profile = Some(Profile { policy, has_password: true, is_protected: false });
+            let sent = SentRequest { cluster: Some(ClusterId(7)), profile, request };
             let mut value = to_value(&sent).unwrap();
             add_field(&mut value);
             assert_eq!(from_value::<SentRequest>(value.clone()).unwrap(), sent, "{value}");
@@ -365,7 +373,7 @@ mod tests {
         let (request, answer) = (Request::Empty, Answer::Noted);
         assert_eq!(
             from_value::<SentRequest>(value.clone()).unwrap(),
-            SentRequest { cluster: None, request }
+            SentRequest { cluster: None, profile: None, request }
         );
         assert_eq!(from_value::<SentAnswer>(value).unwrap(), SentAnswer { cluster: None, answer });
     }

@@ -6,6 +6,7 @@
 //! not used as labels, as their number is unlimited; of prefixes, only the biggest are.
 
 use super::histogram::Histogram;
+use crate::cluster::Warning;
 use crate::report::{Ages, PrefixReport, Report, TypeReport};
 use crate::stats::process;
 use crate::store::usage::OTHER;
@@ -63,6 +64,7 @@ pub(super) struct Figures {
     pub(super) has_keys: bool,
     /// Set by coordinators of a cluster.
     pub(super) table: Option<TableState>,
+    pub(super) warnings: Vec<Warning>,
 }
 
 /// Writes a report as metrics.
@@ -115,6 +117,12 @@ impl Collector for Figures {
         out.each(
             ("larder_cluster_copied_ratio", None, help),
             copied.map(|percent| (Vec::new(), ConstGauge::new(f64::from(percent) / 100.0))),
+        )?;
+        let help = "Whether this server warns of something; /healthz has the details";
+        let has = |kind: &str| self.warnings.iter().any(|warning| warning.kind == kind);
+        out.each(
+            ("larder_warning", None, help),
+            Warning::KINDS.into_iter().map(|kind| (vec![("kind", kind)], gauge(has(kind).into()))),
         )?;
         out.process(report)
     }
@@ -394,7 +402,11 @@ mod tests {
 
     fn shown(role: Role, format: Format) -> String {
         let has_keys = role == Role::Node;
-        encode(Figures { report: report(role), has_keys, table: None }, format).unwrap()
+        encode(
+            Figures { report: report(role), has_keys, table: None, warnings: Vec::new() },
+            format,
+        )
+        .unwrap()
     }
 
     #[track_caller]
@@ -461,7 +473,12 @@ mod tests {
 
     #[test]
     fn a_node_whose_keys_are_locked_exports_the_rest() {
-        let figures = Figures { report: report(Role::Node), has_keys: false, table: None };
+        let figures = Figures {
+            report: report(Role::Node),
+            has_keys: false,
+            table: None,
+            warnings: Vec::new(),
+        };
         let text = encode(figures, Format::Text).unwrap();
         assert_lines(&text, &["larder_errors_total{role=\"node\",code=\"ERR\"} 3"]);
         assert!(!text.contains("larder_keys") && !text.contains("keyspace"), "{text}");

@@ -1,6 +1,6 @@
 //! The LARDER command: statistics, administration of the cluster, and requests that only Larder's servers send.
 
-use crate::cluster::{Challenge, Epoch, NodeId, Order, Overview, Secret, Versions};
+use crate::cluster::{Challenge, Description, Epoch, NodeId, Order, Overview, Secret, Versions};
 use crate::collections::Kind;
 use crate::command::connection::WRONGPASS;
 use crate::command::options::{db, int};
@@ -304,7 +304,8 @@ pub(crate) fn cluster(
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
     let cluster = cx.server.cluster_handle().ok_or(NO_MEMBER)?;
-    let text = serde_json::to_string(&Overview::of(cluster));
+    let warnings = cluster.warnings(cx.server.config.has_password());
+    let text = serde_json::to_string(&Description { overview: Overview::of(cluster), warnings });
     reply.bulk(text.map_err(|_| Error::new("ERR the overview cannot be written"))?.as_bytes());
     Ok(())
 }

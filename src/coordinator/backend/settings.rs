@@ -28,6 +28,19 @@ pub enum Settings {
     },
 }
 
+impl Settings {
+    /// Returns whether links log in to the node at this address without a secret.
+    pub(crate) fn lacks_password(&self, addr: &str) -> bool {
+        match self {
+            Settings::List { password: None, .. } => true,
+            Settings::List { password: Some(NodePassword::OfNodes(nodes)), .. } => {
+                nodes.get(addr).is_some_and(|node| !node.config.has_password())
+            }
+            _ => false,
+        }
+    }
+}
+
 /// The password of the nodes in a fixed list.
 pub enum NodePassword {
     /// The one in `--node-password-file`.

@@ -54,6 +54,14 @@ impl Sightings {
                 return;
             }
         }
+        if heartbeat.leaving && heartbeat.role == Role::Node {
+            // As a leader, this coordinator would show a node that this one has replaced as down.
+            self.members.retain(|_, other| {
+                other.is_connected
+                    || other.heartbeat.role != Role::Node
+                    || other.heartbeat.address != heartbeat.address
+            });
+        }
         let last = self.members.get(&heartbeat.id).filter(|last| last.is_up(now_ms));
         let since_ms = last.map_or(now_ms, |last| last.since_ms);
         let heartbeat = heartbeat.clone();

@@ -9,7 +9,7 @@ use super::authority::AuthorityState;
 use crate::cluster::{
     Authority, Candidate, Decider, GroupAuthority, GroupStatus, IDLE_TICK_MS, NodeId, RaftMember,
     SILENT_MS, STEP_SLOTS, Table, TableAuthority, VOTERS, VoterId, VoterOrder, VoterStatus,
-    VotersChange, next_change, now_ms,
+    VotersChange, next_change, now_ms, outage,
 };
 use crate::membership::network::connections::{Channel, Connections};
 
@@ -374,26 +374,12 @@ impl<N: Connections> Driver<N> {
         let count = voters.iter().filter(|voter| voter.is_voter).count();
         let others =
             candidates.iter().filter(|one| one.is_up && one.member != self.cluster.id).count();
-        let mut down = voters.iter().filter(|voter| voter.is_voter && !voter.is_up);
-        let (down, also_down) = (down.next(), down.next());
-        let advice = match (self.sightings.stranger(now, self.own_group()), down) {
+        let advice = match (self.sightings.stranger(now, self.own_group()), outage(&voters)) {
             (Some(stranger), _) => format!(
                 "the coordinator at {stranger} never votes, since its --data-dir belongs to another group: start it again with an \
                  empty one"
             ),
-            (None, Some(failing)) if failing.is_failing => format!(
-                "the voter at {} runs, but cannot use its --data-dir: check its disk",
-                failing.address
-            ),
-            (None, Some(down)) if let Some(other) = also_down => format!(
-                "the voters at {} and {} are down, and no other may fail: start them again, or replace them with `larder \
-                 cluster voters remove`",
-                down.address, other.address
-            ),
-            (None, Some(down)) => format!(
-                "the voter at {} is down: start it again, or replace it with `larder cluster voters remove`",
-                down.address
-            ),
+(None, Some(outage)) => outage,
             // A cluster with one coordinator needs no advice.
             (None, None) if count < VOTERS && (1..VOTERS - 1).contains(&others) => {
                 "one coordinator decides, and without it nothing is served: add a third coordinator with a --data-dir, and any \

@@ -1,6 +1,6 @@
 //! The interface between a member and its network.
 
-use crate::cluster::{ClusterId, NegotiatedVersions, NodeId};
+use crate::cluster::{ClusterId, JoinFailure, NegotiatedVersions, NodeId, Profile};
 use crate::membership::wire::{Answer, Request, SentAnswer};
 use libp2p::request_response::ResponseChannel;
 
@@ -40,6 +40,15 @@ pub(crate) trait Connections {
 
     /// Returns the protocol versions of the other members, and which members were refused.
     fn spoken(&mut self) -> NegotiatedVersions;
+
+    /// Says whether the authority or a voter is missing: then the search for coordinators is quick.
+    fn set_missing(&mut self, is_missing: bool);
+
+    /// Returns why the addresses with which this member has started lead to no other one.
+    fn join_failures(&self) -> Vec<JoinFailure>;
+
+    /// Returns the settings of the connected nodes, as far as their releases send them.
+    fn profiles(&self) -> Vec<(NodeId, Profile)>;
 
     /// Returns whether there is a connection to a member.
     fn reaches(&self, id: NodeId) -> bool;

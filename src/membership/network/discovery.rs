@@ -1,35 +1,37 @@
-//! Decides which addresses to dial, and when: the members named by `--join` while there is no coordinator, and always
-//! coordinators whose connection was lost. Kademlia finds the unknown ones.
+//! Decides which addresses to dial, and when: the members named by `--join`, and coordinators whose connection was lost.
+//! Kademlia finds the unknown ones.
+//!
+//! The search is quick while no authority is heard or a voter is missing. It goes on slowly after that, because a member
+//! that was started without `--join` may know nobody, and can only be found.
 
 use super::address::socket_addr;
+use super::seeds::{Outcome, Seed};
+use crate::cluster::JoinFailure;
 use crate::membership::settings::Kind;
+use crate::net::names;
 use libp2p::{Multiaddr, PeerId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
-use tokio::net::lookup_host;
 use tokio::sync::mpsc;
-use tokio::time::timeout;
 
 /// Minimum and maximum pause between attempts. It doubles, with jitter. The maximum is shorter than the time that an
 /// authority gives members to return after a start or a pause (`RETURN_MS`).
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
-/// How often a member with a coordinator looks for more.
+/// How often a member that misses nobody looks for more.
 const RECHECK_AFTER: Duration = Duration::from_secs(5);
-/// A coordinator that has been lost for this long, while others were connected, is no longer dialled.
+/// A coordinator that has been lost for this long is no longer dialled by a member that misses nobody.
 const FORGOTTEN: Duration = Duration::from_secs(600);
 /// Maximum interval at which a coordinator dials a lost one, apart from the pause between attempts. The lost one may be
 /// needed for a majority. If it restarts without its directory, it must be found before it founds another cluster
 /// (`RETURN_MS`).
 const VOTER_PAUSE_MAX: Duration = Duration::from_millis(500);
-/// Timeout for resolving a name.
-const RESOLVE: Duration = Duration::from_secs(5);
 /// Capacity of the queue of resolved names.
 const RESOLVED_MAX: usize = 16;
 
-/// A name and its addresses.
-type Resolved = (String, Vec<SocketAddr>);
+/// The index of a seed, and its addresses.
+type Resolved = (usize, Result<Vec<SocketAddr>, String>);
 
 struct Coordinator {
     addresses: Vec<SocketAddr>,
@@ -51,9 +53,11 @@ impl Coordinator {
 
 /// The state of the search, which never ends but slows down.
 pub(crate) struct Discovery {
-    /// Addresses from the command line and from the last incarnation, and those being resolved.
-    named: Vec<String>,
-    resolving: Vec<String>,
+    seeds: Vec<Seed>,
+    /// When they were last dialled.
+    seeded: Option<Instant>,
+    /// No authority is heard, or a voter is missing.
+    is_missing: bool,
     results: (mpsc::Sender<Resolved>, mpsc::Receiver<Resolved>),
     coordinators: BTreeMap<PeerId, Coordinator>,
     /// Addresses of this member itself.
@@ -65,11 +69,13 @@ pub(crate) struct Discovery {
 
 impl Discovery {
     /// Starts with the named members and the coordinators known to the last incarnation.
-    pub(crate) fn new(mut named: Vec<String>, known: Vec<String>, kind: Kind) -> Self {
-        named.extend(known);
+    pub(crate) fn new(named: Vec<String>, mut known: Vec<String>, kind: Kind) -> Self {
+        known.retain(|address| !named.contains(address));
+        let known = known.into_iter().map(|address| Seed::new(address, false));
         Discovery {
-            named,
-            resolving: Vec::new(),
+            seeds: named.into_iter().map(|name| Seed::new(name, true)).chain(known).collect(),
+            seeded: None,
+            is_missing: true,
             results: mpsc::channel(RESOLVED_MAX),
             coordinators: BTreeMap::new(),
             own: BTreeSet::new(),
@@ -77,6 +83,19 @@ impl Discovery {
             next: Instant::now(),
             is_coordinator: kind.coordinates(),
         }
+    }
+
+    /// Records whether the authority or a voter is missing.
+    pub(crate) fn set_missing(&mut self, is_missing: bool) {
+        if is_missing && !self.is_missing {
+            self.next = self.next.min(Instant::now() + PAUSE_MAX.mul_f64(0.5 + fastrand::f64()));
+        }
+        self.is_missing = is_missing;
+    }
+
+    /// Returns whether the authority or a voter is missing.
+    pub(crate) fn is_missing(&self) -> bool {
+        self.is_missing
     }
 
     /// Returns the time until [`Discovery::due`] must be called.
@@ -88,31 +107,43 @@ impl Discovery {
     /// names come from [`Discovery::resolved`].
     pub(crate) fn due(&mut self, has_coordinator: bool) -> Vec<SocketAddr> {
         let mut addresses = Vec::new();
-        if !has_coordinator {
-            for name in self.named.clone() {
-                match name.parse() {
+        let is_complete = has_coordinator && !self.is_missing;
+        if !is_complete || self.seeded.is_none_or(|at| at.elapsed() >= RECHECK_AFTER / 2) {
+            self.seeded = Some(Instant::now());
+            for index in 0..self.seeds.len() {
+                let seed = &self.seeds[index];
+                match seed.name.parse() {
+                    _ if is_complete && !seed.is_given => {}
                     Ok(address) => addresses.push(address),
-                    Err(_) => self.resolve(name),
+                    Err(_) => self.resolve(index),
                 }
             }
         }
         self.coordinators.retain(|_, known| {
-            !has_coordinator || known.lost.is_none_or(|since| since.elapsed() < FORGOTTEN)
+            !is_complete || known.lost.is_none_or(|since| since.elapsed() < FORGOTTEN)
         });
         let lost = self.coordinators.values_mut().filter(|known| known.lost.is_some());
         let mut lost: Vec<&mut Coordinator> = lost.collect();
         let has_lost = !lost.is_empty();
-        // While others are connected, dial a coordinator less often the longer it has been lost.
+        // While nobody is missing, dial a coordinator less often the longer it has been lost.
         let most = if self.is_coordinator { VOTER_PAUSE_MAX } else { FORGOTTEN };
-        lost.retain(|known| !has_coordinator || known.is_due(most));
+        lost.retain(|known| !is_complete || known.is_due(most));
         let now = Some(Instant::now());
         lost.iter_mut().for_each(|known| known.dialled = now);
         let lost: Vec<SocketAddr> =
             lost.into_iter().flat_map(|known| known.addresses.clone()).collect();
         // The first coordinator may have no other member to look for.
-        let has_all = has_coordinator || (self.is_coordinator && self.named.is_empty());
+        let has_all =
+            is_complete || (self.is_coordinator && self.seeds.is_empty() && !has_coordinator);
         let is_settled = has_all && !has_lost;
-        self.pause = if is_settled { RECHECK_AFTER } else { (2 * self.pause).min(PAUSE_MAX) };
+        self.pause = if is_settled {
+            RECHECK_AFTER
+        } else if has_coordinator && !has_lost {
+            // The authority may only be overloaded, and a burst of lookups would add to that.
+            PAUSE_MAX
+        } else {
+            (2 * self.pause).min(PAUSE_MAX)
+        };
         self.next = Instant::now() + self.pause.mul_f64(0.5 + fastrand::f64());
         addresses.extend(lost);
         addresses.retain(|address| !self.own.contains(address));
@@ -120,38 +151,48 @@ impl Discovery {
     }
 
     /// Resolves a name in the background, because that may take long.
-    fn resolve(&mut self, name: String) {
-        if self.resolving.contains(&name) {
+    fn resolve(&mut self, index: usize) {
+        let seed = &mut self.seeds[index];
+        if std::mem::replace(&mut seed.is_resolving, true) {
             return;
         }
-        self.resolving.push(name.clone());
-        let results = self.results.0.clone();
+        let (name, results) = (seed.name.clone(), self.results.0.clone());
         tokio::spawn(async move {
-            let found = match timeout(RESOLVE, lookup_host(&name)).await {
-                Ok(Ok(found)) => found.collect(),
-                Ok(Err(error)) => {
-                    tracing::warn!(name, %error, "cannot resolve an address");
-                    Vec::new()
-                }
-                Err(_) => {
-                    tracing::warn!(name, "a name was not resolved in time");
-                    Vec::new()
-                }
-            };
+            let found = names::resolve(&name).await.map_err(|error| error.to_string());
             // The receiver may be gone.
-            drop(results.send((name, found)).await);
+            drop(results.send((index, found)).await);
         });
     }
 
     /// Waits for a name to be resolved. Returns its addresses.
     pub(crate) async fn resolved(&mut self) -> Vec<SocketAddr> {
         match self.results.1.recv().await {
-            Some((name, found)) => {
-                self.resolving.retain(|other| *other != name);
-                found
+            Some((index, found)) => {
+                self.seeds[index].resolved(&found);
+                found.unwrap_or_default()
             }
             None => std::future::pending().await,
         }
+    }
+
+    /// Records the result of dialling an address.
+    pub(super) fn dialled(&mut self, address: SocketAddr, outcome: &Outcome) {
+        self.seeds.iter_mut().for_each(|seed| seed.dialled(address, outcome));
+    }
+
+    /// Returns why seeds lead to no member. The fingerprint is that of this member's key.
+    pub(crate) fn failures(&self, fingerprint: &str) -> Vec<JoinFailure> {
+        // All members may be started with the same list of addresses.
+        let seeds = self.seeds.iter().filter(|seed| !seed.is_own() || self.seeds.len() == 1);
+        let needed = seeds.filter(|seed| seed.is_given || self.is_missing);
+        needed.filter_map(|seed| seed.failure(fingerprint)).collect()
+    }
+
+    /// Returns whether an address is only that of a seed, and has failed before, while nobody is missing.
+    pub(crate) fn is_spare(&self, address: SocketAddr) -> bool {
+        !self.is_missing
+            && self.seeds.iter().any(|seed| seed.has_failed_at(address))
+            && !self.coordinators.values().any(|known| known.addresses.contains(&address))
     }
 
     /// Records an address of this member itself.

@@ -5,7 +5,7 @@ use super::super::wire::{Answer, Request, SentAnswer, SentRequest};
 use super::affiliation::Affiliation;
 use super::connections::{Channel, Connections, Event};
 use super::{Contact, EVICTIONS_EVERY, Network};
-use crate::cluster::{ClusterId, NegotiatedVersions, NodeId};
+use crate::cluster::{ClusterId, JoinFailure, NegotiatedVersions, NodeId, Profile};
 use libp2p::futures::StreamExt;
 use std::time::Instant;
 
@@ -37,6 +37,18 @@ impl Connections for Network {
         NegotiatedVersions { protocols, incompatible, strangers }
     }
 
+    fn set_missing(&mut self, is_missing: bool) {
+        self.discovery.set_missing(is_missing);
+    }
+
+    fn join_failures(&self) -> Vec<JoinFailure> {
+        self.discovery.failures(&self.failure_log.fingerprint)
+    }
+
+    fn profiles(&self) -> Vec<(NodeId, Profile)> {
+        self.contacts.iter().filter_map(|(&id, one)| Some((id, one.profile.clone()?))).collect()
+    }
+
     fn reaches(&self, id: NodeId) -> bool {
         self.contacts.contains_key(&id)
     }
@@ -47,7 +59,8 @@ impl Connections for Network {
 
     fn ask(&mut self, id: NodeId, request: Request) {
         if let Some(contact) = self.contacts.get(&id) {
-            let sent = SentRequest { cluster: self.affiliation.cluster(), request };
+            let profile = self.profile.clone().filter(|_| matches!(request, Request::Heartbeat(_)));
+            let sent = SentRequest { cluster: self.affiliation.cluster(), profile, request };
             self.swarm.behaviour_mut().rpc.send_request(&contact.peer, sent);
         }
     }

@@ -17,7 +17,7 @@ const REFUSED_MAX: usize = 64;
 
 /// What was logged recently.
 pub(crate) struct FailureLog {
-    fingerprint: String,
+    pub(super) fingerprint: String,
     said: BTreeMap<(String, bool), Instant>,
     /// Members that have the key but were refused, by address: why, and when each was last seen.
     refused: BTreeMap<String, (Failure, Instant)>,
@@ -83,29 +83,7 @@ impl FailureLog {
         let fingerprint = &self.fingerprint;
         let text = "cannot connect to a member";
         match failure {
-            Some(Failure::OtherKey) => tracing::warn!(
-                address,
-                "{text}: it has another cluster key; the fingerprint of this one's is {fingerprint}"
-            ),
-            Some(failure @ Failure::OtherVersion(_)) => {
-                tracing::warn!(address, "{text}: {failure}")
-            }
-            Some(Failure::Oneself) => {
-                tracing::warn!(
-                    address,
-                    "{text}: it is this member itself; give another one with --join"
-                );
-            }
-            Some(Failure::ClientPort) => tracing::warn!(
-                address,
-                "{text}: it is a port for clients; --join takes the --cluster-addr of a member, by default its port for \
-                 clients + 10000"
-            ),
-            Some(Failure::Silent) => tracing::warn!(
-                address,
-                "{text}: it accepts connections but does not respond: it is frozen, overloaded, or not a cluster member"
-            ),
-            Some(failure) => tracing::warn!(address, "{text}: {failure}"),
+            Some(failure) => tracing::warn!(address, "{text}: {}", failure.explain(fingerprint)),
             None if error.contains("refused") => {
                 tracing::warn!(address, error, "{text}: nobody listens there");
             }

@@ -96,6 +96,21 @@ impl Failure {
         versions.or_else(|| Failure::ALL.into_iter().find(|failure| text.contains(failure.text())))
     }
 
+    /// Describes it for the member that has dialled, with advice. The fingerprint is that of this member's key.
+    pub(crate) fn explain(self, fingerprint: &str) -> String {
+        match self {
+            Failure::OtherKey => format!(
+                "{self}; the fingerprint of this one's is {fingerprint}, and all members need the same --cluster-key-file"
+            ),
+            Failure::Oneself => format!("{self}; give another one with --join"),
+            Failure::ClientPort | Failure::NoMember => format!(
+                "{self}; --join takes the --cluster-addr of a member, by default its port for clients + 10000"
+            ),
+            Failure::Silent => format!("{self}: it is frozen, overloaded, or not a cluster member"),
+            _ => self.to_string(),
+        }
+    }
+
     fn text(self) -> &'static str {
         match self {
             Failure::OtherVersion(_) => "it speaks another version of the member protocol",

@@ -1,7 +1,7 @@
 //! The network between simulated members: connections that are opened, cut off and closed, and messages with latency.
 
 use super::executor::{self, Process};
-use crate::cluster::{ClusterId, NegotiatedVersions, NodeId};
+use crate::cluster::{ClusterId, JoinFailure, NegotiatedVersions, NodeId, Profile};
 use crate::membership::network::connections::{Channel, Connections, Event};
 use crate::membership::settings::Kind;
 use crate::membership::wire::{Answer, Frame, Request};
@@ -267,6 +267,18 @@ impl Connections for Endpoint {
 
     fn spoken(&mut self) -> NegotiatedVersions {
         NegotiatedVersions::default()
+    }
+
+    fn set_missing(&mut self, _: bool) {
+        // The simulation connects members by itself.
+    }
+
+    fn join_failures(&self) -> Vec<JoinFailure> {
+        Vec::new()
+    }
+
+    fn profiles(&self) -> Vec<(NodeId, Profile)> {
+        Vec::new()
     }
 
     fn reaches(&self, id: NodeId) -> bool {

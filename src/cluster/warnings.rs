@@ -1,0 +1,80 @@
+//! What an operator should put right although requests may be served. Status, health page and metrics show the same
+//! warnings, and none of them changes an exit code or an HTTP status.
+
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// Maximum number of addresses in a list within a sentence.
+const LISTED_MAX: usize = 3;
+
+/// The settings of a node that must suit those of other members. It sends them with its heartbeats.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Profile {
+    /// Its `maxmemory-policy`.
+    pub(crate) policy: String,
+    pub(crate) has_password: bool,
+    /// Without a password, it serves only clients on its own machine.
+    pub(crate) is_protected: bool,
+}
+
+/// A warning.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Warning {
+    /// One of [`Warning::KINDS`], unless it is from a later release.
+    pub(crate) kind: String,
+    /// What is wrong, and what to do.
+    pub(crate) text: String,
+}
+
+impl Warning {
+    pub(super) const VOTER_DOWN: &str = "voter_down";
+    pub(super) const WRONG_JOIN: &str = "wrong_join";
+    const MIXED_POLICIES: &str = "mixed_policies";
+    const OPEN_NODE: &str = "open_node";
+    pub(crate) const KINDS: [&str; 4] =
+        [Self::VOTER_DOWN, Self::WRONG_JOIN, Self::MIXED_POLICIES, Self::OPEN_NODE];
+
+    pub(super) fn new(kind: &str, text: String) -> Self {
+        Warning { kind: kind.to_owned(), text }
+    }
+
+    /// Warns if nodes, given by address and policy, differ.
+    pub(crate) fn of_policies<'a>(nodes: impl Iterator<Item = (&'a str, &'a str)>) -> Option<Self> {
+        let mut policies: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+        nodes.for_each(|(address, policy)| policies.entry(policy).or_default().push(address));
+        if policies.len() < 2 {
+            return None;
+        }
+        let each = policies.into_iter().map(|(policy, at)| format!("{policy} at {}", list(at)));
+        let text = format!(
+            "nodes have different eviction policies ({}), so it depends on its slot whether a key is evicted: give all \
+             the same --maxmemory-policy",
+            each.collect::<Vec<_>>().join("; ")
+        );
+        Some(Warning::new(Self::MIXED_POLICIES, text))
+    }
+
+    /// Warns of nodes without a password behind a coordinator that has one. `is_protected` is as in [`Profile`].
+    pub(crate) fn of_open_nodes(addresses: Vec<&str>, is_protected: bool) -> Option<Self> {
+        let (nodes, have) = match addresses.len() {
+            0 => return None,
+            1 => ("node", "has"),
+            _ => ("nodes", "have"),
+        };
+        let who = if is_protected { "on a node's machine" } else { "who can connect" };
+        let text = format!(
+            "this coordinator has a password, but the {nodes} at {} {have} none, so anybody {who} can read and delete \
+             keys: give each node --requirepass-file",
+            list(addresses)
+        );
+        Some(Warning::new(Self::OPEN_NODE, text))
+    }
+}
+
+fn list(mut addresses: Vec<&str>) -> String {
+    addresses.sort_unstable();
+    match addresses.len().saturating_sub(LISTED_MAX) {
+        0 => addresses.join(", "),
+        more => format!("{} and {more} more", addresses[..LISTED_MAX].join(", ")),
+    }
+}
