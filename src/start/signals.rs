@@ -6,13 +6,33 @@ use crate::server::{Running, Server};
 use anyhow::{Context, Result};
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::pin::pin;
+use std::time::{Duration, Instant};
 use tokio::signal::unix::{Signal, SignalKind, signal};
+
+/// Signals within this time count once: a wrapper such as `timeout` signals both its child and its process group.
+const REPEAT: Duration = Duration::from_secs(1);
+
+/// When the last signal that counted has arrived.
+#[derive(Default)]
+struct LastSignal(Option<Instant>);
+
+impl LastSignal {
+    /// Notes a signal. Returns whether it only repeats the last one.
+    fn is_repeated(&mut self) -> bool {
+        let is_repeated = self.0.is_some_and(|last| last.elapsed() < REPEAT);
+        if !is_repeated {
+            self.0 = Some(Instant::now());
+        }
+        is_repeated
+    }
+}
 
 /// The signals that stop a server. They are caught even before the server reports that it is ready.
 pub(super) struct Signals {
     runtime: tokio::runtime::Runtime,
     terminate: Signal,
     interrupt: Signal,
+    last: LastSignal,
 }
 
 impl Signals {
@@ -27,28 +47,34 @@ impl Signals {
             drop(signal(SignalKind::hangup())?);
             (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?)
         };
-        Ok(Signals { runtime, terminate, interrupt })
+        Ok(Signals { runtime, terminate, interrupt, last: LastSignal::default() })
     }
 
     /// Reports when the servers are ready. Runs until a signal arrives or the main server stops, and then stops all
     /// servers. A node of a cluster gives its slots to others first, unless a second signal arrives. Returns whether no
-    /// server has failed.
+    /// server has failed or was kept from that.
     pub(super) fn wait(mut self, role: &str, main: Running, others: Vec<Running>) -> bool {
+        let mut is_well = true;
         self.runtime.block_on(async {
             let mut ready = pin!(announce_ready(role, &main.server, &others));
             let (mut is_ready, mut is_leaving) = (false, false);
             loop {
-                tokio::select! {
+                let cause = tokio::select! {
                     () = &mut ready, if !is_ready => {
                         is_ready = true;
                         continue;
                     }
-                    _ = self.terminate.recv() => tracing::info!("SIGTERM: stopping"),
-                    _ = self.interrupt.recv() => tracing::info!("interrupted: stopping"),
+                    _ = self.terminate.recv() => "SIGTERM",
+                    _ = self.interrupt.recv() => "interrupted",
                     () = main.server.stopped() => break,
+                };
+                if self.last.is_repeated() {
+                    continue;
                 }
+                tracing::info!("{cause}: stopping");
                 if is_leaving {
                     tracing::warn!("second signal: keys that are not handed over yet are lost");
+                    is_well = false;
                 }
                 if is_leaving || !main.server.leave() {
                     break;
@@ -59,7 +85,6 @@ impl Signals {
         // Without this thread, the servers stop all the same.
         drop(std::thread::Builder::new().spawn(move || self.exit_if_interrupted()));
         // The coordinator is stopped first, because its requests in flight still need the nodes.
-        let mut is_well = true;
         for running in std::iter::once(main).chain(others) {
             running.server.stop();
             is_well &= !running.server.has_failed();
@@ -71,7 +96,7 @@ impl Signals {
 
     /// Ends the process at the next SIGINT, as Redis does: a stop may wait for slow clients, or forever for a script.
     fn exit_if_interrupted(mut self) {
-        self.runtime.block_on(self.interrupt.recv());
+        while self.runtime.block_on(self.interrupt.recv()).is_some() && self.last.is_repeated() {}
         tracing::warn!("interrupted while stopping: exiting at once");
         std::process::exit(1);
     }

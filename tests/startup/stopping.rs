@@ -36,7 +36,11 @@ fn an_interrupt_ends_a_stop_that_waits_for_a_client() {
     wait_for("the reply is being sent", LIMIT, is_executed);
     server.signal("TERM");
     wait_for("it begins to stop", LIMIT, || server.stderr().contains("SIGTERM: stopping"));
-    server.signal("INT");
+    // Signals right after the first one do not count.
+    wait_for("it ends", LIMIT, || {
+        server.signal("INT");
+        !server.alive()
+    });
     assert_eq!(server.wait_exit(LIMIT).code(), Some(1));
 }
 
