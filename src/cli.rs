@@ -4,6 +4,10 @@
 mod commands;
 mod failure;
 mod help;
+mod line;
+mod redis_url;
+mod target;
+mod values;
 mod variables;
 
 pub use commands::command;
@@ -11,14 +15,12 @@ pub use failure::{failed, refused};
 
 use crate::client::{self, cluster, leave, rebalance, stats, voters};
 use crate::config::Misuse;
-use crate::logging::print_line;
+use crate::logging::{self, print_line};
 use crate::membership::ClusterKey;
 use crate::start::{self, text};
 use anyhow::{Context, Result, bail};
 use clap::ArgMatches;
-use std::ffi::OsString;
 use std::io::{ErrorKind, Write};
-use std::os::unix::ffi::OsStrExt;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -28,7 +30,9 @@ use std::time::Duration;
 ///
 /// They are invalid, or help was requested: see [`refused`].
 pub fn parse() -> clap::error::Result<ArgMatches> {
-    variables::parse(command(), &std::env::args_os().collect::<Vec<_>>())
+    let command = command();
+    let line = line::disambiguate(&command, std::env::args_os().collect())?;
+    variables::parse(command, &line)
 }
 
 /// Executes the command line.
@@ -37,28 +41,35 @@ pub fn parse() -> clap::error::Result<ArgMatches> {
 ///
 /// An error at start, with a message for the user.
 pub fn run(matches: &ArgMatches) -> Result<ExitCode> {
-    if let Some(mistake) = variables::mistake(&command(), std::env::vars_os()) {
+    let command = command();
+    if let Some(mistake) = variables::mistake(&command, std::env::vars_os()) {
         return Ok(misused(&mistake));
     }
+    if let Some(("up" | "node" | "coordinator", matches)) = matches.subcommand() {
+        logging::init(&text(matches, "log-level"), &text(matches, "log-format"))?;
+    }
+    for warning in variables::ignored(&command, matches) {
+        logging::warn(&warning);
+    }
     match matches.subcommand() {
-        Some(("client", matches)) => client::run(client_options(matches)),
+        Some(("client", matches)) => client::run(target::client_options(matches)?),
         Some(("stats", matches)) => {
             let (addr, view) = stats_view(matches)?;
-            stats::run(&login_options(addr, matches), &view)
+            stats::run(&target::options(addr, matches)?, &view)
         }
         Some(("cluster", matches)) => match matches.subcommand() {
             Some(("keygen", matches)) => keygen(matches.get_one::<String>("file")),
             Some(("status", matches)) => {
-                let login = login_options(text(matches, "addr"), matches);
+                let login = login_options(matches)?;
                 cluster::status(&login, matches.get_flag("json"))
             }
             Some(("leave", matches)) => {
-                let login = login_options(text(matches, "addr"), matches);
+                let login = login_options(matches)?;
                 let wait = !matches.get_flag("no-wait");
                 leave::leave(&login, &text(matches, "node"), wait, matches.get_flag("force"))
             }
             Some(("rebalance", matches)) => {
-                let login = login_options(text(matches, "addr"), matches);
+                let login = login_options(matches)?;
                 let nodes = matches.get_one::<u16>("nodes").copied().map(usize::from);
                 let (dry_run, force) = (matches.get_flag("dry-run"), matches.get_flag("force"));
                 rebalance::rebalance(&login, dry_run, force, nodes)
@@ -66,10 +77,6 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode> {
             Some(("voters", matches)) => change_voters(matches),
             _ => bail!("no command"),
         },
-        Some(("coordinator", matches)) if !has_nodes(matches) => Ok(misused(
-            "the coordinator has no nodes: give their addresses (larder coordinator ADDR NODE...), or --cluster-key-file FILE \
-             to make it a cluster member",
-        )),
         Some((role, matches)) => start::run(role, matches),
         None => bail!("no command"),
     }
@@ -81,16 +88,10 @@ fn change_voters(matches: &ArgMatches) -> Result<ExitCode> {
         Some(("add", matches)) => (voters::Action::Add, matches),
         Some(("remove", matches)) => (voters::Action::Remove, matches),
         Some(("promote", matches)) => (voters::Action::Promote, matches),
-        _ => return voters::show(&login_options(text(matches, "addr"), matches)),
+        _ => return voters::show(&login_options(matches)?),
     };
-    let login = login_options(text(matches, "addr"), matches);
+    let login = login_options(matches)?;
     voters::change(&login, action, &text(matches, "coordinator"))
-}
-
-/// Returns whether a coordinator was given nodes or a cluster. `--join` alone passes, although it needs a key: a later
-/// check reports that.
-fn has_nodes(matches: &ArgMatches) -> bool {
-    ["nodes", "cluster-key-file", "join"].iter().any(|name| matches.contains_id(name))
 }
 
 /// Reports invalid usage in the format in which clap reports other errors.
@@ -118,32 +119,19 @@ fn keygen(file: Option<&String>) -> Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-fn client_options(matches: &ArgMatches) -> client::Options {
-    let words = matches.get_many::<OsString>("command").unwrap_or_default();
-    let (addr, command) = client::split_target(
-        text(matches, "addr"),
-        is_given(matches, "addr"),
-        words.map(|word| word.as_bytes().to_vec()).collect(),
-    );
-    client::Options {
-        command,
-        db: matches.get_one("db").copied().unwrap_or(0),
-        resp3: matches.get_flag("resp3"),
-        ..login_options(addr, matches)
-    }
-}
-
 /// Returns the address of the server, and the requested view of its statistics.
-fn stats_view(matches: &ArgMatches) -> Result<(String, stats::Selection)> {
-    let mut addr = text(matches, "addr");
+fn stats_view(matches: &ArgMatches) -> Result<(Option<String>, stats::Selection)> {
+    let mut addr = target::given_addr(matches);
     let mut watch = None;
     if let Some(given) = matches.get_one::<String>("watch") {
         let mut seconds = given.as_str();
         // For `larder stats --watch 127.0.0.1:4000`, clap takes the address for the seconds.
-        if seconds.contains([':', '/']) && !is_given(matches, "addr") {
-            (addr, seconds) = (given.clone(), "1");
+        if seconds.contains([':', '/']) && addr.is_none() {
+            (addr, seconds) = (Some(given.clone()), "1");
         }
-        let parsed = seconds.parse().ok().filter(|seconds| (0.1..=86_400.0).contains(seconds));
+        let parsed =
+            seconds.parse().ok().or_else(|| Some(values::parse_time(seconds)?.as_secs_f64()));
+        let parsed = parsed.filter(|seconds| (0.1..=86_400.0).contains(seconds));
         let Some(seconds) = parsed else {
             bail!(Misuse(format!("--watch {seconds:?}: expected seconds, from 0.1 to 86400")));
         };
@@ -154,19 +142,6 @@ fn stats_view(matches: &ArgMatches) -> Result<(String, stats::Selection)> {
     Ok((addr, stats::Selection { by, watch, count, json: matches.get_flag("json") }))
 }
 
-fn is_given(matches: &ArgMatches, name: &str) -> bool {
-    matches.value_source(name) == Some(clap::parser::ValueSource::CommandLine)
-}
-
-/// Returns the options that `client` and `stats` have in common.
-fn login_options(addr: String, matches: &ArgMatches) -> client::Options {
-    client::Options {
-        addr,
-        command: Vec::new(),
-        user: matches.get_one::<String>("user").cloned(),
-        password: matches.get_one::<String>("password").filter(|text| !text.is_empty()).cloned(),
-        db: 0,
-        resp3: false,
-        timeout: Duration::from_millis(matches.get_one("timeout-ms").copied().unwrap_or(5000)),
-    }
+fn login_options(matches: &ArgMatches) -> Result<client::Options> {
+    target::options(target::given_addr(matches), matches)
 }

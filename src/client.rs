@@ -9,6 +9,7 @@ mod help;
 mod human;
 pub mod leave;
 mod losses;
+mod members;
 mod options;
 mod outcome;
 mod overview;
@@ -29,6 +30,7 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 
+use crate::config::BOM;
 use connection::Connection;
 use execute::{execute, is_word, style};
 use format::Style;
@@ -44,12 +46,17 @@ pub fn split_target(
     given: bool,
     mut command: Vec<Vec<u8>>,
 ) -> (String, Vec<Vec<u8>>) {
-    let is_own = help::OWN_WORDS.iter().any(|(word, _)| addr.eq_ignore_ascii_case(word));
-    if given && (is_own || help::find(&[&addr]).is_some()) {
+    if given && is_command(&addr) {
         command.insert(0, addr.into_bytes());
         return (DEFAULT_ADDR.to_owned(), command);
     }
     (addr, command)
+}
+
+/// Returns whether a word is the name of a command, of Larder or of the client itself.
+pub(crate) fn is_command(word: &str) -> bool {
+    let is_own = help::OWN_WORDS.iter().any(|(own, _)| word.eq_ignore_ascii_case(own));
+    is_own || help::find(&[word]).is_some()
 }
 
 /// Runs the client. The exit code is 1 if a reply was an error.
@@ -86,8 +93,10 @@ fn script(options: &Options) -> Result<bool> {
     let mut connection = Connection::open(options)?;
     let mut out = io::stdout().lock();
     let mut all_good = true;
+    let mark = BOM.to_string();
     for line in io::stdin().lock().split(b'\n') {
-        let Some(args) = quote::split(&line?) else {
+        let line = line?;
+        let Some(args) = quote::split(line.strip_prefix(mark.as_bytes()).unwrap_or(&line)) else {
             writeln!(out, "Invalid argument(s)")?;
             all_good = false;
             continue;

@@ -6,19 +6,23 @@ mod misuse;
 mod param;
 mod params;
 mod redis;
+mod secret;
 mod value;
 
-pub(crate) use address::{canonical, check_address, port_of};
+pub(crate) use address::{
+    DEFAULT_HOST, DEFAULT_PORT, canonical, check_address, join_address, port_of, split_addresses,
+};
 pub(crate) use misuse::Misuse;
 pub use param::{Access, BULK_BYTES_MAX, Effect, Id, Kind, Param, REQUEST_BYTES_MAX, Scope};
 pub use params::{DEBUG_LOCAL, DEBUG_YES, PARAMS};
+pub use secret::read_secret;
+pub(crate) use secret::{BOM, SavedPassword, read_text};
 pub use value::{OutputLimit, format_size, parse_size};
 
 use value::Value;
 
 use crate::store::usage::{Separator, Settings};
 use crate::store::{Classes, Policy, Store};
-use anyhow::Context;
 use sha2::{Digest, Sha256};
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -32,8 +36,9 @@ const MAXMEMORY_MOST: u64 = 1 << 50;
 pub struct Config {
     numbers: Vec<AtomicU64>,
     texts: Vec<Mutex<String>>,
-    /// The SHA-256 digest of `requirepass`; `None` if no password is required.
-    password: Mutex<Option<[u8; 32]>>,
+    /// The SHA-256 digests of `requirepass` and of its form with a byte order mark, which are the same unless its file
+    /// has one; `None` if no password is required.
+    password: Mutex<Option<[[u8; 32]; 2]>>,
     /// The memory to which percentages refer if there is no `maxmemory`.
     usable_memory: AtomicU64,
     /// The maximum value of `maxclients`, since each client needs a file descriptor.
@@ -139,7 +144,7 @@ impl Config {
     pub fn set(&self, param: &Param, text: &str) -> Result<(), String> {
         match &param.kind {
             Kind::Secret => {
-                *lock(&self.password) = (!text.is_empty()).then(|| digest(text.as_bytes()));
+                *lock(&self.password) = (!text.is_empty()).then(|| [digest(text.as_bytes()); 2]);
             }
             Kind::OutputLimits => {
                 let mut current = lock(&self.texts[param.index]);
@@ -206,6 +211,12 @@ impl Config {
         }
     }
 
+    /// Sets `requirepass` to the password of a file.
+    pub(crate) fn set_password(&self, saved: &SavedPassword) {
+        let forms = [&saved.password, saved.marked.as_ref().unwrap_or(&saved.password)];
+        *lock(&self.password) = Some(forms.map(|form| digest(form.as_bytes())));
+    }
+
     /// Returns whether clients must authenticate.
     pub fn has_password(&self) -> bool {
         lock(&self.password).is_some()
@@ -213,13 +224,13 @@ impl Config {
 
     /// Returns the SHA-256 digest of the password, if one is required.
     pub fn password_digest(&self) -> Option<[u8; 32]> {
-        *lock(&self.password)
+        lock(&self.password).map(|[plain, _]| plain)
     }
 
     /// Checks a password in constant time. Returns `None` if no password is required.
     pub fn password_matches(&self, password: &[u8]) -> Option<bool> {
-        let expected = self.password_digest()?;
-        Some(digest(password).ct_eq(&expected).into())
+        let ([plain, marked], given) = ((*lock(&self.password))?, digest(password));
+        Some((given.ct_eq(&plain) | given.ct_eq(&marked)).into())
     }
 }
 
@@ -236,21 +247,6 @@ pub fn find_named(name: &[u8]) -> Option<(&'static Param, &'static str)> {
     });
     let name = str::from_utf8(name).ok()?.to_ascii_lowercase();
     INDEX.get_key_value(name.as_str()).map(|(name, param)| (*param, *name))
-}
-
-/// Returns the password in the first line of a file.
-///
-/// # Errors
-/// The file cannot be read, or that line is empty.
-pub fn read_secret(path: &str) -> anyhow::Result<String> {
-    let text = std::fs::read_to_string(path)
-        .with_context(|| format!("cannot read the password file {path}"))?;
-    match text.lines().next().map(str::trim) {
-        Some(password) if !password.is_empty() => Ok(password.to_owned()),
-        _ => anyhow::bail!(
-            "the password file {path} is empty: write the password into its first line"
-        ),
-    }
 }
 
 /// Returns the digest in which a password is stored.

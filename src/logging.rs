@@ -1,6 +1,11 @@
 //! Logs to standard error, as text or as one JSON object per line.
 
+mod escape;
+
+pub(crate) use escape::{escape_json, is_unprintable};
+
 use anyhow::{Result, anyhow};
+use escape::{EscapedFields, EscapedJson};
 use std::io::{IsTerminal, Write};
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -33,7 +38,10 @@ static IS_JSON: AtomicBool = AtomicBool::new(false);
 ///
 /// The level is invalid, or logging was initialized before.
 pub(crate) fn init(level: &str, format: &str) -> Result<()> {
-    let level: LevelFilter = level.parse().map_err(|_| anyhow!("--log-level {level:?}"))?;
+    let level = match LEVELS.iter().position(|name| name.eq_ignore_ascii_case(level)) {
+        Some(number) => FILTERS[number],
+        None => level.parse().map_err(|_| anyhow!("--log-level {level:?}"))?,
+    };
     let (filter, handle) = reload::Layer::new(targets(level));
     let registry = tracing_subscriber::registry().with(filter);
     // Without `log_internal_errors(false)`, a line that cannot be written causes a panic, for example if standard error
@@ -42,9 +50,10 @@ pub(crate) fn init(level: &str, format: &str) -> Result<()> {
         fmt::layer().with_writer(std::io::stderr).with_target(false).log_internal_errors(false);
     IS_JSON.store(format == "json", Relaxed);
     let done = if format == "json" {
-        registry.with(layer.json().flatten_event(true)).try_init()
+        registry.with(layer.json().flatten_event(true).with_writer(|| EscapedJson)).try_init()
     } else {
-        registry.with(layer.with_ansi(std::io::stderr().is_terminal())).try_init()
+        let layer = layer.with_ansi(std::io::stderr().is_terminal());
+        registry.with(layer.fmt_fields(EscapedFields)).try_init()
     };
     FILTER.get_or_init(|| handle);
     log_panics();
@@ -81,6 +90,15 @@ pub(crate) fn say(text: &str) {
     }
 }
 
+/// Warns whoever started the process: in the log of a server, else on standard error.
+pub(crate) fn warn(text: &str) {
+    if FILTER.get().is_some() {
+        tracing::warn!("{text}");
+    } else {
+        writeln!(std::io::stderr(), "larder: warning: {text}").ok();
+    }
+}
+
 /// Prints a line to standard output. Errors are ignored, since a closed standard output is no reason to stop.
 pub(crate) fn print_line(line: &str) {
     writeln!(std::io::stdout(), "{line}").ok();
@@ -100,10 +118,11 @@ fn targets(level: LevelFilter) -> Targets {
 
 /// Converts a value of `--log-level` to one of `loglevel`: its index in [`LEVELS`].
 pub(crate) fn number_of(level: &str) -> u64 {
-    match level {
-        "off" => 4,
-        "error" | "warn" => 3,
-        "info" => 2,
+    match level.to_ascii_lowercase().as_str() {
+        "nothing" => 4,
+        "error" | "warn" | "warning" => 3,
+        "info" | "notice" => 2,
+        "verbose" => 1,
         _ => 0,
     }
 }

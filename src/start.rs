@@ -1,11 +1,14 @@
 //! Starts and stops servers according to the command line.
 
+mod addresses;
 mod member;
 mod memory;
 mod signals;
 
+pub(crate) use addresses::{has_address_flags, is_given};
+
 use crate::cluster::SlotTable;
-use crate::config::{Config, Id, Misuse, PARAMS, check_address, format_size, read_secret};
+use crate::config::{Config, Id, Misuse, PARAMS, SavedPassword, check_address, format_size};
 use crate::coordinator::{Controls, Coordinator, NodePassword, PasswordFile, Settings};
 use crate::logging::{self, say};
 use crate::membership::ClusterKey;
@@ -15,13 +18,14 @@ use crate::node::Node;
 use crate::server::{self, Listeners, Role, Running, Server};
 use crate::stats::process;
 use crate::store::{Policy, Store};
+use addresses::address_flag;
 use anyhow::{Result, anyhow, bail};
 use clap::ArgMatches;
 use member::{Part, UpMember};
 use signals::Signals;
 use std::net::SocketAddr;
 use std::process::ExitCode;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 /// Memory of each node of `up`, in bytes.
 const UP_MAXMEMORY: u64 = 256 << 20;
@@ -36,12 +40,11 @@ const SPARE_DESCRIPTORS: u64 = 128;
 ///
 /// A server cannot be started. The message is written for the user.
 pub(crate) fn run(role: &str, matches: &ArgMatches) -> Result<ExitCode> {
-    logging::init(&text(matches, "log-level"), &text(matches, "log-format"))?;
     raise_descriptor_limit();
     let signals = Signals::catch()?;
     let (main, others) = match role {
         "up" => start_up(matches)?,
-        "node" => (start_node(&text(matches, "addr"), matches, None, None)?.0, Vec::new()),
+        "node" => (start_node(&addresses::own(matches)?, matches, None, None)?.0, Vec::new()),
         _ => (start_coordinator_alone(matches)?, Vec::new()),
     };
     Ok(if signals.wait(role, main, others) { ExitCode::SUCCESS } else { ExitCode::FAILURE })
@@ -77,9 +80,7 @@ fn configure(matches: &ArgMatches) -> Result<Config> {
         config.set_number(Id::MaxmemoryClients, memory::default_for_clients(matches));
     }
     if let Some(path) = matches.get_one::<String>("requirepass-file") {
-        config
-            .set(&PARAMS[Id::Requirepass as usize], &read_secret(path)?)
-            .map_err(|reason| anyhow!("--requirepass-file {path}: {reason}"))?;
+        config.set_password(saved_password(path)?);
     }
     Ok(config)
 }
@@ -87,6 +88,15 @@ fn configure(matches: &ArgMatches) -> Result<Config> {
 /// Returns how many descriptors the process may open for clients.
 fn descriptors_for_clients() -> u64 {
     process::descriptor_limit().saturating_sub(SPARE_DESCRIPTORS).max(1)
+}
+
+/// Reads `--requirepass-file`, once for all servers of the process: it may be a pipe.
+fn saved_password(path: &str) -> Result<&'static SavedPassword> {
+    static SAVED: OnceLock<SavedPassword> = OnceLock::new();
+    match SAVED.get() {
+        Some(saved) => Ok(saved),
+        None => SavedPassword::read(path).map(|saved| SAVED.get_or_init(|| saved)),
+    }
 }
 
 fn workers(config: &Config, default: usize) -> usize {
@@ -100,13 +110,6 @@ fn workers(config: &Config, default: usize) -> usize {
 
 fn cores() -> usize {
     std::thread::available_parallelism().map_or(1, std::num::NonZero::get)
-}
-
-/// Returns how the address of a server is given on the command line. `up` has flags for it.
-fn address_flag(matches: &ArgMatches) -> &'static str {
-    // `try_get_one` cannot be used, because it does not report unknown names in release builds.
-    let is_up = matches.ids().any(|id| id == "port");
-    if is_up { "--port or --host" } else { "ADDR, the first argument" }
 }
 
 /// Sets the parameters by which CONFIG GET shows the address and the number of workers.
@@ -278,6 +281,7 @@ fn start_coordinator(
     };
     match table.nodes().len() {
         0 => say(&format!("coordinator {addr}  of a cluster, workers {workers}")),
+        1 => say(&format!("coordinator {addr}  over 1 node, workers {workers}")),
         count => say(&format!("coordinator {addr}  over {count} nodes, workers {workers}")),
     }
     let server = Server::new(Role::Coordinator, config, None, workers, crate::command::entries());
@@ -322,17 +326,20 @@ fn node_password(
 }
 
 fn start_coordinator_alone(matches: &ArgMatches) -> Result<Running> {
-    let nodes: Vec<String> =
-        matches.get_many::<String>("nodes").unwrap_or_default().cloned().collect();
+    let nodes = addresses::nodes(matches)?;
+    let (kind, unused) = match nodes.is_empty() {
+        true => ("a cluster", ["node-password-file", "node-auth"]),
+        false => ("a fixed list", ["data-dir", "cluster-addr"]),
+    };
+    for flag in unused.into_iter().filter(|flag| matches.contains_id(flag)) {
+        tracing::warn!("the coordinator of {kind} ignores --{flag} and its variable");
+    }
     let over = if nodes.is_empty() { Backends::Cluster(None) } else { Backends::Nodes(nodes, &[]) };
-    Ok(start_coordinator(&text(matches, "addr"), over, matches, cores())?.0)
+    Ok(start_coordinator(&addresses::own(matches)?, over, matches, cores())?.0)
 }
 
 /// Starts nodes and a coordinator in this process.
 fn start_up(matches: &ArgMatches) -> Result<(Running, Vec<Running>)> {
-    let host = text(matches, "host");
-    let host =
-        if host.contains(':') && !host.starts_with('[') { format!("[{host}]") } else { host };
     let port: u16 = matches.get_one("port").copied().unwrap_or(6379);
     let count: u16 = matches.get_one("nodes-count").copied().unwrap_or(3);
     if u32::from(port) + u32::from(count) > u32::from(u16::MAX) {
@@ -345,14 +352,18 @@ fn start_up(matches: &ArgMatches) -> Result<(Running, Vec<Running>)> {
         env!("CARGO_PKG_VERSION"),
         std::process::id()
     ));
-    let main = format!("{host}:{port}");
+    let main = addresses::with_port(matches, port)?;
     let start_nodes = |up: Option<&UpMember>| -> Result<(Vec<Running>, Vec<String>)> {
         let (mut nodes, mut addrs) = (Vec::new(), Vec::new());
         for number in 1..=count {
             let port = if port == 0 { 0 } else { port + number };
             let up = up.map(|up| UpMember { number, ..up.clone() });
-            let (running, addr) =
-                start_node(&format!("{host}:{port}"), matches, Some(number), up.as_ref())?;
+            let (running, addr) = start_node(
+                &addresses::with_port(matches, port)?,
+                matches,
+                Some(number),
+                up.as_ref(),
+            )?;
             addrs.push(reachable(&addr));
             nodes.push(running);
         }

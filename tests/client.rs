@@ -1,6 +1,7 @@
 //! `larder client` as a process: one command, a script from standard input, the prompt on a pty.
 
 mod stats;
+mod targets;
 
 use crate::util::{Server, Value, free_addr, larder, terminal};
 use std::ffi::OsStr;
@@ -75,14 +76,6 @@ fn arguments_may_be_any_bytes() {
     let node = Server::node(&[]);
     let mut command = larder(&["client", &node.addr, "echo"]);
     assert_eq!(command.arg(OsStr::from_bytes(b"\xff\x01")).output().unwrap().stdout, b"\xff\x01\n");
-}
-
-#[test]
-fn a_url_is_refused_without_showing_its_password() {
-    let output = client(&["redis://:secret@127.0.0.1:1", "ping"], b"");
-    let error = text(&output.stderr);
-    assert!(error.contains("HOST:PORT") && !error.contains("secret"), "{error}");
-    assert_eq!(output.status.code(), Some(2));
 }
 
 #[test]

@@ -2,7 +2,10 @@
 
 mod access;
 mod environment;
+mod escapes;
+mod flags;
 mod messages;
+mod secrets;
 mod stopping;
 
 use crate::tools::{Output, cli, redis_cli, run, run_within};

@@ -346,7 +346,7 @@ pub fn larder(args: &[&str]) -> Command {
 pub fn larder_of(program: &str, args: &[&str]) -> Command {
     let mut command = Command::new(program);
     for (name, _) in std::env::vars_os() {
-        if name.to_string_lossy().starts_with("LARDER_") {
+        if name.to_string_lossy().starts_with("LARDER_") || name == "REDISCLI_AUTH" {
             command.env_remove(name);
         }
     }

@@ -1,9 +1,9 @@
 //! The commands with their flags, and their texts for `-h` and `--help`.
 
 use super::help::{self, flag};
-use super::variables;
+use super::{target, values, variables};
 use crate::client::{self, stats};
-use crate::config::{Config, Kind, PARAMS, Param, Scope, parse_size};
+use crate::config::{PARAMS, Scope};
 use clap::{Arg, ArgAction, Command, value_parser};
 
 /// Returns the definition of the whole command line.
@@ -37,6 +37,10 @@ fn up() -> Command {
             flag("host", Some("127.0.0.1"), "Address to listen on")
                 .value_name("HOST")
                 .default_value("127.0.0.1"),
+            flag("bind", None, "The same as --host")
+                .value_name("HOST")
+                .conflicts_with("host")
+                .hide_short_help(true),
             flag(
                 "port",
                 Some("6379"),
@@ -66,7 +70,8 @@ fn up() -> Command {
 fn node() -> Command {
     let node = Command::new("node")
         .about("Start a node: a cache server that holds keys")
-        .arg(listen())
+        .arg(listen().conflicts_with_all(["bind", "port"]))
+        .args(listen_flags())
         .args(server_flags(&[Scope::Server, Scope::Shared, Scope::Node]));
     server_help(
         node,
@@ -79,6 +84,7 @@ fn coordinator() -> Command {
     let coordinator = Command::new("coordinator")
         .about("Start a coordinator: a proxy that makes nodes look like one Redis")
         .arg(listen())
+.args(listen_flags())
         .arg(
             Arg::new("nodes")
                 .value_name("NODE")
@@ -86,7 +92,7 @@ fn coordinator() -> Command {
                 .num_args(1..)
                 .help("Nodes of a fixed list, as HOST:PORT; none in a cluster")
                 .long_help(
-                    "Nodes of a fixed list, as HOST:PORT; none in a cluster.\nEvery coordinator of the \
+                    "Nodes of a fixed list, as HOST:PORT, separated by spaces or commas; none in a cluster.\nEvery coordinator of the \
                      same nodes needs the whole list, in any order. Keys do not move when the list changes: run FLUSHALL \
                      then.",
                 ),
@@ -225,7 +231,7 @@ fn client() -> Command {
         .about("Send commands to a node, a coordinator or any Redis server")
         .after_help(
             "Examples:\n  larder client                        a prompt on 127.0.0.1:6379\n  larder client \
-             127.0.0.1:4000 get k   one command",
+             127.0.0.1:4000 get k   one command\n  larder client -h cache -p 4000 ping  with the flags of redis-cli",
         )
         .arg(server())
         .arg(
@@ -296,24 +302,29 @@ fn server() -> Arg {
     Arg::new("addr")
         .value_name("ADDR")
         .default_value(client::DEFAULT_ADDR)
-        .help("Server, as HOST:PORT or the path of a Unix socket")
+        .help("Server, as HOST:PORT, a URL or the path of a Unix socket")
 }
 
-/// Returns the arguments for logging in.
-fn login() -> [Arg; 3] {
+/// Returns the arguments for connecting and logging in.
+fn login() -> [Arg; 7] {
     [
+        Arg::new(target::HOST).long("host").value_name("HOST").help("Host of the server, instead of ADDR; also -h HOST"),
+        Arg::new(target::PORT).long("port").short('p').value_name("PORT").value_parser(value_parser!(u16).range(1..)).help("Port of the server, instead of ADDR"),
+        flag("url", None, "Server and login, as redis://USER:PASSWORD@HOST:PORT/DB").short('u').value_name("URL"),
         flag("user", None, "User name for AUTH").value_name("USER"),
         flag(
             "password",
             None,
-            "Password\nOther users of the machine can see the command line: prefer the environment.",
+            "Password\nOther users of the machine can see the command line: prefer a file or the environment. Without \
+             a password, REDISCLI_AUTH is tried.",
         )
         .short('a')
         .value_name("PASSWORD"),
+        flag("password-file", None, "File with the password").value_name("FILE").conflicts_with("password"),
         flag("timeout-ms", Some("5000"), "Longest wait for connection, login and statistics")
             .value_name("MS")
             .default_value("5000")
-            .value_parser(value_parser!(u64).range(1..)),
+            .value_parser(values::timeout_ms),
     ]
     .map(|arg| arg.help_heading(help::CONNECTION))
 }
@@ -321,16 +332,26 @@ fn login() -> [Arg; 3] {
 fn listen() -> Arg {
     Arg::new("addr")
         .value_name("ADDR")
-        .required(true)
+        .required_unless_present_any(["bind", "port"])
         .help("Address to listen on, as HOST:PORT; port 0 picks a free one")
+}
+
+/// Returns the flags that can take the place of [`listen`].
+fn listen_flags() -> [Arg; 2] {
+    [
+        flag("bind", Some("127.0.0.1"), "Host to listen on, instead of ADDR").value_name("HOST"),
+        flag("port", Some("6379"), "Port to listen on, instead of ADDR")
+            .value_name("PORT")
+            .value_parser(value_parser!(u16)),
+    ]
 }
 
 /// Returns the flags of a server: those of its parameters, and the others.
 fn server_flags(scopes: &[Scope]) -> Vec<Arg> {
     let parsed = |arg: Arg| match PARAMS.iter().find(|param| arg.get_id() == param.name) {
-        Some(param) => {
-            arg.allow_hyphen_values(true).value_parser(move |text: &str| flag_value(param, text))
-        }
+        Some(param) => arg
+            .allow_hyphen_values(true)
+            .value_parser(move |text: &str| values::of_param(param, text)),
         None => arg,
     };
     let mut args: Vec<Arg> = help::params(scopes).into_iter().map(parsed).collect();
@@ -341,10 +362,12 @@ fn server_flags(scopes: &[Scope]) -> Vec<Arg> {
             .help_heading(help::SECURITY),
     );
     args.push(
-        flag("log-level", Some("info"), "Log level: error, warn, info, debug or trace")
+        flag("log-level", Some("info"), "Log level: error, warn, info, debug or trace\nThose of Redis work too: nothing, warning, notice, verbose.")
+.alias("loglevel")
             .value_name("LEVEL")
             .default_value("info")
-            .value_parser(["error", "warn", "info", "debug", "trace"])
+            .value_parser(["error", "warn", "info", "debug", "trace", "nothing", "warning", "notice", "verbose"])
+.ignore_case(true)
             .hide_possible_values(true)
             .help_heading(help::LOGGING),
     );
@@ -362,19 +385,6 @@ fn server_flags(scopes: &[Scope]) -> Vec<Arg> {
         .help_heading(help::LOGGING),
     );
     args
-}
-
-/// Converts the value of a flag to that of the parameter, or returns what is wrong with it.
-fn flag_value(param: &Param, text: &str) -> Result<String, String> {
-    let text = match &param.kind {
-        Kind::SizeOrPercent if text.ends_with('%') => text.to_owned(),
-        Kind::Size { .. } | Kind::SizeOrPercent => match parse_size(text) {
-            Some(bytes) => bytes.to_string(),
-            None => return Err("expected a size such as 256mb, 1.5gb or 1073741824".to_owned()),
-        },
-        _ => text.to_owned(),
-    };
-    Config::default().check(param, &text).map(|()| text)
 }
 
 #[cfg(test)]

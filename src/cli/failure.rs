@@ -12,6 +12,8 @@ const USAGE: u8 = 2;
 /// Reports an error that ends the process.
 pub fn failed(error: &anyhow::Error) -> ExitCode {
     if logging::is_json() {
+        // Even `--log-level nothing` must not hide why a server does not start.
+        logging::set_level(logging::number_of("error"));
         tracing::error!("{error:#}");
     } else {
         // Standard error may be closed, too.

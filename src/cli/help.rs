@@ -1,5 +1,6 @@
 //! The layout of `-h` and `--help`: the group of each parameter, and which ones the short screen shows.
 
+use super::values::Unit;
 use super::variables;
 use crate::config::{Id, Kind, PARAMS, Param, Scope};
 use clap::Arg;
@@ -119,11 +120,8 @@ fn default_of(param: &Param) -> Option<&'static str> {
 fn value_name(param: &Param) -> &'static str {
     match &param.kind {
         Kind::Number { .. } if param.name.ends_with("-ms") => "MS",
-        Kind::Number { .. } => {
-            let seconds = [Id::Timeout, Id::TcpKeepalive, Id::ForgetNodeAfter, Id::DrainTimeout];
-            let is_time = seconds.iter().any(|id| *id as usize == param.index);
-            if is_time { "SECONDS" } else { "NUMBER" }
-        }
+        Kind::Number { .. } if Unit::of(param).is_some_and(Unit::is_seconds) => "SECONDS",
+        Kind::Number { .. } => "NUMBER",
         Kind::Size { .. } | Kind::SizeOrPercent => "SIZE",
         Kind::Bool => "yes|no",
         Kind::Choice(_) => "NAME",

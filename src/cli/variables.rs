@@ -1,5 +1,8 @@
-//! Environment variables: there is one for every flag. Unknown variables with the prefix `LARDER_` are an error.
+//! Environment variables: there is one for every flag. Unknown variables with the prefix `LARDER_` are an error, and
+//! those that a command ignores get a warning.
 
+use super::target;
+use crate::start::{has_address_flags, is_given};
 use clap::builder::{BoolishValueParser, Resettable};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command, Id};
@@ -23,6 +26,12 @@ const OTHERS: [&str; 11] = [
 ];
 /// The only variable that must not be empty.
 const PASSWORD_FILE: &str = "LARDER_REQUIREPASS_FILE";
+/// Variables that are easily mistaken for each other. A command that ignores one suggests the first that it reads.
+const ALIKE: [&[&str]; 3] = [
+    &["LARDER_PASSWORD", "LARDER_REQUIREPASS"],
+    &["LARDER_PASSWORD_FILE", PASSWORD_FILE],
+    &["LARDER_URL", "LARDER_BIND", "LARDER_HOST", "LARDER_PORT"],
+];
 /// Maximum edit distance at which a similar name is suggested.
 const FAR: usize = 4;
 
@@ -37,7 +46,7 @@ pub(super) fn give(command: Command) -> Command {
         std::env::var_os(name).is_some_and(|value| value.is_empty()) && name != PASSWORD_FILE
     };
     let is_ours = |name: &String| is_ours(name) && !is_unset(name);
-    let command = command.mut_args(|arg| match arg.get_long().map(name_of).filter(is_ours) {
+    let command = command.mut_args(|arg| match variable_of(&arg).filter(is_ours) {
         Some(name) => {
             let is_switch = matches!(arg.get_action(), ArgAction::SetTrue);
             let arg = arg.env(name).hide_env(true);
@@ -61,14 +70,20 @@ pub(super) fn parse(command: Command, line: &[OsString]) -> clap::error::Result<
 
 /// Removes the variables of flags that cannot be used together with those on the command line.
 fn without_excluded(command: Command, matches: &ArgMatches) -> Command {
-    let is_given =
-        |arg: &&Arg| matches.value_source(arg.get_id().as_str()) == Some(ValueSource::CommandLine);
     let excludes = |one: &Arg, other: &Arg| {
         command.get_arg_conflicts_with(one).iter().any(|found| found.get_id() == other.get_id())
     };
-    let given: Vec<&Arg> = command.get_arguments().filter(is_given).collect();
-    let is_excluded =
-        |arg: &&Arg| given.iter().any(|given| excludes(given, arg) || excludes(arg, given));
+    // The first argument of a coordinator is a node after `--port` or `--bind`. Otherwise it excludes their variables.
+    let has_first = command.get_name() == "coordinator" && is_given(matches, "addr");
+    let is_node = has_first && has_address_flags(matches);
+    let is_on_line = |arg: &&Arg| {
+        is_given(matches, arg.get_id().as_str()) || (is_node && arg.get_id() == "nodes")
+    };
+    let given: Vec<&Arg> = command.get_arguments().filter(is_on_line).collect();
+    let is_excluded = |arg: &&Arg| {
+        (has_first && !is_node && matches!(arg.get_long(), Some("port" | "bind")))
+            || given.iter().any(|given| excludes(given, arg) || excludes(arg, given))
+    };
     let excluded = command.get_arguments().filter(is_excluded);
     let excluded: Vec<Id> = excluded.map(|arg| arg.get_id().clone()).collect();
     let command = command.mut_args(|arg| {
@@ -78,6 +93,11 @@ fn without_excluded(command: Command, matches: &ArgMatches) -> Command {
         Some((name, matches)) => command.mut_subcommand(name, |sub| without_excluded(sub, matches)),
         None => command,
     }
+}
+
+fn variable_of(arg: &Arg) -> Option<String> {
+    let has_none = [target::HOST, target::PORT].contains(&arg.get_id().as_str());
+    arg.get_long().filter(|_| !has_none).map(name_of)
 }
 
 pub(super) fn name_of(flag: &str) -> String {
@@ -106,8 +126,47 @@ pub(super) fn mistake(
     Some(format!("{unknown}: unknown variable{advice}"))
 }
 
+/// Returns warnings about the variables that are set, but have no effect on this command line. They show no values.
+pub(super) fn ignored(mut command: &Command, mut matches: &ArgMatches) -> Vec<String> {
+    let mut set = BTreeSet::new();
+    add_flags(command, &mut set);
+    set.retain(|name| {
+        let value = std::env::var_os(name).unwrap_or_default();
+        !value.is_empty() && !is_of_service(name, &value.to_string_lossy())
+    });
+    let mut path = command.get_name().to_owned();
+    while let Some((name, inner)) = matches.subcommand()
+        && let Some(sub) = command.find_subcommand(name)
+    {
+        (command, matches, path) = (sub, inner, format!("{path} {name}"));
+    }
+    let flag_of =
+        |name: &str| command.get_arguments().find(|arg| variable_of(arg).as_deref() == Some(name));
+    let (mut warnings, mut foreign) = (Vec::new(), Vec::new());
+    for name in set.iter().map(String::as_str) {
+        let alike = ALIKE.into_iter().find(|names| names.contains(&name)).unwrap_or_default();
+        if let Some(flag) = flag_of(name) {
+            let source = matches.value_source(flag.get_id().as_str());
+            if matches!(source, None | Some(ValueSource::DefaultValue)) {
+                warnings.push(format!("`{path}` ignores {name}, which its command line excludes"));
+            }
+        } else if let Some(meant) = alike.iter().find(|other| flag_of(other).is_some())
+            && !set.contains(*meant)
+        {
+            warnings.push(format!("`{path}` ignores {name}; did you mean {meant}?"));
+        } else {
+            foreign.push(name);
+        }
+    }
+    if !foreign.is_empty() {
+        let names = foreign.join(", ");
+        warnings.push(format!("`{path}` ignores {names}, which only other commands read"));
+    }
+    warnings
+}
+
 fn add_flags(command: &Command, known: &mut BTreeSet<String>) {
-    known.extend(command.get_arguments().filter_map(Arg::get_long).map(name_of));
+    known.extend(command.get_arguments().filter_map(variable_of));
     command.get_subcommands().for_each(|sub| add_flags(sub, known));
 }
 
@@ -154,6 +213,7 @@ mod tests {
             for arg in command.get_arguments() {
                 if let Some(long) =
                     arg.get_long().filter(|long| !["help", "version"].contains(long))
+                    && ![target::HOST, target::PORT].contains(&arg.get_id().as_str())
                 {
                     let variable = arg.get_env().map(|name| name.to_string_lossy().into_owned());
                     assert_eq!(variable, Some(name_of(long)), "{} --{long}", command.get_name());

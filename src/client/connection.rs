@@ -2,6 +2,7 @@
 //! idle.
 
 use std::io::{self, ErrorKind, Read, Write};
+use std::os::unix::ffi::OsStringExt;
 use std::time::Duration;
 
 use anyhow::{Result, anyhow, bail};
@@ -17,6 +18,7 @@ use crate::config::Misuse;
 
 pub(super) struct Connection {
     addr: String,
+    user: Option<String>,
     timeout: Duration,
     socket: Option<Socket>,
     received: Received,
@@ -35,6 +37,7 @@ impl Connection {
         }
         let mut connection = Connection {
             addr: options.addr.clone(),
+            user: options.user.clone(),
             timeout: options.timeout,
             socket: None,
             received: Received::new(),
@@ -129,6 +132,8 @@ impl Connection {
                 // Like redis-cli, continue if the server does not need a password.
                 remark(&format!("{} has no password: continuing without one", self.addr));
             }
+        } else {
+            self.try_password_of_redis_cli()?;
         }
         if self.state.resp3
             && let Some(refusal) = self.refusal(vec![b"HELLO".to_vec(), b"3".to_vec()])?
@@ -142,6 +147,19 @@ impl Connection {
                 let refusal = reply::with_advice(&refusal);
                 bail!("could not select database {} at {}: {refusal}", self.state.db, self.addr);
             }
+        }
+        Ok(())
+    }
+
+    /// Logs in with `REDISCLI_AUTH`. It may be set for another server, so a refusal does not end the client.
+    fn try_password_of_redis_cli(&mut self) -> Result<()> {
+        let password = std::env::var_os("REDISCLI_AUTH").filter(|password| !password.is_empty());
+        let Some(password) = password else { return Ok(()) };
+        let mut args = vec![b"AUTH".to_vec()];
+        args.extend(self.user.clone().map(String::into_bytes));
+        args.push(password.into_vec());
+        if let Some(refusal) = self.refusal(args)?.filter(|refusal| !asks_for_none(refusal)) {
+            remark(&format!("{} refuses the password in REDISCLI_AUTH: {refusal}", self.addr));
         }
         Ok(())
     }

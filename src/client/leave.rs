@@ -4,6 +4,7 @@ use super::Options;
 use super::connection::Connection;
 use super::human;
 use super::losses::Losses;
+use super::members::announced;
 use super::overview::{ask, node_reports, overview};
 use super::progress::Progress;
 use super::rebalance::{failure, is_stuck};
@@ -64,6 +65,7 @@ impl Departure {
 pub fn leave(options: &Options, node: &str, wait: bool, force: bool) -> Result<ExitCode> {
     super::exit_code(Connection::open(options).and_then(|mut connection| {
         let before = overview(&mut connection)?;
+        let node = &*announced(&before, node)?;
         let id = find(&before, node);
         let nodes = node_reports(&mut connection);
         let mut request = vec!["LARDER", "LEAVE", node];

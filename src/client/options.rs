@@ -11,7 +11,7 @@ pub struct Options {
     pub command: Vec<Vec<u8>>,
     /// The user to log in as. Only used with a password.
     pub user: Option<String>,
-    /// The password to log in with.
+    /// The password to log in with. Without one, that in `REDISCLI_AUTH` is tried.
     pub password: Option<String>,
     /// The database to select.
     pub db: u32,

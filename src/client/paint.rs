@@ -3,6 +3,7 @@
 use std::env;
 use std::io::{self, IsTerminal};
 
+use crate::logging::is_unprintable;
 use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
 
 /// Default number of columns.
@@ -69,7 +70,7 @@ pub(super) fn terminal_size() -> (usize, usize) {
 
 /// Returns a text with control characters replaced.
 pub(super) fn harmless(text: &str) -> String {
-    text.chars().map(|c| if c.is_control() { '·' } else { c }).collect()
+    text.chars().map(|c| if is_unprintable(c) { '·' } else { c }).collect()
 }
 
 /// Returns multi-line text with control characters replaced, except line breaks and tabs.
@@ -77,7 +78,7 @@ pub(super) fn harmless_lines(text: &[u8]) -> String {
     let layout = |c| matches!(c, '\n' | '\t');
     // A carriage return alone would overwrite the line.
     let text = String::from_utf8_lossy(text).replace("\r\n", "\n");
-    text.chars().map(|c| if c.is_control() && !layout(c) { '·' } else { c }).collect()
+    text.chars().map(|c| if is_unprintable(c) && !layout(c) { '·' } else { c }).collect()
 }
 
 /// A line of text in pieces.

@@ -2,6 +2,7 @@
 
 use super::Options;
 use super::connection::Connection;
+use super::members::announced;
 use super::overview::{ask, no_status, overview, short, wide_terminal};
 use super::paint::{self, Line, Style};
 use super::table::{Kind, Table};
@@ -72,8 +73,14 @@ pub fn show(options: &Options) -> Result<ExitCode> {
 /// The server cannot be reached, refuses, or the change is not made in time.
 pub fn change(options: &Options, action: Action, names: &str) -> Result<ExitCode> {
     super::exit_code(Connection::open(options).and_then(|mut connection| {
+        let before = overview(&mut connection).ok();
+        let names = names.split(',').map(str::trim).map(|name| match &before {
+            Some(before) => announced(before, name),
+            None => Ok(name.to_owned()),
+        });
+        let names = &*names.collect::<Result<Vec<_>>>()?.join(",");
         let request = ["LARDER", "VOTERS", action.word(), names];
-        let status = overview(&mut connection).ok().and_then(|overview| overview.status);
+        let status = before.and_then(|overview| overview.status);
         let mut term = status.and_then(|status| status.group).map_or(0, |group| group.term);
         ask(&mut connection, &request)?;
         let began = Instant::now();

@@ -3,13 +3,40 @@
 use super::Misuse;
 use std::net::{IpAddr, SocketAddr};
 
-/// Returns the port of `HOST:PORT`. A name as the host is not checked, as it may become resolvable later.
+/// The host and the port of a server, unless others are given.
+pub(crate) const DEFAULT_HOST: &str = "127.0.0.1";
+pub(crate) const DEFAULT_PORT: u16 = 6379;
+
+/// Returns whether a text has characters of a list or a URL, which no name of a host has.
+fn is_compound(text: &str) -> bool {
+    text.contains(|c: char| matches!(c, ',' | ';' | '/' | '@') || c.is_whitespace())
+}
+
+/// Splits a list of addresses at commas and white space.
+pub(crate) fn split_addresses(list: &str) -> Vec<String> {
+    list.split(',').flat_map(str::split_whitespace).map(str::to_owned).collect()
+}
+
+/// Returns `HOST:PORT`, with brackets around an IPv6 address.
+///
+/// # Errors
+/// `host` is not just a host. The message does not show it, since it may be a URL with a password.
+pub(crate) fn join_address(host: &str, port: u16) -> Result<String, Misuse> {
+    let needs_brackets = host.contains(':') && !host.starts_with('[');
+    let addr = if needs_brackets { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
+    match port_of(&addr) {
+        Some(_) => Ok(addr),
+        None => Err(Misuse("expected one host name or IP address, without a port".to_owned())),
+    }
+}
+
+/// Returns the port of `HOST:PORT`. A name as the host is not resolved, as it may become resolvable later.
 pub(crate) fn port_of(addr: &str) -> Option<u16> {
     // The last part of an IPv6 address without brackets is no port.
     let (host, port) = addr.rsplit_once(':').filter(|_| addr.parse::<IpAddr>().is_err())?;
     let is_host = match host.starts_with('[') {
         true => addr.parse::<SocketAddr>().is_ok(),
-        false => !host.is_empty(),
+        false => !host.is_empty() && !is_compound(host),
     };
     port.parse().ok().filter(|_| is_host)
 }
@@ -23,7 +50,13 @@ pub(crate) fn check_address(addr: &str, least: u16, example: &str) -> Result<(),
     if port_of(addr).is_some_and(|port| port >= least) {
         return Ok(());
     }
-    Err(Misuse(format!("{addr:?} has no valid port: write HOST:PORT, for instance {example}")))
+    let fault = match addr {
+        // It may contain a password.
+        _ if addr.contains("://") => "a URL is no address here".to_owned(),
+        _ if is_compound(addr) => format!("{addr:?} is not a single address"),
+        _ => format!("{addr:?} has no valid port"),
+    };
+    Err(Misuse(format!("{fault}: write HOST:PORT, for instance {example}")))
 }
 
 /// Returns the canonical text of a TCP address, independent of the socket's address family.

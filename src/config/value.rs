@@ -6,9 +6,17 @@ use crate::store::Classes;
 use crate::store::usage::Separator;
 
 /// Parses a number of bytes: `100`, `1k` = 1000, `1kb` = 1024, likewise `m`, `mb`, `g`, `gb`, in any case. Also accepts
-/// the output of [`format_size`], such as `1.5gb`, which Redis does not.
+/// the output of [`format_size`], such as `1.5gb`, and `512Mi`, `512MiB`, `512 MB` and `1tb`, which Redis does not.
 pub fn parse_size(text: &str) -> Option<u64> {
-    let (digits, unit) = split_size(text)?;
+    let (digits, unit) = split_size(text);
+    let unit = match unit.trim_start() {
+        "ki" | "kib" => 1 << 10,
+        "mi" | "mib" => 1 << 20,
+        "gi" | "gib" => 1 << 30,
+        "t" => 1_000_000_000_000,
+        "ti" | "tib" | "tb" => 1 << 40,
+        unit => redis_unit(unit)?,
+    };
     let Some((whole, part)) = digits.split_once('.') else {
         return digits.parse::<u64>().ok()?.checked_mul(unit);
     };
@@ -88,7 +96,8 @@ pub(super) fn parse(kind: &Kind, text: &str) -> Result<Value, String> {
 
 /// Parses a size as Redis does: only whole numbers, and too large ones saturate.
 fn parse_whole_size(text: &str) -> Option<u64> {
-    let (digits, unit) = split_size(text)?;
+    let (digits, unit) = split_size(text);
+    let unit = redis_unit(&unit)?;
     let is_whole = !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit());
     is_whole.then(|| digits.parse().map_or(u64::MAX, |count: u64| count.saturating_mul(unit)))
 }
@@ -106,10 +115,15 @@ fn size_or_percent(text: &str) -> Result<u64, String> {
     }
 }
 
-/// Splits a size into its digits, and the bytes of its unit.
-fn split_size(text: &str) -> Option<(&str, u64)> {
+/// Splits a size into its digits, and its unit in lower case.
+fn split_size(text: &str) -> (&str, String) {
     let end = text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len());
-    let unit = match text[end..].to_ascii_lowercase().as_str() {
+    (&text[..end], text[end..].to_ascii_lowercase())
+}
+
+/// Returns the bytes of a unit that Redis knows.
+fn redis_unit(unit: &str) -> Option<u64> {
+    Some(match unit {
         "" | "b" => 1,
         "k" => 1000,
         "kb" => 1 << 10,
@@ -118,8 +132,7 @@ fn split_size(text: &str) -> Option<(&str, u64)> {
         "g" => 1_000_000_000,
         "gb" => 1 << 30,
         _ => return None,
-    };
-    Some((&text[..end], unit))
+    })
 }
 
 /// Returns the words of a list, in lower case.

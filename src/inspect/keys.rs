@@ -1,5 +1,6 @@
 //! The part of a node's report about its keys: access statistics, and the results of a sample.
 
+use crate::logging::is_unprintable;
 use crate::report::{
     Ages, BigKey, Curve, CurvePoint, Form, HotKey, KEYS_MAX, Latency, PrefixReport, Prefixes,
     Report, TypeReport, ratio,
@@ -102,7 +103,7 @@ fn shown(key: &[u8]) -> String {
         for c in chunk.valid().chars() {
             match c {
                 '\\' => out.push_str("\\\\"),
-                c if c.is_control() => escape(&mut out, c.encode_utf8(&mut [0; 4]).as_bytes()),
+                c if is_unprintable(c) => escape(&mut out, c.encode_utf8(&mut [0; 4]).as_bytes()),
                 c => out.push(c),
             }
         }

@@ -1,5 +1,6 @@
 //! The cluster key. Only processes that have it can connect to members.
 
+use crate::config::{BOM, read_text};
 use anyhow::{Context, Result, anyhow, bail};
 use libp2p::pnet::PreSharedKey;
 use rustix::rand::{GetRandomFlags, getrandom};
@@ -32,25 +33,46 @@ impl ClusterKey {
     /// # Errors
     /// The file cannot be read, or contains no key. The error says how to generate one.
     pub fn read(path: &str) -> Result<Self> {
-        let text = std::fs::read_to_string(path)
-            .with_context(|| format!("cannot read the cluster key file {path}"))?;
-        Self::parse(&text).ok_or_else(|| {
+        let text =
+            read_text(path).with_context(|| format!("cannot read the cluster key file {path}"))?;
+        Self::parse(&text).map_err(|cause| {
             anyhow!(
-                "{path} is not a cluster key, as `larder cluster keygen FILE` makes one in a new file"
+                "{path} is not a cluster key: {cause}. Copy the file of another member; for a new cluster, `larder \
+                 cluster keygen FILE` makes one in a new file"
             )
         })
     }
 
-    fn parse(text: &str) -> Option<Self> {
-        let digits = text.strip_prefix(HEAD)?.trim_end();
-        if digits.len() != 2 * KEY_BYTES || !digits.is_ascii() {
-            return None;
+    /// Parses the three words of a key file, whatever space is between them. Errors do not show the text.
+    fn parse(text: &str) -> Result<Self> {
+        let lines = text.trim_start_matches(BOM).lines().zip(1..);
+        let mut words = lines
+            .flat_map(|(line, number)| line.split_whitespace().map(move |word| (word, number)));
+        if text.contains('\0') {
+            bail!("it contains zero bytes, as UTF-16 does: save it as UTF-8");
+        }
+        for expected in HEAD.lines() {
+            match words.next() {
+                Some((word, _)) if word == expected => {}
+                Some((_, line)) => bail!("line {line} should be {expected}"),
+                None if HEAD.starts_with(expected) => bail!("it is empty"),
+                None => bail!("it ends before the line {expected}"),
+            }
+        }
+        let (digits, line) = words.next().context("it ends before the line with the key")?;
+        let (length, expected) = (digits.chars().count(), 2 * KEY_BYTES);
+        if length != expected {
+            bail!("the key in line {line} has {length} characters instead of {expected}");
         }
         let mut key = [0; KEY_BYTES];
         for (byte, at) in key.iter_mut().zip((0..).step_by(2)) {
-            *byte = u8::from_str_radix(&digits[at..at + 2], 16).ok()?;
+            let parsed = digits.get(at..at + 2).and_then(|pair| u8::from_str_radix(pair, 16).ok());
+            *byte = parsed.with_context(|| format!("the key in line {line} is not hexadecimal"))?;
         }
-        Some(ClusterKey(key))
+        if let Some((_, line)) = words.next() {
+            bail!("more text follows the key, in line {line}");
+        }
+        Ok(ClusterKey(key))
     }
 
     /// Writes the key to a new file that only its owner can read.
@@ -103,7 +125,7 @@ mod tests {
         assert_eq!((read.bytes(), read.fingerprint()), (key.bytes(), key.fingerprint()));
         assert_ne!(key.fingerprint(), ClusterKey::generate().unwrap().fingerprint());
         for wrong in ["", HEAD, &format!("{HEAD}{}", "é".repeat(32)), &key.to_text()[1..]] {
-            assert!(ClusterKey::parse(wrong).is_none());
+            assert!(ClusterKey::parse(wrong).is_err());
         }
         std::fs::write(path, "x").unwrap();
         assert!(ClusterKey::read(path).err().unwrap().to_string().contains("keygen"));

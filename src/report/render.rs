@@ -1,6 +1,7 @@
 //! Renders a report as RESP, JSON or text, all from its JSON value, so that they have the same content.
 
 use super::{Report, SECTIONS};
+use crate::logging::is_unprintable;
 use crate::resp::{Args, Error, Reply};
 use serde_json::{Map, Value};
 use std::fmt::Write;
@@ -212,7 +213,7 @@ fn scalar(value: &Value) -> String {
     match value {
         Value::String(text) => text
             .chars()
-            .map(|c| if matches!(c, ',' | '=') || c.is_control() { '.' } else { c })
+            .map(|c| if matches!(c, ',' | '=') || is_unprintable(c) { '.' } else { c })
             .collect(),
         Value::Number(number) if number.is_f64() => {
             format!("{:.3}", number.as_f64().unwrap_or(0.0))

@@ -1,7 +1,7 @@
 //! Makes a server a member of a cluster, according to its flags or as part of `up`.
 
 use crate::cluster::{ClusterHandle, NodeId, Order, Owner, SLOTS, Secret};
-use crate::config::{Config, Id, Misuse, check_address};
+use crate::config::{Config, Id, Misuse, check_address, split_addresses};
 use crate::logging::say;
 use crate::membership::{ClusterKey, DataDir, Kind, Member, Settings};
 use crate::net::reachable;
@@ -53,7 +53,7 @@ impl Part {
         up: Option<&UpMember>,
     ) -> Result<Option<Self>> {
         let key_file = config.text(Id::ClusterKeyFile);
-        let mut join = names(&config.text(Id::Join));
+        let mut join = split_addresses(&config.text(Id::Join));
         let key = match up {
             Some(up) => up.key.clone(),
             None if !key_file.is_empty() => ClusterKey::read(&key_file)?,
@@ -194,11 +194,6 @@ fn announced(config: &Config, addr: SocketAddr, up: Option<&UpMember>) -> Result
         )));
     }
     Ok(addr.to_string())
-}
-
-/// Splits a list of names at commas and spaces.
-fn names(text: &str) -> Vec<String> {
-    text.split([',', ' ']).filter(|name| !name.is_empty()).map(str::to_owned).collect()
 }
 
 /// Waits until all nodes of `up` are in the slot table, all slots are served, and none is about to move. What clients

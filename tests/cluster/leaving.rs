@@ -1,5 +1,8 @@
 //! Nodes that leave while another fault exists.
 
+mod aliases;
+mod signals;
+
 use super::group::wait_voters;
 use super::harness::{AGREE, Cluster, Home, cluster_command, cluster_status, is_settled, overview};
 use super::moving::LEAVE;

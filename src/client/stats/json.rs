@@ -1,30 +1,18 @@
 //! Readable JSON: a line for each field of an object, lists of numbers on one line, and no control characters.
 
+use crate::logging::escape_json;
 use serde_json::Value;
 
 /// Formats the value on one line.
 pub(super) fn flat(value: &Value) -> String {
-    escaped(&value.to_string())
+    escape_json(&value.to_string())
 }
 
 /// Formats the value with indentation.
 pub(in super::super) fn pretty(value: &Value) -> String {
     let mut out = String::new();
     write(value, 0, &mut out);
-    escaped(&out)
-}
-
-/// Escapes control characters that JSON permits in strings: DEL and those from U+0080 on.
-fn escaped(json: &str) -> String {
-    let mut out = String::with_capacity(json.len());
-    for c in json.chars() {
-        if c.is_control() && c != '\n' {
-            out += &format!("\\u{:04x}", u32::from(c));
-        } else {
-            out.push(c);
-        }
-    }
-    out
+    escape_json(&out)
 }
 
 fn write(value: &Value, depth: usize, out: &mut String) {

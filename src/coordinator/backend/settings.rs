@@ -1,7 +1,7 @@
 //! How a coordinator authenticates to its nodes, including the password for nodes in a fixed list.
 
 use crate::cluster::{Secret, SlotTable};
-use crate::config::read_secret;
+use crate::config::{SavedPassword, read_secret};
 use crate::server::Server;
 use anyhow::{Result, bail};
 use std::collections::BTreeMap;
@@ -91,11 +91,13 @@ impl PasswordFile {
         self.with_login(addr, |login| login.newer.clone()).unwrap_or_else(|| self.first.clone())
     }
 
-    /// Reads the file again, since a node has refused a password. Returns the new one, if there is one.
+    /// Reads the file again, since a node has refused a password. Returns another one to try: a new one, or the
+    /// same with the byte order mark of the file, which the node may have kept.
     pub(crate) fn read_again(&self, refused: &str) -> Option<String> {
         // Reading a pipe again would block the worker.
         let is_file = Path::new(&self.path).is_file();
-        is_file.then(|| read_secret(&self.path))?.ok().filter(|newer| newer != refused)
+        let saved = is_file.then(|| SavedPassword::read_with(&self.path, |_| {}))?.ok()?;
+        std::iter::once(saved.password).chain(saved.marked).find(|other| other != refused)
     }
 
     /// Records that the node at an address has accepted a new password.

@@ -1,0 +1,122 @@
+//! The values of flags, as people write them: `512Mi`, `30s`, `true`. CONFIG SET takes only the syntax of Redis.
+
+use crate::config::{Config, Id, Kind, Param, parse_size};
+use std::time::Duration;
+
+/// The unit in which a flag counts time, and its name.
+#[derive(Clone, Copy)]
+pub(super) struct Unit(Duration, &'static str);
+
+const MICROSECONDS: Unit = Unit(Duration::from_micros(1), "microseconds");
+const MILLISECONDS: Unit = Unit(Duration::from_millis(1), "milliseconds");
+const SECONDS: Unit = Unit(Duration::from_secs(1), "seconds");
+const MINUTES: Unit = Unit(Duration::from_secs(60), "minutes");
+
+/// The parameters that are times.
+const TIMES: [(Id, Unit); 11] = [
+    (Id::PollIntervalUs, MICROSECONDS),
+    (Id::SlowlogLogSlowerThan, MICROSECONDS),
+    (Id::BackendTimeoutMs, MILLISECONDS),
+    (Id::ConnectTimeoutMs, MILLISECONDS),
+    (Id::LatencyMonitorThreshold, MILLISECONDS),
+    (Id::BusyReplyThreshold, MILLISECONDS),
+    (Id::Timeout, SECONDS),
+    (Id::TcpKeepalive, SECONDS),
+    (Id::ForgetNodeAfter, SECONDS),
+    (Id::DrainTimeout, SECONDS),
+    (Id::LfuDecayTime, MINUTES),
+];
+
+impl Unit {
+    /// Returns the unit of a parameter that is a time.
+    pub(super) fn of(param: &Param) -> Option<Unit> {
+        TIMES.iter().find(|(id, _)| *id as usize == param.index).map(|(_, unit)| *unit)
+    }
+
+    pub(super) fn is_seconds(self) -> bool {
+        self.0 == SECONDS.0
+    }
+
+    /// Converts a time to a number of this unit. Nothing is rounded, since 0 often turns a feature off.
+    fn count(self, text: &str) -> Result<String, String> {
+        let Unit(unit, name) = self;
+        if text.parse::<i128>().is_ok() {
+            return Ok(text.to_owned());
+        }
+        match parse_time(text).map(|time| time.as_nanos()) {
+            Some(nanos) if nanos.is_multiple_of(unit.as_nanos()) => {
+                Ok((nanos / unit.as_nanos()).to_string())
+            }
+            Some(_) => Err(format!("expected a whole number of {name}")),
+            None => Err(format!("expected a number of {name}, or a time in us, ms, s, m, h or d")),
+        }
+    }
+}
+
+/// Parses a time with units: `30s`, `1.5h`, `1m30s`.
+pub(super) fn parse_time(text: &str) -> Option<Duration> {
+    let (mut rest, mut sum) = (text, Duration::ZERO);
+    loop {
+        let (number, after) = rest.split_at(rest.find(char::is_alphabetic)?);
+        rest = after.trim_start_matches(char::is_alphabetic);
+        let unit = match after.strip_suffix(rest)?.to_ascii_lowercase().as_str() {
+            "us" | "µs" => 1e-6,
+            "ms" => 1e-3,
+            "s" | "sec" => 1.0,
+            "m" | "min" => 60.0,
+            "h" => 3600.0,
+            "d" => 86_400.0,
+            _ => return None,
+        };
+        let seconds = number.trim().parse::<f64>().ok()? * unit;
+        sum = sum.checked_add(Duration::try_from_secs_f64(seconds).ok()?)?;
+        if rest.is_empty() {
+            return Some(sum);
+        }
+    }
+}
+
+/// Parses the client's `--timeout-ms`.
+pub(super) fn timeout_ms(text: &str) -> Result<u64, String> {
+    let ms = MILLISECONDS.count(text.trim())?.parse().ok().filter(|&ms| ms > 0);
+    ms.ok_or_else(|| "expected 1 millisecond or more".to_owned())
+}
+
+/// Converts the value of a flag to that of the parameter, or returns what is wrong with it.
+pub(super) fn of_param(param: &Param, given: &str) -> Result<String, String> {
+    // A file of variables may leave a space or a carriage return at the end.
+    let text = given.trim();
+    let unit = Unit::of(param);
+    let text = match (&param.kind, unit) {
+        (_, Some(unit)) => unit.count(text)?,
+        (Kind::SizeOrPercent, _) if text.ends_with('%') => text.to_owned(),
+        (Kind::Size { .. } | Kind::SizeOrPercent, _) => parse_size(text)
+            .ok_or("expected a size such as 256mb, 1.5gb, 512Mi or 1073741824")?
+            .to_string(),
+        (Kind::OutputLimits, _) => output_limits(text),
+        (Kind::Bool, _) => match text.to_ascii_lowercase().as_str() {
+            "true" | "on" | "1" => "yes".to_owned(),
+            "false" | "off" | "0" => "no".to_owned(),
+            _ => text.to_owned(),
+        },
+        (Kind::Text | Kind::Secret | Kind::Separator, _) => given.to_owned(),
+        _ => text.to_owned(),
+    };
+    Config::default().check(param, &text).map(|()| text).map_err(|reason| match unit {
+        Some(Unit(_, name)) => format!("{reason} ({name})"),
+        None => reason,
+    })
+}
+
+/// Converts the sizes and times in `CLASS HARD SOFT SECONDS ...`. Invalid ones stay, for the parameter to refuse.
+fn output_limits(text: &str) -> String {
+    let words = text.split_whitespace().enumerate().map(|(at, word)| {
+        let converted = match at % 4 {
+            0 => None,
+            3 => SECONDS.count(word).ok(),
+            _ => parse_size(word).map(|bytes| bytes.to_string()),
+        };
+        converted.unwrap_or_else(|| word.to_owned())
+    });
+    words.collect::<Vec<_>>().join(" ")
+}
