@@ -92,7 +92,7 @@ fn script_from_standard_input() {
     let output = client(&[&node.addr], b"stats\n");
     let page = text(&output.stdout);
     assert!(page.starts_with(&format!("node {}, version ", node.addr)), "{page}");
-    assert_eq!(answer(&[&node.addr, "stats"]).lines().next(), page.lines().next(), "the same");
+    assert_eq!(answer(&[&node.addr, "stats"]).split(", up ").next(), page.split(", up ").next());
     assert_eq!(client(&[&node.addr], b"").status.code(), Some(0));
 }
 
