@@ -3,6 +3,7 @@
 //! Each worker has its own counters, in atomics that only it writes, so that counting causes no contention. Readers add
 //! them up.
 
+mod cgroup;
 mod counter;
 mod events;
 mod histogram;

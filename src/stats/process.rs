@@ -101,32 +101,10 @@ pub fn usable_memory() -> u64 {
     cgroup_limit().unwrap_or_else(total_memory)
 }
 
-/// Returns the lowest memory limit of the process's cgroup and its ancestors, v2 or v1, if there is one.
+/// Returns the memory limit of the process's cgroups, if there is one.
 fn cgroup_limit() -> Option<u64> {
-    let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-    let mut limits = Vec::new();
-    for line in groups.lines() {
-        let mut parts = line.splitn(3, ':');
-        let (Some(_), Some(controllers), Some(path)) = (parts.next(), parts.next(), parts.next())
-        else {
-            continue;
-        };
-        let (root, file) = match controllers {
-            "" => ("/sys/fs/cgroup", "memory.max"),
-            other if other.split(',').any(|c| c == "memory") => {
-                ("/sys/fs/cgroup/memory", "memory.limit_in_bytes")
-            }
-            _ => continue,
-        };
-        let mut path = Some(path.trim_end_matches('/'));
-        while let Some(group) = path {
-            let text = fs::read_to_string(format!("{root}{group}/{file}")).unwrap_or_default();
-            limits.extend(text.trim().parse::<u64>());
-            path = group.rfind('/').map(|end| &group[..end]);
-        }
-    }
     // In version 1, "no limit" is a huge number.
-    limits.into_iter().filter(|&limit| limit < total_memory()).min()
+    super::cgroup::memory_limit("/".as_ref()).filter(|&limit| limit < total_memory())
 }
 
 fn meminfo(field: &str) -> u64 {

@@ -10,7 +10,8 @@
 //! without them. They cost up to 2 MiB of memory that is prepared but not needed yet.
 //!
 //! The same thread returns free runs ([`Pool::give_back`]). The system usually takes 0.03 ms for one, but up to 33 ms
-//! on a busy machine, as all cores have to forget the addresses.
+//! on a busy machine, as all cores have to forget the addresses. Where pages are larger than a run, a page is returned
+//! once all its runs are free.
 
 use rustix::mm::{self, MapFlags, ProtFlags};
 use std::alloc::Layout;
@@ -53,6 +54,8 @@ type Job = (Arc<Pool>, fn(&Pool));
 
 #[derive(Default)]
 struct Free {
+    /// Number of runs that become resident together, and can only be returned together.
+    runs_per_page: usize,
     /// By address.
     chunks: HashMap<usize, Chunk>,
     /// Addresses of the chunks that have cold runs.
@@ -61,6 +64,8 @@ struct Free {
     cold: usize,
     /// Runs that were in use and are still resident, the most recently used one last.
     warm: Vec<NonNull<Bytes>>,
+    /// Runs that stay resident because other runs of their page do.
+    stranded: BTreeSet<NonNull<Bytes>>,
     /// Runs of prepared chunks that were not in use yet. They are kept, so that their huge pages stay whole.
     ready: Vec<NonNull<Bytes>>,
     /// A chunk is being prepared. Stays set after a failure: no more are prepared then.
@@ -72,7 +77,7 @@ struct Free {
 struct Chunk {
     start: NonNull<Bytes>,
     is_large: bool,
-    /// Free runs that take no memory.
+    /// Free runs that take no memory, page by page.
     cold: Vec<NonNull<Bytes>>,
 }
 
@@ -90,8 +95,13 @@ pub(super) struct Run {
 
 impl Pool {
     pub(super) fn new() -> Arc<Self> {
+        Pool::with_pages_of(rustix::param::page_size())
+    }
+
+    fn with_pages_of(bytes: usize) -> Arc<Self> {
+        let runs_per_page = bytes.div_ceil(RUN_BYTES);
         Arc::new(Pool {
-            free: Mutex::default(),
+            free: Mutex::new(Free { runs_per_page, ..Free::default() }),
             taken: AtomicUsize::new(0),
             crowded: AtomicUsize::new(0),
             thread: OnceLock::new(),
@@ -187,12 +197,15 @@ impl Pool {
             drop(free);
             runs.sort_unstable();
             for runs in runs.chunk_by(|&a, &b| chunk_of(a) == chunk_of(b)) {
-                self.give_back_of_chunk(runs);
+                let runs = self.free().whole_pages(runs);
+                if !runs.is_empty() {
+                    self.give_back_of_chunk(&runs);
+                }
             }
         }
     }
 
-    /// Returns free runs of one chunk, in order of their addresses.
+    /// Returns the runs of free pages of one chunk, in order of their addresses.
     #[allow(unsafe_code, reason = "free memory must go back to the system")]
     fn give_back_of_chunk(&self, runs: &[NonNull<Bytes>]) {
         let (unused, was_large) = self.free().leave(runs);
@@ -241,6 +254,24 @@ impl Free {
         self.chunks.insert(chunk_of(start), chunk);
     }
 
+    /// Returns all runs of the pages that these runs make free, in order. The others are stranded.
+    fn whole_pages(&mut self, runs: &[NonNull<Bytes>]) -> Vec<NonNull<Bytes>> {
+        let page_bytes = self.runs_per_page * RUN_BYTES;
+        let page_of = |run: &NonNull<Bytes>| run.addr().get() / page_bytes;
+        let mut whole = Vec::with_capacity(runs.len());
+        for run in runs {
+            self.stranded.insert(*run);
+            let is_beside = |other: &&NonNull<Bytes>| page_of(other) == page_of(run);
+            let before = self.stranded.range(..*run).rev().take_while(is_beside);
+            let first = *before.last().unwrap_or(run);
+            let last = self.stranded.range(first..).nth(self.runs_per_page - 1);
+            if let Some(&last) = last.filter(is_beside) {
+                whole.extend(self.stranded.extract_if(first..=last, |_| true));
+            }
+        }
+        whole
+    }
+
     /// Removes the chunk of these runs if no other run of it is in use or resident; the caller then owns it. Otherwise
     /// marks it as broken up, since the runs are returned to the system. Also returns whether it was a huge page.
     fn leave(&mut self, runs: &[NonNull<Bytes>]) -> (Option<NonNull<Bytes>>, bool) {
@@ -258,21 +289,23 @@ impl Free {
 
     /// Returns the number of free runs that are resident.
     fn resident(&self) -> usize {
-        self.warm.len() + self.ready.len()
+        self.warm.len() + self.stranded.len() + self.ready.len()
     }
 
     fn take(&mut self) -> Option<NonNull<Bytes>> {
-        self.warm.pop().or_else(|| self.ready.pop()).or_else(|| self.take_cold())
+        let used = self.warm.pop().or_else(|| self.stranded.pop_first());
+        used.or_else(|| self.ready.pop()).or_else(|| self.take_cold())
     }
 
     fn take_cold(&mut self) -> Option<NonNull<Bytes>> {
         let &at = self.partly_cold.first()?;
         let cold = &mut self.chunks.get_mut(&at)?.cold;
         let run = cold.pop()?;
+        self.stranded.extend(cold.drain(cold.len() + 1 - self.runs_per_page..));
         if cold.is_empty() {
             self.partly_cold.remove(&at);
         }
-        self.cold -= 1;
+        self.cold -= self.runs_per_page;
         Some(run)
     }
 
@@ -395,11 +428,7 @@ impl Drop for Run {
         self.pool.taken.fetch_sub(1, Relaxed);
         let mut free = self.pool.free();
         free.warm.push(self.start);
-        // If the system's pages are larger than a run, a single run cannot be returned.
-        if free.warm.len() >= WARM_MAX + SURPLUS_MIN
-            && !free.is_returning
-            && rustix::param::page_size() <= RUN_BYTES
-        {
+        if free.warm.len() >= WARM_MAX + SURPLUS_MIN && !free.is_returning {
             free.is_returning = true;
             drop(free);
             self.pool.start(Pool::give_back);

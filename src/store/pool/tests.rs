@@ -87,6 +87,29 @@ fn the_next_chunk_is_resident_before_it_is_needed() {
     }
 }
 
+#[test]
+fn pages_larger_than_a_run_are_returned_whole() {
+    const PAGE: usize = 64 << 10;
+    let pool = Pool::with_pages_of(PAGE);
+    let (mut random, mut runs) = (fastrand::Rng::with_seed(1), Vec::new());
+    for kept in [1500, 300, 20] {
+        runs.resize_with(2000, || pool.take());
+        runs.iter_mut().for_each(|run| run.fill(7));
+        random.shuffle(&mut runs);
+        runs.truncate(kept);
+        settle(&pool);
+        assert!(runs.iter().all(|run| **run == [7; RUN_BYTES]));
+        let (committed, free) = (pool.committed(), pool.free());
+        assert!(free.warm.len() < WARM_MAX + SURPLUS_MIN);
+        let held = runs.iter().map(|run| &run.start).chain(&free.warm).chain(&free.ready);
+        let pages: BTreeSet<usize> = held.map(|run| run.addr().get() / PAGE).collect();
+        assert_eq!(committed, pages.len() * PAGE);
+        assert_eq!(free.cold + free.resident() + kept, free.chunks.len() * RUNS_PER_CHUNK);
+        #[cfg(target_os = "linux")]
+        assert!(free.chunks.keys().map(|&at| resident(at) * 1024).sum::<usize>() <= committed);
+    }
+}
+
 /// Returns a system-wide counter of huge page events; `None` if they are disabled.
 #[cfg(target_os = "linux")]
 fn counter(name: &str) -> Option<u64> {
