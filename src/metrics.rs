@@ -14,6 +14,7 @@ use crate::coordinator::Settings;
 use crate::net::Stream;
 use crate::report::{Form, NodeReport, Report};
 use crate::resp::ArgsBuf;
+use crate::server::descriptors::Purpose;
 use crate::server::{
     LoopbackConnector, Pending, PendingLimits, Registration, Role, Running, Server, bind_tcp,
 };
@@ -138,8 +139,11 @@ async fn accept(listener: TcpListener, source: Arc<Source>) -> Result<Infallible
     loop {
         match listener.accept().await {
             Ok((stream, peer)) => {
-                let (source, registration) = (source.clone(), pending.enter(peer.ip()));
-                tokio::spawn(exchange(Stream::Tcp(stream), source, registration));
+                if let Some(registration) = pending.admit(peer.ip(), Purpose::Operator) {
+                    tokio::spawn(exchange(Stream::Tcp(stream), source.clone(), registration));
+                }
+                // Lets an evicted connection close before the next one takes a descriptor.
+                tokio::task::yield_now().await;
             }
             Err(error) => {
                 // Usually because no descriptors are left.

@@ -2,11 +2,14 @@
 //! is a [`Service`], which executes the requests that have passed the checks.
 
 mod acceptor;
+mod admission;
 mod attendant;
 mod backlog;
 mod balance;
 mod coalesce;
 mod connection;
+mod cores;
+pub(crate) mod descriptors;
 mod dispatch;
 mod handle;
 mod heartbeats;
@@ -28,7 +31,7 @@ pub(crate) use listener::bind_tcp;
 pub(crate) use pending::{Pending, PendingLimits, Registration};
 pub use replies::{PartReply, Replies};
 pub use threads::{Running, start};
-pub(crate) use timers::{sleep, sleep_to_multiple, sleep_until, timeout};
+pub(crate) use timers::{sleep, sleep_to_multiple, sleep_until, spawn_punctual, timeout};
 
 pub(crate) use crate::config::canonical;
 pub(crate) use crate::state::DENIED;

@@ -31,8 +31,6 @@ use std::sync::{Arc, OnceLock};
 const UP_MAXMEMORY: u64 = 256 << 20;
 /// Each node of `up` admits at least this many connections, whatever the limit of the coordinator.
 const UP_NODE_CLIENTS: u64 = 10_000;
-/// File descriptors that a server needs in addition to those of its clients: for listeners, links and logs.
-const SPARE_DESCRIPTORS: u64 = 128;
 
 /// Starts the servers of a role and runs until they stop.
 ///
@@ -47,6 +45,7 @@ pub(crate) fn run(role: &str, matches: &ArgMatches) -> Result<ExitCode> {
         "node" => (start_node(&addresses::own(matches)?, matches, None, None)?.0, Vec::new()),
         _ => (start_coordinator_alone(matches)?, Vec::new()),
     };
+    limit_clients(&main, &others);
     Ok(if signals.wait(role, main, others) { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
@@ -68,14 +67,6 @@ fn configure(matches: &ArgMatches) -> Result<Config> {
         }
     }
     config.set_usable_memory(process::usable_memory());
-    // The servers of `up` share the descriptors, but only the coordinator needs many, since clients connect to it.
-    let clients_max = descriptors_for_clients();
-    if config.set_clients_max(clients_max) {
-        tracing::warn!(
-            maxclients = clients_max,
-            "lowered maxclients, as the system allows few open descriptors; raise `ulimit -n`"
-        );
-    }
     if matches.try_get_one::<String>("maxmemory-clients").ok().flatten().is_none() {
         config.set_number(Id::MaxmemoryClients, memory::default_for_clients(matches));
     }
@@ -85,9 +76,18 @@ fn configure(matches: &ArgMatches) -> Result<Config> {
     Ok(config)
 }
 
-/// Returns how many descriptors the process may open for clients.
-fn descriptors_for_clients() -> u64 {
-    process::descriptor_limit().saturating_sub(SPARE_DESCRIPTORS).max(1)
+/// Lowers `maxclients` to what the file descriptors allow. The servers of `up` share them, so each could use all.
+fn limit_clients(main: &Running, others: &[Running]) {
+    let most = server::descriptors::clients_max();
+    for other in others {
+        other.server.config.set_clients_max(most);
+    }
+    if main.server.config.set_clients_max(most) {
+        tracing::warn!(
+            maxclients = most,
+            "lowered maxclients, as the system allows few open descriptors; raise `ulimit -n`"
+        );
+    }
 }
 
 /// Reads `--requirepass-file`, once for all servers of the process: it may be a pipe.
@@ -178,8 +178,7 @@ fn start_node(
         // In `up`, only the coordinator listens on the Unix socket.
         config.set(&PARAMS[Id::Unixsocket as usize], "").map_err(|reason| anyhow!(reason))?;
         // The coordinator may need more connections to a node than it has clients.
-        let least = UP_NODE_CLIENTS.min(descriptors_for_clients());
-        config.set_number(Id::Maxclients, config.number(Id::Maxclients).max(least));
+        config.set_number(Id::Maxclients, config.number(Id::Maxclients).max(UP_NODE_CLIENTS));
     }
     let workers = workers(&config, if number.is_some() { 1 } else { cores() });
     let listeners = Listeners::bind_by(addr, &config, address_flag(matches))?;

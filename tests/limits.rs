@@ -4,6 +4,8 @@ mod atomic;
 mod client_memory;
 pub mod clients;
 mod collections;
+pub mod connections;
+mod huge_requests;
 mod key_walks;
 mod large_replies;
 mod memory;

@@ -2,8 +2,10 @@
 
 mod closing;
 pub(super) mod control;
+pub(super) mod dial;
 pub(super) mod handshake;
 pub(super) mod joining;
+mod lag;
 pub(super) mod lane_pool;
 pub(super) mod libraries;
 mod login;

@@ -23,12 +23,14 @@ pub(super) mod wakeups;
 pub(super) mod withholding;
 
 use super::backend::control::Control;
-use super::backend::handshake::{Backend, Databases, Opening, connect, within};
+use super::backend::dial::no_room;
+use super::backend::handshake::{Backend, Databases, Opening, connect};
 use super::backend::reply::MAY_HAVE_RUN;
 use super::plan::Envelope;
 use crate::cluster::Epoch;
 use crate::net::Stream;
 use crate::resp::{Error, Output, Proto};
+use crate::server::descriptors::Purpose;
 use crate::server::sleep;
 use crate::stats::{Timestamp, WorkerStats};
 use anyhow::anyhow;
@@ -56,7 +58,7 @@ const FULL_FOR: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum State {
-    /// Not used yet.
+    /// It connects at the next request.
     Idle,
     /// An attempt to connect is in progress, and requests wait for it.
     Connecting,
@@ -298,13 +300,12 @@ impl Link {
             settings: &self.control.settings,
             coordinator: self.control.name(),
             link: &self.name(),
+            purpose: if self.wire.tracker.is_some() { Purpose::Dedicated } else { Purpose::Shared },
             unconfirmed_max: self.control.unconfirmed_max(),
             tracking: self.wire.tracker.as_ref().map(|tracker| tracker.request()),
         };
         let epoch = || self.wire.queue.borrow_mut().begin(self.epoch.get());
-        let allowed = self.control.connect_max();
-        let connected = within(allowed, connect(&opening, self.control.up(), epoch)).await;
-        connected.unwrap_or_else(|| Err(anyhow!("no answer within {} ms", allowed.as_millis())))
+        self.control.connect_in_time(connect(&opening, self.control.up(), epoch)).await
     }
 
     /// Ends the connection when the node goes down.
@@ -406,6 +407,12 @@ impl Link {
             };
             let error = match connected {
                 Err(error) => {
+                    if self.wire.tracker.is_some()
+                        && let Some(error) = no_room(&error, self.addr())
+                    {
+                        self.settle_unconnected().await;
+                        return self.go_idle(error);
+                    }
                     self.go_down(&format!("{error:#}"), &mut complained);
                     tokio::select! {
                         () = server.stopped() => return,
@@ -485,6 +492,28 @@ impl Link {
             biased;
             ended = serve(&self.wire, stream) => ended,
             () = self.control.closed(generation) => Ended::Lost("closed the connection".to_owned()),
+        }
+    }
+
+    /// Fails the requests of a tracking client, for whose connection there is no room. The node is not down, so the next
+    /// request tries again.
+    fn go_idle(self: Rc<Self>, error: Error) {
+        if self.is_retired() {
+            return;
+        }
+        self.enter(State::Idle);
+        let (_, unsent) = self.wire.queue.borrow_mut().fail(true);
+        self.sent_scripts.take();
+        self.finish_with(unsent, error);
+        // With BCAST, the client needs the connection even without a request.
+        if self.wire.tracker.as_ref().is_some_and(|tracker| tracker.broadcasts) {
+            let attempts = self.attempts.get();
+            tokio::task::spawn_local(async move {
+                sleep(RETRY_MAX).await;
+                if self.attempts.get() == attempts {
+                    self.ensure_started();
+                }
+            });
         }
     }
 

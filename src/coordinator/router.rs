@@ -229,8 +229,10 @@ impl Router {
 
     /// Returns what notifies clients about keys in this slot, if the slot has an owner.
     pub(super) fn wakeups(&self, slot: u16) -> Option<Rc<Wakeups>> {
-        let routes = self.routes();
-        self.node_of(&routes, slot).ok().map(|node| routes.wakeups(node))
+        let node = self.node_of(&self.routes(), slot).ok()?;
+        // A client with links of its own shares this connection all the same. Both routers have the same table.
+        let shared = self.shared.upgrade();
+        Some(shared.as_deref().unwrap_or(self).routes().wakeups(node))
     }
 
     /// Returns the current table and its links.

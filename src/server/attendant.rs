@@ -4,7 +4,8 @@
 //! own, those of workers that wait for a lock, and those that connect. They get the error that the server is busy, and
 //! may kill the script.
 
-use super::acceptor::{accept_now, give};
+use super::acceptor::accept_now;
+use super::admission::give;
 use super::dispatch::{EXECABORT, NOAUTH, limits, log_in_if_open};
 use super::handle::{Arrival, Moving, WorkerHandle};
 use super::replies::REPLY_BYTES_ASSUMED;
@@ -86,7 +87,7 @@ impl Attendant {
                 handle.load.fetch_sub(1, Relaxed);
             })
         });
-        given.or_else(|| accept_now(server, &*self.listeners.upgrade()?))
+        given.or_else(|| accept_now(server, &self.handles, &*self.listeners.upgrade()?))
     }
 }
 

@@ -1,8 +1,8 @@
 //! Distributes connections over the workers.
 //!
 //! Requests are cheapest with all connections on one worker, since requests that arrive together share system calls and
-//! locks. So connections start on the first worker. When its thread uses more than [`HOT`] of a core, and the machine
-//! has idle CPU time, half of its busy connections move to another worker. When fewer workers could easily have carried
+//! locks. So connections start on the first worker. When its thread uses more than [`HOT`] of a core, and the process
+//! could get more CPU time, half of its busy connections move to another worker. When fewer workers could easily have carried
 //! the load for a while, the connections of the last one move back.
 //!
 //! Scripts run one after another. Several workers would take turns, and spend more time on waiting than they save. So a
@@ -13,6 +13,7 @@
 //! Measured with MGET of ten keys: two workers served 0.7 times as many requests as one, for twice the CPU time each.
 
 use super::Server;
+use super::cores::Cores;
 use super::handle::WorkerHandle;
 use crate::config::Id;
 use rustix::time::{ClockId, clock_gettime};
@@ -24,7 +25,7 @@ use std::time::Instant;
 const HOT: f64 = 0.95;
 /// Number of consecutive saturated rounds before connections move.
 const HOT_ROUNDS: u32 = 2;
-/// Minimum idle CPU time of the machine, in cores, for using another worker. Two workers take a third more CPU time for a
+/// Minimum spare CPU time, in cores, for using another worker. Two workers take a third more CPU time for a
 /// request than one, so with less than this they serve no more.
 const IDLE_MIN: f64 = 0.5;
 /// A worker below this load can take connections of a saturated one.
@@ -50,7 +51,7 @@ const BUSY_MS: u64 = 250;
 struct Load {
     /// The fraction of a core used by each worker in use.
     busy: Vec<f64>,
-    /// Idle cores of the machine; unknown in the first round.
+    /// Further cores that the process could use; unknown in the first round.
     idle: Option<f64>,
     /// The part of `busy`, in cores, that went to scripts, which may have waited for others.
     scripts: f64,
@@ -158,8 +159,7 @@ pub(super) struct Balancer {
     /// Nanoseconds that scripts have taken, and that requests have waited for locks.
     scripts_ns: u64,
     waited_ns: u64,
-    /// Idle and total time of the machine's cores, in hundredths of a second.
-    machine: Option<(u64, u64)>,
+    cores: Option<Cores>,
 }
 
 impl Balancer {
@@ -173,7 +173,7 @@ impl Balancer {
             policy: Policy::default(),
             checked: Instant::now(),
             process_ns: 0,
-            machine: None,
+            cores: None,
         }
     }
 
@@ -195,11 +195,12 @@ impl Balancer {
         if in_use == 1 && process < HOT {
             // No worker can be saturated, so nothing needs to be measured.
             self.policy.rest();
-            (self.machine, self.workers_ns[0]) = (None, 0);
+            (self.cores, self.workers_ns[0]) = (None, 0);
             return;
         }
         let busy = (0..in_use).map(|worker| self.busy(worker, ns)).collect();
-        let load = Load { busy, idle: self.idle(), scripts: self.scripts(server, ns), waited };
+        let load =
+            Load { busy, idle: self.idle(process), scripts: self.scripts(server, ns), waited };
         match self.policy.decide(&load, workers) {
             Decision::Stay => {}
             Decision::Spread { from, to } => spread(server, from, to),
@@ -225,23 +226,11 @@ impl Balancer {
         spent.saturating_sub(before) as f64 / ns
     }
 
-    /// Returns the average number of idle cores since the last call.
-    fn idle(&mut self) -> Option<f64> {
-        let now = std::fs::read_to_string("/proc/stat").ok().as_deref().and_then(machine_time);
-        let (before, now) = (std::mem::replace(&mut self.machine, now)?, now?);
-        let (idle, all) = (now.0.saturating_sub(before.0), now.1.saturating_sub(before.1));
-        let cores = std::thread::available_parallelism().map_or(1, usize::from);
-        (all > 0).then(|| idle as f64 / all as f64 * cores as f64)
+    /// Returns the average number of spare cores since the last call, while the process used `used`.
+    fn idle(&mut self, used: f64) -> Option<f64> {
+        let before = std::mem::replace(&mut self.cores, Cores::now())?;
+        self.cores?.spare(before, used)
     }
-}
-
-/// Returns the idle and total time of all cores, from `/proc/stat`.
-fn machine_time(stat: &str) -> Option<(u64, u64)> {
-    let line = stat.lines().next()?.strip_prefix("cpu ")?;
-    // user, nice, system, idle, iowait, irq, softirq, steal; the first two include guest time.
-    let times: Vec<u64> =
-        line.split_whitespace().take(8).map_while(|time| time.parse().ok()).collect();
-    Some((times.get(3)? + times.get(4)?, times.iter().sum()))
 }
 
 fn spread(server: &Server, from: usize, to: usize) {
@@ -368,13 +357,5 @@ mod tests {
         policy.rest();
         let next = |_: &u32| policy.decide(&load(&[1.0], 1.0), 4) == Spread { from: 0, to: 1 };
         assert_eq!((2..99).find(next), Some(BACKOFF_ROUNDS));
-    }
-
-    #[test]
-    fn the_machines_idle_time_is_read() {
-        let stat = "cpu  10 20 30 400 50 6 7 8 1 2\ncpu0 1 2 3 4 5 6 7 8 9 10\n";
-        assert_eq!(machine_time(stat), Some((450, 531)));
-        assert_eq!(machine_time(""), None);
-        assert_eq!(machine_time("cpu  1 2"), None);
     }
 }

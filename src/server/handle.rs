@@ -1,5 +1,6 @@
 //! Handles through which other threads pass connections to a worker, and connections from within the process.
 
+use super::descriptors::Purpose;
 use super::replies::REPLY_BYTES_ASSUMED;
 use crate::net::Accepted;
 use crate::state::{Client, Server, Session};
@@ -115,6 +116,9 @@ impl LoopbackConnector {
     /// # Errors
     /// There are no file descriptors left, or the server is stopping.
     pub(crate) fn open(&self) -> std::io::Result<Accepted> {
+        if !Purpose::Shared.has_room() {
+            return Err(rustix::io::Errno::MFILE.into());
+        }
         let (ours, theirs) = UnixStream::pair()?;
         ours.set_nonblocking(true)?;
         theirs.set_nonblocking(true)?;

@@ -9,7 +9,8 @@ use super::{Server, timers};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-/// Pause between two looks. A coordinator waits for at least 50 ms, by default for a second.
+/// Pause between two looks. A coordinator waits for at least 50 ms, by default for a second. It tells from
+/// this delay that the node is busy (`coordinator/backend/lag.rs`).
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// Starts to reply to heartbeats that the workers of a node are late for.

@@ -5,6 +5,8 @@
 //! connection is evicted: the oldest that has been silent for a while, or else the oldest of all. It is simply closed;
 //! a well-behaved peer sends its first bytes at once, and is done before it becomes old.
 
+use super::descriptors::Purpose;
+use crate::stats::process::descriptor_limit;
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::{Future, poll_fn};
 use std::net::IpAddr;
@@ -16,6 +18,8 @@ use tokio::sync::oneshot;
 
 /// Maximum number of known addresses.
 const KNOWN_MAX: usize = 4096;
+/// The limits are lowered to the process's file descriptors divided by this, so that most are left for clients.
+const DESCRIPTORS_SHARE: u64 = 16;
 
 /// Limits for pending connections.
 #[derive(Clone, Copy)]
@@ -53,7 +57,10 @@ struct Waiting {
 
 impl Pending {
     /// Creates the state of a socket without connections.
-    pub(crate) fn new(limits: PendingLimits) -> Self {
+    pub(crate) fn new(mut limits: PendingLimits) -> Self {
+        let most = (descriptor_limit() / DESCRIPTORS_SHARE).max(1) as usize;
+        limits.of_address = limits.of_address.min(most);
+        limits.of_strangers = limits.of_strangers.min(most);
         Pending { limits, inner: Arc::default() }
     }
 
@@ -65,8 +72,20 @@ impl Pending {
         }
     }
 
+    /// Adds a connection, unless descriptors are short. It must then be closed at once; an older one is evicted too, so
+    /// that there is room for its next attempt.
+    pub(crate) fn admit(&self, ip: IpAddr, purpose: Purpose) -> Option<Registration> {
+        if purpose.has_room() {
+            return Some(self.enter(ip));
+        }
+        let mut inner = self.lock();
+        let oldest = inner.registrations.values().find(|one| !one.has_sent).map(|one| one.ip);
+        inner.evict(oldest?, self.limits.grace);
+        None
+    }
+
     /// Adds a connection, and evicts one if there are too many.
-    pub(crate) fn enter(&self, ip: IpAddr) -> Registration {
+    fn enter(&self, ip: IpAddr) -> Registration {
         let ip = ip.to_canonical();
         let (evict, evicted) = oneshot::channel();
         let mut inner = self.lock();

@@ -1,4 +1,5 @@
-//! The timers of all workers of the process, on a separate thread.
+//! The timers of all workers of the process, on a separate thread. It also runs the tasks that must be on time while
+//! a worker is busy, such as heartbeats.
 //!
 //! A runtime with its own timers reads the clock twice more each time it polls for events. Without pipelining that is
 //! for almost every request, and costs 460 of 4,370 instructions. Workers need few timers, and none on the request
@@ -9,10 +10,11 @@ use std::io;
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 use tokio::runtime::{Builder, Handle};
+use tokio::task::JoinSet;
 use tokio::time::{Interval, MissedTickBehavior, Sleep, Timeout, interval_at};
 
 static TIMERS: LazyLock<io::Result<Handle>> = LazyLock::new(|| {
-    let runtime = Builder::new_current_thread().enable_time().build()?;
+    let runtime = Builder::new_current_thread().enable_all().build()?;
     let handle = runtime.handle().clone();
     let keep = move || runtime.block_on(pending::<()>());
     std::thread::Builder::new().name("timers".to_owned()).spawn(keep)?;
@@ -35,6 +37,13 @@ pub(super) fn spawn(task: impl Future<Output = ()> + Send + 'static) {
     if let Ok(timers) = &*TIMERS {
         timers.spawn(task);
     }
+}
+
+/// Like [`spawn`], for a task that ends with the calling worker at the latest.
+pub(crate) fn spawn_punctual(task: impl Future<Output = ()> + Send + 'static) {
+    let mut owner = JoinSet::new();
+    make(|| owner.spawn(task));
+    tokio::task::spawn_local(owner.join_all());
 }
 
 /// Does the same as the function of tokio with this name.
@@ -78,7 +87,7 @@ pub(super) fn interval(period: Duration) -> Interval {
     interval
 }
 
-/// Creates a timer in the runtime of the timers' thread, to which it then belongs.
+/// Creates a timer or task in the runtime of the timers' thread, to which it then belongs.
 fn make<T>(timer: impl FnOnce() -> T) -> T {
     #[allow(clippy::expect_used, reason = "no server has started without it")]
     let _entered = TIMERS.as_ref().expect("the timers have a thread").enter();

@@ -1,5 +1,6 @@
 //! Periodic tasks on the first worker: statistics, limits, balancing the workers, and the upkeep of a node's store.
 
+use super::admission::is_full;
 use super::attendant::has_input;
 use super::balance::Balancer;
 use super::timers::{interval, sleep};
@@ -41,10 +42,10 @@ pub(super) async fn upkeep(server: Arc<Server>, mut balancer: Balancer) {
 }
 
 /// Closes clients that have been idle for the `timeout`, or whose output has exceeded the soft limit for too long. If
-/// there are `maxclients`, also closes idle ones without a login: they would keep out all others, even coordinators.
+/// the server is full, also closes idle ones without a login: they would keep out all others.
 async fn close_overdue(server: &Server) {
     let timeout_ms = server.config.number(Id::Timeout) * 1000;
-    let is_full = server.clients.len() as u64 >= server.config.number(Id::Maxclients);
+    let is_full = is_full(server);
     if timeout_ms == 0 && !is_full && !server.clients.memory.has_owing() {
         return;
     }

@@ -341,6 +341,13 @@ impl Channels {
         subscribers.map(|subscriber| subscriber.client.kill()).count()
     }
 
+    /// Marks the subscribers of a channel or pattern whose node has no room for a connection.
+    pub(crate) fn note_surplus(&self, topic: Topic, name: &[u8]) {
+        let all = self.of(topic);
+        let subscribers = all.get(name).into_iter().flat_map(Subscribers::iter);
+        subscribers.for_each(|subscriber| subscriber.client.connection_state.note_surplus());
+    }
+
     /// Disconnects all subscribers, because messages may have been lost. Returns their number.
     pub(crate) fn close_all(&self) -> usize {
         let mut closed = 0;

@@ -8,6 +8,9 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, PoisonError};
 
+/// The error for a connection beyond `maxclients` or the limit of file descriptors.
+pub(crate) const TOO_MANY_CLIENTS: Error = Error::new("ERR max number of clients reached");
+
 /// The connections of a server.
 #[derive(Default)]
 pub struct Clients {

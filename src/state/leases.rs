@@ -22,7 +22,7 @@
 //! firewall dropped its packets. The node does, as its messages are not acknowledged. It then closes the connection, and
 //! reports that on the control link (`LARDER CLOSED`). Unlike a ping on each link, this costs nothing while they are idle.
 
-use super::Client;
+use super::{Client, TOO_MANY_CLIENTS};
 use crate::cluster::now_ms;
 use crate::resp::Error;
 use std::collections::HashMap;
@@ -30,6 +30,10 @@ use std::sync::atomic::Ordering::{Acquire, SeqCst};
 use std::sync::atomic::{AtomicU8, AtomicU64};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
+
+/// The names of links that serve a single client contain one of these, in every release.
+pub(crate) const LANE: &str = "lane-";
+pub(crate) const TRACKING_LINK: &str = "client-";
 
 /// Maximum number of coordinators, and maximum number of links of each. Clients that track, watch or wait for streams
 /// have links of their own.
@@ -219,7 +223,7 @@ impl Coordinators {
     ///
     /// # Errors
     /// If the coordinator has no lease, or if the older connection is still executing a request. The
-    /// coordinator may retry.
+    /// coordinator may retry. Also if the node is full and the link is for a single client.
     pub(crate) fn open(
         &self,
         name: &str,
@@ -228,6 +232,10 @@ impl Coordinators {
         client: &Arc<Client>,
     ) -> Result<Arc<LeaseGate>, Error> {
         check_name(link)?;
+        let is_dedicated = link.contains(LANE) || link.contains(TRACKING_LINK);
+        if is_dedicated && client.connection_state.is_surplus() {
+            return Err(TOO_MANY_CLIENTS);
+        }
         let mut all = self.lock();
         let Coordinator { lease, links, .. } = all.get_mut(name).ok_or(NO_LEASE)?;
         if !lease.holds(now_ms()) {

@@ -1,6 +1,7 @@
 //! `larder cluster rebalance`: slots whose keys cannot be copied stay on their node until they can.
 
 use super::harness::{AGREE, Cluster, Home, cluster_command, cluster_status, overview, shares};
+use crate::limits::connections::{limit_descriptors, next_descriptor};
 use crate::metrics::addrs;
 use crate::util::{Conn, Value, http, larder, terminal, wait_for};
 use std::process::Command;
@@ -42,11 +43,11 @@ fn slots_stay_until_their_keys_can_be_copied() {
 
     // One node has three times as much memory, but accepts no further connections.
     let [first, second] = &cluster.nodes[..] else { panic!("two nodes") };
-    let mut doors = [first.server.conn(), second.server.conn()];
+    let mut doors = [first.server.conn3(), second.server.conn3()];
     let mut config = |node: usize, setting: &str| {
         assert_eq!(doors[node].cmd(&format!("CONFIG SET {setting}")).text(), "OK");
     };
-    config(1, "maxclients 1");
+    limit_descriptors(&second.server, next_descriptor(&second.server) + 2);
     config(1, "maxmemory 300mb");
     let plan = rebalance(&["--dry-run"]);
     assert!(plan.starts_with("4,096 slots are to move, with about 1,"), "{plan}");
@@ -64,7 +65,7 @@ fn slots_stay_until_their_keys_can_be_copied() {
     assert_eq!(present(&mut cluster.conn()), KEYS);
 
     // The node can be reached again.
-    config(1, "maxclients 10000");
+    limit_descriptors(&second.server, 1024);
     let done = rebalance(&[]);
     assert!(done.contains("each node has its share of the slots."), "{done}");
     wait_for_slots([4096, 12288]);
@@ -72,7 +73,7 @@ fn slots_stay_until_their_keys_can_be_copied() {
     assert!(rebalance(&[]).starts_with("Already balanced"));
 
     // Some slots must move back, and the operator gives up their keys.
-    config(0, "maxclients 1");
+    limit_descriptors(&first.server, next_descriptor(&first.server) + 2);
     config(0, "maxmemory 300mb");
     let done = rebalance(&["--force"]);
     assert!(done.contains("without their keys") && done.contains("Done"), "{done}");

@@ -7,9 +7,13 @@
 //! To a Larder node, the heartbeat is `LARDER ALIVE`. It contains the last clock reading that the coordinator has
 //! received from the node, and promises not to give up requests for a certain time from then on. This is the *lease*
 //! under which the node executes requests from the other links; without it, the node must not (`state/leases.rs`).
+//!
+//! Control links do not run on a worker: planning or merging one huge request may take longer than a lease lasts.
 
 use super::closing::{TrackingLinks, Unlinks};
+use super::dial::Full;
 use super::handshake::{Term, connect_control, converse, exchange, text_of, within};
+use super::lag::Lag;
 use super::libraries::{Comparison, Peer};
 use super::login::{Node, is_unknown};
 use super::reply::{MAY_HAVE_RUN, NodeReply};
@@ -18,11 +22,14 @@ use crate::cluster::NodeId;
 use crate::config::Id;
 use crate::net::Stream;
 use crate::resp::{Error, Proto};
-use crate::server::{Server, sleep, sleep_to_multiple};
-use anyhow::{Context, Result, anyhow, bail};
+use crate::server::descriptors::Purpose;
+use crate::server::{Server, sleep, sleep_to_multiple, spawn_punctual};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use std::collections::HashMap;
+use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
+use tokio::runtime::Handle;
 use tokio::sync::{Notify, watch};
 
 /// Minimum and maximum pause between attempts to connect: exponential backoff with jitter.
@@ -30,6 +37,8 @@ const RETRY_MIN: Duration = Duration::from_millis(20);
 const RETRY_MAX: Duration = Duration::from_millis(1000);
 /// Heartbeats within the time that a node may be silent.
 const HEARTBEATS: u32 = 8;
+/// Heartbeats within the timeout of a handshake that is not answered, which tell whether the node is busy.
+const PROBES: u32 = 4;
 /// The shortest time that a node may be silent. Less would be too short for a heartbeat.
 const PATIENCE_MIN: Duration = Duration::from_millis(50);
 /// The kernel of a running node acknowledges data however busy the node is. If it does not do so for this many times
@@ -71,6 +80,9 @@ pub(crate) struct Control {
     nudge: Notify,
     unlinks: Mutex<Unlinks>,
     tracking: Mutex<TrackingLinks>,
+    lag: Mutex<Lag>,
+    /// The worker that first needed it.
+    worker: Handle,
     /// Whether it has ended, because no link needed it any more.
     is_over: Mutex<bool>,
 }
@@ -83,7 +95,7 @@ type Key = (Option<NodeId>, String);
 pub struct Controls(Mutex<HashMap<Key, Weak<Control>>>);
 
 impl Controls {
-    /// Returns the control link to a node. A new one runs on the worker that first needs it.
+    /// Returns the control link to a node. Must be called on a worker.
     pub(crate) fn of(
         &self,
         id: Option<NodeId>,
@@ -110,10 +122,12 @@ impl Controls {
             nudge: Notify::new(),
             unlinks: Mutex::default(),
             tracking: Mutex::default(),
+            lag: Mutex::default(),
+            worker: Handle::current(),
             is_over: Mutex::new(false),
         });
         all.insert(key, Arc::downgrade(&control));
-        tokio::task::spawn_local(control.clone().run());
+        spawn_punctual(control.clone().run());
         control
     }
 }
@@ -243,6 +257,7 @@ impl Control {
     /// Sends a request on a separate connection, so that it does not wait behind requests that are blocked by a script.
     pub(crate) async fn ask(&self, proto: Proto, request: &[u8]) -> NodeReply {
         let asking = async {
+            ensure!(Purpose::Operator.has_room(), Full::Here);
             let mut stream = self.connect_apart().await?;
             if proto == Proto::Resp3 {
                 exchange(&mut stream, &[vec![b"HELLO", b"3"]]).await?;
@@ -257,8 +272,31 @@ impl Control {
         asked.map(|mut replies| replies.swap_remove(0).freeze()).map_err(|e| Error::from(failed(e)))
     }
 
+    /// Waits for a new connection of a link. The timeout is extended while the node is busy with a long command, as a
+    /// request on an open link would wait for that too.
+    pub(crate) async fn connect_in_time<T>(
+        &self,
+        connecting: impl Future<Output = Result<T>>,
+    ) -> Result<T> {
+        let (mut connecting, allowed) = (pin!(connecting), self.connect_max());
+        loop {
+            for _ in 0..PROBES {
+                if let Some(connected) = within(allowed / PROBES, connecting.as_mut()).await {
+                    return connected;
+                }
+                self.nudge();
+            }
+            let is_busy = self.is_up() && self.lag().was_busy(allowed);
+            ensure!(is_busy, "no answer within {} ms", allowed.as_millis());
+        }
+    }
+
+    fn lag(&self) -> MutexGuard<'_, Lag> {
+        self.lag.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// Returns the timeout for connecting to the node.
-    pub(crate) fn connect_max(&self) -> Duration {
+    fn connect_max(&self) -> Duration {
         Duration::from_millis(self.server.config.number(Id::ConnectTimeoutMs))
     }
 
@@ -361,7 +399,9 @@ impl Control {
             addr: self.addr.clone(),
             settings: self.settings.clone(),
             server: self.server.clone(),
+            worker: self.worker.clone(),
         });
+        *self.lag() = Lag::default();
         while !self.is_abandoned() {
             let patience = self.patience();
             let words = [heard.to_string(), patience.as_millis().to_string()];
@@ -385,10 +425,11 @@ impl Control {
             if asks_closed {
                 requests.push(vec![b"LARDER", b"CLOSED", self.name().as_bytes()]);
             }
-            let asking = exchange(&mut stream, &requests);
+            let (asking, asked) = (exchange(&mut stream, &requests), Instant::now());
             let answered = within(self.left(*promise), asking).await;
             let silent = || anyhow!("did not answer within {} ms", patience.as_millis());
             let mut answers = answered.unwrap_or_else(|| Err(silent()))?;
+            self.lag().note(asked.elapsed());
             if let Some(closed) = answers.pop_if(|_| asks_closed) {
                 reports_closed = Some(closed.starts_with(b"*"));
                 self.tracking().note(&closed);

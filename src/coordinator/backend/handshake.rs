@@ -1,5 +1,6 @@
 //! The handshake of a link: a coordinator's first requests to a node, and how it handles the replies.
 
+use super::dial::{Full, dial, is_full};
 use super::login::{Handshake, Node, is_unknown, log_in};
 use super::reply::is_busy;
 use super::settings::Settings;
@@ -7,6 +8,7 @@ use super::socket::Socket;
 use crate::cluster::{Epoch, NodeId, Secret};
 use crate::net::Stream;
 use crate::resp::{ArgsBuf, Error, Proto};
+use crate::server::descriptors::Purpose;
 use crate::server::{sleep, timeout};
 use crate::store::DATABASES;
 use anyhow::{Context, Result, bail};
@@ -48,6 +50,7 @@ pub(crate) struct Opening<'a> {
     pub(crate) coordinator: &'a str,
     /// The name of the link. A newer connection replaces an older one, even if another link had this name before.
     pub(crate) link: &'a str,
+    pub(crate) purpose: Purpose,
     /// How long the kernel waits for acknowledgements of sent data.
     pub(crate) unconfirmed_max: Duration,
     /// The request that makes the node report changes (CLIENT TRACKING).
@@ -88,7 +91,7 @@ pub(crate) async fn connect(
     epoch: impl FnOnce() -> Epoch,
 ) -> Result<(Stream, Backend)> {
     let &Opening { node, proto, settings, .. } = opening;
-    let mut stream = Stream::connect(node.addr).await.context("cannot connect")?;
+    let mut stream = dial(node.addr, opening.purpose).await?;
     stream.set_unconfirmed_max(opening.unconfirmed_max)?;
     let Term { number: term, has_leases } = up.await?;
     let is_larder = log_in(&mut Handshake::new(&mut stream), settings, node).await?;
@@ -114,7 +117,7 @@ pub(crate) async fn connect(
 /// Connects a control link. The kernel of a frozen node accepts connections too, so this does not prove that the node
 /// is up.
 pub(crate) async fn connect_control(node: Node<'_>, settings: &Settings) -> Result<Stream> {
-    let mut stream = Stream::connect(node.addr).await.context("cannot connect")?;
+    let mut stream = dial(node.addr, Purpose::Shared).await?;
     log_in(&mut Handshake::new(&mut stream), settings, node).await?;
     let spare = vec![&b"CLIENT"[..], b"NO-EVICT", b"ON"];
     say(&mut stream, &[spare, vec![b"CLIENT", b"SETNAME", b"larder-control"], vec![b"PING"]])
@@ -141,7 +144,7 @@ pub(crate) struct Member<'a> {
 /// The node cannot be reached, or another one has its address.
 pub(crate) async fn connect_member(member: Member<'_>) -> Result<Stream> {
     let Member { addr, id, secret, own } = member;
-    let mut stream = Stream::connect(addr).await.context("cannot connect")?;
+    let mut stream = dial(addr, Purpose::Shared).await?;
     let settings = Settings::Members { secret: secret.clone(), name: own.to_string() };
     log_in(&mut Handshake::new(&mut stream), &settings, Node { addr, id: Some(id) }).await?;
     Ok(stream)
@@ -161,6 +164,7 @@ async fn open(stream: &mut Stream, opening: &Opening<'_>) -> Result<u64> {
         match (reply[0], text_of(&reply)) {
             // A request of the previous connection is still being executed, or the node waits for the control link.
             (b'-', text) if text.starts_with("TRYAGAIN") => sleep(OPEN_PAUSE).await,
+            (b'-', text) if is_full(&text) => bail!(Full::There),
             (b'-', text) => bail!("it answers: {text}"),
             _ => return Ok(generation),
         }

@@ -15,6 +15,7 @@ use anyhow::{Result, anyhow};
 use bytes::BytesMut;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use tokio::runtime::Handle;
 
 /// Minimum pause between two exchanges with a node. If one side cannot load a library, they stay different.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -50,6 +51,8 @@ pub(crate) struct Peer {
     pub(crate) addr: String,
     pub(crate) settings: Arc<Settings>,
     pub(crate) server: Arc<Server>,
+    /// The worker that loads libraries, which would take too long between heartbeats.
+    pub(crate) worker: Handle,
 }
 
 /// Compares libraries over the control link.
@@ -91,7 +94,7 @@ impl Comparison {
         let is_recent = self.exchanged.is_some_and(|last| last.elapsed() < PAUSE);
         if *digest != own && !is_recent {
             self.exchanged = Some(Instant::now());
-            tokio::task::spawn_local(exchange(self.peer.clone()));
+            self.peer.worker.spawn(exchange(self.peer.clone()));
         }
     }
 

@@ -5,6 +5,7 @@
 //! the challenge is sent the password, unless `--node-auth proof` requires all nodes to prove themselves, or the node
 //! at this address once did: an impostor of a Larder node cannot obtain the password by posing as a redis-server.
 
+use super::dial::{Full, is_full};
 use super::settings::{NodePassword, PasswordFile, Settings};
 use super::socket::Socket;
 use crate::cluster::{Asked, NodeId, Secret, Versions};
@@ -81,6 +82,7 @@ impl<'a> Handshake<'a> {
         let request = ["LARDER", "CHALLENGE", &version, &coordinator, &node, &nonce];
         let (version, nonce) = match self.ask(&request).await? {
             NodeResponse::Terms(version, nonce) => (version, nonce),
+            NodeResponse::Error(text) if is_full(&text) => bail!(Full::There),
             NodeResponse::Error(text) => return Ok(Err(Refusal::Challenge(text))),
             NodeResponse::Text(text) => bail!("it answers a challenge with {text:?}"),
         };
@@ -92,6 +94,7 @@ impl<'a> Handshake<'a> {
                 tracing::debug!(node, protocol = version, "logged in");
                 Ok(Ok(()))
             }
+            NodeResponse::Error(text) if is_full(&text) => bail!(Full::There),
             NodeResponse::Error(text) => Ok(Err(Refusal::Proof(text))),
             _ => {
                 bail!("it does not prove that it is the expected node: nothing more was sent to it")
@@ -103,11 +106,6 @@ impl<'a> Handshake<'a> {
 /// Returns whether an error means that the two ends have no common version of the link protocol.
 fn is_mismatch(text: &str) -> bool {
     Versions::find("link", text).is_some()
-}
-
-/// Returns whether an error means that the node has reached its `maxclients`.
-fn is_full(text: &str) -> bool {
-    text.starts_with("ERR max number of clients")
 }
 
 /// The request that a node refused, and its error reply.
@@ -134,9 +132,6 @@ pub(crate) async fn log_in(
                 Ok(()) => Ok(true),
                 Err(Refusal::Proof(text)) => bail!("it refuses this cluster's key: {text}"),
                 Err(Refusal::Challenge(text)) if is_mismatch(&text) => bail!("it answers: {text}"),
-                Err(Refusal::Challenge(text)) if is_full(&text) => {
-                    bail!("it has too many connections, raise its maxclients: {text}")
-                }
                 Err(Refusal::Challenge(text)) => {
                     bail!("it is not the expected member: {text}")
                 }
@@ -189,7 +184,7 @@ impl Handshake<'_> {
             Err(Refusal::Challenge(text)) if text.contains("is a coordinator") => {
                 bail!("it is a coordinator: list nodes only")
             }
-            Err(Refusal::Challenge(text)) if is_mismatch(&text) || is_full(&text) => {
+            Err(Refusal::Challenge(text)) if is_mismatch(&text) => {
                 bail!("it answers: {text}")
             }
             proved => Ok(proved),

@@ -9,13 +9,15 @@ use crate::cluster::{ClusterHandle, MemberState, NodeId, Role};
 use crate::command::{Found, Merge};
 use crate::config::Id;
 use crate::coordinator::Coordinator;
+use crate::coordinator::backend::dial::Full;
 use crate::coordinator::backend::handshake::{Member, connect_member, text_of, within};
 use crate::coordinator::backend::reply::{int, text};
 use crate::coordinator::backend::socket::Socket;
 use crate::coordinator::plan::Planned;
 use crate::resp::{Args, ArgsBuf, Error};
+use crate::server::descriptors::Purpose;
 use crate::server::{Call, Client, Outcome, sleep};
-use anyhow::{Context, Result, anyhow, bail};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use bytes::BytesMut;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -227,6 +229,7 @@ pub(super) async fn ask(
     patience: Duration,
 ) -> Result<Answer> {
     let asking = async {
+        ensure!(Purpose::Operator.has_room(), Full::Here);
         let (secret, own) = (&cluster.secret, cluster.id);
         let member = Member { addr: &peer.addr, id: peer.id, secret, own };
         let mut socket = Socket::new(connect_member(member).await?);

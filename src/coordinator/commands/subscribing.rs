@@ -71,6 +71,10 @@ impl Coordinator {
         tokio::task::spawn_local(async move {
             let is_confirmed = confirmed.await.is_ok();
             server.relayed.dismiss(&subscriptions, client.id);
+            if client.is_killed() {
+                // Its connection may send an error in place of the reply.
+                return;
+            }
             if !is_confirmed {
                 caller.answer(&encode_error(&Error::CLUSTER_DOWN), Timestamp::now());
                 return client.kill();

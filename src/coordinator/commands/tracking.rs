@@ -14,7 +14,8 @@ use super::watching::lanes;
 use super::{Retry, switch_links};
 use crate::command::{Found, Group, Route, flag, queued};
 use crate::coordinator::Coordinator;
-use crate::coordinator::backend::reply::NodeReply;
+use crate::coordinator::backend::dial::is_full;
+use crate::coordinator::backend::reply::{NodeReply, encode_error};
 use crate::coordinator::link::class::Class;
 use crate::coordinator::link::tracker::Tracker;
 use crate::coordinator::plan::Part;
@@ -42,7 +43,7 @@ impl Coordinator {
         if call.replies.borrow().waiting() > 0 {
             return Outcome::Wait;
         }
-        let reply = match self.run_here(call, found, args) {
+        let mut reply = match self.run_here(call, found, args) {
             Ok(reply) => reply,
             Err(error) => return call.refuse(error),
         };
@@ -57,8 +58,12 @@ impl Coordinator {
         let asked = self.ask_nodes(&own, LinkChoice::of(&caller, Class::Fast), &request, |_| true);
         tokio::task::spawn_local(async move {
             for answer in asked {
-                // If one fails, the client is notified when its node is back.
-                drop(answer.await);
+                // If a node is down, the client is notified when it is back. But the keys of a full one still change.
+                if let Ok(Err(error)) = answer.await
+                    && is_full(&error.text())
+                {
+                    reply = encode_error(&error);
+                }
             }
             caller.answer(&reply, Timestamp::now());
         });
@@ -165,7 +170,13 @@ impl Coordinator {
         if let Some(own) = &before
             && let Some(more) = own.tracker().and_then(|known| known.renew(&follower, proto))
         {
-            return more.map(|request| (own.clone(), request));
+            // The last attempt may have found no room for some connections.
+            let routes = own.routes();
+            let is_missing = |node| !routes.link(node, proto, Class::Fast).is_connected();
+            let lacks =
+                follower.prefixes.is_some() && (0..routes.table().nodes().len()).any(is_missing);
+            let check = || lacks.then(|| ArgsBuf::build(&[b"PING"]));
+            return more.or_else(check).map(|request| (own.clone(), request));
         }
         let tracker = Tracker::new(follower, proto);
         let own = self.router.add_own(client, &tracker);

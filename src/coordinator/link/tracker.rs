@@ -2,7 +2,7 @@
 
 use crate::coordinator::backend::reply::{elements, text};
 use crate::resp::{ArgsBuf, Proto};
-use crate::state::Follower;
+use crate::state::{Follower, TRACKING_LINK};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -102,7 +102,7 @@ impl Tracker {
 
     /// Returns its name among the links to a node.
     pub(crate) fn name(&self) -> String {
-        format!("client-{}", self.follower.borrow().client.id)
+        format!("{TRACKING_LINK}{}", self.follower.borrow().client.id)
     }
 }
 

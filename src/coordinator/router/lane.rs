@@ -13,15 +13,17 @@
 use super::Router;
 use crate::cluster::Epoch;
 use crate::coordinator::backend::control::Control;
-use crate::coordinator::backend::handshake::{Opening, connect, within};
+use crate::coordinator::backend::dial::no_room;
+use crate::coordinator::backend::handshake::{Opening, connect};
 use crate::coordinator::backend::lane_pool::{Batch, LanePool, channel};
 use crate::coordinator::backend::reply::{MAY_HAVE_RUN, NodeReply};
 use crate::coordinator::backend::socket::Socket;
 use crate::coordinator::link::withholding::{await_published, pass_on};
 use crate::coordinator::plan::gather::{Gather, Sink};
 use crate::resp::{ArgsBuf, Error, Proto};
+use crate::server::descriptors::{Purpose, shortage};
 use crate::server::{Server, sleep};
-use crate::state::{HANDED_BACK, Publications};
+use crate::state::{HANDED_BACK, LANE, Publications};
 use crate::stats::Timestamp;
 use anyhow::{Result, anyhow, bail};
 use bytes::{Bytes, BytesMut};
@@ -134,26 +136,26 @@ impl Line {
     async fn converse(&mut self) -> bool {
         static NUMBER: AtomicU64 = AtomicU64::new(0);
         let (router, control, proto) = (self.router.clone(), self.control.clone(), self.proto);
-        let link = format!("lane-{}", NUMBER.fetch_add(1, Relaxed));
+        let link = format!("{LANE}{}", NUMBER.fetch_add(1, Relaxed));
         let opening = Opening {
             node: control.node(),
             proto,
             settings: &control.settings,
             coordinator: control.name(),
             link: &link,
+            purpose: Purpose::Dedicated,
             unconfirmed_max: control.unconfirmed_max(),
             tracking: None,
         };
         let mut epoch = router.routes().table().epoch();
         let connecting = connect(&opening, control.up(), || epoch);
-        let connected = within(control.connect_max(), connecting).await;
-        let connected = connected.unwrap_or_else(|| Err(anyhow!("does not answer")));
-        let (stream, backend) = match connected {
+        let (stream, backend) = match control.connect_in_time(connecting).await {
             Ok(connected) => connected,
             Err(error) => {
                 tracing::debug!(node = control.addr, "cannot connect for a client: {error:#}");
                 if let Some(Batch { answer, .. }) = self.requests.recv().await {
-                    answer.send(Err(Error::CLUSTER_DOWN)).ok();
+                    let error = no_room(&error, &control.addr).unwrap_or(Error::CLUSTER_DOWN);
+                    answer.send(Err(error)).ok();
                 }
                 return true;
             }
@@ -184,6 +186,7 @@ impl Line {
                 _ = connection.next_reply(u64::MAX) => return has_client,
                 _ = control.given_up(backend.term) => return has_client,
                 () = sleep(KEPT_FOR), if !has_client => return false,
+                () = shortage(), if !has_client => return false,
             };
             let Some(Batch { requests, count, mut answer }) = asked else {
                 let is_clean = has_client
@@ -223,7 +226,7 @@ impl Line {
                     // The request may still be on its way. A new connection makes the node close this one unread.
                     let again = async {
                         let connecting = connect(&opening, control.up(), || epoch);
-                        if !matches!(within(control.connect_max(), connecting).await, Some(Ok(_))) {
+                        if control.connect_in_time(connecting).await.is_err() {
                             control.unlink(&link).await;
                         }
                     };

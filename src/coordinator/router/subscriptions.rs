@@ -20,6 +20,7 @@ use super::publishing::publish;
 use super::routes::Routes;
 use crate::cluster::{SlotTable, slot_of};
 use crate::coordinator::backend::control::Control;
+use crate::coordinator::backend::dial::Full;
 use crate::coordinator::backend::handshake::exchange;
 use crate::coordinator::backend::reply::{is_busy, text};
 use crate::coordinator::backend::side::Side;
@@ -322,6 +323,7 @@ impl Line {
     async fn run(self: Rc<Self>) {
         let ended = self.side.run(self.run_connection()).await;
         self.is_over.set(true);
+        let is_full = ended.as_ref().is_err_and(|error| error.is::<Full>());
         if let Err(error) = ended {
             let node = self.side.control.addr.as_str();
             tracing::debug!(node, "cannot receive the messages of its channels: {error:#}");
@@ -331,6 +333,9 @@ impl Line {
         for (subscription, _) in
             announced.iter().filter(|(_, announced)| announced.audience.is_some())
         {
+            if is_full {
+                self.server.relayed.note_surplus(subscription.0, &subscription.1);
+            }
             close(&self.server, subscription);
         }
         drop(announced);

@@ -22,6 +22,7 @@ use super::affiliation::{Affiliation, Own};
 use crate::cluster::{MEMBER_PROTOCOL, Versions};
 use crate::membership::ClusterKey;
 use crate::server::Pending;
+use crate::server::descriptors::Purpose;
 use hmac::{Hmac, KeyInit, Mac};
 use libp2p::core::ConnectedPoint;
 use libp2p::futures::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -178,7 +179,8 @@ impl Preface {
         let mut registration = match &end {
             ConnectedPoint::Listener { send_back_addr, .. } => {
                 let ip = super::address::socket_addr(send_back_addr).map(|addr| addr.ip());
-                Some(self.pending.enter(ip.unwrap_or(IpAddr::from([0, 0, 0, 0]))))
+                let ip = ip.unwrap_or(IpAddr::from([0, 0, 0, 0]));
+                Some(self.pending.admit(ip, Purpose::Member).ok_or(Failure::Evicted)?)
             }
             ConnectedPoint::Dialer { .. } => None,
         };

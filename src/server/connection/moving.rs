@@ -9,6 +9,8 @@ use super::worker::Worker;
 use crate::config::Id;
 use crate::server::dispatch::Service;
 use crate::server::handle::{Arrival, Moving};
+use crate::state::TOO_MANY_CLIENTS;
+use std::io::IoSlice;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
@@ -26,6 +28,7 @@ impl<S: Service> Connection<S> {
         let assignment = &self.session.client.assignment;
         if self.session.client.is_killed() {
             assignment.signal();
+            self.explain_close();
             return true;
         }
         let Some(next) = assignment.take_next() else { return false };
@@ -49,6 +52,18 @@ impl<S: Service> Connection<S> {
         }
         self.moves_to = Some(next as u16);
         true
+    }
+
+    /// Tells a client that it is closed for lack of room, unless it could take that for the reply to a request that may
+    /// have run. A SUBSCRIBE that waits for its confirmation has not.
+    fn explain_close(&self) {
+        let (state, replies) = (&self.session.client.connection_state, self.replies.borrow());
+        let is_next =
+            replies.ready.is_empty() && replies.waiting() <= usize::from(self.session.listens);
+        if state.is_surplus() && !state.is_coordinator() && is_next {
+            let text = format!("-{}\r\n", TOO_MANY_CLIENTS.text());
+            self.stream.try_write(&[IoSlice::new(text.as_bytes())]).ok();
+        }
     }
 
     /// Closes the connection if its client has sent nothing for the `timeout`, and does not wait for a reply. After a

@@ -9,6 +9,7 @@ use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 pub(crate) struct ConnectionState {
     logged_in: AtomicBool,
     coordinator: AtomicBool,
+    surplus: AtomicBool,
     at_work: AtomicBool,
     reserved: AtomicBool,
     socket: Mutex<()>,
@@ -68,6 +69,16 @@ impl ConnectionState {
     /// Returns whether it is a coordinator, by proof or by its own statement.
     pub(crate) fn is_coordinator(&self) -> bool {
         self.coordinator.load(Relaxed)
+    }
+
+    /// Records that there is no room for it as a client: this server is full, or a node that it needs.
+    pub(crate) fn note_surplus(&self) {
+        self.surplus.store(true, Release);
+    }
+
+    /// Returns whether there is no room for it as a client.
+    pub(crate) fn is_surplus(&self) -> bool {
+        self.surplus.load(Acquire)
     }
 
     /// Sets whether its connection is in a turn or about to begin one, or has a command that runs in steps.
