@@ -11,7 +11,9 @@ use std::ffi::OsString;
 
 const PREFIX: &str = "LARDER_";
 /// Variables without a flag: the client's history file, and those of the project's tests and benchmarks.
-const OTHERS: [&str; 11] = [
+const OTHERS: [&str; 16] = [
+    "LARDER_GROUP_COUNT",
+    "LARDER_GROUP_SEED",
     "LARDER_HISTFILE",
     "LARDER_HISTORY_SECONDS",
     "LARDER_HISTORY_SEED",
@@ -19,9 +21,12 @@ const OTHERS: [&str; 11] = [
     "LARDER_SIMULATION_COUNT",
     "LARDER_SIMULATION_SEED",
     "LARDER_TEST_HOST",
+    "LARDER_TEST_INSTALLED",
     "LARDER_TEST_NEXT",
     "LARDER_TEST_ORACLE",
     "LARDER_TEST_PORT",
+    "LARDER_TEST_PREVIOUS",
+    "LARDER_TEST_SEED",
     "LARDER_WRITE_README",
 ];
 /// The only variable that must not be empty.

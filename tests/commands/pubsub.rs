@@ -33,10 +33,10 @@ fn messages(cx: &mut Cx) {
     let mut one = subscribe(cx, "subscribe", &["news"]);
     let mut other = subscribe(cx, "subscribe", &["news", "sports"]);
     cx.int("PUBLISH news hello", 2);
-    cx.int("PUBLISH sports \"a b\"", 1);
     for conn in [&mut one, &mut other] {
         told(cx, conn, "message", &[bulk("news"), bulk("hello")]);
     }
+    cx.int("PUBLISH sports \"a b\"", 1);
     told(cx, &mut other, "message", &[bulk("sports"), bulk("a b")]);
     other.send("UNSUBSCRIBE");
     told(cx, &mut other, "unsubscribe", &[bulk("news"), Value::Int(1)]);
