@@ -10,6 +10,14 @@ use std::os::unix::fs::OpenOptionsExt;
 const HEAD: &str = "/key/swarm/psk/1.0.0/\n/base16/\n";
 const KEY_BYTES: usize = 32;
 
+/// Returns whether the first word of a key file names a later version.
+fn is_newer(word: &str) -> bool {
+    let version = word.strip_prefix("/key/swarm/psk/").and_then(|rest| rest.strip_suffix('/'));
+    version.is_some_and(|version| {
+        version.split('.').map_while(|part| part.parse::<u32>().ok()).gt([1, 0, 0])
+    })
+}
+
 /// The key that all members of a cluster share, in the file format of libp2p's `swarm.key`.
 #[derive(Clone)]
 pub struct ClusterKey([u8; KEY_BYTES]);
@@ -54,6 +62,9 @@ impl ClusterKey {
         for expected in HEAD.lines() {
             match words.next() {
                 Some((word, _)) if word == expected => {}
+                Some((word, _)) if is_newer(word) => {
+                    bail!("its format is newer than 1.0.0, which this release reads")
+                }
                 Some((_, line)) => bail!("line {line} should be {expected}"),
                 None if HEAD.starts_with(expected) => bail!("it is empty"),
                 None => bail!("it ends before the line {expected}"),

@@ -45,6 +45,7 @@ fn a_wrong_key_file_is_refused_with_the_cause() {
     let digits = "ab".repeat(32);
     for (text, cause) in [
         ("\n".to_owned(), "it is empty"),
+        (HEAD.replace("1.0.0", "2.0.0") + &digits, "its format is newer"),
         (digits.clone(), "line 1 should be /key/swarm/psk/1.0.0/"),
         (HEAD.replace("16", "64"), "line 2 should be /base16/"),
         (HEAD.to_owned(), "ends before the line with the key"),
