@@ -120,6 +120,7 @@ mod versions;
 mod voters;
 mod warnings;
 
+pub use crate::deprecated::cluster::*;
 pub use crate::slot::{SLOTS, SlotSet, slot_of};
 pub use authority::{
     Action as AuthorityAction, Authority, Conflict, Decider, Decision, FileAuthority,

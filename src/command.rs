@@ -29,6 +29,7 @@ mod transactions;
 mod types;
 mod walk;
 
+pub use crate::deprecated::command::*;
 pub use crate::spec::{Apart, Group, KeyRange, Keys, Lock, Merge, Route, Touch, flag};
 pub(crate) use admin::config::changes as config_changes;
 pub(crate) use admin::latency::no_samples;

@@ -100,6 +100,8 @@
 //! - [`slot`]: the hash slots of keys.
 //! - `short`: compares and copies short byte strings.
 //!
+//! `deprecated` stands beside this order: it keeps public names that have been replaced.
+//!
 //! Handlers get the session and the state of their server. These know a command only by its [`spec::Spec`].
 //!
 //! # Invariants
@@ -130,6 +132,7 @@ pub mod collections;
 pub mod command;
 pub mod config;
 pub mod coordinator;
+mod deprecated;
 pub mod dump;
 pub mod inspect;
 mod logging;

@@ -43,6 +43,7 @@ mod tasks;
 mod transfer;
 mod wire;
 
+pub use crate::deprecated::membership::*;
 pub use disk::DataDir;
 pub use key::ClusterKey;
 pub use node::LINKS_MS;

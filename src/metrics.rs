@@ -320,7 +320,7 @@ impl Source {
 
     async fn ask(&self, sections: &[&str]) -> Result<Report> {
         let _permit = self.answers.acquire().await?;
-        let mut stream = self.loopback.open()?.register()?;
+        let mut stream = crate::net::Accepted::Unix(self.loopback.connect()?).register()?;
         let mut request = BytesMut::new();
         let mut words: Vec<&[u8]> = vec![b"LARDER", b"STATS", b"JSON"];
         words.extend(sections.iter().map(|section| section.as_bytes()));

@@ -12,6 +12,8 @@ mod tests;
 mod transaction;
 mod walk;
 
+pub use crate::deprecated::node::*;
+
 use crate::command::{self, Found, Lock, stored_bytes};
 use crate::coordinator::Controls;
 use crate::resp::{Args, Error};

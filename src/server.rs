@@ -23,6 +23,7 @@ mod threads;
 mod timers;
 mod upkeep;
 
+pub use crate::deprecated::server::*;
 pub use dispatch::{BATCH_MAX, Call, Outcome, Service};
 pub use handle::LoopbackConnector;
 pub use input::Usage;

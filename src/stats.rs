@@ -12,6 +12,7 @@ mod slowlog;
 mod sparkline;
 mod timestamp;
 
+pub use crate::deprecated::stats::*;
 pub use counter::add;
 pub use events::{Event, Events, Sample, Series};
 pub use histogram::{Histogram, Snapshot};

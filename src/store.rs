@@ -49,6 +49,7 @@ mod waits;
 mod watched;
 mod wheel;
 
+pub use crate::deprecated::store::*;
 pub use access::{Access, Expiry, View};
 pub use ages::Ages;
 pub use budget::Budget;

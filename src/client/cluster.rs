@@ -1,5 +1,7 @@
 //! `larder cluster status`.
 
+pub use crate::deprecated::client_cluster::*;
+
 use super::Options;
 use super::connection::Connection;
 use super::human;

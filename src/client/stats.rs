@@ -11,6 +11,8 @@ mod tables;
 mod view;
 mod watch;
 
+pub use crate::deprecated::client_stats::*;
+
 use std::io::{self, Write};
 use std::process::ExitCode;
 use std::time::Duration;

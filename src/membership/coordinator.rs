@@ -244,7 +244,7 @@ impl<N: Connections> Driver<N> {
             Event::Coordinator(id) => {
                 tracing::info!(coordinator = %id, "connected to a coordinator");
                 if let Some(data) = &self.data {
-                    data.note_coordinators(self.network.coordinator_addresses());
+                    data.note_coordinators_later(self.network.coordinator_addresses());
                 }
                 self.challenge(id);
                 self.news(0);

@@ -207,7 +207,7 @@ impl DataDir {
 
     /// Stores the addresses of coordinators in the background, if one is new: the caller has to renew leases, while a
     /// write lasts as long as the disk takes.
-    pub(super) fn note_coordinators(self: &Arc<Self>, addresses: Vec<String>) {
+    pub(super) fn note_coordinators_later(self: &Arc<Self>, addresses: Vec<String>) {
         if !self.has_noted(&addresses) {
             let data = self.clone();
             drop(spawn_blocking(move || data.write_coordinators(&addresses)));
@@ -220,7 +220,7 @@ impl DataDir {
         self.coordinators().is_ok_and(is_noted)
     }
 
-    fn write_coordinators(&self, addresses: &[String]) {
+    pub(crate) fn write_coordinators(&self, addresses: &[String]) {
         let _turn = self.noting.lock();
         // A later call may have been faster, and knows more.
         if self.has_noted(addresses) {
@@ -340,8 +340,8 @@ mod tests {
         {
             // The disk takes as long as this.
             let _busy = data.noting.lock();
-            data.note_coordinators(both[..1].to_vec());
-            data.note_coordinators(both.to_vec());
+            data.note_coordinators_later(both[..1].to_vec());
+            data.note_coordinators_later(both.to_vec());
             assert!(data.coordinators().unwrap().is_empty());
         }
         while data.coordinators().unwrap() != both {

@@ -180,7 +180,7 @@ impl Driver {
             Event::Coordinator(id) => {
                 tracing::info!(coordinator = %id, "found a coordinator");
                 if let Some(data) = &self.data {
-                    data.note_coordinators(self.network.coordinator_addresses());
+                    data.note_coordinators_later(self.network.coordinator_addresses());
                 }
                 self.lease.news(now, 0)
             }

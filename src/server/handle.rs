@@ -115,7 +115,7 @@ impl LoopbackConnector {
     ///
     /// # Errors
     /// There are no file descriptors left, or the server is stopping.
-    pub(crate) fn open(&self) -> std::io::Result<Accepted> {
+    pub(crate) fn connect(&self) -> std::io::Result<UnixStream> {
         if !Purpose::Shared.has_room() {
             return Err(rustix::io::Errno::MFILE.into());
         }
@@ -126,7 +126,7 @@ impl LoopbackConnector {
         let stream = Accepted::Unix(theirs);
         let taken = self.handle.take(Arrival::New { stream, client, restricted: false });
         taken.map_err(|_| std::io::Error::other("the worker has no room or has stopped"))?;
-        Ok(Accepted::Unix(ours))
+        Ok(ours)
     }
 }
 

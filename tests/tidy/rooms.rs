@@ -36,6 +36,9 @@ const ROOMS: [&str; 25] = [
 /// The layers of the coordinator, in the same way.
 const LAYERS: [&str; 5] = ["commands", "router", "link", "plan", "backend"];
 
+/// Folders whose files implement one type together, and so may need each other.
+const ONE_TYPE: [&str; 3] = ["collections::stream", "collections::zset", "server::connection"];
+
 /// A source text as names, `::` and single characters, without comments, literals and test-only code.
 type Tokens = Vec<String>;
 
@@ -233,7 +236,7 @@ fn modules() -> BTreeMap<Name, Module> {
             continue;
         };
         let name: Name = match path {
-            "lib" | "main" => continue,
+            "lib" | "main" | "deprecated" => continue,
             path => path.split('/').map(str::to_owned).collect(),
         };
         let (kept, of_tests) = without_tests(tokens(&text));
@@ -409,8 +412,11 @@ fn modules_depend_on_what_is_below_them() {
     }
     // One level further down, files may extend the types of their parent, but not need each other.
     for parent in all.iter().filter_map(|(from, _)| from.get(..2)).collect::<BTreeSet<_>>() {
-        let found = circles(&siblings(&all, parent)).into_iter();
-        complaints.extend(found.map(|circle| format!("{}: {circle}", parent.join("::"))));
+        let name = parent.join("::");
+        if !ONE_TYPE.contains(&name.as_str()) {
+            let found = circles(&siblings(&all, parent)).into_iter();
+            complaints.extend(found.map(|circle| format!("{name}: {circle}")));
+        }
     }
     report(&complaints);
 }

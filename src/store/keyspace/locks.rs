@@ -53,7 +53,7 @@ impl LockSet {
         }
     }
 
-    fn shards(self) -> u32 {
+    pub(crate) fn shards(self) -> u32 {
         self.shards
     }
 
@@ -150,7 +150,7 @@ impl Store {
         Keyspace::new(Some(self), None, db, now)
     }
 
-    pub(in crate::store) fn lock_set(&self, db: u8, now: u64, shards: u32) -> Keyspace<'_> {
+    pub(crate) fn lock_set(&self, db: u8, now: u64, shards: u32) -> Keyspace<'_> {
         let several = LockSet::of_shards(shards).is_several().then(|| {
             let locked = self.several.try_read();
             let lock = |time| self.several.try_read_for(time);

@@ -46,7 +46,7 @@ impl Keyspace<'_> {
                 return Err(Error::ShardFull);
             }
         }
-        let Some((taken, expires_at)) = self.take(from) else { return Ok(false) };
+        let Some((taken, expires_at)) = self.take_entry(from) else { return Ok(false) };
         match taken {
             Taken::Str { value, slack, form } => {
                 let shard = self.shard(hash);
@@ -73,7 +73,7 @@ impl Keyspace<'_> {
     }
 
     /// Removes a key. Returns its value and its expiry time, or 0.
-    fn take(&mut self, key: &[u8]) -> Option<(Taken, u64)> {
+    fn take_entry(&mut self, key: &[u8]) -> Option<(Taken, u64)> {
         let (store, hash, db, now) = self.prepare(key);
         let shard = self.shard(hash);
         let handle = shard.find(hash, db, key, now, &store.budget)?;

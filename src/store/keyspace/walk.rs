@@ -108,6 +108,19 @@ impl Keyspace<'_> {
         Some(done)
     }
 
+    /// Visits the keys of the database in the bucket at a SCAN cursor, and returns the next cursor. Needs all shards.
+    pub(crate) fn read_bucket(&self, cursor: u64, mut visit: impl FnMut(&[u8], Value<'_>)) -> u64 {
+        let at = ScanCursor::of_cursor(cursor);
+        let Some(Some(shard)) = self.guards.get(at.shard()) else { return 0 };
+        let next = shard.index.scan(at.position(), &shard.entries, |handle| {
+            if shard.is_in(handle, self.db, self.now) {
+                visit(shard.entries.key(handle), shard.entries.value(handle));
+            }
+        });
+        next.map_or(ScanCursor::start_of(at.shard() + 1), |next| ScanCursor::at(at.shard(), next))
+            .cursor()
+    }
+
     /// Visits the keys of the database in the next few buckets, with one shard locked for less than 0.1 ms. Hidden keys
     /// are skipped.
     pub fn visit(&mut self, scan_at: &mut ScanCursor, visitor: &mut impl Visitor) {

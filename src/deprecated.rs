@@ -1,0 +1,275 @@
+//! Public names that have been replaced. Each module here is re-exported by the one that had its names; nothing else
+//! in Larder uses them. `docs/upgrade.md` lists those without an equivalent.
+
+#![allow(deprecated, missing_docs, reason = "each note names the item that is documented")]
+
+use crate::cluster::{Authority, ClusterHandle, NodeId, Owner};
+use crate::config::{Config, OutputLimit};
+use crate::membership::DataDir;
+use crate::resp::Error;
+use crate::server::{Call, Client, LoopbackConnector, Outcome, Server};
+use crate::stats::WorkerStats;
+use crate::store::{
+    Access, Expiry, KeySample, Keyspace, LockSet, ScanCursor, Store, Value, Visited, Visitor,
+};
+use bytes::Bytes;
+use std::os::unix::net::UnixStream;
+use std::sync::Arc;
+
+pub(crate) mod client_cluster {
+    #[deprecated(note = "use `client::leave::leave`")]
+    pub fn leave(
+        options: &crate::client::Options,
+        id: &str,
+    ) -> anyhow::Result<std::process::ExitCode> {
+        crate::client::leave::leave(options, id, false, false)
+    }
+}
+
+pub(crate) mod client_stats {
+    #[deprecated(note = "use `client::stats::Selection`")]
+    pub type View = crate::client::stats::Selection;
+}
+
+pub(crate) mod cluster {
+    #[deprecated(note = "use `cluster::ClusterHandle`")]
+    pub type Local = crate::cluster::ClusterHandle;
+    #[deprecated(note = "use `cluster::HEARTBEAT_GAP_MS`")]
+    pub const HURRY_MS: u64 = crate::cluster::HEARTBEAT_GAP_MS;
+}
+
+pub(crate) mod command {
+    #[deprecated(note = "use `command::LastCommand`")]
+    pub type Likely = crate::command::LastCommand;
+}
+
+pub(crate) mod membership {
+    #[deprecated(note = "`--drain-timeout` decides how long a node takes to leave")]
+    pub const LEAVE_MS: u64 = 15_000;
+}
+
+pub(crate) mod node {
+    #[deprecated(note = "use `<Node as Service>::Held`")]
+    pub type Held<'a> = <crate::node::Node as crate::server::Service>::Held<'a>;
+}
+
+pub(crate) mod server {
+    #[deprecated(note = "use `server::LoopbackConnector`")]
+    pub type Door = crate::server::LoopbackConnector;
+
+    #[deprecated(note = "addresses are checked where they are used")]
+    pub fn check_address(addr: &str) -> anyhow::Result<()> {
+        Ok(crate::config::check_address(addr, 1, "127.0.0.1:5000")?)
+    }
+}
+
+pub(crate) mod stats {
+    #[deprecated(note = "use `stats::Timestamp`")]
+    pub type Moment = crate::stats::Timestamp;
+
+    #[deprecated(note = "use `inspect::doctor`")]
+    pub mod doctor {
+        pub use crate::inspect::doctor::{latency, memory};
+    }
+
+    #[deprecated(note = "use `inspect::info`")]
+    pub mod info {
+        pub use crate::inspect::info::{SECTIONS, allocator, human, overhead, render, wanted};
+        pub use crate::resp::REDIS_VERSION;
+    }
+
+    #[deprecated(note = "use `report`")]
+    pub mod report {
+        pub use crate::report::{
+            Ages, BigKey, Cache, CommandReport, Curve, CurvePoint, Form, HotKey, Latency,
+            NodeReport, PrefixReport, Prefixes, Report, ReportingServer as Answering, SECTIONS,
+            Traffic,
+        };
+    }
+}
+
+pub(crate) mod store {
+    #[deprecated(note = "use `store::PrefetchStage`")]
+    pub type Ahead = crate::store::PrefetchStage;
+    #[deprecated(note = "use `store::KeySample`")]
+    pub type Census = crate::store::KeySample;
+}
+
+impl Owner {
+    #[deprecated(note = "use `Unassigned`")]
+    #[allow(non_upper_case_globals, reason = "it stands for a variant")]
+    pub const Between: Owner = Owner::Unassigned;
+}
+
+impl<D: crate::cluster::TableAuthority> Authority<D> {
+    #[deprecated(note = "use `step_down`")]
+    pub fn stand_down(&mut self, other: NodeId) {
+        self.step_down(other);
+    }
+}
+
+impl Config {
+    #[deprecated(note = "use `output_limits`")]
+    pub fn output_limit(&self) -> OutputLimit {
+        let [normal, _] = self.output_limits();
+        normal
+    }
+}
+
+impl DataDir {
+    #[deprecated(note = "use `next_incarnation`")]
+    pub fn next_boot(&self) -> anyhow::Result<u64> {
+        self.next_incarnation()
+    }
+
+    #[deprecated(note = "a member notes them by itself")]
+    pub fn note_coordinators(&self, addresses: &[String]) {
+        self.write_coordinators(addresses);
+    }
+}
+
+impl Call<'_> {
+    #[deprecated(note = "use `reject_request`")]
+    pub fn turn_away(&mut self, error: Error) -> Outcome {
+        self.reject_request(error)
+    }
+}
+
+impl Client {
+    #[deprecated(note = "use `buffers`")]
+    pub fn buffered(&self) -> u64 {
+        let (query, output) = self.buffers();
+        query + output
+    }
+}
+
+impl LoopbackConnector {
+    #[deprecated(note = "connect to the server's address")]
+    pub fn open(&self) -> std::io::Result<UnixStream> {
+        let stream = self.connect()?;
+        stream.set_nonblocking(false)?;
+        Ok(stream)
+    }
+}
+
+impl Server {
+    #[deprecated(note = "use `cluster_handle`")]
+    pub fn local(&self) -> Option<&Arc<ClusterHandle>> {
+        self.cluster_handle()
+    }
+}
+
+impl WorkerStats {
+    #[deprecated(note = "use `is_sample_due`")]
+    pub fn is_looked_at(&self) -> bool {
+        self.is_sample_due()
+    }
+
+    #[deprecated(note = "use `sample_after`")]
+    pub fn look_again(&self, after: u32) {
+        self.sample_after(after);
+    }
+}
+
+impl Value<'_> {
+    #[deprecated(note = "use `kind`")]
+    pub fn type_name(&self) -> &'static str {
+        self.kind().name()
+    }
+}
+
+impl Keyspace<'_> {
+    #[deprecated(note = "use `try_flush`")]
+    pub fn flush(&mut self, db: Option<u8>) {
+        while !self.try_flush(db) {}
+    }
+
+    #[deprecated(note = "use `visit`")]
+    pub fn scan(
+        &self,
+        mut cursor: u64,
+        count: usize,
+        mut visit: impl FnMut(&[u8], Value<'_>),
+    ) -> u64 {
+        let mut met = 0;
+        for _ in 0..count.saturating_mul(10).max(100) {
+            cursor = self.read_bucket(cursor, |key, value| {
+                met += 1;
+                visit(key, value);
+            });
+            if cursor == 0 || met >= count {
+                break;
+            }
+        }
+        cursor
+    }
+
+    #[deprecated(note = "use `visit`")]
+    pub fn scan_all(&self, mut visit: impl FnMut(&[u8])) {
+        self.scan(0, usize::MAX, |key, _| visit(key));
+    }
+
+    #[deprecated(note = "use `view` and `remove`")]
+    pub fn take(&mut self, key: &[u8]) -> Option<(Bytes, Expiry)> {
+        let view = self.view(key, Access::Measure)?;
+        let taken = (
+            view.value.string().ok()?.to_bytes(),
+            view.expires_at.map_or(Expiry::Never, Expiry::At),
+        );
+        self.remove(key);
+        Some(taken)
+    }
+
+    #[deprecated(note = "use `report_reads`")]
+    pub fn tell_reads(&mut self) {
+        self.report_reads();
+    }
+
+    #[deprecated(note = "use `switch_to`")]
+    pub fn turn_to(&mut self, db: u8, now: u64, key: &[u8], hash: u64) {
+        self.switch_to(db, now, key, hash);
+    }
+}
+
+impl Store {
+    #[deprecated(note = "use `sample_keys`")]
+    pub fn census(&self, now: u64) -> KeySample {
+        self.sample_keys(now)
+    }
+
+    #[deprecated(note = "use `request`")]
+    pub fn lock_hashes(&self, hashes: impl Iterator<Item = u64>) -> Keyspace<'_> {
+        let mut wanted = LockSet::default();
+        hashes.for_each(|hash| wanted.add_key(hash));
+        self.lock_set(0, 0, wanted.shards())
+    }
+
+    #[deprecated(note = "use `lock_keys`")]
+    pub fn lock_key(&self, db: u8, now: u64, key: &[u8], _hash: u64) -> Keyspace<'_> {
+        self.lock_keys(db, now, std::iter::once(key))
+    }
+
+    #[deprecated(note = "use `Keyspace::visit`")]
+    pub fn walk(&self, db: u8, now: u64, visit: impl FnMut(&[u8]) -> bool) {
+        let (mut cursor, mut names) = (ScanCursor::default(), Names { visit, wants_more: true });
+        while names.wants_more && !cursor.is_end() {
+            self.lock_none(db, now).visit(&mut cursor, &mut names);
+        }
+    }
+}
+
+/// Passes keys to a closure until it returns false.
+struct Names<F> {
+    visit: F,
+    wants_more: bool,
+}
+
+impl<F: FnMut(&[u8]) -> bool> Visitor for Names<F> {
+    fn visit(&mut self, visited: Visited<'_>) {
+        self.wants_more = self.wants_more && (self.visit)(&visited.key);
+    }
+
+    fn continues(&mut self, _: usize) -> bool {
+        self.wants_more
+    }
+}
