@@ -4,9 +4,11 @@
 //! connection whose number would reach it is refused. The numbers above stay free for more important purposes,
 //! whichever servers and libraries of the process hold the others. The last ones are for files.
 
-use crate::stats::process::{descriptor_limit, open_descriptors};
+use crate::stats::process::descriptor_limit;
 use std::os::fd::{AsFd, AsRawFd, RawFd};
 use tokio::sync::Notify;
+
+const RESERVE_MIN: u64 = 128;
 
 static SHORTAGE: Notify = Notify::const_new();
 
@@ -47,14 +49,12 @@ impl Purpose {
 }
 
 fn reserve(limit: u64) -> u64 {
-    (limit / 64).clamp(128, 1024).min(limit / 2)
+    (limit / 64).clamp(RESERVE_MIN, 1024).min(limit / 2)
 }
 
-/// Returns the highest `maxclients` that the descriptors allow. To be called when the servers have started.
+/// Returns the highest `maxclients`. It depends on the limit alone, so that a setting is valid on any number of workers.
 pub(crate) fn clients_max() -> u64 {
-    let limit = descriptor_limit();
-    let free = Purpose::Client.ceiling(limit).saturating_sub(open_descriptors());
-    free.min(limit - reserve(limit)).max(1)
+    descriptor_limit().saturating_sub(RESERVE_MIN).max(1)
 }
 
 /// Waits until a connection is refused. Those that are only kept for later use should then be closed.

@@ -91,9 +91,10 @@ fn maxclients_is_limited_to_what_the_descriptors_allow() {
     let most: usize = conn.cmd("CONFIG GET maxclients").items()[1].text().parse().unwrap();
     let refusal = conn.cmd(&format!("CONFIG SET maxclients {}", most + 1)).text();
     assert!(refusal.ends_with(&format!("try with {most}")), "{refusal}");
-    // The servers have connected to each other since they started.
+    assert_eq!(most as u64, LIMIT - 128);
+    // The servers need some for each other.
     let admitted = fill(&up, &["PING"]).0.len();
-    assert!(admitted < most && admitted + 50 > most, "{admitted} of {most}");
+    assert!(admitted < most && admitted + 80 > most, "{admitted} of {most}");
     wait_for("one warning", AGREE, || up.stderr().matches("lowered maxclients").count() == 1);
 }
 
