@@ -84,7 +84,7 @@ fn coordinator() -> Command {
     let coordinator = Command::new("coordinator")
         .about("Start a coordinator: a proxy that makes nodes look like one Redis")
         .arg(listen())
-.args(listen_flags())
+        .args(listen_flags())
         .arg(
             Arg::new("nodes")
                 .value_name("NODE")
@@ -363,11 +363,11 @@ fn server_flags(scopes: &[Scope]) -> Vec<Arg> {
     );
     args.push(
         flag("log-level", Some("info"), "Log level: error, warn, info, debug or trace\nThose of Redis work too: nothing, warning, notice, verbose.")
-.alias("loglevel")
+            .alias("loglevel")
             .value_name("LEVEL")
             .default_value("info")
             .value_parser(["error", "warn", "info", "debug", "trace", "nothing", "warning", "notice", "verbose"])
-.ignore_case(true)
+            .ignore_case(true)
             .hide_possible_values(true)
             .help_heading(help::LOGGING),
     );

@@ -14,8 +14,9 @@ pub(super) fn disambiguate(command: &Command, mut line: Vec<OsString>) -> Result
         if word == "--" || is_help_of_group(command, &line, at) {
             break;
         }
-        let host = as_host(&word, line.get(at + 1));
-        if (host.is_some() || only_precedes_command(&word))
+        let has_port = line.iter().any(|word| word == "-p");
+        let host = as_host(&word, line.get(at + 1), has_port);
+        if word.starts_with('-')
             && let Ok(before) = parse(&line[..at])
             && let Some(("client", before)) = before.subcommand()
         {
@@ -23,7 +24,10 @@ pub(super) fn disambiguate(command: &Command, mut line: Vec<OsString>) -> Result
             if before.contains_id("command") {
                 break;
             }
-            if target::begins_with_command(before) {
+            // With the flags of redis-cli, as there, nothing after the command is a flag.
+            let is_argument =
+                host.is_some() || only_precedes_command(&word) || target::has_server_flag(before);
+            if is_argument && target::begins_with_command(before) {
                 line.insert(at, "--".into());
                 break;
             }
@@ -50,12 +54,13 @@ fn is_help_of_group(command: &Command, line: &[OsString], at: usize) -> bool {
 }
 
 /// Returns the long form of a word if it is `-h` with a host.
-fn as_host(word: &str, next: Option<&OsString>) -> Option<String> {
+fn as_host(word: &str, next: Option<&OsString>, has_port: bool) -> Option<String> {
     match word.strip_prefix("-h")? {
+        // A health check with `-h $HOST` and `-p 7000` must not pass because the variable is empty.
+        "" if has_port => Some("--host".to_owned()),
         "" => {
             let next = next?.to_string_lossy();
-            // A health check with `-h $HOST -p 7000` must not pass because the variable is empty.
-            (!next.starts_with('-') || next == "-p").then(|| "--host".to_owned())
+            (!next.starts_with('-')).then(|| "--host".to_owned())
         }
         host => (host.len() > 1 && word != "-help")
             .then(|| format!("--host={}", host.trim_start_matches('='))),

@@ -43,9 +43,16 @@ pub(super) fn given_addr(matches: &ArgMatches) -> Option<String> {
 pub(super) fn begins_with_command(matches: &ArgMatches) -> bool {
     let has_server = [HOST, PORT, "url"].iter().any(|id| matches.contains_id(id));
     given_addr(matches).is_some_and(|word| {
-        let is_address = word.contains([':', '/']) || word.starts_with('.');
+        let is_address = word.contains([':', '/'])
+            || word.starts_with('.')
+            || word.parse::<std::net::IpAddr>().is_ok();
         client::is_command(&word) || (has_server && !is_address)
     })
+}
+
+/// Returns whether the command line names the server by `-h`, `-p` or `-u`.
+pub(super) fn has_server_flag(matches: &ArgMatches) -> bool {
+    [HOST, PORT, "url"].iter().any(|id| is_given(matches, id))
 }
 
 /// Returns the server. An address on the command line replaces all of `LARDER_URL`, whose password is for another one.

@@ -56,6 +56,7 @@ fn a_health_check_does_not_pass_by_printing_help() {
         let output = typed(&format!("{line} -p {}", node.port), &[]);
         assert!(output.code == Some(code) && output.err.contains(said), "{line}: {output:#?}");
     }
+    assert_eq!(typed(&format!("cluster status -p {} -h", node.port), &[]).code, Some(2));
     for line in ["-h", "-h cluster status", "client -h", "stats -h --json", "cluster leave -h"] {
         let output = typed(line, &[]);
         assert!(output.code == Some(0) && output.out.contains("Usage:"), "{line}: {output:#?}");
@@ -115,6 +116,10 @@ fn arguments_that_look_like_flags_are_sent() {
     for key in ["-p", "-u", "-up", "-h", "-hot", "--port", "--url=x", "--password-file"] {
         assert_eq!(typed(&format!("client set {key} -p"), &[("LARDER_URL", &url)]).ok(), "OK\n");
         assert_eq!(typed(&format!("client {} get {key}", node.addr), &[]).ok(), "-p\n", "{key}");
+    }
+    for word in ["-a", "-h", "-3", "--db"] {
+        let echoed = typed(&format!("client -p {} echo {word}", node.port), &[]);
+        assert_eq!(echoed.ok(), format!("{word}\n"));
     }
     let unknown = typed(&format!("client -p {} json.get k", node.port), &[]);
     assert!(unknown.out.contains("unknown command 'json.get'"), "{unknown:#?}");
