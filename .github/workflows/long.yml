@@ -33,6 +33,7 @@ jobs:
         with:
           # The part "mixed" builds the previous release.
           fetch-depth: 0
+      - uses: mamba-org/setup-micromamba@v2
       - uses: actions/setup-node@v4
         with:
           node-version: 20
