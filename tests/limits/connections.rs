@@ -25,7 +25,7 @@ pub fn next_descriptor(server: &Server) -> u64 {
 /// Starts `larder up` with few descriptors.
 fn up(home: &Home) -> Server {
     let script = format!(
-        "ulimit -n {LIMIT} && exec \"$0\" up --port 0 --metrics 127.0.0.1:0 \
+        "ulimit -n {LIMIT} && exec \"$0\" up --port 0 --workers 2 --metrics 127.0.0.1:0 \
          --backend-timeout-ms 8000 --connect-timeout-ms 4000 \
          --cluster-addr 127.0.0.1:0 --cluster-key-file \"$1\" --data-dir \"$2\""
     );
