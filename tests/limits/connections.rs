@@ -92,9 +92,10 @@ fn maxclients_is_limited_to_what_the_descriptors_allow() {
     let refusal = conn.cmd(&format!("CONFIG SET maxclients {}", most + 1)).text();
     assert!(refusal.ends_with(&format!("try with {most}")), "{refusal}");
     assert_eq!(most as u64, LIMIT - 128);
-    // The servers need some for each other.
-    let admitted = fill(&up, &["PING"]).0.len();
-    assert!(admitted < most && admitted + 80 > most, "{admitted} of {most}");
+    // Clients get all that the servers do not need for each other, up to their reserve of 96.
+    let (_clients, _) = fill(&up, &["PING"]);
+    let open = std::fs::read_dir(format!("/proc/{}/fd", up.pid())).unwrap().count() as u64;
+    assert!(open.abs_diff(LIMIT - 96) < 30, "{open} descriptors are open");
     wait_for("one warning", AGREE, || up.stderr().matches("lowered maxclients").count() == 1);
 }
 
