@@ -12,9 +12,11 @@ fn larder(args: &[&str]) -> Command {
 fn the_allocator_has_its_options_from_the_source() {
     let output = larder(&["--version"]).env("_RJEM_MALLOC_CONF", "stats_print:true").output();
     let report = String::from_utf8(output.unwrap().stderr).unwrap();
-    for line in
-        ["Global variable malloc_conf", "opt.background_thread: true", "opt.dirty_decay_ms: 100 "]
-    {
+    for line in [
+        "Global variable malloc_conf: \"background_thread",
+        "opt.background_thread: true",
+        "opt.dirty_decay_ms: 100 ",
+    ] {
         assert!(report.contains(line), "{line}");
     }
 }
