@@ -87,6 +87,8 @@ pub(super) struct Progress {
     pub(super) obstacle: Option<String>,
     /// How many times slots have been handed over.
     pub(super) handed_over: usize,
+    /// The keys of these slots that the next owner had no room for, or that were too long.
+    pub(super) lost_keys: u64,
     /// The part of the keys that the walk has visited.
     pub(super) percent: u8,
     /// Why the transfer has failed; empty if it has not.

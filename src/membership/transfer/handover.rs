@@ -53,7 +53,8 @@ impl Transfer {
             open = open.without(&slots);
         }
         // Only now: flushes may have changed what is missing, and without a complete copy, all keys are lost.
-        let reported = target.report_lost(&gone, &self.addr).await;
+        let refused = target.take_refused(&gone);
+        let reported = target.report_lost(refused, &self.addr).await;
         changes.forget(&gone);
         self.slots = self.slots.without(&gone);
         let lost =
@@ -66,7 +67,10 @@ impl Transfer {
         }
         // The copies of all other slots were removed as well.
         self.backlog.databases |= renewed;
-        self.report(|progress| progress.handed_over += 1);
+        self.report(|progress| {
+            progress.handed_over += 1;
+            progress.lost_keys += (refused + lost) as u64;
+        });
         reported
     }
 

@@ -281,9 +281,13 @@ impl Target {
         self.evicts_none && !self.refused.is_empty() && self.must_fit.load(Relaxed)
     }
 
-    /// Reports the keys of some slots for which there was no memory: from now on, they are lost.
-    pub(crate) async fn report_lost(&mut self, slots: &SlotSet, addr: &str) -> Result<()> {
-        let keys = self.refused.take(slots);
+    /// Returns the number of keys of some slots for which there was no memory, and forgets them.
+    pub(crate) fn take_refused(&mut self, slots: &SlotSet) -> usize {
+        self.refused.take(slots)
+    }
+
+    /// Reports that there was no memory for keys: from now on, they are lost.
+    pub(crate) async fn report_lost(&mut self, keys: usize, addr: &str) -> Result<()> {
         if keys > 0 {
             tracing::warn!(
                 keys,
