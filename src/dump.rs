@@ -8,6 +8,8 @@ mod kind;
 mod limits;
 mod lzf;
 mod packed;
+#[allow(dead_code)]
+mod parts;
 mod read;
 mod scalars;
 mod streams;
@@ -17,6 +19,8 @@ mod values;
 mod write;
 
 pub use limits::Limits;
+#[allow(unused_imports)]
+pub(crate) use parts::{Assembly, Parts, append_part};
 pub(crate) use read::Refusal;
 pub use read::Unreadable;
 

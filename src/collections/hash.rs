@@ -121,14 +121,29 @@ impl Hash {
 
     /// Removes at most `most` expired fields. Returns how many.
     pub fn expire_due(&mut self, now: u64, most: usize) -> usize {
+        self.expire_due_with(now, most, |_| {})
+    }
+
+    /// Like [`Hash::expire_due`], and passes the name of each to `removed`.
+    pub(crate) fn expire_due_with(
+        &mut self,
+        now: u64,
+        most: usize,
+        mut removed: impl FnMut(&[u8]),
+    ) -> usize {
         if !is_due(self.as_ref().next_expiry(), now) {
             return 0;
         }
-        let mut remove = || match self {
-            Hash::Packed { bytes, flags } => {
-                take(bytes, flags, |entry| entry.is_due(now)).is_some()
+        let mut goes = |entry: &Entry<'_>| {
+            let is_due = entry.is_due(now);
+            if is_due {
+                removed(entry.field);
             }
-            Hash::Big(big) => big.remove_due(now),
+            is_due
+        };
+        let mut remove = || match self {
+            Hash::Packed { bytes, flags } => take(bytes, flags, &mut goes).is_some(),
+            Hash::Big(big) => big.remove_due(&mut goes),
         };
         (0..most).take_while(|_| remove()).count()
     }
@@ -260,7 +275,7 @@ impl<'a> HashRef<'a> {
 fn take(
     bytes: &mut Vec<u8>,
     flags: &mut u8,
-    is_it: impl Fn(&Entry<'_>) -> bool,
+    is_it: impl FnMut(&Entry<'_>) -> bool,
 ) -> Option<Option<u64>> {
     let (entry, range) = find(bytes, is_it).ok()?;
     let expires_at = entry.expires_at;

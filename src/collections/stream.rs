@@ -85,7 +85,27 @@ impl Stream {
 
     /// Returns a mutable reference to a group.
     pub fn group_mut(&mut self, name: &[u8]) -> Option<GroupMut<'_>> {
-        let group = self.groups.get_mut(self.groups.find(name)?)?;
+        self.numbered_group_mut(self.groups.find(name)?)
+    }
+
+    /// Returns the group at an index, in the order of their names.
+    pub(crate) fn group_at(&self, index: usize) -> Option<GroupRef<'_>> {
+        let (name, group) = self.groups.iter_from(index).next()?;
+        Some(GroupRef { name, group, log: &self.log })
+    }
+
+    /// Returns the group with the last name.
+    pub(crate) fn last_group(&self) -> Option<GroupRef<'_>> {
+        self.group_at(self.groups.len().checked_sub(1)?)
+    }
+
+    /// Returns the group with the last name, mutable.
+    pub(crate) fn last_group_mut(&mut self) -> Option<GroupMut<'_>> {
+        self.numbered_group_mut(self.groups.last()?)
+    }
+
+    fn numbered_group_mut(&mut self, number: u64) -> Option<GroupMut<'_>> {
+        let group = self.groups.get_mut(number)?;
         let (heap, needs_cleanup) = (&mut self.heap, &mut self.needs_cleanup);
         Some(GroupMut { group, log: &self.log, heap, needs_cleanup })
     }

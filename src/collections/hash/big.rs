@@ -91,11 +91,12 @@ impl BigHash {
         Some(expires_at)
     }
 
-    /// Removes an expired field. Returns whether there was one.
-    pub(super) fn remove_due(&mut self, now: u64) -> bool {
+    /// Removes the first field for which `goes` returns true, in the bucket with the earliest deadline.
+    /// Returns whether there was one.
+    pub(super) fn remove_due(&mut self, mut goes: impl FnMut(&Entry<'_>) -> bool) -> bool {
         let deadlines = self.fields.records().deadlines.as_ref();
         let Some((_, bucket)) = deadlines.and_then(Deadlines::first) else { return false };
-        let is_due = |record: &[u8]| first(record).is_some_and(|(entry, _)| entry.is_due(now));
+        let is_due = |record: &[u8]| first(record).is_some_and(|(entry, _)| goes(&entry));
         let Some(location) = self.fields.find_in(bucket, is_due) else { return false };
         self.fields.remove(location);
         self.forget_deadlines();

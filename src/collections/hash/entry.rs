@@ -90,7 +90,7 @@ pub(super) fn iter(bytes: &[u8]) -> impl Iterator<Item = Entry<'_>> + Clone {
 /// Returns the first field for which `is_it` is true and where it is, or how many there are.
 pub(super) fn find(
     bytes: &[u8],
-    is_it: impl Fn(&Entry<'_>) -> bool,
+    mut is_it: impl FnMut(&Entry<'_>) -> bool,
 ) -> Result<(Entry<'_>, Range<usize>), usize> {
     let (mut rest, mut len) = (bytes, 0);
     while let Some((entry, after)) = first(rest) {

@@ -164,7 +164,15 @@ impl<'a> GroupRef<'a> {
 
     /// Returns the consumers in the order of their names.
     pub fn consumers(&self) -> impl Iterator<Item = ConsumerInfo<'a>> + Clone + use<'a> {
-        self.group.consumers.iter().map(|(name, consumer)| ConsumerInfo {
+        self.consumers_from(0)
+    }
+
+    /// Like [`GroupRef::consumers`], without the first `start` ones.
+    pub(crate) fn consumers_from(
+        &self,
+        start: usize,
+    ) -> impl Iterator<Item = ConsumerInfo<'a>> + Clone + use<'a> {
+        self.group.consumers.iter_from(start).map(|(name, consumer)| ConsumerInfo {
             name,
             seen: consumer.seen,
             active: consumer.active,

@@ -34,7 +34,17 @@ impl<T> Names<T> {
 
     /// Returns the names and items, ordered by name.
     pub(super) fn iter(&self) -> impl Iterator<Item = (&[u8], &T)> + Clone {
-        self.order.iter().filter_map(|&number| self.get(number))
+        self.iter_from(0)
+    }
+
+    /// Like [`Names::iter`], without the first `start` items.
+    pub(super) fn iter_from(&self, start: usize) -> impl Iterator<Item = (&[u8], &T)> + Clone {
+        self.order.iter().skip(start).filter_map(|&number| self.get(number))
+    }
+
+    /// Returns the number of the last name.
+    pub(super) fn last(&self) -> Option<u64> {
+        self.order.last().copied()
     }
 
     /// Returns the items in the order in which they were added. With many, this is much faster than by name.

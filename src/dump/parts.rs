@@ -1,0 +1,185 @@
+//! A value as a series of small parts, so that neither writing nor reading it takes a long step or a second copy.
+//!
+//! Snapshots store this format: it can be extended, but never changed. Numbers and strings are those of DUMP, without
+//! compression. Whatever carries a part knows its length and protects it by a checksum.
+//!
+//! A part begins with a byte for the type, plus [`COMPACT`] and [`MORE`], and with its number in the series, from 0.
+//! Whole elements follow until it ends:
+//!
+//! | Type | Elements |
+//! |---|---|
+//! | 0, string | Raw bytes. In the first of several parts, the number of all bytes precedes them. |
+//! | 1, list | A string each, from the left. |
+//! | 2, set | A string each. |
+//! | 3, hash | Name, value, and the deadline as a number: milliseconds since 1970, or 0 for none. |
+//! | 4, sorted set | Member, and the score: the 8 bytes of a double, the lowest first. |
+//! | 5, stream | The records that `parts/streams.rs` describes. |
+
+mod assembly;
+mod streams;
+mod strings;
+
+pub(crate) use assembly::Assembly;
+
+use super::scalars::{number, string};
+use super::{Decoded, Unreadable};
+use crate::collections::Collection;
+use crate::store::Value;
+
+const STRING: u8 = 0;
+const LIST: u8 = 1;
+const SET: u8 = 2;
+const HASH: u8 = 3;
+const ZSET: u8 = 4;
+const STREAM: u8 = 5;
+/// OBJECT ENCODING reports an `intset` or a `listpack`. This also decides whether a sorted set keeps a score of -0.
+const COMPACT: u8 = 0x40;
+/// Another part follows.
+const MORE: u8 = 0x80;
+
+/// A part ends once it has this many bytes.
+const PART_BYTES: usize = 32 << 10;
+/// Or this many elements, which take less than a millisecond to insert.
+const PART_ELEMENTS: usize = 1024;
+
+/// The parts of a value.
+pub(crate) struct Parts {
+    value: Decoded,
+    cursor: Cursor,
+}
+
+/// Where the next part begins.
+#[derive(Default)]
+struct Cursor {
+    part: u64,
+    /// A byte of a string, a rank, or the cursor of a scan.
+    at: u64,
+    stream: streams::Cursor,
+}
+
+/// What a part may still take.
+struct Room {
+    /// The length of the output at which it is full.
+    end: usize,
+    elements: usize,
+}
+
+impl Room {
+    fn is_left(&self, out: &[u8]) -> bool {
+        self.elements > 0 && out.len() < self.end
+    }
+
+    /// Counts an element that is about to be written. Returns whether there is room for it.
+    fn take(&mut self, out: &[u8]) -> bool {
+        let is_left = self.is_left(out);
+        self.elements -= usize::from(is_left);
+        is_left
+    }
+}
+
+impl Parts {
+    pub(crate) fn new(value: Decoded) -> Self {
+        Parts { value, cursor: Cursor::default() }
+    }
+
+    /// Appends the next part. Returns whether more follow.
+    pub(crate) fn next(&mut self, out: &mut Vec<u8>) -> bool {
+        let room = Room { end: out.len() + PART_BYTES, elements: PART_ELEMENTS };
+        write(out, self.value.value(), &mut self.cursor, room)
+    }
+
+    /// Returns the value, which may take long to free.
+    pub(crate) fn into_value(self) -> Decoded {
+        self.value
+    }
+}
+
+/// Appends a whole value as a single part.
+pub(crate) fn append_part(out: &mut Vec<u8>, value: Value<'_>) {
+    write(out, value, &mut Cursor::default(), Room { end: usize::MAX, elements: usize::MAX });
+}
+
+/// Appends a part. Returns whether more follow.
+#[inline]
+fn write(out: &mut Vec<u8>, value: Value<'_>, cursor: &mut Cursor, room: Room) -> bool {
+    let start = out.len();
+    out.push(head(&value));
+    number(out, cursor.part);
+    cursor.part += 1;
+    let has_more = match value {
+        Value::Str(bytes) => strings::write(out, &bytes, &mut cursor.at, room.end - start),
+        Value::Collection(collection) => elements(out, collection, cursor, room),
+    };
+    if has_more {
+        out[start] |= MORE;
+    }
+    has_more
+}
+
+/// Returns the first byte of a value's last part.
+fn head(value: &Value<'_>) -> u8 {
+    let Value::Collection(collection) = value else { return STRING };
+    let kind = match collection {
+        Collection::List(_) => LIST,
+        Collection::Set(_) => SET,
+        Collection::Hash(_) => HASH,
+        Collection::Zset(_) => ZSET,
+        Collection::Stream(_) => STREAM,
+    };
+    if matches!(collection.encoding(), "intset" | "listpack") { kind | COMPACT } else { kind }
+}
+
+/// Appends the next elements. Returns whether more follow.
+fn elements(out: &mut Vec<u8>, of: Collection<'_>, cursor: &mut Cursor, mut room: Room) -> bool {
+    let at = &mut cursor.at;
+    match of {
+        Collection::List(list) => {
+            for element in list.iter(*at as usize..list.len()) {
+                if !room.take(out) {
+                    return true;
+                }
+                string(out, element);
+                *at += 1;
+            }
+            false
+        }
+        Collection::Zset(zset) => {
+            for (member, score) in zset.iter(*at as usize..zset.len()) {
+                if !room.take(out) {
+                    return true;
+                }
+                string(out, member);
+                out.extend_from_slice(&score.to_le_bytes());
+                *at += 1;
+            }
+            false
+        }
+        // A bucket at a time. The table does not change, so a scan visits nothing twice.
+        Collection::Set(set) => loop {
+            *at = set.scan(*at, 1, |member| {
+                room.take(out);
+                string(out, member);
+            });
+            if *at == 0 || !room.is_left(out) {
+                return *at != 0;
+            }
+        },
+        // At time 0 no field has expired.
+        Collection::Hash(hash) => loop {
+            *at = hash.scan(*at, 1, 0, |entry| {
+                room.take(out);
+                string(out, entry.field);
+                string(out, entry.value);
+                number(out, entry.expires_at.unwrap_or(0));
+            });
+            if *at == 0 || !room.is_left(out) {
+                return *at != 0;
+            }
+        },
+        Collection::Stream(stream) => streams::write(out, stream, &mut cursor.stream, room),
+    }
+}
+
+fn ensure(is_valid: bool) -> Result<(), Unreadable> {
+    if is_valid { Ok(()) } else { Err(Unreadable::Content) }
+}

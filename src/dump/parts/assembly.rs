@@ -1,0 +1,163 @@
+//! Builds a value from its parts, which are untrusted.
+
+use super::strings::Pieces;
+use super::{COMPACT, HASH, LIST, MORE, SET, STREAM, STRING, ZSET, ensure, streams};
+use crate::collections::hash::{Entry, ListpackMax};
+use crate::collections::{End, Hash, List, Object, Set, Zset, zset};
+use crate::dump::read::Reader;
+use crate::dump::{Decoded, Limits, Unreadable};
+
+/// The latest deadline that a field can have.
+const DEADLINE_MAX: u64 = (1 << 48) - 1;
+
+/// A value whose parts are arriving.
+pub(crate) struct Assembly {
+    bytes_max: usize,
+    shift_ms: i64,
+    /// The number of parts so far.
+    parts: u64,
+    /// The first byte of the latest part.
+    head: u8,
+    value: Option<Partial>,
+    failure: Option<Unreadable>,
+}
+
+enum Partial {
+    Str(Pieces),
+    Object(Object),
+}
+
+impl Assembly {
+    /// Begins a value of any type that may take `limits.bytes`. It keeps the encoding that it had, whatever the other
+    /// limits are. `shift_ms` is added to the deadlines of fields.
+    pub(crate) fn new(limits: Limits, shift_ms: i64) -> Self {
+        Assembly {
+            bytes_max: limits.bytes,
+            shift_ms,
+            parts: 0,
+            head: 0,
+            value: None,
+            failure: None,
+        }
+    }
+
+    /// Adds the next part. After an error, all further calls return it.
+    pub(crate) fn add(&mut self, part: &[u8]) -> Result<(), Unreadable> {
+        if self.failure.is_none() {
+            self.failure = self.read(&mut Reader::new(part)).err();
+        }
+        self.failure.map_or(Ok(()), Err)
+    }
+
+    /// Returns the memory that the value takes so far.
+    pub(crate) fn bytes(&self) -> usize {
+        match &self.value {
+            Some(Partial::Str(pieces)) => pieces.bytes(),
+            Some(Partial::Object(object)) => object.heap_bytes(),
+            None => 0,
+        }
+    }
+
+    /// Returns the value, unless parts are missing.
+    pub(crate) fn finish(self) -> Result<Decoded, Unreadable> {
+        self.failure.map_or(Ok(()), Err)?;
+        match self.value.filter(|_| self.head & MORE == 0) {
+            Some(Partial::Str(pieces)) => pieces.finish().map(Decoded::Str),
+            Some(Partial::Object(object)) if !object.is_vacant() => Ok(Decoded::Object(object)),
+            _ => Err(Unreadable::Content),
+        }
+    }
+
+    /// Gives up. Returns what there is of a collection, which may take long to free.
+    pub(crate) fn abandon(self) -> Option<Object> {
+        if let Some(Partial::Object(object)) = self.value { Some(object) } else { None }
+    }
+
+    fn read(&mut self, reader: &mut Reader<'_>) -> Result<(), Unreadable> {
+        let head = reader.byte()?;
+        ensure(reader.number()? == self.parts && (self.parts == 0 || self.head == head | MORE))?;
+        (self.head, self.parts) = (head, self.parts + 1);
+        let value = match &mut self.value {
+            Some(value) => value,
+            none => none.insert(begin(head, reader, self.bytes_max)?),
+        };
+        // The size up to which the encoding is compact.
+        let most = if head & COMPACT == 0 { 0 } else { usize::MAX };
+        match value {
+            Partial::Str(pieces) => pieces.add(reader.rest)?,
+            Partial::Object(Object::List(list)) => each(reader, |reader| {
+                list.push(End::Right, [&*reader.string()?]);
+                Ok(())
+            })?,
+            Partial::Object(Object::Set(set)) => {
+                each(reader, |reader| ensure(set.add(&reader.string()?, most)))?;
+            }
+            Partial::Object(Object::Hash(hash)) => {
+                each(reader, |reader| add_field(hash, reader, most, self.shift_ms))?;
+            }
+            Partial::Object(Object::Zset(zset)) => {
+                each(reader, |reader| add_member(zset, reader, most))?;
+            }
+            Partial::Object(Object::Stream(stream)) => {
+                streams::read(stream, reader, self.bytes_max)?;
+            }
+        }
+        if self.bytes() > self.bytes_max { Err(Unreadable::TooLarge) } else { Ok(()) }
+    }
+}
+
+/// Returns the empty value for a first part.
+fn begin(head: u8, reader: &mut Reader<'_>, bytes_max: usize) -> Result<Partial, Unreadable> {
+    Ok(match head & !(COMPACT | MORE) {
+        STRING => {
+            let len = if head & MORE == 0 { reader.rest.len() as u64 } else { reader.number()? };
+            let len = usize::try_from(len).ok().filter(|&len| len <= bytes_max);
+            Partial::Str(Pieces::new(len.ok_or(Unreadable::TooLarge)?))
+        }
+        LIST => Partial::Object(Object::List(List::new())),
+        SET => Partial::Object(Object::Set(Set::new())),
+        HASH => Partial::Object(Object::Hash(Hash::new())),
+        ZSET => Partial::Object(Object::Zset(Zset::new())),
+        STREAM => Partial::Object(Object::Stream(Box::default())),
+        _ => return Err(Unreadable::Content),
+    })
+}
+
+/// Reads elements until the part ends.
+fn each<'a>(
+    reader: &mut Reader<'a>,
+    mut read: impl FnMut(&mut Reader<'a>) -> Result<(), Unreadable>,
+) -> Result<(), Unreadable> {
+    while !reader.rest.is_empty() {
+        read(reader)?;
+    }
+    Ok(())
+}
+
+fn add_field(
+    hash: &mut Hash,
+    reader: &mut Reader<'_>,
+    most: usize,
+    shift_ms: i64,
+) -> Result<(), Unreadable> {
+    let (field, value) = (reader.string()?, reader.string()?);
+    let expires_at = match reader.number()? {
+        0 => None,
+        time @ 1..=DEADLINE_MAX => {
+            Some(time.saturating_add_signed(shift_ms).clamp(1, DEADLINE_MAX))
+        }
+        _ => return Err(Unreadable::Content),
+    };
+    let entry = Entry { field: &field, value: &value, expires_at };
+    ensure(hash.set(entry, 0, ListpackMax { entries: most, value: most }))
+}
+
+fn add_member(zset: &mut Zset, reader: &mut Reader<'_>, most: usize) -> Result<(), Unreadable> {
+    let (member, score) = (reader.string()?, f64::from_le_bytes(reader.array()?));
+    let mut is_new = false;
+    zset.update(&member, zset::Limits { entries: most, value: most }, |old| {
+        is_new = old.is_none();
+        Some(score)
+    });
+    ensure(is_new && !score.is_nan())
+}
