@@ -7,6 +7,7 @@ mod param;
 mod params;
 mod redis;
 mod secret;
+mod settings;
 mod value;
 
 pub(crate) use address::{
@@ -15,8 +16,10 @@ pub(crate) use address::{
 pub(crate) use misuse::Misuse;
 pub use param::{Access, BULK_BYTES_MAX, Effect, Id, Kind, Param, REQUEST_BYTES_MAX, Scope};
 pub use params::{DEBUG_LOCAL, DEBUG_YES, PARAMS};
+pub(crate) use params::{SAVE, SHUTDOWN_ON_SIGINT, SHUTDOWN_ON_SIGTERM, SNAPSHOT_DIR, Setting};
 pub use secret::read_secret;
 pub(crate) use secret::{BOM, SavedPassword, read_text};
+pub(crate) use settings::ROWS;
 pub use value::{OutputLimit, format_size, parse_size};
 
 use value::Value;
@@ -68,8 +71,15 @@ impl Default for Config {
 
 impl Config {
     /// Returns the value of a number, size, boolean (0 or 1) or choice (its index).
+    #[inline]
     pub fn number(&self, id: Id) -> u64 {
-        self.numbers[id as usize].load(Relaxed)
+        self.number_of(id.into())
+    }
+
+    /// Does the same for any parameter.
+    #[inline(always)]
+    pub(crate) fn number_of(&self, setting: Setting) -> u64 {
+        self.numbers[setting.0].load(Relaxed)
     }
 
     /// Applies the parameters of a store.
@@ -102,7 +112,19 @@ impl Config {
 
     /// Returns the value of a text.
     pub fn text(&self, id: Id) -> String {
-        lock(&self.texts[id as usize]).clone()
+        self.text_of(id.into())
+    }
+
+    /// Does the same for any parameter.
+    pub(crate) fn text_of(&self, setting: Setting) -> String {
+        lock(&self.texts[setting.0]).clone()
+    }
+
+    /// Returns whether a value asks for snapshots, although there is no directory for them.
+    pub(crate) fn lacks_snapshot_dir(&self, param: &Param, text: &str) -> bool {
+        let is_of_stop = SHUTDOWN_ON_SIGINT.is(param) || SHUTDOWN_ON_SIGTERM.is(param);
+        let asks = |word: &str| SAVE.is(param) || is_of_stop && word.eq_ignore_ascii_case("save");
+        text.split_whitespace().any(asks) && self.text_of(SNAPSHOT_DIR).is_empty()
     }
 
     /// Returns the limits for unsent output: those of normal clients, and those of subscribers.

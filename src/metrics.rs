@@ -223,7 +223,8 @@ impl Source {
             }
         };
         let warnings = self.warnings(&report.nodes);
-        let figures = Figures { report, has_keys, table: self.table_state(), warnings };
+        let saves = self.server.saves.directory().map(|_| self.server.saves.status());
+        let figures = Figures { report, has_keys, saves, table: self.table_state(), warnings };
         match families::encode(figures, format) {
             Ok(metrics) => respond(StatusCode::OK, format.content_type(), metrics),
             Err(error) => text(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()),

@@ -19,6 +19,7 @@ mod moderation;
 mod pending;
 mod replicas;
 mod replies;
+mod saving;
 mod threads;
 mod timers;
 mod upkeep;

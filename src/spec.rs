@@ -136,6 +136,8 @@ pub mod flag {
     pub const VALUE: u64 = 1 << 17;
     /// Deletes all keys, of a database or of all, so a coordinator may repeat it.
     pub const FLUSH: u64 = 1 << 29;
+    /// Waits for a snapshot, so a coordinator keeps it off the shared links. Needs [`BARRIER`].
+    pub(crate) const SAVES: u64 = 1 << 44;
     /// Waits for replicas, outside of MULTI and scripts.
     pub const REPLICAS: u64 = 1 << 30;
     /// Makes the server forget its scripts.
@@ -267,7 +269,7 @@ pub enum Merge {
     ByKey,
     /// The sum of the integers.
     Sum,
-    /// `+OK`, or the 1 of MSETEX, if all replies are that. Otherwise the first error.
+    /// The first error. Otherwise `+OK`, the status of BGSAVE, or the least integer.
     AllOk,
     /// The concatenated arrays.
     Concat,

@@ -14,6 +14,7 @@ mod logins;
 mod memory;
 mod monitors;
 mod pause;
+mod saves;
 mod session;
 mod tracking;
 mod user;
@@ -38,6 +39,7 @@ pub(crate) use logins::Logins;
 pub use memory::ClientMemory;
 pub use monitors::Monitors;
 pub use pause::Pause;
+pub(crate) use saves::{AtStop, SaveStatus, Saved};
 pub(crate) use session::DENIED;
 pub use session::queue::Queue;
 pub use session::watching::Watching;
@@ -52,7 +54,7 @@ use crate::resp::Args;
 use crate::script::Scripts;
 use crate::spec::{Entry, flag};
 use crate::stats::{Event, Events, Sample, SlowLog, Stats, WallClock, WorkerStats, now_us};
-use crate::store::Store;
+use crate::store::{Keyspace, Store};
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
@@ -113,6 +115,8 @@ pub struct Server {
     pub(crate) changes: Arc<Changes>,
     /// Requests that wait for keys.
     pub waiters: Arc<Waiters>,
+    /// Its snapshots.
+    pub(crate) saves: saves::Saves,
     /// The known scripts.
     pub scripts: Scripts,
     /// Serves clients while a script takes too long. Set before the server listens.
@@ -184,6 +188,7 @@ impl Server {
             tracking: Arc::new(Tracking::new(events.clone())),
             changes: Arc::new(Changes::new(events)),
             waiters: Arc::default(),
+            saves: saves::Saves::default(),
             scripts: Scripts::default(),
             attendant: OnceLock::new(),
             coordinators: Coordinators::default(),
@@ -220,6 +225,21 @@ impl Server {
     #[inline]
     pub fn workers_in_use(&self) -> usize {
         self.in_use.load(Relaxed)
+    }
+
+    /// Returns how often keys and functions have changed.
+    pub(crate) fn change_count(&self, keyspace: &Keyspace<'_>) -> u64 {
+        keyspace.stats().changes + self.scripts.libraries.changes()
+    }
+
+    /// Returns how many of these changes no snapshot has.
+    pub(crate) fn unsaved_changes(&self, keyspace: &Keyspace<'_>) -> u64 {
+        self.change_count(keyspace).saturating_sub(self.saves.status().changes)
+    }
+
+    /// Returns the Unix time of the latest snapshot of this run, or else of its start.
+    pub(crate) fn last_save(&self) -> u64 {
+        self.saves.status().last.map_or(self.started_unix, |saved| saved.unix_s)
     }
 
     /// Returns how often a connection has moved from one worker to another.

@@ -2,7 +2,7 @@
 
 use super::values::Unit;
 use super::variables;
-use crate::config::{Id, Kind, PARAMS, Param, Scope};
+use crate::config::{Id, Kind, PARAMS, Param, ROWS, Scope};
 use clap::Arg;
 
 /// Parameters under one heading, in the order in which they are shown.
@@ -89,6 +89,14 @@ pub(super) fn params(scopes: &[Scope]) -> Vec<Arg> {
             }
         }
     }
+    for row in ROWS.iter().filter(|row| row.param.is_flag() && scopes.contains(&row.param.scope)) {
+        let arg = flag(row.param.name, default_of(&row.param), row.param.help);
+        args.push(
+            arg.value_name(row.value_name)
+                .help_heading(row.heading)
+                .hide_short_help(!row.is_common),
+        );
+    }
     args
 }
 
@@ -148,7 +156,8 @@ mod tests {
         for param in PARAMS.iter().filter(|param| param.is_flag()) {
             let ids = GROUPS.iter().flat_map(|group| group.common.iter().chain(group.more));
             let count = ids.filter(|id| **id as usize == param.index).count();
-            assert_eq!(count, 1, "{}", param.name);
+            let rows = ROWS.iter().filter(|row| row.param.name == param.name).count();
+            assert_eq!(count + rows, 1, "{}", param.name);
         }
         let ids = GROUPS.iter().flat_map(|group| group.common.iter().chain(group.more));
         for id in ids {

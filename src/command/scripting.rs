@@ -5,3 +5,5 @@ mod engines;
 pub(super) mod functions;
 pub(crate) mod libraries;
 pub(super) mod scripts;
+
+pub(crate) use functions::library;

@@ -2,7 +2,7 @@
 
 use super::admin::{config, debug, import, larder};
 use super::admin::{latency, leaving};
-use super::admin::{server, slowlog, voters};
+use super::admin::{saving, server, slowlog, voters};
 use super::index::Index;
 use super::pubsub;
 use super::row::{Burst, Check, Combine, Command, Follow, Growth, Handler, Run, Runs, Start, Wait};
@@ -578,7 +578,7 @@ pub static COMMANDS: &[Command] = &[
         local(("move-clients", 2, ADMIN | PROTECTED | NO_SCRIPT, "1.0.0", "", "Moves every connection to another worker."), Group::Server, debug::move_clients),
         local(("protocol", 3, ADMIN | PROTECTED | NO_SCRIPT, "6.0.0", "STRING | INTEGER | DOUBLE | NULL | ARRAY | SET | MAP | ATTRIB | PUSH | VERBATIM | TRUE | FALSE", "Returns a value of the given type."), Group::Server, debug::protocol),
         local(("quicklist-packed-threshold", 3, ADMIN | PROTECTED | NO_SCRIPT, "7.0.0", "size", "Accepted without effect: lists have a layout of their own."), Group::Server, debug::accept),
-        local(("reload", -2, ADMIN | PROTECTED | NO_SCRIPT, "2.6.0", "[NOSAVE] [NOFLUSH] [MERGE]", "Accepted without effect: there is no file to load keys from."), Group::Server, debug::accept),
+        local(("reload", -2, ADMIN | PROTECTED | NO_SCRIPT, "2.6.0", "[NOSAVE] [NOFLUSH] [MERGE]", "Accepted without effect: snapshots are only loaded at the start."), Group::Server, debug::accept),
         whole(("set-active-expire", 3, ADMIN | PROTECTED | NO_SCRIPT, "2.6.0", "0 | 1", "Turns off the freeing of expired keys that nobody reads."), Group::Server, Route::AllNodes(Merge::AllOk), debug::set_active_expire),
         row(("set-disable-deny-scripts", 3, ADMIN | PROTECTED | NO_SCRIPT, "7.0.0", "0 | 1", "Lets scripts call commands that are refused otherwise."), Group::Server, Keys::NONE, Route::AllNodes(Merge::AllOk), Lock::None, debug::set_disable_deny_scripts),
         whole(("sleep", 3, ADMIN | PROTECTED | SLOW | NO_SCRIPT, "1.0.0", "seconds", "Blocks the server for a while."), Group::Server, Route::AllNodes(Merge::AllOk), debug::sleep),
@@ -609,6 +609,9 @@ pub static COMMANDS: &[Command] = &[
     ]),
     of_clients(("monitor", -1, ADMIN | NO_SCRIPT | ANYTIME, "1.0.0", "[CLUSTER]", "Streams the commands of all clients of this server as they are executed; with CLUSTER those of all coordinators' clients."), Group::Server, Merge::Own, connection::monitor),
     local(("role", 1, FAST | ACL_ADMIN | NO_SCRIPT | ANYTIME, "2.8.12", "", "Returns the replication role: a master without replicas."), Group::Server, server::role),
+    row(("save", 1, ADMIN | DANGEROUS | NO_MULTI | NO_SCRIPT | BARRIER | SAVES, "1.0.0", "", "Saves a snapshot and waits for it, while other clients are served."), Group::Server, Keys::NONE, Route::AllNodes(Merge::AllOk), Lock::None, saving::save),
+    row(("bgsave", -1, ADMIN | DANGEROUS | NO_SCRIPT, "1.0.0", "[SCHEDULE]", "Saves a snapshot in the background."), Group::Server, Keys::NONE, Route::AllNodes(Merge::AllOk), Lock::None, saving::bgsave),
+    row(("lastsave", 1, FAST | ACL_ADMIN | DANGEROUS | ANYTIME | ANY_OUTPUT, "1.0.0", "", "Returns the Unix time of the latest snapshot, or else of the start."), Group::Server, Keys::NONE, Route::AllNodes(Merge::AllOk), Lock::None, saving::lastsave),
     local(("shutdown", -1, ADMIN | NO_MULTI | DANGEROUS | BARRIER | NO_SCRIPT | ALLOW_BUSY | ANYTIME, "1.0.0", "[NOSAVE | SAVE] [NOW] [FORCE] [ABORT]", "Stops the server after pending replies have been sent."), Group::Server, server::shutdown),
     container(("slowlog", -2, 0, "2.2.12", "subcommand", "Shows commands that took longer than `slowlog-log-slower-than`; through a coordinator those of all nodes."), Group::Server, introspect::help, &[
         row(("get", -2, ADMIN | DANGEROUS | ANYTIME | ANY_OUTPUT | TO_NODES, "2.2.12", "[count]", "Returns the latest entries: id, time, microseconds, arguments, client, and its name (through a coordinator: name@node)."), Group::Server, Keys::NONE, Route::AllNodes(Merge::Slowlog), Lock::None, slowlog::get),

@@ -2,6 +2,7 @@
 
 use super::param::{Access, BULK_BYTES_MAX, Effect, Id, Kind, Param, REQUEST_BYTES_MAX, Scope};
 use super::redis::WITHOUT_EFFECT;
+use super::settings::ROWS;
 use super::value::{hz, octal, percentiles};
 use crate::store::Policy;
 
@@ -63,20 +64,55 @@ pub const DEBUG_LOCAL: u64 = 2;
 /// Redis's default; the class `slave` only exists for tools that read it.
 const OUTPUT_LIMITS: &str = "normal 0 0 0 slave 268435456 67108864 60 pubsub 33554432 8388608 60";
 
-/// All parameters: those with an [`Id`], in its order, then those of Redis that have no effect here.
-pub static PARAMS: [Param; OWN.len() + WITHOUT_EFFECT.len()] = joined(OWN, WITHOUT_EFFECT);
+/// All parameters: those with an [`Id`], in its order, then the others.
+pub static PARAMS: [Param; OWN.len() + ROWS.len() + WITHOUT_EFFECT.len()] = joined();
 
-/// Joins both lists and sets the indexes.
-const fn joined<const N: usize>(first: &[Param], second: &[Param]) -> [Param; N] {
-    let mut all = [first[0]; N];
+/// Joins the lists and sets the indexes.
+const fn joined<const N: usize>() -> [Param; N] {
+    let mut all = [OWN[0]; N];
     let mut at = 0;
     while at < N {
-        all[at] = if at < first.len() { first[at] } else { second[at - first.len()] };
-        assert!(at >= first.len() || all[at].index == at, "a row out of the order of Id");
+        all[at] = match at.checked_sub(OWN.len()) {
+            None => OWN[at],
+            Some(row) if row < ROWS.len() => ROWS[row].param,
+            Some(row) => WITHOUT_EFFECT[row - ROWS.len()],
+        };
+        assert!(at >= OWN.len() || all[at].index == at, "a row out of the order of Id");
         all[at].index = at;
         at += 1;
     }
     all
+}
+
+/// Any parameter, as an index into [`PARAMS`].
+#[derive(Clone, Copy)]
+pub(crate) struct Setting(pub(super) usize);
+
+pub(crate) const SNAPSHOT_DIR: Setting = Setting::named("snapshot-dir");
+pub(crate) const SAVE: Setting = Setting::named("save");
+pub(crate) const SHUTDOWN_ON_SIGINT: Setting = Setting::named("shutdown-on-sigint");
+pub(crate) const SHUTDOWN_ON_SIGTERM: Setting = Setting::named("shutdown-on-sigterm");
+
+impl Setting {
+    /// Finds a parameter, for a constant: an unknown name does not compile.
+    pub(crate) const fn named(name: &str) -> Self {
+        let mut at = 0;
+        while !PARAMS[at].name.eq_ignore_ascii_case(name) {
+            at += 1;
+        }
+        Setting(at)
+    }
+
+    pub(crate) fn is(self, param: &Param) -> bool {
+        self.0 == param.index
+    }
+}
+
+impl From<Id> for Setting {
+    #[inline(always)]
+    fn from(id: Id) -> Self {
+        Setting(id as usize)
+    }
 }
 
 #[rustfmt::skip]

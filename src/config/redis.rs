@@ -2,9 +2,7 @@
 //! with the types, bounds and errors of Redis. A value that would enable a missing feature is refused with the reason.
 
 use super::param::{Access, Effect, Kind, Param, Scope};
-use super::value::{
-    backlog_size, hostname, nothing_saved, oom_score_values, shutdown_options, title_template,
-};
+use super::value::{backlog_size, hostname, oom_score_values, title_template};
 
 const INT: i64 = i32::MAX as i64;
 const LONG: u64 = i64::MAX as u64;
@@ -12,13 +10,13 @@ const COUNT: Kind = Kind::Number { min: 0, max: i64::MAX };
 const PORT: Kind = number(0, 65_535);
 const PERCENT: Kind = number(1, 99);
 const SIZE: Kind = size(0, LONG);
-const SHUTDOWN: Kind = Kind::Form(shutdown_options);
 
 // Why a parameter has no effect.
+const AOF: &str = "there is no append-only file";
 const CLUSTER: &str = "the cluster does not use Redis Cluster's own protocol";
 const CRASH: &str = "there is no crash report";
 const DEFRAG: &str = "the store always defragments, a few entries at a time";
-const DISK: &str = "there is no persistence";
+const DISK: &str = "snapshots have a format of their own, and are kept in `snapshot-dir`";
 const ENCODING: &str = "lists, sets and hashes have layouts of their own here";
 const EVICTION: &str = "eviction always makes room before a write";
 const LAZY: &str = "large values are always freed in the background";
@@ -30,7 +28,7 @@ const TLS: &str = "there is no TLS";
 const USERS: &str = "there is only the user default";
 
 // Why a value is refused.
-const NO_DISK: &str = "this cache keeps nothing on disk";
+const NO_AOF: &str = "this cache keeps nothing on disk but snapshots";
 const NO_REPLICAS: &str = "replication is not supported";
 const NO_TLS: &str = "TLS is not supported";
 
@@ -102,19 +100,19 @@ pub(super) const WITHOUT_EFFECT: &[Param] = &[
     kept("activedefrag", Kind::Bool, "no", DEFRAG),
     kept("activerehashing", Kind::Bool, "yes", "the index grows a bucket at a time"),
     fixed("always-show-logo", Kind::Bool, "no", LOG),
-    kept("aof-disable-auto-gc", Kind::Bool, "no", DISK),
-    kept("aof-load-truncated", Kind::Bool, "yes", DISK),
-    alias("aof_rewrite_cpulist", fixed("aof-rewrite-cpulist", Kind::Text, "", DISK)),
-    kept("aof-rewrite-incremental-fsync", Kind::Bool, "yes", DISK),
-    kept("aof-timestamp-enabled", Kind::Bool, "no", DISK),
-    kept("aof-use-rdb-preamble", Kind::Bool, "yes", DISK),
-    fixed("appenddirname", Kind::Text, "appendonlydir", DISK),
-    fixed("appendfilename", Kind::Text, "appendonly.aof", DISK),
-    kept("appendfsync", Kind::Choice(&["everysec", "always", "no"]), "everysec", DISK),
-    refused("appendonly", Kind::Bool, "no", NO_DISK),
-    kept("auto-aof-rewrite-min-size", SIZE, "67108864", DISK),
-    kept("auto-aof-rewrite-percentage", number(0, INT), "100", DISK),
-    alias("bgsave_cpulist", fixed("bgsave-cpulist", Kind::Text, "", DISK)),
+    kept("aof-disable-auto-gc", Kind::Bool, "no", AOF),
+    kept("aof-load-truncated", Kind::Bool, "yes", AOF),
+    alias("aof_rewrite_cpulist", fixed("aof-rewrite-cpulist", Kind::Text, "", AOF)),
+    kept("aof-rewrite-incremental-fsync", Kind::Bool, "yes", AOF),
+    kept("aof-timestamp-enabled", Kind::Bool, "no", AOF),
+    kept("aof-use-rdb-preamble", Kind::Bool, "yes", AOF),
+    fixed("appenddirname", Kind::Text, "appendonlydir", AOF),
+    fixed("appendfilename", Kind::Text, "appendonly.aof", AOF),
+    kept("appendfsync", Kind::Choice(&["everysec", "always", "no"]), "everysec", AOF),
+    refused("appendonly", Kind::Bool, "no", NO_AOF),
+    kept("auto-aof-rewrite-min-size", SIZE, "67108864", AOF),
+    kept("auto-aof-rewrite-percentage", number(0, INT), "100", AOF),
+    alias("bgsave_cpulist", fixed("bgsave-cpulist", Kind::Text, "", SYSTEM)),
     kept("bind-source-addr", Kind::Text, "", SYSTEM),
     alias("bio_cpulist", fixed("bio-cpulist", Kind::Text, "", SYSTEM)),
     kept("cluster-allow-pubsubshard-when-down", Kind::Bool, "yes", CLUSTER),
@@ -143,7 +141,7 @@ pub(super) const WITHOUT_EFFECT: &[Param] = &[
     fixed("disable-thp", Kind::Bool, "no", "entries are in huge pages if the system has them"),
     kept("dynamic-hz", Kind::Bool, "yes", TIMERS),
     fixed("enable-module-command", Kind::Choice(&["no", "yes", "local"]), "no", "there are no modules"),
-    fixed("enable-protected-configs", Kind::Choice(&["no", "yes", "local"]), "no", DISK),
+    fixed("enable-protected-configs", Kind::Choice(&["no", "yes", "local"]), "no", "protected parameters never change"),
     kept("hide-user-data-from-log", Kind::Bool, "no", CRASH),
     kept("ignore-warnings", Kind::Text, "", SYSTEM),
     fixed("io-threads-do-reads", Kind::Bool, "yes", "each worker reads for its own clients"),
@@ -164,7 +162,7 @@ pub(super) const WITHOUT_EFFECT: &[Param] = &[
     kept("maxmemory-eviction-tenacity", number(0, 100), "10", EVICTION),
     alias("min-slaves-max-lag", kept("min-replicas-max-lag", number(0, INT), "10", REPLICAS)),
     alias("min-slaves-to-write", refused("min-replicas-to-write", number(0, INT), "0", NO_REPLICAS)),
-    kept("no-appendfsync-on-rewrite", Kind::Bool, "no", DISK),
+    kept("no-appendfsync-on-rewrite", Kind::Bool, "no", AOF),
     kept("oom-score-adj", Kind::Choice(&["no", "yes", "relative", "absolute"]), "no", SYSTEM),
     kept("oom-score-adj-values", Kind::Form(oom_score_values), "0 200 800", SYSTEM),
     fixed("pidfile", Kind::Text, "", SYSTEM),
@@ -193,17 +191,14 @@ pub(super) const WITHOUT_EFFECT: &[Param] = &[
     alias("slave-read-only", kept("replica-read-only", Kind::Bool, "yes", REPLICAS)),
     alias("slave-serve-stale-data", kept("replica-serve-stale-data", Kind::Bool, "yes", REPLICAS)),
     alias("slaveof", fixed("replicaof", Kind::Text, "", REPLICAS)),
-    kept("sanitize-dump-payload", Kind::Choice(&["no", "yes", "clients"]), "no", DISK),
-    refused("save", Kind::Form(nothing_saved), "", NO_DISK),
+    kept("sanitize-dump-payload", Kind::Choice(&["no", "yes", "clients"]), "no", "payloads are always checked"),
     alias("server_cpulist", fixed("server-cpulist", Kind::Text, "", SYSTEM)),
     encoding("set-max-listpack-entries", COUNT, "128"),
     encoding("set-max-listpack-value", SIZE, "64"),
     fixed("set-proc-title", Kind::Bool, "no", SYSTEM),
-    kept("shutdown-on-sigint", SHUTDOWN, "default", DISK),
-    kept("shutdown-on-sigterm", SHUTDOWN, "default", DISK),
     kept("shutdown-timeout", number(0, INT), "10", REPLICAS),
     fixed("socket-mark-id", number(0, INT), "0", SYSTEM),
-    kept("stop-writes-on-bgsave-error", Kind::Bool, "yes", DISK),
+    kept("stop-writes-on-bgsave-error", Kind::Bool, "yes", "writes go on after a failed save"),
     fixed("supervised", Kind::Choice(&["upstart", "systemd", "auto", "no"]), "no", SYSTEM),
     fixed("syslog-enabled", Kind::Bool, "no", LOG),
     fixed("syslog-facility", Kind::Text, "local0", LOG),

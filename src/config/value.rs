@@ -181,7 +181,7 @@ pub(super) fn percentiles(text: &str) -> Result<String, String> {
 }
 
 /// Checks `save`: alternating seconds and changes.
-pub(super) fn nothing_saved(text: &str) -> Result<String, String> {
+pub(super) fn save_rules(text: &str) -> Result<String, String> {
     let invalid = || "Invalid save parameters".to_owned();
     let words = words(text);
     let (rules, []) = words.as_chunks::<2>() else { return Err(invalid()) };
@@ -216,12 +216,8 @@ pub(super) fn shutdown_options(text: &str) -> Result<String, String> {
         let options = OPTIONS.join(", ");
         return Err(format!("argument(s) must be one of the following: {options}"));
     }
-    if is_given("save") {
-        return Err(if is_given("nosave") {
-            "shutdown options SAVE and NOSAVE can't be used simultaneously".to_owned()
-        } else {
-            "this cache keeps nothing on disk".to_owned()
-        });
+    if is_given("save") && is_given("nosave") {
+        return Err("shutdown options SAVE and NOSAVE can't be used simultaneously".to_owned());
     }
     let given: Vec<&str> = OPTIONS[1..].iter().copied().filter(|name| is_given(name)).collect();
     Ok(if given.is_empty() { OPTIONS[0].to_owned() } else { given.join(" ") })

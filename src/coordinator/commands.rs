@@ -277,6 +277,10 @@ impl Coordinator {
                     let caller = Caller::reserve(call, found.id, bytes, short);
                     let choice = LinkChoice::of(&caller, call.session.link_class);
                     let sink = Sink::Client(caller, join);
+                    if found.row.has(flag::SAVES) {
+                        self.router.scatter_apart(sink, choice, parts);
+                        return Ok(Outcome::UnderWay);
+                    }
                     if found.row.has(flag::ALLOW_BUSY) {
                         self.router.scatter_apart(sink, choice, parts);
                     } else {

@@ -245,7 +245,11 @@ pub(super) fn needs_all(merge: Merge, args: Args<'_>) -> bool {
     match merge {
         Merge::Info | Merge::ConfigGet | Merge::Report => false,
         Merge::Own | Merge::Known | Merge::Running => false,
-        Merge::ConfigSet => args.from(2).step_by(2).any(is_of_nodes),
+        Merge::ConfigSet => {
+            // Applications turn saving off when they connect, which must work while a node is down.
+            let ends_saving = |at| args.is(at, "SAVE") && args.is(at + 1, "");
+            (2..args.len()).step_by(2).any(|at| is_of_nodes(args.at(at)) && !ends_saving(at))
+        }
         _ => true,
     }
 }
@@ -341,14 +345,19 @@ pub(super) fn local_and_nodes(
         Merge::ConfigGet => {
             let of_nodes = PARAMS.iter().filter(|param| param.scope == Scope::Node);
             let names: Vec<&str> = of_nodes.flat_map(Param::names).chain(["nodes-down"]).collect();
-            let is_asked = args.from(2).any(|pattern| {
+            let (mut is_asked, mut shows_down) = (false, false);
+            for pattern in args.from(2) {
                 let pattern = GlobPattern::new(&pattern.to_ascii_lowercase());
-                names.iter().any(|name| pattern.matches(name.as_bytes()))
-            });
+                for name in names.iter().filter(|name| pattern.matches(name.as_bytes())) {
+                    // redis-benchmark expects exactly one pair for `save`.
+                    (is_asked, shows_down) = (true, shows_down || *name != "save");
+                }
+            }
             if !is_asked {
                 return Ok(Planned::Local);
             }
-            let down = nodes.iter().filter(|addr| !addrs.contains(addr)).cloned().collect();
+            let down =
+                nodes.iter().filter(|addr| shows_down && !addrs.contains(addr)).cloned().collect();
             // Even without any node to ask, the reply lists the nodes that are down.
             Planned::Parts(to(up, args), Join::Config { own: Bytes::new(), down })
         }
@@ -364,7 +373,12 @@ pub(super) fn local_and_nodes(
             }
             let request = ArgsBuf::build(&words);
             let join = Join::Merge { merge: Merge::AllOk, keys: 0 };
-            Planned::Parts(to(every, request.args()), join)
+            let nodes = match needs_all(merge, args) {
+                true => every,
+                // A redis-server keeps the rules that its operator gave it.
+                false => up.into_iter().filter(|&node| is_larder(node)).collect(),
+            };
+            Planned::Parts(to(nodes, request.args()), join)
         }
         Merge::Own => Planned::Parts(to(up, args), Join::Own { own: Bytes::new(), change: None }),
         Merge::Running => Planned::Parts(to(up, args), Join::Running { own: Bytes::new() }),

@@ -76,11 +76,9 @@ pub fn render(server: &Server, keyspace: &Keyspace<'_>, sections: &[&str]) -> St
     out
 }
 
-/// Constant fields, as there is no persistence and no replication.
-const NO_PERSISTENCE: &str = "current_cow_peak:0\r\ncurrent_cow_size_age:0\r\ncurrent_fork_perc:0.00\r\n\
-    current_save_keys_processed:0\r\ncurrent_save_keys_total:0\r\nrdb_last_load_keys_expired:0\r\n\
-    rdb_last_load_keys_loaded:0\r\naof_rewrites_consecutive_failures:0\r\nrdb_last_bgsave_status:ok\r\nrdb_last_bgsave_time_sec:-1\r\n\
-    rdb_current_bgsave_time_sec:-1\r\nrdb_saves:0\r\nrdb_last_cow_size:0\r\naof_enabled:0\r\n\
+/// Constant fields, as there is no fork, no append-only file and no replication.
+const NO_FORK_OR_AOF: &str = "current_cow_peak:0\r\ncurrent_cow_size_age:0\r\ncurrent_fork_perc:0.00\r\n\
+    rdb_last_load_keys_expired:0\r\naof_rewrites_consecutive_failures:0\r\nrdb_last_cow_size:0\r\naof_enabled:0\r\n\
     aof_rewrite_in_progress:0\r\naof_rewrite_scheduled:0\r\naof_last_rewrite_time_sec:-1\r\n\
     aof_current_rewrite_time_sec:-1\r\naof_last_bgrewrite_status:ok\r\naof_rewrites:0\r\n\
     aof_last_write_status:ok\r\naof_last_cow_size:0\r\nmodule_fork_in_progress:0\r\nmodule_fork_last_cow_size:0\r\n";
@@ -227,9 +225,24 @@ fn memory_section(server: &Server, keyspace: &Keyspace<'_>, out: &mut String) ->
 
 fn persistence_section(server: &Server, keyspace: &Keyspace<'_>, out: &mut String) -> Written {
     writeln!(out, "loading:0\r\nasync_loading:0\r\ncurrent_cow_size:0\r")?;
-    writeln!(out, "rdb_changes_since_last_save:{}\r", keyspace.stats().changes)?;
-    writeln!(out, "rdb_bgsave_in_progress:0\r\nrdb_last_save_time:{}\r", server.started_unix)?;
-    out.push_str(NO_PERSISTENCE);
+    let status = server.saves.status();
+    writeln!(out, "rdb_changes_since_last_save:{}\r", server.unsaved_changes(keyspace))?;
+    writeln!(out, "rdb_bgsave_in_progress:{}\r", u8::from(status.is_in_progress()))?;
+    writeln!(out, "rdb_last_save_time:{}\r", server.last_save())?;
+    writeln!(out, "rdb_last_bgsave_status:{}\r", if status.has_failed { "err" } else { "ok" })?;
+    let running = status.running_since.map(|since| since.elapsed());
+    for (name, time) in [("last", status.duration), ("current", running)] {
+        let seconds = time.map_or(-1, |time| time.as_secs() as i64);
+        writeln!(out, "rdb_{name}_bgsave_time_sec:{seconds}\r")?;
+    }
+    let (visited, keys) = match running {
+        Some(_) => (server.saves.visited(), keyspace.db_stats().iter().map(|db| db.keys).sum()),
+        None => (0, 0_u64),
+    };
+    writeln!(out, "current_save_keys_processed:{visited}\r\ncurrent_save_keys_total:{keys}\r")?;
+    writeln!(out, "rdb_saves:{}\r", status.saves)?;
+    writeln!(out, "rdb_last_load_keys_loaded:{}\r", status.loaded_keys)?;
+    out.push_str(NO_FORK_OR_AOF);
     Ok(())
 }
 

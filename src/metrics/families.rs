@@ -8,6 +8,7 @@
 use super::histogram::Histogram;
 use crate::cluster::Warning;
 use crate::report::{Ages, PrefixReport, Report, TypeReport};
+use crate::state::SaveStatus;
 use crate::stats::process;
 use crate::store::usage::OTHER;
 use hyper::header::{ACCEPT, HeaderMap};
@@ -62,6 +63,8 @@ pub(super) struct Figures {
     pub(super) report: Report,
     /// Whether the report includes statistics of a node's keys.
     pub(super) has_keys: bool,
+    /// Set by nodes with a directory for snapshots.
+    pub(super) saves: Option<SaveStatus>,
     /// Set by coordinators of a cluster.
     pub(super) table: Option<TableState>,
     pub(super) warnings: Vec<Warning>,
@@ -93,6 +96,7 @@ impl Collector for Figures {
             out.curve(report)?;
             out.extremes(report)?;
         }
+        self.saves.iter().try_for_each(|saves| out.saves(saves))?;
         let nodes = report.nodes.iter();
         out.each(
             (
@@ -162,6 +166,29 @@ impl Families<'_> {
     /// Writes a family with one sample.
     fn one(&mut self, about: About, metric: impl EncodeMetric) -> Result {
         self.each(about, std::iter::once((Vec::new(), metric)))
+    }
+
+    fn saves(&mut self, status: &SaveStatus) -> Result {
+        self.one(
+            ("larder_snapshot_saves", None, "Snapshots that were saved"),
+            counter(status.saves),
+        )?;
+        self.one(
+            ("larder_snapshot_failures", None, "Saves that failed"),
+            counter(status.failures),
+        )?;
+        let help = "Whether the last save has failed";
+        self.one(("larder_snapshot_failing", None, help), gauge(status.has_failed.into()))?;
+        let help = "Whether a snapshot is being saved";
+        self.one(
+            ("larder_snapshot_in_progress", None, help),
+            gauge(status.is_in_progress().into()),
+        )?;
+        let Some(saved) = status.last else { return Ok(()) };
+        let help = "Unix time of the latest snapshot";
+        self.one(("larder_snapshot_timestamp", Some(Unit::Seconds), help), gauge(saved.unix_s))?;
+        let help = "Size of the latest snapshot";
+        self.one(("larder_snapshot_size", Some(Unit::Bytes), help), gauge(saved.bytes))
     }
 
     fn server(&mut self, report: &Report) -> Result {
@@ -403,7 +430,13 @@ mod tests {
     fn shown(role: Role, format: Format) -> String {
         let has_keys = role == Role::Node;
         encode(
-            Figures { report: report(role), has_keys, table: None, warnings: Vec::new() },
+            Figures {
+                report: report(role),
+                has_keys,
+                saves: None,
+                table: None,
+                warnings: Vec::new(),
+            },
             format,
         )
         .unwrap()
@@ -474,6 +507,7 @@ mod tests {
     #[test]
     fn a_node_whose_keys_are_locked_exports_the_rest() {
         let figures = Figures {
+            saves: None,
             report: report(Role::Node),
             has_keys: false,
             table: None,

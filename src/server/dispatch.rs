@@ -1,7 +1,7 @@
 //! Dispatches requests to the service, after the checks that apply to every command, and queues those of a transaction.
 
 use super::input::Usage;
-use super::{DENIED, Queue, Replies, ReplyMode, Server, Session, replicas};
+use super::{DENIED, Queue, Replies, ReplyMode, Server, Session, replicas, saving};
 use crate::command::{self, Command, Found, Route, find, flag, with_node};
 use crate::config::{BULK_BYTES_MAX, DEBUG_LOCAL, DEBUG_YES, Id};
 use crate::resp::{Args, Error, Limits, Reply};
@@ -302,6 +302,10 @@ fn check_and_execute<'a, S: Service>(
             (found, args),
         )
     {
+        return Outcome::UnderWay;
+    }
+    if found.row.has(flag::SAVES) && call.server.saves.directory().is_some() {
+        saving::wait(call.server, (&call.session.client, call.replies), call.stats, found);
         return Outcome::UnderWay;
     }
     let outcome = match call.session.queue.take_if(|_| found.row.route == Route::Transaction) {

@@ -203,8 +203,10 @@ fn config_set_takes_what_redis_takes() {
                 let ours = ours.replace("warning, nothing", "warning");
                 let why = match row(name).effect {
                     Effect::Refused(why) => why,
-                    // This parameter can have several values.
-                    _ if name.starts_with("shutdown-on") => "this cache keeps nothing on disk",
+                    // These parameters can have several values.
+                    _ if name.starts_with("shutdown-on") || name == "save" => {
+                        "without --snapshot-dir"
+                    }
                     _ => "",
                 };
                 if !why.is_empty() && ours.ends_with(why) {
@@ -243,8 +245,8 @@ fn what_is_not_there_is_not_promised() {
     on_both(|server| {
         let mut conn = server.conn();
         for (name, value, reason) in [
-            ("appendonly", "yes", "this cache keeps nothing on disk"),
-            ("save", "3600 1", "this cache keeps nothing on disk"),
+            ("appendonly", "yes", "this cache keeps nothing on disk but snapshots"),
+            ("save", "3600 1", "this cache keeps nothing on disk without --snapshot-dir"),
             ("replicaof", "127.0.0.1 6379", "can't set immutable config"),
             ("min-slaves-to-write", "1", "replication is not supported"),
             ("masterauth", "secret", "replication is not supported"),

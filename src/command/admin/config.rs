@@ -2,7 +2,7 @@
 
 use crate::command::glob::Pattern;
 use crate::command::row::Context;
-use crate::config::{Access, Config, Id, PARAMS, Param, Scope, find_named};
+use crate::config::{Access, Config, Id, PARAMS, Param, SAVE, Scope, find_named};
 use crate::logging;
 use crate::resp::{Args, Error, Reply};
 use crate::state::{Role, Server};
@@ -11,7 +11,8 @@ use crate::state::{Role, Server};
 pub(crate) fn is_own(server: &Server, param: &Param) -> bool {
     match server.role {
         Role::Node => param.scope != Scope::Coordinator,
-        Role::Coordinator => param.scope != Scope::Node,
+        // Tools expect a value for `save`, even if no node is up.
+        Role::Coordinator => param.scope != Scope::Node || SAVE.is(param),
     }
 }
 
@@ -87,7 +88,15 @@ pub(crate) fn set(
 ) -> Result<(), Error> {
     let config = &cx.server.config;
     let level = config.number(Id::Loglevel);
-    for (param, value) in changes(config, args)? {
+    let mut changes = changes(config, args)?;
+    // Only the nodes know whether they can save.
+    changes.retain(|(param, _)| cx.server.role == Role::Node || !SAVE.is(param));
+    if let Some((param, _)) =
+        changes.iter().find(|(param, value)| config.lacks_snapshot_dir(param, value))
+    {
+        return Err(failed(param.name, "this cache keeps nothing on disk without --snapshot-dir"));
+    }
+    for (param, value) in changes {
         // `changes` has checked all values, so this cannot fail half-way.
         config.set(param, value).map_err(|reason| failed(param.name, &reason))?;
     }

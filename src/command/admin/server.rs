@@ -5,9 +5,11 @@ use crate::command::options::int;
 use crate::command::row::Context;
 use crate::command::row::Walk;
 use crate::command::walk::{Flush, at_once};
+use crate::config::{SAVE, SNAPSHOT_DIR};
 use crate::inspect::doctor;
 use crate::inspect::info;
 use crate::resp::{Args, Error, Reply};
+use crate::state::AtStop;
 use crate::stats::process;
 use crate::store::Access;
 
@@ -34,6 +36,10 @@ pub(crate) fn flushall(
     check_flush(args)?;
     let _flushing = Flushing::note(cx, u16::MAX);
     cx.keyspace.try_flush(None);
+    // As in Redis, so that a crash does not bring the keys back.
+    if !cx.server.config.text_of(SAVE).is_empty() {
+        cx.server.saves.request(None);
+    }
     reply.ok();
     Ok(())
 }
@@ -222,7 +228,7 @@ pub(crate) fn shutdown(
     if abort {
         return Err(Error::new("ERR No shutdown in progress."));
     }
-    if given("SAVE") {
+    if given("SAVE") && cx.server.config.text_of(SNAPSHOT_DIR).is_empty() {
         return Err(Error::new("ERR this cache keeps nothing on disk; use SHUTDOWN NOSAVE"));
     }
     let running = &cx.server.scripts.running;
@@ -230,6 +236,7 @@ pub(crate) fn shutdown(
     if is_busy && !given("NOSAVE") {
         return Err(running.busy());
     }
+    cx.server.saves.set_at_stop(AtStop::of(given));
     tracing::info!(client = cx.session.client.addr, "SHUTDOWN: stopping");
     // A cluster node hands over its slots first. While a script takes too long, it cannot: the script has locked all
     // keys, and has changed only a part of those that it wants to.

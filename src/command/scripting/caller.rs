@@ -305,6 +305,7 @@ impl Host for ScriptHost<'_, '_, '_> {
             self.is_attended = true;
         }
         if is_busy && server.is_stopping() {
+            server.saves.is_torn.fetch_or(self.has_written, Relaxed);
             return true;
         }
         server.scripts.running.is_killed()

@@ -12,7 +12,7 @@ pub(crate) const SECTIONS_OF_NODES: [&str; 5] =
     ["memory", "persistence", "stats", "keyspace", "nodes"];
 
 /// Fields that are summed over the nodes.
-const SUMS: [&str; 18] = [
+const SUMS: [&str; 22] = [
     "used_memory",
     "used_memory_peak",
     "used_memory_dataset",
@@ -20,6 +20,10 @@ const SUMS: [&str; 18] = [
     "used_memory_startup",
     "maxmemory",
     "rdb_changes_since_last_save",
+    "rdb_saves",
+    "current_save_keys_total",
+    "rdb_last_load_keys_loaded",
+    "current_save_keys_processed",
     "expired_keys",
     "expired_subkeys",
     "evicted_keys",
@@ -137,7 +141,16 @@ fn own_sections(own: &str, nodes: &[(&String, Fields)]) -> String {
             }
             continue;
         };
+        let values = || nodes.iter().filter_map(|(_, fields)| fields.get(name));
+        let numbers = || values().filter_map(|value| value.parse::<i64>().ok());
+        let or_own =
+            |number: Option<i64>| number.map_or(value.trim().to_owned(), |n| n.to_string());
         let value = match name {
+            "rdb_last_save_time" => or_own(numbers().min()),
+            "rdb_bgsave_in_progress"
+            | "rdb_last_bgsave_time_sec"
+            | "rdb_current_bgsave_time_sec" => or_own(numbers().max()),
+            "rdb_last_bgsave_status" if values().any(|status| status == "err") => "err".to_owned(),
             "maxmemory_policy" => common(nodes, name),
             // Its own clients plus those of the nodes, which include this server.
             "mem_clients_normal" | "evicted_clients" => {

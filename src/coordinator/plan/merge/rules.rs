@@ -21,10 +21,13 @@ pub(super) fn merge(
             let sum = replies.iter().map(|reply| int(reply)).sum::<Option<i64>>()?;
             header(out, b':', sum);
         }
-        // Errors have been handled before. MSETEX reports success as 1.
-        Merge::AllOk => match replies.first().filter(|reply| reply.starts_with(b":")) {
-            Some(success) => out.extend_from_slice(success),
-            None => out.extend_from_slice(b"+OK\r\n"),
+        // Errors have been handled before. MSETEX reports success as 1, and LASTSAVE as a time: the earliest counts.
+        Merge::AllOk => match replies.first() {
+            Some(first) if first.starts_with(b":") => {
+                header(out, b':', replies.iter().filter_map(|reply| int(reply)).min()?);
+            }
+            Some(first) if first.starts_with(b"+Background") => out.extend_from_slice(first),
+            _ => out.extend_from_slice(b"+OK\r\n"),
         },
         Merge::Distinct => {
             let mut found = BTreeSet::new();
@@ -332,6 +335,9 @@ pub(super) fn config_get(
         if reply.first() != Some(&b'-') {
             read(reply, true)?;
         }
+    }
+    if replies.iter().all(|reply| reply.starts_with(b"-")) {
+        read(own, true)?;
     }
     if !down.is_empty() {
         pairs.push((b"nodes-down".to_vec(), down.join(" ").into_bytes()));

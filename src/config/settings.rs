@@ -1,0 +1,43 @@
+//! The parameters that take effect and have no [`Id`](super::Id), which is public and so cannot grow. One row gives a
+//! parameter its flag, variable, help, CONFIG and documentation. Code reads it through a `Setting`.
+
+use super::param::{Access, Effect, Kind, Param, Scope};
+use super::value::{save_rules, shutdown_options};
+
+/// A parameter, and how the help shows its flag.
+pub(crate) struct Row {
+    pub(crate) param: Param,
+    pub(crate) heading: &'static str,
+    /// What stands for its value: `DIR`.
+    pub(crate) value_name: &'static str,
+    /// Whether the short screen shows it.
+    pub(crate) is_common: bool,
+}
+
+const fn row(
+    heading: &'static str,
+    (name, value_name): (&'static str, &'static str),
+    (kind, default): (Kind, &'static str),
+    (scope, access): (Scope, Access),
+    help: &'static str,
+) -> Row {
+    let effect = Effect::Acts;
+    let param = Param { index: 0, name, alias: "", kind, default, scope, access, effect, help };
+    Row { param, heading, value_name, is_common: false }
+}
+
+const fn common(row: Row) -> Row {
+    Row { is_common: true, ..row }
+}
+
+#[rustfmt::skip]
+pub(crate) const ROWS: &[Row] = &[
+    common(row("Memory", ("snapshot-dir", "DIR"), (Kind::Text, ""), (Scope::Node, Access::Start),
+        "Directory for snapshots: keys survive an orderly restart\nIt is created if necessary. Each node needs one of its own; `up` makes one inside for each of its nodes. Without it, no key is written to disk.")),
+    row("Memory", ("save", "RULES"), (Kind::Form(save_rules), ""), (Scope::Node, Access::RunTime),
+        "When to save a snapshot: pairs of seconds and changes, such as \"3600 1 60 10000\"\nNeeds --snapshot-dir. A node outside a cluster that starts with rules loads its latest snapshot after a crash, which brings back values that were overwritten since."),
+    row("Memory", ("shutdown-on-sigint", "OPTIONS"), (Kind::Form(shutdown_options), "default"), (Scope::Server, Access::RunTime),
+        "With nosave, Ctrl-C writes no final snapshot\nThe options now and force have no effect."),
+    row("Memory", ("shutdown-on-sigterm", "OPTIONS"), (Kind::Form(shutdown_options), "default"), (Scope::Server, Access::RunTime),
+        "With nosave, SIGTERM writes no final snapshot\nThe options now and force have no effect."),
+];
