@@ -6,6 +6,8 @@
 //! instance. [`Object`] is any of the owned, [`Collection`] any of the borrowed ones, and [`Data`] is what the store
 //! asks of a type. A [`Stream`] is never packed.
 //!
+//! Cloning a large collection is nearly free: the clones share their pages until they write to them.
+//!
 //! Two more kinds of data are stored in other types: a [`hyperloglog`] in a string, and geographic positions in a
 //! sorted set, as a [`geohash`].
 
@@ -18,7 +20,10 @@ pub mod hyperloglog;
 pub mod list;
 pub mod pack;
 pub(crate) mod prefetch;
+#[cfg(test)]
+pub(crate) mod samples;
 pub mod set;
+mod shared;
 pub mod stream;
 pub mod tree;
 pub mod zset;

@@ -15,13 +15,14 @@ mod tests;
 
 use super::pack::{self, allocated, reserve, shrink};
 use super::prefetch::{CACHED_BYTES_MAX, prefetch, prefetch_all};
+use super::shared::{self, Page, Shared};
 use siphasher::sip::SipHasher13;
 use smallvec::SmallVec;
 use std::hash::{BuildHasher, RandomState};
 use std::ops::Range;
 use std::sync::LazyLock;
 
-/// Buckets in a segment, which can be freed in less than 0.1 ms.
+/// Buckets in a segment, which clones share. It can be freed or copied in about 0.1 ms.
 const SEGMENT: usize = 512;
 
 /// The format of the records in a table.
@@ -60,7 +61,7 @@ pub struct Location {
 pub struct Buckets<R> {
     records: R,
     /// All segments but the last are full. Only the outer vector is ever copied as a whole.
-    segments: Vec<Vec<Vec<u8>>>,
+    segments: Vec<Shared<Page>>,
     /// Buckets: a power of two, and those already split in this round.
     count: usize,
     len: usize,
@@ -71,12 +72,7 @@ pub struct Buckets<R> {
 
 impl<R: Clone> Clone for Buckets<R> {
     fn clone(&self) -> Self {
-        let segments = self.segments.clone();
-        // A copy has no spare capacity.
-        let buckets = segments.iter().flatten().map(|bucket| allocated(bucket.capacity()));
-        let own = vec_bytes(&segments) + segments.iter().map(vec_bytes).sum::<usize>();
-        let heap = own + buckets.sum::<usize>();
-        Buckets { records: self.records.clone(), segments, heap, ..*self }
+        Buckets { records: self.records.clone(), segments: shared::copy(&self.segments), ..*self }
     }
 }
 
@@ -132,8 +128,7 @@ impl<R: Records> Buckets<R> {
         }
         let numbers = hashes.map(|hash| self.number(hash));
         let buckets = numbers.map(|number| &self.segments[number / SEGMENT][number % SEGMENT]);
-        let buckets: SmallVec<[&Vec<u8>; 16]> =
-            buckets.inspect(|bucket| prefetch(*bucket)).collect();
+        let buckets: SmallVec<[&Page; 16]> = buckets.inspect(|bucket| prefetch(*bucket)).collect();
         buckets.into_iter().for_each(|bucket| prefetch_all(bucket));
     }
 
@@ -214,9 +209,7 @@ impl<R: Records> Buckets<R> {
     /// Removes the records for which `should_remove` returns true, in one pass over all.
     pub fn sift(&mut self, mut should_remove: impl FnMut(&[u8]) -> bool) {
         for number in 0..self.count {
-            let mut records =
-                std::mem::take(&mut self.segments[number / SEGMENT][number % SEGMENT]);
-            self.heap -= allocated(records.capacity());
+            let mut records = self.take(number);
             let mut weight = 0;
             let should_remove = |record: &[u8]| {
                 let should_remove = should_remove(record);
@@ -238,7 +231,7 @@ impl<R: Records> Buckets<R> {
 
     /// Returns the records, in no order.
     pub fn iter(&self) -> impl Iterator<Item = &[u8]> + Clone {
-        self.segments.iter().flatten().flat_map(|bucket| self.walk(bucket))
+        self.segments.iter().flat_map(|segment| segment.iter()).flat_map(|bucket| self.walk(bucket))
     }
 
     /// Returns the records of one bucket.
@@ -292,8 +285,8 @@ impl<R: Records> Buckets<R> {
     /// Frees a part of the table, in 0.1 ms at most. Returns whether there is more. The table is unusable afterwards.
     pub fn free_slice(&mut self) -> bool {
         let buckets = self.segments.pop().unwrap_or_default();
-        let bytes: usize = buckets.iter().map(|bucket| allocated(bucket.capacity())).sum();
-        self.heap -= bytes + vec_bytes(&buckets);
+        let bytes: usize = buckets.iter().map(Page::heap_bytes).sum();
+        self.heap -= bytes + buckets.heap_bytes();
         !self.segments.is_empty()
     }
 
@@ -341,13 +334,15 @@ impl<R: Records> Buckets<R> {
     }
 
     fn edit(&mut self, number: usize, edit: impl FnOnce(&mut Vec<u8>)) {
-        let bucket = &mut self.segments[number / SEGMENT][number % SEGMENT];
-        let before = bucket.capacity();
-        edit(bucket);
-        if bucket.capacity() != before {
-            self.heap = self.heap + allocated(bucket.capacity()) - allocated(before);
-        }
+        let bucket = &mut self.segments[number / SEGMENT].make_mut()[number % SEGMENT];
+        bucket.edit(&mut self.heap, edit);
         self.records.changed(number, bucket);
+    }
+
+    /// Takes the records out of a bucket. Their memory is no longer counted.
+    fn take(&mut self, number: usize) -> Vec<u8> {
+        let bucket = &mut self.segments[number / SEGMENT].make_mut()[number % SEGMENT];
+        bucket.edit(&mut self.heap, std::mem::take)
     }
 
     /// Returns the weight of a record, which determines the number of buckets. It is at most a page, so that there are
@@ -379,8 +374,7 @@ impl<R: Records> Buckets<R> {
         let (round, new) = (self.round(), self.count);
         let old = new - round;
         self.push_bucket();
-        let mut records = std::mem::take(&mut self.segments[old / SEGMENT][old % SEGMENT]);
-        self.heap -= allocated(records.capacity());
+        let mut records = self.take(old);
         // The first record and those that stay with it keep the memory: a large one is usually alone, and not copied.
         let (mut first, mut others) = (None, Vec::new());
         reserve(&mut others, (records.len() / 2).min(R::PAGE));
@@ -424,28 +418,25 @@ impl<R: Records> Buckets<R> {
     fn push_bucket(&mut self) {
         if self.count == self.segments.len() * SEGMENT {
             self.heap -= vec_bytes(&self.segments);
-            self.segments.push(Vec::new());
+            self.segments.push(Shared::default());
             self.heap += vec_bytes(&self.segments);
         }
         if let Some(last) = self.segments.last_mut() {
-            self.heap -= vec_bytes(last);
-            last.push(Vec::new());
-            self.heap += vec_bytes(last);
+            last.edit(&mut self.heap, |last| last.push(Page::default()));
         }
         self.count += 1;
     }
 
     /// Removes the last bucket. Its memory is no longer counted.
     fn pop_bucket(&mut self) -> Vec<u8> {
-        let mut popped = Vec::new();
+        let popped = self.take(self.count - 1);
         if let Some(last) = self.segments.last_mut() {
-            self.heap -= vec_bytes(last);
-            popped = last.pop().unwrap_or_default();
-            if last.len() <= last.capacity() / 4 {
-                last.shrink_to(last.len() * 2);
-            }
-            self.heap += vec_bytes(last);
-            self.heap -= allocated(popped.capacity());
+            last.edit(&mut self.heap, |last| {
+                last.pop();
+                if last.len() <= last.capacity() / 4 {
+                    last.shrink_to(last.len() * 2);
+                }
+            });
         }
         if self.segments.pop_if(|last| last.is_empty()).is_some()
             && self.segments.len() <= self.segments.capacity() / 4

@@ -124,7 +124,7 @@ impl<'a> Collection<'a> {
         }
     }
 
-    /// Returns a copy of it.
+    /// Returns a copy of it. That of a large one shares its pages, which are copied on write.
     pub fn to_object(&self) -> Object {
         match *self {
             Collection::List(ListRef::Big(list)) => Object::List(List::Big(list.clone().into())),

@@ -54,6 +54,8 @@ impl Layout for Elements {
     type Record<'a> = &'a [u8];
     /// Sixteen of these fill seven pages of the system.
     const PAGE: usize = 1792;
+    /// With its reference count, a full node just fits a size class of the allocator.
+    const FAN: usize = 31;
 
     #[inline]
     fn len(bytes: &[u8]) -> usize {

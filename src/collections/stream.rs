@@ -45,7 +45,7 @@ pub(crate) enum References {
 }
 
 /// A stream: its entries, and its groups.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct Stream {
     /// The entries.
     pub log: Log,
@@ -205,21 +205,16 @@ impl Stream {
     pub fn free_slice(&mut self) -> bool {
         let mut budget = SLICE;
         self.log.free_slice(&mut budget)
-            || self.groups.free_slice(&mut budget, &mut self.heap, Group::free_slice)
+            || self.groups.free_slice(
+                &mut budget,
+                &mut self.heap,
+                Group::free_slice,
+                Group::heap_bytes,
+            )
     }
 }
 
 /// Returns the last id that every group has read.
 fn read_by_all(groups: &Names<Group>) -> Id {
     groups.all().map(|group| group.last).min().unwrap_or(Id::MAX)
-}
-
-impl Clone for Stream {
-    fn clone(&self) -> Self {
-        let (log, groups) = (self.log.clone(), self.groups.clone());
-        // A copy has no spare capacity.
-        let each = groups.iter().map(|(_, group)| group.heap_bytes());
-        let heap = groups.heap_bytes() + each.sum::<usize>();
-        Stream { log, groups, heap, needs_cleanup: self.needs_cleanup }
-    }
 }

@@ -5,15 +5,19 @@
 //!
 //! Pages have as much memory as they need, rounded up to the allocator's size classes; nodes have no spare capacity. A
 //! full page moves records to a neighbour before it is split, and sequential insertions leave full pages.
+//!
+//! Clones share their nodes. A write copies the shared ones on its path, the lowest with its small pages.
 
 mod change;
 mod cut;
 mod iter;
+mod markers;
 mod node;
 #[cfg(test)]
 mod tests;
 
 use super::prefetch::CACHED_BYTES_MAX;
+use super::shared::Page;
 use std::cmp::Ordering;
 use std::ops::Range;
 
@@ -90,9 +94,7 @@ impl<L: Layout> Default for Tree<L> {
 
 impl<L: Layout> Clone for Tree<L> {
     fn clone(&self) -> Self {
-        let root = self.root.clone();
-        // Its pages have no spare capacity, so it is smaller.
-        Self { heap: node::heap_bytes(&root), root, len: self.len }
+        Self { root: self.root.clone(), ..*self }
     }
 }
 
@@ -307,7 +309,7 @@ impl<L: Layout> Tree<L> {
     fn remove_from(
         &mut self,
         position: &Position,
-        take: impl FnOnce(&mut Vec<u8>, &mut usize) -> usize,
+        take: impl FnOnce(&mut Page, &mut usize) -> usize,
     ) -> usize {
         let removed = change::remove::<L>(&mut self.root, &position.path, &mut self.heap, take);
         change::flatten(&mut self.root, &mut self.heap);
@@ -352,7 +354,7 @@ impl<L: Layout> Tree<L> {
 
     /// Frees the last records, in a bounded number of pages and up to 0.1 ms. Returns whether there are more.
     pub fn free_slice(&mut self) -> bool {
-        let last = cut::last_slice(&self.root, &mut { FREED });
+        let last = cut::last_slice(&self.root, false, &mut { FREED });
         self.cut(self.len - last..self.len);
         !self.is_empty()
     }

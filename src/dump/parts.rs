@@ -18,6 +18,8 @@
 mod assembly;
 mod streams;
 mod strings;
+#[cfg(test)]
+mod tests;
 
 pub(crate) use assembly::Assembly;
 

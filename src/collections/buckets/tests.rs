@@ -64,12 +64,10 @@ fn remove(table: &mut Table, number: u32) -> bool {
 
 /// Checks the counters of the table.
 fn check(table: &Table) {
-    let buckets = || table.segments.iter().flatten();
-    let own = table.segments.iter().map(vec_bytes).sum::<usize>() + vec_bytes(&table.segments);
-    assert_eq!(
-        table.heap,
-        own + buckets().map(|bucket| allocated(bucket.capacity())).sum::<usize>()
-    );
+    let buckets = || table.segments.iter().flat_map(|segment| segment.iter());
+    let own =
+        table.segments.iter().map(Shared::heap_bytes).sum::<usize>() + vec_bytes(&table.segments);
+    assert_eq!(table.heap, own + buckets().map(Page::heap_bytes).sum::<usize>());
     assert_eq!(table.count, buckets().count());
     assert_eq!(table.len, table.iter().count());
     assert_eq!(table.load, table.iter().map(|record| Table::weight(record.len())).sum::<usize>());
@@ -93,7 +91,14 @@ proptest! {
         operations in prop::collection::vec((0..5, 0u32..3000, size()), 0..4000),
     ) {
         let (mut table, mut model) = (table(), HashMap::new());
+        let mut other = (table.clone(), model.clone());
         for (kind, number, size) in operations {
+            // A clone and its original take turns.
+            match number % 200 {
+                0 => other = (table.clone(), model.clone()),
+                1..4 => (table, model) = std::mem::replace(&mut other, (table, model)),
+                _ => {}
+            }
             let found = find(&table, number).map(|location| pack::first(table.get(location)).unwrap().0);
             prop_assert_eq!(found, model.get(&number).map(Vec::as_slice));
             if kind > 1 {
@@ -104,9 +109,11 @@ proptest! {
             }
             prop_assert_eq!(table.len(), model.len());
         }
-        check(&table);
-        let all: HashSet<_> = table.iter().map(|record| pack::first(record).unwrap().0.to_vec()).collect();
-        prop_assert_eq!(all, model.into_values().collect());
+        for (table, model) in [(table, model), other] {
+            check(&table);
+            let all: HashSet<_> = table.iter().map(|record| pack::first(record).unwrap().0.to_vec()).collect();
+            prop_assert_eq!(all, model.into_values().collect());
+        }
     }
 
     /// The table grows by a factor and shrinks again while it is scanned.

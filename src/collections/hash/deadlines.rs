@@ -1,6 +1,8 @@
 //! The earliest expiry time of each bucket, and of all buckets: a tree of minima, without nodes for empty ranges.
 
 use crate::collections::pack::allocated;
+use crate::collections::shared::COUNT_BYTES;
+use triomphe::Arc;
 
 /// Children of a node are 2 to this power.
 const BITS: u32 = 6;
@@ -12,7 +14,7 @@ const FREED: usize = 200;
 /// The earliest time of each bucket.
 #[derive(Clone)]
 pub(super) struct Deadlines {
-    root: Box<Node>,
+    root: Arc<Node>,
     /// Levels below the root.
     height: u32,
     heap: usize,
@@ -23,7 +25,7 @@ struct Node {
     /// The earliest time of each child; in a leaf, of each bucket.
     earliest: [u64; FAN],
     /// The children that have times; empty in a leaf.
-    children: Vec<Option<Box<Node>>>,
+    children: Vec<Option<Arc<Node>>>,
 }
 
 impl Deadlines {
@@ -61,28 +63,34 @@ impl Deadlines {
             let mut root = Node::new(self.height);
             self.heap += root.bytes();
             std::mem::swap(&mut root, &mut self.root);
-            self.root.earliest[0] = root.first().1;
-            self.root.children[0] = Some(root);
+            let top = Arc::make_mut(&mut self.root);
+            top.earliest[0] = root.first().1;
+            top.children[0] = Some(root);
         }
-        self.root.set(self.height, bucket, time.unwrap_or(NEVER), &mut self.heap);
+        Arc::make_mut(&mut self.root).set(
+            self.height,
+            bucket,
+            time.unwrap_or(NEVER),
+            &mut self.heap,
+        );
     }
 
     /// Frees a part of them. Returns whether there is more.
     pub(super) fn free_slice(&mut self) -> bool {
-        (0..FREED).all(|_| self.root.free_leaf(&mut self.heap))
+        (0..FREED).all(|_| Node::free_leaf(&mut self.root, &mut self.heap))
     }
 }
 
 impl Node {
-    fn new(height: u32) -> Box<Self> {
+    fn new(height: u32) -> Arc<Self> {
         let children = if height == 0 { 0 } else { FAN };
         let children = std::iter::repeat_with(|| None).take(children).collect();
-        Box::new(Node { earliest: [NEVER; FAN], children })
+        Arc::new(Node { earliest: [NEVER; FAN], children })
     }
 
     fn bytes(&self) -> usize {
-        let children = self.children.capacity() * size_of::<Option<Box<Node>>>();
-        allocated(size_of::<Self>()) + allocated(children)
+        let children = self.children.capacity() * size_of::<Option<Arc<Node>>>();
+        allocated(COUNT_BYTES + size_of::<Self>()) + allocated(children)
     }
 
     /// Returns the child that has the earliest time, and that time.
@@ -105,7 +113,7 @@ impl Node {
             *heap += new.bytes();
             new
         });
-        child.set(height - 1, bucket, time, heap);
+        Arc::make_mut(child).set(height - 1, bucket, time, heap);
         self.earliest[at] = child.first().1;
         if self.earliest[at] == NEVER {
             *heap -= child.bytes();
@@ -114,11 +122,15 @@ impl Node {
     }
 
     /// Frees the last leaf below. Returns whether there was one.
-    fn free_leaf(&mut self, heap: &mut usize) -> bool {
-        while let Some(last) = self.children.pop() {
+    fn free_leaf(node: &mut Arc<Self>, heap: &mut usize) -> bool {
+        if node.children.is_empty() {
+            return false;
+        }
+        let node = Arc::make_mut(node);
+        while let Some(last) = node.children.pop() {
             if let Some(mut child) = last {
-                if child.free_leaf(heap) {
-                    self.children.push(Some(child));
+                if Node::free_leaf(&mut child, heap) {
+                    node.children.push(Some(child));
                 } else {
                     *heap -= child.bytes();
                 }

@@ -189,3 +189,21 @@ fn a_large_hash_drops_its_deadlines_with_the_last_one() {
         assert!(big.heap_bytes() < 1000);
     }
 }
+
+#[test]
+fn the_fields_that_expire_are_named() {
+    for len in [20u16, 2000] {
+        let mut hash = Hash::new();
+        for number in 1..=len {
+            let expires_at = Some(number.into());
+            hash.set(Entry { field: &number.to_be_bytes(), value: b"v", expires_at }, 0, MAX);
+        }
+        let mut names = Vec::new();
+        for count in [7, 3, 0] {
+            assert_eq!(hash.expire_due_with(10, 7, |name| names.push(name.to_vec())), count);
+            assert_eq!(hash.as_ref().len() + names.len(), usize::from(len));
+        }
+        names.sort();
+        assert!(names.into_iter().eq((1..=10).map(u16::to_be_bytes)));
+    }
+}

@@ -13,6 +13,7 @@
 use super::value::{self, Value};
 use super::{BlockLimits, Id, varint};
 use crate::collections::pack;
+use crate::collections::shared::Page;
 
 /// The entry is deleted.
 const DELETED: u64 = 1;
@@ -69,7 +70,7 @@ impl<'a> Entry<'a> {
 /// Consecutive entries. The map of blocks has the id of the first one.
 #[derive(Clone)]
 pub(super) struct Block {
-    bytes: Vec<u8>,
+    bytes: Page,
     /// The id of the last entry, even if it is deleted.
     last: Id,
     /// Entries that are not deleted.
@@ -111,7 +112,7 @@ impl Block {
         varint::push(&mut bytes, len as u64);
         varint::push(&mut bytes, names.len() as u64);
         names.for_each(|name| pack::push(&mut bytes, name));
-        Block { bytes, last: id, live: 0, added: 0, dead: 0 }
+        Block { bytes: bytes.into(), last: id, live: 0, added: 0, dead: 0 }
     }
 
     /// Returns the id of the last entry, even if it is deleted.
@@ -126,7 +127,7 @@ impl Block {
 
     /// Returns the memory of the entries.
     pub(super) fn heap_bytes(&self) -> usize {
-        pack::allocated(self.bytes.capacity())
+        self.bytes.heap_bytes()
     }
 
     /// Returns whether an entry of `size` bytes of names and values fits into this block. Deleted entries count, as in
@@ -160,16 +161,18 @@ impl Block {
             len += varint::size(given.len() as u64);
             len += given.clone().map(|name| pack::size_of(name.len())).sum::<usize>();
         }
-        begin(&mut self.bytes, self.last, id, if same { 0 } else { OWN_NAMES }, len);
-        if same {
-            values.for_each(|value| value::push(&mut self.bytes, value));
-        } else {
-            varint::push(&mut self.bytes, given.len() as u64);
-            for (name, value) in given.zip(values) {
-                pack::push(&mut self.bytes, name);
-                value::push(&mut self.bytes, value);
+        self.bytes.edit_uncounted(|bytes| {
+            begin(bytes, self.last, id, if same { 0 } else { OWN_NAMES }, len);
+            if same {
+                values.for_each(|value| value::push(bytes, value));
+            } else {
+                varint::push(bytes, given.len() as u64);
+                for (name, value) in given.zip(values) {
+                    pack::push(bytes, name);
+                    value::push(bytes, value);
+                }
             }
-        }
+        });
         self.last = id;
         self.live += 1;
         self.added += 1;
@@ -233,7 +236,7 @@ impl Block {
     /// Marks an entry as deleted. The entry is given by its [`Raw::left`].
     fn mark(&mut self, (from, after): (usize, usize)) {
         let at = self.bytes.len() - from;
-        self.bytes[at] |= DELETED as u8;
+        self.bytes.edit_uncounted(|bytes| bytes[at] |= DELETED as u8);
         self.live -= 1;
         self.dead += (from - after) as u32;
     }
@@ -253,7 +256,7 @@ impl Block {
             bytes.extend_from_slice(raw.body);
             last = raw.id;
         }
-        (self.bytes, self.last, self.dead) = (bytes, last, 0);
+        (self.bytes, self.last, self.dead) = (bytes.into(), last, 0);
     }
 }
 

@@ -6,6 +6,7 @@
 use super::Id;
 use super::runs::Runs;
 use crate::collections::pack::allocated;
+use crate::collections::shared;
 
 /// Entries of removed consumers that are freed at once, in about 0.1 ms.
 const SLICE: usize = if cfg!(test) { 8 } else { 512 };
@@ -22,13 +23,19 @@ pub(super) struct Delivery {
 }
 
 /// The entries that were delivered and not acknowledged.
-#[derive(Clone, Default)]
+#[derive(Default)]
 pub(super) struct Deliveries {
     all: Runs<Id, Delivery>,
     /// For each removed consumer, in order of their numbers: its number, and the ids of its entries that may still be in `all`.
     removed: Vec<(u64, Runs<Id, ()>)>,
     /// The number of entries in `all` that belong to removed consumers.
     gone: usize,
+}
+
+impl Clone for Deliveries {
+    fn clone(&self) -> Self {
+        Deliveries { all: self.all.clone(), removed: shared::copy(&self.removed), gone: self.gone }
+    }
 }
 
 impl Deliveries {

@@ -56,9 +56,12 @@ impl Group {
     /// Frees a part of it, and returns whether there is more.
     pub(super) fn free_slice(&mut self, budget: &mut usize, heap: &mut usize) -> bool {
         self.pending.free_slice(budget, heap)
-            || self.consumers.free_slice(budget, heap, |consumer, budget, heap| {
-                consumer.pending.free_slice(budget, heap)
-            })
+            || self.consumers.free_slice(
+                budget,
+                heap,
+                |consumer, budget, heap| consumer.pending.free_slice(budget, heap),
+                |consumer| consumer.pending.heap_bytes(),
+            )
     }
 }
 

@@ -58,7 +58,7 @@ pub enum Keep {
 }
 
 /// The entries of a stream, with counters that include deleted ones.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct Log {
     /// The blocks by the id of their first entry. No block is empty.
     blocks: Runs<Id, Block>,
@@ -368,7 +368,7 @@ impl Log {
         while *budget > 0 {
             let Some(run) = self.blocks.pop_run(&mut self.heap) else { break };
             *budget = budget.saturating_sub(run.len());
-            for (_, block) in run {
+            for (_, block) in run.iter() {
                 self.heap -= block.heap_bytes();
                 self.len -= block.live();
             }
@@ -386,13 +386,4 @@ impl Log {
 /// Returns how many entries trimming may delete: see [`Log::trim`].
 fn most(about: Option<u64>) -> u64 {
     about.filter(|&most| most > 0).unwrap_or(u64::MAX)
-}
-
-impl Clone for Log {
-    fn clone(&self) -> Self {
-        let mut log = Log { blocks: self.blocks.clone(), ..*self };
-        // A copy has no spare capacity.
-        log.heap = log.count_heap();
-        log
-    }
 }

@@ -2,6 +2,7 @@
 
 use super::runs::Runs;
 use crate::collections::pack::allocated;
+use crate::collections::shared::Shared;
 use std::cmp::Ordering;
 
 /// Items by name. Each also has a number as a stable reference, which is never reused.
@@ -10,7 +11,7 @@ pub(super) struct Names<T> {
     /// By number.
     things: Runs<u64, Named<T>>,
     /// The numbers, ordered by name.
-    order: Vec<u64>,
+    order: Shared<u64>,
     /// The next number.
     given: u64,
 }
@@ -23,11 +24,11 @@ struct Named<T> {
 
 impl<T> Default for Names<T> {
     fn default() -> Self {
-        Names { things: Runs::default(), order: Vec::new(), given: 0 }
+        Names { things: Runs::default(), order: Shared::default(), given: 0 }
     }
 }
 
-impl<T> Names<T> {
+impl<T: Clone> Names<T> {
     pub(super) fn len(&self) -> usize {
         self.order.len()
     }
@@ -63,7 +64,7 @@ impl<T> Names<T> {
 
     /// Calls `change` for each item.
     pub(super) fn for_each_mut(&mut self, mut change: impl FnMut(&mut T)) {
-        for &number in &self.order {
+        for &number in self.order.iter() {
             if let Some(named) = self.things.get_mut(number) {
                 change(&mut named.thing);
             }
@@ -99,20 +100,21 @@ impl<T> Names<T> {
         let number = self.given;
         self.given += 1;
         self.things.insert(number, Named { name: name.into(), thing }, heap);
-        *heap = *heap + allocated(name.len()) - self.order_bytes();
-        self.order.insert(at, number);
-        *heap += self.order_bytes();
+        *heap += allocated(name.len());
+        self.order.edit(heap, |order| order.insert(at, number));
         Some(number)
     }
 
     /// Removes an item.
     pub(super) fn remove(&mut self, name: &[u8], heap: &mut usize) -> Option<T> {
-        let number = self.order.remove(self.index(name).ok()?);
-        if self.order.len() <= self.order.capacity() / 4 {
-            *heap -= self.order_bytes();
-            self.order.shrink_to(self.order.len() * 2);
-            *heap += self.order_bytes();
-        }
+        let at = self.index(name).ok()?;
+        let number = self.order.edit(heap, |order| {
+            let number = order.remove(at);
+            if order.len() <= order.capacity() / 4 {
+                order.shrink_to(order.len() * 2);
+            }
+            number
+        });
         let named = self.things.remove(number, heap)?;
         *heap -= allocated(named.name.len());
         Some(named.thing)
@@ -121,24 +123,30 @@ impl<T> Names<T> {
     /// Returns the number of bytes allocated on the heap, without those of the items.
     pub(super) fn heap_bytes(&self) -> usize {
         let names = self.things.iter().map(|(_, named)| allocated(named.name.len()));
-        self.things.heap_bytes() + self.order_bytes() + names.sum::<usize>()
-    }
-
-    fn order_bytes(&self) -> usize {
-        allocated(self.order.capacity() * size_of::<u64>())
+        self.things.heap_bytes() + self.order.heap_bytes() + names.sum::<usize>()
     }
 
     /// Frees at most `budget` items. Returns whether there are more. `free` frees the content of an item in the same
-    /// way.
+    /// way, and `bytes` counts that of one which a clone keeps.
     pub(super) fn free_slice(
         &mut self,
         budget: &mut usize,
         heap: &mut usize,
         free: impl Fn(&mut T, &mut usize, &mut usize) -> bool,
+        bytes: impl Fn(&T) -> usize,
     ) -> bool {
-        *heap -= self.order_bytes();
-        self.order = Vec::new();
+        *heap -= self.order.heap_bytes();
+        self.order = Shared::default();
         while let Some(number) = self.things.last().map(|(number, _)| *number) {
+            if *budget > 0
+                && let Some(run) = self.things.pop_shared_run(heap)
+            {
+                *budget = budget.saturating_sub(run.len());
+                for (_, named) in run.iter() {
+                    *heap -= allocated(named.name.len()) + bytes(&named.thing);
+                }
+                continue;
+            }
             if *budget == 0 || self.get_mut(number).is_some_and(|thing| free(thing, budget, heap)) {
                 return true;
             }

@@ -4,13 +4,13 @@
 //! standard library's B-tree would stay half empty. The memory is known exactly: every change updates `heap`.
 
 use crate::collections::pack::allocated;
+use crate::collections::shared::Shared;
 use std::collections::VecDeque;
 
 /// Maximum size of a run in bytes.
 const RUN: usize = 4096;
 
-/// A map from small keys to values, sorted by key.
-#[derive(Clone)]
+/// A map from small keys to values, sorted by key. Clones share their runs.
 pub(super) struct Runs<K, V> {
     runs: VecDeque<Run<K, V>>,
     len: usize,
@@ -21,28 +21,35 @@ struct Run<K, V> {
     /// The key of the first item, copied here so that a search touches only one run.
     first: K,
     /// In order, and never empty.
-    items: Vec<(K, V)>,
+    items: Shared<(K, V)>,
 }
 
-impl<K: Copy + Ord, V> Run<K, V> {
+impl<K: Copy + Ord, V: Clone> Run<K, V> {
     /// Returns the index of `key`, or where to insert it.
     fn index(&self, key: K) -> usize {
         self.items.partition_point(|item| item.0 < key)
     }
 
     fn heap_bytes(&self) -> usize {
-        allocated(self.items.capacity() * size_of::<(K, V)>())
+        self.items.heap_bytes()
     }
 
     /// Changes the items, and updates `heap`.
     fn change<T>(&mut self, heap: &mut usize, change: impl FnOnce(&mut Vec<(K, V)>) -> T) -> T {
-        let before = self.heap_bytes();
-        let result = change(&mut self.items);
+        let result = self.items.edit(heap, change);
         if let Some(item) = self.items.first() {
             self.first = item.0;
         }
-        *heap = *heap + self.heap_bytes() - before;
         result
+    }
+}
+
+impl<K: Clone, V: Clone> Clone for Runs<K, V> {
+    fn clone(&self) -> Self {
+        // The capacity has been counted.
+        let mut runs = VecDeque::with_capacity(self.runs.capacity());
+        runs.extend(self.runs.iter().cloned());
+        Runs { runs, len: self.len }
     }
 }
 
@@ -52,7 +59,7 @@ impl<K, V> Default for Runs<K, V> {
     }
 }
 
-impl<K: Copy + Ord, V> Runs<K, V> {
+impl<K: Copy + Ord, V: Clone> Runs<K, V> {
     /// Maximum number of items in a run.
     const MAX: usize = RUN / size_of::<(K, V)>();
 
@@ -97,11 +104,11 @@ impl<K: Copy + Ord, V> Runs<K, V> {
         let at = self.run_of(key);
         let run = self.runs.get_mut(at)?;
         let after = run.items.partition_point(|item| item.0 <= key);
-        run.items.get_mut(after.checked_sub(1)?).map(|item| (item.0, &mut item.1))
+        run.items.make_mut().get_mut(after.checked_sub(1)?).map(|item| (item.0, &mut item.1))
     }
 
     pub(super) fn first_mut(&mut self) -> Option<(K, &mut V)> {
-        self.runs.front_mut()?.items.first_mut().map(|item| (item.0, &mut item.1))
+        self.runs.front_mut()?.items.make_mut().first_mut().map(|item| (item.0, &mut item.1))
     }
 
     pub(super) fn last(&self) -> Option<&(K, V)> {
@@ -109,18 +116,18 @@ impl<K: Copy + Ord, V> Runs<K, V> {
     }
 
     pub(super) fn last_mut(&mut self) -> Option<&mut V> {
-        self.runs.back_mut()?.items.last_mut().map(|item| &mut item.1)
+        self.runs.back_mut()?.items.make_mut().last_mut().map(|item| &mut item.1)
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = &(K, V)> + Clone {
-        self.runs.iter().flat_map(|run| &run.items)
+        self.runs.iter().flat_map(|run| run.items.iter())
     }
 
     /// Returns the items in order, beginning with the last one that is not after `key`.
     pub(super) fn since(&self, key: K) -> impl Iterator<Item = &(K, V)> + Clone {
         let (at, first, after) = self.around(key);
         let later = self.runs.range((at + 1).min(self.runs.len())..);
-        first[after.saturating_sub(1)..].iter().chain(later.flat_map(|run| &run.items))
+        first[after.saturating_sub(1)..].iter().chain(later.flat_map(|run| run.items.iter()))
     }
 
     /// Returns the items that are not after `key`, the last one first.
@@ -157,7 +164,7 @@ impl<K: Copy + Ord, V> Runs<K, V> {
 
     /// Adds a run for `key`, after the full one that it belongs to, if any.
     fn add_run(&mut self, at: usize, key: K, heap: &mut usize) {
-        let mut added = Run { first: key, items: Vec::new() };
+        let mut added = Run { first: key, items: Shared::default() };
         // Keys that are added in order leave full runs, others half-full ones.
         if let Some(run) = self.runs.get_mut(at).filter(|run| run.index(key) < Self::MAX) {
             let half = run.change(heap, |items| items.split_off(Self::MAX / 2));
@@ -203,7 +210,7 @@ impl<K: Copy + Ord, V> Runs<K, V> {
         let removed = self.arrange(heap, |runs| {
             let removed = runs.remove(from);
             if runs.len() <= runs.capacity() / 4 {
-                runs.shrink_to(runs.capacity() / 2);
+                runs.shrink_to(runs.len() * 2);
             }
             removed
         });
@@ -239,14 +246,14 @@ impl<K: Copy + Ord, V> Runs<K, V> {
             if left < run.items.len() {
                 let first = run.first;
                 let items = run.change(heap, |items| {
-                    let cut = items.drain(..left).collect();
+                    let cut: Vec<_> = items.drain(..left).collect();
                     if items.len() <= items.capacity() / 4 {
                         items.shrink_to(items.capacity() / 2);
                     }
                     cut
                 });
                 cut.len = count;
-                cut.runs.push_back(Run { first, items });
+                cut.runs.push_back(Run { first, items: items.into() });
             } else if let Some(run) = self.runs.pop_front() {
                 *heap -= run.heap_bytes();
                 cut.len += run.items.len();
@@ -263,14 +270,19 @@ impl<K: Copy + Ord, V> Runs<K, V> {
     }
 
     /// Removes the last run.
-    pub(super) fn pop_run(&mut self, heap: &mut usize) -> Option<Vec<(K, V)>> {
-        let mut run = self.runs.pop_back()?;
-        let items = run.change(heap, std::mem::take);
+    pub(super) fn pop_run(&mut self, heap: &mut usize) -> Option<Shared<(K, V)>> {
+        let items = self.runs.pop_back()?.items;
+        *heap -= items.heap_bytes();
         self.len -= items.len();
         if self.runs.is_empty() {
             self.arrange(heap, |runs| *runs = VecDeque::new());
         }
         Some(items)
+    }
+
+    /// Removes the last run if a clone has it too.
+    pub(super) fn pop_shared_run(&mut self, heap: &mut usize) -> Option<Shared<(K, V)>> {
+        if self.runs.back()?.items.is_shared() { self.pop_run(heap) } else { None }
     }
 
     /// Frees at most `budget` runs from the end. Returns whether there are more. Only for values that own no memory.
@@ -296,7 +308,14 @@ mod tests {
         fn is_a_sorted_map(steps in prop::collection::vec((0..5u8, 0..2000u64), 1..3000)) {
             let (mut runs, mut model, mut heap) = (Runs::default(), BTreeMap::new(), 0);
             let mut next = 2000;
+            let mut other = (runs.clone(), model.clone(), heap);
             for (step, key) in steps {
+                // A clone and its original take turns.
+                match key % 100 {
+                    0 => other = (runs.clone(), model.clone(), heap),
+                    1 => (runs, model, heap) = std::mem::replace(&mut other, (runs, model, heap)),
+                    _ => {}
+                }
                 match step {
                     0 => {
                         runs.insert(next, next, &mut heap);

@@ -5,9 +5,10 @@ use std::mem;
 use super::Layout;
 use super::node::{
     Below, Child, Children, boundary, divide, first, insert_child, node_bytes, remove_child, share,
-    take_out, unite, write,
+    take_out, unite,
 };
 use crate::collections::pack;
+use crate::collections::shared::Page;
 
 /// Inserts a record where `path` and `offset` say. Afterwards there may be one child too many.
 pub(super) fn insert<L: Layout>(
@@ -60,17 +61,17 @@ fn insert_in_page<L: Layout>(
         } else if fits(pages, gap) {
             (at, offset) = (gap, 0);
         } else {
-            let mut page = Vec::new();
+            let mut page = Page::default();
             // A page next to many full ones will soon be full as well.
             let full = (gap == 0 || gap == pages.len()) && *heap > 16 * L::PAGE;
             // The page before it may have expected more than has fitted.
             if let Some(Child { below: Below::Page(last), .. }) =
                 pages.get_mut(gap.saturating_sub(1)).filter(|_| full)
             {
-                write(last, heap, pack::shrink);
+                last.edit(heap, pack::shrink);
             }
             let records = if full { (L::PAGE / size).max(1) } else { 1 };
-            write(&mut page, heap, |page| {
+            page.edit(heap, |page| {
                 pack::reserve(page, records * size);
                 L::insert(page, 0, record);
             });
@@ -80,7 +81,7 @@ fn insert_in_page<L: Layout>(
         }
     }
     if let Child { count, key, below: Below::Page(page) } = &mut pages[at] {
-        write(page, heap, |page| L::insert(page, offset, record));
+        page.edit(heap, |page| L::insert(page, offset, record));
         *count += 1;
         if offset == 0 {
             *key = L::key(page);
@@ -145,7 +146,7 @@ fn rebalance<L: Layout>(nodes: &mut Children<L::Key>, at: usize, heap: &mut usiz
 
 /// Removes up to `most` records of a page, from `offset` on. Returns how many.
 pub(super) fn take<L: Layout>(
-    page: &mut Vec<u8>,
+    page: &mut Page,
     heap: &mut usize,
     offset: usize,
     most: usize,
@@ -161,7 +162,7 @@ pub(super) fn remove<L: Layout>(
     children: &mut Children<L::Key>,
     path: &[u8],
     heap: &mut usize,
-    take: impl FnOnce(&mut Vec<u8>, &mut usize) -> usize,
+    take: impl FnOnce(&mut Page, &mut usize) -> usize,
 ) -> usize {
     let Some((&at, path)) = path.split_first() else { return 0 };
     let at = usize::from(at);
@@ -215,7 +216,7 @@ pub(super) fn replace<L: Layout>(
                 return false;
             }
             take_out::<L>(page, heap, offset..offset + old);
-            write(page, heap, |page| L::insert(page, offset, record));
+            page.edit(heap, |page| L::insert(page, offset, record));
             *key = L::key(page);
         }
     }
@@ -251,9 +252,9 @@ pub(super) fn grow<L: Layout>(root: &mut Children<L::Key>, heap: &mut usize) {
 }
 
 /// Removes a level while the root has a single node.
-pub(super) fn flatten<K>(root: &mut Children<K>, heap: &mut usize) {
-    while let [Child { below: Below::Node(below), .. }] = &mut root[..] {
-        let below = mem::take(below);
+pub(super) fn flatten<K: Copy>(root: &mut Children<K>, heap: &mut usize) {
+    while let [Child { below: Below::Node(below), .. }] = &root[..] {
+        let below = below.clone();
         *heap -= node_bytes::<K>(1);
         *root = below;
     }

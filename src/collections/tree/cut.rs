@@ -4,9 +4,10 @@ use std::mem;
 
 use super::Layout;
 use super::node::{
-    Below, Child, Children, close, count, locate, open, remove_child, share, take_out, unite, write,
+    Below, Child, Children, close, count, locate, open, remove_child, share, take_out, unite,
 };
 use crate::collections::pack;
+use crate::collections::shared::Page;
 
 /// Splits a tree: the first `rank` records, and the others.
 pub(super) fn split<L: Layout>(
@@ -17,6 +18,9 @@ pub(super) fn split<L: Layout>(
     let total = count(&children);
     if rank >= total {
         return (children, Children::default());
+    }
+    if rank == 0 {
+        return (Children::default(), children);
     }
     let (at, rest) = locate(&children, rank, total);
     let mut left = open(&mut children, heap);
@@ -31,9 +35,9 @@ pub(super) fn split<L: Layout>(
                 Below::Node(first)
             }
             Below::Page(page) => {
-                let mut first = Vec::new();
+                let mut first = Page::default();
                 let (_, cut) = L::skip(page, rest);
-                write(&mut first, heap, |first| {
+                first.edit(heap, |first| {
                     pack::reserve(first, cut);
                     first.extend_from_slice(&page[..cut]);
                 });
@@ -85,15 +89,18 @@ pub(super) fn join<L: Layout>(
     all
 }
 
-/// Returns the number of records in the last pages that can be freed within `budget`.
-pub(super) fn last_slice<K>(children: &Children<K>, budget: &mut usize) -> usize {
+/// Returns the number of records in the last pages that can be freed within `budget`. `is_shared` says whether a
+/// clone has a node above.
+pub(super) fn last_slice<K>(children: &Children<K>, is_shared: bool, budget: &mut usize) -> usize {
+    let is_shared = is_shared || children.is_shared();
     let mut records = 0;
     for child in children.iter().rev() {
-        if *budget == 0 {
+        // A cut between the pages of a shared node would copy them.
+        if *budget == 0 && !(is_shared && matches!(child.below, Below::Page(_))) {
             break;
         }
         records += match &child.below {
-            Below::Node(below) => last_slice(below, budget),
+            Below::Node(below) => last_slice(below, is_shared, budget),
             Below::Page(page) => {
                 *budget = budget.saturating_sub(1024 + page.len());
                 child.count

@@ -4,14 +4,54 @@
 //! before the change and added after it.
 
 use std::mem;
-use std::ops::Range;
+use std::ops::{Deref, DerefMut, Range};
+use triomphe::Arc;
 
 use super::Layout;
 use crate::collections::pack;
 use crate::collections::prefetch::prefetch_all;
+use crate::collections::shared::{COUNT_BYTES, Page};
 
-/// The children of a node, without spare capacity.
-pub(super) type Children<K> = Box<[Child<K>]>;
+/// The children of a node, without spare capacity. Mutable access copies them if a clone shares them.
+#[derive(Clone)]
+pub(super) struct Children<K>(Option<Arc<[Child<K>]>>);
+
+impl<K> Children<K> {
+    pub(super) fn is_shared(&self) -> bool {
+        self.0.as_ref().is_some_and(|children| !children.is_unique())
+    }
+}
+
+impl<K> Default for Children<K> {
+    fn default() -> Self {
+        Children(None)
+    }
+}
+
+impl<K> Deref for Children<K> {
+    type Target = [Child<K>];
+
+    #[inline]
+    fn deref(&self) -> &[Child<K>] {
+        self.0.as_deref().unwrap_or_default()
+    }
+}
+
+impl<K: Copy> DerefMut for Children<K> {
+    #[inline]
+    fn deref_mut(&mut self) -> &mut [Child<K>] {
+        let Some(children) = &mut self.0 else { return &mut [] };
+        if !children.is_unique() {
+            unshare(children);
+        }
+        Arc::get_mut(children).unwrap_or_default()
+    }
+}
+
+#[cold]
+fn unshare<K: Copy>(children: &mut Arc<[Child<K>]>) {
+    *children = children.iter().cloned().collect();
+}
 
 /// A page or a node. Its count and key are stored here, so that searches need not read it.
 #[derive(Clone)]
@@ -25,7 +65,7 @@ pub(super) struct Child<K> {
 
 #[derive(Clone)]
 pub(super) enum Below<K> {
-    Page(Vec<u8>),
+    Page(Page),
     Node(Children<K>),
 }
 
@@ -117,61 +157,56 @@ pub(super) fn locate<K>(children: &[Child<K>], mut rank: usize, total: usize) ->
 
 /// Returns the memory of a node with this many children.
 pub(super) fn node_bytes<K>(children: usize) -> usize {
-    pack::allocated(children * size_of::<Child<K>>())
+    if children == 0 { 0 } else { pack::allocated(COUNT_BYTES + children * size_of::<Child<K>>()) }
 }
 
 /// Returns the memory of a whole subtree.
 pub(super) fn heap_bytes<K>(children: &Children<K>) -> usize {
     let below = children.iter().map(|child| match &child.below {
-        Below::Page(bytes) => pack::allocated(bytes.capacity()),
+        Below::Page(bytes) => bytes.heap_bytes(),
         Below::Node(children) => heap_bytes(children),
     });
     node_bytes::<K>(children.len()) + below.sum::<usize>()
 }
 
-/// Takes the children as a vector, to be changed; [`close`] converts it back.
-pub(super) fn open<K>(children: &mut Children<K>, heap: &mut usize) -> Vec<Child<K>> {
+/// Takes the children as a vector with room for one more; [`close`] converts it back.
+pub(super) fn open<K: Copy>(children: &mut Children<K>, heap: &mut usize) -> Vec<Child<K>> {
     *heap -= node_bytes::<K>(children.len());
-    mem::take(children).into_vec()
+    let mut all = Vec::with_capacity(children.len() + 1);
+    all.extend(mem::take(children).iter_mut().map(|child| Child {
+        below: mem::replace(&mut child.below, Below::Node(Children::default())),
+        ..*child
+    }));
+    all
 }
 
 pub(super) fn close<K>(children: Vec<Child<K>>, heap: &mut usize) -> Children<K> {
     *heap += node_bytes::<K>(children.len());
-    children.into_boxed_slice()
+    Children((!children.is_empty()).then(|| children.into()))
 }
 
-pub(super) fn insert_child<K>(
+pub(super) fn insert_child<K: Copy>(
     children: &mut Children<K>,
     at: usize,
     child: Child<K>,
     heap: &mut usize,
 ) {
     let mut all = open(children, heap);
-    all.reserve_exact(1);
     all.insert(at, child);
     *children = close(all, heap);
 }
 
-pub(super) fn remove_child<K>(children: &mut Children<K>, at: usize, heap: &mut usize) {
+pub(super) fn remove_child<K: Copy>(children: &mut Children<K>, at: usize, heap: &mut usize) {
     let mut all = open(children, heap);
     if let Below::Page(bytes) = all.remove(at).below {
-        *heap -= pack::allocated(bytes.capacity());
+        *heap -= bytes.heap_bytes();
     }
     *children = close(all, heap);
 }
 
-/// Changes the bytes of a page.
-pub(super) fn write(page: &mut Vec<u8>, heap: &mut usize, change: impl FnOnce(&mut Vec<u8>)) {
-    let before = page.capacity();
-    change(page);
-    if page.capacity() != before {
-        *heap = *heap + pack::allocated(page.capacity()) - pack::allocated(before);
-    }
-}
-
 /// Removes bytes of a page.
-pub(super) fn take_out<L: Layout>(page: &mut Vec<u8>, heap: &mut usize, range: Range<usize>) {
-    write(page, heap, |page| {
+pub(super) fn take_out<L: Layout>(page: &mut Page, heap: &mut usize, range: Range<usize>) {
+    page.edit(heap, |page| {
         pack::remove(page, range);
         release::<L>(page);
     });
@@ -187,13 +222,13 @@ fn release<L: Layout>(page: &mut Vec<u8>) {
 
 /// Removes the records of a page for which `should_remove` returns true, from `offset` on. Returns how many.
 pub(super) fn sift<L: Layout>(
-    page: &mut Vec<u8>,
+    page: &mut Page,
     heap: &mut usize,
     offset: usize,
     should_remove: impl FnMut(&[u8]) -> bool,
 ) -> usize {
     let mut removed = 0;
-    write(page, heap, |page| {
+    page.edit(heap, |page| {
         removed = pack::sift(page, offset, L::len, should_remove);
         release::<L>(page);
     });
@@ -208,7 +243,7 @@ pub(super) fn divide<L: Layout>(
     heap: &mut usize,
 ) {
     let below = match &children[at].below {
-        Below::Page(_) => Below::Page(Vec::new()),
+        Below::Page(_) => Below::Page(Page::default()),
         Below::Node(_) => Below::Node(Children::default()),
     };
     let new = Child { count: 0, key: children[at].key, below };
@@ -229,7 +264,7 @@ pub(super) fn share<L: Layout>(
         (Below::Page(from), Below::Page(to)) if wanted < from.len() => {
             let cut = boundary::<L>(from, wanted, true);
             let (moved, _) = L::skip(&from[cut..], usize::MAX);
-            write(to, heap, |to| {
+            to.edit(heap, |to| {
                 pack::open(to, 0, from.len() - cut).copy_from_slice(&from[cut..]);
             });
             take_out::<L>(from, heap, cut..from.len());
@@ -242,7 +277,7 @@ pub(super) fn share<L: Layout>(
         (Below::Page(to), Below::Page(from)) => {
             let cut = boundary::<L>(from, wanted - to.len(), false);
             let (moved, _) = L::skip(&from[..cut], usize::MAX);
-            write(to, heap, |to| {
+            to.edit(heap, |to| {
                 pack::reserve(to, cut);
                 to.extend_from_slice(&from[..cut]);
             });

@@ -89,7 +89,8 @@ enum Step {
 }
 
 fn an_element() -> impl Strategy<Value = Vec<u8>> {
-    let len = prop_oneof![8 => 0..8usize, 2 => 8..40usize, 1 => 40..70usize, 1 => 250..300usize];
+    let long = prop_oneof![4 => 250..300usize, 1 => 4080..4110usize];
+    let len = prop_oneof![8 => 0..8usize, 2 => 8..40usize, 1 => 40..70usize, 1 => long];
     (any::<u8>(), len).prop_map(|(byte, len)| vec![byte; len])
 }
 
@@ -212,6 +213,26 @@ proptest! {
             check(&tree, &model[..tree.len()]);
         }
         assert_eq!(tree.heap_bytes(), 0);
+    }
+
+    #[test]
+    fn clones_change_independently(
+        steps in proptest::collection::vec((a_step(), 0..3usize, 0..20usize), 1..150)
+    ) {
+        let mut all: [(Tree<Tiny>, Vec<Vec<u8>>); 3] = Default::default();
+        for (step, at, original) in steps {
+            if let Some(original) = all.get(original) {
+                all[at] = original.clone();
+            }
+            let (tree, model) = &mut all[at];
+            run(tree, model, step);
+            all.iter().for_each(|(tree, model)| check(tree, model));
+        }
+        for (mut tree, model) in all {
+            check(&tree, &model);
+            while tree.free_slice() {}
+            assert_eq!(tree.heap_bytes(), 0);
+        }
     }
 
     #[test]

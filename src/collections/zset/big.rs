@@ -24,6 +24,8 @@ pub(super) struct Sorted;
 impl Layout for Sorted {
     type Key = (u64, u64);
     type Record<'a> = (&'a [u8], f64);
+    /// With its reference count, a full node just fits a size class of the allocator.
+    const FAN: usize = 31;
 
     #[inline]
     fn len(bytes: &[u8]) -> usize {

@@ -7,6 +7,7 @@
 
 use super::super::buckets::Location;
 use super::super::pack::allocated;
+use super::super::shared;
 use super::super::tree::Tree;
 use super::big::{BigZset, Sorted, members, search};
 use super::index::Index;
@@ -16,8 +17,14 @@ use std::ops::Range;
 const SLICE: usize = if cfg!(test) { 16 } else { 256 };
 
 /// The ranges, each in order.
-#[derive(Clone, Default)]
+#[derive(Default)]
 pub(super) struct Removed(Vec<Tree<Sorted>>);
+
+impl Clone for Removed {
+    fn clone(&self) -> Self {
+        Removed(shared::copy(&self.0))
+    }
+}
 
 impl Removed {
     pub(super) fn is_empty(&self) -> bool {

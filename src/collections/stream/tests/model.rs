@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 type Fields = Vec<(Vec<u8>, Vec<u8>)>;
 
 /// A model made of standard maps.
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Model {
     entries: BTreeMap<Id, Fields>,
     last: Id,
@@ -290,7 +290,14 @@ proptest! {
     fn is_as_a_plain_model(steps in prop::collection::vec(step(), 1..1500)) {
         let (mut stream, mut model) = (Stream::new(), Model::default());
         stream.add_group(b"group", Id::ZERO, None);
+        let mut other = (stream.clone(), model.clone());
         for (now, step) in steps.into_iter().enumerate() {
+            // A clone and its original take turns.
+            match now % 100 {
+                0 => other = (stream.clone(), model.clone()),
+                10 | 20 => (stream, model) = std::mem::replace(&mut other, (stream, model)),
+                _ => {}
+            }
             apply(&mut stream, &mut model, step, now as u64);
             prop_assert_eq!(stream.log.len(), model.entries.len());
             let first = model.entries.keys().next().copied().unwrap_or_default();
