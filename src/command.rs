@@ -18,6 +18,7 @@ mod keys;
 mod lookup;
 mod options;
 mod pubsub;
+mod replay;
 mod replicas;
 mod room;
 mod row;
@@ -45,6 +46,7 @@ pub use lookup::{LastCommand, all, entries, lookup};
 pub(crate) use lookup::{find, queued, with_wrong_arity};
 pub(crate) use options::REPEATED_BYTES_MAX;
 pub(crate) use pubsub::hand_back;
+pub(crate) use replay::Replay;
 pub(crate) use replicas::ReplicaWait;
 pub(crate) use room::{adds_elements, freed_bytes, make_room, stored_bytes};
 pub use row::{

@@ -88,6 +88,11 @@ pub(crate) mod stats {
     }
 }
 
+pub(crate) mod state {
+    #[deprecated(note = "it has no use outside of Larder")]
+    pub struct Changes(());
+}
+
 pub(crate) mod store {
     #[deprecated(note = "use `store::PrefetchStage`")]
     pub type Ahead = crate::store::PrefetchStage;

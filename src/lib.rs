@@ -86,6 +86,7 @@
 //! - [`state`]: state that the workers of a server share, and that of its connections: clients, sessions, leases.
 //! - [`cluster`]: slots and their owners, as state machines; [`cluster::ClusterHandle`] connects workers and
 //!   membership.
+//! - `journal`: the keys of a store and their changes as a stream of records, for moves and snapshots.
 //! - [`report`]: statistics of a server or a cluster as data: aggregated, and written as RESP, JSON or text.
 //! - [`stats`]: counters, latency histograms, slow log, clocks.
 //! - [`config`]: every parameter, defined once ([`config::PARAMS`]).
@@ -135,6 +136,7 @@ pub mod coordinator;
 mod deprecated;
 pub mod dump;
 pub mod inspect;
+mod journal;
 mod logging;
 pub mod membership;
 pub mod metrics;

@@ -4,7 +4,6 @@
 mod assignment;
 mod attend;
 mod blocking;
-mod changes;
 mod channels;
 mod claims;
 mod client;
@@ -19,12 +18,11 @@ mod session;
 mod tracking;
 mod user;
 
+pub use crate::deprecated::state::*;
 pub(crate) use attend::Attend;
 pub use blocking::awaited::Awaited;
 pub use blocking::waiters::{Need, Notice, Position, Request, Waiter, Waiters};
 pub use blocking::{BlockingRequest, Layout};
-pub use changes::Changes;
-pub(crate) use changes::{Changed, Following, KEYS_MAX};
 pub(crate) use channels::outbox::{HANDED_BACK, Message, Publications, Receipt, Unconfirmed};
 pub use channels::topic::{Publication, Subscription, Topic};
 pub(crate) use channels::topic::{is_of_each_node, is_of_events};
@@ -111,8 +109,8 @@ pub struct Server {
     pub pause: Pause,
     /// Clients that are notified of changed keys.
     pub tracking: Arc<Tracking>,
-    /// Keys that change while they are copied to another node.
-    pub(crate) changes: Arc<Changes>,
+    /// The reader of DEBUG MIRROR.
+    pub(crate) mirror: parking_lot::Mutex<Option<crate::journal::Reader>>,
     /// Requests that wait for keys.
     pub waiters: Arc<Waiters>,
     /// Its snapshots.
@@ -185,8 +183,8 @@ impl Server {
             channels,
             relayed,
             pause: Pause::default(),
-            tracking: Arc::new(Tracking::new(events.clone())),
-            changes: Arc::new(Changes::new(events)),
+            tracking: Arc::new(Tracking::new(events)),
+            mirror: Default::default(),
             waiters: Arc::default(),
             saves: saves::Saves::default(),
             scripts: Scripts::default(),

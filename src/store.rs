@@ -21,7 +21,9 @@ mod evict;
 mod ghost;
 mod hash;
 mod hidden;
+mod horizon;
 mod index;
+mod journal;
 mod key_sample;
 mod keyspace;
 mod large;
@@ -57,6 +59,8 @@ pub use effect::Effect;
 pub use error::Error;
 pub(crate) use events::Interest;
 pub use events::{Classes, Events, Listener};
+pub(crate) use horizon::Hold;
+pub(crate) use journal::{Change, Feed, Recorder};
 pub use key_sample::KeySample;
 pub use keyspace::{Keyspace, LockSet, RandomKey, SlotCursor, Visited, Visitor};
 pub(crate) use large::allocated;
@@ -80,6 +84,7 @@ use usage::Usage;
 use crate::slot::{SlotSet, slot_of};
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 
 /// Maximum number of bytes that a new entry takes in addition to its key and value: its header, and the unused part of
 /// its cell.
@@ -105,6 +110,8 @@ pub struct Store {
     pool: Arc<Pool>,
     reclaim: Mutex<Reclaim>,
     reaper: Reaper,
+    /// The number of the journal's readers.
+    feeds: AtomicUsize,
     /// The workers that wait for a shard.
     pub waits: Waits,
     /// The memory limit, the memory in use, and the eviction policy.
@@ -157,6 +164,7 @@ impl Store {
             pool,
             reclaim,
             reaper,
+            feeds: AtomicUsize::new(0),
             waits,
             budget,
             usage,
@@ -226,6 +234,11 @@ impl Store {
         self.reaper.free(garbage, self.budget.limit());
     }
 
+    /// Frees a collection that is not in the store, in the background.
+    pub(crate) fn discard(&self, object: crate::collections::Object) {
+        self.free([Box::new(large::Large::of_object(object)) as Garbage]);
+    }
+
     /// Returns the number of keys that the reaper still has to free, and the number that it has freed.
     pub fn lazily_freed(&self) -> (usize, usize) {
         self.reaper.keys()
@@ -263,7 +276,8 @@ impl Store {
 
     /// Returns when the next key, or the next field of a hash, expires.
     pub fn next_expiry(&self) -> Option<u64> {
-        (0..SHARDS).filter_map(|index| self.lock(index).next_expiry()).min()
+        let next = (0..SHARDS).filter_map(|index| self.lock(index).next_expiry()).min();
+        next.filter(|&time| self.budget.horizon.limit(time) == time)
     }
 }
 

@@ -3,7 +3,7 @@
 //! ```text
 //!   current owner                                        next owner
 //!     LARDER IMPORT first last ...     --------------->  removes its older keys of these slots, then accepts
-//!     LARDER KEYS, RESTORE, DEL        --------------->  writes to them, from this connection only
+//!     LARDER JOURNAL ...               --------------->  writes to them, from this connection only
 //!     (stops serving the slots)
 //!     LARDER IMPORTED epoch first last --------------->  the copy is complete; table `epoch` took the slots
 //! ```

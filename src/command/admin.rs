@@ -6,6 +6,7 @@ pub(super) mod import;
 pub(super) mod larder;
 pub(super) mod latency;
 pub(super) mod leaving;
+pub(super) mod mirror;
 pub(super) mod saving;
 pub(super) mod server;
 pub(super) mod slowlog;

@@ -1,16 +1,17 @@
 //! Executes commands on a locked keyspace. Single requests, EXEC, scripts, retries of blocked requests and imports all
 //! reach their handlers through this module.
 //!
-//! The store itself reports changed keys, to WATCH, CLIENT TRACKING, keyspace notifications and moving slots. The
-//! executor adds what depends on the command: the keys that a tracking client has read, and those that blocked clients
-//! wait for.
+//! The store itself reports changed keys, to WATCH, CLIENT TRACKING, keyspace notifications and the journal. The
+//! executor adds what depends on the command: the keys that a tracking client has read, those that blocked clients wait
+//! for, and the command itself for the journal.
 
 use super::index::Found;
 use super::row::Context;
 use crate::resp::{Args, Error, Reply};
-use crate::spec::{Spec, flag};
+use crate::spec::{Lock, Spec, flag};
 use crate::state::Session;
 use crate::stats::WorkerStats;
+use smallvec::SmallVec;
 use std::collections::HashSet;
 
 /// The client for which a command is executed.
@@ -73,10 +74,26 @@ impl Context<'_, '_> {
         (self.keyspace.db, self.keyspace.is_quiet) = (actor.db, actor.is_quiet);
         self.keyspace.set_writer(actor.writer);
         let result = (found.row.run.handler)(self, args, reply);
+        if self.keyspace.is_journaled() {
+            self.journal(found.row, args, result.is_ok());
+        }
         if let Some(reader) = actor.reader {
             self.track_keys(reader, found.row, args);
         }
         result
+    }
+
+    /// Reports the changes of a command to the journal. A write to one key explains itself. If it depends on more than
+    /// the value and the time, or has several keys, its handler must have called `Keyspace::explain`.
+    #[cold]
+    fn journal(&mut self, spec: &Spec, args: Args<'_>, has_succeeded: bool) {
+        if let Some(key) = only_key(spec, args).filter(|_| has_succeeded) {
+            self.keyspace.explain(key, &args.from(0).collect::<SmallVec<[_; 8]>>());
+        }
+        let pause = self.keyspace.close_changes();
+        if !pause.is_zero() {
+            self.session.pause(pause);
+        }
     }
 
     fn track_keys(&mut self, reader: u32, spec: &Spec, args: Args<'_>) {
@@ -119,6 +136,15 @@ impl Context<'_, '_> {
             self.server.note_slow(ns, found.id, args, &self.session.client);
         }
     }
+}
+
+/// Returns the key of a write that uses no other.
+pub(super) fn only_key<'a>(spec: &Spec, args: Args<'a>) -> Option<&'a [u8]> {
+    if !spec.has(flag::WRITE) || spec.lock != Lock::Keys {
+        return None;
+    }
+    let mut keys = spec.keys.positions(args).map(|at| args.at(at));
+    keys.next().filter(|&first| keys.all(|key| key == first))
 }
 
 /// Adds a key to the ready ones. A script may write the same keys any number of times, so duplicates are

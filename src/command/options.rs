@@ -203,9 +203,18 @@ pub(super) fn room_to_grow(
     }
 }
 
+/// Returns the maximum length of a string. The sender of a journal has applied its own limit.
+pub(super) fn len_max(cx: &Context<'_, '_>) -> u64 {
+    if cx.session.is_import() {
+        crate::config::BULK_BYTES_MAX
+    } else {
+        cx.server.config.number(Id::ProtoMaxBulkLen)
+    }
+}
+
 /// Checks that a string may have this length.
 pub(super) fn check_len(cx: &Context<'_, '_>, len: usize) -> Result<(), Error> {
-    if len as u64 > cx.server.config.number(Id::ProtoMaxBulkLen) {
+    if len as u64 > len_max(cx) {
         return Err(Error::TOO_LONG);
     }
     Ok(())

@@ -1,6 +1,6 @@
 //! The table of commands: one row each.
 
-use super::admin::{config, debug, import, larder};
+use super::admin::{config, debug, import, larder, mirror};
 use super::admin::{latency, leaving};
 use super::admin::{saving, server, slowlog, voters};
 use super::index::Index;
@@ -575,6 +575,7 @@ pub static COMMANDS: &[Command] = &[
         on(&[GET], keyed(("digest-value", -3, READONLY | ADMIN | PROTECTED | NO_SCRIPT, "5.0.0", "key [key ...]", "Returns a digest of each value, the same for equal values."), Group::Server, Keys::SUBCOMMAND_ALL, debug::digest_value)),
         local(("help", 2, PROTECTED, "5.0.0", "", "Lists the subcommands."), Group::Server, introspect::help),
         on(&[LOOK], keyed(("object", 3, READONLY | ADMIN | PROTECTED | NO_SCRIPT, "1.0.0", "key", "Describes how a value is stored."), Group::Server, Keys::SUBCOMMAND, debug::object)),
+        row(("mirror", 3, ADMIN | PROTECTED | SLOW | NO_MULTI | NO_SCRIPT, "1.0.0", "steps", "Checks a copy of the store that was made by its journal, and begins another one unless steps is 0."), Group::Server, Keys::NONE, Route::AllNodes(Merge::AllOk), Lock::Each, mirror::mirror),
         local(("move-clients", 2, ADMIN | PROTECTED | NO_SCRIPT, "1.0.0", "", "Moves every connection to another worker."), Group::Server, debug::move_clients),
         local(("protocol", 3, ADMIN | PROTECTED | NO_SCRIPT, "6.0.0", "STRING | INTEGER | DOUBLE | NULL | ARRAY | SET | MAP | ATTRIB | PUSH | VERBATIM | TRUE | FALSE", "Returns a value of the given type."), Group::Server, debug::protocol),
         local(("quicklist-packed-threshold", 3, ADMIN | PROTECTED | NO_SCRIPT, "7.0.0", "size", "Accepted without effect: lists have a layout of their own."), Group::Server, debug::accept),
@@ -702,6 +703,7 @@ pub static COMMANDS: &[Command] = &[
         help(Group::Cluster),
         local(("import", -4, ADMIN | NO_MULTI | NO_SCRIPT, "7.4.0", "first last [first last ...]", "Prepares this node to receive the keys of slots that it will own next; TRYAGAIN until it is ready."), Group::Cluster, import::begin),
         local(("imported", -5, ADMIN | NO_MULTI | NO_SCRIPT, "7.4.0", "epoch first last [first last ...]", "Reports that all keys of slots have been copied: those that the previous owner had when the table of this epoch took the slots from it."), Group::Cluster, import::end),
+        local(("journal", 5, ADMIN | NO_MULTI | NO_SCRIPT | LOCKING, "7.4.0", "version shift records", "Applies keys and changes that another node copies here before this node owns their slots."), Group::Cluster, import::journal),
         local(("keys", 4, ADMIN | NO_MULTI | NO_SCRIPT | LOCKING, "7.4.0", "database copies", "Stores strings that another node copies here before this node owns their slots."), Group::Cluster, import::keys),
         row(("leave", -3, ADMIN | NO_MULTI | NO_SCRIPT, "7.4.0", "node [FORCE]", "Removes a node, given by its address or an id prefix: it hands its slots and keys over and stops. Refused if keys would be lost, unless FORCE is given."), Group::Cluster, Keys::NONE, Route::Authority, Lock::None, leaving::leave),
         local(("libraries", -2, ADMIN | NO_MULTI | NO_SCRIPT, "7.4.0", "[time name code [time name code ...]]", "Sends the function libraries that a coordinator knows, and returns those of the node. Libraries without code were removed."), Group::Scripting, libraries::exchange),

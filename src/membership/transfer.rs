@@ -1,12 +1,12 @@
 //! Copies the keys of some slots to their next owner, while this node still serves the slots.
 //!
-//! First, a walk through the store sends all keys. Then the transfer keeps sending what has changed. After a table has
+//! The transfer sends the journal of the slots: their keys, and what changes afterwards. After a table has
 //! taken slots, and once no request for them is in flight, it sends their last changes and reports to the next owner
 //! that the copy is complete (`cluster/imports.rs` is the other end). A failure ends the transfer, and
 //! [`copier`] starts another one.
 
+mod brake;
 pub(super) mod copier;
-mod hot;
 mod pace;
 pub(super) mod removal;
 mod room;
@@ -15,47 +15,31 @@ mod target;
 use crate::cluster::{ClusterHandle, Epoch, NodeId, SlotSet, slot_of};
 use crate::config::Id;
 use crate::coordinator::{Member, connect_member};
+use crate::journal::Reader;
 use crate::server::Server;
-use crate::state::{Changed, Following, KEYS_MAX};
-use crate::store::{Classes, DATABASES, ScanCursor, Store};
+use crate::store::{Classes, DATABASES, Store};
 use anyhow::{Result, anyhow, bail, ensure};
-use hot::{HotValues, Key, LARGE};
-use std::collections::{BTreeMap, VecDeque};
+use brake::{Brake, LAG_WANTED};
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
-use target::{NO_ROOM, Put, REPLY_MAX, Target, now_ms};
+use target::{NO_ROOM, REPLY_MAX, Target, keys_of, now_ms};
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::yield_now;
 use tokio::time::{sleep, timeout};
 
-/// During the walk, changes are sent when this many keys have changed. The number doubles each time, ...
-const CHANGES_MAX: usize = 10_000;
-/// ... up to this one.
-const CHANGES_END: usize = KEYS_MAX / 2;
-/// Shown to operators if changes accumulate.
-const TOO_FAST: &str = "keys change faster than they can be copied";
-/// Minimum pause before changes are sent again, after the walk.
+/// Interval between the rounds in which changes are sent, after the walk.
 const CHANGES_EVERY: Duration = Duration::from_millis(5);
-/// The pause lasts this many times as long as sending the last changes took, so that a transfer does not use a whole
-/// core.
-const CHANGES_SHARE: u32 = 4;
-/// Maximum pause: with a longer one, changes would accumulate if many keys change. Large values are sent less often
-/// ([`HotValues`]).
-const CHANGES_EVERY_MAX: Duration = Duration::from_millis(50);
 /// Interval between queries whether databases were flushed at the next owner.
 const ASK_EVERY: Duration = Duration::from_millis(100);
 /// Interval between queries whether the next owner is ready.
 const ASK_AGAIN: Duration = Duration::from_millis(5);
 /// Maximum time until the next owner is ready. It may have to remove millions of older keys first.
 const READY_MAX: Duration = Duration::from_secs(10);
-/// Slots are ready when their last changes can be sent within this time, because clients wait meanwhile.
-const LAG_WANTED: Duration = Duration::from_millis(100);
-/// If sending changes has taken longer than [`LAG_WANTED`] for this time, [`LAG_MAX`] applies instead.
+/// How long the next owner may lack memory before the transfer fails.
 const PATIENCE: Duration = Duration::from_secs(3);
-/// The limit for slots with many changes, see [`PATIENCE`].
-const LAG_MAX: Duration = Duration::from_secs(3);
 
 /// Slots that a table has taken from this node: runs, each with the epoch in which the node lost it.
 pub(super) type Taken = Vec<(Range<u16>, Epoch)>;
@@ -119,15 +103,13 @@ pub(super) struct Transfer {
 /// Keys that the next owner lacks, apart from the last changes.
 #[derive(Default)]
 pub(super) struct Backlog {
-    hot: HotValues,
+    brake: Brake,
     /// Databases that were flushed or swapped, as a bit set. Their copies are outdated.
     databases: u16,
-    /// Keys whose values are too large, with the sizes in bytes.
-    too_long: BTreeMap<Key, usize>,
+    /// Keys whose values are too large for a release without the journal, with the sizes in bytes.
+    too_long: BTreeMap<(u8, Vec<u8>), usize>,
     /// When the next owner was last asked whether databases were flushed there.
     asked: Option<Instant>,
-    /// Since when sending changes has been slow.
-    slow_since: Option<Instant>,
     /// Since when the next owner has had no memory for keys that must fit.
     full_since: Option<Instant>,
 }
@@ -142,19 +124,8 @@ impl Backlog {
         Ok(())
     }
 
-    /// Returns whether slots can be handed over if sending their last changes takes `lag`.
-    fn is_ready(&mut self, lag: Duration, now: Instant) -> bool {
-        let fits = self.full_since.is_none();
-        if lag <= LAG_WANTED {
-            self.slow_since = None;
-            return fits;
-        }
-        let since = *self.slow_since.get_or_insert(now);
-        fits && lag <= LAG_MAX && now.duration_since(since) >= PATIENCE
-    }
-
     /// Returns why complete slots cannot move, if there is a reason.
-    fn obstacle(&self, lag: Duration) -> Option<String> {
+    fn obstacle(&self) -> Option<String> {
         if self.full_since.is_some() {
             return Some(NO_ROOM.to_owned());
         }
@@ -168,9 +139,7 @@ impl Backlog {
                 "a value in slot {slot} takes {bytes} bytes, more than proto-max-bulk-len{others}"
             ));
         }
-        let is_slow =
-            lag > LAG_MAX && self.slow_since.is_some_and(|since| since.elapsed() >= PATIENCE);
-        is_slow.then(|| format!("changed values take {} s to send", lag.as_secs()))
+        None
     }
 }
 
@@ -209,15 +178,15 @@ impl Transfer {
         }
         target.check_room(&self.store, &self.slots).await?;
         self.pass_on_events(&mut target).await?;
-        // This must happen before the first key is read.
-        let changes = self.server.changes.follow(self.slots.clone());
-        self.walk(&changes, &mut target).await?;
+        let mut journal = self.reader(&mut target).await?;
+        self.walk(&mut journal, &mut target).await?;
         let mut pause = Duration::ZERO;
         loop {
             tokio::select! {
+                biased;
                 taken = self.taken.recv() => {
                     let Some(taken) = taken else { return Ok(()) };
-                    if let Err(error) = self.hand_over(&taken, &changes, &mut target).await {
+                    if let Err(error) = self.hand_over(&taken, &mut journal, &mut target).await {
                         return self.hand_over_again(&taken, error).await;
                     }
                     if self.slots.is_empty() {
@@ -226,15 +195,17 @@ impl Transfer {
                 }
                 () = sleep(pause) => {
                     let start = Instant::now();
-                    let slow = self.withdraw_after(LAG_WANTED);
+                    let slow = self.withdraw_after(2 * LAG_WANTED);
+                    let may_improve = !self.backlog.brake.is_hardest();
                     tokio::select! {
-                        done = self.catch_up(&changes, &mut target) => done?,
-                        () = slow => {}
+                        done = self.catch_up(&mut journal, &mut target) => done?,
+                        () = slow, if may_improve => {}
                     }
                     let took = start.elapsed();
-                    pause = (took * CHANGES_SHARE).clamp(CHANGES_EVERY, CHANGES_EVERY_MAX);
+                    pause = CHANGES_EVERY.saturating_sub(took);
                     self.backlog.note_room(target.lacks_room(), Instant::now())?;
                     self.update_readiness(took);
+                    journal.brake(self.backlog.brake.pause);
                 }
             }
         }
@@ -253,9 +224,8 @@ impl Transfer {
 
     /// Updates whether slots can be handed over. `took` is the time that sending the last changes took.
     fn update_readiness(&mut self, took: Duration) {
-        let now = Instant::now();
-        let lag = took + self.backlog.hot.lag(now);
-        let (is_ready, obstacle) = (self.backlog.is_ready(lag, now), self.backlog.obstacle(lag));
+        let is_ready = self.backlog.brake.note(took) && self.backlog.full_since.is_none();
+        let obstacle = self.backlog.obstacle();
         let mut too_long = SlotSet::default();
         for (_, name) in self.backlog.too_long.keys() {
             too_long.insert(slot_of(name)..slot_of(name) + 1);
@@ -330,152 +300,95 @@ impl Transfer {
         Ok(())
     }
 
+    /// Begins to read the journal of the slots, in the form that the next owner needs.
+    async fn reader(&self, target: &mut Target) -> Result<Reader> {
+        target.negotiate().await?;
+        let journal = Reader::new(self.store.clone(), self.slots.clone());
+        if target.needs_values {
+            journal.omit_values();
+        }
+        Ok(journal)
+    }
+
     /// Sends all keys. Ends early if a table takes slots, as the time of a leaving node is over: the next owner then
     /// keeps the keys that it has got. Their changes are followed, so none of them is stale.
-    async fn walk(&mut self, changes: &Following, target: &mut Target) -> Result<()> {
-        let (mut seen, mut changes_max) = (0, CHANGES_MAX);
-        let slots = self.slots.clone();
-        let counts = self.store.lock_none(0, now_ms()).db_stats();
-        let all = self.store.lock_none(0, now_ms()).keys_of(&slots);
-        for db in 0..DATABASES as u8 {
-            let mut cursors: VecDeque<ScanCursor> = ScanCursor::of_each_shard().collect();
-            while counts[usize::from(db)].keys > 0 && !cursors.is_empty() {
-                if !self.taken.is_empty() {
-                    let percent = self.progress.borrow().percent;
-                    tracing::warn!(
-                        to = self.addr,
-                        percent,
-                        "the drain timeout has expired: only some of the keys were copied"
-                    );
-                    self.report(|progress| progress.is_partial = true);
-                    return Ok(());
-                }
-                self.copy_next(db, &slots, &mut cursors, &mut seen, target).await?;
-                target.throttle(&self.server.stats).await?;
-                ensure!(!target.lacks_room(), NO_ROOM);
-                self.progress.send_if_modified(|progress| {
-                    progress.percent = (seen * 100 / all.max(1)).min(99) as u8;
-                    false
-                });
-                if changes.len() > changes_max {
-                    self.send_changes(changes, target, None).await?;
-                    // Otherwise, the walk would hardly proceed any more.
-                    ensure!(changes.len() <= CHANGES_END, TOO_FAST);
-                    changes_max = CHANGES_END.min(2 * changes_max);
-                }
+    async fn walk(&mut self, journal: &mut Reader, target: &mut Target) -> Result<()> {
+        let all = self.store.lock_none(0, now_ms()).keys_of(&self.slots);
+        while self.taken.is_empty() {
+            let has_more = journal.fill(now_ms());
+            self.send_round(journal, target).await?;
+            self.steps.fetch_add(1, Relaxed);
+            target.throttle(&self.server.stats).await?;
+            ensure!(!target.lacks_room(), NO_ROOM);
+            self.progress.send_if_modified(|progress| {
+                progress.percent = (journal.visited() * 100 / all.max(1)).min(99) as u8;
+                false
+            });
+            if !has_more {
+                return target.settle().await;
             }
         }
+        let percent = self.progress.borrow().percent;
+        tracing::warn!(
+            to = self.addr,
+            percent,
+            "the drain timeout has expired: only some of the keys were copied"
+        );
+        self.report(|progress| progress.is_partial = true);
         Ok(())
     }
 
-    /// Sends the next keys of some slots. Adds the number of visited keys to `seen`.
-    ///
-    /// `cursors` has the position in each shard that is not done, and the shards take turns. A full node evicts mostly
-    /// from the shard that a key goes to, so it would otherwise keep all keys of the first shards, even unused ones.
-    async fn copy_next(
-        &mut self,
-        db: u8,
-        slots: &SlotSet,
-        cursors: &mut VecDeque<ScanCursor>,
-        seen: &mut u64,
-        target: &mut Target,
-    ) -> Result<()> {
-        let Some(mut scan_at) = cursors.pop_front() else { return Ok(()) };
-        for name in target.put_strings(&self.store, db, slots, &mut scan_at, seen) {
-            let put = target.put(&self.store, db, &name, true);
-            self.note_length(db, &name, &put);
-            target.send_if_full().await?;
-        }
-        if !scan_at.is_end() {
-            cursors.push_back(scan_at);
-        }
-        target.send_if_full().await?;
-        self.steps.fetch_add(1, Relaxed);
-        yield_now().await;
-        Ok(())
-    }
-
-    /// Records whether a value is too large.
-    fn note_length(&mut self, db: u8, name: &[u8], put: &Put) {
-        let too_long = &mut self.backlog.too_long;
-        if let Put::TooLong(bytes) = *put {
-            too_long.insert((db, name.to_vec()), bytes);
-        } else if !too_long.is_empty() {
-            too_long.remove(&(db, name.to_vec()));
-        }
-    }
-
-    /// Sends what has changed since the last call. With `last`, sends all changes of these slots, and no others.
-    async fn send_changes(
-        &mut self,
-        changes: &Following,
-        target: &mut Target,
-        last: Option<&SlotSet>,
-    ) -> Result<()> {
-        let Changed { keys, databases, is_incomplete } =
-            last.map_or_else(|| changes.take(), |slots| changes.take_of(slots));
-        ensure!(!is_incomplete, TOO_FAST);
-        if databases != 0 {
-            // SWAPDB may have moved keys to a database that was empty before.
-            self.backlog.databases |= databases & (target.databases | self.filled());
-        }
-        let now = Instant::now();
-        let hot = &mut self.backlog.hot;
-        let mut keys: Vec<Key> = keys.into_iter().collect();
-        keys.retain(|key| !hot.puts_off(key, now, last.is_some()));
-        keys.extend(hot.take_due(now, last));
-        for (db, name) in keys {
-            let start = Instant::now();
-            let put = target.put(&self.store, db, &name, false);
-            self.note_length(db, &name, &put);
-            match put {
-                Put::Done(LARGE..) => {
-                    target.settle().await?;
-                    self.backlog.hot.note((db, name), start.elapsed(), Instant::now());
-                }
-                Put::TooLong(_) => {
-                    self.backlog.hot.note_too_long((db, name), start.elapsed(), Instant::now());
-                }
-                Put::Done(_) => {}
+    /// Sends the records that wait now, without waiting for the last replies.
+    async fn send_round(&mut self, journal: &mut Reader, target: &mut Target) -> Result<()> {
+        let (mut block, mut keys) = (Vec::new(), BTreeSet::new());
+        while journal.read(&mut block)? {
+            if target.needs_values {
+                let own = keys_of(&block).filter(|key| self.slots.has(slot_of(key.name)));
+                keys.extend(own.map(|key| (key.db, key.name.to_vec())));
+            } else {
+                target.put_records(&block);
             }
+            block.clear();
+            target.send_if_full().await?;
+            yield_now().await;
+        }
+        for key in keys {
+            match target.put_value(&self.store, key.0, &key.1) {
+                Some(bytes) => self.backlog.too_long.insert(key, bytes),
+                None => self.backlog.too_long.remove(&key),
+            };
             target.send_if_full().await?;
         }
-        target.settle().await
+        self.backlog.databases |= journal.take_replaced();
+        Ok(())
     }
 
     /// Sends the latest changes, and copies databases again that were flushed or swapped.
-    async fn catch_up(&mut self, changes: &Following, target: &mut Target) -> Result<()> {
-        self.send_changes(changes, target, None).await?;
+    async fn catch_up(&mut self, journal: &mut Reader, target: &mut Target) -> Result<()> {
+        self.send_round(journal, target).await?;
         if self.backlog.asked.is_none_or(|asked| asked.elapsed() >= ASK_EVERY) {
             self.backlog.databases |= target.flushed().await?;
             self.backlog.asked = Some(Instant::now());
         }
+        self.renew(journal, target).await
+    }
+
+    /// Removes the copies of the outdated databases, and copies their keys again. Waits for all replies.
+    async fn renew(&mut self, journal: &mut Reader, target: &mut Target) -> Result<()> {
         let outdated = std::mem::take(&mut self.backlog.databases);
         if outdated != 0 {
-            let slots = self.slots.clone();
+            journal.refill(outdated);
+            // Earlier records must not arrive after the removal.
+            self.send_round(journal, target).await?;
             for db in databases(outdated) {
-                self.renew(db, &slots, target).await?;
+                target.renew(db).await?;
             }
-            self.send_changes(changes, target, None).await?;
-        }
-        Ok(())
-    }
-
-    /// Returns a bit set of the databases that have keys.
-    fn filled(&self) -> u16 {
-        let counts = self.store.lock_none(0, now_ms()).db_stats();
-        (0..).zip(counts).fold(0, |all, (db, count)| all | u16::from(count.keys > 0) << db)
-    }
-
-    /// Removes the copies of a database, and copies the keys of some slots again.
-    async fn renew(&mut self, db: u8, slots: &SlotSet, target: &mut Target) -> Result<()> {
-        target.renew(db).await?;
-        // Large values that still exist are found again.
-        self.backlog.too_long.retain(|(of, name), _| *of != db || !slots.has(slot_of(name)));
-        let mut cursors: VecDeque<ScanCursor> = ScanCursor::of_each_shard().collect();
-        let is_empty = self.filled() >> db & 1 == 0;
-        while !is_empty && !cursors.is_empty() {
-            self.copy_next(db, slots, &mut cursors, &mut 0, target).await?;
+            // Large values that still exist are found again.
+            self.backlog.too_long.retain(|(db, _), _| outdated >> db & 1 == 0);
+            while journal.fill(now_ms()) {
+                self.send_round(journal, target).await?;
+            }
+            self.send_round(journal, target).await?;
         }
         target.settle().await
     }

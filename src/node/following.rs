@@ -1,9 +1,9 @@
 //! Notifies clients about changes of keys: those that have subscribed to events, and those that track what they have
-//! read. Also records the changes for transfers of slots, and makes clients retry whose consumer group is lost.
+//! read. Also makes clients retry whose consumer group is lost.
 
 use crate::command::glob_matches;
 use crate::server::Server;
-use crate::state::{Awaited, Changes, Channels, Need, Publication, Tracking, Waiter, Waiters};
+use crate::state::{Awaited, Channels, Need, Publication, Tracking, Waiter, Waiters};
 use crate::store::Listener;
 use std::sync::Arc;
 
@@ -11,7 +11,6 @@ use std::sync::Arc;
 struct Notifier {
     channels: Arc<Channels>,
     tracking: Arc<Tracking>,
-    changes: Arc<Changes>,
     waiters: Arc<Waiters>,
 }
 
@@ -32,16 +31,11 @@ impl Listener for Notifier {
         self.tracking.invalidate_all(reader);
     }
 
-    fn changed(&self, db: Option<u8>, key: &[u8], writer: u64) {
+    fn changed(&self, _: Option<u8>, key: &[u8], writer: u64) {
         self.tracking.note_change(key, writer);
-        if let Some(db) = db {
-            self.changes.note(db, key);
-        }
     }
 
-    fn state_changed(&self, db: u8, key: &[u8]) {
-        self.changes.note(db, key);
-    }
+    fn state_changed(&self, _: u8, _: &[u8]) {}
 
     /// Unlike other requests that wait for the key, XREADGROUP fails without its stream. The retry finds that out.
     fn lost(&self, db: u8, key: &[u8]) {
@@ -67,16 +61,14 @@ impl Listener for Notifier {
         self.tracking.note_flush();
     }
 
-    fn replaced(&self, db: Option<u8>) {
-        self.changes.note_databases(db.map_or(u16::MAX, |db| 1 << db));
-    }
+    fn replaced(&self, _: Option<u8>) {}
 }
 
 /// Registers the listener that notifies the clients of a server.
 pub(super) fn register_listener(server: &Server) {
     if let Some(store) = &server.store {
         let (channels, tracking) = (server.channels.clone(), server.tracking.clone());
-        let (changes, waiters) = (server.changes.clone(), server.waiters.clone());
-        store.events.set_listener(Notifier { channels, tracking, changes, waiters });
+        let waiters = server.waiters.clone();
+        store.events.set_listener(Notifier { channels, tracking, waiters });
     }
 }

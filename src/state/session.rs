@@ -6,6 +6,7 @@ pub(super) mod watching;
 use super::logins::FAILURES_MAX;
 use super::{Caching, Client, LeaseGate, Queue, Server, Subscriptions, Topic, User, Watching};
 use crate::cluster::Challenge;
+use crate::journal::Receiver;
 use crate::resp::{Args, Error, Proto};
 use crate::spec::{LinkClass, Spec, flag};
 use crate::stats::now_us;
@@ -39,7 +40,7 @@ enum Peer {
     /// A member of this server's cluster, which has proved that it knows the key.
     Member,
     /// A member that copies keys of slots that are moving to this node ([`crate::cluster::Imports`]).
-    Copier,
+    Copier(Option<Box<Receiver>>),
     /// A coordinator with a fixed list of nodes, and the slots that it assigns to this node.
     Listed { name: Box<str>, slots: Option<RangeInclusive<u16>> },
 }
@@ -203,17 +204,22 @@ impl Session {
 
     /// Returns whether the client has proved to be a coordinator of this node's cluster.
     pub fn is_internal(&self) -> bool {
-        matches!(self.peer, Peer::Member | Peer::Copier)
+        matches!(self.peer, Peer::Member | Peer::Copier(_))
     }
 
     /// Returns whether it copies keys of slots that are moving to this node.
     pub(crate) fn is_import(&self) -> bool {
-        matches!(self.peer, Peer::Copier)
+        matches!(self.peer, Peer::Copier(_))
     }
 
     /// Records that a member copies keys on this connection.
     pub(crate) fn begin_import(&mut self) {
-        self.peer = Peer::Copier;
+        self.peer = Peer::Copier(None);
+    }
+
+    /// Returns the place for the receiver of its journal, if a member copies keys on this connection.
+    pub(crate) fn receiver(&mut self) -> Option<&mut Option<Box<Receiver>>> {
+        if let Peer::Copier(receiver) = &mut self.peer { Some(receiver) } else { None }
     }
 
     /// Returns whether the sender has applied its own limits to its requests.

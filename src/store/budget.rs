@@ -1,5 +1,6 @@
 //! The memory limit that all shards of a store share.
 
+use super::horizon::Horizon;
 use super::policy::Policy;
 use super::stamp::Decay;
 use std::sync::atomic::{AtomicU8, AtomicU32, AtomicU64, AtomicUsize, Ordering::Relaxed};
@@ -30,6 +31,8 @@ pub struct Budget {
     decay_minutes: AtomicU32,
     /// In milliseconds since 1970.
     paused_until: AtomicU64,
+    /// How far keys expire in the background.
+    pub(crate) horizon: Horizon,
 }
 
 impl Budget {
@@ -46,6 +49,7 @@ impl Budget {
             log_factor: AtomicU32::new(10),
             decay_minutes: AtomicU32::new(1),
             paused_until: AtomicU64::new(0),
+            horizon: Horizon::new(),
         };
         budget.configure(limit, policy);
         budget

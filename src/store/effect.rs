@@ -63,7 +63,7 @@ mod tests {
     }
 
     #[test]
-    fn copies_are_told_of_all_changes_and_watches_of_the_value_only() {
+    fn listeners_are_told_of_all_changes_and_watches_of_the_value_only() {
         let (store, notified) = (Store::new(0, Policy::NoEviction), Notified::default());
         let mut keyspace = store.lock_all(0, 1000);
         let push = |list: &mut List| list.push(crate::collections::End::Left, [&[0; 2000][..]]);
@@ -77,7 +77,7 @@ mod tests {
         };
         keyspace.update(b"stream", add).unwrap();
         store.events.set_listener(notified.clone());
-        store.events.want(crate::store::Interest::Copies, true);
+        store.events.want(crate::store::Interest::Prefixes, true);
         let changes = keyspace.stats().changes;
         for (effect, expected) in
             [(Effect::None, ""), (Effect::State, "state"), (Effect::Value, "value")]

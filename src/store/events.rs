@@ -128,7 +128,7 @@ pub trait Listener: Send + Sync {
     /// Notifies a client that keys which it has read may have changed, without naming them.
     fn invalidate_all(&self, reader: u32);
 
-    /// Reports a changed key. Called only while clients track prefixes, or while keys are copied to another node.
+    /// Reports a changed key. Called only while clients track prefixes.
     fn changed(&self, db: Option<u8>, key: &[u8], writer: u64);
 
     /// Reports a change of a stream's state that does not affect its entries: see
@@ -152,8 +152,6 @@ pub(crate) enum Interest {
     Reads = 1,
     /// Some of them track all keys with certain prefixes (`BCAST`).
     Prefixes = 2,
-    /// Keys are copied to another node.
-    Copies = 4,
 }
 
 /// The enabled events, and the listener that receives them.
@@ -212,7 +210,7 @@ impl Events {
     /// Returns whether the listener must be notified of the change of a key that nobody has read.
     #[inline]
     pub(super) fn wants_each_change(&self) -> bool {
-        self.interests.load(Relaxed) & (Interest::Prefixes as u8 | Interest::Copies as u8) != 0
+        self.has(Interest::Prefixes)
     }
 
     /// Returns whether the listener must be notified of any changes.

@@ -25,7 +25,7 @@ mod buckets;
 mod groups;
 mod size;
 
-pub(super) use groups::{POSITION_IN_SLOT_BITS, position_of, slot_at};
+pub(super) use groups::{POSITION_IN_SLOT_BITS, position_in_slot, position_of, slot_at};
 
 use super::arena::NONE;
 use super::pool::{Pool, RUN_BYTES, Run};

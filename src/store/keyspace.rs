@@ -1,6 +1,7 @@
 //! The shards that one command or transaction has locked, and the operations that handlers use.
 
 mod atomic;
+mod journal;
 mod locks;
 mod moves;
 mod objects;
@@ -51,6 +52,8 @@ pub struct Keyspace<'a> {
     pub has_skipped: bool,
     /// Writes belong to an operation that must complete: they are not refused for lack of memory.
     pub admits_all: bool,
+    /// Writes do not remove expired fields first, as records of the journal do that.
+    pub(crate) keeps_expired_fields: bool,
     /// Set while a script or transaction runs.
     deferred: Option<Deferred>,
     /// The database that keys are looked up in.
@@ -82,6 +85,7 @@ impl<'a> Keyspace<'a> {
             garbage: Vec::new(),
             has_skipped: false,
             admits_all: false,
+            keeps_expired_fields: false,
             deferred: None,
             db,
             now,

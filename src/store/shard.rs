@@ -19,10 +19,11 @@ use super::events::{Classes, Events};
 use super::evict::{Eviction, Touch};
 use super::hash::KeyHasher;
 use super::index::{Hashes, Index};
+use super::journal::Extent;
 use super::large::Large;
 use super::pool::Pool;
 use super::reaper::Garbage;
-use super::tags::{TAGS, Tags};
+use super::tags::{Name, TAGS, Tags};
 use super::upkeep::Upkeep;
 use super::usage::{Key, Usage, Use};
 use super::wheel::Wheel;
@@ -249,7 +250,7 @@ impl Shard {
     /// Notifies the clients that watch or track a key that it was changed.
     #[inline]
     pub(super) fn touched(&mut self, hash: u64, tag: u8, key: &[u8]) {
-        self.followers.touch(&self.parts, &self.tags, hash, tag, key);
+        self.followers.touch(&self.parts, &self.tags, Name { hash, tag, key }, Some(Extent::Whole));
     }
 
     /// Adds a key that does not exist yet. Other entries may move, which invalidates handles.
@@ -283,7 +284,8 @@ impl Shard {
         let (tag, expires_at) = (self.entries.meta(handle).tag(), self.entries.expires_at(handle));
         self.index.remove(hash, handle);
         self.end_upkeep(handle);
-        self.followers.touch(&self.parts, &self.tags, hash, tag, self.entries.key(handle));
+        let name = Name { hash, tag, key: self.entries.key(handle) };
+        self.followers.touch(&self.parts, &self.tags, name, None);
         self.eviction.order.unlink(&mut self.entries, handle);
         if expires_at != 0 {
             self.unschedule(handle, tag, expires_at);
@@ -331,7 +333,7 @@ impl Shard {
 
     /// Removes a key that is due. Returns false if `steps` moves within the wheel have found none.
     fn expire_one(&mut self, now: u64, mut steps: usize, budget: &Budget) -> bool {
-        let due = self.wheel.due(&mut self.entries, now, &mut steps);
+        let due = self.wheel.due(&mut self.entries, budget.horizon.limit(now), &mut steps);
         if let Some(handle) = due {
             self.expired(handle, budget);
         }
@@ -342,6 +344,7 @@ impl Shard {
     pub(super) fn expire_due(&mut self, now: u64, most: usize, budget: &Budget) -> bool {
         let mut steps = WHEEL_STEPS;
         self.wheel.follow_back(now);
+        let now = budget.horizon.limit(now);
         for _ in 0..most {
             let Some(handle) = self.wheel.due(&mut self.entries, now, &mut steps) else {
                 return steps == 0;

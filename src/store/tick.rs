@@ -13,6 +13,7 @@ impl Store {
     pub fn tick(&self, now: u64, expire: bool) -> bool {
         let (mut more, mut large, policy) = (false, 0, self.budget.policy());
         let is_paused = self.budget.is_paused(now);
+        self.budget.horizon.prune(now);
         let rearm = self.usage.take_rearm();
         for index in 0..SHARDS {
             let mut shard = self.lock(index);

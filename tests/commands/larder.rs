@@ -123,6 +123,7 @@ fn copies_of_keys(cx: &mut Cx) {
             "LARDER FLUSHED",
             "LARDER IMPORT 0 1",
             "LARDER IMPORTED 7 0 1",
+            "LARDER JOURNAL 1 0 x",
             "LARDER KEYS 0 x",
             "LARDER LOST 1",
             "LARDER RENEW 0",

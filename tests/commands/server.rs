@@ -218,6 +218,7 @@ fn debug(cx: &mut Cx) {
     cx.ok("DEBUG SET-DISABLE-DENY-SCRIPTS 0");
     if !oracle() {
         cx.ok("DEBUG MOVE-CLIENTS");
+        cx.ok("DEBUG MIRROR 0");
         cx.bulk("ECHO moved", "moved");
     }
     cx.ok("DEBUG RELOAD");

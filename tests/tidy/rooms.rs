@@ -5,7 +5,7 @@ use super::{report, root, sources};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The top-level modules. Each depends only on those after it. `src/lib.rs` lists the same order.
-const ROOMS: [&str; 25] = [
+const ROOMS: [&str; 26] = [
     "cli",
     "start",
     "client",
@@ -18,6 +18,7 @@ const ROOMS: [&str; 25] = [
     "inspect",
     "state",
     "cluster",
+    "journal",
     "report",
     "stats",
     "config",

@@ -156,13 +156,14 @@ pub(crate) fn digest_value(
     reply.array(args.len() - 2);
     for key in args.from(2) {
         let view = cx.keyspace.view(key, Access::Inspect);
-        let digest = view.map_or([0; 20], |view| digest(view.value));
+        let digest = view.map_or([0; 20], |view| digest(view.value, 0));
         reply.bulk(digest.iter().map(|byte| format!("{byte:02x}")).collect::<String>().as_bytes());
     }
     Ok(())
 }
 
-fn digest(value: Value<'_>) -> [u8; 20] {
+/// Leaves out the fields that have expired by `now`.
+pub(super) fn digest(value: Value<'_>, now: u64) -> [u8; 20] {
     let mut total = [0; 20];
     let mut add = |parts: &[&[u8]]| {
         let mut hash = Sha256::new();
@@ -179,7 +180,7 @@ fn digest(value: Value<'_>) -> [u8; 20] {
             add(&elements);
         }
         Value::Collection(Collection::Set(set)) => set.iter().for_each(|member| add(&[member])),
-        Value::Collection(Collection::Hash(hash)) => hash.iter(0).for_each(|entry| {
+        Value::Collection(Collection::Hash(hash)) => hash.iter(now).for_each(|entry| {
             add(&[entry.field, entry.value, &entry.expires_at.unwrap_or(0).to_le_bytes()]);
         }),
         Value::Collection(Collection::Zset(zset)) => {

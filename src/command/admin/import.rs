@@ -1,16 +1,20 @@
-//! The commands by which another node copies keys to this node before it owns their slots: LARDER IMPORT, KEYS,
+//! The commands by which another node copies keys to this node before it owns their slots: LARDER IMPORT, JOURNAL,
 //! IMPORTED and LOST. With LARDER FLUSHED and RENEW, it copies databases again that were flushed meanwhile.
 
 use crate::cluster::{ClusterHandle, Epoch, Incomplete, Order, SLOTS, SlotSet, StringCopy};
-use crate::command::options::{db, positive};
+use crate::command::options::{db, int, positive};
+use crate::command::replay::{self, Failure, Scope};
 use crate::command::row::{Context, Walk};
 use crate::command::walk::at_once;
+use crate::journal::{self, Receiver, Record};
 use crate::resp::{Args, Error, Reply};
 use crate::store::{Busy, Expiry, Keyspace, LockSet, PrefetchStage, Sweep};
 use bytes::BytesMut;
 use std::ops::Range;
 use std::sync::Arc;
 
+/// If a sender is silent for this long, its copies expire as usual, and it must begin again.
+const SILENCE_MAX_MS: u64 = 60_000;
 const NOT_COPIED: Error = Error::new("ERR these slots are not copied by this connection");
 
 /// Returns this node's interface to its cluster, if the client has proved that it is a member.
@@ -51,7 +55,49 @@ pub(crate) fn begin(
     Ok(())
 }
 
-/// `LARDER KEYS database copies`. If there is no memory for some strings, replies with their names, in the same format.
+/// `LARDER JOURNAL version shift records`: `shift` milliseconds are added to the sender's deadlines. Replies with a
+/// removal for each key that is missing now for lack of memory.
+pub(crate) fn journal(
+    cx: &mut Context<'_, '_>,
+    args: Args<'_>,
+    reply: &mut Reply<'_>,
+) -> Result<(), Error> {
+    let (cluster, client) = (member(cx)?.clone(), cx.session.client.id);
+    if !(1..=i64::from(journal::VERSION)).contains(&int(args.at(2))?) {
+        return Err(Error::new("ERR unknown version of the journal"));
+    }
+    let (shift_ms, store) = (int(args.at(3))?, cx.server.store.clone().ok_or(NOT_COPIED)?);
+    let place = cx.session.receiver().ok_or(NOT_COPIED)?;
+    let mut receiver = place.take().unwrap_or_else(|| Box::new(Receiver::new(store, shift_ms)));
+    let mut open: Option<(u8, SlotSet)> = None;
+    // Records of slots that are complete may follow, such as expiries.
+    let mut admits = |db, slot| {
+        open.take_if(|(of, _)| *of != db);
+        open.get_or_insert_with(|| (db, cluster.imports.open_to(client, db))).1.has(slot)
+    };
+    let is_open = cluster.imports.is_open(client, &SlotSet::default());
+    if !is_open || !receiver.renew(cx.now(), cx.now() + SILENCE_MAX_MS) {
+        return Err(NOT_COPIED);
+    }
+    let block = (args.at(4), Scope::Slots(&mut admits));
+    let missing =
+        replay::apply((cx.server, cx.session), &mut receiver, block).map_err(|failure| {
+            match failure {
+                Failure::Damaged => Error::new("ERR Bad data format"),
+                Failure::Busy => cx.server.scripts.running.busy(),
+            }
+        })?;
+    *cx.session.receiver().ok_or(NOT_COPIED)? = Some(receiver);
+    let mut removals = Vec::new();
+    for (db, name) in &missing {
+        Record::Removal(journal::Key { db: *db, name }).append(&mut removals);
+    }
+    reply.bulk(&removals);
+    Ok(())
+}
+
+/// `LARDER KEYS database copies`, from a release without the journal.
+/// If there is no memory for some strings, replies with their names, in the same format.
 pub(crate) fn keys(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,

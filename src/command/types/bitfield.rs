@@ -1,6 +1,6 @@
 //! BITFIELD: integers of any width, anywhere in a string.
 
-use crate::command::options::{int, key, padding, room_to_grow};
+use crate::command::options::{int, key, len_max, padding, room_to_grow};
 use crate::command::row::Context;
 use crate::config::Id;
 use crate::resp::{Args, Error, Reply, parse_int};
@@ -189,7 +189,7 @@ pub(crate) fn bitfield(
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    let steps = Step::parse_all(args, cx.server.config.number(Id::ProtoMaxBulkLen))?;
+    let steps = Step::parse_all(args, len_max(cx))?;
     let Some(end) = Step::end(&steps) else { return read(cx, args, reply, &steps) };
     let len = room_to_grow(cx, key(args), |len| len.max(end))?;
     let changed = cx.keyspace.try_modify(key(args), len, |bytes| {
@@ -210,7 +210,7 @@ pub(crate) fn bitfield_ro(
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    let steps = Step::parse_all(args, cx.server.config.number(Id::ProtoMaxBulkLen))?;
+    let steps = Step::parse_all(args, len_max(cx))?;
     if Step::end(&steps).is_some() {
         return Err(Error::new("ERR BITFIELD_RO only supports the GET subcommand"));
     }

@@ -157,6 +157,22 @@ fn expires_at(time: &[u8], unit: Unit, now: u64, name: &str) -> Result<u64, Erro
     at.map(|at| at as u64).ok_or_else(|| Error::invalid_expire(name))
 }
 
+/// Explains a request to the journal by the time that remains, as the receiver's clock may differ. Argument `unit_at`
+/// becomes `unit`, and the time is at `time_at`.
+fn explain(
+    cx: &mut Context<'_, '_>,
+    args: Args<'_>,
+    (unit_at, unit): (usize, &str),
+    (time_at, time): (usize, u64),
+) {
+    if cx.keyspace.is_journaled() {
+        let remaining = time.saturating_sub(cx.now()).to_string();
+        let mut words: Vec<&[u8]> = args.from(0).collect();
+        (words[unit_at], words[time_at]) = (unit.as_bytes(), remaining.as_bytes());
+        cx.keyspace.explain(key(args), &words);
+    }
+}
+
 fn expire(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
@@ -187,6 +203,7 @@ fn expire(
         (done, Effect::of(is_changed))
     };
     let done = cx.keyspace.try_update_existing(key(args), expire)?;
+    explain(cx, args, (0, "HPEXPIRE"), (2, at));
     let codes = || done.iter().flatten();
     if codes().any(|code| *code == DELETED) {
         cx.keyspace.notify_removed(Classes::HASH, "hdel", key(args));
@@ -330,6 +347,9 @@ pub(crate) fn hgetex(
         }
         event.is_some()
     })?;
+    if let Some(time) = time {
+        explain(cx, args, (2, "PX"), (3, time));
+    }
     if let Some(event) = event {
         cx.keyspace.notify_removed(Classes::HASH, event, key(args));
     }
@@ -342,12 +362,12 @@ pub(crate) fn hsetex(
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
     let (now, most, mut at) = (cx.now(), listpack_max(cx), 2);
-    let (mut condition, mut time, mut keep) = (None, None, false);
+    let (mut condition, mut time, mut unit_at, mut keep) = (None, None, 0, false);
     while !args.is(at, "FIELDS") {
         if let Some(found) =
             time_option(cx, args, at, "hsetex")?.filter(|_| time.is_none() && !keep)
         {
-            time = Some(found);
+            (time, unit_at) = (Some(found), at);
             at += 1;
         } else if args.is(at, "KEEPTTL") && time.is_none() {
             keep = true;
@@ -377,6 +397,9 @@ pub(crate) fn hsetex(
         }
         (true, Effect::Value)
     })?;
+    if let Some(time) = time {
+        explain(cx, args, (unit_at, "PX"), (unit_at + 1, time));
+    }
     if done {
         cx.keyspace.notify(Classes::HASH, "hset", key(args));
         match time {

@@ -142,6 +142,12 @@ pub(crate) fn check_ends(args: Args<'_>) -> Result<(), Error> {
     end(args, 3).and(end(args, 4)).map(drop)
 }
 
+/// Tells the journal what a command with several keys has popped from one.
+fn explain_pop(cx: &mut Context<'_, '_>, key: &[u8], end: End, count: usize) {
+    let pop = if end == End::Left { b"LPOP" } else { b"RPOP" };
+    cx.keyspace.explain(key, &[pop, key, itoa::Buffer::new().format(count).as_bytes()]);
+}
+
 /// Pops an element from the first existing list, and replies with key and element. The last argument is not a key.
 pub(crate) fn pop_first(
     cx: &mut Context<'_, '_>,
@@ -156,6 +162,7 @@ pub(crate) fn pop_first(
             list.pop(end, 1, |element| reply.bulk(element));
         };
         if cx.keyspace.update_existing(key, pop)?.is_some() {
+            explain_pop(cx, key, end, 1);
             notify_popped(cx, end, key);
             return Ok(());
         }
@@ -179,6 +186,7 @@ pub(crate) fn lmpop(
             pop_several(list, end, count, reply)
         };
         if let Some(popped) = cx.keyspace.update_existing(key, pop)? {
+            explain_pop(cx, key, end, count);
             cx.keyspace.discard(popped);
             notify_popped(cx, end, key);
             return Ok(());
@@ -413,6 +421,9 @@ fn transfer(
     };
     if source != target {
         cx.keyspace.update(target, |list: &mut List| list.push(to, [taken.as_slice()]))?;
+        explain_pop(cx, source, from, 1);
+        let push = if to == End::Left { b"LPUSH" } else { b"RPUSH" };
+        cx.keyspace.explain(target, &[push, target, &taken]);
     }
     notify_pushed(cx, to, target);
     notify_popped(cx, from, source);

@@ -110,12 +110,14 @@ pub(crate) fn smove(
     cx.keyspace.check_update::<Set>(target)?;
     if is_there && source != target {
         cx.keyspace.update(source, |set: &mut Set| set.remove(member))?;
+        cx.keyspace.explain(source, &[b"SREM", source, member]);
         cx.keyspace.notify_removed(Classes::SET, "srem", source);
         let add = |set: &mut Set| {
             let is_new = set.add(member, most);
             (is_new, Effect::of(is_new))
         };
         if cx.keyspace.try_update(target, add)? {
+            cx.keyspace.explain(target, &[b"SADD", target, member]);
             cx.keyspace.notify(Classes::SET, "sadd", target);
         }
     }
@@ -132,6 +134,7 @@ pub(crate) fn spop(
         match cx.keyspace.update_existing(key(args), Set::pop)?.flatten() {
             Some(member) => {
                 reply.bulk(&member);
+                cx.keyspace.explain(key(args), &[b"SREM", key(args), &member]);
                 cx.keyspace.notify_removed(Classes::SET, "spop", key(args));
             }
             None => reply.null(),
@@ -156,10 +159,22 @@ pub(crate) fn spop(
         return Ok(());
     }
     let most = intset_max(cx);
+    let mut journaled = cx.keyspace.is_journaled().then(Vec::new);
     let popped = cx.keyspace.try_update(key(args), |set: &mut Set| {
         reply.set(count);
-        (set.pop_several(count, most, |member| reply.bulk(member)), Effect::of(count > 0))
+        let popped = set.pop_several(count, most, |member| {
+            reply.bulk(member);
+            if let Some(members) = &mut journaled {
+                members.push(member.to_vec());
+            }
+        });
+        (popped, Effect::of(count > 0))
     })?;
+    if let Some(members) = journaled {
+        let mut words = vec![b"SREM", key(args)];
+        words.extend(members.iter().map(Vec::as_slice));
+        cx.keyspace.explain(key(args), &words);
+    }
     cx.keyspace.discard(popped);
     if count > 0 {
         cx.keyspace.notify(Classes::SET, "spop", key(args));

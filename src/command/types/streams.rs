@@ -102,7 +102,7 @@ pub(crate) fn xadd(
     let (mut trimmed, mut rest) = (0, None);
     let add = |stream: &mut Stream| {
         let added = stream.log.add(id, fields, now, limits);
-        if let Some(trimming) = trimming.filter(|_| added.is_ok()) {
+        if let Some(trimming) = trimming.as_ref().filter(|_| added.is_ok()) {
             (trimmed, rest) = trimming.apply(stream);
         }
         (added, Effect::of(added.is_ok()))
@@ -119,6 +119,9 @@ pub(crate) fn xadd(
             return Ok(());
         }
     }
+    if let Some(trimming) = trimming {
+        trimming.explain(cx.keyspace, args, at);
+    }
     cx.keyspace.notify(Classes::STREAM, "xadd", key(args));
     after_trim(cx, args, trimmed, rest);
     Ok(())
@@ -134,6 +137,7 @@ pub(crate) fn xtrim(
         let (trimmed, rest) = trimming.apply(stream);
         ((trimmed, rest), Effect::of(trimmed > 0))
     })?;
+    trimming.explain(cx.keyspace, args, args.len());
     let (trimmed, rest) = trimmed.unwrap_or_default();
     after_trim(cx, args, trimmed, rest);
     reply.int(trimmed as i64);

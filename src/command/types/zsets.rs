@@ -356,6 +356,12 @@ pub(crate) fn zpopmax(
     pop(cx, args, reply, true)
 }
 
+/// Tells the journal what a command with several keys has popped from one.
+fn explain_pop(cx: &mut Context<'_, '_>, key: &[u8], greatest: bool, count: usize) {
+    let pop = if greatest { b"ZPOPMAX" } else { b"ZPOPMIN" };
+    cx.keyspace.explain(key, &[pop, key, itoa::Buffer::new().format(count).as_bytes()]);
+}
+
 /// Pops a member from the first existing sorted set, and replies with key, member and score. The last argument is not a
 /// key.
 pub(crate) fn pop_first(
@@ -376,6 +382,7 @@ pub(crate) fn pop_first(
             zset.remove_range(ranks);
         })?;
         if popped.is_some() {
+            explain_pop(cx, key, greatest, 1);
             notify_popped(cx, greatest, key);
             return Ok(());
         }
@@ -410,6 +417,7 @@ pub(crate) fn zmpop(
             zset.remove_range(ranks);
         })?;
         if popped.is_some() {
+            explain_pop(cx, key, greatest, count);
             notify_popped(cx, greatest, key);
             return Ok(());
         }

@@ -1,9 +1,9 @@
 //! Hands slots over that a table has taken from this node. Their keys must not get lost if this fails at first.
 
-use super::target::Target;
+use super::target::{Target, now_ms};
 use super::{Backlog, Taken, Transfer, among, databases, with_slots};
 use crate::cluster::{Epoch, SlotSet, slot_of};
-use crate::state::Following;
+use crate::journal::Reader;
 use anyhow::{Error, Result, bail, ensure};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -16,24 +16,23 @@ const AGAIN: Duration = Duration::from_millis(20);
 /// Timeout for a new connection to the next owner, and how long failed attempts are repeated: the network may be back in
 /// a moment. If the next owner has died, clients must not wait long for their slots.
 const RECONNECT_MAX: Duration = Duration::from_secs(2);
+/// How long further attempts are begun.
+const ATTEMPTS_FOR: Duration = Duration::from_secs(60);
 
 impl Transfer {
     /// Sends the last changes of slots that a table has taken, and reports the slots as complete to the next owner.
     pub(super) async fn hand_over(
         &mut self,
         taken: &Taken,
-        changes: &Following,
+        journal: &mut Reader,
         target: &mut Target,
     ) -> Result<()> {
         let by_epoch = self.by_epoch(taken);
         let mut gone = SlotSet::default();
         by_epoch.values().for_each(|slots| gone.add(slots));
-        self.send_changes(changes, target, Some(&gone)).await?;
-        let mut renewed = std::mem::take(&mut self.backlog.databases);
-        for db in databases(renewed) {
-            self.renew(db, &gone, target).await?;
-        }
-        let (mut flushes, mut open) = (0, gone.clone());
+        self.send_round(journal, target).await?;
+        self.renew(journal, target).await?;
+        let (mut flushes, mut emptied) = (0, 0);
         for (epoch, slots) in by_epoch {
             let words = with_slots(&["LARDER", "IMPORTED", &epoch.to_string()], &slots);
             while let Some(outdated) = target.complete(&words).await? {
@@ -41,22 +40,19 @@ impl Transfer {
                 if flushes > FLUSHES_MAX {
                     bail!("databases are flushed all the time");
                 }
-                for db in databases(outdated.missing) {
-                    self.renew(db, &open, target).await?;
-                }
+                self.backlog.databases |= outdated.missing;
+                self.renew(journal, target).await?;
                 for db in databases(outdated.flushed) {
                     target.renew(db).await?;
                 }
-                renewed |= outdated.missing | outdated.flushed;
+                emptied |= outdated.flushed;
             }
             // The next owner refuses further copies of complete slots.
-            open = open.without(&slots);
+            self.slots = self.slots.without(&slots);
+            journal.keep(&self.slots);
         }
         // Only now: flushes may have changed what is missing, and without a complete copy, all keys are lost.
         let refused = target.take_refused(&gone);
-        let reported = target.report_lost(refused, &self.addr).await;
-        changes.forget(&gone);
-        self.slots = self.slots.without(&gone);
         let lost =
             self.backlog.too_long.extract_if(.., |(_, name), _| gone.has(slot_of(name))).count();
         if lost > 0 {
@@ -65,8 +61,9 @@ impl Transfer {
                 "values were too long to move to another node: their keys are lost"
             );
         }
+        let reported = target.report_lost(refused + lost, &self.addr).await;
         // The copies of all other slots were removed as well.
-        self.backlog.databases |= renewed;
+        self.backlog.databases |= emptied;
         self.report(|progress| {
             progress.handed_over += 1;
             progress.lost_keys += (refused + lost) as u64;
@@ -91,11 +88,14 @@ impl Transfer {
     /// The next owner cannot be reached, so the keys are lost. Or there were other slots, which another transfer must
     /// copy.
     pub(super) async fn hand_over_again(&mut self, taken: &Taken, mut error: Error) -> Result<()> {
-        let all = self.slots.clone();
-        self.slots = SlotSet::default();
+        let all = std::mem::take(&mut self.slots);
         among(taken, &all).into_iter().for_each(|(run, _)| self.slots.insert(run));
         let others = all.without(&self.slots);
+        let start = Instant::now();
         while !self.slots.is_empty() {
+            if start.elapsed() > ATTEMPTS_FOR {
+                return Err(error);
+            }
             tracing::warn!("cannot hand slots over to {}, trying again: {error:#}", self.addr);
             sleep(AGAIN).await;
             let mut target = self.reconnect().await?;
@@ -128,11 +128,15 @@ impl Transfer {
             }
         }
         self.backlog = Backlog::default();
-        let changes = self.server.changes.follow(self.slots.clone());
-        if !self.slots.is_empty() {
-            ensure!(self.begin(target).await?, "its release cannot receive copies");
-            self.backlog.databases = self.filled();
+        if self.slots.is_empty() {
+            self.report(|progress| progress.handed_over += 1);
+            return Ok(());
         }
-        self.hand_over(taken, &changes, target).await
+        ensure!(self.begin(target).await?, "its release cannot receive copies");
+        let mut journal = self.reader(target).await?;
+        while journal.fill(now_ms()) {
+            self.send_round(&mut journal, target).await?;
+        }
+        self.hand_over(taken, &mut journal, target).await
     }
 }

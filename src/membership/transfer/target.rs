@@ -2,15 +2,16 @@
 
 use super::pace::Pace;
 use super::room::{Refused, bytes_of};
-use crate::cluster::{Outdated, SlotSet, StringCopy};
+use crate::cluster::{Outdated, SlotSet};
 use crate::config::Id;
 use crate::coordinator::Socket;
 use crate::dump::encode_whole;
+use crate::journal::{self, Key, Records, frozen, shifted};
 use crate::net::Stream;
 use crate::resp::encode as encode_request;
 use crate::server::Server;
 use crate::stats::Stats;
-use crate::store::{Access, ScanCursor, Store, Value, Visited, Visitor};
+use crate::store::Store;
 use anyhow::{Context, Result, bail};
 use bytes::BytesMut;
 use std::collections::VecDeque;
@@ -25,11 +26,12 @@ const BATCH_BYTES: usize = 256 << 10;
 const BATCH_KEYS: usize = 500;
 /// Maximum size of the buffer for batches, in bytes, after one was sent: it may have contained a large value.
 const BATCH_KEPT: usize = 4 * BATCH_BYTES;
-/// Maximum size of a key and its string, in bytes, for copying many of them in one request.
-const COPY_BYTES_MAX: usize = 1 << 10;
-/// Such a request ends when it has this many bytes. The next owner locks the shards of these keys while it executes
-/// the request: for less than 0.1 ms with a hundred small strings.
-const COPIES_BYTES: usize = 8 << 10;
+/// Records are collected until they have this many bytes. A worker of the next owner applies them in about 0.1 ms.
+const RECORDS_BYTES: usize = 8 << 10;
+/// Deadlines are shifted if the clocks certainly differ by this much.
+const SHIFT_MIN_MS: i64 = 1000;
+/// How often the next owner is asked for its time.
+const TIME_SAMPLES: usize = 5;
 /// Maximum number of batches in flight.
 const BATCHES_IN_FLIGHT: usize = 4;
 /// Timeout for the replies to a batch, ...
@@ -39,22 +41,14 @@ const BYTES_A_SECOND: u64 = 10 << 20;
 /// Timeout for removing the keys of a database.
 const RENEW_MAX: Duration = Duration::from_secs(30);
 
-/// The result of sending a key.
-pub(crate) enum Put {
-    /// It was sent. Contains the size of the value in bytes, or 0 if the key does not exist any more.
-    Done(usize),
-    /// Its value is too large for a request. Contains the size in bytes.
-    TooLong(usize),
-}
-
 /// Shown to operators if keys do not fit.
 pub(crate) const NO_ROOM: &str =
     "its memory is too small for them: raise its maxmemory or add a node";
 
 /// A request, as far as its reply matters.
 enum Sent {
-    /// Strings of this database. The reply contains the names of those for which there was no memory.
-    Strings(u8),
+    /// These records. The reply names the keys for which there was no memory.
+    Records(Vec<u8>),
     /// Changes a key, given by its number in [`Refused`].
     Key(u64),
     Other,
@@ -68,13 +62,14 @@ pub(crate) struct Target {
     unsent: Vec<Sent>,
     /// For each batch in flight, its requests and the timeout.
     in_flight: VecDeque<(Vec<Sent>, Duration)>,
-    /// Strings for the next request, and their database.
-    copies: BytesMut,
-    copies_db: u8,
+    /// Records for the next request.
+    records: Vec<u8>,
+    /// Its release has no journal of this version, so it gets whole values.
+    pub(crate) needs_values: bool,
+    /// What is added to deadlines, as its clock differs.
+    shift_ms: i64,
     /// The selected database.
     db: u8,
-    /// A bit set of the databases whose keys were sent.
-    pub(crate) databases: u16,
     /// The maximum size of a value. The next owner does not apply its own limit to copies.
     value_max: u64,
     /// Slots stay if the next owner evicts no keys and has no memory for some. Otherwise, such keys are lost.
@@ -83,7 +78,7 @@ pub(crate) struct Target {
     evicts_none: bool,
     /// Keys for which it had no memory.
     refused: Refused,
-    /// Counts replies, to show progress.
+    /// Counts the batches that were applied, to show progress.
     steps: Arc<AtomicU64>,
     pace: Pace,
 }
@@ -100,10 +95,10 @@ impl Target {
             batch: BytesMut::new(),
             unsent: Vec::new(),
             in_flight: VecDeque::new(),
-            copies: BytesMut::new(),
-            copies_db: 0,
+            records: Vec::new(),
+            needs_values: false,
+            shift_ms: 0,
             db: 0,
-            databases: 0,
             value_max: server.config.number(Id::ProtoMaxBulkLen),
             must_fit: must_fit.clone(),
             evicts_none: false,
@@ -115,81 +110,80 @@ impl Target {
 
     fn request<'a>(&mut self, sent: Sent, words: impl ExactSizeIterator<Item = &'a [u8]>) {
         // A later request may concern the same keys.
-        self.end_copies();
+        self.end_records();
         encode_request(&mut self.batch, words);
         self.unsent.push(sent);
     }
 
-    /// Adds a request with the collected strings.
-    fn end_copies(&mut self) {
-        if !self.copies.is_empty() {
-            let db = self.copies_db.to_string();
-            let words: [&[u8]; 4] = [b"LARDER", b"KEYS", db.as_bytes(), &self.copies];
+    /// Measures how the clocks differ, and finds out whether the next owner reads the journal.
+    pub(crate) async fn negotiate(&mut self) -> Result<()> {
+        // The offset is within these bounds, however long a reply was delayed.
+        let (mut least, mut most) = (i64::MIN, i64::MAX);
+        for _ in 0..TIME_SAMPLES {
+            let before = now_ms() as i64;
+            let reply = self.ask(&["TIME"], REPLY_MAX).await?;
+            let theirs = time_ms(&reply).with_context(|| format!("it replied {reply}"))?;
+            (least, most) = (least.max(theirs - now_ms() as i64), most.min(theirs - before));
+        }
+        if least >= SHIFT_MIN_MS || most <= -SHIFT_MIN_MS {
+            self.shift_ms = least.midpoint(most);
+        }
+        let (version, shift) = (journal::VERSION.to_string(), self.shift_ms.to_string());
+        let reply = self.ask(&["LARDER", "JOURNAL", &version, &shift, ""], REPLY_MAX).await?;
+        self.needs_values = reply.starts_with("-ERR unknown");
+        if reply.starts_with('-') && !self.needs_values {
+            bail!("it replied {reply}");
+        }
+        Ok(())
+    }
+
+    /// Adds a block of the journal.
+    pub(crate) fn put_records(&mut self, block: &[u8]) {
+        self.records.extend_from_slice(block);
+        if self.records.len() >= RECORDS_BYTES {
+            self.end_records();
+        }
+    }
+
+    /// Adds a request with the collected records.
+    fn end_records(&mut self) {
+        if !self.records.is_empty() {
+            let (version, shift) = (journal::VERSION.to_string(), self.shift_ms.to_string());
+            let words: [&[u8]; 5] =
+                [b"LARDER", b"JOURNAL", version.as_bytes(), shift.as_bytes(), &self.records];
             encode_request(&mut self.batch, words.into_iter());
-            self.unsent.push(Sent::Strings(self.copies_db));
-            self.copies.clear();
+            self.unsent.push(Sent::Records(std::mem::take(&mut self.records)));
         }
     }
 
-    /// Adds the small strings among the next keys of some slots, which the next owner does not have yet. Returns the
-    /// names of the other keys. Adds the number of visited keys to `seen`.
-    pub(crate) fn put_strings(
-        &mut self,
-        store: &Store,
-        db: u8,
-        slots: &SlotSet,
-        scan_at: &mut ScanCursor,
-        seen: &mut u64,
-    ) -> Vec<Vec<u8>> {
-        if self.copies_db != db {
-            self.end_copies();
-            self.copies_db = db;
-        }
-        let mut strings = Strings { copies: &mut self.copies, others: Vec::new(), seen };
-        // This includes hidden keys: after a table has taken the slots, their last changes must still be sent.
-        store.lock_none(db, now_ms()).visit_slots(scan_at, slots, &mut strings);
-        let others = strings.others;
-        if !self.copies.is_empty() {
-            self.databases |= 1 << db;
-        }
-        if self.copies.len() >= COPIES_BYTES {
-            self.end_copies();
-        }
-        others
-    }
-
-    /// Adds the current value of a key. Unless the key is `new` to the next owner, removes its older value first: there
-    /// may be no room for the current one.
-    pub(crate) fn put(&mut self, store: &Store, db: u8, name: &[u8], new: bool) -> Put {
-        self.databases |= 1 << db;
+    /// Adds the current value of a key, after removing the older one: there may be no room for the current one. If the
+    /// value is too large for a request, returns its size in bytes.
+    pub(crate) fn put_value(&mut self, store: &Store, db: u8, name: &[u8]) -> Option<usize> {
         if self.db != db {
             let number = db.to_string();
             self.request(Sent::Other, [&b"SELECT"[..], number.as_bytes()].into_iter());
             self.db = db;
         }
         let key = self.refused.number(db, name);
-        if !new {
-            self.request(Sent::Key(key), [&b"DEL"[..], name].into_iter());
-        }
-        let mut keyspace = store.lock_keys(db, now_ms(), std::iter::once(name));
-        keyspace.is_quiet = true;
-        let Some(view) = keyspace.view(name, Access::Write) else { return Put::Done(0) };
-        let value = encode_whole(view.value);
-        let bytes = value.len();
-        if bytes as u64 > self.value_max {
-            return Put::TooLong(bytes);
-        }
+        self.request(Sent::Key(key), [&b"DEL"[..], name].into_iter());
+        let keyspace = store.lock_keys(db, now_ms(), std::iter::once(name));
+        let view = keyspace.view_stored(name)?;
         let (option, uses) = match view.frequency {
             Some(frequency) => (&b"FREQ"[..], frequency.to_string()),
             None => (&b"IDLETIME"[..], view.idle_s.to_string()),
         };
-        let expires_at = view.expires_at.unwrap_or(0).to_string();
+        let expires_at = view.expires_at.map_or(0, |at| shifted(at, self.shift_ms)).to_string();
+        let value = frozen(view.value);
         drop(keyspace);
+        let value = encode_whole(value.value());
+        if value.len() as u64 > self.value_max {
+            return Some(value.len());
+        }
         let (expires_at, uses) = (expires_at.as_bytes(), uses.as_bytes());
         let words: [&[u8]; 8] =
             [b"RESTORE", name, expires_at, &value, b"REPLACE", b"ABSTTL", option, uses];
         self.request(Sent::Key(key), words.into_iter());
-        Put::Done(bytes)
+        None
     }
 
     pub(crate) async fn send_if_full(&mut self) -> Result<()> {
@@ -214,7 +208,7 @@ impl Target {
     }
 
     async fn send(&mut self) -> Result<()> {
-        self.end_copies();
+        self.end_records();
         if !self.unsent.is_empty() {
             let time = REPLY_MAX + Duration::from_secs(self.batch.len() as u64 / BYTES_A_SECOND);
             timeout(time, self.socket.send(&self.batch)).await?.context("cannot send")?;
@@ -231,10 +225,10 @@ impl Target {
     async fn read(&mut self) -> Result<()> {
         let Some((sent, time)) = self.in_flight.pop_front() else { return Ok(()) };
         let replies = timeout(time, self.socket.replies(sent.len())).await??;
-        self.steps.fetch_add(1, Relaxed);
         for (sent, reply) in sent.into_iter().zip(&replies) {
             self.record_refused(&sent, reply)?;
         }
+        self.steps.fetch_add(1, Relaxed);
         Ok(())
     }
 
@@ -246,15 +240,19 @@ impl Target {
                 bail!("it replied {}", String::from_utf8_lossy(reply).trim_end())
             }
             Sent::Key(key) => self.refused.remove(*key),
-            Sent::Strings(db) if reply.starts_with(b"$") => {
-                let start = reply.iter().position(|&byte| byte == b'\n').map_or(0, |at| at + 1);
-                let mut rest = &reply[start..];
-                while let Some((copy, after)) = StringCopy::split_first(rest) {
-                    self.refused.insert(self.refused.number(*db, copy.name));
-                    rest = after;
+            Sent::Records(records) => {
+                if !self.refused.is_empty() {
+                    keys_of(records)
+                        .for_each(|key| self.refused.remove(self.refused.number(key.db, key.name)));
                 }
+                let missing = reply
+                    .splitn(2, |&byte| byte == b'\n')
+                    .nth(1)
+                    .and_then(|rest| rest.strip_suffix(b"\r\n"));
+                keys_of(missing.unwrap_or_default())
+                    .for_each(|key| self.refused.insert(self.refused.number(key.db, key.name)));
             }
-            Sent::Strings(_) | Sent::Other => {}
+            Sent::Other => {}
         }
         Ok(())
     }
@@ -319,7 +317,6 @@ impl Target {
         self.send().await?;
         self.in_flight.clear();
         let reply = timeout(time, self.socket.replies(1)).await??;
-        self.steps.fetch_add(1, Relaxed);
         Ok(String::from_utf8_lossy(&reply[0]).trim_end().to_owned())
     }
 
@@ -363,31 +360,15 @@ fn free_memory(info: &str) -> Option<u64> {
     is_bounded.then(|| limit.saturating_sub(used))
 }
 
-/// Encodes the small strings among keys while their shard is locked, and collects the names of the other keys.
-struct Strings<'a> {
-    copies: &'a mut BytesMut,
-    others: Vec<Vec<u8>>,
-    seen: &'a mut u64,
+/// Parses the reply to TIME.
+fn time_ms(reply: &str) -> Option<i64> {
+    let number = |line: usize| reply.lines().nth(line)?.parse::<u32>().ok().map(i64::from);
+    Some(number(2)? * 1000 + number(4)? / 1000)
 }
 
-impl Visitor for Strings<'_> {
-    fn visit(&mut self, visited: Visited<'_>) {
-        *self.seen += 1;
-        let name = &visited.key;
-        match &visited.value {
-            Value::Str(value) if name.len() + value.len() <= COPY_BYTES_MAX => {
-                let view = visited.view();
-                let (idle_s, frequency) = (view.idle_s, view.frequency);
-                let expires_at = view.expires_at.unwrap_or(0);
-                StringCopy { name, value, expires_at, idle_s, frequency }.append(self.copies);
-            }
-            _ => self.others.push(name.to_vec()),
-        }
-    }
-
-    fn continues(&mut self, _: usize) -> bool {
-        self.copies.len() < COPIES_BYTES && self.others.len() < BATCH_KEYS
-    }
+/// Returns the keys that records replace or remove.
+pub(super) fn keys_of(records: &[u8]) -> impl Iterator<Item = Key<'_>> {
+    Records(records).flatten().filter_map(|record| record.replaces())
 }
 
 pub(crate) fn now_ms() -> u64 {
@@ -397,43 +378,11 @@ pub(crate) fn now_ms() -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::slot_of;
     use crate::config::Config;
     use crate::server::Role;
     use crate::store::{Expiry, Policy};
     use std::io::Write;
     use std::net::{TcpListener, TcpStream};
-
-    const NOW: u64 = 1000;
-
-    fn put(store: &Store, name: &str, value: &[u8]) {
-        let mut keyspace = store.lock_keys(3, NOW, std::iter::once(name.as_bytes()));
-        keyspace.put(name.as_bytes(), value.into(), Expiry::At(NOW + 1)).unwrap();
-    }
-
-    #[test]
-    fn small_strings_are_encoded_and_other_keys_are_named() {
-        let (store, mut slots) = (Store::new(0, Policy::AllkeysLru), SlotSet::default());
-        put(&store, "short", b"value");
-        put(&store, "long", &[0; COPY_BYTES_MAX]);
-        put(&store, "elsewhere", b"value");
-        for name in [&b"short"[..], b"long"] {
-            slots.insert(slot_of(name)..slot_of(name) + 1);
-        }
-        let (mut copies, mut others, mut seen) = (BytesMut::new(), Vec::new(), 0);
-        let mut scan_at = ScanCursor::default();
-        while !scan_at.is_end() {
-            let (copies, seen) = (&mut copies, &mut seen);
-            let mut strings = Strings { copies, others: Vec::new(), seen };
-            store.lock_none(3, NOW).visit_slots(&mut scan_at, &slots, &mut strings);
-            others.append(&mut strings.others);
-        }
-        let expires_at = NOW + 1;
-        let copy =
-            StringCopy { name: b"short", value: b"value", expires_at, idle_s: 0, frequency: None };
-        assert_eq!(StringCopy::split_first(&copies), Some((copy, &[][..])));
-        assert_eq!((others, seen), (vec![b"long".to_vec()], 2));
-    }
 
     /// Returns a connection, its other end, and a store with a key in database 3.
     async fn connect() -> (Target, TcpStream, Arc<Store>) {
@@ -451,21 +400,6 @@ mod tests {
     }
 
     #[tokio::test(flavor = "current_thread")]
-    async fn a_later_change_is_sent_after_the_copy() {
-        let (mut target, _peer, store) = connect().await;
-        let (slots, mut scan_at) = (SlotSet::all(), ScanCursor::default());
-        while !scan_at.is_end() {
-            let others = target.put_strings(&store, 3, &slots, &mut scan_at, &mut 0);
-            assert!(others.is_empty());
-        }
-        assert_eq!((target.unsent.len(), target.databases), (0, 1 << 3), "more strings may follow");
-        target.put(&store, 3, b"key", false);
-        let sent = String::from_utf8_lossy(&target.batch).into_owned();
-        let places = ["KEYS", "SELECT", "DEL", "RESTORE"].map(|word| sent.find(word).unwrap());
-        assert!(places.is_sorted() && target.copies.is_empty(), "{sent}");
-    }
-
-    #[tokio::test(flavor = "current_thread")]
     async fn the_memory_of_a_large_value_is_freed_once_it_is_sent() {
         let (mut target, mut peer, store) = connect().await;
         let mut keyspace = store.lock_keys(3, now_ms(), std::iter::once(&b"key"[..]));
@@ -474,7 +408,7 @@ mod tests {
         // The replies to SELECT, DEL and RESTORE.
         peer.write_all(b"+OK\r\n:0\r\n+OK\r\n").unwrap();
         let reader = std::thread::spawn(move || std::io::copy(&mut peer, &mut std::io::sink()));
-        assert!(matches!(target.put(&store, 3, b"key", false), Put::Done(_)));
+        assert_eq!(target.put_value(&store, 3, b"key"), None);
         target.settle().await.unwrap();
         assert!(target.batch.capacity() <= BATCH_KEPT);
         drop(target);
@@ -489,7 +423,7 @@ mod tests {
             // The replies to INFO, SELECT, DEL and RESTORE.
             write!(peer, "${}\r\n{info}\r\n+OK\r\n:0\r\n-OOM full\r\n", info.len()).unwrap();
             target.check_room(&store, &SlotSet::all()).await.unwrap();
-            target.put(&store, 3, b"key", false);
+            target.put_value(&store, 3, b"key");
             target.settle().await.unwrap();
             assert_eq!(target.lacks_room(), must_fit, "{policy}");
             target.must_fit.store(false, Relaxed);

@@ -56,6 +56,11 @@ pub(in crate::store) fn position_of(slot: u16) -> u32 {
     start_of(usize::from(slot) / SHARDS)
 }
 
+/// Returns the position of a key of a slot, given its position in a table of its own.
+pub(in crate::store) fn position_in_slot(slot: u16, within: u32) -> u32 {
+    position_of(slot) | within >> GROUP_BITS
+}
+
 /// Returns the slot at a position of a shard.
 pub(in crate::store) fn slot_at(shard: usize, position: u32) -> u16 {
     (group_at(position) * SHARDS + shard) as u16

@@ -93,7 +93,9 @@ impl Keyspace<'_> {
     pub fn swap(&mut self, a: u8, b: u8) {
         let Some(store) = self.store else { return };
         let now = self.now;
+        self.close_changes();
         self.guards.iter_mut().flatten().for_each(|shard| shard.swap(a, b, now, &store.budget));
+        self.record(|recorder| recorder.swap(a, b));
         store.usage.swapped(a, b);
         [a, b].into_iter().for_each(|db| store.events.replaced(Some(db)));
     }

@@ -119,7 +119,7 @@ impl Keyspace<'_> {
 
     /// Returns the shard and the entry of a key, even if it has expired.
     #[inline(always)]
-    fn entry(&self, key: &[u8]) -> Option<(&Shard, u32)> {
+    pub(super) fn entry(&self, key: &[u8]) -> Option<(&Shard, u32)> {
         let (_, hash, db, _) = self.prepare(key);
         let shard = self.guards[shard_index(hash)].as_deref()?;
         let tag = shard.tags.of(db);
@@ -173,14 +173,14 @@ impl Keyspace<'_> {
     ) -> Result<Option<T>, Error> {
         let (store, hash, db, now) = self.prepare(key);
         let budget = &store.budget;
-        let crowded = store.pool.is_crowded();
+        let (crowded, keeps_expired) = (store.pool.is_crowded(), self.keeps_expired_fields);
         let shard = self.shard(hash);
         if crowded {
             shard.reclaim_runs(now, budget);
         }
         let mut found = shard.find(hash, db, key, now, budget);
         let name = Name { hash, tag: shard.tags.of(db), key };
-        if !shard.upkeep.is_empty() {
+        if !shard.upkeep.is_empty() && !keeps_expired {
             found = found.and_then(|handle| shard.expire_before_change(name, handle, now, budget));
         }
         if found.is_none() && !creates {

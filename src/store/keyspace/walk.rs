@@ -181,6 +181,7 @@ impl Keyspace<'_> {
         let (policy, budget) = (store.budget.policy(), &store.budget);
         store.usage.flushed(db);
         store.events.replaced(db);
+        self.record(|recorder| recorder.flush(db));
         self.guards.iter_mut().flatten().for_each(|shard| shard.flush(db, policy, budget));
         true
     }

@@ -4,6 +4,7 @@ use super::super::Budget;
 use super::super::content::{Content, Input};
 use super::super::effect::Effect;
 use super::super::entry::COPIED;
+use super::super::journal::Extent;
 use super::super::tags::Name;
 use super::super::value::{Form, Str};
 use super::Shard;
@@ -32,7 +33,8 @@ impl Shard {
             self.entries.set_expires_at(handle, expires_at);
             self.schedule(handle, tag, expires_at, now);
             self.stats.changes += 1;
-            self.followers.touch(&self.parts, &self.tags, hash, tag, self.entries.key(handle));
+            let name = Name { hash, tag, key: self.entries.key(handle) };
+            self.followers.touch(&self.parts, &self.tags, name, Some(Extent::Deadline));
             return;
         }
         // The size of the cell changes, or the value moves.
@@ -42,6 +44,7 @@ impl Shard {
         let value = self.entries.to_input(handle, &mut copy);
         let content = Content { tag, key: &key, value, expires_at };
         self.replace(hash, handle, content, now, budget);
+        self.followers.journal.narrow(hash, || self.tags.db(tag), Extent::Deadline);
         if upkeep.is_some() {
             self.note_upkeep(Name { hash, tag, key: &key }, upkeep, budget);
         }
@@ -156,7 +159,10 @@ impl Shard {
         let content = Content { tag, key: &key, value, expires_at };
         match effect {
             Effect::None => self.rewrite(hash, handle, content, now, budget),
-            _ => self.replace(hash, handle, content, now, budget),
+            _ => {
+                self.replace(hash, handle, content, now, budget);
+                self.followers.journal.narrow(hash, || self.tags.db(tag), Extent::InPlace);
+            }
         }
         answer
     }

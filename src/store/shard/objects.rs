@@ -5,6 +5,7 @@ use super::super::content::Content;
 use super::super::effect::Effect;
 use super::super::events::Classes;
 use super::super::evict::Touch;
+use super::super::journal::Extent;
 use super::super::tags::Name;
 use super::super::value::Value;
 use super::Shard;
@@ -46,6 +47,8 @@ impl Shard {
                 } else {
                     let expires_at = self.entries.expires_at(handle);
                     self.write_object(name, Some(handle), object, expires_at, now, budget);
+                    let db = || self.tags.db(name.tag);
+                    self.followers.journal.narrow(name.hash, db, Extent::InPlace);
                 }
                 (done?.0, is_vacant, 0)
             }
@@ -147,7 +150,7 @@ impl Shard {
     /// Frees a part of what was removed from a collection, or fields that have expired, in 0.1 ms or so. Returns whether
     /// there was anything to do.
     pub(in crate::store) fn clean(&mut self, now: u64, budget: &Budget) -> bool {
-        let is_due = self.upkeep.next_time().is_some_and(|time| time <= now);
+        let is_due = self.upkeep.next_time().is_some_and(|time| time <= budget.horizon.limit(now));
         if is_due {
             self.as_server(|shard| {
                 shard.maintain_collections(now, CLEANED_MAX, budget);
@@ -164,7 +167,7 @@ impl Shard {
         most: usize,
         budget: &Budget,
     ) -> bool {
-        let mut is_cleaned_up = false;
+        let (now, mut is_cleaned_up) = (budget.horizon.limit(now), false);
         for _ in 0..most {
             // A smaller hash may need a cell of another size.
             if !self.entries.arena.has_free_runs() {
@@ -225,12 +228,24 @@ impl Shard {
         most: usize,
         budget: &Budget,
     ) -> bool {
+        let journaled = self.tags.db(name.tag).filter(|_| !self.followers.journal.is_empty());
+        if let Some(db) = journaled {
+            self.explain((db, name.key), None, now, budget);
+        }
+        let mut removed = Vec::new();
         let expired = self.alter(name, handle, false, now, budget, |object| {
             let Object::Hash(hash) = object else { return None };
-            let fields = hash.expire_due(now, most);
+            let fields = hash.expire_due_with(now, most, |field| {
+                removed.extend(journaled.map(|_| field.to_vec()));
+            });
             Some(((fields, hash.as_ref().len()), Effect::of(fields > 0)))
         });
         let Some(((fields, left), _)) = expired else { return false };
+        if let Some(db) = journaled {
+            let mut words = vec![b"HDEL", name.key];
+            words.extend(removed.iter().map(Vec::as_slice));
+            self.explain((db, name.key), Some(&words), now, budget);
+        }
         self.stats.expired_fields += fields as u64;
         self.notify(Classes::HASH, "hexpired", name.tag, name.key);
         if left == 0 {

@@ -3,6 +3,7 @@
 
 use super::super::effect::Effect;
 use super::super::events::{Events, Interest, Listener};
+use super::super::journal::{Extent, Taps};
 use super::super::tags::Name;
 use super::super::tags::Tags;
 use super::super::tracked::Tracked;
@@ -23,6 +24,7 @@ const ABSENT_SHARE: u64 = 4;
 #[derive(Default)]
 pub(in crate::store) struct Followers {
     pub(in crate::store) watched: Watched,
+    pub(in crate::store) journal: Taps,
     tracked: Tracked,
     /// The memory of `tracked` that is charged to the budget, in bytes.
     pub(super) bytes: usize,
@@ -35,9 +37,19 @@ pub(in crate::store) struct Followers {
 }
 
 impl Followers {
-    /// Notifies the clients that a key was changed.
+    /// Notifies the clients that a key was changed; without an extent, that it is removed.
     #[inline]
-    pub(super) fn touch(&mut self, parts: &Parts, tags: &Tags, hash: u64, tag: u8, key: &[u8]) {
+    pub(super) fn touch(
+        &mut self,
+        parts: &Parts,
+        tags: &Tags,
+        name: Name<'_>,
+        extent: Option<Extent>,
+    ) {
+        let Name { hash, tag, key } = name;
+        if !self.journal.is_empty() {
+            self.journal.note(&parts.hasher, (hash, tags.db(tag), key), extent);
+        }
         if !self.watched.is_empty() {
             self.watched.touch(tag, key);
         }
@@ -90,6 +102,10 @@ impl Shard {
         match effect {
             Effect::None => return,
             Effect::State => {
+                if !self.followers.journal.is_empty() {
+                    let key = (name.hash, self.tags.db(name.tag), name.key);
+                    self.followers.journal.note(&self.parts.hasher, key, Some(Extent::InPlace));
+                }
                 if self.parts.events.wants_each_change()
                     && let Some(listener) = self.parts.events.listener()
                     && let Some(db) = self.tags.db(name.tag)
@@ -97,7 +113,9 @@ impl Shard {
                     listener.state_changed(db, name.key);
                 }
             }
-            Effect::Value => self.touched(name.hash, name.tag, name.key),
+            Effect::Value => {
+                self.followers.touch(&self.parts, &self.tags, name, Some(Extent::InPlace))
+            }
         }
         self.stats.changes += 1;
     }

@@ -136,8 +136,7 @@ pub(crate) fn destroy(
 }
 
 /// Changes a group. Publishes an event if this adds a consumer. `change` returns false if it has changed nothing but
-/// the time at which a consumer was last seen. The stream is not copied again for that while its slot moves to another
-/// node.
+/// the time at which a consumer was last seen.
 pub(super) fn change_group(
     cx: &mut Context<'_, '_>,
     (key, name): (&[u8], &[u8]),
@@ -151,6 +150,7 @@ pub(super) fn change_group(
         let is_added = consumers(stream) > before;
         (is_added, Effect::of_state(is_changed || is_added))
     })?;
+    cx.keyspace.note_silent_change(key);
     if added == Some(true) {
         cx.keyspace.notify(Classes::STREAM, "xgroup-createconsumer", key);
     }

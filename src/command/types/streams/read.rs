@@ -264,13 +264,33 @@ pub(crate) fn xreadgroup(
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    let Reading { count, group, acknowledged, streams, .. } = parse(cx.now(), args, true)?;
+    let reading = parse(cx.now(), args, true)?;
+    read_group(cx, &reading, reply)?;
+    if reading.streams.len() > 1 && cx.keyspace.is_journaled() {
+        let (request, mut by_key) = (reading.request(args.at(0)), HashMap::<_, Vec<_>>::new());
+        request
+            .numbers()
+            .for_each(|number| by_key.entry(request.key(number)).or_default().push(number));
+        for (key, numbers) in by_key {
+            let part = request.for_keys(&numbers);
+            cx.keyspace.explain(key, &part.args().from(0).collect::<Vec<_>>());
+        }
+    }
+    Ok(())
+}
+
+fn read_group(
+    cx: &mut Context<'_, '_>,
+    reading: &Reading<'_>,
+    reply: &mut Reply<'_>,
+) -> Result<(), Error> {
+    let Reading { count, group, acknowledged, ref streams, .. } = *reading;
     let (name, consumer) = group.ok_or(NO_GROUP)?;
     let (mut due, mut others) = (Vec::new(), Vec::new());
     // Where the last mention of a stream begins to read new entries. If the request names it repeatedly, the earlier
     // mentions consume them.
     let mut begun: HashMap<&[u8], Option<Id>> = HashMap::new();
-    for &(key, last) in &streams {
+    for &(key, last) in streams {
         let stream = cx.keyspace.read::<Stream>(key)?;
         let Some((stream, group)) = stream.and_then(|stream| Some((stream, stream.group(name)?)))
         else {

@@ -1,6 +1,7 @@
 //! Options of XADD and XTRIM.
 
 use super::{ids, limits};
+use crate::collections::Kind;
 use crate::collections::stream::{Keep, NewId, References, Stream};
 use crate::command::options::{int, key};
 use crate::resp::{Args, Error};
@@ -26,6 +27,25 @@ impl Trimming {
     /// Trims the stream. Returns the number of deleted entries, and the part that is still to be freed.
     pub(super) fn apply(&self, stream: &mut Stream) -> (usize, Option<Stream>) {
         stream.trim_with(self.keep, self.about, self.references)
+    }
+
+    /// Explains a request with `~` to the journal by the resulting length, since a copy has other blocks. Its options end
+    /// before argument `rest`.
+    #[inline]
+    pub(super) fn explain(&self, keyspace: &mut Keyspace<'_>, args: Args<'_>, rest: usize) {
+        if self.about.is_none() || !keyspace.is_journaled() {
+            return;
+        }
+        let len = keyspace.elements(key(args), Kind::Stream).to_string();
+        let references = match self.references {
+            References::Keep => "KEEPREF",
+            References::Delete => "DELREF",
+            References::Respect => "ACKED",
+        };
+        let mut words =
+            vec![args.at(0), key(args), b"MAXLEN", len.as_bytes(), references.as_bytes()];
+        words.extend(args.from(rest));
+        keyspace.explain(key(args), &words);
     }
 }
 

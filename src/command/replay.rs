@@ -1,0 +1,153 @@
+//! Applies blocks of the journal: locks the key of each record, and executes the commands among them.
+
+use super::executor::{Actor, only_key};
+use super::row::Context;
+use super::{lookup, make_room};
+use crate::journal::{Applied, Damaged, Edit, Key, Receiver, Record, Records};
+use crate::resp::{ArgsBuf, Output, Proto, Reply};
+use crate::spec::flag;
+use crate::state::{Client, Server, Session};
+use crate::stats::now_us;
+use crate::store::{Busy, PrefetchStage, Store};
+use std::collections::HashSet;
+use std::sync::Arc;
+
+/// Number of records whose buckets are prefetched together.
+const PREFETCHED: usize = 16;
+
+/// Why a block was not applied to its end.
+pub(super) enum Failure {
+    Damaged,
+    /// A long script has locked a shard.
+    Busy,
+}
+
+impl From<Damaged> for Failure {
+    fn from(Damaged: Damaged) -> Self {
+        Failure::Damaged
+    }
+}
+
+/// The part of a store that records may change.
+pub(super) enum Scope<'a> {
+    All,
+    /// The keys for whose database and slot this returns true. Flushes and swaps are skipped.
+    Slots(&'a mut dyn FnMut(u8, u16) -> bool),
+}
+
+/// Applies a block, for a session that imports keys. Returns the keys that are missing for lack of memory.
+pub(super) fn apply(
+    (server, session): (&Server, &mut Session),
+    receiver: &mut Receiver,
+    (block, mut scope): (&[u8], Scope<'_>),
+) -> Result<HashSet<(u8, Vec<u8>)>, Failure> {
+    let mut missing = HashSet::new();
+    let (store, now) = (receiver.store().clone(), now_us() / 1000);
+    let mut keyspace = store.lock_none(0, now);
+    let (mut records, mut batch) = (Records(block), Vec::with_capacity(PREFETCHED));
+    loop {
+        for record in records.by_ref().take(PREFETCHED) {
+            let record = record?;
+            let hash = record.replaces().map(|key| store.hash(key.name));
+            hash.inspect(|&hash| _ = store.prefetch(hash, PrefetchStage::Bucket));
+            batch.push((record, hash));
+        }
+        if batch.is_empty() {
+            return Ok(missing);
+        }
+        for (record, hash) in batch.drain(..) {
+            let arriving = receiver.arriving();
+            let key = match (&record, &arriving) {
+                (Record::Part { bytes, .. }, Some((db, name))) => {
+                    receiver.assemble(bytes)?;
+                    Key { db: *db, name }
+                }
+                (_, Some(_)) => return Err(Failure::Damaged),
+                (
+                    Record::String(key, ..)
+                    | Record::Value(key, ..)
+                    | Record::Removal(key)
+                    | Record::Edit(key, _),
+                    _,
+                ) => *key,
+                _ => {
+                    apply_keyless(receiver, &record, &scope, now);
+                    continue;
+                }
+            };
+            let hash = hash.unwrap_or_else(|| store.hash(key.name));
+            if let Scope::Slots(admits) = &mut scope
+                && !admits(key.db, store.slot(hash, key.name))
+            {
+                receiver.skip();
+                continue;
+            }
+            keyspace.lock_key(hash).map_err(|Busy| Failure::Busy)?;
+            keyspace.switch_to(key.db, now, key.name, hash);
+            let applied = receiver.apply(&mut keyspace, (key, &record), |keyspace, edit| {
+                execute(&mut Context::new(server, session, keyspace), key, edit)
+            })?;
+            keyspace.release();
+            if applied == Applied::Refused {
+                receiver.skip();
+                missing.insert((key.db, key.name.to_vec()));
+            } else if !missing.is_empty() && record.replaces().is_some() {
+                missing.remove(&(key.db, key.name.to_vec()));
+            }
+        }
+    }
+}
+
+fn apply_keyless(receiver: &mut Receiver, record: &Record<'_>, scope: &Scope<'_>, now: u64) {
+    match (record, scope) {
+        (&Record::Time(time), _) => receiver.advance(time),
+        (&Record::Flush(db), Scope::All) => {
+            while !receiver.store().lock_none(0, now).try_flush(db) {}
+        }
+        (&Record::Swap(a, b), Scope::All) => receiver.store().lock_all(0, now).swap(a, b),
+        _ => {}
+    }
+}
+
+/// Executes the command of a record. Returns whether it has succeeded.
+fn execute(cx: &mut Context<'_, '_>, key: Key<'_>, edit: &Edit<'_>) -> Result<bool, Damaged> {
+    let request = ArgsBuf::build(&edit.words);
+    let args = request.args();
+    let found = lookup(args).map_err(|_| Damaged)?;
+    if only_key(found.row, args) != Some(key.name) {
+        return Err(Damaged);
+    }
+    if found.row.has(flag::DENYOOM) && make_room(cx.server, cx.keyspace, found.row, args).is_err() {
+        return Ok(false);
+    }
+    let actor = Actor { db: key.db, is_quiet: false, writer: 0, reader: None };
+    let mut unread = Output::default();
+    Ok(cx.execute_as(actor, found, args, &mut Reply::new(&mut unread, Proto::Resp2)).is_ok())
+}
+
+/// Applies a journal to a whole store that serves no clients.
+pub(crate) struct Replay {
+    receiver: Option<Receiver>,
+    session: Session,
+}
+
+impl Replay {
+    /// Prepares to fill the store of a node.
+    pub(crate) fn new(server: &Server) -> Self {
+        Replay::of(server, server.store.clone())
+    }
+
+    /// Prepares to fill any store.
+    pub(super) fn of(server: &Server, store: Option<Arc<Store>>) -> Self {
+        let mut session = Session::new(Client::inner(0), server);
+        session.begin_import();
+        Replay { receiver: store.map(|store| Receiver::new(store, 0)), session }
+    }
+
+    /// Applies a block. Returns the number of keys for which there was no memory.
+    pub(crate) fn apply(&mut self, server: &Server, block: &[u8]) -> Result<usize, Damaged> {
+        let receiver = self.receiver.as_mut().ok_or(Damaged)?;
+        let missing = apply((server, &mut self.session), receiver, (block, Scope::All));
+        missing.map(|missing| missing.len()).map_err(|_| Damaged)
+    }
+}

@@ -1,0 +1,162 @@
+//! Reads the journal of a store.
+
+use super::queue::{BLOCK_BYTES, BYTES_MAX, Item, Queue};
+use super::record::{self, Record};
+use crate::dump::Parts;
+use crate::slot::SlotSet;
+use crate::stats::now_us;
+use crate::store::{Feed, Store};
+use std::collections::VecDeque;
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Interval between records of the time.
+const TIME_EVERY_MS: u64 = 100;
+/// A worker executes a request at most this long after it has read the clock.
+const STALE_MS: u64 = 1000;
+/// Maximum memory of the keys that the walk visits between two rounds, if it takes more than one step.
+const FILL_BYTES_MAX: usize = 4 << 20;
+
+/// A reader has fallen too far behind, although writers were slowed down.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Overflow;
+
+impl fmt::Display for Overflow {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "keys change faster than they can be copied: over {} MB of changes wait",
+            BYTES_MAX >> 20
+        )
+    }
+}
+
+impl std::error::Error for Overflow {}
+
+/// Reads the keys of some slots and their changes, in rounds. Whoever uses or drops it must hold no shard lock.
+pub(crate) struct Reader {
+    feed: Feed,
+    queue: Arc<Queue>,
+    /// The rest of the current round, and of its current value.
+    round: Option<VecDeque<Item>>,
+    parts: Option<Parts>,
+    /// The size of the changes in the last round, until the walk has had its turn.
+    changed_bytes: usize,
+    replaced: u16,
+    visited: u64,
+    /// When the time was last recorded.
+    time: u64,
+}
+
+impl Reader {
+    pub(crate) fn new(store: Arc<Store>, slots: SlotSet) -> Self {
+        let (queue, time) = (Arc::new(Queue::default()), now_us() / 1000);
+        queue.0.lock().round.push(&Record::Time(time.saturating_sub(STALE_MS)));
+        let feed = Feed::new(store, slots, queue.clone());
+        Reader {
+            feed,
+            queue,
+            round: None,
+            parts: None,
+            changed_bytes: 0,
+            replaced: 0,
+            visited: 0,
+            time,
+        }
+    }
+
+    /// Records each key as removed, for a caller that needs only the names.
+    pub(crate) fn omit_values(&self) {
+        self.queue.0.lock().has_names_only = true;
+    }
+
+    /// Continues the walk for a step, or for as many bytes as have changed in the last round, so that writers cannot
+    /// starve it. Returns whether there is more.
+    pub(crate) fn fill(&mut self, now_ms: u64) -> bool {
+        let mut due = std::mem::take(&mut self.changed_bytes).clamp(1, FILL_BYTES_MAX);
+        while due > 0 && self.feed.is_filling() {
+            let (keys, bytes) = self.feed.step(now_ms);
+            self.visited += keys;
+            due = due.saturating_sub(bytes.max(1));
+        }
+        self.feed.is_filling()
+    }
+
+    /// Returns the number of keys that the walk has found.
+    pub(crate) fn visited(&self) -> u64 {
+        self.visited
+    }
+
+    /// Appends the next block of a round, or returns false at its end. A round has the records up to its first call.
+    pub(crate) fn read(&mut self, out: &mut Vec<u8>) -> Result<bool, Overflow> {
+        if self.round.is_none() {
+            self.take();
+        }
+        if self.queue.0.lock().has_overflowed {
+            return Err(Overflow);
+        }
+        let start = out.len();
+        while out.len() - start < BLOCK_BYTES / 2 {
+            if let Some(parts) = &mut self.parts {
+                if !record::part(out, |out| parts.next(out)) {
+                    self.parts = None;
+                }
+                continue;
+            }
+            match self.round.as_mut().and_then(VecDeque::pop_front) {
+                Some(Item::Block(block)) => out.extend_from_slice(&block),
+                Some(Item::Clone(head, value)) => {
+                    out.extend_from_slice(&head);
+                    self.parts = Some(Parts::new(value));
+                }
+                None => break,
+            }
+        }
+        self.round.take_if(|_| out.len() == start);
+        Ok(self.round.is_some())
+    }
+
+    /// Adds the waiting records to the round.
+    fn take(&mut self) {
+        let now = now_us() / 1000;
+        let is_time = now.abs_diff(self.time) >= TIME_EVERY_MS;
+        if is_time || !self.feed.is_filling() {
+            self.feed.settle(now);
+        }
+        let mut round = self.queue.0.lock().round.take();
+        if is_time {
+            self.time = now;
+            round.push(&Record::Time(now.saturating_sub(STALE_MS)));
+        }
+        self.changed_bytes = round.changed_bytes;
+        self.replaced |= round.replaced;
+        self.round.get_or_insert_default().append(&mut round.items);
+    }
+
+    /// Ends the journal between two requests. The current round then has all remaining records.
+    pub(crate) fn end(&mut self) {
+        self.feed.between_requests(now_us() / 1000, || self.queue.0.lock().has_ended = true);
+        self.take();
+    }
+
+    /// Returns the databases that were flushed or swapped in the rounds since the last call, as a bit set.
+    pub(crate) fn take_replaced(&mut self) -> u16 {
+        std::mem::take(&mut self.replaced)
+    }
+
+    /// Begins another walk, over a bit set of databases.
+    pub(crate) fn refill(&mut self, databases: u16) {
+        self.feed.refill(databases);
+    }
+
+    /// Limits further records to fewer slots.
+    pub(crate) fn keep(&self, slots: &SlotSet) {
+        self.feed.keep(slots);
+    }
+
+    /// Makes connections pause at least this long after they have written to the reader's keys.
+    pub(crate) fn brake(&self, pause: Duration) {
+        self.queue.0.lock().brake = pause;
+    }
+}

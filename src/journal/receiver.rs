@@ -1,0 +1,226 @@
+//! Applies records to a store.
+//!
+//! Nothing that a later record may need expires by the receiver's clock: the sender records its own expiries. A copy
+//! may be evicted, however. Commands for it are then skipped, as they would create a fragment of the value.
+
+use super::record::{Damaged, Edit, Key, Metadata, Record};
+use crate::collections::Kind;
+use crate::dump::{Assembly, Decoded, Limits};
+use crate::store::{Error, Expiry, Hold, Keyspace, Store, Str, Value};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+/// The id of the next receiver's hold.
+static NEXT_ID: AtomicU64 = AtomicU64::new(0);
+/// A command that is replayed at a time further from the present leaves a wrong time of last use.
+const RECENT_MS: u64 = 1000;
+
+/// What became of a record.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Applied {
+    Done,
+    /// There was no memory for it. The key does not exist now, and [`Receiver::skip`] must follow.
+    Refused,
+}
+
+/// A value whose parts are arriving. It is built outside the store.
+struct Arriving {
+    db: u8,
+    name: Arc<[u8]>,
+    metadata: Metadata,
+    assembly: Assembly,
+}
+
+/// The state of a stream of records at its receiver.
+pub(crate) struct Receiver {
+    store: Arc<Store>,
+    id: u64,
+    /// What is added to the sender's times.
+    shift_ms: i64,
+    hold: Hold,
+    /// Parts of a value that was refused or skipped are ignored.
+    arriving: Option<Arriving>,
+}
+
+/// Converts a time to the receiver's clock.
+pub(crate) fn shifted(time: u64, shift_ms: i64) -> u64 {
+    time.saturating_add_signed(shift_ms).clamp(1, i64::MAX as u64)
+}
+
+impl Receiver {
+    pub(crate) fn new(store: Arc<Store>, shift_ms: i64) -> Self {
+        let (id, hold) =
+            (NEXT_ID.fetch_add(1, Relaxed), Hold { until: u64::MAX, lapses_at: u64::MAX });
+        Receiver { store, id, shift_ms, hold, arriving: None }
+    }
+
+    pub(crate) fn store(&self) -> &Arc<Store> {
+        &self.store
+    }
+
+    /// Lets keys expire as usual at this time, in case the sender freezes. Returns false if that has already happened.
+    pub(crate) fn renew(&mut self, now: u64, lapses_at: u64) -> bool {
+        let is_held = now < self.hold.lapses_at;
+        if is_held {
+            self.hold.lapses_at = lapses_at;
+            self.store.budget.horizon.set(self.id, Some(self.hold));
+        }
+        is_held
+    }
+
+    /// Applies a record of the time.
+    pub(crate) fn advance(&mut self, time: u64) {
+        self.hold.until = shifted(time, self.shift_ms);
+        self.store.budget.horizon.set(self.id, Some(self.hold));
+    }
+
+    /// Returns the key whose parts are expected.
+    pub(crate) fn arriving(&self) -> Option<(u8, Arc<[u8]>)> {
+        self.arriving.as_ref().map(|arriving| (arriving.db, arriving.name.clone()))
+    }
+
+    /// Skips a record of a key, and further parts of its value. No shard may be locked.
+    pub(crate) fn skip(&mut self) {
+        let partial = self.arriving.take().and_then(|arriving| arriving.assembly.abandon());
+        partial.into_iter().for_each(|object| self.store.discard(object));
+    }
+
+    /// Adds a part to its value, for which no shard need be locked. [`Receiver::apply`] must follow.
+    pub(crate) fn assemble(&mut self, part: &[u8]) -> Result<(), Damaged> {
+        let Some(arriving) = &mut self.arriving else { return Ok(()) };
+        arriving.assembly.add(part).map_err(|_| Damaged)
+    }
+
+    /// Applies a record of a key, which must be locked. `execute` runs a command, and returns whether it has succeeded.
+    pub(crate) fn apply(
+        &mut self,
+        keyspace: &mut Keyspace<'_>,
+        (key, record): (Key<'_>, &Record<'_>),
+        execute: impl FnOnce(&mut Keyspace<'_>, &Edit<'_>) -> Result<bool, Damaged>,
+    ) -> Result<Applied, Damaged> {
+        let is_done = match *record {
+            Record::String(_, metadata, value) => {
+                let put =
+                    |keyspace: &mut Keyspace<'_>, at| put_string(keyspace, key, value.into(), at);
+                self.put(keyspace, key, (metadata, value.len()), put)
+            }
+            Record::Value(_, metadata, size) => {
+                keyspace.remove(key.name);
+                let assembly = Assembly::new(Limits::default(), self.shift_ms);
+                self.arriving =
+                    Some(Arriving { db: key.db, name: key.name.into(), metadata, assembly });
+                // Otherwise, all keys would be evicted in vain. A copy may be more compact than its original.
+                self.store
+                    .budget
+                    .could_hold(usize::try_from(size / 4 * 3).unwrap_or(usize::MAX / 2))
+            }
+            Record::Part { is_last: true, .. } => self.finish(keyspace, key)?,
+            // Room is made in as many steps as there are parts.
+            Record::Part { .. } => {
+                let bytes = self.arriving.as_ref().map_or(0, |arriving| arriving.assembly.bytes());
+                keyspace.make_room(bytes).is_ok()
+            }
+            Record::Edit(_, ref edit) => {
+                keyspace.defer_eviction();
+                let edited = self.edit(keyspace, key, edit, execute);
+                keyspace.resume_eviction();
+                edited?
+            }
+            Record::Removal(_) => {
+                keyspace.remove(key.name);
+                true
+            }
+            Record::Time(_) | Record::Flush(_) | Record::Swap(..) => return Err(Damaged),
+        };
+        if !is_done {
+            keyspace.remove(key.name);
+        }
+        if keyspace.is_journaled() {
+            keyspace.close_changes();
+        }
+        Ok(if is_done { Applied::Done } else { Applied::Refused })
+    }
+
+    /// Stores the value whose last part has arrived. Returns whether there was room.
+    fn finish(&mut self, keyspace: &mut Keyspace<'_>, key: Key<'_>) -> Result<bool, Damaged> {
+        let Arriving { metadata, assembly, .. } = self.arriving.take().ok_or(Damaged)?;
+        let value = assembly.finish().map_err(|_| Damaged)?;
+        Ok(self.put(keyspace, key, (metadata, value.bytes()), |keyspace, at| match value {
+            Decoded::Str(string) => put_string(keyspace, key, (&string).into(), at),
+            Decoded::Object(object) => keyspace.put_object(key.name, object, at.unwrap_or(0)),
+        }))
+    }
+
+    /// Stores a value of some size by `put`, which gets its deadline. Returns whether there was room.
+    fn put(
+        &self,
+        keyspace: &mut Keyspace<'_>,
+        key: Key<'_>,
+        (metadata, bytes): (Metadata, usize),
+        put: impl FnOnce(&mut Keyspace<'_>, Option<u64>) -> Result<(), Error>,
+    ) -> bool {
+        let deadline = metadata.deadline.map(|at| shifted(at, self.shift_ms));
+        let bytes = key.name.len() + bytes;
+        let has_room = keyspace.has_room(bytes) || {
+            keyspace.remove(key.name);
+            keyspace.make_room(bytes).is_ok()
+        };
+        let is_stored = has_room && put(keyspace, deadline).is_ok();
+        if is_stored && deadline.is_none_or(|at| at > keyspace.now) {
+            let idle_s = metadata.frequency.is_none().then_some(metadata.idle_s);
+            keyspace.note_uses(key.name, idle_s, metadata.frequency);
+        }
+        is_stored
+    }
+
+    /// Repeats a change in place, at the sender's time. Returns whether that has succeeded.
+    fn edit(
+        &self,
+        keyspace: &mut Keyspace<'_>,
+        key: Key<'_>,
+        edit: &Edit<'_>,
+        execute: impl FnOnce(&mut Keyspace<'_>, &Edit<'_>) -> Result<bool, Damaged>,
+    ) -> Result<bool, Damaged> {
+        let Some(view) = keyspace.view_stored(key.name) else { return Ok(true) };
+        // The times in a stream are ids and history, not deadlines, so they are not shifted.
+        let is_stream =
+            matches!(view.value, Value::Collection(value) if value.kind() == Kind::Stream);
+        let then = if is_stream { edit.now } else { shifted(edit.now, self.shift_ms) };
+        let now = keyspace.now;
+        if !edit.words.is_empty() {
+            let is_due = view.expires_at.is_some_and(|at| at <= then.max(now));
+            if is_due && keyspace.set_deadline(key.name, None).is_err() {
+                return Ok(false);
+            }
+            let evictions = keyspace.evictions_near(key.name);
+            (keyspace.now, keyspace.keeps_expired_fields) = (then, true);
+            let executed = execute(keyspace, edit);
+            (keyspace.now, keyspace.keeps_expired_fields) = (now, false);
+            if now.abs_diff(then) > RECENT_MS {
+                keyspace.note_uses(key.name, Some(0), None);
+            }
+            // A command that is too large for deferred eviction may have evicted its own key, and created it anew.
+            if !executed? || keyspace.evictions_near(key.name) != evictions {
+                return Ok(false);
+            }
+        }
+        let deadline = edit.deadline.map(|at| shifted(at, self.shift_ms));
+        Ok(keyspace.set_deadline(key.name, deadline).is_ok())
+    }
+}
+
+fn put_string(
+    keyspace: &mut Keyspace<'_>,
+    key: Key<'_>,
+    value: Str<'_>,
+    deadline: Option<u64>,
+) -> Result<(), Error> {
+    keyspace.put(key.name, value, deadline.map_or(Expiry::Never, Expiry::At))
+}
+
+impl Drop for Receiver {
+    fn drop(&mut self) {
+        self.skip();
+        self.store.budget.horizon.set(self.id, None);
+    }
+}
