@@ -80,6 +80,7 @@
 //! - [`membership`]: a thread that finds the other members and exchanges messages with them. The only module that uses
 //!   libp2p.
 //! - [`node`], [`coordinator`]: the two roles, each a [`server::Service`].
+//! - `snapshot`: a node's keys and functions in a file.
 //! - [`server`]: listener, workers, connections, drain.
 //! - [`command`]: the table with one row per command ([`command::COMMANDS`]), and the handlers by family.
 //! - [`inspect`]: what a server reports about itself: INFO, its report, diagnoses.
@@ -148,6 +149,10 @@ pub mod script;
 pub mod server;
 mod short;
 pub mod slot;
+#[cfg(not(fuzzing))]
+mod snapshot;
+#[cfg(fuzzing)]
+pub mod snapshot;
 pub mod spec;
 mod start;
 pub mod state;

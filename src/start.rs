@@ -4,6 +4,7 @@ mod addresses;
 mod member;
 mod memory;
 mod signals;
+mod snapshots;
 
 pub(crate) use addresses::{has_address_flags, is_given};
 
@@ -16,6 +17,7 @@ use crate::metrics::Metrics;
 use crate::net::reachable;
 use crate::node::Node;
 use crate::server::{self, Listeners, Role, Running, Server};
+use crate::state::AtStop;
 use crate::stats::process;
 use crate::store::{Policy, Store};
 use addresses::address_flag;
@@ -66,6 +68,7 @@ fn configure(matches: &ArgMatches) -> Result<Config> {
                 .map_err(|reason| anyhow!("--{} {value:?}: {reason}", param.name))?;
         }
     }
+    snapshots::check(&config)?;
     config.set_usable_memory(process::usable_memory());
     if matches.try_get_one::<String>("maxmemory-clients").ok().flatten().is_none() {
         config.set_number(Id::MaxmemoryClients, memory::default_for_clients(matches));
@@ -215,6 +218,7 @@ fn start_node(
         part.attach(&server);
     }
     warn_if_open(&server, addr);
+    snapshots::open(&server, number)?;
     let (controls, shared) = (Arc::<Controls>::default(), server.clone());
     let make = move |worker| Node::new(store.clone(), &controls, &shared, worker);
     let mut running = server::start(server, listeners, make)?;
@@ -370,7 +374,17 @@ fn start_up(matches: &ArgMatches) -> Result<(Running, Vec<Running>)> {
     };
     let (coordinator, nodes) = if matches.get_flag("fixed") {
         let (nodes, addrs) = start_nodes(None)?;
-        (start_coordinator(&main, Backends::Nodes(addrs, &nodes), matches, 1)?.0, nodes)
+        snapshots::restore_fixed(&nodes, &addrs)?;
+        match start_coordinator(&main, Backends::Nodes(addrs, &nodes), matches, 1) {
+            Ok((coordinator, _)) => (coordinator, nodes),
+            Err(error) => {
+                // They have consumed their final snapshots.
+                for node in nodes {
+                    snapshots::stop(node, AtStop::Default);
+                }
+                return Err(error);
+            }
+        }
     } else {
         let file = text(matches, "cluster-key-file");
         let key = if file.is_empty() { ClusterKey::generate() } else { ClusterKey::read(&file) }?;

@@ -1,6 +1,7 @@
 //! Runs servers until a signal stops them.
 
-use super::member;
+use super::{member, snapshots};
+use crate::config::{SHUTDOWN_ON_SIGINT, SHUTDOWN_ON_SIGTERM};
 use crate::logging::say;
 use crate::server::{Running, Server};
 use anyhow::{Context, Result};
@@ -45,6 +46,8 @@ impl Signals {
             let _entered = runtime.enter();
             // As in Redis, SIGHUP does nothing: once it was caught, it does not end the process any more.
             drop(signal(SignalKind::hangup())?);
+            // A snapshot beyond `ulimit -f` then fails like one on a full disk.
+            drop(signal(SignalKind::from_raw(rustix::process::Signal::XFSZ.as_raw()))?);
             (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?)
         };
         Ok(Signals { runtime, terminate, interrupt, last: LastSignal::default() })
@@ -59,19 +62,20 @@ impl Signals {
             let mut ready = pin!(announce_ready(role, &main.server, &others));
             let (mut is_ready, mut is_leaving) = (false, false);
             loop {
-                let cause = tokio::select! {
+                let (cause, options) = tokio::select! {
                     () = &mut ready, if !is_ready => {
                         is_ready = true;
                         continue;
                     }
-                    _ = self.terminate.recv() => "SIGTERM",
-                    _ = self.interrupt.recv() => "interrupted",
+                    _ = self.terminate.recv() => ("SIGTERM", SHUTDOWN_ON_SIGTERM),
+                    _ = self.interrupt.recv() => ("interrupted", SHUTDOWN_ON_SIGINT),
                     () = main.server.stopped() => break,
                 };
                 if self.last.is_repeated() {
                     continue;
                 }
                 tracing::info!("{cause}: stopping");
+                snapshots::note_signal(&main.server, options);
                 if is_leaving {
                     tracing::warn!("second signal: keys that are not handed over yet are lost");
                     is_well = false;
@@ -84,11 +88,10 @@ impl Signals {
         });
         // Without this thread, the servers stop all the same.
         drop(std::thread::Builder::new().spawn(move || self.exit_if_interrupted()));
+        let at_stop = main.server.saves.at_stop();
         // The coordinator is stopped first, because its requests in flight still need the nodes.
         for running in std::iter::once(main).chain(others) {
-            running.server.stop();
-            is_well &= !running.server.has_failed();
-            running.join();
+            is_well &= snapshots::stop(running, at_stop);
         }
         tracing::info!("stopped");
         is_well

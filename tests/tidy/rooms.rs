@@ -13,6 +13,7 @@ const ROOMS: [&str; 26] = [
     "membership",
     "node",
     "coordinator",
+    "snapshot",
     "server",
     "command",
     "inspect",

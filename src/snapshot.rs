@@ -1,0 +1,98 @@
+//! Snapshots: a node's keys and functions in a file. A snapshot is the output of a journal reader, so it needs no fork,
+//! and is exact as of its end.
+//!
+//! A *final* snapshot is written after the node has stopped serving, and is renamed before it serves again. So loading
+//! it never brings back an overwritten value, as any other one may.
+//!
+//! All functions block, and their callers must hold no shard.
+
+mod background;
+mod directory;
+mod format;
+mod load;
+mod save;
+
+pub(crate) use format::Summary;
+#[cfg(fuzzing)]
+pub use format::fuzz;
+
+use crate::config::SAVE;
+use crate::slot::SlotSet;
+use crate::state::Server;
+use anyhow::{Result, anyhow, ensure};
+use directory::{FINAL, LATEST, UNLOADED};
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+/// Creates and locks the directory of a node, and starts the thread that saves on request and by the rules.
+pub(crate) fn open(server: &Arc<Server>, path: &Path) -> Result<()> {
+    let lock = directory::lock(path)?;
+    server.saves.set_directory(path.to_owned(), lock);
+    let has_final = has_final(path)?;
+    let loads_latest = server.member().is_none() && !server.config.text_of(SAVE).is_empty();
+    server.saves.is_suspended.store(has_final || loads_latest, Relaxed);
+    // The next save of the empty node would replace it before anybody could restore it.
+    if !has_final && !loads_latest && directory::rename(path, LATEST, UNLOADED)? {
+        tracing::warn!(
+            file = %path.join(UNLOADED).display(),
+            "the last run left no final snapshot. An earlier one is kept but not loaded, as it may have overwritten \
+             values: `larder import FILE ADDR` restores it"
+        );
+    }
+    background::start(server.clone())
+}
+
+/// Returns whether a directory has a snapshot that a node might load.
+pub(crate) fn has_any(directory: &Path) -> Result<bool> {
+    Ok(has_final(directory)? || directory::has(directory, LATEST)?)
+}
+
+fn has_final(directory: &Path) -> Result<bool> {
+    directory::has(directory, FINAL)
+}
+
+/// Writes the final snapshot of slots that the node no longer serves, with a note for the next process. No other
+/// snapshot is saved until [`consume_final`].
+pub(crate) fn save_final(server: &Server, slots: SlotSet, note: &[u8]) -> Result<Summary> {
+    server.saves.is_suspended.store(true, Relaxed);
+    tracing::info!("saving the final snapshot");
+    Ok(save::save(server, FINAL, slots, note, &|| Ok(()))?.0)
+}
+
+/// Describes the final snapshot of a directory, without reading its keys.
+pub(crate) fn inspect_final(directory: &Path) -> Result<Option<Summary>> {
+    has_final(directory)?.then(|| load::inspect(&directory.join(FINAL))).transpose()
+}
+
+/// Loads the final snapshot into an empty node that does not serve yet. After an error, the node is still empty.
+pub(crate) fn load_final(server: &Server) -> Result<Summary> {
+    load::load(server, &directory::of(server)?.join(FINAL))
+}
+
+/// Durably turns the final snapshot, if there is one, into an ordinary one. The node may serve afterwards.
+pub(crate) fn consume_final(server: &Server) -> Result<()> {
+    directory::rename(directory::of(server)?, FINAL, LATEST)?;
+    server.saves.is_suspended.store(false, Relaxed);
+    Ok(())
+}
+
+/// Loads what a node outside a cluster starts with. [`consume_final`] must follow.
+pub(crate) fn load_alone(server: &Server) -> Result<()> {
+    let path = directory::of(server)?;
+    let load = || {
+        if let Some(summary) = inspect_final(path)? {
+            ensure!(
+                summary.note.is_empty(),
+                "{} belongs to a member of a cluster, which this node is not",
+                path.join(FINAL).display()
+            );
+            load_final(server)?;
+        } else if directory::has(path, LATEST)? {
+            load::load(server, &path.join(LATEST))?;
+            tracing::warn!("the last run left no final snapshot: its later changes are lost");
+        }
+        Ok(())
+    };
+    load().map_err(|error| anyhow!("{error:#}. The file is kept: move it away to start without it"))
+}

@@ -1,0 +1,74 @@
+//! The thread that saves while a node serves: for SAVE, BGSAVE and the `save` rules.
+
+use super::directory::LATEST;
+use super::save::save;
+use crate::config::SAVE;
+use crate::slot::SlotSet;
+use crate::state::{Saved, Server};
+use anyhow::{Context, Result, ensure};
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, Instant};
+
+/// How often the rules are checked.
+const TICK: Duration = Duration::from_millis(250);
+/// How long they rest after a failure, as in Redis.
+const RETRY: Duration = Duration::from_secs(5);
+
+/// Starts the thread. Nobody joins it, as a frozen disk must not hold up SHUTDOWN NOSAVE.
+pub(super) fn start(server: Arc<Server>) -> Result<()> {
+    let thread = std::thread::Builder::new().name("snapshots".to_owned());
+    thread.spawn(move || run(&server)).map(drop).context("cannot start the thread for snapshots")
+}
+
+fn run(server: &Server) {
+    let (mut saved_at, mut retry_at) = (Instant::now(), Instant::now());
+    // It outlasts the workers, so that a SAVE during the stop is answered.
+    loop {
+        let is_due = || Instant::now() >= retry_at && is_due(server, saved_at.elapsed());
+        if !server.saves.await_request(TICK) && !is_due() {
+            continue;
+        }
+        server.saves.begin();
+        let result = save_latest(server).map_err(|error| format!("{error:#}"));
+        match &result {
+            Ok(_) => saved_at = Instant::now(),
+            Err(_) if is_suspended(server) => {}
+            Err(reason) => {
+                tracing::error!("{reason}; the previous snapshot stays");
+                retry_at = Instant::now() + RETRY;
+            }
+        }
+        server.saves.end(&result);
+    }
+}
+
+fn is_suspended(server: &Server) -> bool {
+    server.is_stopping() || server.saves.is_suspended.load(Relaxed)
+}
+
+/// Returns whether a rule asks for a save, this long after the last one.
+fn is_due(server: &Server, elapsed: Duration) -> bool {
+    let Some(store) = server.store.as_ref().filter(|_| !is_suspended(server)) else { return false };
+    let rules = server.config.text_of(SAVE);
+    let numbers: Vec<u64> = rules.split(' ').filter_map(|word| word.parse().ok()).collect();
+    let ripe = numbers.as_chunks().0.iter().filter(|[seconds, _]| elapsed.as_secs() >= *seconds);
+    let least = ripe.map(|[_, changes]| *changes).min();
+    least.is_some_and(|least| server.unsaved_changes(&store.lock_none(0, 0)) >= least)
+}
+
+fn save_latest(server: &Server) -> Result<Saved> {
+    let fences = server.member().and_then(|cluster| cluster.fences.as_ref());
+    let first = fences.map(|fences| fences.current());
+    let slots = first.as_ref().map_or_else(SlotSet::all, |fence| fence.slots().clone());
+    let check = || {
+        ensure!(!is_suspended(server), "the node is starting or stopping");
+        if let Some((first, fences)) = first.as_ref().zip(fences) {
+            // Their keys would be in the snapshot of neither owner.
+            let has_lost = first.has_more_than(&fences.current());
+            ensure!(!has_lost, "slots have moved to another node meanwhile; try again");
+        }
+        Ok(())
+    };
+    Ok(save(server, LATEST, slots, &[], &check)?.1)
+}

@@ -1,0 +1,111 @@
+//! The files in a node's `--snapshot-dir`, and its lock.
+
+use crate::state::Server;
+use anyhow::{Context, Result, bail};
+use std::fs::{self, DirBuilder, File, TryLockError};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+/// Written at a stop. The node has not served since.
+pub(super) const FINAL: &str = "final.snapshot";
+/// The newest of the other snapshots.
+pub(super) const LATEST: &str = "latest.snapshot";
+/// What was the latest one when the node started without it.
+pub(super) const UNLOADED: &str = "unloaded.snapshot";
+const LOCK: &str = "snapshot.lock";
+
+/// How long another process may take to begin its final snapshot, or to exit after it.
+const LOCK_PATIENCE: Duration = Duration::from_secs(2);
+/// How long that snapshot may stay the same size, as it does while it is synced.
+const SYNC_PATIENCE: Duration = Duration::from_secs(60);
+
+pub(super) fn of(server: &Server) -> Result<&Path> {
+    server.saves.directory().context("there is no --snapshot-dir")
+}
+
+pub(super) fn has(directory: &Path, name: &str) -> Result<bool> {
+    let path = directory.join(name);
+    path.try_exists().with_context(|| format!("cannot read {}", path.display()))
+}
+
+/// Creates and locks a directory, and removes the remains of interrupted saves.
+pub(super) fn lock(directory: &Path) -> Result<File> {
+    let unusable = || format!("cannot use {} for snapshots (--snapshot-dir)", directory.display());
+    DirBuilder::new().recursive(true).mode(0o700).create(directory).with_context(unusable)?;
+    let file = File::options().append(true).create(true).mode(0o600).open(directory.join(LOCK));
+    let file = file.with_context(unusable)?;
+    // SHUTDOWN returns before the final snapshot is written, so a script may start the next process that early.
+    let (mut since, mut written) = (Instant::now(), None);
+    while let Err(error) = file.try_lock() {
+        if let TryLockError::Error(error) = error {
+            return Err(error).with_context(unusable);
+        }
+        let size = fs::metadata(temporary(directory, FINAL)).ok().map(|file| file.len());
+        if size != written {
+            if written.is_none() {
+                tracing::info!("waiting for the previous process to save its final snapshot");
+            }
+            (since, written) = (Instant::now(), size);
+        }
+        if since.elapsed() > if size.is_some() { SYNC_PATIENCE } else { LOCK_PATIENCE } {
+            bail!("{}: another process uses it; each node needs its own", unusable());
+        }
+        std::thread::sleep(Duration::from_millis(20));
+    }
+    // This also finds a directory that cannot be written now, and not at the stop.
+    for name in [FINAL, LATEST] {
+        Draft::create(directory, name).with_context(unusable)?;
+    }
+    Ok(file)
+}
+
+/// Renames a file durably. Returns whether it exists.
+pub(super) fn rename(directory: &Path, from: &str, to: &str) -> Result<bool> {
+    let from = directory.join(from);
+    match fs::rename(&from, directory.join(to)).and_then(|()| sync(directory)) {
+        Ok(()) => Ok(true),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
+        Err(error) => Err(error).context(format!("cannot rename {} to {to}", from.display())),
+    }
+}
+
+fn sync(directory: &Path) -> io::Result<()> {
+    File::open(directory)?.sync_all()
+}
+
+fn temporary(directory: &Path, name: &str) -> PathBuf {
+    directory.join(format!("{name}.tmp"))
+}
+
+/// A file that gets its name when it is complete, and is removed otherwise.
+pub(super) struct Draft<'a> {
+    pub(super) file: File,
+    directory: &'a Path,
+    name: &'a str,
+}
+
+impl<'a> Draft<'a> {
+    pub(super) fn create(directory: &'a Path, name: &'a str) -> io::Result<Self> {
+        let path = temporary(directory, name);
+        // If one stays, the next line fails.
+        drop(fs::remove_file(&path));
+        let file = File::options().write(true).create_new(true).mode(0o600).open(path)?;
+        Ok(Draft { file, directory, name })
+    }
+
+    /// Durably replaces the file of its name.
+    pub(super) fn commit(self) -> io::Result<()> {
+        self.file.sync_all()?;
+        fs::rename(temporary(self.directory, self.name), self.directory.join(self.name))?;
+        sync(self.directory)
+    }
+}
+
+impl Drop for Draft<'_> {
+    fn drop(&mut self) {
+        // After a commit there is none.
+        drop(fs::remove_file(temporary(self.directory, self.name)));
+    }
+}

@@ -1,0 +1,79 @@
+//! Writes a snapshot.
+
+use super::directory::{self, Draft};
+use super::format::{RECORDS, Summary, Writer};
+use crate::journal;
+use crate::slot::SlotSet;
+use crate::state::{Saved, Server};
+use anyhow::{Context, Result, ensure};
+use std::io::{BufWriter, Write};
+use std::sync::PoisonError;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Instant;
+
+const BUFFER_BYTES: usize = 256 << 10;
+
+/// Saves the keys of some slots under a name in the node's directory. An error of `check` cancels that.
+pub(super) fn save(
+    server: &Server,
+    name: &str,
+    slots: SlotSet,
+    note: &[u8],
+    check: &dyn Fn() -> Result<()>,
+) -> Result<(Summary, Saved)> {
+    let (directory, began) = (directory::of(server)?, Instant::now());
+    let _writing = server.saves.writing.lock().unwrap_or_else(PoisonError::into_inner);
+    let save = || {
+        let draft = Draft::create(directory, name)?;
+        let out = BufWriter::with_capacity(BUFFER_BYTES, &draft.file);
+        let written = write(server, Writer::new(out)?, slots, note, check)?;
+        draft.commit()?;
+        anyhow::Ok(written)
+    };
+    let path = directory.join(name);
+    let (summary, saved) = save().with_context(|| format!("cannot save {}", path.display()))?;
+    let ms = began.elapsed().as_millis() as u64;
+    tracing::info!(file = %path.display(), keys = summary.keys, bytes = saved.bytes, ms, "snapshot saved");
+    Ok((summary, saved))
+}
+
+fn write(
+    server: &Server,
+    mut writer: Writer<impl Write>,
+    slots: SlotSet,
+    note: &[u8],
+    check: &dyn Fn() -> Result<()>,
+) -> Result<(Summary, Saved)> {
+    let store = server.store.as_ref().context("a coordinator has no keys")?;
+    let now = || server.now_us() / 1000;
+    let mut block = Vec::new();
+    let mut drain = |reader: &mut journal::Reader| loop {
+        check()?;
+        block.clear();
+        if !reader.read(&mut block)? {
+            return anyhow::Ok(());
+        }
+        writer.frame(RECORDS, &block)?;
+    };
+    let mut reader = journal::Reader::new(store.clone(), slots.clone());
+    while reader.fill(now()) {
+        server.saves.set_visited(reader.visited());
+        drain(&mut reader)?;
+    }
+    drain(&mut reader)?;
+    // Counted before the end, so that no change passes as saved that is not.
+    let changes = server.change_count(&store.lock_none(0, now()));
+    reader.end();
+    ensure!(
+        !server.saves.is_torn.load(Relaxed),
+        "the stop has interrupted a script that had written"
+    );
+    let (unix_ms, libraries) = (now(), server.scripts.libraries.notices());
+    let (used_memory, maxmemory) = (store.budget.used() as u64, store.budget.limit());
+    let keys = store.lock_none(0, unix_ms).keys_of(&slots);
+    drain(&mut reader)?;
+    libraries.iter().try_for_each(|notice| writer.library(notice))?;
+    let summary = Summary { unix_ms, keys, used_memory, maxmemory, note: note.to_vec() };
+    let bytes = writer.end(&summary)?;
+    Ok((summary, Saved { unix_s: unix_ms / 1000, bytes, changes }))
+}

@@ -1,0 +1,99 @@
+//! `--snapshot-dir` at the start and at the stop. Nodes outside a cluster load and save here; members need the
+//! authority for that.
+
+use crate::cluster::SlotTable;
+use crate::config::{Config, Misuse, PARAMS, SNAPSHOT_DIR, Setting};
+use crate::server::{Running, Server};
+use crate::slot::SlotSet;
+use crate::snapshot;
+use crate::state::AtStop;
+use anyhow::{Result, bail};
+use std::path::PathBuf;
+use std::sync::Arc;
+
+/// The directories of `up --fixed` are named by slots, since the order of its nodes depends on their ports.
+const SLOTS: &str = "slots-";
+
+fn directory(config: &Config) -> Option<PathBuf> {
+    Some(config.text_of(SNAPSHOT_DIR)).filter(|path| !path.is_empty()).map(PathBuf::from)
+}
+
+/// Refuses flags that ask for snapshots without a directory.
+pub(super) fn check(config: &Config) -> Result<()> {
+    match PARAMS.iter().find(|param| config.lacks_snapshot_dir(param, &config.get(param))) {
+        Some(param) => bail!(Misuse(format!("--{} needs --snapshot-dir", param.name))),
+        None => Ok(()),
+    }
+}
+
+/// Prepares a node that does not listen yet. `number` is its number in `up`.
+pub(super) fn open(server: &Arc<Server>, number: Option<u16>) -> Result<()> {
+    let Some(path) = directory(&server.config) else { return Ok(()) };
+    match (server.member(), number) {
+        (Some(_), Some(number)) => snapshot::open(server, &path.join(format!("node-{number}"))),
+        (Some(_), None) => snapshot::open(server, &path),
+        (None, Some(_)) => {
+            // Until `restore_fixed`.
+            server.begin_pause(u64::MAX, true, 0);
+            Ok(())
+        }
+        (None, None) => {
+            snapshot::open(server, &path)?;
+            snapshot::load_alone(server)?;
+            snapshot::consume_final(server)
+        }
+    }
+}
+
+/// Loads the snapshots of the nodes of `up --fixed`, all or none.
+pub(super) fn restore_fixed(nodes: &[Running], addrs: &[String]) -> Result<()> {
+    let Some(root) = nodes.first().and_then(|node| directory(&node.server.config)) else {
+        return Ok(());
+    };
+    let table = SlotTable::even(addrs.to_vec()).map_err(Misuse)?;
+    let slots = addrs.iter().filter_map(|addr| table.slots_of(addr));
+    let paths: Vec<_> =
+        slots.map(|slots| root.join(format!("{SLOTS}{}-{}", slots.start(), slots.end()))).collect();
+    for entry in root.read_dir().into_iter().flatten().flatten() {
+        let (path, name) = (entry.path(), entry.file_name());
+        let is_other = name.to_string_lossy().starts_with(SLOTS) && !paths.contains(&path);
+        if is_other && snapshot::has_any(&path)? {
+            bail!(
+                "{} was saved with another number of --nodes: start with that number, or use another --snapshot-dir \
+                 and `larder import` the files",
+                path.display()
+            );
+        }
+    }
+    for (node, path) in nodes.iter().zip(&paths) {
+        snapshot::open(&node.server, path)?;
+        snapshot::load_alone(&node.server)?;
+    }
+    for node in nodes {
+        snapshot::consume_final(&node.server)?;
+        node.server.end_pause();
+    }
+    Ok(())
+}
+
+/// Applies the options that a parameter gives to a signal.
+pub(super) fn note_signal(server: &Server, options: Setting) {
+    let options = server.config.text_of(options);
+    let is_given = |word: &str| options.split(' ').any(|given| given.eq_ignore_ascii_case(word));
+    server.saves.set_at_stop(AtStop::of(is_given));
+}
+
+/// Stops a server. A node outside a cluster then writes its final snapshot, unless it or the whole `process` was told
+/// not to. Returns whether nothing has failed.
+pub(super) fn stop(running: Running, process: AtStop) -> bool {
+    let server = running.server.clone();
+    server.stop();
+    running.join();
+    let is_declined = [process, server.saves.at_stop()].contains(&AtStop::NoSave);
+    let saves = server.saves.directory().is_some() && server.member().is_none() && !is_declined;
+    if saves && let Err(error) = snapshot::save_final(&server, SlotSet::all(), &[]) {
+        tracing::error!("{error:#}; there is no final snapshot");
+        return false;
+    }
+    !server.has_failed()
+}
