@@ -48,6 +48,7 @@ mod reading;
 mod recorded;
 mod routed_messages;
 mod sandbox;
+mod saving;
 mod scripts;
 mod server;
 mod sets;

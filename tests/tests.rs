@@ -16,6 +16,7 @@ mod metrics;
 mod protocol;
 mod redis_rs;
 mod releases;
+mod snapshots;
 mod startup;
 mod statistics;
 mod tidy;

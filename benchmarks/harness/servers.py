@@ -87,7 +87,7 @@ class Server:
         self.start_seconds = None
         self.start_rss = None
 
-    def start(self):
+    def start(self, seconds=READY_SECONDS, pause=0.0005):
         """Starts the process and waits for its first PONG."""
         env = {k: v for k, v in os.environ.items() if not k.startswith("LARDER_")}
         with self.log.open("wb") as log:
@@ -105,9 +105,9 @@ class Server:
         while not self.answers(b"*1\r\n$4\r\nPING\r\n", b"+PONG\r\n"):
             if self.process.poll() is not None:
                 raise BenchError(f"{self.name} ended with code {self.process.returncode}: {self.tail()}")
-            if time.monotonic() - began > READY_SECONDS:
-                raise BenchError(f"{self.name} did not answer PING in {READY_SECONDS} s: {self.tail()}")
-            time.sleep(0.0005)
+            if time.monotonic() - began > seconds:
+                raise BenchError(f"{self.name} did not answer PING in {seconds} s: {self.tail()}")
+            time.sleep(pause)
         self.start_seconds = time.monotonic() - began
         self.start_rss = self.rss()
 

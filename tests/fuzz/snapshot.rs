@@ -1,0 +1,5 @@
+//! Any bytes as a snapshot file: the reader does not panic, and allocates nothing for a length that is only announced.
+
+#![no_main]
+
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| larder::snapshot::fuzz(bytes));
