@@ -67,7 +67,7 @@ pub(crate) fn inspect_final(directory: &Path) -> Result<Option<Summary>> {
 
 /// Loads the final snapshot into an empty node that does not serve yet. After an error, the node is still empty.
 pub(crate) fn load_final(server: &Server) -> Result<Summary> {
-    load::load(server, &directory::of(server)?.join(FINAL))
+    load::logged(server, &directory::of(server)?.join(FINAL))
 }
 
 /// Durably turns the final snapshot, if there is one, into an ordinary one. The node may serve afterwards.
@@ -89,7 +89,7 @@ pub(crate) fn load_alone(server: &Server) -> Result<()> {
             );
             load_final(server)?;
         } else if directory::has(path, LATEST)? {
-            load::load(server, &path.join(LATEST))?;
+            load::logged(server, &path.join(LATEST))?;
             tracing::warn!("the last run left no final snapshot: its later changes are lost");
         }
         Ok(())

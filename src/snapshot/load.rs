@@ -27,8 +27,23 @@ pub(super) fn inspect(path: &Path) -> Result<Summary> {
     Ok(open(path)?.1)
 }
 
-/// Loads a file into an empty node that does not serve.
-pub(super) fn load(server: &Server, path: &Path) -> Result<Summary> {
+/// Loads a file, with progress in the log.
+pub(super) fn logged(server: &Server, path: &Path) -> Result<Summary> {
+    let mut logged = Instant::now();
+    load(server, path, &mut |done, total| {
+        if logged.elapsed() >= PROGRESS_EVERY {
+            logged = Instant::now();
+            tracing::info!(percent = done * 100 / total, "loading the snapshot");
+        }
+    })
+}
+
+/// Loads a file into an empty node that does not serve. `progress` gets the bytes so far, and in all.
+pub(crate) fn load(
+    server: &Server,
+    path: &Path,
+    progress: &mut dyn FnMut(u64, u64),
+) -> Result<Summary> {
     let store = server.store.as_ref().context("a coordinator has no keys")?;
     let ((reader, summary), began) = (open(path)?, Instant::now());
     let (file, now) = (path.display(), || server.now_us() / 1000);
@@ -41,7 +56,7 @@ pub(super) fn load(server: &Server, path: &Path) -> Result<Summary> {
     }
     let needed = format_size(summary.used_memory.div_ceil(1 << 20).saturating_mul(1 << 20));
     let no_room = format!("it needs a --maxmemory of about {needed}, not {}", format_size(limit));
-    let replayed = replay(server, reader, &no_room);
+    let replayed = replay(server, reader, &no_room, progress);
     server.config.apply_to(store);
     let mut keyspace = store.lock_none(0, now());
     if let Err(error) = replayed {
@@ -58,8 +73,13 @@ pub(super) fn load(server: &Server, path: &Path) -> Result<Summary> {
     Ok(summary)
 }
 
-fn replay(server: &Server, mut reader: Reader<BufReader<File>>, no_room: &str) -> Result<()> {
-    let (mut replay, mut libraries, mut logged) = (Replay::new(server), Vec::new(), Instant::now());
+fn replay(
+    server: &Server,
+    mut reader: Reader<BufReader<File>>,
+    no_room: &str,
+    progress: &mut dyn FnMut(u64, u64),
+) -> Result<()> {
+    let (mut replay, mut libraries) = (Replay::new(server), Vec::new());
     loop {
         let offset = reader.offset;
         match reader.next()? {
@@ -75,10 +95,7 @@ fn replay(server: &Server, mut reader: Reader<BufReader<File>>, no_room: &str) -
             }
             None => break,
         }
-        if logged.elapsed() >= PROGRESS_EVERY {
-            logged = Instant::now();
-            tracing::info!(percent = reader.offset * 100 / reader.end, "loading the snapshot");
-        }
+        progress(reader.offset, reader.end);
     }
     for (notice, library) in libraries {
         server.scripts.libraries.follow(&notice, library);

@@ -59,6 +59,11 @@ def larder_command(binary, target, port):
     return [str(binary), *role, "--enable-debug-command", "yes", "--maxmemory", "0", "--maxmemory-policy", "noeviction"]
 
 
+def snapshot_flags(binary, folder):
+    """Returns the flags with which Larder can save, and yet starts empty every time."""
+    return [] if Path(binary).name == "redis-server" else ["--snapshot-dir", str(folder), "--shutdown-on-sigterm", "nosave"]
+
+
 def environment():
     """Returns the environment of this process without settings for Larder."""
     return {name: value for name, value in os.environ.items() if not name.startswith("LARDER_")}
