@@ -5,7 +5,7 @@ use super::{report, root, sources};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The top-level modules. Each depends only on those after it. `src/lib.rs` lists the same order.
-const ROOMS: [&str; 26] = [
+const ROOMS: [&str; 27] = [
     "cli",
     "start",
     "client",
