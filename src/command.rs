@@ -61,6 +61,16 @@ pub(crate) use tracking::watch_link;
 pub(crate) use types::elements::scan_cursor;
 pub(crate) use types::streams::{entry_after, group_name, settle, stream_id};
 
+/// Applies any bytes to a small store as a block of the journal, for the fuzzer.
+#[cfg(fuzzing)]
+pub fn fuzz_journal(block: &[u8]) {
+    use crate::state::{Role, Server};
+    use crate::store::{Policy, Store};
+    let store = Some(Store::new(8 << 20, Policy::AllkeysLru).into());
+    let server = Server::new(Role::Node, Default::default(), store, 1, entries());
+    Replay::new(&server).apply(&server, block).ok();
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

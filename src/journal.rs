@@ -12,7 +12,7 @@ mod receiver;
 mod record;
 
 pub(crate) use queue::frozen;
-pub(crate) use reader::{Overflow, Reader};
+pub(crate) use reader::Reader;
 pub(crate) use receiver::{Applied, Receiver, shifted};
 pub(crate) use record::{Damaged, Edit, Key, Record, Records};
 

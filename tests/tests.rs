@@ -11,6 +11,7 @@ mod commands;
 mod docs;
 mod failure;
 mod installing;
+mod journal;
 mod limits;
 mod metrics;
 mod protocol;

@@ -1,10 +1,11 @@
 //! Finds the row of a request in the command table.
 
 use super::index::{Found, Numbered};
+use super::replay::Replay;
 use super::table::INDEX;
 use crate::resp::{Args, Error};
 use crate::spec::Entry;
-use crate::state::Queue;
+use crate::state::{Queue, Server};
 
 /// Returns every command and subcommand, by id.
 pub fn all() -> &'static [Numbered] {
@@ -60,6 +61,13 @@ pub(crate) fn with_wrong_arity(args: Args<'_>) -> Option<Found> {
 /// Finds a top-level command by its case-insensitive name.
 pub(crate) fn find(name: &[u8]) -> Option<Found> {
     INDEX.find(name)
+}
+
+impl Replay {
+    /// Prepares to fill the store of a node, with the commands of the table.
+    pub(crate) fn new(server: &Server) -> Self {
+        Replay::of(&INDEX, server, server.store.clone())
+    }
 }
 
 #[cfg(test)]

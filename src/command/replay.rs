@@ -1,8 +1,9 @@
 //! Applies blocks of the journal: locks the key of each record, and executes the commands among them.
 
 use super::executor::{Actor, only_key};
+use super::index::Index;
+use super::room::make_room;
 use super::row::Context;
-use super::{lookup, make_room};
 use crate::journal::{Applied, Damaged, Edit, Key, Receiver, Record, Records};
 use crate::resp::{ArgsBuf, Output, Proto, Reply};
 use crate::spec::flag;
@@ -37,7 +38,7 @@ pub(super) enum Scope<'a> {
 
 /// Applies a block, for a session that imports keys. Returns the keys that are missing for lack of memory.
 pub(super) fn apply(
-    (server, session): (&Server, &mut Session),
+    (index, server, session): (&'static Index, &Server, &mut Session),
     receiver: &mut Receiver,
     (block, mut scope): (&[u8], Scope<'_>),
 ) -> Result<HashSet<(u8, Vec<u8>)>, Failure> {
@@ -85,7 +86,7 @@ pub(super) fn apply(
             keyspace.lock_key(hash).map_err(|Busy| Failure::Busy)?;
             keyspace.switch_to(key.db, now, key.name, hash);
             let applied = receiver.apply(&mut keyspace, (key, &record), |keyspace, edit| {
-                execute(&mut Context::new(server, session, keyspace), key, edit)
+                execute(index, &mut Context::new(server, session, keyspace), key, edit)
             })?;
             keyspace.release();
             if applied == Applied::Refused {
@@ -110,10 +111,15 @@ fn apply_keyless(receiver: &mut Receiver, record: &Record<'_>, scope: &Scope<'_>
 }
 
 /// Executes the command of a record. Returns whether it has succeeded.
-fn execute(cx: &mut Context<'_, '_>, key: Key<'_>, edit: &Edit<'_>) -> Result<bool, Damaged> {
+fn execute(
+    index: &'static Index,
+    cx: &mut Context<'_, '_>,
+    key: Key<'_>,
+    edit: &Edit<'_>,
+) -> Result<bool, Damaged> {
     let request = ArgsBuf::build(&edit.words);
     let args = request.args();
-    let found = lookup(args).map_err(|_| Damaged)?;
+    let found = index.lookup(args).map_err(|_| Damaged)?;
     if only_key(found.row, args) != Some(key.name) {
         return Err(Damaged);
     }
@@ -127,27 +133,26 @@ fn execute(cx: &mut Context<'_, '_>, key: Key<'_>, edit: &Edit<'_>) -> Result<bo
 
 /// Applies a journal to a whole store that serves no clients.
 pub(crate) struct Replay {
+    index: &'static Index,
     receiver: Option<Receiver>,
     session: Session,
 }
 
 impl Replay {
-    /// Prepares to fill the store of a node.
-    pub(crate) fn new(server: &Server) -> Self {
-        Replay::of(server, server.store.clone())
-    }
-
     /// Prepares to fill any store.
-    pub(super) fn of(server: &Server, store: Option<Arc<Store>>) -> Self {
+    pub(super) fn of(index: &'static Index, server: &Server, store: Option<Arc<Store>>) -> Self {
         let mut session = Session::new(Client::inner(0), server);
         session.begin_import();
-        Replay { receiver: store.map(|store| Receiver::new(store, 0)), session }
+        Replay { index, receiver: store.map(|store| Receiver::new(store, 0)), session }
     }
 
     /// Applies a block. Returns the number of keys for which there was no memory.
     pub(crate) fn apply(&mut self, server: &Server, block: &[u8]) -> Result<usize, Damaged> {
         let receiver = self.receiver.as_mut().ok_or(Damaged)?;
-        let missing = apply((server, &mut self.session), receiver, (block, Scope::All));
+        let missing = apply((self.index, server, &mut self.session), receiver, (block, Scope::All));
         missing.map(|missing| missing.len()).map_err(|_| Damaged)
     }
 }
+
+#[cfg(test)]
+mod tests;

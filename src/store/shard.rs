@@ -2,6 +2,7 @@
 
 mod change;
 mod flush;
+mod journal;
 mod lookup;
 mod objects;
 mod readers;

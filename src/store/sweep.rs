@@ -35,7 +35,12 @@ impl ScanCursor {
 
     /// Returns the beginnings of walks over one shard each.
     pub fn of_each_shard() -> impl Iterator<Item = Self> {
-        (0..SHARDS).map(|shard| ScanCursor { shard, position: 0, is_of_one_shard: true })
+        (0..SHARDS).map(|shard| ScanCursor::within(shard, 0))
+    }
+
+    /// Returns a position in a walk over one shard.
+    pub(super) fn within(shard: usize, position: u32) -> Self {
+        ScanCursor { shard, position, is_of_one_shard: true }
     }
 
     /// Returns the beginning of a shard.

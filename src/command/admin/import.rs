@@ -2,6 +2,7 @@
 //! IMPORTED and LOST. With LARDER FLUSHED and RENEW, it copies databases again that were flushed meanwhile.
 
 use crate::cluster::{ClusterHandle, Epoch, Incomplete, Order, SLOTS, SlotSet, StringCopy};
+use crate::command::index::Index;
 use crate::command::options::{db, int, positive};
 use crate::command::replay::{self, Failure, Scope};
 use crate::command::row::{Context, Walk};
@@ -57,7 +58,8 @@ pub(crate) fn begin(
 
 /// `LARDER JOURNAL version shift records`: `shift` milliseconds are added to the sender's deadlines. Replies with a
 /// removal for each key that is missing now for lack of memory.
-pub(crate) fn journal(
+pub(in crate::command) fn journal(
+    index: &'static Index,
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -81,7 +83,7 @@ pub(crate) fn journal(
     }
     let block = (args.at(4), Scope::Slots(&mut admits));
     let missing =
-        replay::apply((cx.server, cx.session), &mut receiver, block).map_err(|failure| {
+        replay::apply((index, cx.server, cx.session), &mut receiver, block).map_err(|failure| {
             match failure {
                 Failure::Damaged => Error::new("ERR Bad data format"),
                 Failure::Busy => cx.server.scripts.running.busy(),

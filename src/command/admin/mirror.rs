@@ -2,6 +2,7 @@
 
 use super::debug::digest;
 use crate::collections::Collection;
+use crate::command::index::Index;
 use crate::command::options::positive;
 use crate::command::replay::Replay;
 use crate::command::row::Context;
@@ -17,7 +18,8 @@ use std::sync::Arc;
 
 /// `DEBUG MIRROR steps`: completes and checks the last copy. Unless `steps` is 0, begins another one, with this many
 /// steps of its walk. Other clients must not write meanwhile.
-pub(crate) fn mirror(
+pub(in crate::command) fn mirror(
+    index: &'static Index,
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
@@ -26,7 +28,7 @@ pub(crate) fn mirror(
     if let Some(store) = cx.server.store.as_ref().filter(|_| !cx.session.in_script) {
         let mut current = cx.server.mirror.lock();
         if let Some(reader) = current.take() {
-            check(cx.server, store, reader).map_err(|error| format!("ERR {error}"))?;
+            check(index, cx.server, store, reader).map_err(|error| format!("ERR {error}"))?;
         }
         if steps > 0 {
             let reader = current.insert(Reader::new(store.clone(), SlotSet::all()));
@@ -37,9 +39,14 @@ pub(crate) fn mirror(
     Ok(())
 }
 
-fn check(server: &Server, store: &Store, mut reader: Reader) -> anyhow::Result<()> {
+fn check(
+    index: &'static Index,
+    server: &Server,
+    store: &Store,
+    mut reader: Reader,
+) -> anyhow::Result<()> {
     let copy = Arc::new(Store::new(0, Policy::NoEviction));
-    let (mut replay, mut block) = (Replay::of(server, Some(copy.clone())), Vec::new());
+    let (mut replay, mut block) = (Replay::of(index, server, Some(copy.clone())), Vec::new());
     while reader.fill(now_us() / 1000) {}
     reader.end();
     while reader.read(&mut block)? {

@@ -1,0 +1,131 @@
+//! Connects a reader of the journal to the shards, and walks through them for it.
+
+use super::journal::{Change, Recorder, Tap, Taps};
+use super::sweep::{BUCKETS_PER_STEP, Limit, ScanCursor};
+use super::{SHARDS, Shard, Store};
+use crate::slot::SlotSet;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+/// A step of a walk ends with the bucket that brings its entries to this many bytes.
+const STEP_BYTES: usize = 32 << 10;
+
+/// Connects a reader to a store, until it is dropped. Whoever uses it must hold no shard lock.
+pub(crate) struct Feed {
+    store: Arc<Store>,
+    recorder: Arc<dyn Recorder>,
+    /// The shards that the walk has not finished, as a bit set, and the one that it visited last.
+    unfinished: u32,
+    turn: usize,
+}
+
+impl Feed {
+    /// Connects a reader to the keys of some slots, of which it has none yet.
+    pub(crate) fn new(store: Arc<Store>, slots: SlotSet, recorder: Arc<dyn Recorder>) -> Self {
+        store.feeds.fetch_add(1, Relaxed);
+        let slots = Arc::new(slots);
+        for index in 0..SHARDS {
+            let (recorder, slots) = (recorder.clone(), slots.clone());
+            let tap = Tap { recorder, slots, filling: u16::MAX, cursor: Some(0) };
+            store.lock(index).followers.journal.taps.push(tap);
+        }
+        Feed { store, recorder, unfinished: super::ALL, turn: 0 }
+    }
+
+    fn tap<'s>(&self, shard: &'s mut Shard) -> Option<&'s mut Tap> {
+        let taps = &mut shard.followers.journal.taps;
+        taps.iter_mut().find(|tap| Arc::ptr_eq(&tap.recorder, &self.recorder))
+    }
+
+    /// Returns whether the walk has more to visit.
+    pub(crate) fn is_filling(&self) -> bool {
+        self.unfinished != 0
+    }
+
+    /// Continues the walk for about 0.1 ms. Returns the number of keys that it has reported, and their memory.
+    ///
+    /// The shards take turns. A full receiver evicts mostly from the shard that a key goes to, so it would otherwise keep
+    /// all keys of the first shards, even unused ones.
+    pub(crate) fn step(&mut self, now: u64) -> (u64, usize) {
+        let mut turns = (1..=SHARDS).map(|ahead| (self.turn + ahead) % SHARDS);
+        let Some(index) = turns.find(|index| self.unfinished >> index & 1 == 1) else {
+            return (0, 0);
+        };
+        self.turn = index;
+        let mut shard = self.store.lock_current(index);
+        let Some(tap) = self.tap(&mut shard) else { return (0, 0) };
+        let (slots, filling) = (tap.slots.clone(), tap.filling);
+        let mut cursor = ScanCursor::within(index, tap.cursor.unwrap_or(0));
+        let (limit, mut keys, mut bytes) = (Limit::new(&self.store, Some(&slots)), 0, 0);
+        for _ in 0..BUCKETS_PER_STEP {
+            limit.seek(&mut cursor);
+            if cursor.is_end() || bytes >= STEP_BYTES {
+                break;
+            }
+            // Expired keys are included: a worker whose time is older may still change them.
+            cursor.bucket(&mut shard, |shard, handle| {
+                let key = shard.entries.key(handle);
+                if let Some(db) = shard.tags.db(shard.entries.meta(handle).tag())
+                    && filling >> db & 1 == 1
+                    && limit.has(key)
+                {
+                    let view = shard.view(handle, now, &self.store.budget);
+                    self.recorder.key(db, key, Change::Found(&view));
+                    (keys, bytes) = (keys + 1, bytes + view.charged);
+                }
+            });
+        }
+        if let Some(tap) = self.tap(&mut shard) {
+            tap.cursor = (!cursor.is_end()).then_some(cursor.position());
+        }
+        self.unfinished &= !(u32::from(cursor.is_end()) << index);
+        (keys, bytes)
+    }
+
+    /// Begins another walk, over a bit set of databases. Keys that the last one has not reached are left out.
+    pub(crate) fn refill(&mut self, databases: u16) {
+        for index in 0..SHARDS {
+            if let Some(tap) = self.tap(&mut self.store.lock(index)) {
+                (tap.filling, tap.cursor) = (databases, Some(0));
+            }
+        }
+        self.unfinished = super::ALL;
+    }
+
+    /// Limits the reader to fewer slots.
+    pub(crate) fn keep(&self, slots: &SlotSet) {
+        let slots = Arc::new(slots.clone());
+        for index in 0..SHARDS {
+            if let Some(tap) = self.tap(&mut self.store.lock(index)) {
+                tap.slots = slots.clone();
+            }
+        }
+    }
+
+    /// Waits for the running commands, and reports the changes that no command has made.
+    pub(crate) fn settle(&self, now: u64) {
+        for index in 0..SHARDS {
+            self.store.lock(index).close_changes(now, &self.store.budget);
+        }
+    }
+
+    /// Runs a closure at a moment when no command, transaction or script is half done, and all changes are reported.
+    pub(crate) fn between_requests(&self, now: u64, run: impl FnOnce()) {
+        let mut keyspace = self.store.lock_all(0, now);
+        keyspace.close_changes();
+        run();
+    }
+}
+
+impl Drop for Feed {
+    fn drop(&mut self) {
+        for index in 0..SHARDS {
+            let journal = &mut self.store.lock(index).followers.journal;
+            journal.taps.retain(|tap| !Arc::ptr_eq(&tap.recorder, &self.recorder));
+            if journal.is_empty() {
+                *journal = Taps::default();
+            }
+        }
+        self.store.feeds.fetch_sub(1, Relaxed);
+    }
+}
