@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 pub(super) const FINAL: &str = "final.snapshot";
 /// The newest of the other snapshots.
 pub(super) const LATEST: &str = "latest.snapshot";
-/// What was the latest one when the node started without it.
+/// What was the latest one when the node started without it, or with only a part of it.
 pub(super) const UNLOADED: &str = "unloaded.snapshot";
 const LOCK: &str = "snapshot.lock";
 
@@ -69,6 +69,14 @@ pub(super) fn rename(directory: &Path, from: &str, to: &str) -> Result<bool> {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
         Err(error) => Err(error).context(format!("cannot rename {} to {to}", from.display())),
     }
+}
+
+/// Gives a file of the directory a second name, which no save replaces.
+pub(super) fn keep_unloaded(path: &Path) -> io::Result<PathBuf> {
+    let kept = path.with_file_name(UNLOADED);
+    // If one stays, the next line fails.
+    drop(fs::remove_file(&kept));
+    fs::hard_link(path, &kept).map(|()| kept)
 }
 
 fn sync(directory: &Path) -> io::Result<()> {

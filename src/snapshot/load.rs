@@ -1,5 +1,6 @@
 //! Loads a snapshot, whole or not at all.
 
+use super::directory::keep_unloaded;
 use super::format::{Frame, Reader, Summary, damaged};
 use crate::command::Replay;
 use crate::command::scripting::library;
@@ -68,6 +69,12 @@ pub(crate) fn load(
     let evicted = keyspace.stats().evicted;
     if evicted > 0 {
         tracing::warn!(%file, evicted, "keys of the snapshot were evicted: {no_room}");
+        match keep_unloaded(path) {
+            Ok(kept) => tracing::warn!(file = %kept.display(), "the whole snapshot is kept"),
+            Err(error) => {
+                tracing::warn!(%error, "cannot keep the whole snapshot: the next one replaces it")
+            }
+        }
     }
     tracing::info!(%file, keys, ms = began.elapsed().as_millis() as u64, "snapshot loaded");
     Ok(summary)

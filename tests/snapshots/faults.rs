@@ -101,7 +101,8 @@ fn keys_that_do_not_fit_are_not_lost_silently() {
     assert!(log.contains("needs a --maxmemory of about"), "{log}");
     let log = stop(directory.node(&["--maxmemory", "2mb"]));
     assert!(log.contains("keys of the snapshot were evicted"), "{log}");
-    assert!(directory.read(LATEST) == whole);
+    stop(directory.node(&[]));
+    assert!(directory.read("unloaded.snapshot") == whole);
 }
 
 #[test]
