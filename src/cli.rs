@@ -4,6 +4,7 @@
 mod commands;
 mod failure;
 mod help;
+mod import;
 mod line;
 mod redis_url;
 mod target;
@@ -53,6 +54,7 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode> {
     }
     match matches.subcommand() {
         Some(("client", matches)) => client::run(target::client_options(matches)?),
+        Some(("import", matches)) => import::run(matches),
         Some(("stats", matches)) => {
             let (addr, view) = stats_view(matches)?;
             stats::run(&target::options(addr, matches)?, &view)

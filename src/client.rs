@@ -7,6 +7,7 @@ mod execute;
 mod format;
 mod help;
 mod human;
+pub(crate) mod import;
 pub mod leave;
 mod losses;
 mod members;

@@ -1,7 +1,7 @@
 //! The format of values in DUMP and RESTORE: that of Redis's snapshots, followed by a version and a checksum.
 //!
 //! redis-server 7.0 and later can read the payloads that are written here; those of hashes with fields that expire need
-//! 7.4. All encodings of redis-server 2.6 to 8.8 and of Valkey up to 9.1 can be read. Payloads are untrusted: reading
+//! 7.4. All encodings of redis-server up to 8.8 and of Valkey up to 9.1 can be read. Payloads are untrusted: reading
 //! one takes no more memory than its content can need, including compressed strings.
 
 mod kind;
@@ -10,6 +10,7 @@ mod lzf;
 mod packed;
 #[allow(dead_code)]
 mod parts;
+pub(crate) mod rdb;
 mod read;
 mod scalars;
 mod streams;
@@ -21,6 +22,8 @@ mod write;
 pub use limits::Limits;
 #[allow(unused_imports)]
 pub(crate) use parts::{Assembly, Parts, append_part};
+#[cfg(any(test, fuzzing))]
+pub use rdb::decode_file;
 pub(crate) use read::Refusal;
 pub use read::Unreadable;
 

@@ -3,6 +3,7 @@
 
 mod blocking;
 mod following;
+mod intake;
 mod member;
 mod prefetch;
 mod relay;

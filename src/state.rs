@@ -8,6 +8,7 @@ mod channels;
 mod claims;
 mod client;
 mod clients;
+mod intake;
 mod leases;
 mod logins;
 mod memory;
@@ -31,6 +32,7 @@ pub use client::Client;
 pub use client::ticket::{Ended, Ticket};
 pub use clients::Clients;
 pub(crate) use clients::TOO_MANY_CLIENTS;
+pub(crate) use intake::{Arriving, NO_INTAKE};
 pub use leases::{Coordinators, LeaseGate};
 pub(crate) use leases::{LANE, TRACKING_LINK};
 pub(crate) use logins::Logins;
@@ -107,6 +109,8 @@ pub struct Server {
     pub(crate) relayed: Arc<Channels>,
     /// Whether, and until when, requests of clients are paused.
     pub pause: Pause,
+    /// The import that fills this node, if any.
+    pub(crate) intake: intake::Intake,
     /// Clients that are notified of changed keys.
     pub tracking: Arc<Tracking>,
     /// The reader of DEBUG MIRROR.
@@ -183,6 +187,7 @@ impl Server {
             channels,
             relayed,
             pause: Pause::default(),
+            intake: intake::Intake::default(),
             tracking: Arc::new(Tracking::new(events)),
             mirror: Default::default(),
             waiters: Arc::default(),
@@ -372,19 +377,15 @@ impl Server {
 
     /// Starts a pause of all clients, or extends it. Keys do not expire meanwhile.
     pub(crate) fn begin_pause(&self, until: u64, is_whole: bool, now: u64) {
-        let until = self.pause.begin(until, is_whole, now);
-        if let Some(store) = &self.store {
-            store.budget.pause_until(until);
-        }
+        self.pause.begin(until, is_whole, now);
+        self.pause_store();
     }
 
     /// Ends a pause of all clients, so that their requests are executed.
     pub(crate) fn end_pause(&self) {
         if self.pause.is_known() {
             self.pause.end();
-            if let Some(store) = &self.store {
-                store.budget.pause_until(0);
-            }
+            self.pause_store();
             self.clients.wake_all();
         }
     }

@@ -10,6 +10,7 @@ mod cluster;
 mod commands;
 mod docs;
 mod failure;
+mod import;
 mod installing;
 mod journal;
 mod limits;

@@ -18,7 +18,7 @@ pub fn command() -> Command {
         )
         .subcommand_required(true)
         .arg_required_else_help(true)
-        .subcommands([up(), node(), coordinator(), cluster(), client(), stats()]);
+        .subcommands([up(), node(), coordinator(), cluster(), client(), stats(), import()]);
     variables::give(larder)
 }
 
@@ -258,6 +258,10 @@ fn client() -> Command {
                 .action(ArgAction::SetTrue)
                 .help_heading(help::CONNECTION),
         )
+}
+
+fn import() -> Command {
+    super::import::command().arg(server()).args(login())
 }
 
 fn stats() -> Command {

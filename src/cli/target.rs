@@ -56,7 +56,7 @@ pub(super) fn has_server_flag(matches: &ArgMatches) -> bool {
 }
 
 /// Returns the server. An address on the command line replaces all of `LARDER_URL`, whose password is for another one.
-fn server(addr: Option<String>, matches: &ArgMatches) -> Result<RedisUrl> {
+pub(super) fn server(addr: Option<String>, matches: &ArgMatches) -> Result<RedisUrl> {
     let (host, port) = (matches.get_one::<String>(HOST), matches.get_one::<u16>(PORT));
     let (has_parts, has_url) = (host.is_some() || port.is_some(), is_given(matches, "url"));
     if [addr.is_some(), has_parts, has_url].iter().filter(|is| **is).count() > 1 {

@@ -48,6 +48,11 @@ impl Connection {
         Ok(connection)
     }
 
+    /// Returns the socket, for a caller that goes on by itself after the login.
+    pub(super) fn into_socket(self) -> Result<Socket> {
+        self.socket.ok_or_else(|| anyhow!("not connected"))
+    }
+
     pub(super) fn addr(&self) -> &str {
         &self.addr
     }

@@ -1,4 +1,4 @@
-//! Shows how far the keys of moving slots have been copied.
+//! Shows how far keys have been copied.
 
 use super::paint::{self, Line, Style};
 use crate::logging::print_line;
@@ -24,13 +24,21 @@ impl Progress {
 
     /// Shows a new percentage.
     pub(super) fn show(&mut self, percent: u8) {
-        let text = format!("{percent} % {}", self.text);
+        self.show_status(Some((percent.into(), 100)), self.text);
+    }
+
+    /// Shows a text, after what is done of a whole if that is known.
+    pub(super) fn show_status(&mut self, share: Option<(u64, u64)>, text: &str) {
+        let percent = share.map(|(done, whole)| (done.saturating_mul(100) / whole.max(1)).min(100));
+        let text = percent.map_or_else(|| text.to_owned(), |percent| format!("{percent} % {text}"));
         if !self.is_terminal {
             return print_line(&text);
         }
-        let bar = Line::default().bar(f64::from(percent) / 100.0, BAR_WIDTH);
-        let line = bar.add(Style::Plain, &format!("  {text}")).paint(false);
-        self.is_drawn = draw(&line);
+        let bar = |percent| {
+            Line::default().bar(percent as f64 / 100.0, BAR_WIDTH).add(Style::Plain, "  ")
+        };
+        let line = percent.map_or_else(Line::default, bar).add(Style::Plain, &text);
+        self.is_drawn = draw(&line.paint(false));
     }
 
     /// Prints another line in place of the bar.

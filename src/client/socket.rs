@@ -8,6 +8,8 @@ use std::time::Duration;
 use crate::config::{Misuse, port_of};
 use anyhow::{Result, anyhow, bail};
 
+pub(super) const START_HINT: &str = "; is larder running? start one with: larder up";
+
 #[derive(Debug)]
 pub(super) enum Socket {
     Tcp(TcpStream),
@@ -86,9 +88,7 @@ impl Write for Socket {
 
 fn no_connection(addr: &str, reason: &str, kind: io::ErrorKind) -> anyhow::Error {
     let hint = match kind {
-        io::ErrorKind::ConnectionRefused | io::ErrorKind::NotFound => {
-            "; is larder running? start one with: larder up"
-        }
+        io::ErrorKind::ConnectionRefused | io::ErrorKind::NotFound => START_HINT,
         _ => "",
     };
     anyhow!("could not connect to {addr}: {reason}{hint}")

@@ -3,6 +3,7 @@
 pub(super) mod config;
 pub(super) mod debug;
 pub(super) mod import;
+pub(super) mod intake;
 pub(super) mod larder;
 pub(super) mod latency;
 pub(super) mod leaving;

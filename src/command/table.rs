@@ -1,5 +1,6 @@
 //! The table of commands: one row each.
 
+use super::admin::intake;
 use super::admin::{config, debug, import, larder, mirror};
 use super::admin::{latency, leaving};
 use super::admin::{saving, server, slowlog, voters};
@@ -690,6 +691,7 @@ pub static COMMANDS: &[Command] = &[
     ]),
     container(("larder", -2, ADMIN, "7.4.0", "subcommand", "Larder's own commands."), Group::Cluster, introspect::help, &[
         local(("alive", 5, ADMIN | NO_MULTI | NO_SCRIPT | ALLOW_BUSY, "7.4.0", "coordinator heard patience-ms", "Extends the lease of a coordinator, which promises to wait for the replies to its requests until then; returns a clock reading."), Group::Cluster, larder::alive),
+        on(&[MODIFY], keyed(("apply", -7, ADMIN | MAY_REPLICATE | VALUE | NO_MULTI | NO_SCRIPT, "7.4.0", "key token time command arg [arg ...]", "Executes a command of an import on this key, as of a time in Unix milliseconds."), Group::Generic, Keys::SUBCOMMAND, intake::apply)),
         local(("audience", 5, ADMIN | NO_MULTI | NO_SCRIPT, "7.4.0", "<CHANNEL | PATTERN | SHARD> name clients", "Sets the number of clients for which a coordinator has subscribed to a channel or pattern; PUBLISH counts them."), Group::Cluster, pubsub::audience),
         local(("await", -6, ADMIN | NO_MULTI | NO_SCRIPT | LOCKING, "7.4.0", "number db <list key | zset key | entry key id | group key name>", "Requests the message `+READY number` as soon as a key has something for a client that is blocked at a coordinator."), Group::Cluster, larder::await_key),
         local(("challenge", 6, ADMIN | SESSION | NO_AUTH | NO_MULTI | NO_SCRIPT, "7.4.0", "versions coordinator node nonce", "Starts the mutual authentication of a coordinator and a node by a shared secret, which is not sent."), Group::Cluster, larder::challenge),
@@ -704,11 +706,14 @@ pub static COMMANDS: &[Command] = &[
         local(("import", -4, ADMIN | NO_MULTI | NO_SCRIPT, "7.4.0", "first last [first last ...]", "Prepares this node to receive the keys of slots that it will own next; TRYAGAIN until it is ready."), Group::Cluster, import::begin),
         local(("imported", -5, ADMIN | NO_MULTI | NO_SCRIPT, "7.4.0", "epoch first last [first last ...]", "Reports that all keys of slots have been copied: those that the previous owner had when the table of this epoch took the slots from it."), Group::Cluster, import::end),
         local(("journal", 5, ADMIN | NO_MULTI | NO_SCRIPT | LOCKING, "7.4.0", "version shift records", "Applies keys and changes that another node copies here before this node owns their slots."), Group::Cluster, |cx, args, reply| import::journal(&INDEX, cx, args, reply)),
+        row(("intake", -4, ADMIN | NO_MULTI | NO_SCRIPT, "7.4.0", "token <BEGIN lease-ms time | RENEW time | FLUSH | FLUSHED | END>", "Makes an importer the only writer of all nodes, and suspends eviction and expiry, while it renews its lease."), Group::Server, Keys::NONE, Route::AllNodes(Merge::Concat), Lock::None, intake::intake),
         local(("keys", 4, ADMIN | NO_MULTI | NO_SCRIPT | LOCKING, "7.4.0", "database copies", "Stores strings that another node copies here before this node owns their slots."), Group::Cluster, import::keys),
         row(("leave", -3, ADMIN | NO_MULTI | NO_SCRIPT, "7.4.0", "node [FORCE]", "Removes a node, given by its address or an id prefix: it hands its slots and keys over and stops. Refused if keys would be lost, unless FORCE is given."), Group::Cluster, Keys::NONE, Route::Authority, Lock::None, leaving::leave),
         local(("libraries", -2, ADMIN | NO_MULTI | NO_SCRIPT, "7.4.0", "[time name code [time name code ...]]", "Sends the function libraries that a coordinator knows, and returns those of the node. Libraries without code were removed."), Group::Scripting, libraries::exchange),
         local(("link", 5, ADMIN | NO_MULTI | NO_SCRIPT, "7.4.0", "coordinator link generation", "Assigns a coordinator's connection to a link. Older connections of the link are closed, and their unread requests are not executed."), Group::Cluster, larder::link),
         local(("lost", 3, ADMIN | NO_MULTI | NO_SCRIPT, "7.4.0", "keys", "Reports how many keys of slots are lost because this node had no memory for their copies."), Group::Cluster, import::lost),
+        // Without WRITE, the journal records the value instead of the last piece.
+        on(&[PUT], keyed(("piece", -6, ADMIN | MAY_REPLICATE | NO_MULTI | NO_SCRIPT, "7.4.0", "key number bytes <MORE | PART | LAST deadline idle-seconds>", "Takes a piece of a large value during an import, and stores the value after the last one."), Group::Generic, Keys::SUBCOMMAND, intake::piece)),
         local(("prove", 3, ADMIN | SESSION | NO_AUTH | NO_MULTI | NO_SCRIPT, "7.4.0", "proof", "Completes the mutual authentication: takes the coordinator's proof and returns the node's."), Group::Cluster, larder::prove),
         local(("rebalance", -2, ADMIN | NO_SCRIPT, "7.4.0", "[FORCE]", "Makes nodes retry at once to copy keys that could not be copied to the next owners of their slots. With FORCE, slots move without keys that still cannot be copied."), Group::Cluster, larder::rebalance),
         walk(("renew", 3, ADMIN | NO_MULTI | NO_SCRIPT, "7.4.0", "database", "Removes the keys that this connection has copied to a database, before it copies them again."), Group::Cluster, Route::Local, (import::renew_walk, import::renew)),

@@ -7,6 +7,7 @@ pub(super) const ZSET: u8 = 3;
 pub(super) const HASH: u8 = 4;
 pub(super) const ZSET_2: u8 = 5;
 pub(super) const MODULE: u8 = 7;
+pub(super) const HASH_ZIPMAP: u8 = 9;
 pub(super) const LIST_ZIPLIST: u8 = 10;
 pub(super) const SET_INTSET: u8 = 11;
 pub(super) const ZSET_ZIPLIST: u8 = 12;

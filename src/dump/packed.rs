@@ -120,6 +120,26 @@ fn ziplist_element<'a>(reader: &mut Reader<'a>) -> Result<Text<'a>, Unreadable> 
     reader.bytes(len).map(Text::Slice)
 }
 
+/// Returns the fields and values of a zipmap, which servers before 2.6 write. It begins with a count.
+pub(super) fn zipmap(bytes: &[u8]) -> impl Iterator<Item = Result<Text<'_>, Unreadable>> {
+    let mut reader = Reader::new(bytes.get(1..).unwrap_or_default());
+    [false, true].into_iter().cycle().map_while(move |is_value| {
+        (reader.rest != [END]).then(|| zipmap_element(&mut reader, is_value))
+    })
+}
+
+fn zipmap_element<'a>(reader: &mut Reader<'a>, is_value: bool) -> Result<Text<'a>, Unreadable> {
+    let len = match reader.byte()? {
+        END => return Err(Unreadable::Content),
+        0xfe => u32::from_le_bytes(reader.array()?),
+        len => len.into(),
+    };
+    let unused = if is_value { reader.byte()? } else { 0 };
+    let element = reader.bytes(len.into())?;
+    reader.bytes(unused.into())?;
+    Ok(Text::Slice(element))
+}
+
 /// Returns the members of a set of integers.
 pub(super) fn intset(
     bytes: &[u8],

@@ -29,6 +29,7 @@ pub(super) fn object(kind: u8, reader: &mut Reader<'_>, limits: Limits) -> Resul
         kind::ZSET_ZIPLIST => Object::Zset(zset(packed::ziplist(&reader.string()?)?, limits)?),
         kind::ZSET_LISTPACK => Object::Zset(zset(packed::listpack(&reader.string()?)?, limits)?),
         kind::HASH => Object::Hash(hash(reader.strings(2)?, limits)?),
+        kind::HASH_ZIPMAP => Object::Hash(hash(packed::zipmap(&reader.string()?), limits)?),
         kind::HASH_ZIPLIST => Object::Hash(hash(packed::ziplist(&reader.string()?)?, limits)?),
         kind::HASH_LISTPACK => Object::Hash(hash(packed::listpack(&reader.string()?)?, limits)?),
         kind::HASH_EXPIRING => Object::Hash(expiring(reader, limits)?),

@@ -1,7 +1,7 @@
 //! The path of a batch of requests through a node.
 
 use super::member::LeaseGuard;
-use super::{Node, blocking, prefetch, transaction};
+use super::{Node, blocking, intake, prefetch, transaction};
 use crate::command::{Context, Found, Group, flag, queued, stored_bytes};
 use crate::resp::{Args, Error, Reply};
 use crate::server::{BATCH_MAX, Call, Outcome, Queue, Service, Usage};
@@ -84,6 +84,89 @@ impl Service for Node {
     #[inline(never)]
     fn execute<'a>(
         &'a self,
+        held: &mut Held<'a>,
+        call: &mut Call<'_>,
+        found: Found,
+        args: &Args<'_>,
+        route_key: u64,
+    ) -> Outcome {
+        if call.server.intake.is_on() {
+            return self.execute_during_import(held, call, found, args);
+        }
+        self.execute_admitted(held, call, found, args, route_key)
+    }
+
+    fn execute_queue<'a>(
+        &'a self,
+        Held { keyspace: held, guard, .. }: &mut Held<'a>,
+        call: &mut Call<'_>,
+        queue: Queue,
+    ) -> Outcome {
+        if let Some(member) = &self.member
+            && let Err(error) = member.admit_all(guard, call.session, queued(&queue))
+        {
+            return call.reject_request(error);
+        }
+        if call.server.intake.is_on()
+            && let Err(error) =
+                queued(&queue).try_for_each(|(found, args)| intake::admit(call, found, args))
+        {
+            return call.reject_request(error.aborting_exec());
+        }
+        held.release();
+        transaction::execute(&self.store, call, &queue)
+    }
+
+    fn admit<'a>(
+        &'a self,
+        held: &mut Held<'a>,
+        call: &Call<'_>,
+        found: Found,
+        args: Args<'_>,
+    ) -> Result<(), Error> {
+        // A coordinator reads only the reply to EXEC. If a command were refused here, that reply would not contain the
+        // reason.
+        if let Some(member) = &self.member
+            && !call.session.is_internal()
+        {
+            member.check(&mut held.guard, call.session, std::iter::once((found, args)))?;
+        }
+        if !found.row.has(flag::DENYOOM) {
+            return Ok(());
+        }
+        let (budget, bytes) = (&self.store.budget, args.payload_len());
+        let full = budget.policy() == Policy::NoEviction && budget.excess(bytes) > 0;
+        if full {
+            // Eviction cannot use shards that the batch has locked.
+            held.keyspace.release();
+            self.store.lock_none(0, call.now).free_room(bytes)?;
+        }
+        Ok(())
+    }
+
+    fn may_reply(&self, held: &Held<'_>) -> bool {
+        held.guard.may_reply()
+    }
+}
+
+impl Node {
+    #[cold]
+    #[inline(never)]
+    fn execute_during_import<'a>(
+        &'a self,
+        held: &mut Held<'a>,
+        call: &mut Call<'_>,
+        found: Found,
+        args: &Args<'_>,
+    ) -> Outcome {
+        intake::execute(call, (found, *args), |call, found, args| {
+            self.execute_admitted(held, call, found, &args, self.route_key(found, args))
+        })
+    }
+
+    #[inline(always)]
+    fn execute_admitted<'a>(
+        &'a self,
         Held { keyspace, is_shared, guard }: &mut Held<'a>,
         call: &mut Call<'_>,
         found: Found,
@@ -134,52 +217,6 @@ impl Service for Node {
             keyspace.release();
         }
         outcome
-    }
-
-    fn execute_queue<'a>(
-        &'a self,
-        Held { keyspace: held, guard, .. }: &mut Held<'a>,
-        call: &mut Call<'_>,
-        queue: Queue,
-    ) -> Outcome {
-        if let Some(member) = &self.member
-            && let Err(error) = member.admit_all(guard, call.session, queued(&queue))
-        {
-            return call.reject_request(error);
-        }
-        held.release();
-        transaction::execute(&self.store, call, &queue)
-    }
-
-    fn admit<'a>(
-        &'a self,
-        held: &mut Held<'a>,
-        call: &Call<'_>,
-        found: Found,
-        args: Args<'_>,
-    ) -> Result<(), Error> {
-        // A coordinator reads only the reply to EXEC. If a command were refused here, that reply would not contain the
-        // reason.
-        if let Some(member) = &self.member
-            && !call.session.is_internal()
-        {
-            member.check(&mut held.guard, call.session, std::iter::once((found, args)))?;
-        }
-        if !found.row.has(flag::DENYOOM) {
-            return Ok(());
-        }
-        let (budget, bytes) = (&self.store.budget, args.payload_len());
-        let full = budget.policy() == Policy::NoEviction && budget.excess(bytes) > 0;
-        if full {
-            // Eviction cannot use shards that the batch has locked.
-            held.keyspace.release();
-            self.store.lock_none(0, call.now).free_room(bytes)?;
-        }
-        Ok(())
-    }
-
-    fn may_reply(&self, held: &Held<'_>) -> bool {
-        held.guard.may_reply()
     }
 }
 

@@ -12,14 +12,18 @@ pub struct Pause {
 }
 
 impl Pause {
-    /// Starts a pause, or extends the current one. Never makes it shorter or less strict. Returns its end.
-    pub(crate) fn begin(&self, until: u64, is_whole: bool, now: u64) -> u64 {
+    /// Starts a pause, or extends the current one. Never makes it shorter or less strict.
+    pub(crate) fn begin(&self, until: u64, is_whole: bool, now: u64) {
         let before = self.until.load(Relaxed);
         let continues = before > now;
         self.is_whole.store(is_whole || continues && self.is_whole.load(Relaxed), Relaxed);
         let until = until.max(if continues { before } else { 0 });
         self.until.store(until, Relaxed);
-        until
+    }
+
+    /// Returns its end; 0 if there is none.
+    pub(crate) fn until(&self) -> u64 {
+        self.until.load(Relaxed)
     }
 
     /// Ends it.

@@ -1,0 +1,71 @@
+//! `larder import`: fills a node or a cluster from an RDB file, or from a running Redis or Valkey.
+//!
+//! The importer is a client of a coordinator, so it knows nothing of slots' owners. `state/intake.rs` says what the
+//! nodes do for it.
+
+mod across;
+mod file;
+mod follow;
+mod lease;
+mod loader;
+mod position;
+mod replay;
+mod replica;
+mod scan;
+mod scratch;
+mod skipped;
+mod spool;
+mod target;
+mod wire;
+
+use super::Options;
+use super::outcome::exit_code;
+use anyhow::{Result, anyhow};
+use loader::Loader;
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+/// Where the keys come from.
+pub(crate) enum Source {
+    /// A file; `-` is standard input.
+    File(PathBuf),
+    /// A snapshot that a server sends to a replica.
+    Snapshot(Options),
+    /// The same, and the writes after it.
+    Follow(Options),
+    /// A server's replies to SCAN and DUMP.
+    Scan(Options),
+}
+
+/// The flags that apply to every source.
+#[derive(Clone, Copy)]
+pub(crate) struct Rules {
+    pub(crate) skips_unsupported: bool,
+    /// Whether the target may have keys.
+    pub(crate) merges: bool,
+}
+
+/// Runs an import, and prints its summary.
+pub(crate) fn run(source: &Source, target: &Options, rules: Rules) -> Result<ExitCode> {
+    exit_code(import(source, target, rules).map(|()| true))
+}
+
+fn import(source: &Source, target: &Options, rules: Rules) -> Result<()> {
+    let mut loader = Loader::connect(target, rules)?;
+    let loaded = match source {
+        Source::File(path) => file::load(path, &mut loader),
+        Source::Snapshot(server) => follow::copy(server, &mut loader),
+        Source::Follow(server) => follow::follow(server, &mut loader),
+        Source::Scan(server) => scan::copy(server, &mut loader),
+    };
+    loaded.and_then(|()| loader.finish()).map_err(|error| {
+        let state = match (loader.target.is_changed(), rules.merges) {
+            (false, _) => "Nothing was imported",
+            (true, true) => "The import is incomplete",
+            (true, false) => {
+                "The import is incomplete: run FLUSHALL at the target before the next one"
+            }
+        };
+        anyhow!("{}. {state}", format!("{error:#}").trim_end_matches('.'))
+    })
+}

@@ -1,0 +1,250 @@
+//! A running server as the source: loads its snapshot, then applies its writes until a signal ends the import.
+
+use super::loader::{Loader, counted};
+use super::position::{self, Position};
+use super::replay::Replay;
+use super::replica::{self, Feed};
+use super::spool::Spool;
+use super::target::OWN_TIME;
+use super::wire::{open_source, text};
+use crate::client::Options;
+use crate::client::human::bytes;
+use crate::dump::rdb::{Reader, Record};
+use crate::resp::{Decoder, Limits};
+use anyhow::{Context, Result, anyhow, bail};
+use bytes::{Buf, BytesMut};
+use std::collections::{BTreeMap, VecDeque};
+use std::io::{BufRead, BufReader, Read};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
+use tokio::signal::unix::{SignalKind, signal};
+
+/// The time of an import stays this far behind the source's: an earlier one is always safe, as the source sends a DEL
+/// for each key that expires. A snapshot is stamped by a child process, while the server goes on.
+const MARGIN_MS: u64 = 1000;
+const SNAPSHOT_MARGIN_MS: u64 = 60_000;
+/// After the signal, the source must not be written to for this long.
+const QUIET: Duration = Duration::from_millis(500);
+const IDLE: Duration = Duration::from_millis(50);
+/// Signals within this time count once: a wrapper may signal both its child and its process group.
+const REPEAT: Duration = Duration::from_secs(1);
+
+/// Loads a snapshot of the source.
+pub(super) fn copy(source: &Options, loader: &mut Loader) -> Result<()> {
+    let feed = start(source, loader, false)?;
+    load(&feed, loader, false).map(drop)
+}
+
+/// Does the same, and follows the source.
+pub(super) fn follow(source: &Options, loader: &mut Loader) -> Result<()> {
+    let feed = start(source, loader, true)?;
+    let positions = position::watch(source)?;
+    loader.target.skipped.keys = Some(BTreeMap::new());
+    let mut input = load(&feed, loader, true)?;
+    let signalled = catch_signals()?;
+    loader.progress.print(&loader.summary());
+    loader.progress.print(&format!(
+        "Following {}. To finish, stop the writes there, and press Ctrl-C.",
+        source.addr
+    ));
+    let mut follower = Follower::new(&feed, loader);
+    loop {
+        if !input.buffer().is_empty() || feed.spool.wait(IDLE) {
+            follower.apply(&mut input)?;
+        }
+        positions.try_iter().for_each(|position| follower.note(position));
+        follower.advance(signalled.get().copied());
+        follower.report()?;
+        if let Some(&signalled) = signalled.get()
+            && follower.is_done(source, signalled)?
+        {
+            return Ok(());
+        }
+    }
+}
+
+fn start(source: &Options, loader: &mut Loader, follows: bool) -> Result<Arc<Feed>> {
+    loader.look_at_source(&text(&open_source(source)?.ask("INFO")?));
+    loader.progress.print(&format!("Waiting for a snapshot of {}.", source.addr));
+    replica::start(source, follows)
+}
+
+/// Loads the snapshot. Returns what follows it.
+fn load<'a>(feed: &'a Feed, loader: &mut Loader, follows: bool) -> Result<BufReader<&'a Spool>> {
+    const CONTEXT: &str = "cannot read the snapshot";
+    let mut input = BufReader::with_capacity(256 << 10, &feed.spool);
+    let mut reader = Reader::new(&mut input).context(CONTEXT)?;
+    while let Some(record) = reader.next().context(CONTEXT)? {
+        if let (Record::Time(time), true) = (&record, follows) {
+            loader.target.time = time.saturating_sub(SNAPSHOT_MARGIN_MS).max(1);
+        }
+        loader.report(reader.position(), feed.snapshot_bytes.get().copied());
+        loader.add(record)?;
+    }
+    let (size, mut mark) = (reader.position(), vec![0; feed.mark.len()]);
+    input.read_exact(&mut mark).context(CONTEXT)?;
+    if mark != feed.mark || feed.snapshot_bytes.get().is_some_and(|&bytes| bytes != size) {
+        bail!("{CONTEXT}: it goes on after its end");
+    }
+    if follows && loader.target.time == OWN_TIME {
+        bail!("the source cannot be followed: its snapshot does not say when it was made");
+    }
+    loader.target.settle()?;
+    Ok(input)
+}
+
+struct Follower<'a> {
+    feed: &'a Feed,
+    loader: &'a mut Loader,
+    replay: Replay,
+    decoder: Decoder,
+    /// The beginning of the next command.
+    unread: BytesMut,
+    offset: u64,
+    /// Positions of the source that the target has not reached.
+    ahead: VecDeque<(u64, Position)>,
+    /// When the source last answered, and when it last had no more than the target has now.
+    heard: Instant,
+    equal_at: Instant,
+    /// The first such moment after the signal, and the number of updates until then.
+    caught_up: Option<(Instant, u64)>,
+    status: String,
+}
+
+impl<'a> Follower<'a> {
+    fn new(feed: &'a Feed, loader: &'a mut Loader) -> Self {
+        Follower {
+            feed,
+            loader,
+            replay: Replay::default(),
+            decoder: Decoder::default(),
+            unread: BytesMut::new(),
+            offset: feed.applied.load(Relaxed),
+            ahead: VecDeque::new(),
+            heard: Instant::now(),
+            equal_at: Instant::now(),
+            caught_up: None,
+            status: String::new(),
+        }
+    }
+
+    /// Applies the commands of one read.
+    fn apply(&mut self, input: &mut impl BufRead) -> Result<()> {
+        let arrived = input.fill_buf()?;
+        self.unread.extend_from_slice(arrived);
+        let count = arrived.len();
+        input.consume(count);
+        let limits = Limits { bulk_max: i32::MAX.into(), authenticated: true };
+        while !self.unread.is_empty() {
+            let decoded = self.decoder.decode(&self.unread, limits).map_err(|error| {
+                anyhow!(
+                    "the source sends no command at offset {}: {}",
+                    self.offset,
+                    error.0.escape_ascii()
+                )
+            })?;
+            let Some(decoded) = decoded else { break };
+            self.replay
+                .apply(&mut self.loader.target, self.decoder.args(&self.unread, &decoded))?;
+            self.decoder.forget();
+            self.unread.advance(decoded.length);
+            self.offset += decoded.length as u64;
+        }
+        self.loader.target.settle()?;
+        self.feed.applied.store(self.offset, Relaxed);
+        Ok(())
+    }
+
+    fn note(&mut self, position: Position) {
+        // Until the connection is resumed, the offset may be one of another history.
+        if !self.feed.is_broken.load(Relaxed) {
+            self.heard = Instant::now();
+            let offset = position.offset.unwrap_or_else(|| self.feed.received.load(Relaxed));
+            self.ahead.push_back((offset, position));
+        }
+    }
+
+    /// Takes note of the positions that have been reached.
+    fn advance(&mut self, signalled: Option<Instant>) {
+        while let Some((_, position)) =
+            self.ahead.pop_front_if(|(offset, _)| *offset <= self.offset)
+        {
+            let time = position.time.unwrap_or(0).saturating_sub(MARGIN_MS);
+            self.loader.target.time = self.loader.target.time.max(time);
+            self.equal_at = position.asked;
+            if signalled.is_some_and(|signalled| position.asked > signalled) {
+                self.caught_up.get_or_insert((Instant::now(), self.replay.updates));
+            }
+        }
+    }
+
+    fn report(&mut self) -> Result<()> {
+        if !self.loader.is_report_due() {
+            return Ok(());
+        }
+        self.loader.target.ping()?;
+        let latest = self.ahead.back().map_or(0, |(offset, _)| *offset);
+        let behind = latest.max(self.feed.received.load(Relaxed)).saturating_sub(self.offset);
+        let lag = if self.feed.is_broken.load(Relaxed) || self.heard.elapsed().as_secs() >= 2 {
+            "unknown: the source does not answer".to_owned()
+        } else if behind == 0 {
+            "0".to_owned()
+        } else {
+            let age = self.ahead.front().map_or(Duration::ZERO, |(_, first)| first.asked.elapsed());
+            format!("{}, {:.1} s", bytes(behind), age.as_secs_f64())
+        };
+        let status = format!("{} applied, lag {lag}", counted(self.replay.writes, "write"));
+        if status != self.status {
+            self.loader.progress.show_status(None, &status);
+            self.status = status;
+        }
+        Ok(())
+    }
+
+    /// Returns whether the target is known to have all writes.
+    fn is_done(&mut self, source: &Options, signalled: Instant) -> Result<bool> {
+        let (addr, offset) = (&source.addr, self.offset);
+        let is_drained = offset + self.unread.len() as u64 >= self.feed.received.load(Relaxed);
+        if is_drained && self.heard.max(signalled).elapsed() > source.timeout.max(REPEAT) {
+            bail!("{addr} does not answer, so any writes after offset {offset} are missing");
+        }
+        let Some((since, updates)) = self.caught_up else { return Ok(false) };
+        if self.replay.updates > updates {
+            bail!("{addr} is still written to, so the writes after offset {offset} are missing");
+        }
+        if self.equal_at < since + QUIET {
+            return Ok(false);
+        }
+        let writes = counted(self.replay.writes, "write");
+        self.loader.farewell =
+            Some(format!("Done: applied {writes}, all that {addr} has, up to offset {offset}."));
+        Ok(true)
+    }
+}
+
+/// Returns where the time of the first SIGINT or SIGTERM will be. A later one ends the process.
+fn catch_signals() -> Result<Arc<OnceLock<Instant>>> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let (mut terminate, mut interrupt) = {
+        let _entered = runtime.enter();
+        (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?)
+    };
+    let signalled = Arc::new(OnceLock::new());
+    let first = signalled.clone();
+    std::thread::Builder::new().spawn(move || {
+        loop {
+            runtime.block_on(async {
+                tokio::select! {
+                    _ = terminate.recv() => {}
+                    _ = interrupt.recv() => {}
+                }
+            });
+            if first.get_or_init(Instant::now).elapsed() > REPEAT {
+                crate::client::outcome::remark("Interrupted again: the import is incomplete.");
+                std::process::exit(1);
+            }
+        }
+    })?;
+    Ok(signalled)
+}

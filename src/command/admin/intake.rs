@@ -1,0 +1,114 @@
+//! The commands of `larder import`: LARDER INTAKE, APPLY and PIECE.
+
+use super::larder::number;
+use crate::command::row::Context;
+use crate::dump::{Assembly, Decoded, Limits, Unreadable};
+use crate::resp::{Args, Error, Reply};
+use crate::state::{Arriving, NO_INTAKE};
+use crate::store::{Classes, Expiry};
+use std::time::Duration;
+
+const LEASE_MAX: Duration = Duration::from_secs(600);
+
+/// `LARDER INTAKE token <BEGIN lease-ms time | RENEW time | FLUSH | FLUSHED | END>`. The reply changes if the node
+/// restarts, or loses keys of slots that move to it.
+pub(crate) fn intake(
+    cx: &mut Context<'_, '_>,
+    args: Args<'_>,
+    reply: &mut Reply<'_>,
+) -> Result<(), Error> {
+    let (server, token) = (cx.server, args.at(2));
+    match args.len() {
+        6 if args.is(3, "BEGIN") => {
+            let lease = Duration::from_millis(number(args.at(4))?).min(LEASE_MAX);
+            server.begin_intake(token, lease, number(args.at(5))?)?;
+        }
+        5 if args.is(3, "RENEW") => {
+            let time = number(args.at(4))?;
+            server.renew_intake(token, |importer| importer.time = time)?;
+        }
+        4 if args.is(3, "FLUSH") || args.is(3, "FLUSHED") => {
+            server.renew_intake(token, |importer| importer.is_flushing = args.is(3, "FLUSH"))?;
+        }
+        4 if args.is(3, "END") => {
+            // The last write may have exceeded the limit, so that keys are evicted now.
+            let is_full = server.store.as_ref().is_some_and(|store| store.budget.excess(0) > 0);
+            server.end_intake(token)?;
+            if is_full {
+                return Err(Error::OOM);
+            }
+        }
+        _ => return Err(Error::SYNTAX),
+    }
+    let lost = server.member().map_or(0, |cluster| cluster.imports.lost());
+    reply.array(1);
+    reply.bulk(format!("{} {lost}", server.run_id).as_bytes());
+    Ok(())
+}
+
+/// `LARDER APPLY key token time command [arg ...]`. During an import, `node/intake.rs` executes the command instead.
+pub(crate) fn apply(_: &mut Context<'_, '_>, _: Args<'_>, _: &mut Reply<'_>) -> Result<(), Error> {
+    Err(NO_INTAKE)
+}
+
+/// `LARDER PIECE key number bytes <MORE | PART | LAST deadline idle-seconds>`: a piece of one of the
+/// [`crate::dump::Parts`] of a value. Unlike RESTORE, this has no limit in size and never takes long.
+pub(crate) fn piece(
+    cx: &mut Context<'_, '_>,
+    args: Args<'_>,
+    reply: &mut Reply<'_>,
+) -> Result<(), Error> {
+    let (intake, key, pieces) = (&cx.server.intake, args.at(2), number(args.at(3))?);
+    let store = cx.keyspace.store().filter(|_| intake.is_on()).ok_or(NO_INTAKE)?;
+    let last = match args.len() {
+        6 if args.is(5, "MORE") || args.is(5, "PART") => None,
+        8 if args.is(5, "LAST") => Some((number(args.at(6))?, number(args.at(7))?)),
+        _ => return Err(Error::SYNTAX),
+    };
+    let earlier = intake.arriving.lock().take();
+    let mut value = if pieces == 0 {
+        let bytes = Some(store.budget.limit() as usize).filter(|&limit| limit > 0);
+        let limits = Limits { bytes: bytes.unwrap_or(usize::MAX), ..Limits::default() };
+        Arriving { key: key.to_vec(), pieces, part: Vec::new(), assembly: Assembly::new(limits, 0) }
+    } else {
+        let value = earlier.filter(|value| value.key == key && value.pieces == pieces);
+        value.ok_or(Error::new("ERR earlier pieces are missing; the slot may have moved"))?
+    };
+    value.pieces += 1;
+    value.part.extend_from_slice(args.at(4));
+    if !args.is(5, "MORE") {
+        value.assembly.add(&value.part).map_err(refusal)?;
+        value.part.clear();
+    }
+    cx.keyspace.make_room(key.len() + value.part.len() + value.assembly.bytes())?;
+    match last {
+        Some((expires_at, idle_s)) => {
+            put(cx, key, value.assembly.finish().map_err(refusal)?, expires_at)?;
+            cx.keyspace.note_uses(key, Some(idle_s.min(u32::MAX.into())), None);
+        }
+        None => *intake.arriving.lock() = Some(value),
+    }
+    reply.ok();
+    Ok(())
+}
+
+fn put(cx: &mut Context<'_, '_>, key: &[u8], value: Decoded, expires_at: u64) -> Result<(), Error> {
+    let expires_at = expires_at.min(i64::MAX as u64);
+    if (1..=cx.now()).contains(&expires_at) {
+        cx.keyspace.remove(key);
+        return Ok(());
+    }
+    match value {
+        Decoded::Str(string) => {
+            let expiry = if expires_at == 0 { Expiry::Never } else { Expiry::At(expires_at) };
+            cx.keyspace.put(key, (&string).into(), expiry)?;
+        }
+        Decoded::Object(object) => cx.keyspace.put_object(key, object, expires_at)?,
+    }
+    cx.keyspace.notify(Classes::GENERIC, "restore", key);
+    Ok(())
+}
+
+fn refusal(reason: Unreadable) -> Error {
+    if reason == Unreadable::TooLarge { Error::OOM } else { Error::new("ERR Bad data format") }
+}

@@ -1,0 +1,261 @@
+//! Reads the RDB files of redis-server and Valkey, one key at a time.
+//!
+//! A value is not decoded here: the reader finds its end, and returns it as a payload of DUMP. Files are untrusted, so
+//! memory is taken only for bytes that have arrived.
+
+mod extent;
+mod input;
+
+use super::{CRC, VERSION_MAX, VERSION_VALKEY, kind};
+use extent::Extent;
+use input::Input;
+use std::fmt;
+use std::io::{self, BufRead};
+
+/// What stands in place of the type of a value. Valkey uses the first for a slot that it is importing.
+const KEY_METADATA: u8 = 243;
+const SLOT_SIZES: u8 = 244;
+const MODULE_DATA: u8 = 247;
+const IDLE: u8 = 248;
+const FREQUENCY: u8 = 249;
+const FIELD: u8 = 250;
+const SIZES: u8 = 251;
+const DEADLINE_MS: u8 = 252;
+const DEADLINE_S: u8 = 253;
+const DATABASE: u8 = 254;
+const END: u8 = 255;
+
+/// The first version with a checksum.
+const VERSION_CHECKED: u16 = 5;
+
+/// What a file holds.
+pub(crate) enum Record {
+    Key(Key),
+    /// The code of a library of functions.
+    Library(Vec<u8>),
+    /// Data of the module with this name that belongs to no key.
+    Module(String),
+    /// When the file was begun, in milliseconds since 1970, rounded down to a second.
+    Time(u64),
+}
+
+/// A key with its value.
+pub(crate) struct Key {
+    pub(crate) db: u64,
+    pub(crate) name: Vec<u8>,
+    /// In milliseconds since 1970; 0 if it does not expire.
+    pub(crate) expires_at: u64,
+    pub(crate) idle_s: Option<u64>,
+    /// The value as DUMP returns it, or what it has that Larder cannot hold.
+    pub(crate) payload: Result<Vec<u8>, &'static str>,
+}
+
+#[derive(Debug)]
+enum Fault {
+    Io(io::Error),
+    NotRdb,
+    Version(String),
+    Truncated,
+    Invalid,
+    Type(u8),
+    SlotImport,
+    Checksum,
+}
+
+/// Why a file cannot be read, and where.
+#[derive(Debug)]
+pub(crate) struct Error {
+    fault: Fault,
+    position: u64,
+    key: Option<Vec<u8>>,
+}
+
+impl fmt::Display for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        const AGAIN: &str = "copy or save it again";
+        let mut place = format!("at byte {}", self.position);
+        if let Some(key) = &self.key {
+            place += &format!(", in key \"{}\"", key[..key.len().min(200)].escape_ascii());
+        }
+        match &self.fault {
+            Fault::Io(error) => write!(f, "{error} ({place})"),
+            Fault::NotRdb => f.write_str(
+                "it is not an RDB file, which begins with REDIS or VALKEY; if it is compressed, unpack it first",
+            ),
+            Fault::Version(magic) => write!(
+                f,
+                "its format is {magic}; Larder reads those of Redis up to 8.8 and of Valkey up to 9.1"
+            ),
+            Fault::Truncated => write!(f, "it is truncated or damaged: it ends {place}; {AGAIN}"),
+            Fault::Invalid => write!(f, "it is damaged {place}; {AGAIN}"),
+            Fault::Type(kind) => write!(
+                f,
+                "it is damaged, or has a type that can be neither read nor skipped: {kind}, {place}"
+            ),
+            Fault::SlotImport => {
+                f.write_str("Valkey was importing slots when it wrote this; save it again afterwards")
+            }
+            Fault::Checksum => write!(f, "it is damaged: its checksum is wrong; {AGAIN}"),
+        }
+    }
+}
+
+impl std::error::Error for Error {}
+
+/// Reads the records of a file. It consumes nothing of what follows the file.
+pub(crate) struct Reader<R> {
+    input: Input<R>,
+    version: u16,
+    db: u64,
+    /// The key whose value is being read.
+    key: Option<Vec<u8>>,
+}
+
+impl<R: BufRead> Reader<R> {
+    /// Reads the head of a file.
+    pub(crate) fn new(source: R) -> Result<Self, Error> {
+        let mut reader = Reader { input: Input::new(source), version: 0, db: 0, key: None };
+        reader.version = reader.head().map_err(|fault| reader.locate(fault))?;
+        Ok(reader)
+    }
+
+    /// Returns the number of bytes read so far.
+    pub(crate) fn position(&self) -> u64 {
+        self.input.position()
+    }
+
+    /// Returns the next record; `None` at the end. Only then has the checksum been verified.
+    pub(crate) fn next(&mut self) -> Result<Option<Record>, Error> {
+        self.record().map_err(|fault| self.locate(fault))
+    }
+
+    fn locate(&mut self, fault: Fault) -> Error {
+        Error { fault, position: self.position(), key: self.key.take() }
+    }
+
+    fn head(&mut self) -> Result<u16, Fault> {
+        let magic = self.input.array::<9>()?;
+        let magic = str::from_utf8(&magic).map_err(|_| Fault::NotRdb)?;
+        let after = |name| magic.strip_prefix(name)?.parse::<u16>().ok();
+        match (after("REDIS"), after("VALKEY")) {
+            (Some(version @ 1..=VERSION_MAX), _) | (_, Some(version @ VERSION_VALKEY)) => {
+                Ok(version)
+            }
+            (None, None) => Err(Fault::NotRdb),
+            _ => Err(Fault::Version(magic.to_owned())),
+        }
+    }
+
+    fn record(&mut self) -> Result<Option<Record>, Fault> {
+        let (input, is_valkey) = (&mut self.input, self.version == VERSION_VALKEY);
+        let (mut expires_at, mut idle_s, mut has_metadata) = (0, None, false);
+        loop {
+            input.forget();
+            match input.byte()? {
+                KEY_METADATA if is_valkey => return Err(Fault::SlotImport),
+                KEY_METADATA => {
+                    has_metadata = true;
+                    input.each(|input| input.pass(4).and_then(|()| extent::module(input)))?;
+                }
+                SLOT_SIZES => input.numbers(3)?,
+                kind::LIBRARY => return Ok(Some(Record::Library(input.text()?))),
+                MODULE_DATA => {
+                    let name = module_name(input.number()?);
+                    return extent::module(input).map(|()| Some(Record::Module(name)));
+                }
+                IDLE => idle_s = Some(input.number()?),
+                FREQUENCY => input.pass(1)?,
+                FIELD => {
+                    let (name, value) = (input.text()?, input.text()?);
+                    if let (b"ctime", Some(s @ 0..)) = (&name[..], crate::resp::parse_int(&value)) {
+                        return Ok(Some(Record::Time(s.saturating_mul(1000) as u64)));
+                    }
+                }
+                SIZES => input.numbers(2)?,
+                DEADLINE_MS => expires_at = i64::from_le_bytes(input.array()?).max(1) as u64,
+                DEADLINE_S => expires_at = i32::from_le_bytes(input.array()?).max(1) as u64 * 1000,
+                DATABASE => self.db = input.number()?,
+                END if self.version < VERSION_CHECKED => return Ok(None),
+                END => return input.check().map(|()| None),
+                kind => {
+                    self.key = Some(input.text()?);
+                    input.forget();
+                    let extent = extent::value(input, kind, is_valkey)?;
+                    let name = self.key.take().unwrap_or_default();
+                    let payload = match extent {
+                        // Old servers could save such keys, and all drop them when they load the file.
+                        Extent::Empty => {
+                            (expires_at, idle_s, has_metadata) = (0, None, false);
+                            continue;
+                        }
+                        Extent::Unsupported(what) => Err(what),
+                        Extent::Value if has_metadata => Err("metadata of a module"),
+                        Extent::Value => Ok(payload(kind, input.take(), self.version)),
+                    };
+                    let key = Key { db: self.db, name, expires_at, idle_s, payload };
+                    return Ok(Some(Record::Key(key)));
+                }
+            }
+        }
+    }
+}
+
+fn payload(kind: u8, mut value: Vec<u8>, version: u16) -> Vec<u8> {
+    value.reserve_exact(11);
+    value.insert(0, kind);
+    value.extend_from_slice(&version.to_le_bytes());
+    let checksum = CRC.checksum(&value);
+    value.extend_from_slice(&checksum.to_le_bytes());
+    value
+}
+
+/// Returns the name in the id of a module's type: nine characters of six bits, before a version of ten.
+fn module_name(id: u64) -> String {
+    const LETTERS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
+    (0..9).map(|at| char::from(LETTERS[(id >> (58 - 6 * at)) as usize & 63])).collect()
+}
+
+/// Reads a file and decodes its values, for the fuzzer. Returns the number of valid ones, if the file is whole.
+#[cfg(any(test, fuzzing))]
+pub fn decode_file(file: &[u8]) -> Option<usize> {
+    let limits = super::Limits { bytes: 16 << 20, ..super::Limits::default() };
+    let (mut reader, mut valid) = (Reader::new(file).ok()?, 0);
+    while let Some(record) = reader.next().ok()? {
+        if let Record::Key(Key { payload: Ok(payload), .. }) = record {
+            assert!(payload.capacity() <= 2 * file.len() + 1024);
+            valid += usize::from(super::decode(&payload, limits).is_ok());
+        }
+    }
+    Some(valid)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_cut_and_no_changed_bit_goes_unnoticed() {
+        let mut file = b"REDIS0010\xfe\x03\x00\x01k\x01v\x02\x01s\x02\x01a\xc0\x07\xff".to_vec();
+        file.extend_from_slice(&CRC.checksum(&file).to_le_bytes());
+        assert_eq!(decode_file(&file), Some(2));
+        for at in 0..file.len() {
+            assert_eq!(decode_file(&file[..at]), None, "cut at {at}");
+            for bit in 0..8 {
+                let mut changed = file.clone();
+                changed[at] ^= 1 << bit;
+                assert_eq!(decode_file(&changed), None, "bit {bit} at {at}");
+            }
+        }
+    }
+
+    #[test]
+    fn announced_lengths_take_no_memory() {
+        let huge = b"\x81\x00\x7f\xff\xff\xff\xff\xff\xff";
+        for kind in 0..END {
+            for before in [&b""[..], b"\x01k", b"\x01k\x01", b"\xc3\x01", b"\x01k\xc3\x01"] {
+                let file = [b"REDIS0014", &[kind][..], before, huge, b"x"].concat();
+                assert_eq!(decode_file(&file), None, "{kind}");
+            }
+        }
+    }
+}

@@ -1,0 +1,128 @@
+//! Reads the numbers and strings of a file, keeping their bytes and a checksum.
+
+use super::Fault;
+use crate::dump::CRC;
+use crate::dump::read::Reader;
+use crc::{Digest, Table};
+use std::io::{BufRead, ErrorKind};
+
+/// Most keys and values need no more.
+const USUAL_BYTES: usize = 256;
+
+pub(super) struct Input<R> {
+    source: R,
+    /// The latest bytes, which `digest` and `before` do not include yet.
+    kept: Vec<u8>,
+    digest: Digest<'static, u64, Table<16>>,
+    before: u64,
+}
+
+impl<R: BufRead> Input<R> {
+    pub(super) fn new(source: R) -> Self {
+        Input { source, kept: Vec::new(), digest: CRC.digest(), before: 0 }
+    }
+
+    pub(super) fn position(&self) -> u64 {
+        self.before + self.kept.len() as u64
+    }
+
+    fn count_kept(&mut self) {
+        self.digest.update(&self.kept);
+        self.before = self.position();
+    }
+
+    /// Drops the kept bytes.
+    pub(super) fn forget(&mut self) {
+        self.count_kept();
+        self.kept.clear();
+    }
+
+    /// Returns the kept bytes.
+    pub(super) fn take(&mut self) -> Vec<u8> {
+        self.count_kept();
+        std::mem::replace(&mut self.kept, Vec::with_capacity(USUAL_BYTES))
+    }
+
+    /// Reads the checksum of all earlier bytes. It is 0 with `rdbchecksum no`.
+    pub(super) fn check(&mut self) -> Result<(), Fault> {
+        self.forget();
+        let stated = u64::from_le_bytes(self.array()?);
+        let is_right = stated == 0 || stated == self.digest.clone().finalize();
+        if is_right { Ok(()) } else { Err(Fault::Checksum) }
+    }
+
+    /// Reads `len` bytes.
+    pub(super) fn pass(&mut self, mut len: u64) -> Result<(), Fault> {
+        while len > 0 {
+            let arrived = match self.source.fill_buf() {
+                Ok([]) => return Err(Fault::Truncated),
+                Ok(arrived) => arrived,
+                Err(error) if error.kind() == ErrorKind::Interrupted => continue,
+                Err(error) => return Err(Fault::Io(error)),
+            };
+            let count = len.min(arrived.len() as u64) as usize;
+            self.kept.try_reserve(count).map_err(|error| Fault::Io(error.into()))?;
+            self.kept.extend_from_slice(&arrived[..count]);
+            self.source.consume(count);
+            len -= count as u64;
+        }
+        Ok(())
+    }
+
+    pub(super) fn array<const N: usize>(&mut self) -> Result<[u8; N], Fault> {
+        self.pass(N as u64)?;
+        self.kept.last_chunk().copied().ok_or(Fault::Truncated)
+    }
+
+    pub(super) fn byte(&mut self) -> Result<u8, Fault> {
+        self.array().map(|[byte]| byte)
+    }
+
+    pub(super) fn number(&mut self) -> Result<u64, Fault> {
+        let first = self.byte()?;
+        self.number_after(first)
+    }
+
+    fn number_after(&mut self, first: u8) -> Result<u64, Fault> {
+        Ok(match first {
+            0..0x40 => first.into(),
+            0x40..0x80 => u16::from_be_bytes([first & 0x3f, self.byte()?]).into(),
+            0x80 => u32::from_be_bytes(self.array()?).into(),
+            0x81 => u64::from_be_bytes(self.array()?),
+            _ => return Err(Fault::Invalid),
+        })
+    }
+
+    pub(super) fn numbers(&mut self, count: usize) -> Result<(), Fault> {
+        (0..count).try_for_each(|_| self.number().map(drop))
+    }
+
+    /// Reads a string without decoding it.
+    pub(super) fn string(&mut self) -> Result<(), Fault> {
+        let len = match self.byte()? {
+            integer @ 0xc0..=0xc2 => 1 << (integer & 3),
+            // The lengths with and without compression.
+            0xc3 => (self.number()?, self.number()?).0,
+            first => self.number_after(first)?,
+        };
+        self.pass(len)
+    }
+
+    /// Reads a string and decodes it.
+    pub(super) fn text(&mut self) -> Result<Vec<u8>, Fault> {
+        let start = self.kept.len();
+        self.string()?;
+        let mut reader = Reader { rest: &self.kept[start..], room: usize::MAX };
+        reader.string().map(|text| text.to_vec()).map_err(|_| Fault::Invalid)
+    }
+
+    /// Reads a count, which it returns, and so many elements.
+    pub(super) fn each(
+        &mut self,
+        mut element: impl FnMut(&mut Self) -> Result<(), Fault>,
+    ) -> Result<u64, Fault> {
+        let count = self.number()?;
+        (0..count).try_for_each(|_| element(self))?;
+        Ok(count)
+    }
+}

@@ -1,0 +1,62 @@
+//! Requests during `larder import`: see `state/intake.rs`.
+
+use crate::command::{Found, flag, lookup, may_write};
+use crate::resp::{Args, Error, parse_int};
+use crate::server::{Call, Outcome};
+
+const CLOSED: Error =
+    Error::new("LOADING an import is under way: writes are refused until it ends");
+
+/// Lets `run` execute a request, or the command within LARDER APPLY, unless it is refused.
+pub(super) fn execute(
+    call: &mut Call<'_>,
+    (found, args): (Found, Args<'_>),
+    run: impl FnOnce(&mut Call<'_>, Found, Args<'_>) -> Outcome,
+) -> Outcome {
+    let outcome = if found.full_name == "larder|apply" {
+        apply(call, args, run)
+    } else {
+        admit(call, found, args).map(|()| run(call, found, args))
+    };
+    outcome.unwrap_or_else(|error| call.reject_request(error))
+}
+
+fn apply(
+    call: &mut Call<'_>,
+    args: Args<'_>,
+    run: impl FnOnce(&mut Call<'_>, Found, Args<'_>) -> Outcome,
+) -> Result<Outcome, Error> {
+    let (server, token, command) = (call.server, args.at(3), args.inner(5));
+    let time = parse_int(args.at(4)).filter(|&time| time > 0).ok_or(Error::NOT_INTEGER)?;
+    let found = lookup(command)?;
+    let is_plain = found.row.run.wait.is_none() && found.row.run.runs.is_none();
+    let has_key = found.row.keys.first(command) == Some(args.at(2));
+    if !(is_plain && has_key && call.session.user.may_run(found.id)) {
+        return Err(Error::new("ERR an import cannot apply this command"));
+    }
+    server.renew_intake(token, |importer| importer.running += 1)?;
+    call.now = call.now.min(time as u64);
+    let outcome = run(call, found, command);
+    server
+        .renew_intake(token, |importer| importer.running = importer.running.saturating_sub(1))
+        .ok();
+    Ok(outcome)
+}
+
+/// Refuses a write of another client. A read gets the time of the import, so that it removes no key as expired.
+pub(super) fn admit(call: &mut Call<'_>, found: Found, args: Args<'_>) -> Result<(), Error> {
+    let state = call.server.intake.peek(|importer| (importer.time, importer.is_flushing));
+    // Keys of moving slots are still copied.
+    let Some((time, is_flushing)) = state.filter(|_| !call.session.is_import()) else {
+        return Ok(());
+    };
+    let (row, has_keys) = (found.row, !found.row.keys.is_none());
+    let is_guarded = has_keys || (row.lock.is_whole() && !is_flushing);
+    if is_guarded && may_write(call.server, row, args) {
+        return Err(CLOSED);
+    }
+    if has_keys || row.lock.is_whole() || row.has(flag::LOCKING) {
+        call.now = call.now.min(time);
+    }
+    Ok(())
+}

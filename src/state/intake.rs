@@ -1,0 +1,141 @@
+//! The state of a node while `larder import` fills it.
+//!
+//! The importer is the only writer. Nothing is evicted, and keys expire by the time that it names: that of its source,
+//! whose next command may still remove a TTL. It has a lease, so the node returns to normal if it dies or freezes.
+
+use super::Server;
+use crate::dump::Assembly;
+use crate::resp::Error;
+use crate::store::Policy;
+use parking_lot::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::{Duration, Instant};
+
+pub(crate) const NO_INTAKE: Error = Error::new("NOIMPORT this import is not under way at the node");
+
+#[derive(Default)]
+pub(crate) struct Intake {
+    /// Whether there is an importer. Each request checks this.
+    is_on: AtomicBool,
+    importer: Mutex<Option<Importer>>,
+    pub(crate) arriving: Mutex<Option<Arriving>>,
+}
+
+pub(crate) struct Importer {
+    token: Vec<u8>,
+    lease: Duration,
+    heard: Instant,
+    /// The number of its requests that are being executed. Its renewals may be waiting behind them.
+    pub(crate) running: usize,
+    /// The latest time at which others may read keys, in milliseconds since 1970.
+    pub(crate) time: u64,
+    /// Whether it has announced a write to all keys. A coordinator sends these unchanged, without a token.
+    pub(crate) is_flushing: bool,
+}
+
+/// A large value that arrives in pieces.
+pub(crate) struct Arriving {
+    pub(crate) key: Vec<u8>,
+    pub(crate) pieces: u64,
+    /// The beginning of the next part.
+    pub(crate) part: Vec<u8>,
+    pub(crate) assembly: Assembly,
+}
+
+impl Intake {
+    #[inline(always)]
+    pub(crate) fn is_on(&self) -> bool {
+        self.is_on.load(Relaxed)
+    }
+
+    /// Returns what `look` finds, if there is an importer.
+    pub(crate) fn peek<T>(&self, look: impl FnOnce(&Importer) -> T) -> Option<T> {
+        self.importer.lock().as_ref().map(look)
+    }
+}
+
+impl Server {
+    pub(crate) fn begin_intake(
+        &self,
+        token: &[u8],
+        lease: Duration,
+        time: u64,
+    ) -> Result<(), Error> {
+        let mut importer = self.intake.importer.lock();
+        if importer.as_ref().is_some_and(|importer| importer.token != token) {
+            return Err(Error::new("ERR another import is under way"));
+        }
+        let (token, heard) = (token.to_vec(), Instant::now());
+        *importer = Some(Importer { token, lease, heard, running: 0, time, is_flushing: false });
+        self.intake.is_on.store(true, Relaxed);
+        self.keep_keys();
+        drop(importer);
+        // Blocked clients would pop what is imported.
+        self.clients.end_waits();
+        tracing::info!("an import begins: other writes are refused until it ends");
+        Ok(())
+    }
+
+    /// Renews the lease of the importer, and changes its state.
+    pub(crate) fn renew_intake(
+        &self,
+        token: &[u8],
+        change: impl FnOnce(&mut Importer),
+    ) -> Result<(), Error> {
+        let mut current = self.intake.importer.lock();
+        let importer =
+            current.as_mut().filter(|importer| importer.token == token).ok_or(NO_INTAKE)?;
+        importer.heard = Instant::now();
+        change(importer);
+        // CONFIG SET applies the configured policy again.
+        self.keep_keys();
+        Ok(())
+    }
+
+    /// Tells the store when CLIENT PAUSE ends, unless an import keeps its keys for longer.
+    pub(super) fn pause_store(&self) {
+        if let (None, Some(store)) = (&*self.intake.importer.lock(), &self.store) {
+            store.budget.pause_until(self.pause.until());
+        }
+    }
+
+    fn keep_keys(&self) {
+        if let Some(store) = &self.store {
+            store.budget.pause_until(u64::MAX);
+            if store.budget.policy() != Policy::NoEviction {
+                store.budget.configure(store.budget.limit(), Policy::NoEviction);
+            }
+        }
+    }
+
+    pub(crate) fn end_intake(&self, token: &[u8]) -> Result<(), Error> {
+        if !self.end_intake_if(|importer| importer.token == token) {
+            return Err(NO_INTAKE);
+        }
+        tracing::info!("the import has ended");
+        Ok(())
+    }
+
+    /// Ends an import whose lease has run out.
+    pub(crate) fn end_silent_intake(&self) {
+        if self.end_intake_if(|it| it.running == 0 && it.heard.elapsed() > it.lease) {
+            tracing::warn!(
+                "the importer is silent: writes are accepted again; the imported keys may be incomplete or outdated"
+            );
+        }
+    }
+
+    fn end_intake_if(&self, is_over: impl FnOnce(&mut Importer) -> bool) -> bool {
+        let mut importer = self.intake.importer.lock();
+        if importer.take_if(is_over).is_none() {
+            return false;
+        }
+        self.intake.is_on.store(false, Relaxed);
+        if let Some(store) = &self.store {
+            store.budget.pause_until(self.pause.until());
+            self.config.apply_to(store);
+        }
+        *self.intake.arriving.lock() = None;
+        true
+    }
+}

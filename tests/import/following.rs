@@ -1,0 +1,244 @@
+//! `larder import --follow`.
+
+use super::contents::{assert_equal, fill, library, noise};
+use super::{LIMIT, has_command, import, redis, run, url};
+use crate::cluster::harness::Cluster;
+use crate::util::{Conn, Server, Value, larder, ok, wait_for};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::mpsc::Receiver;
+use std::time::Instant;
+
+/// A long lease, for a busy machine and for tests that freeze the importer.
+const PATIENT: &[&str] = &["--timeout-ms", "30000"];
+
+struct Importer {
+    process: Server,
+    lines: Receiver<String>,
+}
+
+impl Importer {
+    /// Returns when the snapshot is loaded.
+    fn start(source: &Server, target: &Server, flags: &[&str]) -> Importer {
+        let mut command = larder(&["import", &url(source), &target.addr, "--follow"]);
+        let (process, lines) = Server::launch(command.args(flags));
+        let importer = Importer { process, lines };
+        importer.wait_line("Following");
+        importer
+    }
+
+    #[track_caller]
+    fn wait_line(&self, text: &str) {
+        let mut lines = std::iter::from_fn(|| self.lines.recv_timeout(LIMIT).ok());
+        assert!(lines.any(|line| line.contains(text)), "no {text:?}: {}", self.process.stderr());
+    }
+
+    /// Waits until the target has the writes of this connection to the source.
+    #[track_caller]
+    fn catch_up(&mut self, conn: &mut Conn) {
+        wait_for("the importer acknowledges", LIMIT, || {
+            assert!(self.process.alive(), "{}", self.process.last_words());
+            conn.cmd("WAIT 1 100") == Value::Int(1)
+        });
+    }
+
+    #[track_caller]
+    fn finish(mut self) {
+        self.process.signal("INT");
+        self.wait_line("Done");
+        assert!(self.process.wait_exit(LIMIT).success());
+    }
+
+    #[track_caller]
+    fn fails(mut self, text: &str) {
+        let (code, said) = (self.process.wait_exit(LIMIT).code(), self.process.last_words());
+        assert!(code == Some(1) && said.contains(text), "{code:?}: {said}");
+    }
+}
+
+/// Writes to a source as long as `work` runs.
+fn under_writes<T>(source: &Server, work: impl FnOnce() -> T) -> T {
+    let (is_done, mut conn, began) = (AtomicBool::new(false), source.conn(), Instant::now());
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            while !is_done.load(Relaxed) && began.elapsed() < LIMIT {
+                run(&mut conn, "INCR counter; RPUSH log x; DEBUG SLEEP 0.002");
+            }
+        });
+        let result = work();
+        is_done.store(true, Relaxed);
+        result
+    })
+}
+
+const WRITES: &str = "MSET w1 3 w2 2 w3 1; MSETNX n1 a n2 b; DEL n1 number; RENAME ttl ttl2; RENAMENX n2 n3;
+    COPY hash hash2; COPY zset zset2 DB 4; COPY set text REPLACE; MOVE zeros 5; RENAME big:stream events;
+    LMOVE list list2 LEFT RIGHT; RPOPLPUSH list list2; BLMOVE list list2 RIGHT LEFT 1; BLPOP none big:list 1;
+    LMPOP 2 none big:list RIGHT COUNT 2; ZMPOP 2 none big:zset MIN; SMOVE set set2 a; SPOP big:set 3;
+    SUNIONSTORE union set ints; SDIFFSTORE union union set2; SINTERSTORE n3 set ints;
+    ZUNIONSTORE sum 2 zset set WEIGHTS 2 3; ZRANGESTORE top big:zset 0 9; BITOP XOR bits w1 w2;
+    PFADD hll2 x; PFMERGE hll2 hll; PFCOUNT hll; GEOSEARCHSTORE near geo FROMLONLAT 13 52 BYRADIUS 200 km;
+    GEORADIUS geo 2 48 200 km STORE near2; HSET o1 f one; SORT ints BY w* GET # GET o*->f STORE sorted;
+    XADD events MAXLEN ~ 300 * f v; XREADGROUP GROUP g d COUNT 2 STREAMS events >; XACK events g 1-1;
+    XAUTOCLAIM events g e 0 0; INCRBYFLOAT float 0.1; HINCRBYFLOAT hash2 a 0.5; SETEX relative 5000 v;
+    GETEX w1 EX 7000; EXPIRE set 6000; PUBLISH channel m; MULTI; INCR a; SELECT 7; INCR b; EXEC;
+    SWAPDB 7 3; SELECT 15; FLUSHDB; SELECT 0; EVAL redis.call('INCR','a')redis.call('INCR','c') 0;
+    FUNCTION DELETE first";
+
+/// Only newer servers have these commands or options.
+const NEWER_WRITES: [&str; 12] = [
+    "MSETEX 2 e1 a e2 b NX EX 5000",
+    "MSETEX 2 e1 c e2 d XX KEEPTTL",
+    "SET e1 e IFEQ c",
+    "DELEX e2 IFEQ d",
+    "DELIFEQ e2 d",
+    "HSETEX fields EX 5000 FIELDS 3 a 1 b 2 c 3",
+    "HSETEX fields XX FNX EX 6000 FIELDS 1 d 4",
+    "HGETEX fields PERSIST FIELDS 1 a",
+    "HEXPIRE fields 7000 GT FIELDS 1 b",
+    "HGETDEL fields FIELDS 1 c",
+    "BITOP DIFF bits2 w1 w2",
+    "XDELEX events DELREF IDS 1 500-1",
+];
+
+#[test]
+fn contents_are_equal_once_writes_stop() {
+    let flags = ["--proto-max-bulk-len", "1mb"];
+    for (target, is_diskless) in [(Server::node(&flags), "no"), (Server::up(&flags), "yes")] {
+        let source = redis(&["--repl-diskless-sync", is_diskless]);
+        let (from, to) = (&mut source.conn(), &mut target.conn());
+        fill(from);
+        let mut importer = under_writes(&source, || Importer::start(&source, &target, PATIENT));
+        run(from, WRITES);
+        NEWER_WRITES.iter().for_each(|line| drop(from.cmd(line)));
+        library(from, "second");
+        from.args(&[b"RPUSH", b"list", &noise(1100 << 10)]);
+        run(from, "RPOPLPUSH list list2");
+        importer.catch_up(from);
+        importer.wait_line("lag 0");
+        for line in ["SET k v", "DEL a c", "FLUSHALL", "EVAL return 1 k"] {
+            assert!(to.cmd(line).text().starts_with("LOADING"), "{line}");
+        }
+        run(to, "MULTI; SET k v");
+        assert!(to.cmd("EXEC").text().contains("LOADING"));
+        import(&[&url(&source), &target.addr, "--scan", "--merge"], 1, &["another import"]);
+        assert_eq!(to.cmd("GET a").text(), "2");
+        run(from, "INCR last");
+        importer.finish();
+        assert_equal(from, to);
+        run(to, "SET k v");
+    }
+}
+
+#[test]
+fn a_delayed_persist_finds_its_key() {
+    let (source, target) = (redis(&[]), Server::up(&[]));
+    let (from, to) = (&mut source.conn(), &mut target.conn());
+    let mut importer = Importer::start(&source, &target, PATIENT);
+    run(from, "SET early v PX 3000; SET gone v PX 3000");
+    importer.catch_up(from);
+    importer.process.freeze();
+    run(
+        from,
+        "PERSIST early; MULTI; SET late v PX 1000; RENAME late renamed; PERSIST renamed; EXEC",
+    );
+    wait_for("the TTLs have run out", LIMIT, || from.cmd("EXISTS gone") == Value::Int(0));
+    run(to, "GET early; TTL early; KEYS *; SCAN 0; RANDOMKEY");
+    importer.process.thaw();
+    importer.finish();
+    assert_equal(from, to);
+    assert_eq!(to.cmd("TTL renamed"), Value::Int(-1));
+    run(to, "FLUSHALL; SET brief v PX 1");
+    wait_for("keys expire again", LIMIT, || to.cmd("DBSIZE") == Value::Int(0));
+}
+
+#[test]
+fn a_broken_connection_resumes_while_the_source_has_the_writes() {
+    let (source, target) = (redis(&[]), Server::node(&[]));
+    let from = &mut source.conn();
+    run(from, "SET old v");
+    let mut importer = Importer::start(&source, &target, PATIENT);
+    run(from, "FLUSHALL; SELECT 2; INCR n");
+    importer.catch_up(from);
+    run(from, "INCR n; CLIENT KILL TYPE replica; INCR n");
+    importer.catch_up(from);
+    assert_equal(from, &mut target.conn());
+    assert!(from.cmd("INFO stats").text().contains("sync_full:1\r\nsync_partial_ok:1\r"));
+    run(from, "DEBUG CHANGE-REPL-ID; CLIENT KILL TYPE replica");
+    importer.fails("no longer has the writes");
+    run(&mut target.conn(), "SET k v");
+}
+
+#[test]
+fn an_unsupported_write_stops_it_by_name() {
+    let (source, target) = (redis(&["--databases", "32"]), Server::node(&[]));
+    let from = &mut source.conn();
+    for (needed, before, after, text) in [
+        ("SET", "SET k v", "MOVE k 20", "cannot apply MOVE to key \"k\""),
+        ("SET", "SELECT 20; MSET a 1 b 2", "DEL a; INCR b", "INCR on key \"b\" of database 20"),
+        ("ARSET", "PING", "ARSET k 0 v", "ARSET on key \"k\""),
+        (
+            "XCFGSET",
+            "XADD k IDMP p i * f v",
+            "SWAPDB 0 1; SELECT 1; XADD k * f v",
+            "XADD on key \"k\"",
+        ),
+    ] {
+        if has_command(from, needed) {
+            run(from, &format!("FLUSHALL; SELECT 0; {before}"));
+            let importer = Importer::start(&source, &target, &["--skip-unsupported"]);
+            run(from, after);
+            importer.fails(text);
+            run(&mut target.conn(), "FLUSHALL");
+        }
+    }
+    // A renamed command reaches replicas by its new name.
+    let source = redis(&["--rename-command", "INCR", "BUMP"]);
+    let importer = Importer::start(&source, &target, &[]);
+    run(&mut source.conn(), "BUMP k");
+    importer.fails("BUMP on key \"k\" of database 0, which Larder does not support");
+}
+
+#[test]
+fn a_dead_or_frozen_importer_leaves_the_target_open() {
+    let (source, targets) = (redis(&[]), [Server::up(&[]), Server::node(&[])]);
+    let [mut dead, frozen] = targets
+        .each_ref()
+        .map(|target| Importer::start(&source, target, &["--timeout-ms", "2500"]));
+    dead.process.kill();
+    frozen.process.freeze();
+    run(&mut source.conn(), "SET a stale");
+    for mut conn in targets.iter().map(Server::conn) {
+        wait_for("writes are accepted", LIMIT, || conn.cmd("MSET a new b new c new") == ok());
+    }
+    frozen.process.thaw();
+    frozen.fails("has not heard from the importer");
+    assert_eq!(targets[1].conn().cmd("GET a").text(), "new");
+}
+
+#[test]
+fn a_lost_node_fails_it() {
+    let (source, mut cluster) = (redis(&[]), Cluster::start(2));
+    run(&mut source.conn(), "DEBUG POPULATE 100");
+    let importer = Importer::start(&source, &cluster.authority().server, &["--timeout-ms", "2500"]);
+    cluster.nodes[0].server.kill();
+    importer.fails("incomplete");
+    let conn = &mut cluster.conn();
+    wait_for("writes are accepted", LIMIT, || conn.cmd("FLUSHALL") == ok());
+}
+
+#[test]
+fn it_succeeds_only_if_it_knows_that_no_write_is_missing() {
+    let (mut source, target) = (redis(&[]), Server::node(&[]));
+    let importer = Importer::start(&source, &target, PATIENT);
+    under_writes(&source, || {
+        wait_for("writes arrive", LIMIT, || target.conn().cmd("EXISTS log") == Value::Int(1));
+        importer.process.signal("TERM");
+        importer.fails("is still written to");
+    });
+    run(&mut target.conn(), "FLUSHALL");
+    let importer = Importer::start(&source, &target, &["--timeout-ms", "2500"]);
+    source.kill();
+    importer.wait_line("lag unknown");
+    importer.process.signal("INT");
+    importer.fails("does not answer");
+}
