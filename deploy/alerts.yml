@@ -37,6 +37,11 @@ groups:
         for: 1m
         annotations:
           summary: "{{ $labels.instance }} has a wrong cluster key or --join port: see its /healthz"
+      - alert: LarderClocksDiffer
+        expr: max(larder_warning{kind="clock_skew"}) == 1
+        for: 10m
+        annotations:
+          summary: "the clocks of members differ by a second or more: see /healthz of a coordinator"
       - alert: LarderTableNotWritable
         expr: larder_cluster_table_writable == 0
         for: 30s

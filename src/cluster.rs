@@ -19,7 +19,8 @@
 //! changes are missing. Only then does a new table take the slots. Once no request for them is in flight, the old owner
 //! sends these changes, with the epoch in which it lost the slots. The new owner keeps the keys if the table that
 //! assigns the slot names the same epoch (`after`); otherwise it drops them, and the slot starts empty. An owner that
-//! cannot copy keys keeps serving their slots and retries; if it is leaving, it loses them anyway.
+//! cannot copy keys keeps serving their slots and retries; if it is leaving, they get another next owner
+//! (`authority/detours.rs`).
 //!
 //! New members and changed capacities enter the table after a second without further changes, or after two seconds at
 //! the latest; the first table of `larder up` waits for all of its nodes. A node does not join before the authority has
@@ -116,6 +117,7 @@ mod simulation;
 mod slots;
 mod status;
 mod table;
+mod transfers;
 mod versions;
 mod voters;
 mod warnings;
@@ -157,6 +159,7 @@ pub use slots::{NODES_MAX, Owner, SlotTable};
 pub(crate) use status::Description;
 pub use status::{MemberState, MemberStatus, Overview, Status, View};
 pub use table::{ClusterId, Epoch, Loss, Member, NodeId, Slot, Table, Update};
+pub(crate) use transfers::{LostKeys, Transfers};
 pub use versions::{Incompatible, LINK_PROTOCOL, MEMBER_PROTOCOL, NegotiatedVersions, Versions};
 pub(crate) use voters::outage;
 pub use voters::{

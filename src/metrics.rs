@@ -278,6 +278,7 @@ impl Source {
         let status = view.status.as_ref()?;
         let is_writable = status.unwritable.is_none();
         Some(TableState {
+            lost_keys: self.server.cluster_handle()?.imports.lost(),
             is_writable,
             slots_to_move: status.planned,
             copied_percent: status.copied_percent(),

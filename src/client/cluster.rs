@@ -38,7 +38,7 @@ pub fn status(options: &Options, as_json: bool) -> Result<ExitCode> {
     let done = Connection::open(options).and_then(|mut connection| {
         let body = ask(&mut connection, &["LARDER", "CLUSTER"])?;
         let not_understood = "this version of larder does not understand its reply";
-        let Description { overview, warnings } =
+        let Description { overview, warnings, .. } =
             serde_json::from_str(&body).context(not_understood)?;
         let rescue = overview.status.as_ref().and_then(Status::rescue);
         is_well =

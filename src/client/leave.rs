@@ -5,10 +5,10 @@ use super::connection::Connection;
 use super::human;
 use super::losses::Losses;
 use super::members::announced;
-use super::overview::{ask, node_reports, overview};
+use super::overview::{ask, description, node_reports};
 use super::progress::Progress;
 use super::rebalance::{failure, is_stuck};
-use crate::cluster::{MemberState, NodeId, Overview};
+use crate::cluster::{Description, MemberState, NodeId, Overview};
 use crate::logging::print_line;
 use anyhow::{Result, bail};
 use std::process::ExitCode;
@@ -28,6 +28,8 @@ struct Departure {
     left: u16,
     /// The number of slots that moved without their keys.
     lost: u32,
+    /// The keys that the node has lost since its start.
+    lost_keys: u64,
     /// Why keys could not be copied.
     failure: Option<String>,
 }
@@ -64,7 +66,7 @@ impl Departure {
 /// The server cannot be reached or refuses, the keys do not fit, or the node does not stop.
 pub fn leave(options: &Options, node: &str, wait: bool, force: bool) -> Result<ExitCode> {
     super::exit_code(Connection::open(options).and_then(|mut connection| {
-        let before = overview(&mut connection)?;
+        let Description { overview: before, lost_keys, .. } = description(&mut connection)?;
         let node = &*announced(&before, node)?;
         let id = find(&before, node);
         let nodes = node_reports(&mut connection);
@@ -85,7 +87,12 @@ pub fn leave(options: &Options, node: &str, wait: bool, force: bool) -> Result<E
             bail!("{node} was asked to leave, but cannot be watched: `larder cluster status` shows its state");
         };
         let is_asked = before.id.to_string() == id;
-        let departure = watch(&mut connection, &id, is_asked, force)?;
+        let mut departure = watch(&mut connection, &id, is_asked, force)?;
+let counted = lost_by(&lost_keys, &id);
+let lost = departure.lost_keys.saturating_sub(counted.unwrap_or(0));
+if lost == 0 && departure.left == 0 && departure.lost == 0 && counted.is_some() {
+// The failure has passed. A node that does not count its losses may have given up.
+departure.failure = None; }
         let (mut slots, mut keys) = (Vec::new(), Losses::default());
         if !is_last {
             slots = departure.losses();
@@ -93,8 +100,11 @@ pub fn leave(options: &Options, node: &str, wait: bool, force: bool) -> Result<E
         }
         slots.iter().for_each(|loss| print_line(loss));
         keys.print();
-        let is_whole = slots.is_empty() && keys.keys == 0;
-        if is_asked {
+        if lost > keys.keys {
+            print_line(&format!("In all, about {} keys are lost.", human::thousands(lost)));
+        }
+        let is_whole = slots.is_empty() && keys.keys == 0 && lost == 0;
+        if is_asked && is_whole {
             print_line("The node has stopped. Its log says whether keys were lost: only a coordinator can report that here.");
         } else if is_whole {
             print_line("Done: the node has left the cluster.");
@@ -115,11 +125,12 @@ fn watch(connection: &mut Connection, id: &str, is_asked: bool, force: bool) -> 
         if is_asked && !connection.still_open() {
             return Ok(departure);
         }
-        let overview = match overview(connection) {
-            Ok(overview) => overview,
+        let Description { overview, lost_keys, is_draining, .. } = match description(connection) {
+            Ok(description) => description,
             Err(_) if is_asked => return Ok(departure),
             Err(error) => return Err(error),
         };
+        departure.lost_keys = departure.lost_keys.max(lost_by(&lost_keys, id).unwrap_or(0));
         let slots = overview.nodes.iter().find(|(node, _)| node.id.to_string() == id);
         let slots = slots.map_or(0, |(_, slots)| *slots);
         let status = overview.status.as_ref();
@@ -170,11 +181,20 @@ fn watch(connection: &mut Connection, id: &str, is_asked: bool, force: bool) -> 
             (copied, changed) = (percent, Instant::now());
             progress.show(percent.unwrap_or_default());
         }
-        if is_stuck(changed.elapsed(), percent) {
+        // A leaving node has its own limits, and one slot may take any time.
+        let is_leaving = is_draining || state == Some(MemberState::Leaving);
+        if is_leaving {
+            changed = Instant::now();
+        } else if is_stuck(changed.elapsed(), percent) {
             bail!("the node has not left yet; `larder cluster status` shows what it waits for");
         }
         std::thread::sleep(CHECK_INTERVAL);
     }
+}
+
+/// Returns how many keys a node has lost, if it counts them.
+fn lost_by(lost_keys: &[(NodeId, u64)], id: &str) -> Option<u64> {
+    lost_keys.iter().find(|(node, _)| node.to_string() == id).map(|&(_, keys)| keys)
 }
 
 /// Returns the full id of the given node, if the server knows it. A new node may have the address of one that is down.
@@ -218,7 +238,7 @@ mod tests {
     fn losses_are_told() {
         assert!(Departure::default().losses().is_empty());
         let failure = Some("h:1 cannot copy keys to h:2: no".to_owned());
-        let departure = Departure { left: 1365, lost: 2048, failure };
+        let departure = Departure { left: 1365, lost: 2048, lost_keys: 0, failure };
         let losses = departure.losses().join(" ");
         for part in ["1,365 slots: their keys are lost.", "h:2: no.", "2,048 slots have moved"] {
             assert!(losses.contains(part), "{losses}");

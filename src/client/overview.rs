@@ -3,7 +3,7 @@
 use super::connection::Connection;
 use super::paint::{self, Terminal};
 use super::reply;
-use crate::cluster::{NodeId, Overview};
+use crate::cluster::{Description, NodeId, Overview};
 use crate::report::{NodeReport, Report};
 use anyhow::{Context, Result, bail};
 use std::io::{self, IsTerminal};
@@ -13,6 +13,11 @@ const WHOLE_WIDTH: usize = 200;
 
 /// Returns the queried server's view of its cluster.
 pub(super) fn overview(connection: &mut Connection) -> Result<Overview> {
+    Ok(description(connection)?.overview)
+}
+
+/// Returns the same with warnings and losses.
+pub(super) fn description(connection: &mut Connection) -> Result<Description> {
     let body = ask(connection, &["LARDER", "CLUSTER"])?;
     serde_json::from_str(&body).context("this version of larder does not understand its reply")
 }

@@ -4,6 +4,7 @@
 //! table has assigned to it so far, except those that it has confirmed to have given up.
 
 mod departures;
+mod detours;
 mod file;
 mod grants;
 mod group;
@@ -29,6 +30,7 @@ use super::rules::{
     STEP_MS, TICK_MS,
 };
 use super::table::{ClusterId, Epoch, Member, NodeId};
+use super::transfers::Transfers;
 use crate::slot::SlotSet;
 use moves::Moves;
 use pause::Pause;
@@ -260,6 +262,13 @@ impl<T: TableAuthority> Authority<T> {
         peer.excludes(now_ms, heartbeat, member).then(|| peer.heartbeat.address.clone())
     }
 
+    /// Records what a node says about its transfers with its next heartbeat.
+    pub(crate) fn set_transfers(&mut self, id: NodeId, transfers: Transfers) {
+        if let Some(peer) = self.peers.get_mut(&id) {
+            peer.transfers = transfers;
+        }
+    }
+
     /// Handles a heartbeat.
     pub fn heartbeat(&mut self, now_ms: u64, heartbeat: Heartbeat) -> Vec<Action> {
         self.catch_up(now_ms);
@@ -422,7 +431,7 @@ impl<T: TableAuthority> Authority<T> {
     /// Plans where slots will go, and informs their owners of changes, so that they copy the keys first.
     fn plan_moves(&mut self, now_ms: u64, leaving: &[NodeId]) {
         let table = self.decider.table();
-        let moves = self.moves.of_table(table, leaving);
+        let moves = detours::replan(&self.moves, table, leaving, &self.peers);
         let concerned = moves.changed(&self.moves, table);
         self.moves = moves;
         if self.moves.is_empty() {

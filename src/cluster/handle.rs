@@ -19,6 +19,7 @@ use crate::report::ClusterReport;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use tokio::sync::{mpsc, watch};
 
 /// Maximum number of orders in the queue to the membership.
@@ -87,6 +88,10 @@ pub struct ClusterHandle {
     failures: Mutex<BTreeMap<(NodeId, String), Arc<str>>>,
     /// The settings of the nodes whose heartbeats a coordinator receives.
     profiles: Mutex<BTreeMap<NodeId, Profile>>,
+    /// This node is leaving.
+    is_draining: AtomicBool,
+    /// The keys that it has lost in moves.
+    lost_keys: AtomicU64,
 }
 
 impl ClusterHandle {
@@ -116,6 +121,8 @@ impl ClusterHandle {
             links: Links::default(),
             failures: Mutex::default(),
             profiles: Mutex::default(),
+            is_draining: AtomicBool::new(false),
+            lost_keys: AtomicU64::new(0),
         };
         (Arc::new(cluster), arriving)
     }
@@ -175,6 +182,28 @@ impl ClusterHandle {
         *self.profiles.lock() = profiles.into_iter().collect();
     }
 
+    pub(crate) fn set_draining(&self) {
+        self.is_draining.store(true, Relaxed);
+    }
+
+    /// Returns whether this node is handing its slots over in order to leave.
+    pub(crate) fn is_draining(&self) -> bool {
+        self.is_draining.load(Relaxed)
+    }
+
+    pub(crate) fn set_lost_keys(&self, keys: u64) {
+        self.lost_keys.store(keys, Relaxed);
+    }
+
+    /// Returns how many keys nodes have lost in moves: this one, or those connected to this coordinator.
+    pub(crate) fn lost_keys(&self) -> Vec<(NodeId, u64)> {
+        let profiles = self.profiles.lock();
+        // A release that sends no clock counts no losses either.
+        let nodes = profiles.iter().filter(|(_, node)| node.clock_ms.is_some());
+        let own = self.fences.is_some().then(|| (self.id, self.lost_keys.load(Relaxed)));
+        nodes.map(|(&id, node)| (id, node.transfers.lost.total())).chain(own).collect()
+    }
+
     /// Returns the warnings of this member. `has_password` says whether it asks its own clients for one.
     pub(crate) fn warnings(&self, has_password: bool) -> Vec<Warning> {
         let mistake = |text: &str| Warning::new(Warning::WRONG_JOIN, text.to_owned());
@@ -187,6 +216,8 @@ impl ClusterHandle {
         let up = status.members.iter().filter(|member| member.state != MemberState::Down);
         let nodes = up.filter_map(|node| Some((node.address.as_str(), profiles.get(&node.id)?)));
         warnings.extend(Warning::of_policies(nodes.clone().map(|(at, node)| (at, &*node.policy))));
+        let clocks = nodes.clone().filter_map(|(at, node)| Some((node.ahead_ms?, at)));
+        warnings.extend(Warning::of_clocks(clocks.chain([(0, &*self.address)])));
         let open = nodes.filter(|(_, node)| has_password && !node.has_password);
         for is_protected in [false, true] {
             let alike = open.clone().filter(|(_, node)| node.is_protected == is_protected);

@@ -317,6 +317,17 @@ impl Imports {
         self.state().complete.iter().any(|(_, epoch)| epoch > 0)
     }
 
+    /// Returns these slots.
+    pub(crate) fn complete_slots(&self) -> SlotSet {
+        let (state, mut slots) = (self.state(), SlotSet::default());
+        state
+            .complete
+            .iter()
+            .filter(|&(_, epoch)| epoch > 0)
+            .for_each(|(run, _)| slots.insert(run));
+        slots
+    }
+
     /// Returns the slots that may have keys which do not belong to this node yet.
     pub fn slots(&self) -> SlotSet {
         self.state().all()

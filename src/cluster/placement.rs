@@ -5,6 +5,7 @@
 
 use super::SLOTS;
 use super::table::Table;
+use crate::slot::SlotSet;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -73,8 +74,13 @@ pub(super) fn give(
 
 /// Selects at most `most` slots of members with more than their quota (0 if they have none), and returns them with
 /// their owners. Starts with the members that have the largest surplus, and takes their last runs, so that runs stay
-/// long.
-pub(super) fn take(table: &Table, quotas: &Shares, most: u16) -> Vec<(Range<u16>, u16)> {
+/// long. `unwanted` slots are taken only if others do not suffice.
+pub(super) fn take(
+    table: &Table,
+    quotas: &Shares,
+    most: u16,
+    unwanted: &SlotSet,
+) -> Vec<(Range<u16>, u16)> {
     let too_many = |(number, share): (u16, u16)| {
         let quota = quotas.get(&number).copied().unwrap_or(0);
         (share > quota).then(|| (Reverse(share - quota), number))
@@ -87,6 +93,11 @@ pub(super) fn take(table: &Table, quotas: &Shares, most: u16) -> Vec<(Range<u16>
         let mut wanted = surplus.min(left);
         left -= wanted;
         let mut runs: Vec<_> = table.owned_by(number).map(|(run, _)| run).collect();
+        if !unwanted.is_empty() {
+            let mut owned = SlotSet::default();
+            runs.into_iter().for_each(|run| owned.insert(run));
+            runs = [owned.and(unwanted).runs(), owned.without(unwanted).runs()].concat();
+        }
         while wanted > 0 {
             let Some(run) = runs.pop() else { break };
             let first = run.end - wanted.min(run.len() as u16);
@@ -117,7 +128,7 @@ mod tests {
         loop {
             table.epoch += 1;
             let quotas = quotas(&capacities(table), &table.shares());
-            let taken = take(table, &quotas, most);
+            let taken = take(table, &quotas, most, &SlotSet::default());
             assert!(taken.iter().map(|(run, _)| run.len()).sum::<usize>() <= most.into());
             for (run, from) in &taken {
                 assert!(run.clone().all(|slot| table.slots.get(slot).owner == Some(*from)));

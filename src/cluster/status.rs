@@ -264,4 +264,10 @@ pub(crate) struct Description {
     pub(crate) overview: Overview,
     #[serde(default)]
     pub(crate) warnings: Vec<Warning>,
+    /// How many keys the running nodes have lost in moves, as far as their releases count that.
+    #[serde(default)]
+    pub(crate) lost_keys: Vec<(NodeId, u64)>,
+    /// Whether the server is a node that is leaving.
+    #[serde(default)]
+    pub(crate) is_draining: bool,
 }

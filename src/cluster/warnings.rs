@@ -1,20 +1,31 @@
 //! What an operator should put right although requests may be served. Status, health page and metrics show the same
 //! warnings, and none of them changes an exit code or an HTTP status.
 
+use super::transfers::Transfers;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// Maximum number of addresses in a list within a sentence.
 const LISTED_MAX: usize = 3;
+/// From this difference between clocks on, deadlines are shifted when keys move.
+const SKEW_MS: u64 = 1000;
 
-/// The settings of a node that must suit those of other members. It sends them with its heartbeats.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+/// The settings of a node that must suit those of other members, and its transfers. It sends them with its heartbeats.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Profile {
     /// Its `maxmemory-policy`.
     pub(crate) policy: String,
     pub(crate) has_password: bool,
     /// Without a password, it serves only clients on its own machine.
     pub(crate) is_protected: bool,
+    /// Its wall clock, in milliseconds since 1970.
+    #[serde(default)]
+    pub(crate) clock_ms: Option<u64>,
+    /// How far that is ahead of the receiver's, which fills this in.
+    #[serde(skip)]
+    pub(crate) ahead_ms: Option<i64>,
+    #[serde(default)]
+    pub(crate) transfers: Transfers,
 }
 
 /// A warning.
@@ -31,8 +42,14 @@ impl Warning {
     pub(super) const WRONG_JOIN: &str = "wrong_join";
     const MIXED_POLICIES: &str = "mixed_policies";
     const OPEN_NODE: &str = "open_node";
-    pub(crate) const KINDS: [&str; 4] =
-        [Self::VOTER_DOWN, Self::WRONG_JOIN, Self::MIXED_POLICIES, Self::OPEN_NODE];
+    const CLOCK_SKEW: &str = "clock_skew";
+    pub(crate) const KINDS: [&str; 5] = [
+        Self::VOTER_DOWN,
+        Self::WRONG_JOIN,
+        Self::MIXED_POLICIES,
+        Self::OPEN_NODE,
+        Self::CLOCK_SKEW,
+    ];
 
     pub(super) fn new(kind: &str, text: String) -> Self {
         Warning { kind: kind.to_owned(), text }
@@ -52,6 +69,19 @@ impl Warning {
             each.collect::<Vec<_>>().join("; ")
         );
         Some(Warning::new(Self::MIXED_POLICIES, text))
+    }
+
+    /// Warns if the wall clocks of members, given by their offsets in milliseconds and their addresses, differ.
+    pub(super) fn of_clocks<'a>(
+        members: impl Iterator<Item = (i64, &'a str)> + Clone,
+    ) -> Option<Self> {
+        let ((least, behind), (most, ahead)) = (members.clone().min()?, members.max()?);
+        let seconds = Some(most.abs_diff(least)).filter(|&ms| ms >= SKEW_MS)? as f64 / 1000.0;
+        let text = format!(
+            "the clock at {ahead} is {seconds:.0} s ahead of that at {behind}, so expiry times are not exact: synchronise \
+             the clocks, for example by NTP"
+        );
+        Some(Warning::new(Self::CLOCK_SKEW, text))
     }
 
     /// Warns of nodes without a password behind a coordinator that has one. `is_protected` is as in [`Profile`].

@@ -182,7 +182,7 @@ const OWN: &[Param] = &[
     run_time(Id::ForgetNodeAfter, "forget-node-after", Kind::Number { min: 0, max: 31_536_000 }, "900", Scope::Coordinator,
         "How many seconds to show a lost node as down\nIts slots move to other nodes in any case. It is forgotten earlier when it comes back, when another node takes its address, or when it was shut down. The authority's value counts for the whole cluster."),
     run_time(Id::DrainTimeout, "drain-timeout", Kind::Number { min: 0, max: 86_400 }, "0", Scope::Node,
-        "How long a node that stops may copy its keys to other nodes\nIn seconds. Default: as long as its keys take at 50 MB a second, and 10 seconds more. Slots whose keys are not copied by then move without them."),
+        "How long a node that stops may copy its keys to other nodes\nIn seconds. Default: until it has made no progress for 40 seconds. Slots whose keys are not copied by then move without them."),
     start(Id::ClusterMode, "cluster-mode", Kind::Bool, "no", Scope::Coordinator,
         "Look like a Redis Cluster of one node that has all slots: yes or no\nFor applications whose client speaks to Redis Cluster only. Clients are told the address that they have connected to, or --cluster-announce."),
     fixed(Id::Databases, "databases", Kind::Number { min: 1, max: i32::MAX as i64 }, "16"),

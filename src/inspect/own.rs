@@ -30,7 +30,7 @@ impl Report {
                 misses: stats.misses,
                 evicted: stats.evicted,
                 expired: stats.expired,
-                lost_in_moves: server.member().map_or(0, |cluster| cluster.imports.lost()),
+                lost_in_moves: report.cache.lost_in_moves,
                 recent_uses: 0,
             };
             report.add_keys(server, form, store, &ages);
@@ -53,10 +53,12 @@ impl Report {
             })
             .collect();
         let sum_us = commands.iter().map(|command| command.latency.sum_us).sum();
+        let lost_in_moves = server.cluster_handle().map_or(0, |cluster| cluster.imports.lost());
         Report {
             server: answering(server),
             cluster: server.cluster_handle().map(|cluster| cluster.service_report()),
             traffic: traffic(server),
+            cache: Cache { lost_in_moves, ..Cache::default() },
             latency: Latency { sum_us, ..Latency::new(server.stats.latency(), 0) },
             commands,
             errors: server.stats.errors(),

@@ -18,13 +18,14 @@ use super::settings::{Kind, Settings};
 use super::tasks::{sleep, timeout};
 use super::wire::{Answer, Origin, Request};
 use crate::cluster::{
-    ClusterHandle, Epoch, Follower, Grant, Heartbeat, Identity, Monitor, NodeId, Order,
+    ClusterHandle, Epoch, Follower, Grant, Heartbeat, Identity, LostKeys, Monitor, NodeId, Order,
     PendingOrders, Ports, Role, Situation, SlotTable, Status, Table, View, now_ms,
 };
 use crate::server::Server;
 use authority::{AuthorityState, written};
 use promotion::Promotion;
 use sightings::Sightings;
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
@@ -39,6 +40,8 @@ pub(super) struct Driver<N> {
     follower: Follower,
     decides: Option<AuthorityState>,
     losses: LossLog,
+    /// The nodes that have reported lost keys.
+    lost_keys: BTreeMap<NodeId, LostKeys>,
     /// Its membership in the Raft group; `None` without a data directory.
     group: Option<Group>,
     /// The members whose heartbeats it receives. A new leader needs them.
@@ -89,6 +92,7 @@ impl<N: Connections> Driver<N> {
             follower: Follower::new(identity, now),
             decides: decides.then(|| AuthorityState::alone(&settings, table, now)),
             losses: LossLog::default(),
+            lost_keys: BTreeMap::new(),
             group,
             sightings: Sightings::default(),
             led: None,
@@ -281,7 +285,10 @@ impl<N: Connections> Driver<N> {
             let answer = if is_duplicate { Answer::Duplicate(holder) } else { Answer::Noted };
             return self.network.answer(channel, answer);
         }
-        let is_news = self.follower.heard(now, &heartbeat);
+        let transfers = self.network.profile(id).map(|profile| profile.transfers.clone());
+        let transfers = transfers.unwrap_or_default();
+        let has_lost = self.count_lost_keys(id, transfers.lost);
+        let is_news = self.follower.heard(now, &heartbeat) || has_lost;
         self.monitor.sighted(now, &heartbeat);
         if let Some(group) = &self.group {
             heartbeat.voter.iter().for_each(|voter| group.heard(voter));
@@ -306,6 +313,7 @@ impl<N: Connections> Driver<N> {
             // The member gets no lease yet. But if it received no answer at all, it would consider the connection dead.
             self.network.answer(unanswered, Answer::Noted);
         }
+        decides.authority.set_transfers(id, transfers);
         let actions = decides.authority.heartbeat(now_ms(), heartbeat);
         if is_new {
             // `larder up` is not ready before its nodes have joined.
@@ -315,6 +323,21 @@ impl<N: Connections> Driver<N> {
         if is_news || begins_to_leave {
             self.publish();
         }
+    }
+
+    /// Records what a node has lost in moves. Returns whether that is news. Only the authority adds it to its metric, so
+    /// that the sum of all members is right.
+    fn count_lost_keys(&mut self, id: NodeId, lost: LostKeys) -> bool {
+        let known = if lost.total() > 0 {
+            self.lost_keys.insert(id, lost)
+        } else {
+            self.lost_keys.remove(&id)
+        };
+        let known = known.unwrap_or_default();
+        if self.decides.is_some() {
+            self.cluster.imports.note_lost(lost.uncopied.saturating_sub(known.uncopied));
+        }
+        known != lost
     }
 
     fn news(&mut self, epoch: Epoch) {

@@ -2,10 +2,11 @@
 
 use crate::cluster::{NodeId, Table};
 
-/// The time for copying keys is calculated with this many bytes a second, unless `drain-timeout` sets it.
-const DRAIN_BYTES_A_SECOND: u64 = 50 << 20;
-/// This time is added. After it, the remaining slots move without their keys.
-const DRAIN_MIN_MS: u64 = 10_000;
+/// Unless `drain-timeout` sets a limit, the remaining slots move without their keys after this long without progress. It
+/// suffices to find out that a next owner does not reply, and to turn to another one.
+const STALL_MS: u64 = 40_000;
+/// How long a node that has lost keys stays, so that coordinators and `larder cluster leave` learn of it.
+const TELL_MS: u64 = 1000;
 /// Time for the remaining slots to move.
 const LEAVE_MS: u64 = 5000;
 /// How long a leaving node that has slots, but has lost its lease, waits for a new one. The only coordinator may be
@@ -28,23 +29,43 @@ pub(super) enum Time {
 /// The deadline of a leaving node.
 pub(super) struct Departure {
     end_ms: u64,
+    /// Progress does not extend the deadline.
+    is_limited: bool,
+    /// The keys that the node had lost before.
+    lost_before: u64,
+    /// When the node was done with its slots.
+    done_ms: Option<u64>,
     /// When its lease ended, if it has none.
     unleased_ms: Option<u64>,
 }
 
 impl Departure {
-    /// Starts the departure. `drain_s` is the time for copying in seconds, or 0 to derive it from the node's `bytes`.
-    pub(super) fn new(now_ms: u64, drain_s: u64, bytes: u64) -> Self {
-        let drain_ms = match drain_s {
-            0 => bytes / DRAIN_BYTES_A_SECOND * 1000 + DRAIN_MIN_MS,
-            seconds => seconds * 1000,
-        };
-        Departure { end_ms: now_ms + drain_ms + LEAVE_MS, unleased_ms: None }
+    /// Starts the departure. `drain_s` is the time for copying in seconds, or 0 to go on while there is progress.
+    pub(super) fn new(now_ms: u64, drain_s: u64, lost_before: u64) -> Self {
+        let is_limited = drain_s > 0;
+        let end_ms = now_ms + if is_limited { drain_s * 1000 } else { STALL_MS } + LEAVE_MS;
+        Departure { end_ms, is_limited, lost_before, done_ms: None, unleased_ms: None }
     }
 
-    /// Returns the remaining time for copying, in seconds.
-    pub(super) fn drain_s(&self, now_ms: u64) -> u64 {
-        self.end_ms.saturating_sub(now_ms + LEAVE_MS) / 1000
+    /// Records when the node last made progress.
+    pub(super) fn note_progress(&mut self, at_ms: u64) {
+        if !self.is_limited {
+            self.end_ms = self.end_ms.max(at_ms + STALL_MS + LEAVE_MS);
+        }
+    }
+
+    /// Records that the node will hand over no more slots.
+    pub(super) fn finish(&mut self, now_ms: u64) {
+        self.end_ms = *self.done_ms.get_or_insert(now_ms) + TELL_MS;
+    }
+
+    pub(super) fn is_finished(&self) -> bool {
+        self.done_ms.is_some()
+    }
+
+    /// Returns how many of all keys that the node has lost are due to the departure.
+    pub(super) fn lost_of(&self, keys: u64) -> u64 {
+        keys.saturating_sub(self.lost_before)
     }
 
     /// Extends the deadline after a pause of the process, in which no slots could move.
@@ -81,8 +102,9 @@ impl Departure {
 pub(super) fn outcome(table: &Table, own: NodeId, has_asked: bool) -> &'static str {
     // If all nodes leave at once, the last ones may have given up their slots for others that have gone since.
     let is_last = table.epoch > 0 && table.members.values().all(|member| member.id == own);
-    match table.has_slots(own) || is_last {
+    match is_last {
         true => "the last node of the cluster stops: its keys are gone",
+        false if table.has_slots(own) => "stopping: the slots of this node have no keys",
         false if has_asked => "the cluster has taken over all slots",
         false => "stopping: this node has no slots",
     }
@@ -102,7 +124,7 @@ mod tests {
     #[test]
     fn copying_goes_on_when_the_lease_is_back() {
         let mut departure = Departure::new(0, 60, 0);
-        assert_eq!((departure.drain_s(0), departure.end_ms()), (60, 65_000));
+        assert_eq!(departure.end_ms(), 65_000);
         // The lease lapses twice: the only coordinator is restarted.
         for lapse in [10_000, 20_000] {
             for now in (lapse..lapse + UNLEASED_MS).step_by(500) {
@@ -118,9 +140,19 @@ mod tests {
     }
 
     #[test]
+    fn progress_extends_only_the_default_time() {
+        for (drain_s, end_ms) in [(0, 50_000 + STALL_MS), (60, 60_000)] {
+            let mut departure = Departure::new(0, drain_s, 0);
+            departure.note_progress(50_000);
+            assert_eq!(departure.time_left(end_ms - 1, true, true), Time::Enough);
+            assert_eq!(departure.time_left(end_ms, true, true), Time::Short);
+        }
+    }
+
+    #[test]
     fn a_node_without_a_lease_does_not_wait_for_long() {
         for (has_slots, most) in [(true, UNLEASED_MS), (false, EMPTY_MS)] {
-            let mut departure = Departure::new(0, 0, 100 << 30);
+            let mut departure = Departure::new(0, 0, 0);
             assert_eq!(departure.time_left(100, false, has_slots), Time::Enough);
             assert_eq!(departure.time_left(99 + most, false, has_slots), Time::Enough);
             assert_eq!(departure.time_left(100 + most, false, has_slots), Time::Over);

@@ -2,6 +2,7 @@
 
 mod address;
 mod affiliation;
+mod clock;
 pub(super) mod connections;
 mod discovery;
 mod drivers;
@@ -67,6 +68,7 @@ struct Contact {
     protocol: Option<u16>,
     /// The settings that a node has sent with its last heartbeat.
     profile: Option<Profile>,
+    clock: clock::Offset,
 }
 
 /// A member's network.
@@ -292,6 +294,7 @@ impl Network {
                     host: remote.map_or_else(String::new, |addr| addr.ip().to_string()),
                     dialled: Vec::new(),
                     protocol: None,
+                    clock: clock::Offset::default(),
                     profile: None,
                 };
                 (self.is_changed, self.provide_after) = (true, PROVIDE_SOON);
@@ -430,8 +433,11 @@ impl Network {
                     tracing::warn!(member = %id, "ignored an impossible heartbeat");
                     return None;
                 }
-                if let Some(contact) = self.contacts.get_mut(&id).filter(|_| profile.is_some()) {
-                    contact.profile = profile;
+                if let Some((contact, mut profile)) = self.contacts.get_mut(&id).zip(profile) {
+                    let (now, wall_ms) = (cluster::now_ms(), crate::stats::now_us() / 1000);
+                    profile.ahead_ms =
+                        profile.clock_ms.and_then(|sent| contact.clock.add(now, sent, wall_ms));
+                    contact.profile = Some(profile);
                 }
                 Some(Event::Asked(id, request, Channel::Member(channel)))
             }

@@ -14,7 +14,7 @@ use super::transfer::removal::remove_keys;
 use super::wire::{Answer, Origin, Request};
 use crate::cluster::{
     ClusterHandle, Epoch, Fence, Grant, Identity, LEASE_MS, Lease, Monitor, NodeAction, NodeId,
-    Order, SlotSet, capacity, now_ms,
+    Order, SlotSet, Transfers, capacity, now_ms,
 };
 use crate::config::Id;
 use crate::net::reachable;
@@ -57,6 +57,8 @@ pub(super) struct Driver {
     last: Arc<Fence>,
     /// Copies the keys of slots that the node will lose.
     copier: Copier,
+    /// What heartbeats say about its transfers.
+    transfers: Transfers,
     /// Slots that the node does not own, but whose keys may still be in the store.
     dirty: SlotSet,
     /// Slots that are added to `dirty` when the next fence is published. Until then, running requests may write to
@@ -103,6 +105,7 @@ impl Driver {
             last: published.clone(),
             published,
             copier,
+            transfers: Transfers::default(),
             dirty: SlotSet::default(),
             closing: SlotSet::default(),
             sweep: None,
@@ -202,7 +205,14 @@ impl Driver {
         }
         self.authority = Some((from, origin.group, origin.term));
         self.monitor.granted(now, from, &origin.address);
+        let was_member = self.lease.table().member(self.cluster.id).is_some();
         let actions = self.lease.grant(now, grant);
+        let is_draining = self.departure.as_ref().is_some_and(|it| !it.is_finished());
+        if is_draining && was_member && self.lease.table().member(self.cluster.id).is_none() {
+            // It has slots left if it was silent for so long that it counted as lost.
+            self.copier.abandon(self.remaining_slots());
+            self.steps.retain(|step| !matches!(step, Step::HandOver(_)));
+        }
         self.network.belong(self.lease.table().cluster);
         prolong(now, &self.published, &self.steps, self.lease.fence());
         actions
@@ -223,15 +233,16 @@ impl Driver {
     fn leave(&mut self) -> Vec<NodeAction> {
         let now = now_ms();
         // The authority knows whether another node is about to join. If not, it lets the last one go at once.
-        if self.network.coordinators().is_empty() && (self.is_last() || !self.has_slots()) {
+        let is_alone = self.departure.is_none() && self.network.coordinators().is_empty();
+        if is_alone && (self.is_last() || !self.has_slots()) {
             self.stop();
             return Vec::new();
         }
         if self.departure.is_none() {
             let drain_s = self.server.config.number(Id::DrainTimeout);
-            let departure = Departure::new(now, drain_s, self.store.budget.used() as u64);
+            let departure = Departure::new(now, drain_s, self.copier.lost().keys.total());
             tracing::info!(
-                at_most_s = departure.drain_s(now),
+                at_most_s = (drain_s > 0).then_some(drain_s),
                 "leaving the cluster: other nodes get its slots and keys first, if there are any"
             );
             self.departure = Some(departure);
@@ -262,9 +273,14 @@ impl Driver {
     fn check_departure(&mut self, now: u64, gap: u64) {
         let (has_lease, has_slots) = (self.lease.fence().holds(now), self.has_slots());
         let Some(departure) = &mut self.departure else { return };
+        if departure.is_finished() {
+            return self.finish_departure(now);
+        }
         if gap >= LEASE_MS {
             departure.note_pause(gap);
         }
+        departure.note_progress(self.copier.progress_ms(now, self.lease.table()));
+        self.copier.check_room(now, has_lease);
         let time = departure.time_left(now, has_lease, has_slots);
         self.copier.set_urgent(time != Time::Enough);
         if time == Time::Over && !self.server.is_stopping() {
@@ -273,8 +289,41 @@ impl Driver {
                     has_lease,
                     "leaving though the cluster has not taken over all slots: their keys are lost"
                 );
+                if !self.is_last() {
+                    self.copier.abandon(self.remaining_slots());
+                }
             }
-            self.server.stop();
+            self.finish_departure(now);
+        }
+    }
+
+    /// Returns the slots whose keys only this node has.
+    fn remaining_slots(&self) -> SlotSet {
+        let mut slots = self.last.slots().clone();
+        slots.add(&self.cluster.imports.complete_slots());
+        for step in &self.steps {
+            if let Step::HandOver(taken) = step {
+                taken.iter().for_each(|(run, _)| slots.insert(run.clone()));
+            }
+        }
+        slots
+    }
+
+    /// Stops the server: at once if no key was lost, otherwise as a failure, once others have heard of it.
+    fn finish_departure(&mut self, now: u64) {
+        let Some(departure) = &mut self.departure else { return self.stop() };
+        departure.finish(now);
+        let lost = self.copier.lost();
+        let keys = departure.lost_of(lost.keys.total());
+        if self.server.is_stopping() {
+            return;
+        }
+        if keys == 0 && lost.pending == 0 {
+            self.stop();
+        } else if now >= departure.end_ms() {
+            let keys = (lost.pending == 0).then_some(keys);
+            tracing::error!(keys, "the node has left, but keys were lost");
+            self.server.fail();
         }
     }
 
@@ -284,7 +333,8 @@ impl Driver {
                 NodeAction::Send(mut heartbeat) => {
                     // CONFIG SET may just have changed it.
                     heartbeat.capacity = capacity(self.server.config.number(Id::Maxmemory));
-                    self.network.profile = Some(profile(&self.server, &self.store));
+                    self.network.profile =
+                        Some(profile(&self.server, &self.store, self.transfers.clone()));
                     self.network.ask_coordinators(&Request::Heartbeat(heartbeat));
                 }
                 NodeAction::Publish(fence) => {
@@ -297,7 +347,7 @@ impl Driver {
                 NodeAction::Copy(moves) => self.steps.push_back(Step::Copy(moves)),
                 NodeAction::HandOver(taken) => self.steps.push_back(Step::HandOver(taken)),
                 NodeAction::Settle(epoch, runs) => self.steps.push_back(Step::Settle(epoch, runs)),
-                NodeAction::Left => self.stop(),
+                NodeAction::Left => self.finish_departure(now_ms()),
             }
         }
     }
@@ -348,8 +398,12 @@ impl Driver {
                     }));
                     break;
                 }
+                // The keys have been counted as lost.
+                Step::Copy(_) | Step::HandOver(_)
+                    if self.departure.as_ref().is_some_and(Departure::is_finished) => {}
                 Step::Copy(moves) => self.copier.set_moves(moves, self.lease.table()),
                 Step::HandOver(taken) => {
+                    self.copier.follow_table(taken, self.lease.table());
                     self.copier.give_up_lost(self.lease.table());
                     if self.copier.hand_over(taken, now) {
                         break;
@@ -382,7 +436,12 @@ impl Driver {
         }
         self.copier.advance(now);
         self.check_imports();
-        let actions = self.lease.set_copied(now, self.copier.copied());
+        let before = std::mem::replace(&mut self.transfers, self.copier.report(now));
+        let mut actions = self.lease.set_copied(now, self.copier.copied());
+        if before != self.transfers && actions.is_empty() {
+            actions = self.lease.news(now, 0);
+        }
+        self.cluster.set_lost_keys(self.transfers.lost.total());
         self.act(actions);
         // CONFIG SET may have changed it.
         let offered = capacity(self.server.config.number(Id::Maxmemory));
@@ -396,8 +455,9 @@ impl Driver {
                 taken.iter().for_each(|(run, _)| slots.remove(run.clone()));
             }
         }
-        // Requests under the older fence still need the keys.
-        if self.sweep.is_none() && self.publishing.is_none() && !slots.is_empty() {
+        // Requests under the older fence still need the keys, and so does a count of lost ones.
+        let is_needed = self.publishing.is_some() || self.copier.lost().pending > 0;
+        if self.sweep.is_none() && !is_needed && !slots.is_empty() {
             let (store, server) = (self.store.clone(), self.server.clone());
             let is_urgent = self.is_sweep_urgent.clone();
             self.sweep =

@@ -2,7 +2,8 @@
 //! that others may serve.
 
 use crate::cluster::{
-    Change, ClusterHandle, Monitor, NegotiatedVersions, NodeId, Profile, SlotSet, Table, slot_of,
+    Change, ClusterHandle, Monitor, NegotiatedVersions, NodeId, Profile, SlotSet, Table, Transfers,
+    slot_of,
 };
 use crate::config::{Id, format_size};
 use crate::server::Server;
@@ -81,12 +82,15 @@ pub(super) fn publish_versions(cluster: &ClusterHandle, spoken: NegotiatedVersio
 }
 
 /// Returns the settings of this node that coordinators check.
-pub(super) fn profile(server: &Server, store: &Store) -> Profile {
+pub(super) fn profile(server: &Server, store: &Store, transfers: Transfers) -> Profile {
     let is_loopback = server.addr().is_some_and(|addr| addr.ip().is_loopback());
     Profile {
         policy: store.budget.policy().name().to_owned(),
         has_password: server.config.has_password(),
         is_protected: is_loopback || server.config.is_on(Id::ProtectedMode),
+        clock_ms: Some(server.now_us() / 1000),
+        ahead_ms: None,
+        transfers,
     }
 }
 

@@ -318,7 +318,10 @@ impl Transfer {
             let has_more = journal.fill(now_ms());
             self.send_round(journal, target).await?;
             self.steps.fetch_add(1, Relaxed);
-            target.throttle(&self.server.stats).await?;
+            // Whoever stops a node waits for it, often with a time limit.
+            if !self.cluster.is_draining() {
+                target.throttle(&self.server.stats).await?;
+            }
             ensure!(!target.lacks_room(), NO_ROOM);
             self.progress.send_if_modified(|progress| {
                 progress.percent = (journal.visited() * 100 / all.max(1)).min(99) as u8;

@@ -334,7 +334,7 @@ mod tests {
             Request::Empty,
         ] {
             let policy = "noeviction".to_owned();
-            let profile = Some(Profile { policy, has_password: true, is_protected: false });
+            let profile = Some(Profile { policy, has_password: true, ..Profile::default() });
             let sent = SentRequest { cluster: Some(ClusterId(7)), profile, request };
             let mut value = to_value(&sent).unwrap();
             add_field(&mut value);

@@ -55,6 +55,8 @@ pub(super) struct TableState {
     pub(super) slots_to_move: u16,
     /// How many of their keys have been copied, while that is in progress.
     pub(super) copied_percent: Option<u8>,
+    /// Keys of moved slots that were not copied, while this coordinator was the authority.
+    pub(super) lost_keys: u64,
 }
 
 /// What is exported.
@@ -97,6 +99,12 @@ impl Collector for Figures {
             out.extremes(report)?;
         }
         self.saves.iter().try_for_each(|saves| out.saves(saves))?;
+        let of_node = self.has_keys.then_some(report.cache.lost_in_moves);
+        if let Some(keys) = of_node.or(self.table.map(|table| table.lost_keys)) {
+            let help =
+                "Keys of moved slots that did not fit (nodes) or were not copied (the authority)";
+            out.one(("larder_lost_keys", None, help), counter(keys))?;
+        }
         let nodes = report.nodes.iter();
         out.each(
             (
@@ -281,7 +289,6 @@ impl Families<'_> {
             ("larder_keyspace_misses", "Reads of keys that do not exist", cache.misses),
             ("larder_evicted_keys", "Keys evicted to free memory", cache.evicted),
             ("larder_expired_keys", "Expired keys", cache.expired),
-            ("larder_lost_keys", "Keys of moved slots that did not fit", cache.lost_in_moves),
         ] {
             self.one((name, None, help), counter(value))?;
         }

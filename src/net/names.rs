@@ -81,11 +81,6 @@ pub(crate) fn refresh(name: &str, age: Duration) {
     }
 }
 
-/// Returns whether the last lookup of `host:port` has failed.
-pub(crate) fn is_failing(name: &str) -> bool {
-    NAMES.lock().get(name).is_some_and(|record| record.borrow().failure.is_some())
-}
-
 /// Connects to `host:port`.
 pub(super) async fn connect(name: &str) -> io::Result<TcpStream> {
     if let Ok(address) = name.parse::<SocketAddr>() {

@@ -298,6 +298,28 @@ impl Cluster {
         }
     }
 
+    /// Stores the keys `small:0`, `small:1` and so on, each with its number as value.
+    pub fn store_small_keys(&self, count: usize) {
+        let mut conn = self.conn();
+        for first in (0..count).step_by(500) {
+            let pairs = (first..count.min(first + 500)).map(|n| format!(" small:{n} {n}"));
+            assert_eq!(conn.cmd(&format!("MSET{}", pairs.collect::<String>())).text(), "OK");
+        }
+    }
+
+    /// Checks that these keys have their values.
+    #[track_caller]
+    pub fn assert_small_keys(&self, count: usize) {
+        let mut conn = self.conn();
+        for first in (0..count).step_by(500) {
+            let numbers = first..count.min(first + 500);
+            let names: String = numbers.clone().map(|n| format!(" small:{n}")).collect();
+            for (n, value) in numbers.zip(conn.cmd(&format!("MGET{names}")).items()) {
+                assert_eq!(*value, Value::Bulk(n.to_string().as_bytes().into()), "small:{n}");
+            }
+        }
+    }
+
     /// Stores keys, each with its name as value, until each node has `count` of them. Returns them by node.
     pub fn owned_keys(&self, prefix: &str, count: usize) -> Vec<Vec<String>> {
         let mut conn = self.conn();

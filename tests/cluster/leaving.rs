@@ -1,6 +1,7 @@
 //! Nodes that leave while another fault exists.
 
 mod aliases;
+mod progress;
 mod signals;
 
 use super::group::wait_voters;
@@ -199,9 +200,9 @@ fn a_node_that_leaves_copies_keys_no_longer_than_its_drain_timeout() {
     let node = &mut cluster.nodes[0].server;
     let began = Instant::now();
     node.signal("TERM");
-    assert!(node.wait_exit(AGREE).success());
+    assert_eq!(node.wait_exit(AGREE).code(), Some(1));
     let (took, log) = (began.elapsed(), node.last_words());
-    // Without the flag, it would copy for 10 s.
+    // Without the flag, it would try for 40 s.
     let limits = Duration::from_secs(1)..Duration::from_secs(10);
     assert!(limits.contains(&took) && log.contains("at_most_s=1"), "{took:?}\n{log}");
     assert!(log.contains("slots have moved to other nodes without their keys"), "{log}");
@@ -241,17 +242,18 @@ fn slow_down(server: &Server, is_over: &AtomicBool) {
 
 #[test]
 fn keys_that_were_copied_before_the_drain_timeout_are_kept() {
-    const KEYS: i64 = 80_000;
+    // One batch, which takes far longer than the timeout.
+    const KEYS: i64 = 30_000;
     let home = Home::new();
     let authority = home.coordinator(&[], &[]);
     let join = [authority.control.as_str()];
     let nodes =
-        vec![home.node(&join, &["--drain-timeout", "2"]), home.node(&join, &["--workers", "1"])];
+        vec![home.node(&join, &["--drain-timeout", "6"]), home.node(&join, &["--workers", "1"])];
     let mut cluster = Cluster { coordinators: vec![authority], nodes, home };
     cluster.wait_settled(2);
     let mut conn = cluster.conn();
     for first in (0..KEYS).step_by(1000) {
-        let add = |number| format!("SADD key:{number} {number}\r\n");
+        let add = |number| format!("SADD key:{number} {number:x>2000}\r\n");
         conn.send_raw((first..first + 1000).map(add).collect::<String>().as_bytes());
         (0..1000).for_each(|_| assert_eq!(conn.read(), Value::Int(1)));
     }
@@ -266,7 +268,7 @@ fn keys_that_were_copied_before_the_drain_timeout_are_kept() {
         cluster.nodes[0].wait_logged(&["only some of the keys were copied"]);
         is_over.store(true, Relaxed);
     });
-    assert!(cluster.nodes[0].server.wait_exit(AGREE).success());
+    assert_eq!(cluster.nodes[0].server.wait_exit(AGREE).code(), Some(1));
     cluster.wait_settled(1);
     let (kept, log) = (conn.cmd("DBSIZE").int(), cluster.nodes[0].server.last_words());
     assert!(own < kept && kept < KEYS, "{kept} keys, {own} before\n{log}");

@@ -207,7 +207,7 @@ fn all_members_are_replaced_under_load() {
     }
     let mut cluster = Cluster::start_in(home, 3, 2);
     wait_voters(&cluster, 3, None);
-    cluster.owned_keys("key", 50);
+    cluster.store_small_keys(100_000);
     let addresses = cluster.coordinators.iter().map(|one| one.server.addr.clone());
     let coordinators: Vec<String> = addresses.collect();
     let stop = Stop::default();
@@ -252,11 +252,7 @@ fn all_members_are_replaced_under_load() {
             logs.collect::<String>()
         );
     }
-    let mut conn = cluster.conn();
-    for number in 0..5000 {
-        let key = format!("key:{number}");
-        assert_eq!(conn.cmd(&format!("GET {key}")).text(), key);
-    }
+    cluster.assert_small_keys(100_000);
     for node in &cluster.nodes {
         wait_spoken(cluster.authority(), node, 2);
     }

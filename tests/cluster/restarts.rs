@@ -23,7 +23,7 @@ fn assert_kept(cluster: &mut Cluster, nodes: usize, keys: &[String]) {
     assert_eq!(found, Value::Int(keys.len() as i64));
 }
 
-/// Kills the authority and the first node while the last one copies keys to it. That one gives up after 2 s.
+/// Kills the authority and the first node while the last one copies keys to it.
 fn crash_during_a_drain(cluster: &mut Cluster) {
     cluster.nodes[0].server.freeze();
     cluster.nodes[2].server.signal("TERM");

@@ -166,6 +166,7 @@ fn each_kind_raises_its_alert() {
         ("mixed_policies", "LarderPoliciesDiffer"),
         ("open_node", "LarderNodeWithoutPassword"),
         ("wrong_join", "LarderCannotJoin"),
+        ("clock_skew", "LarderClocksDiffer"),
     ];
     let file = tempfile::NamedTempFile::new().unwrap();
     let text = serde_json::json!({"rule_files": [rules], "tests": tests.map(case)});

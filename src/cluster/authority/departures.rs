@@ -31,9 +31,16 @@ impl<T: TableAuthority> Authority<T> {
             || self.decider.table().members.values().any(has_just_asked)
     }
 
-    /// Returns whether a node that has just started will join in a moment. The slots of those that leave wait for it.
+    /// Returns whether a node that has just started will join in a moment. The slots of those that leave wait for it,
+    /// but only at the beginning of a drain: further nodes may start all the time.
     pub(super) fn expects_node(&self, now_ms: u64) -> bool {
-        self.waiting_nodes(now_ms).any(|peer| now_ms < peer.changed_ms + DEBOUNCE_MAX_MS)
+        let table = self.decider.table();
+        let mut leavers = self
+            .peers
+            .values()
+            .filter(|peer| peer.heartbeat.leaving && table.has_slots(peer.heartbeat.id));
+        leavers.all(|peer| now_ms < peer.leaving_ms + DEBOUNCE_MAX_MS)
+            && self.waiting_nodes(now_ms).any(|peer| now_ms < peer.changed_ms + DEBOUNCE_MAX_MS)
     }
 
     fn waiting_nodes(&self, now_ms: u64) -> impl Iterator<Item = &Peer> {

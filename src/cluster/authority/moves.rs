@@ -7,11 +7,17 @@ use super::super::rules::COPY_STALL_MS;
 use super::super::runs::Runs;
 use super::super::table::{NodeId, Table};
 use super::Peer;
+use crate::slot::SlotSet;
 use std::ops::Range;
 
 /// The next owners of slots.
+#[derive(Clone)]
 pub(super) struct Moves {
     to: Runs<Option<NodeId>>,
+    /// The next owners that slots of leaving members keep, whatever the shares.
+    pinned: Runs<Option<NodeId>>,
+    /// Slots of staying members for which a next owner had no room. Others move in their place.
+    pub(super) unwanted: SlotSet,
     /// When the plan last changed.
     pub(super) since_ms: u64,
     /// No member stays.
@@ -20,7 +26,13 @@ pub(super) struct Moves {
 
 impl Default for Moves {
     fn default() -> Self {
-        Moves { to: Runs::new(None), since_ms: 0, has_nobody: false }
+        Moves {
+            to: Runs::new(None),
+            pinned: Runs::new(None),
+            unwanted: SlotSet::default(),
+            since_ms: 0,
+            has_nobody: false,
+        }
     }
 }
 
@@ -59,6 +71,24 @@ impl Moves {
         }
     }
 
+    /// Sets the next owner of slots of a leaving member for as long as that next owner stays.
+    pub(super) fn pin(&mut self, slots: &SlotSet, to: NodeId) {
+        for run in slots.runs() {
+            self.to.set(run.clone(), Some(to));
+            self.pinned.set(run, Some(to));
+        }
+    }
+
+    /// Returns those of some slots that have this next owner, or none.
+    pub(super) fn not_planned_elsewhere(&self, slots: &SlotSet, to: NodeId) -> SlotSet {
+        let mut rest = slots.clone();
+        let planned = slots.runs().into_iter().flat_map(|run| self.to.within(run));
+        planned
+            .filter(|(_, id)| id.is_some_and(|id| id != to))
+            .for_each(|(run, _)| rest.remove(run));
+        rest
+    }
+
     /// Returns whether no slot is to move.
     pub(super) fn is_empty(&self) -> bool {
         self.to == Runs::new(None)
@@ -75,11 +105,29 @@ impl Moves {
     pub(super) fn of_table(&self, table: &Table, leaving: &[NodeId]) -> Self {
         let (quotas, mut shares) = (shares_wanted(table, leaving), table.shares());
         let has_nobody = quotas.is_empty();
-        let mut moves = Moves { to: Runs::new(None), since_ms: self.since_ms, has_nobody };
+        let mut moves = Moves {
+            unwanted: self.unwanted.clone(),
+            since_ms: self.since_ms,
+            has_nobody,
+            ..Moves::default()
+        };
+        let of_leavers = leaving.iter().filter_map(|&id| table.number(id));
+        for (run, _) in of_leavers.flat_map(|number| table.owned_by(number)) {
+            for (run, to) in self.pinned.within(run) {
+                let number = to.and_then(|id| table.number(id));
+                if let Some(number) = number.filter(|number| quotas.contains_key(number)) {
+                    *shares.entry(number).or_default() += run.len() as u16;
+                    moves.pinned.set(run, to);
+                }
+            }
+        }
+        moves.to = moves.pinned.clone();
         let mut open = Vec::new();
         let unowned = table.slots.iter().filter(|(_, slot)| slot.owner.is_none());
         let unowned = unowned.map(|(run, slot)| (run, slot.next));
-        let surplus = take(table, &quotas, SLOTS as u16).into_iter().map(|(run, _)| (run, None));
+        let surplus = take(table, &quotas, SLOTS as u16, &self.unwanted).into_iter();
+        let surplus = surplus.flat_map(|(run, _)| moves.pinned.within(run));
+        let surplus = surplus.filter(|(_, to)| to.is_none()).map(|(run, _)| (run, None));
         for (run, next) in unowned.chain(surplus) {
             for (run, to) in self.to.within(run) {
                 let mut kept = 0;

@@ -3,6 +3,7 @@
 use super::super::message::Heartbeat;
 use super::super::rules::{HEARTBEAT_MS, SILENT_MS};
 use super::super::table::Member;
+use super::super::transfers::Transfers;
 
 /// A process that sends heartbeats.
 #[derive(Clone, Debug)]
@@ -31,6 +32,7 @@ pub struct Peer {
     pub(super) leaving_ms: u64,
     /// Its last grant has allowed it to stop.
     pub(super) may_go: bool,
+    pub(super) transfers: Transfers,
 }
 
 impl Peer {
@@ -48,6 +50,7 @@ impl Peer {
             returned_ms: None,
             leaving_ms: heard_ms,
             may_go: false,
+            transfers: Transfers::default(),
         }
     }
 

@@ -91,7 +91,8 @@ pub(super) fn plan(situation: Situation<'_>) -> Option<Plan> {
     // Do not take slots back that this very table assigns.
     let before = next.slots.clone();
     let may_go = |slot: u16, from| before.get(slot).since < epoch && is_copied(slot, from);
-    for (slots, from) in take(&next, &quotas, if step == 0 { 0 } else { SLOTS as u16 }) {
+    let most = if step == 0 { 0 } else { SLOTS as u16 };
+    for (slots, from) in take(&next, &quotas, most, &moves.unwanted) {
         let Some(from) = next.members.get(&from).map(|member| member.id) else { continue };
         // From the end, so that runs stay long.
         for slot in slots.rev().filter(|&slot| may_go(slot, from)).take(left.into()) {

@@ -305,7 +305,9 @@ pub(crate) fn cluster(
 ) -> Result<(), Error> {
     let cluster = cx.server.cluster_handle().ok_or(NO_MEMBER)?;
     let warnings = cluster.warnings(cx.server.config.has_password());
-    let text = serde_json::to_string(&Description { overview: Overview::of(cluster), warnings });
+    let (overview, lost_keys, is_draining) =
+        (Overview::of(cluster), cluster.lost_keys(), cluster.is_draining());
+    let text = serde_json::to_string(&Description { overview, warnings, lost_keys, is_draining });
     reply.bulk(text.map_err(|_| Error::new("ERR the overview cannot be written"))?.as_bytes());
     Ok(())
 }

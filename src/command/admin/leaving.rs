@@ -153,17 +153,24 @@ impl Full {
     }
 }
 
-/// Returns a node that has no room for its part of the keys of those that are `leaving`, if there is one. The others get
-/// slots in proportion to their limits, so each one that evicts no keys must have room for its part.
+/// Returns a node that has no room for its part of the keys of those that are `leaving`, unless the others have room
+/// for the rest. The parts are in proportion to the limits.
 fn without_room(caches: &Caches, leaving: &BTreeSet<NodeId>) -> Option<Full> {
     let others = || caches.iter().filter(|(id, _)| !leaving.contains(id));
     let leavers = caches.iter().filter(|(id, cache)| cache.keys > 0 && leaving.contains(id));
     let used: u128 = leavers.map(|(_, cache)| u128::from(cache.used_bytes)).sum();
     let total: u128 = others().map(|(_, cache)| u128::from(capacity(cache.max_bytes))).sum();
+    let free = |cache: &Cache| match cache.max_bytes {
+        0 => u64::MAX,
+        limit => limit.saturating_sub(cache.used_bytes),
+    };
+    if others().map(|(_, cache)| u128::from(free(cache))).sum::<u128>() >= used {
+        return None;
+    }
     let may_be_full = |cache: &Cache| cache.policy == NOEVICTION && cache.max_bytes > 0;
     let mut full = others().filter(|(_, cache)| may_be_full(cache)).map(|(&id, cache)| {
         let part = (used * u128::from(cache.max_bytes) / total) as u64;
-        Full { id, part, free: cache.max_bytes.saturating_sub(cache.used_bytes) }
+        Full { id, part, free: free(cache) }
     });
     full.find(|full| full.part > full.free)
 }
@@ -228,7 +235,7 @@ mod tests {
         assert!(fits(80, [(60, "noeviction"), (60, "noeviction")]));
         assert!(!fits(80, [(61, "noeviction"), (60, "noeviction")]), "one byte is missing");
         assert!(!fits(80, [(60, "noeviction"), (80, "noeviction")]));
-        assert!(!fits(80, [(0, "noeviction"), (80, "noeviction")]), "each gets one half");
+        assert!(fits(80, [(0, "noeviction"), (80, "noeviction")]), "one takes the rest");
         assert!(fits(80, [(60, "noeviction"), (80, "allkeys-lru")]));
         assert!(!fits(80, [(80, "noeviction"), (60, "allkeys-lru")]));
         let caches: Caches = (1..=3).map(|n| (id(n), cache(40, "noeviction"))).collect();
@@ -236,11 +243,11 @@ mod tests {
         let both = without_room(&caches, &[id(1), id(2)].into());
         assert_eq!(both, Some(Full { id: id(3), part: 80, free: 60 }), "another one is leaving");
         assert_eq!(without_room(&caches, &caches.keys().copied().collect()), None, "none stays");
-        // Beside a node without a limit, one with 1 GB gets half of the keys.
+        // A node without a limit has room for all.
         let limited = Cache { max_bytes: 1 << 30, ..cache((1 << 30) - 10, "noeviction") };
         let unlimited = Cache { max_bytes: 0, ..cache(40, "noeviction") };
         let caches = [(id(1), cache(80, "noeviction")), (id(2), unlimited), (id(3), limited)];
         let full = without_room(&caches.into(), &[id(1)].into());
-        assert_eq!(full, Some(Full { id: id(3), part: 40, free: 10 }));
+        assert_eq!(full, None);
     }
 }

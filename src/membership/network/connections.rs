@@ -50,6 +50,9 @@ pub(crate) trait Connections {
     /// Returns the settings of the connected nodes, as far as their releases send them.
     fn profiles(&self) -> Vec<(NodeId, Profile)>;
 
+    /// Returns what a node has sent with its last heartbeat.
+    fn profile(&self, id: NodeId) -> Option<&Profile>;
+
     /// Returns whether there is a connection to a member.
     fn reaches(&self, id: NodeId) -> bool;
 

@@ -45,6 +45,10 @@ impl Connections for Network {
         self.discovery.failures(&self.failure_log.fingerprint)
     }
 
+    fn profile(&self, id: NodeId) -> Option<&Profile> {
+        self.contacts.get(&id)?.profile.as_ref()
+    }
+
     fn profiles(&self) -> Vec<(NodeId, Profile)> {
         self.contacts.iter().filter_map(|(&id, one)| Some((id, one.profile.clone()?))).collect()
     }

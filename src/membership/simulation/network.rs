@@ -277,6 +277,10 @@ impl Connections for Endpoint {
         Vec::new()
     }
 
+    fn profile(&self, _: NodeId) -> Option<&Profile> {
+        None
+    }
+
     fn profiles(&self) -> Vec<(NodeId, Profile)> {
         Vec::new()
     }

@@ -1,41 +1,74 @@
 //! Copies the keys of slots that this node will lose to their next owners, before a table takes the slots.
 //!
 //! Each next owner gets a [`Transfer`], which runs on a thread separate from the workers. Failed transfers are retried.
-//! Meanwhile the node keeps the slots and serves them, so no key is lost. Only if the node is leaving, or if an
-//! operator requests it, slots move without their keys after several failed attempts.
+//! Meanwhile the node keeps the slots and serves them, so no key is lost. Slots move without their keys only if an
+//! operator requests it, or if the time of a leaving node is over.
 //!
 //! A transfer reports slots as ready when their last changes can be sent quickly. After a table has taken the slots,
 //! the copier waits until these changes have arrived.
 
+mod drain;
 mod failures;
+mod losses;
+mod survey;
 
+use super::target::NO_ROOM;
 use super::{Backlog, Progress, Taken, Transfer, among};
 use crate::cluster::{ClusterHandle, Copied, DEBOUNCE_MAX_MS, Move, NodeId, SlotSet, Table};
-use crate::net::names;
 use crate::server::Server;
 use crate::store::Store;
-use failures::{Failures, RETRY_MS};
+use drain::Drain;
+use failures::{Failures, RETRY_MAX_MS, RETRY_MS};
+use losses::{Lost, Uncopied};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use survey::{Batch, Survey};
 use tokio::runtime::{Builder, Handle};
-use tokio::sync::{Notify, mpsc, oneshot, watch};
-use tokio::task::{AbortHandle, spawn_blocking};
+use tokio::sync::{Notify, OnceCell, mpsc, oneshot, watch};
+use tokio::task::AbortHandle;
 
-/// Timeout for sending the last changes of slots to the next owner. Nobody serves the slots meanwhile; after the
-/// timeout, their keys are lost.
+/// How long a handover may make no progress. Nobody serves the slots meanwhile; afterwards, their keys are lost.
 const HAND_OVER_MS: u64 = 10_000;
 /// How long `--force` remains in effect if no slot has to move. A change of `maxmemory` affects the table within this
 /// time.
 const FORCE_MS: u64 = 2 * DEBOUNCE_MAX_MS;
+/// Maximum number of copied batches for a node that wait for their handover. Each has a connection and follows changes.
+const WAITING_MAX: usize = 4;
 
 /// The slots that will move to one node.
+#[derive(Default)]
 struct Destination {
     addr: String,
     slots: SlotSet,
     failures: Failures,
     /// The node is not a member any more.
     is_lost: bool,
+    /// Slots for which it has no room. They may be planned for another node by now.
+    refused: SlotSet,
+    survey: Option<Surveying>,
+}
+
+/// A running survey. It ends when this is dropped.
+struct Surveying {
+    result: oneshot::Receiver<Result<Batch, Box<Progress>>>,
+    pulse: Pulse,
+}
+
+/// Shows whether a task makes progress.
+#[derive(Default)]
+struct Pulse {
+    steps: Arc<AtomicU64>,
+    seen: u64,
+}
+
+impl Pulse {
+    /// Returns whether there were steps since the last call.
+    fn has_risen(&mut self) -> bool {
+        let steps = self.steps.load(Relaxed);
+        std::mem::replace(&mut self.seen, steps) != steps
+    }
 }
 
 /// A running transfer.
@@ -46,8 +79,13 @@ struct Running {
     taken: mpsc::Sender<Taken>,
     /// How many times it was asked to hand slots over.
     handovers: usize,
+    /// It takes part in the current handover.
+    is_asked: bool,
     progress: watch::Receiver<Progress>,
     task: AbortHandle,
+    pulse: Pulse,
+    /// How many of its lost keys have been counted.
+    counted: u64,
 }
 
 impl Running {
@@ -78,26 +116,30 @@ pub(crate) struct Copier {
     cluster: Arc<ClusterHandle>,
     store: Arc<Store>,
     destinations: BTreeMap<NodeId, Destination>,
-    /// Some slots will move to a node that is not in the table.
-    has_strays: bool,
     transfers: Vec<Running>,
     /// The thread of the transfers, while there are any.
     thread: Option<Thread>,
-    /// The deadline of the current handover.
+    /// When the current handover is given up, unless it makes progress.
     hand_over_by_ms: Option<u64>,
     /// When an operator requested `--force`, if the slots have not moved yet.
     forced_ms: Option<u64>,
     /// Moves were added since the last [`Copier::advance`].
     has_new_moves: bool,
-    /// The node is leaving.
-    is_leaving: bool,
+    /// Set while the node is leaving.
+    drain: Option<Drain>,
+    /// When keys were last copied or handed over.
+    progress_ms: u64,
+    /// When a node that stays tries refused slots again.
+    refused_until_ms: Option<u64>,
+    /// See [`Survey::largest`].
+    largest: Arc<OnceCell<SlotSet>>,
     /// The node must stop soon: slots that are not copied yet move without their keys.
     is_urgent: bool,
     /// For the transfers: slots stay if there is no memory for their keys.
     must_fit: Arc<AtomicBool>,
-    steps: Arc<AtomicU64>,
-    /// The number of slots that have moved without their keys, or with only some of them.
-    lost: Arc<AtomicU32>,
+    /// The number of reports for heartbeats.
+    reports: u64,
+    lost: Arc<Mutex<Lost>>,
     news: Arc<Notify>,
 }
 
@@ -108,16 +150,18 @@ impl Copier {
             cluster,
             store,
             destinations: BTreeMap::new(),
-            has_strays: false,
             transfers: Vec::new(),
             thread: None,
             hand_over_by_ms: None,
             forced_ms: None,
             has_new_moves: false,
-            is_leaving: false,
+            drain: None,
+            progress_ms: 0,
+            refused_until_ms: None,
+            largest: Arc::default(),
             is_urgent: false,
             must_fit: Arc::default(),
-            steps: Arc::default(),
+            reports: 0,
             lost: Arc::default(),
             news: Arc::default(),
         }
@@ -125,34 +169,29 @@ impl Copier {
 
     /// Sets the slots to copy. Transfers of slots that still move to the same node continue.
     pub(crate) fn set_moves(&mut self, moves: &[Move], table: &Table) {
-        let mut destinations: BTreeMap<NodeId, Destination> = BTreeMap::new();
-        self.has_strays = false;
-        for Move { slots, to } in moves {
-            let member = table.number(*to).and_then(|number| table.members.get(&number));
-            let Some(member) = member else {
-                self.has_strays = true;
-                continue;
-            };
-            let addr = member.address.clone();
-            let last = self.destinations.get(to).filter(|destination| destination.addr == addr);
-            let failures =
-                || last.map(|destination| destination.failures.clone()).unwrap_or_default();
-            let destination = destinations.entry(*to);
-            let destination = destination.or_insert_with(|| Destination {
-                addr,
-                slots: SlotSet::default(),
-                failures: failures(),
-                is_lost: false,
-            });
-            destination.slots.insert(slots.clone());
-            self.has_new_moves |=
-                last.is_none_or(|last| !destination.slots.without(&last.slots).is_empty());
-        }
-        if destinations.is_empty() && !self.destinations.is_empty() {
+        if moves.is_empty() && !self.destinations.is_empty() {
             // All slots have moved, so `--force` ends.
             self.forced_ms = None;
+            self.destinations.clear();
         }
-        self.destinations = destinations;
+        let mut planned: BTreeMap<NodeId, SlotSet> = BTreeMap::new();
+        moves.iter().for_each(|one| planned.entry(one.to).or_default().insert(one.slots.clone()));
+        let mut moving = SlotSet::default();
+        planned.values().for_each(|slots| moving.add(slots));
+        // What is known of a node outlasts a detour, or the slots would return to it.
+        self.destinations
+            .retain(|&to, known| table.member(to).is_some_and(|it| it.address == known.addr));
+        for member in planned.keys().filter_map(|&to| table.member(to)) {
+            self.destinations.entry(member.id).or_default().addr.clone_from(&member.address);
+        }
+        for (to, destination) in &mut self.destinations {
+            let slots = planned.remove(to).unwrap_or_default();
+            self.has_new_moves |= !slots.without(&destination.slots).is_empty();
+            (destination.slots, destination.is_lost) = (slots, false);
+            if self.drain.is_some() {
+                destination.refused = destination.refused.and(&moving);
+            }
+        }
         let destinations = &self.destinations;
         self.transfers.retain_mut(|running| {
             let destination = destinations
@@ -167,28 +206,26 @@ impl Copier {
     /// Retries failed transfers at once. With `force`, slots move without their keys if the transfers keep failing.
     pub(crate) fn retry(&mut self, now_ms: u64, force: bool) {
         self.forced_ms = force.then_some(now_ms);
-        self.destinations
-            .values_mut()
-            .for_each(|destination| destination.failures = Failures::default());
+        self.forget_refusals();
+        for destination in self.destinations.values_mut() {
+            (destination.failures, destination.survey) = (Failures::default(), None);
+        }
     }
 
-    /// Called when the node is leaving: all of its slots must move.
-    pub(crate) fn leave(&mut self, now_ms: u64) {
-        self.is_leaving = true;
-        self.retry(now_ms, false);
+    fn forget_refusals(&mut self) {
+        self.refused_until_ms = None;
+        self.destinations.values_mut().for_each(|to| to.refused = SlotSet::default());
     }
 
-    /// Returns whether slots move without keys that cannot be copied.
+    /// Returns whether slots move without keys that do not fit.
     fn is_forced(&self) -> bool {
-        self.is_leaving || self.forced_ms.is_some()
+        let is_out_of_room = self.drain.as_ref().is_some_and(|drain| drain.is_out_of_room);
+        is_out_of_room || self.is_urgent || self.forced_ms.is_some()
     }
 
     /// Returns whether the slots for a destination may move without their keys.
     fn gives_up(&self, destination: &Destination) -> bool {
-        let Destination { failures, addr, .. } = destination;
-        // The next owner may be well, and DNS back before the time to leave is over.
-        let awaits_name = || self.is_leaving && failures.is_unreachable && names::is_failing(addr);
-        self.is_urgent || self.is_forced() && failures.reason.is_some() && !awaits_name()
+        self.is_urgent || self.forced_ms.is_some() && destination.failures.reason.is_some()
     }
 
     /// Returns whether transfers to a destination are started. One that is given up may return before the slots move.
@@ -213,49 +250,182 @@ impl Copier {
         if self.hand_over_by_ms.is_some() {
             return;
         }
-        let is_forced = self.is_forced();
+        if self.drain.is_none() && self.refused_until_ms.is_some_and(|until| now_ms >= until) {
+            self.forget_refusals();
+        }
         self.note_returns();
-        for running in self.transfers.extract_if(.., |running| running.has_ended()) {
-            let Some(destination) = self.destinations.get_mut(&running.to) else { continue };
-            let was_known = destination.failures.reason.is_some();
-            destination.failures.add(now_ms, &running.progress.borrow());
-            if is_forced {
-                // The slots will not wait for a longer pause.
-                destination.failures.retry_ms = Some(now_ms + RETRY_MS);
-            }
-            let reason = destination.failures.reason.as_ref().filter(|_| !was_known && !is_forced);
-            if let Some(reason) = reason {
-                tracing::warn!(
-                    to = destination.addr,
-                    reason,
-                    "keys cannot be copied to another node: their slots stay here, trying again"
-                );
+        let ended: Vec<_> = self.transfers.extract_if(.., |running| running.has_ended()).collect();
+        for running in ended {
+            let progress = running.progress.borrow().clone();
+            if self.drain.is_some() && progress.failure.contains(NO_ROOM) {
+                self.note_refused(now_ms, running.to, &running.slots);
+            } else {
+                self.note_failure(now_ms, running.to, &progress);
             }
         }
-        let mut missing = Vec::new();
-        for (&to, destination) in
-            self.destinations.iter().filter(|(_, destination)| self.tries(destination))
-        {
-            let running = self.transfers.iter().filter(|running| running.to == to);
-            let slots = running
-                .fold(destination.slots.clone(), |rest, running| rest.without(&running.slots));
-            let is_due = destination.failures.retry_ms.map(|time| now_ms >= time);
-            if is_due == Some(true) || is_due.is_none() && !slots.is_empty() {
-                missing.push((to, destination.addr.clone(), slots));
-            }
+        for to in self.destinations.keys().copied().collect::<Vec<_>>() {
+            self.end_survey(now_ms, to);
+            self.begin_survey(now_ms, to);
         }
-        for (to, addr, slots) in missing {
-            if let Some(destination) = self.destinations.get_mut(&to) {
-                destination.failures.retry_ms = None;
-            }
-            // Other transfers may have all slots by now.
-            if !slots.is_empty() {
-                self.start(to, addr, slots, None);
-            }
-        }
-        if self.transfers.is_empty() {
+        if self.transfers.is_empty() && self.destinations.values().all(|to| to.survey.is_none()) {
             self.thread = None;
         }
+    }
+
+    fn note_refused(&mut self, now_ms: u64, to: NodeId, slots: &SlotSet) {
+        if let Some(destination) = self.destinations.get_mut(&to).filter(|_| !slots.is_empty()) {
+            destination.refused.add(slots);
+            self.refused_until_ms = Some(now_ms + RETRY_MAX_MS);
+        }
+    }
+
+    fn note_failure(&mut self, now_ms: u64, to: NodeId, progress: &Progress) {
+        let Some(Destination { failures, addr, .. }) = self.destinations.get_mut(&to) else {
+            return;
+        };
+        let was_known = failures.reason.is_some();
+        failures.add(now_ms, progress);
+        if self.drain.is_some() || self.forced_ms.is_some() {
+            // The slots will not wait for a longer pause.
+            failures.retry_ms = Some(now_ms + RETRY_MS);
+        }
+        if let Some(reason) =
+            failures.reason.as_ref().filter(|_| !was_known && self.forced_ms.is_none())
+        {
+            tracing::warn!(
+                to = addr,
+                reason,
+                "keys cannot be copied to another node: their slots stay here, trying again"
+            );
+        }
+    }
+
+    /// Records whether tasks have made progress. Following the changes of slots that wait is none, and neither is a
+    /// copy that has been failing again and again.
+    fn note_steps(&mut self, now_ms: u64) {
+        for running in &mut self.transfers {
+            if !running.pulse.has_risen() {
+                continue;
+            }
+            let destination = self.destinations.get(&running.to);
+            if running.is_handing_over() {
+                self.hand_over_by_ms = self.hand_over_by_ms.map(|_| now_ms + HAND_OVER_MS);
+                self.progress_ms = now_ms;
+            } else if destination.is_some_and(|to| !to.failures.is_hopeless()) {
+                let progress = running.progress.borrow();
+                if !progress.is_complete || !progress.is_ready && progress.obstacle.is_none() {
+                    self.progress_ms = now_ms;
+                }
+            }
+        }
+        for to in self.destinations.values_mut().filter(|to| !to.failures.is_hopeless()) {
+            if to.survey.as_mut().is_some_and(|survey| survey.pulse.has_risen()) {
+                self.progress_ms = now_ms;
+            }
+        }
+    }
+
+    /// Returns the slots for which a transfer to a node has to be started.
+    fn missing(&self, to: NodeId) -> SlotSet {
+        let destination = self.destinations.get(&to).filter(|destination| self.tries(destination));
+        let Some(Destination { slots, refused, .. }) = destination else {
+            return SlotSet::default();
+        };
+        let slots = if self.is_forced() { slots.clone() } else { slots.without(refused) };
+        let running = self.transfers.iter().filter(|running| running.to == to);
+        running.fold(slots, |rest, running| rest.without(&running.slots))
+    }
+
+    /// Returns whether the next batch for a node has to wait for earlier ones.
+    fn is_occupied(&self, to: NodeId) -> bool {
+        let running = self.transfers.iter().filter(|running| running.to == to);
+        let mut progress = running.map(|running| running.progress.borrow());
+        progress.clone().filter(|progress| progress.obstacle.is_none()).count() >= WAITING_MAX
+            || progress.any(|progress| !progress.is_complete)
+    }
+
+    /// Begins to choose the slots of the next transfer to a node, if one is due.
+    fn begin_survey(&mut self, now_ms: u64, to: NodeId) {
+        let (slots, is_leaving, must_fit) =
+            (self.missing(to), self.drain.is_some(), !self.is_forced());
+        let Some(destination) = self.destinations.get_mut(&to) else { return };
+        destination.failures.retry_ms.take_if(|time| now_ms >= *time);
+        let is_due = destination.failures.retry_ms.is_none() && destination.survey.is_none();
+        if !is_due || slots.is_empty() || is_leaving && self.is_occupied(to) {
+            return;
+        }
+        let mut others = SlotSet::default();
+        self.destinations.keys().filter(|&&id| id != to).for_each(|&id| {
+            others.add(&self.destinations[&id].slots);
+        });
+        let Some((tasks, destination)) = self.tasks().zip(self.destinations.get_mut(&to)) else {
+            return;
+        };
+        let ((mut sender, result), pulse) = (oneshot::channel(), Pulse::default());
+        let survey = Survey {
+            server: self.server.clone(),
+            cluster: self.cluster.clone(),
+            store: self.store.clone(),
+            to,
+            addr: destination.addr.clone(),
+            slots,
+            others: others.without(&destination.refused),
+            is_leaving,
+            must_fit,
+            largest: self.largest.clone(),
+            steps: pulse.steps.clone(),
+        };
+        destination.survey = Some(Surveying { result, pulse });
+        let news = self.news.clone();
+        tasks.spawn(async move {
+            let failed = |error: anyhow::Error, has_connected| {
+                tracing::info!("copying keys to {} has failed: {error:#}", survey.addr);
+                Box::new(Progress {
+                    has_connected,
+                    failure: format!("{error:#}"),
+                    ..Progress::default()
+                })
+            };
+            let batch = async {
+                let socket = survey.connect().await.map_err(|error| failed(error, false))?;
+                survey.run(socket).await.map_err(|error| failed(error, true))
+            };
+            tokio::select! {
+                batch = batch => drop(sender.send(batch)),
+                () = sender.closed() => {}
+            }
+            news.notify_one();
+        });
+    }
+
+    /// Starts the transfer that a survey has chosen, if it has ended.
+    fn end_survey(&mut self, now_ms: u64, to: NodeId) {
+        let Some(Destination { survey, addr, .. }) = self.destinations.get_mut(&to) else { return };
+        let Some(Ok(result)) = survey.as_mut().map(|survey| survey.result.try_recv()) else {
+            return;
+        };
+        *survey = None;
+        // The plan may have changed meanwhile.
+        let (addr, missing) = (addr.clone(), self.missing(to));
+        match result {
+            Ok(Batch { slots, refused }) => {
+                self.note_refused(now_ms, to, &refused);
+                let slots = slots.and(&missing);
+                if !slots.is_empty() {
+                    self.start(to, addr, slots, None);
+                }
+            }
+            Err(progress) => self.note_failure(now_ms, to, &progress),
+        }
+    }
+
+    /// Returns the thread of the transfers, which it starts if necessary.
+    fn tasks(&mut self) -> Option<Handle> {
+        if self.thread.is_none() {
+            let warn = |error| tracing::warn!("cannot start a thread to copy keys: {error}");
+            self.thread = Thread::start().map_err(warn).ok();
+        }
+        self.thread.as_ref().map(|thread| thread.tasks.clone())
     }
 
     /// Forgets the failures of unreachable nodes to which a retry has connected.
@@ -271,15 +441,8 @@ impl Copier {
 
     /// Starts a transfer. If a table has already taken the slots, `gone` contains them.
     fn start(&mut self, to: NodeId, addr: String, slots: SlotSet, gone: Option<Taken>) {
-        let thread = match &self.thread {
-            Some(thread) => thread,
-            None => match Thread::start() {
-                Ok(thread) => self.thread.insert(thread),
-                Err(error) => {
-                    return tracing::warn!("cannot start a thread to copy keys to {addr}: {error}");
-                }
-            },
-        };
+        let Some(tasks) = self.tasks() else { return };
+        let pulse = Pulse::default();
         let (taken, asked) = mpsc::channel(1);
         let handovers = usize::from(gone.is_some_and(|gone| taken.try_send(gone).is_ok()));
         let (sender, progress) = watch::channel(Progress::default());
@@ -293,12 +456,12 @@ impl Copier {
             must_fit: self.must_fit.clone(),
             taken: asked,
             progress: sender,
-            steps: self.steps.clone(),
+            steps: pulse.steps.clone(),
             news: self.news.clone(),
             backlog: Backlog::default(),
         };
         let (news, name) = (self.news.clone(), addr.clone());
-        let task = thread.tasks.spawn(async move {
+        let task = tasks.spawn(async move {
             if let Err(error) = transfer.run().await {
                 tracing::info!("copying keys to {name} has failed: {error:#}");
                 transfer.report(|progress| progress.failure = format!("{error:#}"));
@@ -307,11 +470,22 @@ impl Copier {
             news.notify_one();
         });
         let task = task.abort_handle();
-        self.transfers.push(Running { to, addr, slots, taken, handovers, progress, task });
+        self.transfers.push(Running {
+            to,
+            addr,
+            slots,
+            taken,
+            handovers,
+            progress,
+            task,
+            pulse,
+            counted: 0,
+            is_asked: handovers > 0,
+        });
     }
 
     /// Returns the progress, for heartbeats.
-    pub(crate) fn copied(&self) -> Copied {
+    pub(crate) fn copied(&mut self) -> Copied {
         let (mut slots, is_forced) = (Vec::new(), self.is_forced());
         for (&to, destination) in &self.destinations {
             let mut done = SlotSet::default();
@@ -326,19 +500,18 @@ impl Copier {
                     done.add(&running.slots.without(&progress.too_long));
                 }
             }
-            slots.extend(done.runs().into_iter().map(|slots| Move { slots, to }));
+            slots.extend(moves(&done, to));
         }
-        // The authority takes slots without their keys from an owner that makes no progress. A running transfer counts
-        // as progress, because it ends by itself if it fails. So does a running script, because it may have locked all
-        // shards.
-        let is_progressing =
-            !is_forced || self.transfers.iter().any(|running| !running.has_ended());
-        if is_progressing && !self.has_strays || self.server.scripts.running.is_on() {
-            self.steps.fetch_add(1, Relaxed);
-        }
-        let percents = self.transfers.iter().map(|running| running.progress.borrow().percent);
-        let (steps, percent) = (self.steps.load(Relaxed), percents.min());
-        Copied { slots, steps, percent, failure: self.failure(), lost: self.lost.load(Relaxed) }
+        // The authority takes slots without their keys from an owner whose steps stand still. But it is for this node to
+        // give them up, which knows what it waits for.
+        self.reports += 1;
+        let (steps, percent) = (self.reports, self.percent());
+        Copied { slots, steps, percent, failure: self.failure(), lost: self.lost().slots }
+    }
+
+    /// Returns what the node has lost since its start.
+    pub(crate) fn lost(&self) -> Lost {
+        *self.lost.lock()
     }
 
     /// Returns why slots that should move cannot, if there is a reason.
@@ -348,8 +521,10 @@ impl Copier {
             let obstacle =
                 running(*to).find_map(|running| running.progress.borrow().obstacle.clone());
             let is_complete = running(*to).any(|running| running.progress.borrow().is_complete);
-            let reason =
-                obstacle.or(destination.failures.reason.clone().filter(|_| !is_complete))?;
+            let is_full = !destination.slots.is_empty()
+                && destination.slots.without(&destination.refused).is_empty();
+            let failure = destination.failures.reason.clone().filter(|_| !is_complete);
+            let reason = obstacle.or(failure).or_else(|| is_full.then(|| NO_ROOM.to_owned()))?;
             Some(format!("cannot copy keys to {}: {reason}", destination.addr))
         };
         self.destinations
@@ -368,6 +543,21 @@ impl Copier {
             .for_each(|(&to, destination)| destination.is_lost = table.number(to).is_none());
     }
 
+    /// Directs taken slots to the next owners that the table names. The plan may have changed since the last grant.
+    pub(crate) fn follow_table(&mut self, taken: &Taken, table: &Table) {
+        for (run, slot) in taken.iter().flat_map(|(run, _)| table.slots.within(run.clone())) {
+            let Some(next) = slot.next.and_then(|number| table.members.get(&number)) else {
+                continue;
+            };
+            let astray = self.transfers.iter_mut().filter(|running| running.to != next.id);
+            astray.for_each(|running| running.slots.remove(run.clone()));
+            self.destinations.values_mut().for_each(|to| to.slots.remove(run.clone()));
+            let destination = self.destinations.entry(next.id).or_default();
+            destination.addr.clone_from(&next.address);
+            destination.slots.insert(run);
+        }
+    }
+
     /// Hands slots over to their next owners. No request for the slots may be in flight. Must be called again while it
     /// returns true.
     pub(crate) fn hand_over(&mut self, taken: &Taken, now_ms: u64) -> bool {
@@ -383,24 +573,35 @@ impl Copier {
                 let has_keys = is_complete || self.is_urgent && percent > 0;
                 if has_keys && !own.is_empty() && running.taken.try_send(own).is_ok() {
                     running.handovers += 1;
+                    running.is_asked = true;
                     rest = rest.without(&running.slots);
                 }
             }
             self.copy_late(taken, &rest);
         }
+        self.note_steps(now_ms);
         let by_ms = *self.hand_over_by_ms.get_or_insert(now_ms + HAND_OVER_MS);
         let is_under_way = |running: &Running| running.is_handing_over() && !running.has_ended();
         if now_ms < by_ms && self.transfers.iter().any(is_under_way) {
             return true;
         }
         self.hand_over_by_ms = None;
-        let mut cold = slots.clone();
+        let (mut cold, mut partial) = (slots.clone(), Vec::new());
         for running in &mut self.transfers {
-            if running.handovers > 0 && !running.is_handing_over() {
-                if !running.progress.borrow().is_partial {
-                    cold = cold.without(&running.slots);
+            let own = running.slots.and(&slots);
+            if std::mem::take(&mut running.is_asked) && !running.is_handing_over() {
+                let Progress { is_partial, percent, lost_keys, .. } = *running.progress.borrow();
+                self.lost.lock().keys.refused += lost_keys - running.counted;
+                (running.counted, running.slots) = (lost_keys, running.slots.without(&slots));
+                if is_partial {
+                    partial.push((own, percent.min(99)));
+                    continue;
                 }
-                running.slots = running.slots.without(&slots);
+                cold = cold.without(&own);
+                self.progress_ms = now_ms;
+                if let Some(destination) = self.destinations.get_mut(&running.to) {
+                    destination.failures = Failures::default();
+                }
             }
         }
         self.transfers.retain(|running| {
@@ -408,21 +609,14 @@ impl Copier {
                 && !running.slots.is_empty()
                 && running.slots.and(&cold).is_empty()
         });
-        self.destinations
-            .values_mut()
-            .for_each(|destination| destination.slots = destination.slots.without(&slots));
+        let mut unwanted = cold.clone();
+        for destination in self.destinations.values_mut() {
+            unwanted = unwanted.without(&destination.slots);
+            destination.slots = destination.slots.without(&slots);
+        }
+        self.drain.iter_mut().for_each(|drain| drain.moved += slots.len());
         if !cold.is_empty() {
-            let (store, lost, news) = (self.store.clone(), self.lost.clone(), self.news.clone());
-            // Not on this thread, which must renew the lease: a script may have locked all shards.
-            drop(spawn_blocking(move || {
-                let databases = store.lock_none(0, now_ms).db_stats();
-                if databases.iter().any(|database| database.keys > 0) {
-                    let slots = cold.len();
-                    lost.fetch_add(slots as u32, Relaxed);
-                    news.notify_one();
-                    tracing::warn!(slots, "slots have moved to other nodes without their keys");
-                }
-            }));
+            Uncopied { slots: cold, partial, unwanted }.count(&self.store, &self.lost, &self.news);
         }
         false
     }
@@ -459,6 +653,11 @@ impl Copier {
     pub(crate) async fn changed(&self) {
         self.news.notified().await;
     }
+}
+
+/// Returns the moves of some slots to a node.
+fn moves(slots: &SlotSet, to: NodeId) -> impl Iterator<Item = Move> + use<> {
+    slots.runs().into_iter().map(move |slots| Move { slots, to })
 }
 
 impl Thread {

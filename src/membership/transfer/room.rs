@@ -46,6 +46,17 @@ impl Refused {
     }
 }
 
+/// Returns the memory that a key takes at its next owner, in bytes.
+pub(super) fn size_of_copy(visited: &Visited<'_>) -> u64 {
+    let charged = visited.view().charged;
+    let bytes = match &visited.value {
+        // Strings that grow have spare memory, which is not copied.
+        Value::Str(value) => charged.min(visited.key.len() + value.len() + STRING_OVERHEAD),
+        _ => charged,
+    };
+    bytes as u64
+}
+
 /// Adds up the memory that keys take.
 struct Sizes {
     bytes: u64,
@@ -53,14 +64,7 @@ struct Sizes {
 
 impl Visitor for Sizes {
     fn visit(&mut self, visited: Visited<'_>) {
-        let name = &visited.key;
-        let charged = visited.view().charged;
-        let bytes = match &visited.value {
-            // Strings that grow have spare memory, which is not copied.
-            Value::Str(value) => charged.min(name.len() + value.len() + STRING_OVERHEAD),
-            _ => charged,
-        };
-        self.bytes += bytes as u64;
+        self.bytes += size_of_copy(&visited);
     }
 
     fn continues(&mut self, _: usize) -> bool {

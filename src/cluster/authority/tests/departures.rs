@@ -136,3 +136,27 @@ fn the_last_two_nodes_wait_for_one_that_is_heard_a_moment_later() {
     tester.write(BEGIN + 4 * STEP_MS);
     assert_eq!((tester.table().epoch, tester.authority.releasing()), (epoch, 0));
 }
+
+#[test]
+fn a_batch_keeps_its_next_owner_and_avoids_nodes_that_come_and_go() {
+    let mut tester = Tester::with_two();
+    let drain = |tester: &mut Tester, now, under_way: Vec<crate::cluster::Move>| {
+        let epoch = tester.table().epoch;
+        tester.authority.set_transfers(id(2), Transfers { under_way, ..Transfers::default() });
+        tester.beat_with(now, 2, |heartbeat| {
+            (heartbeat.leaving, heartbeat.epoch) = (true, epoch);
+            heartbeat.copied = Some(Box::default());
+        });
+        tester.write(now);
+        [9000, 10_000, 11_000].map(|slot| tester.authority.moves.next_owner(slot).unwrap().0[0])
+    };
+    let batch = |first, to| vec![crate::cluster::Move { slots: first..first + 100, to: id(to) }];
+    assert_eq!(drain(&mut tester, BEGIN + 10, Vec::new()), [1, 1, 1]);
+    drain(&mut tester, BEGIN + 20, batch(9000, 1));
+    tester.beat(BEGIN + 30, 3);
+    assert_eq!(drain(&mut tester, BEGIN + 30, batch(9000, 1)), [1, 3, 3]);
+    drain(&mut tester, BEGIN + 40, batch(10_000, 3));
+    tester.beat_with(BEGIN + 50, 3, |heartbeat| heartbeat.leaving = true);
+    tester.beat(BEGIN + 50, 4);
+    assert_eq!(drain(&mut tester, BEGIN + 60, Vec::new()), [1, 1, 4]);
+}

@@ -50,16 +50,20 @@ async fn force_ends_when_other_slots_are_to_move() {
 }
 
 #[test]
-fn a_leaving_node_does_not_give_up_its_keys_after_two_failures() {
+fn a_leaving_node_asks_for_another_next_owner_instead_of_giving_up() {
     let (mut copier, mut table) = (copier(), Table::default());
     table.admit(Member { id: OTHER, address: "h:2".to_owned(), capacity: 1 });
     copier.set_moves(&[Move { slots: 0..9, to: OTHER }], &table);
     copier.leave(0);
-    for (now_ms, slots) in [(0, 0), (60_000, 0), (120_000, 9)] {
+    for (now_ms, failing) in [(0, 0), (60_000, 0), (120_000, 1)] {
         let destination = copier.destinations.get_mut(&OTHER).unwrap();
         destination.failures.add(now_ms, &Progress::default());
         let given_up: usize = copier.copied().slots.iter().map(|done| done.slots.len()).sum();
-        assert_eq!(given_up, slots, "after {now_ms} ms");
+        assert_eq!(
+            (given_up, copier.report(now_ms).failing.len()),
+            (0, failing),
+            "after {now_ms} ms"
+        );
     }
 }
 
@@ -70,7 +74,18 @@ fn run(copier: &mut Copier) -> (mpsc::Receiver<Taken>, watch::Sender<Progress>) 
     let task = tokio::spawn(std::future::pending::<()>()).abort_handle();
     let (addr, mut slots) = ("h:2".to_owned(), SlotSet::default());
     slots.insert(0..20);
-    copier.transfers.push(Running { to: OTHER, addr, slots, taken, handovers: 0, progress, task });
+    copier.transfers.push(Running {
+        to: OTHER,
+        addr,
+        slots,
+        taken,
+        handovers: 0,
+        progress,
+        task,
+        pulse: Pulse::default(),
+        counted: 0,
+        is_asked: false,
+    });
     (asked, handovers)
 }
 
@@ -182,4 +197,27 @@ async fn keys_are_not_lost_if_the_next_owner_is_unreachable_for_a_moment() {
             () = copier.changed() => panic!("the keys are lost"),
         }
     }
+}
+
+#[tokio::test(flavor = "current_thread")]
+async fn a_copy_and_its_handover_may_take_minutes_while_they_make_steps() {
+    let (mut copier, mut table) = (copier(), Table::default());
+    table.admit(Member { id: OTHER, address: "h:2".to_owned(), capacity: 1 });
+    copier.set_moves(&[Move { slots: 0..20, to: OTHER }], &table);
+    copier.leave(0);
+    let (_asked, progress) = run(&mut copier);
+    let steps = copier.transfers[0].pulse.steps.clone();
+    assert_eq!(copier.progress_ms(5000, &table), 0);
+    steps.fetch_add(1, Relaxed);
+    assert_eq!(copier.progress_ms(60_000, &table), 60_000);
+    progress.send_modify(|progress| (progress.is_complete, progress.is_ready) = (true, true));
+    steps.fetch_add(1, Relaxed);
+    assert_eq!(copier.progress_ms(61_000, &table), 60_000, "it only follows changes");
+    let gone = vec![(0..20, 7)];
+    for now in (62_000..=122_000).step_by(5000) {
+        steps.fetch_add(1, Relaxed);
+        assert!(copier.hand_over(&gone, now));
+        assert_eq!(copier.progress_ms(now, &table), now);
+    }
+    assert!(!copier.hand_over(&gone, 122_000 + HAND_OVER_MS));
 }
