@@ -12,9 +12,10 @@ mod format;
 mod load;
 mod save;
 
-pub(crate) use format::Summary;
 #[cfg(fuzzing)]
 pub use format::fuzz;
+pub(crate) use format::{Summary, is_snapshot};
+pub(crate) use load::load;
 
 use crate::config::SAVE;
 use crate::slot::SlotSet;

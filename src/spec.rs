@@ -138,6 +138,8 @@ pub mod flag {
     pub const FLUSH: u64 = 1 << 29;
     /// Waits for a snapshot, so a coordinator keeps it off the shared links. Needs [`BARRIER`].
     pub(crate) const SAVES: u64 = 1 << 44;
+    /// Redis refuses it on a replica that loads in the background. Only COMMAND uses this flag.
+    pub(crate) const NO_ASYNC_LOADING: u64 = 1 << 45;
     /// Waits for replicas, outside of MULTI and scripts.
     pub const REPLICAS: u64 = 1 << 30;
     /// Makes the server forget its scripts.

@@ -42,12 +42,12 @@ impl Directory {
 
     /// Returns the log of a node that must not start.
     fn refusal(&self, args: &[&str]) -> String {
-        failure(&[&["node", &free_addr()], &self.flags(args)[..]].concat(), 1)
+        log_of(&[&["node", &free_addr()], &self.flags(args)[..]].concat(), 1)
     }
 }
 
 /// Returns the log of a command that must end with this code.
-fn failure(args: &[&str], code: i32) -> String {
+fn log_of(args: &[&str], code: i32) -> String {
     let (mut server, _lines) = Server::launch(&mut larder(args));
     assert_eq!(server.wait_exit(LIMIT).code(), Some(code), "{}", server.last_words());
     server.last_words()

@@ -14,6 +14,7 @@ mod replica;
 mod scan;
 mod scratch;
 mod skipped;
+mod snapshot;
 mod spool;
 mod target;
 mod wire;

@@ -48,6 +48,7 @@ fn flag_names(row: &Spec) -> Vec<&'static str> {
         (flag::FAST, "fast"),
         (flag::NO_AUTH, "no_auth"),
         (flag::OPTIONAL_KEYS, "no_mandatory_keys"),
+        (flag::NO_ASYNC_LOADING, "no_async_loading"),
         (flag::NO_MULTI, "no_multi"),
         (flag::ALLOW_BUSY, "allow_busy"),
     ];

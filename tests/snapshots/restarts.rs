@@ -95,11 +95,11 @@ fn up_with_a_fixed_list_restarts_on_any_ports() {
     let up = Server::up(&directory.flags(&["--fixed"]));
     write_sample(&mut up.conn());
     stop(up);
-    let log = failure(&directory.flags(&["up", "--fixed", "--port", "0", "--nodes", "2"]), 1);
+    let log = log_of(&directory.flags(&["up", "--fixed", "--port", "0", "--nodes", "2"]), 1);
     assert!(log.contains("another number of --nodes"), "{log}");
     // Its coordinator fails after the nodes have loaded.
     let socket = format!("{}/missing/socket", directory.path);
-    failure(&directory.flags(&["up", "--fixed", "--port", "0", "--unixsocket", &socket]), 1);
+    log_of(&directory.flags(&["up", "--fixed", "--port", "0", "--unixsocket", &socket]), 1);
     check_sample(&mut Server::up(&directory.flags(&["--fixed"])).conn());
 }
 

@@ -38,11 +38,12 @@ fn a_snapshot_under_writes_is_the_state_of_one_moment() {
 }
 
 #[test]
-fn each_member_saves_its_own_slots() {
+fn each_member_saves_its_own_slots_which_an_import_restores() {
     let directory = Directory::new();
     let up = Server::up(&directory.flags(&[]));
     let conn = &mut up.conn();
     fill(conn, 300);
+    write_sample(conn);
     assert_eq!(conn.cmd("SAVE"), ok());
     assert_eq!(info(conn, "rdb_saves"), "3");
     assert_eq!(info(conn, "rdb_changes_since_last_save"), "0");
@@ -57,7 +58,17 @@ fn each_member_saves_its_own_slots() {
     let up = Server::up(&directory.flags(&["--save", "1 1"]));
     let mut conn = up.conn();
     wait_for("the cluster serves, empty", LIMIT, || conn.cmd("DBSIZE") == Value::Int(0));
-    assert!(directory.file("node-3/unloaded.snapshot").exists());
+    let file = |number| format!("{}/node-{number}/unloaded.snapshot", directory.path);
+    let (cut, whole) = (format!("{}/cut", directory.path), std::fs::read(file(1)).unwrap());
+    std::fs::write(&cut, &whole[..whole.len() - 1]).unwrap();
+    assert!(log_of(&["import", &cut, &up.addr], 1).contains("cut short"));
+    log_of(&["import", &file(1), &up.addr], 0);
+    assert!((50..200).contains(&conn.cmd("DBSIZE").int()));
+    for number in [2, 3] {
+        log_of(&["import", &file(number), &up.addr, "--merge"], 0);
+    }
+    assert_eq!(conn.cmd("DBSIZE").int(), 309);
+    check_sample(&mut conn);
 }
 
 #[test]
@@ -77,7 +88,7 @@ fn saving_can_be_turned_off_while_nodes_are_down() {
 
 #[test]
 fn without_a_directory_nothing_is_promised() {
-    let log = failure(&["node", &free_addr(), "--save", "60 1"], 2);
+    let log = log_of(&["node", &free_addr(), "--save", "60 1"], 2);
     assert!(log.contains("--save needs --snapshot-dir"), "{log}");
     for server in [Server::node(&[]), Server::up(&["--fixed"])] {
         for line in ["SAVE", "BGSAVE", "SHUTDOWN SAVE", "CONFIG SET save \"1 1\""] {

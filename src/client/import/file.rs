@@ -3,10 +3,12 @@
 use super::loader::Loader;
 use crate::client::socket::reason;
 use crate::dump::rdb::{Reader, Record};
+use crate::snapshot::is_snapshot;
 use anyhow::{Context, Result, anyhow, bail};
 use std::fs::File;
-use std::io::{self, BufReader, Read, Seek};
+use std::io::{self, BufRead, BufReader, Read, Seek};
 use std::os::fd::AsFd;
+use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::time::Duration;
 
@@ -28,6 +30,10 @@ pub(super) fn load(path: &Path, loader: &mut Loader) -> Result<()> {
     if about.is_dir() {
         bail!("{name} is a directory: give a file in it, such as dump.rdb");
     }
+    let mut start = [0; 8];
+    if path != Path::new("-") && file.read_exact_at(&mut start, 0).is_ok() && is_snapshot(&start) {
+        return super::snapshot::load(path, loader);
+    }
     let total = about.is_file().then_some(about.len());
     if let Some(total) = total {
         read(&file, &name, |record, position| {
@@ -47,6 +53,11 @@ pub(super) fn load(path: &Path, loader: &mut Loader) -> Result<()> {
 fn read(file: &File, name: &str, mut take: impl FnMut(Record, u64) -> Result<()>) -> Result<()> {
     let (mut input, context) =
         (BufReader::with_capacity(256 << 10, file), || format!("cannot read {name}"));
+    if is_snapshot(input.fill_buf().with_context(context)?) {
+        bail!(
+            "{name} has a snapshot of Larder, which cannot be read as a stream: give the path of its file"
+        );
+    }
     let mut reader = Reader::new(&mut input).with_context(context)?;
     while let Some(record) = reader.next().with_context(context)? {
         take(record, reader.position())?;

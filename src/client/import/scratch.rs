@@ -13,8 +13,8 @@ use bytes::Bytes;
 use std::sync::Arc;
 
 pub(super) struct Scratch {
-    store: Arc<Store>,
-    server: Arc<Server>,
+    pub(super) store: Arc<Store>,
+    pub(super) server: Arc<Server>,
     session: Session,
     /// The time for commands, in milliseconds since 1970.
     pub(super) now: u64,
