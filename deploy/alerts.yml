@@ -59,6 +59,11 @@ groups:
         for: 30m
         annotations:
           summary: "hit ratio below 0.8: see `larder stats` for what more memory would gain"
+      - alert: LarderSnapshotFailing
+        expr: larder_snapshot_failing == 1
+        for: 5m
+        annotations:
+          summary: "{{ $labels.instance }} cannot save its snapshot: see its log"
       - alert: LarderErrors
         # Nodes also count the errors of their coordinators' clients, so their counts are used only if there is no coordinator.
         expr: |
