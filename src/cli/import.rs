@@ -17,7 +17,7 @@ const ALL_DATABASES: &str = "an import copies all databases: leave the number ou
 pub(super) fn command() -> Command {
     let switch = |name, text| flag(name, None, text).action(ArgAction::SetTrue);
     Command::new("import")
-        .about("Load an RDB file, or copy or follow a running Redis or Valkey")
+        .about("Load an RDB file or a snapshot, or copy or follow a running Redis or Valkey")
         .after_help(
             "Examples:\n  larder import dump.rdb 10.0.0.3:6379\n  larder import redis://10.0.0.9:6379 10.0.0.3:6379 \
              --follow\n\nADDR is a coordinator or a lone node. It refuses other writes until the import ends.\n\nExit \
