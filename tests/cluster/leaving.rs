@@ -54,7 +54,7 @@ fn a_node_that_leaves_while_it_gets_slots_loses_no_keys() {
 }
 
 #[test]
-fn a_value_that_is_too_long_to_be_copied_keeps_its_slot_until_the_node_leaves() {
+fn a_value_that_is_longer_than_a_request_moves() {
     let cluster = Cluster::start(2);
     let lists: Vec<String> =
         cluster.owned_keys("key", 10)[0].iter().map(|key| format!("{{{key}}}:list")).collect();
@@ -65,18 +65,11 @@ fn a_value_that_is_too_long_to_be_copied_keeps_its_slot_until_the_node_leaves() 
             assert_eq!(conn.args(&[b"RPUSH", list.as_bytes(), &element]), Value::Int(count));
         }
     }
-    for setting in ["proto-max-bulk-len 1mb", "maxmemory 30mb"] {
-        assert_eq!(node.cmd(&format!("CONFIG SET {setting}")).text(), "OK");
-    }
+    assert_eq!(node.cmd("CONFIG SET proto-max-bulk-len 1mb").text(), "OK");
     let addr = &cluster.authority().server.addr;
-    wait_for("people are told", AGREE, || cluster_status(addr).1.contains("proto-max-bulk-len"));
-    let refused = larder(&["cluster", "rebalance", addr]).output().unwrap();
-    assert_eq!(refused.status.code(), Some(1), "{refused:?}");
-    assert!(lists.iter().all(|list| conn.cmd(&format!("LLEN {list}")) == Value::Int(2)));
-    // The lists cannot stay on a node that leaves.
     let left = larder(&["cluster", "leave", &cluster.nodes[0].id, addr]).output().unwrap();
-    let said = String::from_utf8(left.stdout).unwrap();
-    assert!(left.status.code() == Some(1) && said.contains("proto-max-bulk-len"), "{said}");
+    assert!(left.status.success(), "{left:?}");
+    assert!(lists.iter().all(|list| conn.cmd(&format!("LLEN {list}")) == Value::Int(2)));
 }
 
 #[test]

@@ -4,7 +4,8 @@ use super::harness::{AGREE, Cluster, Home, cluster_command, cluster_status, over
 use crate::limits::connections::{limit_descriptors, next_descriptor};
 use crate::metrics::addrs;
 use crate::util::{Conn, Value, http, larder, terminal, wait_for};
-use std::process::Command;
+use std::sync::mpsc;
+use std::time::{Duration, Instant};
 
 /// The number of keys that [`Cluster::owned_keys`] stores for a count of 50.
 const KEYS: usize = 5000;
@@ -91,30 +92,32 @@ fn the_progress_of_a_move_is_shown() {
     let mut cluster = Cluster { coordinators: vec![authority], nodes: Vec::new(), home };
     cluster.add_node();
     cluster.wait_settled(1);
-    // These lists are too large to be copied, so the move does not end.
-    let (mut conn, element) = (cluster.conn(), vec![b'x'; 600_000]);
-    for list in b'a'..=b'l' {
-        assert_eq!(conn.args(&[b"RPUSH", &[list], &element, &element]), Value::Int(2));
+    let (mut conn, value) = (cluster.conn(), vec![b'x'; 100_000]);
+    for key in 0..400 {
+        assert_eq!(conn.args(&[b"SET", key.to_string().as_bytes(), &value]).text(), "OK");
     }
-    let set = cluster.nodes[0].server.conn().cmd("CONFIG SET proto-max-bulk-len 1mb");
-    assert_eq!((set, sample("larder_cluster_copied_ratio")), (Value::Simple("OK".into()), None));
+    assert_eq!(sample("larder_cluster_copied_ratio"), None);
 
-    cluster.add_node();
-    wait_for("only the slots of lists remain", AGREE, || {
-        sample("larder_cluster_copied_ratio") == Some(1.0)
-            && sample("larder_cluster_slots_to_move").is_some_and(|slots| slots <= 12.0)
+    // The owner's shards are nearly always locked, so the move takes long.
+    let (mut owner, (release, released)) = (cluster.nodes[0].server.conn(), mpsc::channel::<()>());
+    let sleeper = std::thread::spawn(move || {
+        let mut held = Instant::now();
+        while held.elapsed() < Duration::from_secs(3) {
+            assert_eq!(owner.cmd("DEBUG SLEEP 0.05").text(), "OK");
+            if released.try_recv() == Err(mpsc::TryRecvError::Empty) {
+                held = Instant::now();
+            }
+        }
     });
+    cluster.add_node();
+    wait_for("keys are copied", AGREE, || sample("larder_cluster_copied_ratio").is_some());
     let (_, status) = cluster_status(&addr);
-    assert!(status.contains("100 % copied"), "{status}");
-    let mut rebalance = Command::new("sh");
-    let fails = r#"! "$0" cluster rebalance "$1""#;
-    rebalance.args(["-c", fails, env!("CARGO_BIN_EXE_larder"), &addr]);
-    let raw = terminal::dialogue(&rebalance, &[]).raw;
-    let drawn_and_erased =
-        format!("\r{}  100 % of their keys copied\x1b[K\r\x1b[K", "█".repeat(25));
-    assert!(raw.contains(&drawn_and_erased), "{raw:?}");
+    assert!(status.contains(" % copied"), "{status}");
+    drop(release);
+    let raw = terminal::dialogue(&larder(&["cluster", "rebalance", &addr]), &[]).raw;
+    assert!(raw.contains(" % of their keys copied\x1b[K\r\x1b[K"), "drawn and erased: {raw:?}");
+    sleeper.join().unwrap();
 
-    assert_eq!(conn.cmd("FLUSHALL"), Value::Simple("OK".into()));
     cluster.wait_settled(2);
     wait_for("the move is over", AGREE, || sample("larder_cluster_copied_ratio").is_none());
 }
