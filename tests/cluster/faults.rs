@@ -270,7 +270,10 @@ impl Faults {
         self.nodes.retain_mut(|node| {
             let is_leaving = matches!(node.repair, Some((Repair::Reap, _)));
             if is_leaving && all {
-                assert!(node.member.server.wait_exit(LEAVE).success());
+                // Other faults may cost it keys. The history says whether they excuse that.
+                let has_left = node.member.server.wait_exit(LEAVE).success();
+                let log = node.member.server.last_words();
+                assert_eq!(has_left, !log.contains("but keys were lost"), "{log}");
             }
             let is_gone = is_leaving && !node.member.server.alive();
             if is_gone {
