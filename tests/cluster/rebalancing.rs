@@ -90,7 +90,9 @@ fn the_progress_of_a_move_is_shown() {
     let (addr, metrics) = (authority.server.addr.clone(), addrs(&authority.server).remove(0));
     let sample = |name: &str| http::get(&metrics, "/metrics").sample(name);
     let mut cluster = Cluster { coordinators: vec![authority], nodes: Vec::new(), home };
-    cluster.add_node();
+    let join = [cluster.authority().control.as_str()];
+    let owner = cluster.home.node(&join, &["--enable-debug-command", "yes"]);
+    cluster.nodes.push(owner);
     cluster.wait_settled(1);
     let (mut conn, value) = (cluster.conn(), vec![b'x'; 100_000]);
     for key in 0..400 {
