@@ -76,6 +76,9 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode> {
                 let (dry_run, force) = (matches.get_flag("dry-run"), matches.get_flag("force"));
                 rebalance::rebalance(&login, dry_run, force, nodes)
             }
+            Some(("stop", matches)) => {
+                client::stop::stop(&login_options(matches)?, matches.get_flag("force"))
+            }
             Some(("voters", matches)) => change_voters(matches),
             _ => bail!("no command"),
         },

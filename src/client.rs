@@ -23,6 +23,7 @@ mod reply;
 mod socket;
 mod state;
 pub mod stats;
+pub(crate) mod stop;
 mod table;
 pub mod voters;
 

@@ -82,6 +82,8 @@
 //!    nothing for 1.7 s. It stops if any member knows a table that it does not know, because its file must then be
 //!    outdated. It cannot detect this if no reachable member has a newer table.
 //!
+//! A snapshot is subject to one more rule, *parked* (`cluster/parked.rs`).
+//!
 //! Without *settle*, no read is stale as long as moved slots start empty, but acknowledged writes are lost.
 //!
 //! # Why a pause loses no keys
@@ -105,6 +107,7 @@ mod lease;
 mod leavers;
 mod links;
 mod message;
+mod parked;
 mod placement;
 mod ports;
 mod proof;
@@ -116,6 +119,7 @@ mod service;
 mod simulation;
 mod slots;
 mod status;
+pub(crate) mod stop;
 mod table;
 mod transfers;
 mod versions;
@@ -142,6 +146,7 @@ pub use imports::{Imports, Incomplete, Outdated};
 pub use lease::{Action as NodeAction, Identity, Lease, capacity};
 pub use leavers::Leavers;
 pub use message::{Copied, Grant, Heartbeat, Move, Role};
+pub(crate) use parked::Claim;
 pub use ports::{Port, Ports};
 pub use proof::{Asked, Challenge, Expected, Secret};
 pub use roster::Roster;

@@ -33,6 +33,7 @@ mod journal;
 mod key;
 mod network;
 mod node;
+mod parking;
 mod prefetch;
 mod service;
 mod settings;
@@ -116,6 +117,7 @@ impl Member {
         let group = self.settings.data.as_ref().filter(|_| self.settings.kind.coordinates());
         let group = group.map(|data| Group::new(data, endpoint, is_alone)).transpose()?;
         let cluster = table.cluster.or_else(|| group.as_ref().and_then(Group::cluster));
+        let parking = parking::Parking::new(server.clone(), handle.clone())?;
         let (started, wait) = sync_channel(1);
         let thread = std::thread::Builder::new().name("membership".to_owned()).spawn(move || {
             let options = LocalOptions::default();
@@ -128,7 +130,8 @@ impl Member {
             // Waking the future of `block_on` would take a system call each time.
             let participation = runtime.spawn_local(async move {
                 let Member { settings, pair, incarnation } = self;
-                let known = known.unwrap_or_default();
+                // Former coordinators cannot have a key that has just been generated.
+                let known = known.filter(|_| !settings.is_new_cluster).unwrap_or_default();
                 let addresses = table.members.values().map(|member| member.address.parse());
                 let hosts = addresses.flatten().map(|addr: SocketAddr| addr.ip()).collect();
                 let listening = async {
@@ -155,6 +158,7 @@ impl Member {
                             handle,
                             orders,
                             settings.data,
+                            parking,
                         ) {
                             driver.run().await;
                         }

@@ -5,6 +5,7 @@ mod member;
 mod memory;
 mod signals;
 mod snapshots;
+mod warm;
 
 pub(crate) use addresses::{has_address_flags, is_given};
 
@@ -386,6 +387,7 @@ fn start_up(matches: &ArgMatches) -> Result<(Running, Vec<Running>)> {
             }
         }
     } else {
+        warm::check_nodes(&text(matches, "snapshot-dir"), count)?;
         let file = text(matches, "cluster-key-file");
         let key = if file.is_empty() { ClusterKey::generate() } else { ClusterKey::read(&file) }?;
         let nodes = usize::from(count);
@@ -394,6 +396,7 @@ fn start_up(matches: &ArgMatches) -> Result<(Running, Vec<Running>)> {
             start_coordinator(&main, Backends::Cluster(Some(&up)), matches, 1)?;
         up.join = control;
         let (nodes, _) = start_nodes(Some(&up))?;
+        warm::save_at_shutdown(&coordinator.server, &nodes);
         (coordinator, nodes)
     };
     Ok((coordinator, nodes))

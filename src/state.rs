@@ -415,6 +415,18 @@ impl Server {
         cluster.is_some_and(|cluster| cluster.order(Order::Leave(cluster.id)))
     }
 
+    /// Begins to save the nodes of `up`, after which all its servers stop. Returns false if this is not its coordinator,
+    /// or nothing is to be saved.
+    pub(crate) fn stop_with_nodes(&self, is_forced: bool) -> bool {
+        let Some(cluster) = self.cluster_handle() else { return false };
+        let saves =
+            cluster.stop.own_nodes.get().is_some() && self.saves.at_stop() != AtStop::NoSave;
+        if saves {
+            cluster.stop.order(is_forced, true);
+        }
+        saves
+    }
+
     /// Starts to stop: accepts no new connections, sends the replies to requests in flight, and closes connections.
     pub fn stop(&self) {
         self.stopping.send_replace(true);

@@ -51,6 +51,7 @@ mod unreachable_authority;
 mod usage;
 mod versions;
 mod waiting;
+mod warm;
 mod warnings;
 
 use harness::Member;

@@ -191,11 +191,24 @@ fn cluster() -> Command {
                 .action(ArgAction::SetTrue),
         )
         .args(login());
+    let stop = Command::new("stop")
+        .about("Save the keys of all nodes, and stop all members")
+        .after_help(
+            "Example:\n  larder cluster stop 10.0.0.3:6379\n\nAll nodes need a --snapshot-dir. If one cannot save, the \
+             cluster goes on. Start the members again in any order: the keys are back when all nodes are.\n\nExit \
+             code:\n  0  all keys are saved, and the members have stopped\n  1  the cluster has not stopped, or only \
+             by force; the output says why\n  2  the command line is wrong",
+        )
+        .arg(server())
+        .arg(flag("force", None, "Stop even if keys are lost\nThey are on nodes that are down, cannot save, or are of an earlier release.").action(ArgAction::SetTrue))
+        .args(login());
     Command::new("cluster")
-        .about("Make a cluster key, show the members, remove a node, rebalance, change the voters")
+        .about(
+            "Make a cluster key, show or stop the members, remove a node, rebalance, change voters",
+        )
         .subcommand_required(true)
         .arg_required_else_help(true)
-        .subcommands([keygen, status, leave, rebalance, voters()])
+        .subcommands([keygen, status, leave, rebalance, stop, voters()])
 }
 
 /// Returns `larder cluster voters` with its subcommands.

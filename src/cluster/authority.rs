@@ -10,10 +10,12 @@ mod grants;
 mod group;
 mod joins;
 mod moves;
+mod parking;
 mod pause;
 mod peer;
 mod plan;
 mod status;
+mod stop;
 mod succession;
 #[cfg(test)]
 mod tests;
@@ -91,6 +93,8 @@ pub struct Authority<T> {
     refused: Option<(NodeId, Epoch)>,
     /// Whether nodes that want to join can be reached. `None`: not checked.
     ports: Option<Ports>,
+    parking: parking::Parking,
+    stop: Option<stop::Stop>,
     actions: Vec<Action>,
 }
 
@@ -106,6 +110,9 @@ impl<T: TableAuthority> Authority<T> {
     pub fn of_new_cluster(decider: T, step_slots: u16, now_ms: u64) -> Self {
         let mut authority = Self::new(decider, step_slots, now_ms);
         (authority.begin_ms, authority.lease_from_ms) = (0, 0);
+        if authority.decider.table().is_parked() {
+            authority.peers.values_mut().for_each(|peer| peer.lease_end_ms = 0);
+        }
         authority
     }
 
@@ -162,6 +169,8 @@ impl<T: TableAuthority> Authority<T> {
             down: Vec::new(),
             refused: None,
             ports: None,
+            parking: parking::Parking::default(),
+            stop: None,
             actions: Vec::new(),
         };
         authority.releases = authority.unsettled();
@@ -385,6 +394,9 @@ impl<T: TableAuthority> Authority<T> {
         let mut releases = std::mem::take(&mut self.releases);
         releases.retain(|release| !self.is_over(release, now_ms));
         self.releases = releases;
+        if self.plan_parking(now_ms) {
+            return;
+        }
         let table = self.decider.table();
         let members = table.members.values().map(|member| member.id);
         let lost: Vec<NodeId> = members.filter(|&id| !is_new && self.is_lost(id, now_ms)).collect();

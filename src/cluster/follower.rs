@@ -104,7 +104,8 @@ impl Follower {
     /// Returns where to send a request for a slot.
     pub fn route(&self, slot: u16) -> Route {
         let Some(number) = self.table.slots.get(slot).owner else {
-            return if self.table.members.is_empty() { Route::Down } else { Route::Wait };
+            let is_down = self.table.members.is_empty() || self.table.is_parked();
+            return if is_down { Route::Down } else { Route::Wait };
         };
         match self.table.members.get(&number) {
             Some(member) if !self.is_down(member.id) => {

@@ -11,6 +11,7 @@ use super::proof::Secret;
 use super::service::{Service, Unreachable};
 use super::slots::SlotTable;
 use super::status::{MemberState, MemberStatus, Overview, Status, View};
+use super::stop::{self, Phase};
 use super::table::{Epoch, NodeId, Table};
 use super::versions::{MEMBER_PROTOCOL, NegotiatedVersions};
 use super::voters::{VoterOrder, outage};
@@ -82,6 +83,8 @@ pub struct ClusterHandle {
     pub spoken: watch::Sender<NegotiatedVersions>,
     /// The nodes that were asked to leave here. Locked before `view` is read, so that none is missing in both.
     pub leavers: Mutex<Leavers>,
+    /// The stop of the whole cluster.
+    pub(crate) stop: stop::Handle,
     orders: mpsc::Sender<Order>,
     links: Links,
     /// The nodes to which a coordinator's links cannot connect, each with its client address, and why.
@@ -117,6 +120,7 @@ impl ClusterHandle {
             contacts: watch::Sender::default(),
             spoken: watch::Sender::default(),
             leavers: Mutex::default(),
+            stop: stop::Handle::default(),
             orders,
             links: Links::default(),
             failures: Mutex::default(),
@@ -166,6 +170,8 @@ impl ClusterHandle {
         let mut report = service.report(now, crate::stats::now_us() / 1_000_000);
         let view = self.view.borrow();
         let rescue = view.status.as_ref().and_then(Status::rescue);
+        let has_own_problem =
+            rescue.is_some() || view.status.iter().any(|status| status.refused.is_some());
         if let Some(rescue) = rescue.filter(|_| !report.serving) {
             // This names the coordinators to start, while the last authority may be up.
             report.problem = rescue;
@@ -174,7 +180,26 @@ impl ClusterHandle {
             report.slots_to_move = status.planned.into();
             report.copied_percent = status.copied_percent();
         }
+        if view.table.is_parked() && report.authority_heard && !has_own_problem {
+            (report.serving, report.problem) = (false, self.why_parked(&view));
+        }
         report
+    }
+
+    /// Explains what parked slots wait for.
+    fn why_parked(&self, view: &View) -> String {
+        if self.stop.phase().is_some_and(|phase| phase != Phase::Failed) {
+            return "the cluster is stopping: nothing is served while its nodes save their keys"
+                .to_owned();
+        }
+        let text = "the cluster was stopped: nothing is served until all its nodes have loaded their snapshots";
+        let down = view.down.iter().filter_map(|&id| Some(view.table.member(id)?.address.as_str()));
+        match down.collect::<Vec<_>>().join(", ") {
+            missing if missing.is_empty() => text.to_owned(),
+            missing => format!(
+                "{text}. Start {missing}: after --resume-timeout, it goes on without their keys"
+            ),
+        }
     }
 
     /// Records the settings of the connected nodes.

@@ -172,6 +172,12 @@ impl Imports {
         Ok(())
     }
 
+    /// Keeps this node's own keys of slots that the table of this epoch has parked, like a complete copy.
+    pub(crate) fn keep(&self, slots: &SlotSet, epoch: Epoch) {
+        let mut state = self.state();
+        slots.runs().into_iter().for_each(|run| state.complete.set(run, epoch));
+    }
+
     /// Records that keys of slots are lost, because there was no memory for their copies.
     pub fn note_lost(&self, keys: u64) {
         let mut state = self.state();

@@ -115,6 +115,11 @@ impl SlotTable {
         self.nodes.first().is_some_and(|node| node.id.is_none())
     }
 
+    /// Returns whether the slots are parked, as the cluster stops or starts.
+    pub(crate) fn is_parked(&self) -> bool {
+        self.slots.get(0).parked_for().is_some()
+    }
+
     /// Returns whether any slot is between two owners.
     pub fn has_unassigned(&self) -> bool {
         self.owners.contains(&UNASSIGNED)

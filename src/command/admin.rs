@@ -11,4 +11,5 @@ pub(super) mod mirror;
 pub(super) mod saving;
 pub(super) mod server;
 pub(super) mod slowlog;
+pub(super) mod stop;
 pub(super) mod voters;

@@ -47,7 +47,7 @@ pub(super) fn swapdb(
         }
     }
     let (first, second) = (db(args.at(1))?, db(args.at(2))?);
-    let _flushing = Flushing::note_swap(cx, first, second);
+    let _flushing = Flushing::note_swap(cx, first, second)?;
     cx.keyspace.swap(first, second);
     reply.ok();
     Ok(())

@@ -2,10 +2,12 @@
 
 use super::row::Context;
 use crate::cluster::{ClusterHandle, Epoch, Imports};
+use crate::resp::Error;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::SeqCst;
 
 /// Marks databases as flushed or swapped, so that their keys are copied again. Does so at the beginning and again when
-/// dropped, as keys may be copied in between.
+/// dropped, as keys may be copied in between. Refused while the slots are parked: a snapshot would undo it.
 pub(super) struct Flushing {
     cluster: Arc<ClusterHandle>,
     databases: u16,
@@ -15,25 +17,39 @@ pub(super) struct Flushing {
 
 impl Flushing {
     /// Begins a flush of a bit set of databases. `None` if this server is not a node of a cluster.
-    pub(super) fn note(cx: &Context<'_, '_>, databases: u16) -> Option<Self> {
+    pub(super) fn note(cx: &Context<'_, '_>, databases: u16) -> Result<Option<Self>, Error> {
         Self::begin(cx, databases, Imports::note_flush)
     }
 
     /// Begins to swap two databases.
-    pub(super) fn note_swap(cx: &Context<'_, '_>, first: u8, second: u8) -> Option<Self> {
+    pub(super) fn note_swap(
+        cx: &Context<'_, '_>,
+        first: u8,
+        second: u8,
+    ) -> Result<Option<Self>, Error> {
         Self::begin(cx, 1 << first | 1 << second, Imports::note_swap)
     }
 
-    fn begin(cx: &Context<'_, '_>, databases: u16, note: fn(&Imports, u16, Epoch)) -> Option<Self> {
-        let cluster = cx.server.member()?.clone();
+    fn begin(
+        cx: &Context<'_, '_>,
+        databases: u16,
+        note: fn(&Imports, u16, Epoch),
+    ) -> Result<Option<Self>, Error> {
+        let Some(cluster) = cx.server.member().cloned() else { return Ok(None) };
+        cluster.stop.flushes.fetch_add(1, SeqCst);
+        if cluster.stop.is_sealed() {
+            cluster.stop.flushes.fetch_sub(1, SeqCst);
+            return Err(Error::CLUSTER_DOWN);
+        }
         let epoch = cluster.announced(cx.session.client.id).unwrap_or(0);
         note(&cluster.imports, databases, epoch);
-        Some(Flushing { cluster, databases, epoch, note })
+        Ok(Some(Flushing { cluster, databases, epoch, note }))
     }
 }
 
 impl Drop for Flushing {
     fn drop(&mut self) {
+        self.cluster.stop.flushes.fetch_sub(1, SeqCst);
         (self.note)(&self.cluster.imports, self.databases, self.epoch);
     }
 }

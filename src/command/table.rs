@@ -3,7 +3,7 @@
 use super::admin::intake;
 use super::admin::{config, debug, import, larder, mirror};
 use super::admin::{latency, leaving};
-use super::admin::{saving, server, slowlog, voters};
+use super::admin::{saving, server, slowlog, stop, voters};
 use super::index::Index;
 use super::pubsub;
 use super::row::{Burst, Check, Combine, Command, Follow, Growth, Handler, Run, Runs, Start, Wait};
@@ -721,6 +721,7 @@ pub static COMMANDS: &[Command] = &[
         local(("script", 3, ADMIN | NO_MULTI | NO_SCRIPT | ALLOW_BUSY, "7.4.0", "sha1", "Returns the text of a script, and 1 if it was loaded by SCRIPT LOAD, for a coordinator that does not know it."), Group::Cluster, scripts::text),
         local(("slots", 4, ADMIN | NO_MULTI | NO_SCRIPT, "7.4.0", "first last", "Sets the slots that a coordinator with a fixed list of nodes assigns to this node: its scripts may use no others here."), Group::Cluster, larder::slots),
         row(("stats", -2, ADMIN | NO_MULTI | NO_SCRIPT, "7.4.0", "[JSON | TEXT] [section [section ...]]", "Returns statistics of a server or cluster: traffic, hits, commands, prefixes, hot keys and more."), Group::Server, Keys::NONE, Route::LocalAndNodes(Merge::Report), Lock::None, larder::stats),
+        local(("stop", -2, ADMIN | DANGEROUS | NO_MULTI | NO_SCRIPT, "7.4.0", "[FORCE | STATUS]", "Makes all nodes save their keys, and all members stop. Called off if keys would be lost, unless FORCE is given. STATUS returns the progress as JSON."), Group::Cluster, stop::stop),
         local(("table", 3, ADMIN | NO_SCRIPT, "7.4.0", "hash", "Announces the hash of a coordinator's slot table; a node refuses a second, different one."), Group::Cluster, larder::table),
         local(("unlink", 4, ADMIN | NO_MULTI | NO_SCRIPT | ALLOW_BUSY, "7.4.0", "coordinator link", "Closes the connection of a coordinator's link. Its unread requests are not executed."), Group::Cluster, larder::unlink),
         local(("voters", 4, ADMIN | NO_SCRIPT, "7.4.0", "<ADD | REMOVE | PROMOTE> coordinator", "Changes the coordinators that decide on the slot table, or their leader. ADD accepts two, separated by a comma, to make five voters."), Group::Cluster, voters::change),

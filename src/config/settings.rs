@@ -36,6 +36,8 @@ pub(crate) const ROWS: &[Row] = &[
         "Directory for snapshots: keys survive an orderly restart\nIt is created if necessary. Each node needs one of its own; `up` makes one inside for each of its nodes. Without it, no key is written to disk.")),
     row("Memory", ("save", "RULES"), (Kind::Form(save_rules), ""), (Scope::Node, Access::RunTime),
         "When to save a snapshot: pairs of seconds and changes, such as \"3600 1 60 10000\"\nNeeds --snapshot-dir. A node outside a cluster that starts with rules loads its latest snapshot after a crash, which brings back values that were overwritten since."),
+    row("Cluster", ("resume-timeout", "SECONDS"), (Kind::Number { min: 0, max: 31_536_000 }, "60"), (Scope::Coordinator, Access::RunTime),
+        "How many seconds a cluster that was stopped waits for missing nodes\nIt serves nothing meanwhile, and then goes on without their keys. The time starts anew with each node that returns, and stands still while one loads. The authority's value counts."),
     row("Memory", ("shutdown-on-sigint", "OPTIONS"), (Kind::Form(shutdown_options), "default"), (Scope::Server, Access::RunTime),
         "With nosave, Ctrl-C writes no final snapshot\nThe options now and force have no effect."),
     row("Memory", ("shutdown-on-sigterm", "OPTIONS"), (Kind::Form(shutdown_options), "default"), (Scope::Server, Access::RunTime),

@@ -523,7 +523,10 @@ impl Link {
             self.enter(State::Down);
         }
         self.fail(true, reason);
-        if !std::mem::replace(complained, true) && self.speaks() {
+        // While the whole cluster stops or starts, its status names the missing nodes.
+        let is_expected =
+            self.control.server.cluster_handle().is_some_and(|it| it.routes.borrow().is_parked());
+        if !is_expected && !std::mem::replace(complained, true) && self.speaks() {
             tracing::warn!(node = self.addr(), reason, "node is down: requests for its keys fail");
         }
     }

@@ -3,6 +3,7 @@
 //! `coordinator/promotion.rs` passes the leadership to one, and `coordinator/stopping.rs` leaves them in order.
 
 mod authority;
+mod cluster_stop;
 mod promotion;
 mod sightings;
 mod stopping;
@@ -21,8 +22,10 @@ use crate::cluster::{
     ClusterHandle, Epoch, Follower, Grant, Heartbeat, Identity, LostKeys, Monitor, NodeId, Order,
     PendingOrders, Ports, Role, Situation, SlotTable, Status, Table, View, now_ms,
 };
+use crate::config::Setting;
 use crate::server::Server;
 use authority::{AuthorityState, written};
+use cluster_stop::ClusterStop;
 use promotion::Promotion;
 use sightings::Sightings;
 use std::collections::BTreeMap;
@@ -31,6 +34,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc::Receiver, watch};
 
+const RESUME_TIMEOUT: Setting = Setting::named("resume-timeout");
 /// How long a stopping coordinator waits until the others have acknowledged that.
 const DEPARTURE_TIMEOUT: Duration = Duration::from_millis(300);
 
@@ -56,6 +60,7 @@ pub(super) struct Driver<N> {
     voters_ms: u64,
     started_ms: u64,
     is_leaving: bool,
+    stop: ClusterStop,
     server: Arc<Server>,
     cluster: Arc<ClusterHandle>,
     orders: Receiver<Order>,
@@ -102,6 +107,7 @@ impl<N: Connections> Driver<N> {
             voters_ms: now,
             started_ms: now,
             is_leaving: false,
+            stop: ClusterStop::default(),
             server,
             ports: cluster.ports.subscribe(),
             cluster,
@@ -121,10 +127,12 @@ impl<N: Connections> Driver<N> {
         while !server.is_stopping() {
             self.turn(server.stopped()).await;
         }
-        if self.is_in_group() {
+        // If all stop, all stay voters, so that any majority of them can start the cluster again.
+        let is_leaving = self.stop.end_ms.is_none();
+        if is_leaving && self.is_in_group() {
             self.leave_group().await;
         }
-        if self.decides.is_none() || self.is_in_group() {
+        if is_leaving && (self.decides.is_none() || self.is_in_group()) {
             // Without an answer the authority notices by itself that this coordinator is gone.
             drop(timeout(DEPARTURE_TIMEOUT, self.announce_departure()).await);
         }
@@ -140,7 +148,9 @@ impl<N: Connections> Driver<N> {
         let decides = self.decides.as_ref().map_or(u64::MAX, |decides| decides.next_ms);
         let group =
             self.group.as_ref().map_or(u64::MAX, |group| self.voters_ms.min(group.next_ms()));
-        let pause = self.follower.next_ms().min(decides).min(group).saturating_sub(now_ms());
+        let stop = self.stop.next_ms.unwrap_or(u64::MAX);
+        let pause =
+            self.follower.next_ms().min(decides).min(group).min(stop).saturating_sub(now_ms());
         // Rare events come first and the network last, so that heartbeats of many members do not delay the rest.
         tokio::select! {
             biased;
@@ -148,6 +158,7 @@ impl<N: Connections> Driver<N> {
             () = sleep(Duration::from_millis(pause)) => self.tick(),
             outcome = written(&mut self.decides), if self.is_writing() => self.written(outcome),
             Some(order) = self.orders.recv() => self.execute_order(order),
+            order = self.cluster.stop.next_order() => self.order_stop(order),
             Ok(()) = self.ports.changed() => {
                 self.decides.iter_mut().for_each(|decides| decides.next_ms = 0);
                 self.tick();
@@ -184,11 +195,14 @@ impl<N: Connections> Driver<N> {
     fn tick(&mut self) {
         let now = now_ms();
         self.check_group(now);
+        self.check_stop(now);
         if let Some(decides) = self.decides.as_mut().filter(|decides| now >= decides.next_ms) {
             // Set again by `act`.
             decides.next_ms = u64::MAX;
             decides.check_ports(now, &self.cluster);
             decides.journal.check_coordinators(now, self.cluster.id, decides.authority.peers());
+            let timeout_s = self.server.config.number_of(RESUME_TIMEOUT);
+            decides.authority.set_resume_timeout(timeout_s * 1000);
             let actions = decides.authority.tick(now);
             self.act(actions);
         }
@@ -218,12 +232,22 @@ impl<N: Connections> Driver<N> {
                 self.heartbeat(id, heartbeat, channel);
             }
             Event::Asked(id, Request::Group(frame), channel) => self.asked(id, frame, channel),
+            Event::Asked(_, Request::Stopping(progress), channel) => {
+                let readiness = self.follow_stop(progress);
+                self.network.answer(channel, Answer::Readiness(readiness));
+            }
+            Event::Answered(id, Answer::Readiness(readiness)) => {
+                if let Some(decides) = &mut self.decides {
+                    decides.authority.note_readiness(id, readiness);
+                }
+            }
             Event::Asked(id, request, channel) => {
                 self.network.answer(channel, Answer::Noted);
                 match request {
                     Request::News(epoch) => self.news(epoch),
                     Request::Rival(has_table, since) => self.rival(id, has_table, since),
                     Request::Voters(order) => self.queue_order(order),
+                    Request::Stop(order) => self.lead_stop(order),
                     _ => {}
                 }
             }
@@ -266,7 +290,9 @@ impl<N: Connections> Driver<N> {
                     self.act(actions);
                 }
                 if self.follower.closed(now_ms(), id) {
-                    tracing::warn!(node = %id, "the connection of a node is closed: requests for its keys fail");
+                    if !self.follower.table().is_parked() {
+                        tracing::warn!(node = %id, "the connection of a node is closed: requests for its keys fail");
+                    }
                     self.publish();
                 }
             }

@@ -121,6 +121,10 @@ impl Journal {
             let slots = self.table.owned_by(*number).map(|(run, _)| run.len()).sum::<usize>();
             tracing::info!(node = %id, address, slots, epoch, "a node has left the cluster");
         }
+        if self.table.is_parked() {
+            self.table = table;
+            return tracing::info!(epoch, "the nodes have their slots again");
+        }
         let owner = |table: &Table, slot| table.owner(slot).map(|member| member.id);
         let mut is_whole = !table.members.is_empty();
         for slot in 0..SLOTS as u16 {

@@ -1,10 +1,13 @@
 //! The driver of a node: executes the actions of its [`Lease`], with the workers and the store of the server.
 
+mod cluster_stop;
+
 use super::departure::{Departure, Time, outcome};
 use super::disk::DataDir;
 use super::duplicate::Duplicate;
 use super::network::Network;
 use super::network::connections::{Connections, Event};
+use super::parking::Parking;
 use super::service::{
     LeaseTimeout, notify_clients, profile, publish_service, publish_versions, warn_of_default,
 };
@@ -71,6 +74,9 @@ pub(super) struct Driver {
     hidden: SlotSet,
     /// Set while the node is leaving.
     departure: Option<Departure>,
+    parking: Parking,
+    /// It was told to stop while its parked keys were not saved.
+    is_stop_deferred: bool,
     /// When this process last ran.
     last_ms: u64,
 }
@@ -84,6 +90,7 @@ impl Driver {
         cluster: Arc<ClusterHandle>,
         orders: Receiver<Order>,
         data: Option<DataDir>,
+        parking: Parking,
     ) -> Option<Self> {
         let (store, published) = (server.store.clone()?, cluster.fences.as_ref()?.current());
         let copier = Copier::new(server.clone(), cluster.clone(), store.clone());
@@ -112,6 +119,8 @@ impl Driver {
             is_sweep_urgent: Arc::default(),
             hidden: SlotSet::default(),
             departure: None,
+            parking,
+            is_stop_deferred: false,
             last_ms: now_ms(),
         })
     }
@@ -150,6 +159,10 @@ impl Driver {
                     self.dirty.add(&std::mem::take(&mut self.closing));
                 }
                 () = self.copier.changed() => {}
+                () = self.parking.changed() => {
+                    let actions = self.lease.news(now_ms(), 0);
+                    self.act(actions);
+                }
                 swept = ended(&mut self.sweep), if self.sweep.is_some() => self.swept(swept),
                 () = server.stopped() => {}
             }
@@ -159,6 +172,9 @@ impl Driver {
     fn take(&mut self, event: Event) {
         let now = now_ms();
         let actions = match event {
+            Event::Asked(id, Request::Stopping(progress), channel) => {
+                return self.follow_stop(id, &progress, channel);
+            }
             Event::Asked(_, request, channel) => {
                 let actions = match request {
                     Request::News(epoch) => self.lease.news(now, epoch),
@@ -231,6 +247,9 @@ impl Driver {
 
     /// Starts to leave the cluster. Stops the server at once if there is nothing to wait for.
     fn leave(&mut self) -> Vec<NodeAction> {
+        if self.stop_if_parked() {
+            return Vec::new();
+        }
         let now = now_ms();
         // The authority knows whether another node is about to join. If not, it lets the last one go at once.
         let is_alone = self.departure.is_none() && self.network.coordinators().is_empty();
@@ -276,7 +295,7 @@ impl Driver {
         if departure.is_finished() {
             return self.finish_departure(now);
         }
-        if gap >= LEASE_MS {
+        if gap >= LEASE_MS || self.lease.table().is_parked() {
             departure.note_pause(gap);
         }
         departure.note_progress(self.copier.progress_ms(now, self.lease.table()));
@@ -331,6 +350,10 @@ impl Driver {
         for action in actions {
             match action {
                 NodeAction::Send(mut heartbeat) => {
+                    if self.parking.is_loading() {
+                        // The authority waits for this node until it confirms the table.
+                        heartbeat.epoch = 0;
+                    }
                     // CONFIG SET may just have changed it.
                     heartbeat.capacity = capacity(self.server.config.number(Id::Maxmemory));
                     self.network.profile =
@@ -345,8 +368,13 @@ impl Driver {
                     self.steps.push_back(Step::Publish(fence));
                 }
                 NodeAction::Copy(moves) => self.steps.push_back(Step::Copy(moves)),
-                NodeAction::HandOver(taken) => self.steps.push_back(Step::HandOver(taken)),
+                NodeAction::HandOver(taken) => {
+                    self.parking.note_taken(self.lease.table());
+                    self.steps.push_back(Step::HandOver(taken));
+                }
                 NodeAction::Settle(epoch, runs) => self.steps.push_back(Step::Settle(epoch, runs)),
+                // It began to leave just as its slots were parked.
+                NodeAction::Left if self.lease.table().is_parked() => {}
                 NodeAction::Left => self.finish_departure(now_ms()),
             }
         }
@@ -365,6 +393,10 @@ impl Driver {
         // Other nodes could not take over slots while this process was paused, so that time does not count.
         let gap = now.saturating_sub(std::mem::replace(&mut self.last_ms, now));
         self.check_departure(now, gap);
+        self.advance_parking();
+        if self.parking.is_loading() {
+            return self.hide();
+        }
         while let Some(step) = self.steps.front() {
             match step {
                 Step::Links(epoch, deadline) if now < *deadline => {
@@ -402,6 +434,10 @@ impl Driver {
                 Step::Copy(_) | Step::HandOver(_)
                     if self.departure.as_ref().is_some_and(Departure::is_finished) => {}
                 Step::Copy(moves) => self.copier.set_moves(moves, self.lease.table()),
+                Step::HandOver(taken) if self.parking.is_for(taken) => {
+                    self.dirty = self.dirty.without(&self.parking.keep(taken));
+                    self.parking.advance(self.lease.table());
+                }
                 Step::HandOver(taken) => {
                     self.copier.follow_table(taken, self.lease.table());
                     self.copier.give_up_lost(self.lease.table());

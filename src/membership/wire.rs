@@ -3,6 +3,7 @@
 //! A message is a map. One of its fields depends on the kind of message, and one names the sender's cluster. Most
 //! values are maps, too. So older releases can skip fields and kinds that newer ones add (`cluster/versions.rs`).
 
+use crate::cluster::stop::{self, Readiness};
 use crate::cluster::{
     ClusterId, Epoch, Grant, Heartbeat, NodeId, Profile, Status, VoterId, VoterOrder,
 };
@@ -43,6 +44,10 @@ pub(super) enum Request {
     Group(Frame),
     /// From a coordinator to the leader, on behalf of an operator.
     Voters(VoterOrder),
+    /// From a coordinator to the authority, on behalf of an operator: stop the whole cluster.
+    Stop(stop::Order),
+    /// From the authority, repeatedly, while it does that.
+    Stopping(stop::Progress),
     /// Says only to which cluster the sender belongs. Requests that only newer releases know are read as this one.
     Empty,
 }
@@ -69,6 +74,10 @@ struct RequestFields {
     group: Option<Frame>,
     #[serde(skip_serializing_if = "Option::is_none")]
     voters: Option<VoterOrder>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    stop: Option<stop::Order>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    stopping: Option<stop::Progress>,
     /// A field, or alone a kind of request, that the next release might add.
     #[cfg(feature = "next-protocol")]
     next: u64,
@@ -129,6 +138,8 @@ impl From<SentRequest> for RequestFields {
             Request::Rebalance(force) => fields.rebalance = Some(Rebalance { force }),
             Request::Group(frame) => fields.group = Some(frame),
             Request::Voters(order) => fields.voters = Some(order),
+            Request::Stop(order) => fields.stop = Some(order),
+            Request::Stopping(progress) => fields.stopping = Some(progress),
             Request::Empty => {}
         }
         fields
@@ -148,6 +159,8 @@ impl From<RequestFields> for SentRequest {
             RequestFields { rebalance: Some(Rebalance { force }), .. } => Request::Rebalance(force),
             RequestFields { group: Some(frame), .. } => Request::Group(frame),
             RequestFields { voters: Some(order), .. } => Request::Voters(order),
+            RequestFields { stop: Some(order), .. } => Request::Stop(order),
+            RequestFields { stopping: Some(progress), .. } => Request::Stopping(progress),
             _ => Request::Empty,
         };
         SentRequest { cluster, profile, request }
@@ -172,6 +185,8 @@ pub(super) enum Answer {
     Group(u64, String),
     /// From the authority, to a heartbeat: another process with the sender's id is running at this address.
     Duplicate(String),
+    /// To [`Request::Stopping`].
+    Readiness(Readiness),
     /// The request was received.
     Noted,
 }
@@ -190,6 +205,8 @@ struct AnswerFields {
     group: Option<Reply>,
     #[serde(skip_serializing_if = "Option::is_none")]
     duplicate: Option<Duplicate>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    readiness: Option<Readiness>,
     /// A field that the next release might add.
     #[cfg(feature = "next-protocol")]
     next: u64,
@@ -204,6 +221,7 @@ impl From<SentAnswer> for AnswerFields {
             }
             Answer::Group(number, text) => fields.group = Some(Reply { number, text }),
             Answer::Duplicate(address) => fields.duplicate = Some(Duplicate { address }),
+            Answer::Readiness(readiness) => fields.readiness = Some(readiness),
             Answer::Noted => {}
         }
         fields
@@ -221,6 +239,7 @@ impl From<AnswerFields> for SentAnswer {
             AnswerFields { duplicate: Some(Duplicate { address }), .. } => {
                 Answer::Duplicate(address)
             }
+            AnswerFields { readiness: Some(readiness), .. } => Answer::Readiness(readiness),
             // This includes answers that only newer releases know.
             _ => Answer::Noted,
         };
@@ -329,6 +348,8 @@ mod tests {
             Request::Rival(true, 9),
             Request::Leave,
             Request::Rebalance(true),
+            Request::Stop(stop::Order { number: 1, is_forced: true }),
+            Request::Stopping(stop::Progress::new(stop::Order { number: 1, is_forced: true })),
             Request::Group(Frame { number: 1, group: 2, from: 3, to: 4, text: "{}".to_owned() }),
             Request::Voters(VoterOrder { removed: Some(NodeId([1; 20])), ..VoterOrder::default() }),
             Request::Empty,

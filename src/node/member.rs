@@ -173,6 +173,9 @@ impl Member {
     /// Checks whether a coordinator may send a command about all keys. For a flush, its slot table must be up to date.
     /// Otherwise, it might miss a new node, and keys that another coordinator has just written there would remain.
     fn check_keyless(&self, session: &Session, found: Found) -> Result<(), Error> {
+        if found.row.flags & (flag::WRITE | flag::READONLY) != 0 && self.cluster.stop.is_sealed() {
+            return Err(Error::CLUSTER_DOWN);
+        }
         let is_flush = found.row.has(flag::WRITE) && found.row.lock.is_whole();
         let is_of_all_keys = is_flush || found.row.has(flag::READONLY);
         let Some(fences) =
@@ -270,7 +273,7 @@ impl Member {
                 let (host, port) = owner.host_and_port();
                 Error::from(format!("MOVED {slot} {host}:{port}"))
             }
-            None if view.table.members.is_empty() => Error::CLUSTER_DOWN,
+            None if view.table.members.is_empty() || view.table.is_parked() => Error::CLUSTER_DOWN,
             _ => slot_is_moving(slot),
         }
     }

@@ -1,13 +1,15 @@
 //! Makes a server a member of a cluster, according to its flags or as part of `up`.
 
 use crate::cluster::{ClusterHandle, NodeId, Order, Owner, SLOTS, Secret};
-use crate::config::{Config, Id, Misuse, check_address, split_addresses};
+use crate::config::{Config, Id, Misuse, SNAPSHOT_DIR, check_address, split_addresses};
 use crate::logging::say;
 use crate::membership::{ClusterKey, DataDir, Kind, Member, Settings};
 use crate::net::reachable;
 use crate::server::{Role, Running, Server};
 use anyhow::{Context, Result, bail};
+use std::fs::DirBuilder;
 use std::net::{SocketAddr, ToSocketAddrs};
+use std::os::unix::fs::DirBuilderExt;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc::Receiver;
@@ -148,7 +150,13 @@ impl Part {
 
 /// Opens the data directory of a member. In `up`, each node has its own subdirectory.
 fn data_dir(config: &Config, up: Option<&UpMember>) -> Result<Option<DataDir>> {
-    let path = config.text(Id::DataDir);
+    let (mut path, snapshots) = (config.text(Id::DataDir), config.text_of(SNAPSHOT_DIR));
+    if path.is_empty() && !snapshots.is_empty() {
+        // A snapshot loads only for the same id and slot table.
+        let created = DirBuilder::new().recursive(true).mode(0o700).create(&snapshots);
+        created.with_context(|| format!("--snapshot-dir {snapshots}"))?;
+        path = format!("{snapshots}/member");
+    }
     match up {
         _ if path.is_empty() => Ok(None),
         Some(UpMember { number: number @ 1.., .. }) => {

@@ -1,6 +1,7 @@
 //! Runs servers until a signal stops them.
 
-use super::{member, snapshots};
+use super::{member, snapshots, warm};
+use crate::cluster::stop::Phase;
 use crate::config::{SHUTDOWN_ON_SIGINT, SHUTDOWN_ON_SIGTERM};
 use crate::logging::say;
 use crate::server::{Running, Server};
@@ -76,6 +77,14 @@ impl Signals {
                 }
                 tracing::info!("{cause}: stopping");
                 snapshots::note_signal(&main.server, options);
+                let phase = main.server.cluster_handle().and_then(|cluster| cluster.stop.phase());
+                // After a failed save, the next signal tries once more.
+                if (!is_leaving || phase == Some(Phase::Failed))
+                    && main.server.stop_with_nodes(is_leaving)
+                {
+                    is_leaving = true;
+                    continue;
+                }
                 if is_leaving {
                     tracing::warn!("second signal: keys that are not handed over yet are lost");
                     is_well = false;
@@ -112,7 +121,10 @@ async fn announce_ready(role: &str, main: &Server, others: &[Running]) {
     if role == "up" {
         let nodes =
             others.iter().filter_map(|node| Some(node.server.cluster_handle()?.id)).collect();
-        member::formed(main, nodes).await;
+        tokio::select! {
+            () = member::formed(main, nodes) => warm::functions_known(main, others).await,
+            () = warm::watch_loads(main, others) => {}
+        }
         // Without -h, redis-cli connects to 127.0.0.1.
         let ip = main.addr().map_or(Ipv4Addr::LOCALHOST.into(), |addr| addr.ip());
         // `::` stands for the addresses of IPv6 only.

@@ -197,6 +197,20 @@ impl Application {
     }
 }
 
+#[test]
+#[ignore = "needs a second build: tests/mixed"]
+fn a_node_that_cannot_save_is_stopped_only_by_force() {
+    let mut cluster = super::warm::start(1, 0);
+    cluster.home.program = std::env::var("LARDER_TEST_PREVIOUS").unwrap_or_else(|_| next());
+    cluster.add_node();
+    cluster.wait_settled(2);
+    let older = format!("the node at {}", cluster.nodes[1].server.addr);
+    super::warm::stop_fails(&cluster, &[], &["not stopped", &older]);
+    cluster.wait_settled(2);
+    super::warm::stop_fails(&cluster, &["--force"], &["has stopped, but", &older]);
+    cluster.nodes[1].server.wait_exit(AGREE);
+}
+
 /// If `LARDER_TEST_PREVIOUS` is the path of an older build, the cluster starts with that one.
 #[test]
 #[ignore = "needs a second build: tests/mixed"]

@@ -214,5 +214,6 @@ fn of_members(cx: &mut Cx) {
     cx.error("LARDER CLUSTER", no_member);
     cx.error("LARDER LEAVE 00", no_member);
     cx.error("LARDER REBALANCE", no_member);
+    cx.error("LARDER STOP STATUS", no_member);
     cx.error("LARDER VOTERS ADD 00", no_member);
 }

@@ -11,6 +11,7 @@ use std::ops::Range;
 
 mod departures;
 mod handover;
+mod parking;
 mod pauses;
 mod succession;
 

@@ -75,6 +75,9 @@ pub(crate) fn remove_node(
     // Locked until the end, so that two requests at the same time cannot remove the last two nodes.
     let mut leavers = cluster.leavers.lock();
     let (view, now) = (cluster.view(), now_ms());
+    if view.table.is_parked() {
+        return Err(Error::new("ERR no node can leave while the cluster stops or starts"));
+    }
     let id = find_node(&view, &String::from_utf8_lossy(args.at(2)))?;
     if server.role == Role::Node && id != cluster.id {
         return Err(Error::new("ERR a node can only remove itself: ask a coordinator"));

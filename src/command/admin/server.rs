@@ -34,7 +34,7 @@ pub(crate) fn flushall(
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
     check_flush(args)?;
-    let _flushing = Flushing::note(cx, u16::MAX);
+    let _flushing = Flushing::note(cx, u16::MAX)?;
     cx.keyspace.try_flush(None);
     // As in Redis, so that a crash does not bring the keys back.
     if !cx.server.config.text_of(SAVE).is_empty() {
@@ -51,7 +51,7 @@ pub(crate) fn flushdb_walk(
 ) -> Result<Box<dyn Walk>, Error> {
     check_flush(args)?;
     let db = cx.keyspace.db;
-    let flushing = Flushing::note(cx, 1 << db);
+    let flushing = Flushing::note(cx, 1 << db)?;
     let waits = !args.is(1, "ASYNC") && !cx.session.in_exec;
     Ok(Box::new(Flush::new(db, waits, flushing)))
 }
@@ -240,7 +240,8 @@ pub(crate) fn shutdown(
     tracing::info!(client = cx.session.client.addr, "SHUTDOWN: stopping");
     // A cluster node hands over its slots first. While a script takes too long, it cannot: the script has locked all
     // keys, and has changed only a part of those that it wants to.
-    if given("NOW") || is_busy || !cx.server.leave() {
+    if !cx.server.stop_with_nodes(given("FORCE")) && (given("NOW") || is_busy || !cx.server.leave())
+    {
         cx.server.stop();
     }
     // As in Redis, there is no reply: the connection is closed.

@@ -3,7 +3,7 @@
 use super::Router;
 use super::routes::Routes;
 use crate::cluster::{now_ms, slot_of};
-use crate::command::{Found, Group, Merge, Route, config_changes};
+use crate::command::{Found, Group, Merge, Route, config_changes, flag};
 use crate::config::Id;
 use crate::coordinator::link::class::Class;
 use crate::coordinator::plan::merge::{Join, ListedNode};
@@ -35,6 +35,11 @@ impl Router {
         // No node shows the keys of a slot that is between two owners.
         if all && plan::reads_all_keys(found) && table.has_unassigned() {
             return Err(Stop::Wait);
+        }
+        // A snapshot would undo a flush or a change of functions, even if no node is up to refuse it.
+        let is_for_nodes = all || matches!(found.row.route, Route::LocalAndNodes(_));
+        if is_for_nodes && found.row.has(flag::WRITE) && table.is_parked() {
+            return Err(Stop::Fail(Error::CLUSTER_DOWN));
         }
         let planned = match found.row.route {
             Route::Local

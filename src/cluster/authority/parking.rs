@@ -1,0 +1,123 @@
+//! Determines when the slots are parked, and when they are given back. No other table is decided in between.
+
+use super::super::message::Role;
+use super::super::rules::STALL_MS;
+use super::super::table::{Member, NodeId, Table};
+use super::{Authority, Moves, Peer, Release, TableAuthority};
+use std::collections::BTreeSet;
+
+/// The wait for the nodes of parked slots.
+#[derive(Default)]
+pub(super) struct Parking {
+    /// How long missing nodes are waited for. `None`: for ever.
+    timeout_ms: Option<u64>,
+    /// The nodes that have been up, and the time since the last of them came, except while one was loading.
+    seen: BTreeSet<NodeId>,
+    waited_ms: u64,
+    checked_ms: u64,
+    /// Nodes that went down before they had saved. There is nothing to wait for.
+    pub(super) unsaved: BTreeSet<NodeId>,
+}
+
+impl<T: TableAuthority> Authority<T> {
+    /// Sets how long parked slots wait for missing nodes.
+    pub(crate) fn set_resume_timeout(&mut self, ms: u64) {
+        self.parking.timeout_ms = Some(ms);
+    }
+
+    /// Proposes to park the slots or to give them back, if it is time. Returns whether other changes have to wait.
+    pub(super) fn plan_parking(&mut self, now_ms: u64) -> bool {
+        if self.decider.table().is_parked() {
+            self.moves = Moves::default();
+            if !self.is_stopping() && self.are_nodes_back(now_ms) {
+                self.resume();
+            }
+            return true;
+        }
+        self.parking = Parking { timeout_ms: self.parking.timeout_ms, ..Parking::default() };
+        if !self.is_ready_to_park() {
+            return false;
+        }
+        let table = self.decider.table();
+        // Handovers and departures end first. Copies for other moves are given up, and made again later.
+        let is_whole = table.slots.iter().all(|(_, slot)| slot.owner.is_some());
+        let peers = || table.members.values().map(|member| self.up(member.id, now_ms));
+        if !is_whole || !peers().all(|peer| peer.is_some_and(|peer| !peer.heartbeat.leaving)) {
+            return table.members.is_empty();
+        }
+        // A node keeps only the keys of slots that it has begun to serve.
+        if peers().flatten().all(|peer| peer.heartbeat.epoch == table.epoch) {
+            self.park();
+        }
+        true
+    }
+
+    /// Returns a member that has been heard, and is up.
+    pub(super) fn up(&self, id: NodeId, now_ms: u64) -> Option<&Peer> {
+        self.peers.get(&id).filter(|peer| peer.was_heard() && !peer.is_down(now_ms))
+    }
+
+    /// Returns the members that have slots, parked or not.
+    pub(super) fn holders(&self) -> Vec<&Member> {
+        let table = self.decider.table();
+        let numbers: BTreeSet<u16> =
+            table.slots.iter().filter_map(|(_, slot)| slot.owner.or(slot.parked_for())).collect();
+        numbers.iter().filter_map(|number| table.members.get(number)).collect()
+    }
+
+    /// Returns whether each node has its keys in memory, or is given up. A node confirms the table only after loading.
+    fn are_nodes_back(&mut self, now_ms: u64) -> bool {
+        let epoch = self.decider.table().epoch;
+        let (mut is_loading, mut missing) = (false, Vec::new());
+        for &Member { id, .. } in self.holders() {
+            match self.up(id, now_ms) {
+                Some(peer) => is_loading |= peer.heartbeat.epoch < epoch,
+                None => missing.push(id),
+            }
+        }
+        let up = self.peers.keys().filter_map(|&id| Some(&self.up(id, now_ms)?.heartbeat));
+        let up: Vec<NodeId> = up.filter(|it| it.role == Role::Node).map(|it| it.id).collect();
+        let parking = &mut self.parking;
+        let gap_ms = now_ms.saturating_sub(std::mem::replace(&mut parking.checked_ms, now_ms));
+        if up.iter().any(|id| !parking.seen.contains(id)) {
+            parking.seen.extend(&up);
+            parking.waited_ms = 0;
+        }
+        if is_loading || up.is_empty() {
+            return false;
+        }
+        // A pause of this process does not count.
+        parking.waited_ms += gap_ms.min(STALL_MS);
+        // With a key that has just been generated, none but the expected nodes can come.
+        let is_complete = self.lease_from_ms == 0 && (1..=up.len()).contains(&self.expected);
+        let is_over = is_complete || parking.timeout_ms.is_some_and(|ms| parking.waited_ms >= ms);
+        let is_given_up = |id: &NodeId| is_over || self.parking.unsaved.contains(id);
+        missing.iter().all(|id| is_given_up(id) && self.is_lost(*id, now_ms))
+    }
+
+    fn park(&mut self) {
+        let (table, epoch) = (self.decider.table(), self.decider.next_epoch());
+        let releases = table.slots.iter().filter_map(|(slots, slot)| {
+            Some(Release { slots, from: table.members.get(&slot.owner?)?.id, epoch })
+        });
+        let (next, releases) = (table.parked(epoch), releases.collect());
+        self.propose_table(next, releases);
+    }
+
+    /// Missing nodes get their slots, too. The next table removes them like any lost node.
+    fn resume(&mut self) {
+        let mut next = self.decider.table().resumed(self.decider.next_epoch());
+        for member in next.members.values_mut() {
+            if let Some(peer) = self.peers.get(&member.id) {
+                *member = peer.member();
+            }
+        }
+        self.propose_table(next, Vec::new());
+    }
+
+    fn propose_table(&mut self, next: Table, releases: Vec<Release>) {
+        if self.decider.propose(self.decider.table().epoch, next).is_ok() {
+            self.proposal = Some((releases, Vec::new()));
+        }
+    }
+}

@@ -1,0 +1,218 @@
+//! A node's final snapshot: saved when its slots are parked, loaded if they still are after a restart, and retired when
+//! they no longer are. `cluster/parked.rs` has the rule.
+
+use super::transfer::Taken;
+use crate::cluster::stop::Readiness;
+use crate::cluster::{Claim, ClusterHandle, SlotSet, Table};
+use crate::server::Server;
+use crate::snapshot;
+use anyhow::{Context, Result};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
+use std::time::Duration;
+use tokio::task::{JoinHandle, spawn_blocking};
+
+/// The state of the final snapshot.
+#[derive(Clone, Copy, PartialEq)]
+enum File {
+    None,
+    /// An earlier process has left it.
+    Found(Claim),
+    Loading(Claim),
+    Saving(Claim),
+    /// It has the same keys as the store.
+    Saved(Claim),
+    Retiring,
+}
+
+/// A node's part in a warm restart.
+pub(super) struct Parking {
+    server: Arc<Server>,
+    cluster: Arc<ClusterHandle>,
+    file: File,
+    /// Works on the file, and returns the number of its keys.
+    task: Option<JoinHandle<Result<u64>>>,
+    keys: Arc<AtomicU64>,
+    /// The claim for keys that this process has served, and whether they are ready to be saved.
+    served: Option<Claim>,
+    is_due: bool,
+    failure: Option<(Claim, String)>,
+}
+
+impl Parking {
+    /// Looks for the snapshot of an earlier process.
+    ///
+    /// # Errors
+    /// There is one, but it is damaged, or not that of a member.
+    pub(super) fn new(server: Arc<Server>, cluster: Arc<ClusterHandle>) -> Result<Self> {
+        let (mut file, mut keys) = (File::None, 0);
+        if let Some(directory) = server.saves.directory()
+            && let Some(summary) = snapshot::inspect_final(directory)?
+        {
+            let claim = serde_json::from_slice(&summary.note).ok().with_context(|| {
+                format!(
+                    "the final snapshot in {} is not from a node of a cluster: move it away, and load it with \
+                     `larder import`",
+                    directory.display()
+                )
+            })?;
+            (file, keys) = (File::Found(claim), summary.keys);
+        }
+        cluster.stop.set_sealed(file != File::None);
+        let keys = Arc::new(AtomicU64::new(keys));
+        Ok(Parking {
+            server,
+            cluster,
+            file,
+            task: None,
+            keys,
+            served: None,
+            is_due: false,
+            failure: None,
+        })
+    }
+
+    /// While this holds, the node confirms no table and takes no step.
+    pub(super) fn is_loading(&self) -> bool {
+        matches!(self.file, File::Loading(_))
+    }
+
+    /// Returns whether the process can end without losing a key.
+    pub(super) fn is_saved(&self, table: &Table) -> bool {
+        match self.file {
+            File::Found(_) if table.epoch == 0 => true,
+            File::Found(claim) | File::Loading(claim) | File::Saved(claim) => {
+                Some(claim) == Claim::of(table, self.cluster.id)
+            }
+            _ => false,
+        }
+    }
+
+    /// Returns whether parked keys are only in memory.
+    pub(super) fn has_unsaved(&self, table: &Table) -> bool {
+        self.served.is_some_and(|claim| claim.epoch == table.epoch) && !self.is_saved(table)
+    }
+
+    /// Notes a table that takes slots from this node.
+    pub(super) fn note_taken(&mut self, table: &Table) {
+        if let Some(claim) = Claim::of(table, self.cluster.id) {
+            (self.served, self.is_due, self.failure) = (Some(claim), false, None);
+        }
+    }
+
+    /// Returns whether slots were taken to be parked.
+    pub(super) fn is_for(&self, taken: &Taken) -> bool {
+        self.served.is_some_and(|claim| taken.iter().all(|&(_, epoch)| epoch == claim.epoch))
+    }
+
+    /// Keeps their keys, once no request for them is in flight. Returns the slots.
+    pub(super) fn keep(&mut self, taken: &Taken) -> SlotSet {
+        let mut slots = SlotSet::default();
+        taken.iter().for_each(|(run, _)| slots.insert(run.clone()));
+        self.served.iter().for_each(|claim| self.cluster.imports.keep(&slots, claim.epoch));
+        self.is_due = self.server.saves.directory().is_some();
+        slots
+    }
+
+    /// Begins what the newest table calls for.
+    pub(super) fn advance(&mut self, table: &Table) {
+        if table.epoch == 0 {
+            return;
+        }
+        self.cluster.stop.set_sealed(table.is_parked() || self.is_loading());
+        let id = self.cluster.id;
+        match (self.file, Claim::of(table, id)) {
+            (File::Found(claim), Some(valid)) if claim == valid => {
+                self.cluster.imports.keep(&table.parked_slots(id), claim.epoch);
+                self.begin(File::Loading(claim), |server| Ok(snapshot::load_final(server)?.keys));
+            }
+            (File::Found(claim), _) => {
+                tracing::warn!(
+                    keys = self.keys.load(SeqCst),
+                    "the final snapshot is not loaded, as its values may be outdated: {}. It becomes latest.snapshot, \
+                     which `larder import` can load",
+                    claim.why_void(table, id)
+                );
+                self.retire();
+            }
+            (File::Saved(claim), valid) if Some(claim) != valid => self.retire(),
+            (File::None, Some(claim)) if self.is_due && self.served == Some(claim) => {
+                self.is_due = false;
+                let (slots, cluster) = (table.parked_slots(id), self.cluster.clone());
+                let keys = self.keys.clone();
+                self.begin(File::Saving(claim), move |server| {
+                    while cluster.stop.flushes.load(SeqCst) > 0 {
+                        std::thread::sleep(Duration::from_millis(1));
+                    }
+                    if let Some(store) = &server.store {
+                        keys.store(
+                            store.lock_none(0, server.now_us() / 1000).keys_of(&slots),
+                            SeqCst,
+                        );
+                    }
+                    Ok(snapshot::save_final(server, slots, &serde_json::to_vec(&claim)?)?.keys)
+                });
+            }
+            _ => {}
+        }
+    }
+
+    fn retire(&mut self) {
+        self.begin(File::Retiring, |server| snapshot::consume_final(server).map(|()| 0));
+    }
+
+    fn begin(&mut self, file: File, work: impl FnOnce(&Server) -> Result<u64> + Send + 'static) {
+        let server = self.server.clone();
+        (self.file, self.task) = (file, Some(spawn_blocking(move || work(&server))));
+    }
+
+    /// Waits until the work on the file has ended. Cancelling this call loses nothing.
+    pub(super) async fn changed(&mut self) {
+        let Some(task) = &mut self.task else { return std::future::pending().await };
+        let done = task.await.unwrap_or_else(|panic| Err(panic.into()));
+        self.task = None;
+        match (self.file, done.map_err(|error| format!("{error:#}"))) {
+            (File::Loading(claim) | File::Saving(claim), Ok(keys)) => {
+                self.file = File::Saved(claim);
+                self.keys.store(keys, SeqCst);
+            }
+            (File::Loading(_), Err(error)) => {
+                // The slots stay parked for a while, so another start can still load it.
+                tracing::error!("{error}. The file is kept: move it away to start without it");
+                self.server.fail();
+            }
+            (File::Saving(claim), Err(error)) => {
+                self.failure = Some((claim, error));
+                self.retire();
+            }
+            (_, done) => {
+                if let Err(error) = done {
+                    tracing::warn!(error, "the final snapshot stays, but is never loaded again");
+                }
+                self.file = File::None;
+            }
+        }
+    }
+
+    /// Returns the answer to an authority that leads a stop.
+    pub(super) fn readiness(&self, table: &Table) -> Readiness {
+        let (valid, is_saved) = (Claim::of(table, self.cluster.id), self.is_saved(table));
+        let failure = match &self.failure {
+            Some((claim, error)) if Some(*claim) == valid => Some(error.clone()),
+            _ if valid.is_some() && valid != self.served && !is_saved => {
+                Some("it was restarted without a snapshot, and has lost its keys".to_owned())
+            }
+            _ => None,
+        };
+        let is_saving = matches!(self.file, File::Saving(_));
+        Readiness {
+            can_save: self.server.saves.directory().is_some(),
+            epoch: table.epoch,
+            is_saved,
+            keys: self.keys.load(SeqCst),
+            saved_keys: if is_saving { self.server.saves.visited() } else { 0 },
+            failure,
+            is_ending: false,
+        }
+    }
+}

@@ -1,0 +1,63 @@
+//! The warm restart of `up`. Its shutdown is a stop of the whole cluster.
+
+use crate::config::Misuse;
+use crate::server::{Running, Server};
+use crate::snapshot;
+use anyhow::{Result, bail};
+use std::path::Path;
+use std::time::{Duration, Instant};
+use tokio::time::sleep;
+
+const CHECK_INTERVAL: Duration = Duration::from_millis(10);
+/// Maximum time for the coordinator to learn the functions that its nodes have loaded.
+const FUNCTIONS: Duration = Duration::from_secs(5);
+
+/// Refuses to start fewer nodes than have saved keys in `--snapshot-dir`.
+pub(super) fn check_nodes(directory: &str, count: u16) -> Result<()> {
+    let mut needed = count;
+    for entry in Path::new(directory).read_dir().into_iter().flatten().flatten() {
+        let name = entry.file_name();
+        let number = name.to_str().and_then(|name| name.strip_prefix("node-")?.parse().ok());
+        if let Some(number) = number.filter(|&number| number > needed)
+            && snapshot::inspect_final(&entry.path())?.is_some()
+        {
+            needed = number;
+        }
+    }
+    if needed > count {
+        bail!(Misuse(format!(
+            "--nodes {count} would lose the keys in {directory}/node-{needed}: start with --nodes {needed}, and remove \
+             the last nodes with `larder cluster leave`; or move their directories away"
+        )));
+    }
+    Ok(())
+}
+
+/// Makes the coordinator's shutdown save these nodes, if they have directories.
+pub(super) fn save_at_shutdown(coordinator: &Server, nodes: &[Running]) {
+    let saving = nodes.iter().filter(|node| node.server.saves.directory().is_some());
+    let ids: Vec<_> = saving.filter_map(|node| Some(node.server.member()?.id)).collect();
+    if let Some(cluster) = coordinator.cluster_handle().filter(|_| !ids.is_empty()) {
+        cluster.stop.own_nodes.get_or_init(|| ids);
+    }
+}
+
+/// Stops the coordinator if a node cannot load its snapshot, so that all files stay valid. Never returns.
+pub(super) async fn watch_loads(coordinator: &Server, nodes: &[Running]) {
+    while !nodes.iter().any(|node| node.server.has_failed()) {
+        sleep(CHECK_INTERVAL).await;
+    }
+    coordinator.fail();
+    std::future::pending().await
+}
+
+/// Waits until the coordinator knows the functions of its nodes.
+pub(super) async fn functions_known(coordinator: &Server, nodes: &[Running]) {
+    let count = |server: &Server| server.scripts.libraries.all().len();
+    let deadline = Instant::now() + FUNCTIONS;
+    while nodes.iter().any(|node| count(&node.server) > count(coordinator))
+        && Instant::now() < deadline
+    {
+        sleep(CHECK_INTERVAL).await;
+    }
+}
