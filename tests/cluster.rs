@@ -3,6 +3,7 @@
 mod caches;
 mod channels;
 mod clients;
+mod clocks;
 mod clusters;
 mod coordinators;
 mod cuts;
@@ -22,6 +23,7 @@ pub mod harness;
 mod history;
 mod keys;
 mod kinds;
+mod large_keys;
 mod leaving;
 mod libraries;
 mod load;
