@@ -8,7 +8,6 @@ mod kind;
 mod limits;
 mod lzf;
 mod packed;
-#[allow(dead_code)]
 mod parts;
 pub(crate) mod rdb;
 mod read;
@@ -20,7 +19,6 @@ mod values;
 mod write;
 
 pub use limits::Limits;
-#[allow(unused_imports)]
 pub(crate) use parts::{Assembly, Parts, append_part};
 #[cfg(any(test, fuzzing))]
 pub use rdb::decode_file;
