@@ -44,7 +44,7 @@ const PART_BYTES: usize = 32 << 10;
 /// Or this many elements, which take less than a millisecond to insert.
 const PART_ELEMENTS: usize = 1024;
 
-/// The parts of a value.
+/// The parts of a value. Dropping it frees the pages that no clone shares, which may take long.
 pub(crate) struct Parts {
     value: Decoded,
     cursor: Cursor,
@@ -88,11 +88,6 @@ impl Parts {
     pub(crate) fn next(&mut self, out: &mut Vec<u8>) -> bool {
         let room = Room { end: out.len() + PART_BYTES, elements: PART_ELEMENTS };
         write(out, self.value.value(), &mut self.cursor, room)
-    }
-
-    /// Returns the value, which may take long to free.
-    pub(crate) fn into_value(self) -> Decoded {
-        self.value
     }
 }
 
