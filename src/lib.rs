@@ -75,7 +75,7 @@
 //! Each module depends only on those below it. `tests/tidy/rooms.rs` checks that, and that there is no cycle within one.
 //!
 //! - [`cli`] and `start`: `up | node | coordinator | cluster | client | stats`, and errors at start.
-//! - [`client`]: the interactive client, and statistics in the terminal.
+//! - [`client`]: the interactive client, statistics in the terminal, and the importer.
 //! - [`metrics`]: what `--metrics` serves over HTTP: metrics for Prometheus, and the report as JSON.
 //! - [`membership`]: a thread that finds the other members and exchanges messages with them. The only module that uses
 //!   libp2p.
@@ -93,7 +93,7 @@
 //! - [`config`]: every parameter, defined once ([`config::PARAMS`]).
 //! - [`spec`]: the properties of a command, without its handler.
 //! - `logging`: the log, and what is printed at start.
-//! - [`dump`]: the format of DUMP and RESTORE.
+//! - [`dump`]: the format of DUMP and RESTORE, and RDB files.
 //! - [`script`]: runs Lua scripts, and keeps those that a server knows. Knows no command.
 //! - [`resp`]: bytes to requests, replies to bytes. Knows no command.
 //! - [`store`]: the LRU hash table. No I/O, no protocol, no clock.

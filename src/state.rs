@@ -177,6 +177,7 @@ impl Server {
         let server = Arc::new(Server {
             role,
             config,
+            intake: intake::Intake::new(store.clone()),
             startup_bytes: store.as_ref().map_or(0, |store| store.budget.used() as u64),
             store,
             commands,
@@ -187,7 +188,6 @@ impl Server {
             channels,
             relayed,
             pause: Pause::default(),
-            intake: intake::Intake::default(),
             tracking: Arc::new(Tracking::new(events)),
             mirror: Default::default(),
             waiters: Arc::default(),
@@ -378,14 +378,14 @@ impl Server {
     /// Starts a pause of all clients, or extends it. Keys do not expire meanwhile.
     pub(crate) fn begin_pause(&self, until: u64, is_whole: bool, now: u64) {
         self.pause.begin(until, is_whole, now);
-        self.pause_store();
+        self.intake.pause_store(&self.pause);
     }
 
     /// Ends a pause of all clients, so that their requests are executed.
     pub(crate) fn end_pause(&self) {
         if self.pause.is_known() {
             self.pause.end();
-            self.pause_store();
+            self.intake.pause_store(&self.pause);
             self.clients.wake_all();
         }
     }

@@ -36,7 +36,7 @@ pub(super) fn command() -> Command {
             switch("merge", "Keep the keys of the target, except those of the same name"),
             switch("skip-unsupported", "Leave out keys that Larder cannot hold"),
             flag("source-password-file", None, "File with the password of the source")
-                .value_name("FILE")
+                .value_name("FILE").hide_short_help(true)
                 .help_heading(help::CONNECTION),
         ])
 }

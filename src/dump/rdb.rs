@@ -253,7 +253,7 @@ mod tests {
         let huge = b"\x81\x00\x7f\xff\xff\xff\xff\xff\xff";
         for kind in 0..END {
             for before in [&b""[..], b"\x01k", b"\x01k\x01", b"\xc3\x01", b"\x01k\xc3\x01"] {
-                let file = [b"REDIS0014", &[kind][..], before, huge, b"x"].concat();
+                let file = [&b"REDIS0014"[..], &[kind][..], before, huge, b"x"].concat();
                 assert_eq!(decode_file(&file), None, "{kind}");
             }
         }

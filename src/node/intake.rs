@@ -34,11 +34,12 @@ fn apply(
     if !(is_plain && has_key && call.session.user.may_run(found.id)) {
         return Err(Error::new("ERR an import cannot apply this command"));
     }
-    server.renew_intake(token, |importer| importer.running += 1)?;
+    server.intake.renew(token, |importer| importer.running += 1)?;
     call.now = call.now.min(time as u64);
     let outcome = run(call, found, command);
     server
-        .renew_intake(token, |importer| importer.running = importer.running.saturating_sub(1))
+        .intake
+        .renew(token, |importer| importer.running = importer.running.saturating_sub(1))
         .ok();
     Ok(outcome)
 }
@@ -52,7 +53,7 @@ pub(super) fn admit(call: &mut Call<'_>, found: Found, args: Args<'_>) -> Result
     };
     let (row, has_keys) = (found.row, !found.row.keys.is_none());
     let is_guarded = has_keys || (row.lock.is_whole() && !is_flushing);
-    if is_guarded && may_write(call.server, row, args) {
+    if is_guarded && !row.has(flag::READONLY) && may_write(call.server, row, args) {
         return Err(CLOSED);
     }
     if has_keys || row.lock.is_whole() || row.has(flag::LOCKING) {

@@ -33,7 +33,7 @@ pub(super) async fn upkeep(server: Arc<Server>, mut balancer: Balancer) {
         if server.pause.is_over(server.now_us() / 1000) {
             server.end_pause();
         }
-        server.end_silent_intake();
+        server.intake.end_silent(&server.config, &server.pause);
         // Messages may have been pushed since, or the limit lowered.
         server.evict_clients();
         if round % 5 == 0 {

@@ -72,7 +72,7 @@ impl Clients {
     }
 
     /// Ends all blocked requests.
-    pub(super) fn end_waits(&self) {
+    pub(crate) fn end_waits(&self) {
         self.all().iter().for_each(|client| client.end_wait());
     }
 

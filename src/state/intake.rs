@@ -3,11 +3,13 @@
 //! The importer is the only writer. Nothing is evicted, and keys expire by the time that it names: that of its source,
 //! whose next command may still remove a TTL. It has a lease, so the node returns to normal if it dies or freezes.
 
-use super::Server;
+use super::pause::Pause;
+use crate::config::Config;
 use crate::dump::Assembly;
 use crate::resp::Error;
-use crate::store::Policy;
+use crate::store::{Policy, Store};
 use parking_lot::Mutex;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
@@ -15,6 +17,7 @@ pub(crate) const NO_INTAKE: Error = Error::new("NOIMPORT this import is not unde
 
 #[derive(Default)]
 pub(crate) struct Intake {
+    store: Option<Arc<Store>>,
     /// Whether there is an importer. Each request checks this.
     is_on: AtomicBool,
     importer: Mutex<Option<Importer>>,
@@ -43,6 +46,10 @@ pub(crate) struct Arriving {
 }
 
 impl Intake {
+    pub(super) fn new(store: Option<Arc<Store>>) -> Self {
+        Intake { store, ..Intake::default() }
+    }
+
     #[inline(always)]
     pub(crate) fn is_on(&self) -> bool {
         self.is_on.load(Relaxed)
@@ -52,37 +59,27 @@ impl Intake {
     pub(crate) fn peek<T>(&self, look: impl FnOnce(&Importer) -> T) -> Option<T> {
         self.importer.lock().as_ref().map(look)
     }
-}
 
-impl Server {
-    pub(crate) fn begin_intake(
-        &self,
-        token: &[u8],
-        lease: Duration,
-        time: u64,
-    ) -> Result<(), Error> {
-        let mut importer = self.intake.importer.lock();
+    pub(crate) fn begin(&self, token: &[u8], lease: Duration, time: u64) -> Result<(), Error> {
+        let mut importer = self.importer.lock();
         if importer.as_ref().is_some_and(|importer| importer.token != token) {
             return Err(Error::new("ERR another import is under way"));
         }
         let (token, heard) = (token.to_vec(), Instant::now());
         *importer = Some(Importer { token, lease, heard, running: 0, time, is_flushing: false });
-        self.intake.is_on.store(true, Relaxed);
+        self.is_on.store(true, Relaxed);
         self.keep_keys();
-        drop(importer);
-        // Blocked clients would pop what is imported.
-        self.clients.end_waits();
         tracing::info!("an import begins: other writes are refused until it ends");
         Ok(())
     }
 
     /// Renews the lease of the importer, and changes its state.
-    pub(crate) fn renew_intake(
+    pub(crate) fn renew(
         &self,
         token: &[u8],
         change: impl FnOnce(&mut Importer),
     ) -> Result<(), Error> {
-        let mut current = self.intake.importer.lock();
+        let mut current = self.importer.lock();
         let importer =
             current.as_mut().filter(|importer| importer.token == token).ok_or(NO_INTAKE)?;
         importer.heard = Instant::now();
@@ -93,9 +90,9 @@ impl Server {
     }
 
     /// Tells the store when CLIENT PAUSE ends, unless an import keeps its keys for longer.
-    pub(super) fn pause_store(&self) {
-        if let (None, Some(store)) = (&*self.intake.importer.lock(), &self.store) {
-            store.budget.pause_until(self.pause.until());
+    pub(super) fn pause_store(&self, pause: &Pause) {
+        if let (None, Some(store)) = (&*self.importer.lock(), &self.store) {
+            store.budget.pause_until(pause.until());
         }
     }
 
@@ -108,8 +105,8 @@ impl Server {
         }
     }
 
-    pub(crate) fn end_intake(&self, token: &[u8]) -> Result<(), Error> {
-        if !self.end_intake_if(|importer| importer.token == token) {
+    pub(crate) fn end(&self, config: &Config, pause: &Pause, token: &[u8]) -> Result<(), Error> {
+        if !self.end_if(config, pause, |importer| importer.token == token) {
             return Err(NO_INTAKE);
         }
         tracing::info!("the import has ended");
@@ -117,25 +114,30 @@ impl Server {
     }
 
     /// Ends an import whose lease has run out.
-    pub(crate) fn end_silent_intake(&self) {
-        if self.end_intake_if(|it| it.running == 0 && it.heard.elapsed() > it.lease) {
+    pub(crate) fn end_silent(&self, config: &Config, pause: &Pause) {
+        if self.end_if(config, pause, |it| it.running == 0 && it.heard.elapsed() > it.lease) {
             tracing::warn!(
                 "the importer is silent: writes are accepted again; the imported keys may be incomplete or outdated"
             );
         }
     }
 
-    fn end_intake_if(&self, is_over: impl FnOnce(&mut Importer) -> bool) -> bool {
-        let mut importer = self.intake.importer.lock();
+    fn end_if(
+        &self,
+        config: &Config,
+        pause: &Pause,
+        is_over: impl FnOnce(&mut Importer) -> bool,
+    ) -> bool {
+        let mut importer = self.importer.lock();
         if importer.take_if(is_over).is_none() {
             return false;
         }
-        self.intake.is_on.store(false, Relaxed);
+        self.is_on.store(false, Relaxed);
         if let Some(store) = &self.store {
-            store.budget.pause_until(self.pause.until());
-            self.config.apply_to(store);
+            store.budget.pause_until(pause.until());
+            config.apply_to(store);
         }
-        *self.intake.arriving.lock() = None;
+        *self.arriving.lock() = None;
         true
     }
 }

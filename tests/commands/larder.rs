@@ -3,7 +3,7 @@
 use super::{Cx, Role, Value, bulk, cases};
 use crate::util::introduce;
 
-cases!(run_private: stats, stats_settings, epoch, links, of_members, copies_of_keys; node: keys_that_are_awaited);
+cases!(run_private: stats, stats_settings, epoch, links, imports, of_members, copies_of_keys; node: keys_that_are_awaited);
 
 fn stats(cx: &mut Cx) {
     cx.ok("SET user:1 value");
@@ -30,6 +30,40 @@ fn stats(cx: &mut Cx) {
          curve, hot-keys, big-keys, nodes)",
     );
     cx.int("DEL user:1", 1);
+}
+
+/// `import` tests these commands with real sources.
+fn imports(cx: &mut Cx) {
+    let over = "NOIMPORT this import is not under way at the node";
+    cx.errors(
+        over,
+        &["LARDER APPLY k t 1000 SET k v", "LARDER PIECE k 0 x MORE", "LARDER INTAKE t END"],
+    );
+    cx.error("LARDER INTAKE t BEGIN", "ERR syntax error");
+    assert!(!cx.get("LARDER INTAKE t BEGIN 60000 1000").items().is_empty());
+    cx.ok("LARDER APPLY k t 1000 SET k v PXAT 2000");
+    cx.int("PTTL k", 1000);
+    cx.error("LARDER APPLY k other 1000 DEL k", over);
+    cx.errors(
+        "LOADING an import is under way: writes are refused until it ends",
+        &["DEL k", "LARDER PIECE k 0 x MORE"],
+    );
+    cx.errors(
+        "ERR an import cannot apply this command",
+        &[
+            "LARDER APPLY k t 1000 DEL other",
+            "LARDER APPLY k t 1000 BLPOP k 0",
+            "LARDER APPLY k t 1000 PING k",
+        ],
+    );
+    let missing = "ERR earlier pieces are missing; the slot may have moved";
+    cx.error("LARDER APPLY k t 1000 LARDER PIECE k 1 x MORE", missing);
+    cx.error("LARDER APPLY k t 1000 LARDER PIECE k 0 x LAST 0 0", "ERR Bad data format");
+    assert!(!cx.get("LARDER INTAKE t END").items().is_empty());
+    let limit = std::time::Duration::from_secs(20);
+    crate::util::wait_for("the overdue key is removed", limit, || {
+        cx.get("DBSIZE") == Value::Int(0)
+    });
 }
 
 /// The commands with which coordinators wait for keys on behalf of their clients.

@@ -122,6 +122,7 @@ fn contents_are_equal_once_writes_stop() {
         assert!(to.cmd("EXEC").text().contains("LOADING"));
         import(&[&url(&source), &target.addr, "--scan", "--merge"], 1, &["another import"]);
         assert_eq!(to.cmd("GET a").text(), "2");
+        assert_eq!(to.cmd("PFCOUNT hll"), Value::Int(3));
         run(from, "INCR last");
         importer.finish();
         assert_equal(from, to);
@@ -142,7 +143,10 @@ fn a_delayed_persist_finds_its_key() {
         "PERSIST early; MULTI; SET late v PX 1000; RENAME late renamed; PERSIST renamed; EXEC",
     );
     wait_for("the TTLs have run out", LIMIT, || from.cmd("EXISTS gone") == Value::Int(0));
-    run(to, "GET early; TTL early; KEYS *; SCAN 0; RANDOMKEY");
+    run(
+        to,
+        "CLIENT PAUSE 1 WRITE; CLIENT UNPAUSE; GET early; TTL early; KEYS *; SCAN 0; RANDOMKEY",
+    );
     importer.process.thaw();
     importer.finish();
     assert_equal(from, to);
@@ -157,12 +161,16 @@ fn a_broken_connection_resumes_while_the_source_has_the_writes() {
     let from = &mut source.conn();
     run(from, "SET old v");
     let mut importer = Importer::start(&source, &target, PATIENT);
+    // FLUSHALL drops a replica whose snapshot the source still counts as under way.
+    run(from, "SET newer v");
+    importer.catch_up(from);
     run(from, "FLUSHALL; SELECT 2; INCR n");
     importer.catch_up(from);
     run(from, "INCR n; CLIENT KILL TYPE replica; INCR n");
     importer.catch_up(from);
     assert_equal(from, &mut target.conn());
-    assert!(from.cmd("INFO stats").text().contains("sync_full:1\r\nsync_partial_ok:1\r"));
+    let stats = from.cmd("INFO stats").text();
+    assert!(stats.contains("sync_full:1\r") && !stats.contains("sync_partial_ok:0"), "{stats}");
     run(from, "DEBUG CHANGE-REPL-ID; CLIENT KILL TYPE replica");
     importer.fails("no longer has the writes");
     run(&mut target.conn(), "SET k v");

@@ -21,19 +21,21 @@ pub(crate) fn intake(
     match args.len() {
         6 if args.is(3, "BEGIN") => {
             let lease = Duration::from_millis(number(args.at(4))?).min(LEASE_MAX);
-            server.begin_intake(token, lease, number(args.at(5))?)?;
+            server.intake.begin(token, lease, number(args.at(5))?)?;
+            // Blocked clients would pop what is imported.
+            server.clients.end_waits();
         }
         5 if args.is(3, "RENEW") => {
             let time = number(args.at(4))?;
-            server.renew_intake(token, |importer| importer.time = time)?;
+            server.intake.renew(token, |importer| importer.time = time)?;
         }
         4 if args.is(3, "FLUSH") || args.is(3, "FLUSHED") => {
-            server.renew_intake(token, |importer| importer.is_flushing = args.is(3, "FLUSH"))?;
+            server.intake.renew(token, |importer| importer.is_flushing = args.is(3, "FLUSH"))?;
         }
         4 if args.is(3, "END") => {
             // The last write may have exceeded the limit, so that keys are evicted now.
             let is_full = server.store.as_ref().is_some_and(|store| store.budget.excess(0) > 0);
-            server.end_intake(token)?;
+            server.intake.end(&server.config, &server.pause, token)?;
             if is_full {
                 return Err(Error::OOM);
             }
