@@ -11,7 +11,6 @@ mod dump;
 mod executor;
 mod expire;
 mod flushing;
-mod glob;
 mod index;
 mod introspect;
 mod keys;
@@ -28,9 +27,11 @@ mod table;
 mod tracking;
 mod transactions;
 mod types;
+mod users;
 mod walk;
 
 pub use crate::deprecated::command::*;
+pub(crate) use crate::glob::{Pattern as GlobPattern, matches as glob_matches};
 pub use crate::spec::{Apart, Group, KeyRange, Keys, Lock, Merge, Route, Touch, flag};
 pub(crate) use admin::config::changes as config_changes;
 pub(crate) use admin::latency::no_samples;
@@ -40,7 +41,6 @@ pub(crate) use admin::slowlog::wanted as slowlog_wanted;
 pub(crate) use admin::voters::voter_order;
 pub(crate) use cluster::slot_is_moving;
 pub(crate) use executor::Actor;
-pub(crate) use glob::{Pattern as GlobPattern, matches as glob_matches};
 pub use index::Found;
 pub use lookup::{LastCommand, all, entries, lookup};
 pub(crate) use lookup::{find, queued, with_wrong_arity};
@@ -60,6 +60,7 @@ pub use table::COMMANDS;
 pub(crate) use tracking::watch_link;
 pub(crate) use types::elements::scan_cursor;
 pub(crate) use types::streams::{entry_after, group_name, settle, stream_id};
+pub(crate) use users::configured_users;
 
 /// Applies any bytes to a small store as a block of the journal, for the fuzzer.
 #[cfg(fuzzing)]

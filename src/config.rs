@@ -15,6 +15,7 @@ pub(crate) use address::{
 };
 pub(crate) use misuse::Misuse;
 pub use param::{Access, BULK_BYTES_MAX, Effect, Id, Kind, Param, REQUEST_BYTES_MAX, Scope};
+pub(crate) use params::{ACL_PUBSUB_DEFAULT, ACLFILE, ACLLOG_MAX_LEN};
 pub use params::{DEBUG_LOCAL, DEBUG_YES, PARAMS};
 pub(crate) use params::{SAVE, SHUTDOWN_ON_SIGINT, SHUTDOWN_ON_SIGTERM, SNAPSHOT_DIR, Setting};
 pub use secret::read_secret;
@@ -24,6 +25,7 @@ pub use value::{OutputLimit, format_size, parse_size};
 
 use value::Value;
 
+use crate::acl;
 use crate::store::usage::{Separator, Settings};
 use crate::store::{Classes, Policy, Store};
 use sha2::{Digest, Sha256};
@@ -42,6 +44,8 @@ pub struct Config {
     /// The SHA-256 digests of `requirepass` and of its form with a byte order mark, which are the same unless its file
     /// has one; `None` if no password is required.
     password: Mutex<Option<[[u8; 32]; 2]>>,
+    /// The `user` directives.
+    users: Mutex<Vec<acl::Line>>,
     /// The memory to which percentages refer if there is no `maxmemory`.
     usable_memory: AtomicU64,
     /// The maximum value of `maxclients`, since each client needs a file descriptor.
@@ -57,6 +61,7 @@ impl Default for Config {
             numbers: PARAMS.iter().map(|_| AtomicU64::new(0)).collect(),
             texts: PARAMS.iter().map(|_| Mutex::default()).collect(),
             password: Mutex::default(),
+            users: Mutex::default(),
             usable_memory: AtomicU64::new(0),
             clients_max: AtomicU64::new(u64::MAX),
         };
@@ -239,7 +244,19 @@ impl Config {
         *lock(&self.password) = Some(forms.map(|form| digest(form.as_bytes())));
     }
 
-    /// Returns whether clients must authenticate.
+    /// Returns the digests of the accepted forms of `requirepass`.
+    pub(crate) fn password_digests(&self) -> Vec<acl::Digest> {
+        let mut digests = lock(&self.password).map_or(Vec::new(), Vec::from);
+        digests.dedup();
+        digests
+    }
+
+    /// Returns the `user` directives.
+    pub(crate) fn users(&self) -> Vec<acl::Line> {
+        lock(&self.users).clone()
+    }
+
+    /// Returns whether `requirepass` is set.
     pub fn has_password(&self) -> bool {
         lock(&self.password).is_some()
     }

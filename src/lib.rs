@@ -91,6 +91,7 @@
 //! - [`report`]: statistics of a server or a cluster as data: aggregated, and written as RESP, JSON or text.
 //! - [`stats`]: counters, latency histograms, slow log, clocks.
 //! - [`config`]: every parameter, defined once ([`config::PARAMS`]).
+//! - `acl`: the rules of users, and the check of a request against them.
 //! - [`spec`]: the properties of a command, without its handler.
 //! - `logging`: the log, and what is printed at start.
 //! - [`dump`]: the format of DUMP and RESTORE, and RDB files.
@@ -100,6 +101,7 @@
 //! - [`collections`]: lists, sets, hashes, sorted sets and streams as data structures.
 //! - `net`: the byte streams below all connections.
 //! - [`slot`]: the hash slots of keys.
+//! - `glob`: the patterns of keys and channels.
 //! - `short`: compares and copies short byte strings.
 //!
 //! `deprecated` stands beside this order: it keeps public names that have been replaced.
@@ -127,6 +129,7 @@
 #[cfg(not(target_os = "linux"))]
 compile_error!("Larder runs on Linux only: use a container, a virtual machine or WSL");
 
+mod acl;
 pub mod cli;
 pub mod client;
 pub mod cluster;
@@ -136,6 +139,7 @@ pub mod config;
 pub mod coordinator;
 mod deprecated;
 pub mod dump;
+mod glob;
 pub mod inspect;
 mod journal;
 mod logging;
@@ -158,3 +162,6 @@ mod start;
 pub mod state;
 pub mod stats;
 pub mod store;
+
+#[cfg(fuzzing)]
+pub use acl::model::check_acl_rules;

@@ -257,7 +257,7 @@ impl Source {
 
     /// Returns the warnings of a member, or those about the `nodes` of a fixed list.
     fn warnings(&self, nodes: &[NodeReport]) -> Vec<Warning> {
-        let has_password = self.server.config.has_password();
+        let has_password = self.server.has_password();
         if let Some(cluster) = self.server.cluster_handle() {
             return cluster.warnings(has_password);
         }

@@ -8,6 +8,7 @@ mod reply;
 
 pub use args::{Args, ArgsBuf};
 pub(crate) use args::{EXEC, MULTI, encode};
+pub(crate) use decode::split_inline;
 pub use decode::{Decoded, Decoder, Expected, Limits, ProtocolError};
 pub use frame::{BadReply, Framer};
 pub use output::Output;

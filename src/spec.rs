@@ -56,6 +56,15 @@ pub struct Touch {
     pub option: Option<(&'static [&'static str], &'static [&'static str], &'static [&'static str])>,
 }
 
+impl Touch {
+    /// Returns the flags for a request.
+    pub(crate) fn flags_of(&self, spec: &Spec, args: Args<'_>) -> &'static [&'static str] {
+        let Some((options, with, without)) = self.option else { return self.flags };
+        let mut optional = usize::from(spec.arity.unsigned_abs())..args.len();
+        if optional.any(|at| options.iter().any(|word| args.is(at, word))) { with } else { without }
+    }
+}
+
 /// Returns a request for each key, with the key, or an error if the arguments are invalid.
 pub type Each = fn(Args<'_>) -> Result<Vec<(Vec<u8>, ArgsBuf)>, Error>;
 
@@ -146,6 +155,16 @@ pub mod flag {
     pub const FORGETS_SCRIPTS: u64 = 1 << 28;
     /// Asks for the debugger of scripts.
     pub(crate) const DEBUGS_SCRIPTS: u64 = 1 << 31;
+    /// Changes users.
+    pub(crate) const CHANGES_USERS: u64 = 1 << 36;
+    /// May reveal the value of any key, so its user must be allowed to read all.
+    pub(crate) const READS_ALL: u64 = 1 << 37;
+    /// A subcommand of LARDER that neither reveals nor sets values. The others need access to all keys.
+    pub(crate) const OPERATES: u64 = 1 << 38;
+    /// Its arguments are patterns of channels.
+    pub(crate) const PATTERNS: u64 = 1 << 39;
+    /// Any argument of this subcommand may be a password.
+    pub(crate) const SECRET: u64 = 1 << 40;
     /// May trim the stream that it adds to.
     pub(crate) const TRIMS: u64 = 1 << 32;
     /// Redis allows it while it loads its data. Only COMMAND uses this flag and the next two.

@@ -103,6 +103,20 @@ fn saved_password(path: &str) -> Result<&'static SavedPassword> {
     }
 }
 
+/// Gives a server the users of its ACL file or directives.
+fn load_users(server: &Server) -> Result<()> {
+    let users = crate::command::configured_users(server).map_err(|reason| anyhow!(reason))?;
+    server.install_users(&users).map_err(|error| anyhow!("{}", error.text()))?;
+    if server.config.has_password() && server.users.default_user().is_defined() {
+        tracing::warn!("requirepass has no effect, as the user default is defined");
+    } else if !users.is_empty() && !server.has_password() {
+        tracing::warn!(
+            "there are users, but clients need not log in: give the user default a password, or turn it off"
+        );
+    }
+    Ok(())
+}
+
 fn workers(config: &Config, default: usize) -> usize {
     let workers = match config.number(Id::Workers) as usize {
         0 => default,
@@ -211,6 +225,7 @@ fn start_node(
     config.apply_to(&store);
     let server =
         Server::new(Role::Node, config, Some(store.clone()), workers, crate::command::entries());
+    load_users(&server)?;
     if let Some(part) = &part {
         server.config.set_number(Id::ClusterEnabled, 1);
         if !why.is_empty() {
@@ -289,6 +304,7 @@ fn start_coordinator(
         count => say(&format!("coordinator {addr}  over {count} nodes, workers {workers}")),
     }
     let server = Server::new(Role::Coordinator, config, None, workers, crate::command::entries());
+    load_users(&server)?;
     if let Some(part) = &part {
         part.attach(&server);
     }
@@ -429,7 +445,7 @@ fn literal(node: &str) -> Option<SocketAddr> {
 }
 
 fn warn_if_open(server: &Server, addr: SocketAddr) {
-    if addr.ip().is_loopback() || server.config.has_password() {
+    if addr.ip().is_loopback() || server.has_password() {
         return;
     }
     if server.config.is_on(Id::ProtectedMode) {

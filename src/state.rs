@@ -1,6 +1,7 @@
 //! The state that the workers of a server share, and that of its connections: clients, sessions, logins, watched keys,
 //! and the leases of coordinators. No I/O.
 
+mod access;
 mod assignment;
 mod attend;
 mod blocking;
@@ -8,6 +9,7 @@ mod channels;
 mod claims;
 mod client;
 mod clients;
+mod denials;
 mod intake;
 mod leases;
 mod logins;
@@ -20,6 +22,7 @@ mod tracking;
 mod user;
 
 pub use crate::deprecated::state::*;
+pub(crate) use access::PROCESS_SECRET;
 pub(crate) use attend::Attend;
 pub use blocking::awaited::Awaited;
 pub use blocking::waiters::{Need, Notice, Position, Request, Waiter, Waiters};
@@ -99,6 +102,8 @@ pub struct Server {
     pub clients: Clients,
     /// The users that clients log in as.
     pub(crate) users: user::Users,
+    /// ACL LOG.
+    pub(crate) denials: parking_lot::Mutex<denials::Denials>,
     /// Failed logins of clients.
     pub(crate) logins: Logins,
     /// Clients that monitor the commands of others.
@@ -183,6 +188,7 @@ impl Server {
             commands,
             clients: Clients::default(),
             users: user::Users::new(commands),
+            denials: Default::default(),
             logins: Logins::default(),
             monitors: Monitors::default(),
             channels,

@@ -59,6 +59,7 @@ mod streams;
 mod strings;
 mod tracking;
 mod transactions;
+mod users;
 mod watching;
 mod zsets;
 

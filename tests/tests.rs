@@ -23,4 +23,5 @@ mod startup;
 mod statistics;
 mod tidy;
 mod tools;
+mod users;
 mod workers;

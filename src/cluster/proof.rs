@@ -208,6 +208,11 @@ impl Challenge {
 
     /// Verifies the coordinator's proof, which ends the exchange. Returns the node's own proof if it is correct.
     pub fn prove(self, secret: &Secret, proof: &[u8]) -> Option<String> {
+        self.try_secret(secret, proof)
+    }
+
+    /// Does the same for one of several secrets that the coordinator may know.
+    pub(crate) fn try_secret(&self, secret: &Secret, proof: &[u8]) -> Option<String> {
         let expected = Expected(secret.prove(End::Coordinator, &self.0));
         expected.is(proof).then(|| secret.prove(End::Node, &self.0))
     }

@@ -197,9 +197,11 @@ pub(super) fn list(
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    let (mut ids, mut of_type) = (None, None);
+    let (mut ids, mut of_type, mut user) = (None, None, None);
     if args.is(2, "TYPE") && args.len() == 4 {
         of_type = Some(client_type(args.at(3))?);
+    } else if args.is(2, "USER") && args.len() == 4 {
+        user = Some(known_user(cx, args.at(3))?);
     } else if args.is(2, "ID") && args.len() > 3 {
         let wanted: Option<HashSet<i64>> = args.from(3).map(parse_int).collect();
         ids = Some(wanted.ok_or(Error::new("ERR Invalid client ID"))?);
@@ -215,6 +217,7 @@ pub(super) fn list(
             continue;
         }
         if of_type.is_none_or(|of_type| of_type.is_of(&client))
+            && user.as_ref().is_none_or(|user| *user == client.user_name())
             && ids.as_ref().is_none_or(|ids| ids.contains(&(client.id as i64)))
         {
             text.push_str(&client.describe(cx.now(), cx.server.commands));
@@ -231,8 +234,14 @@ struct Filters {
     id: Option<i64>,
     addr: Option<Vec<u8>>,
     laddr: Option<Vec<u8>>,
+    user: Option<Vec<u8>>,
     max_age_s: Option<i64>,
     of_type: Option<Type>,
+}
+
+fn known_user(cx: &Context<'_, '_>, name: &[u8]) -> Result<Vec<u8>, Error> {
+    let unknown = || Error::from_parts(&[b"ERR No such user '", name, b"'"]);
+    cx.server.users.find(name).map(|_| name.to_vec()).ok_or_else(unknown)
 }
 
 impl Filters {
@@ -241,6 +250,7 @@ impl Filters {
             && self.id.is_none_or(|id| id == client.id as i64)
             && self.addr.as_ref().is_none_or(|addr| addr == client.addr.as_bytes())
             && self.laddr.as_ref().is_none_or(|laddr| laddr == client.laddr.as_bytes())
+            && self.user.as_ref().is_none_or(|user| *user == client.user_name())
             && self.max_age_s.is_none_or(|age| client.age_s(now) as i64 >= age)
     }
 }
@@ -272,11 +282,7 @@ pub(super) fn kill(
                 filters.id = Some(id.ok_or(Error::new("ERR client-id should be greater than 0"))?);
             }
             b"TYPE" => filters.of_type = Some(client_type(value)?),
-            b"USER" if value == b"default" => {}
-            b"USER" => {
-                let user = String::from_utf8_lossy(value);
-                return Err(Error::from(format!("ERR No such user '{user}'")));
-            }
+            b"USER" => filters.user = Some(known_user(cx, value)?),
             b"ADDR" => filters.addr = Some(value.to_vec()),
             b"LADDR" => filters.laddr = Some(value.to_vec()),
             b"MAXAGE" => {

@@ -3,6 +3,7 @@
 use super::clients::NO_PEERS;
 use super::options::{db, has_one_db, int};
 use super::{Context, PredictedSession};
+use crate::acl::DEFAULT;
 use crate::cluster::INTERNAL_USER;
 use crate::resp::{Args, Error, Proto, REDIS_VERSION, Reply};
 use crate::state::{DENIED, Server};
@@ -109,13 +110,13 @@ pub(super) fn auth(
 ) -> Result<(), Error> {
     let (user, password) = match args.len() {
         2 => {
-            if !cx.server.config.has_password() {
+            if !cx.server.has_password() {
                 return Err(Error::new(
                     "ERR AUTH <password> called without any password configured for the default user. Are you \
                      sure your configuration is correct?",
                 ));
             }
-            (&b"default"[..], args.at(1))
+            (DEFAULT, args.at(1))
         }
         3 => (args.at(1), args.at(2)),
         _ => return Err(Error::SYNTAX),
@@ -125,12 +126,14 @@ pub(super) fn auth(
     Ok(())
 }
 
-/// Logs in `default`, the only user. If no password is set, any is accepted, as in Redis, unless protected mode
+/// Logs in a user. If it has no password, any is accepted, as in Redis, unless protected mode
 /// restricts the connection. Coordinators authenticate with `LARDER CHALLENGE` instead.
 fn authenticate(cx: &mut Context<'_, '_>, user: &[u8], password: &[u8]) -> Result<(), Error> {
     let done = log_in(cx, user, password);
     if done == Err(WRONGPASS) {
         cx.session.note_failed_login(cx.server);
+        let context = if cx.session.in_exec { "multi" } else { "toplevel" };
+        cx.server.log_refusal((user, &cx.session.client), ("auth", b"AUTH"), context);
     }
     done
 }
@@ -140,13 +143,10 @@ fn log_in(cx: &mut Context<'_, '_>, user: &[u8], password: &[u8]) -> Result<(), 
     if !cx.session.may_log_in() {
         return Err(WRONGPASS);
     }
-    match cx.server.config.password_matches(password) {
-        _ if user != b"default" => return Err(WRONGPASS),
-        Some(false) => return Err(WRONGPASS),
-        None if cx.session.is_restricted() => return Err(DENIED),
-        _ => {}
+    if cx.session.is_restricted() && !cx.server.has_password() {
+        return Err(DENIED);
     }
-    cx.session.log_in(cx.server);
+    cx.session.log_in(cx.server, &cx.server.verify(user, password).ok_or(WRONGPASS)?);
     Ok(())
 }
 
@@ -191,9 +191,8 @@ fn parse_hello<'a>(args: Args<'a>) -> Result<Hello<'a>, Error> {
 /// Applies HELLO in a transaction to the predicted session. The client has already logged in.
 pub(super) fn follow_hello(server: &Server, args: Args<'_>, predicted: &mut PredictedSession) {
     let Ok(Hello { proto: Some(proto), credentials, .. }) = parse_hello(args) else { return };
-    let refused = credentials.is_some_and(|(user, password)| {
-        user != b"default" || server.config.password_matches(password) == Some(false)
-    });
+    let refused =
+        credentials.is_some_and(|(user, password)| server.verify(user, password).is_none());
     if !refused {
         predicted.proto = proto;
     }
@@ -248,7 +247,8 @@ pub(super) fn acl_whoami(
     _: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    let user = if cx.session.is_internal() { INTERNAL_USER } else { "default" };
-    reply.bulk(user.as_bytes());
+    let user =
+        if cx.session.is_internal() { INTERNAL_USER.as_bytes() } else { &cx.session.user.name };
+    reply.bulk(user);
     Ok(())
 }

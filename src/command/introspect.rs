@@ -1,11 +1,12 @@
 //! COMMAND, and HELP of container commands.
 
 use super::arguments;
-use super::glob::Pattern;
 use super::options::check_reply;
 use super::row::Context;
+use crate::acl::categories;
+use crate::glob::Pattern;
 use crate::resp::{Args, Error, Reply};
-use crate::spec::{Entry, Group, KeyRange, Lock, Spec, Touch, flag, tip};
+use crate::spec::{Entry, KeyRange, Lock, Spec, flag, tip};
 
 /// All commands and subcommands, as clients see them.
 type Entries = &'static [Entry];
@@ -56,41 +57,6 @@ fn flag_names(row: &Spec) -> Vec<&'static str> {
     let are_declared = row.lock == Lock::All && !row.keys.is_none();
     let movable = (are_declared || row.keys.are_movable()).then_some("movablekeys");
     named.iter().filter(|(bit, _)| row.has(*bit)).map(|(_, name)| *name).chain(movable).collect()
-}
-
-/// Returns the ACL categories of a command, without the `@`, in Redis's order.
-fn categories(entry: &Entry) -> Vec<&'static str> {
-    let row = entry.spec;
-    // A container does nothing itself.
-    let is_of = |group| row.group == group && entry.subcommands == 0;
-    let sorts = is_of(Group::Generic) && row.lock == Lock::All;
-    let is_generic = is_of(Group::Generic) && !sorts && !row.has(flag::CONNECTION);
-    let is_of_all_keys = row.keys.is_none() && row.flags & (flag::WRITE | flag::READONLY) != 0;
-    let is_admin = row.has(flag::ADMIN) || row.has(flag::ACL_ADMIN);
-    let named = [
-        (is_generic || (is_of(Group::Server) && is_of_all_keys), "keyspace"),
-        (row.has(flag::READONLY) && !is_of(Group::Scripting), "read"),
-        (row.has(flag::WRITE), "write"),
-        (is_of(Group::Set) || sorts, "set"),
-        (is_of(Group::SortedSet) || sorts, "sortedset"),
-        (is_of(Group::List) || sorts, "list"),
-        (is_of(Group::Hash), "hash"),
-        (is_of(Group::String), "string"),
-        (is_of(Group::Bitmap), "bitmap"),
-        (is_of(Group::HyperLogLog), "hyperloglog"),
-        (is_of(Group::Geo), "geo"),
-        (is_of(Group::Stream), "stream"),
-        (row.has(flag::PUBSUB), "pubsub"),
-        (is_admin, "admin"),
-        (row.has(flag::FAST), "fast"),
-        (!row.has(flag::FAST), "slow"),
-        (row.has(flag::BLOCKING), "blocking"),
-        (row.has(flag::DANGEROUS) || is_admin, "dangerous"),
-        (row.has(flag::CONNECTION) || is_of(Group::Connection), "connection"),
-        (is_of(Group::Transactions), "transaction"),
-        (is_of(Group::Scripting), "scripting"),
-    ];
-    named.into_iter().filter(|(holds, _)| *holds).map(|(_, name)| name).collect()
 }
 
 fn tips(row: &Spec) -> Vec<&'static str> {
@@ -283,7 +249,7 @@ pub(super) fn list(
 
 /// Returns the keys of the request that COMMAND GETKEYS contains from argument 2 on: the index of each among all
 /// arguments, and how it is accessed.
-fn inner(entries: Entries, args: Args<'_>) -> Result<Vec<(usize, &'static Touch)>, Error> {
+fn inner(entries: Entries, args: Args<'_>) -> Result<Vec<(usize, &'static [&'static str])>, Error> {
     let is_named = |entry: &&Entry| entry.spec.name.as_bytes().eq_ignore_ascii_case(args.at(2));
     let unknown = || Error::new("ERR Invalid command specified");
     let found = top_level(entries).find(is_named).ok_or_else(unknown)?;
@@ -305,7 +271,9 @@ fn inner(entries: Entries, args: Args<'_>) -> Result<Vec<(usize, &'static Touch)
     let positions = |range: &KeyRange| spec.keys.positions_in(*range, request);
     let touched = spec.keys.ranges.iter().zip(spec.touches);
     let keys: Vec<_> = touched
-        .flat_map(|(range, touch)| positions(range).map(move |at| (at + 2, touch)))
+        .flat_map(|(range, touch)| {
+            positions(range).map(move |at| (at + 2, touch.flags_of(spec, request)))
+        })
         .collect();
     let is_missing = |range: &KeyRange| {
         matches!(range, KeyRange::Counted(_)) && positions(range).next().is_none()
@@ -337,15 +305,7 @@ pub(super) fn getkeysandflags(
 ) -> Result<(), Error> {
     let keys = inner(cx.server.commands, args)?;
     reply.array(keys.len());
-    for (at, touch) in keys {
-        let flags = match touch.option {
-            Some((options, with, without)) => {
-                let mut options = options.iter();
-                let given = options.any(|word| (at + 1..args.len()).any(|at| args.is(at, word)));
-                if given { with } else { without }
-            }
-            None => touch.flags,
-        };
+    for (at, flags) in keys {
         reply.array(2);
         reply.bulk(args.at(at));
         reply.names(flags.iter().copied());

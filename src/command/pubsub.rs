@@ -1,11 +1,11 @@
 //! Publishing and subscribing. For coordinators, see `coordinator/commands/subscribing.rs`.
 
 use super::admin::larder::check_coordinator;
-use super::glob::{Pattern, matches};
 use super::options::int;
 use super::row::Context;
 use super::types::streams::groups::wrong_subcommand;
 use crate::cluster::slot_of;
+use crate::glob::{Pattern, matches};
 use crate::resp::{Args, Error, Proto, Reply};
 use crate::state::{Publication, Publications, Server, Session, Topic};
 use std::ops::RangeInclusive;

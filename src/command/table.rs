@@ -17,7 +17,7 @@ use super::types::{hash_expiry, hashes, sets, strings};
 use super::types::{zset_algebra, zset_ranges, zsets};
 use super::{clients, cluster, connection, expire, introspect, keys};
 use super::{databases, dump};
-use super::{replicas, tracking, transactions};
+use super::{replicas, tracking, transactions, users};
 use crate::resp::{Args, Error};
 use crate::spec::flag::*;
 use crate::spec::tip::*;
@@ -279,6 +279,16 @@ const fn function(name: &'static str, more: u64, summary: &'static str) -> Comma
     Command { spec: Spec { syntax, ..command.spec }, run, ..command }
 }
 
+/// Returns LARDER AS, which is executed like the script in it.
+const fn as_user(summary: &'static str) -> Command {
+    const KEYS: Keys = Keys::new(&[KeyRange::Counted(5)]);
+    let command = function("as", ADMIN | MAY_REPLICATE, summary);
+    let handler: Handler = |cx, args, reply| users::run_as(cx, args, reply, &INDEX);
+    let syntax = "user command script numkeys [key [key ...]] [arg [arg ...]]";
+    let spec = Spec { arity: -6, keys: KEYS, since: "7.4.0", syntax, ..command.spec };
+    Command { spec, run: Run { handler, ..command.run }, ..command }
+}
+
 /// Changes a command to identify its script by digest. `by_text` is the command that takes the text instead.
 const fn named(command: Command, by_text: &'static str) -> Command {
     Command { run: Run { runs: Some(Runs::Digest(by_text)), ..command.run }, ..command }
@@ -532,7 +542,7 @@ pub static COMMANDS: &[Command] = &[
         local(("id", 2, CONNECTION | BRIEF | NO_SCRIPT | ANYTIME, "5.0.0", "", "Returns the id of the connection."), Group::Connection, clients::id),
         local(("info", 2, CONNECTION | BRIEF | NO_SCRIPT | ANYTIME | ANY_OUTPUT, "6.2.0", "", "Describes the connection."), Group::Connection, clients::info),
         of_clients(("kill", -3, ADMIN | CONNECTION | DANGEROUS | NO_SCRIPT | ANYTIME, "2.4.0", "ip:port | [CLUSTER] [ID client-id | TYPE <NORMAL | MASTER | REPLICA | PUBSUB> | USER username | ADDR ip:port | LADDR ip:port | SKIPME yes/no | MAXAGE seconds ...]", "Closes connections; with CLUSTER those of all coordinators."), Group::Connection, Merge::Sum, clients::kill),
-        of_clients(("list", -2, ADMIN | CONNECTION | DANGEROUS | NO_SCRIPT | ANYTIME | ANY_OUTPUT, "2.4.0", "[CLUSTER] [TYPE <NORMAL | MASTER | REPLICA | PUBSUB>] [ID client-id [client-id ...]]", "Lists the connections; with CLUSTER those of all coordinators."), Group::Connection, Merge::Texts, clients::list),
+        of_clients(("list", -2, ADMIN | CONNECTION | DANGEROUS | NO_SCRIPT | ANYTIME | ANY_OUTPUT, "2.4.0", "[CLUSTER] [TYPE <NORMAL | MASTER | REPLICA | PUBSUB>] [ID client-id [client-id ...]] [USER username]", "Lists the connections; with CLUSTER those of all coordinators."), Group::Connection, Merge::Texts, clients::list),
         local(("no-evict", 3, ADMIN | CONNECTION | NO_SCRIPT | ANYTIME, "7.0.0", "ON | OFF", "Keeps the connection from being closed by maxmemory-clients."), Group::Connection, clients::no_evict),
         local(("no-touch", 3, CONNECTION | BRIEF | NO_SCRIPT | SHARED | ANYTIME, "7.2.0", "ON | OFF", "Keeps the commands of the connection from counting as uses of their keys."), Group::Connection, clients::no_touch),
         local(("pause", -3, ADMIN | CONNECTION | DANGEROUS | NO_SCRIPT | ANYTIME, "3.0.0", "timeout [WRITE | ALL]", "Suspends the requests of all clients, or only writes, for a number of milliseconds."), Group::Connection, clients::pause),
@@ -551,8 +561,19 @@ pub static COMMANDS: &[Command] = &[
     local(("reset", 1, SESSION | SUBSCRIBED | NO_AUTH | IMMEDIATE | BARRIER | UNMUTED | NO_SCRIPT | ALLOW_BUSY | ANYTIME, "6.2.0", "", "Resets the connection to its initial state."), Group::Connection, connection::reset),
     followed(local(("select", 2, SESSION | SHARED | ANYTIME, "1.0.0", "index", "Chooses one of 16 databases."), Group::Connection, connection::select), connection::follow_select),
 
-    container(("acl", -2, 0, "6.0.0", "subcommand", "Access control: one user, `default`."), Group::Server, introspect::help, &[
+    container(("acl", -2, 0, "6.0.0", "subcommand", "Manages users and their permissions."), Group::Server, introspect::help, &[
+        local(("cat", -2, NO_SCRIPT | ANYTIME, "6.0.0", "[category]", "Lists the categories, or the commands of one."), Group::Server, users::cat),
+        local(("deluser", -3, ADMIN | CHANGES_USERS | BARRIER | SECRET | TO_NODES | ALL_OK | NO_SCRIPT | ANYTIME, "6.0.0", "username [username ...]", "Deletes users, and closes their connections."), Group::Server, users::change),
+        local(("dryrun", -4, ADMIN | SECRET | NO_SCRIPT | ANYTIME, "7.0.0", "username command [arg [arg ...]]", "Tells whether a user may send a request, without executing it."), Group::Server, |cx, args, reply| users::dryrun(cx, args, reply, &INDEX)),
+        local(("genpass", -2, NO_SCRIPT | ANYTIME, "6.0.0", "[bits]", "Returns a random password."), Group::Server, users::genpass),
+        local(("getuser", 3, ADMIN | SECRET | NO_SCRIPT | ANYTIME, "6.0.0", "username", "Returns the rules of a user."), Group::Server, users::getuser),
         help(Group::Server),
+        local(("list", 2, ADMIN | NO_SCRIPT | ANYTIME, "6.0.0", "", "Returns the rules of all users."), Group::Server, users::list),
+        local(("load", 2, ADMIN | CHANGES_USERS | BARRIER | NO_SCRIPT | ANYTIME, "6.0.0", "", "Replaces all users by those of the ACL file."), Group::Server, users::change),
+        local(("log", -2, ADMIN | NO_SCRIPT | ANYTIME, "6.0.0", "[count | RESET]", "Lists the requests and logins that this server has refused lately."), Group::Server, users::log),
+        local(("save", 2, ADMIN | TO_NODES | ALL_OK | NO_SCRIPT | ANYTIME, "6.0.0", "", "Writes the users to the ACL file."), Group::Server, users::save),
+        local(("setuser", -3, ADMIN | CHANGES_USERS | BARRIER | SECRET | TO_NODES | ALL_OK | NO_SCRIPT | ANYTIME, "6.0.0", "username [rule [rule ...]]", "Creates a user, or changes its rules."), Group::Server, users::change),
+        local(("users", 2, ADMIN | NO_SCRIPT | ANYTIME, "6.0.0", "", "Lists the names of the users."), Group::Server, users::names),
         local(("whoami", 2, NO_SCRIPT | ANYTIME, "6.0.0", "", "Returns the user of the connection."), Group::Server, connection::acl_whoami),
     ]),
     container(("command", -1, CONNECTION | ANYTIME | ANY_ORDER, "2.8.13", "[subcommand]", "Describes the commands."), Group::Server, introspect::command, &[
@@ -609,7 +630,7 @@ pub static COMMANDS: &[Command] = &[
         help(Group::Server),
         local(("list", 2, ADMIN | NO_SCRIPT | ANY_ORDER, "4.0.0", "", "Lists the modules: none."), Group::Server, server::module_list),
     ]),
-    of_clients(("monitor", -1, ADMIN | NO_SCRIPT | ANYTIME, "1.0.0", "[CLUSTER]", "Streams the commands of all clients of this server as they are executed; with CLUSTER those of all coordinators' clients."), Group::Server, Merge::Own, connection::monitor),
+    of_clients(("monitor", -1, ADMIN | READS_ALL | NO_SCRIPT | ANYTIME, "1.0.0", "[CLUSTER]", "Streams the commands of all clients of this server as they are executed; with CLUSTER those of all coordinators' clients."), Group::Server, Merge::Own, connection::monitor),
     local(("role", 1, FAST | ACL_ADMIN | NO_SCRIPT | ANYTIME, "2.8.12", "", "Returns the replication role: a master without replicas."), Group::Server, server::role),
     row(("save", 1, ADMIN | NO_ASYNC_LOADING | DANGEROUS | NO_MULTI | NO_SCRIPT | BARRIER | SAVES, "1.0.0", "", "Saves a snapshot and waits for it, while other clients are served."), Group::Server, Keys::NONE, Route::AllNodes(Merge::AllOk), Lock::None, saving::save),
     row(("bgsave", -1, ADMIN | NO_ASYNC_LOADING | DANGEROUS | NO_SCRIPT, "1.0.0", "[SCHEDULE]", "Saves a snapshot in the background."), Group::Server, Keys::NONE, Route::AllNodes(Merge::AllOk), Lock::None, saving::bgsave),
@@ -624,7 +645,7 @@ pub static COMMANDS: &[Command] = &[
     whole(("swapdb", 3, WRITE | FAST | DANGEROUS, "4.0.0", "index1 index2", "Exchanges the keys of two databases."), Group::Server, Route::AllNodes(Merge::AllOk), databases::swapdb),
     local(("time", 1, FAST | ANYTIME | ANY_OUTPUT, "2.6.0", "", "Returns the time, as seconds and microseconds."), Group::Server, server::time),
 
-    subscription(("psubscribe", -2, LISTEN | NO_SCRIPT | ANYTIME, "2.0.0", "pattern [pattern ...]", "Subscribes to the channels that match patterns."), pubsub::psubscribe),
+    subscription(("psubscribe", -2, LISTEN | PATTERNS | NO_SCRIPT | ANYTIME, "2.0.0", "pattern [pattern ...]", "Subscribes to the channels that match patterns."), pubsub::psubscribe),
     publishing(("publish", 3, PUBSUB | FAST | MAY_REPLICATE | ANYTIME, "2.0.0", "channel message", "Sends a message to the subscribers of a channel, and returns their number."), pubsub::publish, pubsub::publish_all),
     container(("pubsub", -2, 0, "2.8.0", "subcommand", "Shows what clients have subscribed to."), Group::Pubsub, introspect::help, &[
         of_channels(("channels", -2, PUBSUB | ANYTIME, "2.8.0", "[pattern]", "Lists the channels that have subscribers."), Merge::Distinct, pubsub::channels),
@@ -692,11 +713,12 @@ pub static COMMANDS: &[Command] = &[
     container(("larder", -2, ADMIN, "7.4.0", "subcommand", "Larder's own commands."), Group::Cluster, introspect::help, &[
         local(("alive", 5, ADMIN | NO_MULTI | NO_SCRIPT | ALLOW_BUSY, "7.4.0", "coordinator heard patience-ms", "Extends the lease of a coordinator, which promises to wait for the replies to its requests until then; returns a clock reading."), Group::Cluster, larder::alive),
         on(&[MODIFY], keyed(("apply", -7, ADMIN | MAY_REPLICATE | VALUE | NO_MULTI | NO_SCRIPT, "7.4.0", "key token time command arg [arg ...]", "Executes a command of an import on this key, as of a time in Unix milliseconds."), Group::Generic, Keys::SUBCOMMAND, intake::apply)),
+        on(&[MODIFY], as_user("Runs a script or function of a coordinator's client under the rules of its user.")),
         local(("audience", 5, ADMIN | NO_MULTI | NO_SCRIPT, "7.4.0", "<CHANNEL | PATTERN | SHARD> name clients", "Sets the number of clients for which a coordinator has subscribed to a channel or pattern; PUBLISH counts them."), Group::Cluster, pubsub::audience),
         local(("await", -6, ADMIN | NO_MULTI | NO_SCRIPT | LOCKING, "7.4.0", "number db <list key | zset key | entry key id | group key name>", "Requests the message `+READY number` as soon as a key has something for a client that is blocked at a coordinator."), Group::Cluster, larder::await_key),
         local(("challenge", 6, ADMIN | SESSION | NO_AUTH | NO_MULTI | NO_SCRIPT, "7.4.0", "versions coordinator node nonce", "Starts the mutual authentication of a coordinator and a node by a shared secret, which is not sent."), Group::Cluster, larder::challenge),
         local(("closed", 3, ADMIN | NO_MULTI | NO_SCRIPT | ALLOW_BUSY, "7.4.0", "coordinator", "Returns the generations of a coordinator's tracking links that the node has closed lately."), Group::Cluster, larder::closed),
-        local(("cluster", 2, ADMIN | NO_SCRIPT, "7.4.0", "", "Returns the state of the cluster as this member knows it, as JSON."), Group::Cluster, larder::cluster),
+        local(("cluster", 2, ADMIN | OPERATES | NO_SCRIPT, "7.4.0", "", "Returns the state of the cluster as this member knows it, as JSON."), Group::Cluster, larder::cluster),
         local(("digest", 3, ADMIN | NO_MULTI | NO_SCRIPT | ALLOW_BUSY, "7.4.0", "latest", "Returns a checksum of the function libraries, the time of the latest change, and how often the scripts were flushed, for a coordinator that compares them with its own."), Group::Cluster, libraries::compare),
         on(&[GET], keyed(("dump", 4, ADMIN | READONLY | VALUE, "7.4.0", "key bytes", "Like DUMP, but refuses a value that takes more bytes of memory than this."), Group::Generic, Keys::SUBCOMMAND, dump::dump_limited)),
         local(("epoch", 3, ADMIN | FAST | NO_SCRIPT | ALLOW_BUSY, "7.4.0", "epoch", "Announces the epoch of the slot table by which a coordinator routes the requests that follow."), Group::Cluster, larder::epoch),
@@ -708,23 +730,23 @@ pub static COMMANDS: &[Command] = &[
         local(("journal", 5, ADMIN | NO_MULTI | NO_SCRIPT | LOCKING, "7.4.0", "version shift records", "Applies keys and changes that another node copies here before this node owns their slots."), Group::Cluster, |cx, args, reply| import::journal(&INDEX, cx, args, reply)),
         row(("intake", -4, ADMIN | NO_MULTI | NO_SCRIPT, "7.4.0", "token <BEGIN lease-ms time | RENEW time | FLUSH | FLUSHED | END>", "Makes an importer the only writer of all nodes, and suspends eviction and expiry, while it renews its lease."), Group::Server, Keys::NONE, Route::AllNodes(Merge::Concat), Lock::None, intake::intake),
         local(("keys", 4, ADMIN | NO_MULTI | NO_SCRIPT | LOCKING, "7.4.0", "database copies", "Stores strings that another node copies here before this node owns their slots."), Group::Cluster, import::keys),
-        row(("leave", -3, ADMIN | NO_MULTI | NO_SCRIPT, "7.4.0", "node [FORCE]", "Removes a node, given by its address or an id prefix: it hands its slots and keys over and stops. Refused if keys would be lost, unless FORCE is given."), Group::Cluster, Keys::NONE, Route::Authority, Lock::None, leaving::leave),
+        row(("leave", -3, ADMIN | OPERATES | NO_MULTI | NO_SCRIPT, "7.4.0", "node [FORCE]", "Removes a node, given by its address or an id prefix: it hands its slots and keys over and stops. Refused if keys would be lost, unless FORCE is given."), Group::Cluster, Keys::NONE, Route::Authority, Lock::None, leaving::leave),
         local(("libraries", -2, ADMIN | NO_MULTI | NO_SCRIPT, "7.4.0", "[time name code [time name code ...]]", "Sends the function libraries that a coordinator knows, and returns those of the node. Libraries without code were removed."), Group::Scripting, libraries::exchange),
         local(("link", 5, ADMIN | NO_MULTI | NO_SCRIPT, "7.4.0", "coordinator link generation", "Assigns a coordinator's connection to a link. Older connections of the link are closed, and their unread requests are not executed."), Group::Cluster, larder::link),
         local(("lost", 3, ADMIN | NO_MULTI | NO_SCRIPT, "7.4.0", "keys", "Reports how many keys of slots are lost because this node had no memory for their copies."), Group::Cluster, import::lost),
         // Without WRITE, the journal records the value instead of the last piece.
         on(&[PUT], keyed(("piece", -6, ADMIN | MAY_REPLICATE | NO_MULTI | NO_SCRIPT, "7.4.0", "key number bytes <MORE | PART | LAST deadline idle-seconds>", "Takes a piece of a large value during an import, and stores the value after the last one."), Group::Generic, Keys::SUBCOMMAND, intake::piece)),
         local(("prove", 3, ADMIN | SESSION | NO_AUTH | NO_MULTI | NO_SCRIPT, "7.4.0", "proof", "Completes the mutual authentication: takes the coordinator's proof and returns the node's."), Group::Cluster, larder::prove),
-        local(("rebalance", -2, ADMIN | NO_SCRIPT, "7.4.0", "[FORCE]", "Makes nodes retry at once to copy keys that could not be copied to the next owners of their slots. With FORCE, slots move without keys that still cannot be copied."), Group::Cluster, larder::rebalance),
+        local(("rebalance", -2, ADMIN | OPERATES | NO_SCRIPT, "7.4.0", "[FORCE]", "Makes nodes retry at once to copy keys that could not be copied to the next owners of their slots. With FORCE, slots move without keys that still cannot be copied."), Group::Cluster, larder::rebalance),
         walk(("renew", 3, ADMIN | NO_MULTI | NO_SCRIPT, "7.4.0", "database", "Removes the keys that this connection has copied to a database, before it copies them again."), Group::Cluster, Route::Local, (import::renew_walk, import::renew)),
         walk(("scan", -3, ADMIN | READONLY | NO_SCRIPT, "7.4.0", "cursor [MATCH pattern] [COUNT count] [TYPE type]", "Like SCAN, but in the order of slots, up to the first one that another node serves."), Group::Cluster, Route::Local, (keys::slot_scan_walk, keys::slot_scan)),
         local(("script", 3, ADMIN | NO_MULTI | NO_SCRIPT | ALLOW_BUSY, "7.4.0", "sha1", "Returns the text of a script, and 1 if it was loaded by SCRIPT LOAD, for a coordinator that does not know it."), Group::Cluster, scripts::text),
         local(("slots", 4, ADMIN | NO_MULTI | NO_SCRIPT, "7.4.0", "first last", "Sets the slots that a coordinator with a fixed list of nodes assigns to this node: its scripts may use no others here."), Group::Cluster, larder::slots),
-        row(("stats", -2, ADMIN | NO_MULTI | NO_SCRIPT, "7.4.0", "[JSON | TEXT] [section [section ...]]", "Returns statistics of a server or cluster: traffic, hits, commands, prefixes, hot keys and more."), Group::Server, Keys::NONE, Route::LocalAndNodes(Merge::Report), Lock::None, larder::stats),
-        local(("stop", -2, ADMIN | DANGEROUS | NO_MULTI | NO_SCRIPT, "7.4.0", "[FORCE | STATUS]", "Makes all nodes save their keys, and all members stop. Called off if keys would be lost, unless FORCE is given. STATUS returns the progress as JSON."), Group::Cluster, stop::stop),
+        row(("stats", -2, ADMIN | OPERATES | NO_MULTI | NO_SCRIPT, "7.4.0", "[JSON | TEXT] [section [section ...]]", "Returns statistics of a server or cluster: traffic, hits, commands, prefixes, hot keys and more."), Group::Server, Keys::NONE, Route::LocalAndNodes(Merge::Report), Lock::None, larder::stats),
+        local(("stop", -2, ADMIN | OPERATES | DANGEROUS | NO_MULTI | NO_SCRIPT, "7.4.0", "[FORCE | STATUS]", "Makes all nodes save their keys, and all members stop. Called off if keys would be lost, unless FORCE is given. STATUS returns the progress as JSON."), Group::Cluster, stop::stop),
         local(("table", 3, ADMIN | NO_SCRIPT, "7.4.0", "hash", "Announces the hash of a coordinator's slot table; a node refuses a second, different one."), Group::Cluster, larder::table),
         local(("unlink", 4, ADMIN | NO_MULTI | NO_SCRIPT | ALLOW_BUSY, "7.4.0", "coordinator link", "Closes the connection of a coordinator's link. Its unread requests are not executed."), Group::Cluster, larder::unlink),
-        local(("voters", 4, ADMIN | NO_SCRIPT, "7.4.0", "<ADD | REMOVE | PROMOTE> coordinator", "Changes the coordinators that decide on the slot table, or their leader. ADD accepts two, separated by a comma, to make five voters."), Group::Cluster, voters::change),
+        local(("voters", 4, ADMIN | OPERATES | NO_SCRIPT, "7.4.0", "<ADD | REMOVE | PROMOTE> coordinator", "Changes the coordinators that decide on the slot table, or their leader. ADD accepts two, separated by a comma, to make five voters."), Group::Cluster, voters::change),
     ]),
     local(("readonly", 1, SESSION | ANYTIME, "3.0.0", "", "Accepted without effect on a cluster's nodes: there are no replicas."), Group::Cluster, cluster::accept),
     local(("readwrite", 1, SESSION | ANYTIME, "3.0.0", "", "Accepted without effect on a cluster's nodes."), Group::Cluster, cluster::accept),

@@ -1,9 +1,9 @@
 //! Commands that may take long. They run in short steps; in between, no shard is locked and other clients are served.
 
 use super::flushing::Flushing;
-use super::glob::{Pattern, Progress};
 use super::row::{Context, Start, Walk};
 use super::slot_scan::SlotScan;
+use crate::glob::{Pattern, Progress};
 use crate::resp::{Args, Error, Output, Reply};
 use crate::store::{Keyspace, RandomKey, SHARDS, ScanCursor, Str, Visited, Visitor};
 use bytes::{BufMut, Bytes, BytesMut};

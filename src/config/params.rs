@@ -88,6 +88,9 @@ const fn joined<const N: usize>() -> [Param; N] {
 #[derive(Clone, Copy)]
 pub(crate) struct Setting(pub(super) usize);
 
+pub(crate) const ACLFILE: Setting = Setting::named("aclfile");
+pub(crate) const ACLLOG_MAX_LEN: Setting = Setting::named("acllog-max-len");
+pub(crate) const ACL_PUBSUB_DEFAULT: Setting = Setting::named("acl-pubsub-default");
 pub(crate) const SNAPSHOT_DIR: Setting = Setting::named("snapshot-dir");
 pub(crate) const SAVE: Setting = Setting::named("save");
 pub(crate) const SHUTDOWN_ON_SIGINT: Setting = Setting::named("shutdown-on-sigint");

@@ -25,7 +25,6 @@ const REPLICAS: &str = "there are no replicas";
 const SYSTEM: &str = "left to the operating system";
 const TIMERS: &str = "timers drive expiry and maintenance";
 const TLS: &str = "there is no TLS";
-const USERS: &str = "there is only the user default";
 
 // Why a value is refused.
 const NO_AOF: &str = "this cache keeps nothing on disk but snapshots";
@@ -87,9 +86,6 @@ const fn alias(old: &'static str, param: Param) -> Param {
 /// Ordered by name.
 #[rustfmt::skip]
 pub(super) const WITHOUT_EFFECT: &[Param] = &[
-    kept("acl-pubsub-default", Kind::Choice(&["allchannels", "resetchannels"]), "resetchannels", USERS),
-    fixed("aclfile", Kind::Text, "", USERS),
-    kept("acllog-max-len", COUNT, "128", USERS),
     kept("active-defrag-cycle-max", PERCENT, "25", DEFRAG),
     kept("active-defrag-cycle-min", PERCENT, "1", DEFRAG),
     kept("active-defrag-ignore-bytes", size(1, LONG), "104857600", DEFRAG),

@@ -32,6 +32,12 @@ const fn common(row: Row) -> Row {
 
 #[rustfmt::skip]
 pub(crate) const ROWS: &[Row] = &[
+    row("Security", ("aclfile", "FILE"), (Kind::Text, ""), (Scope::Server, Access::Start),
+        "File with users, in lines such as `user app on >password ~app:* +@all`\nACL LOAD reads it again, and ACL SAVE replaces it. Unless it defines the user `default`, that has the password of --requirepass."),
+    row("Security", ("acllog-max-len", "N"), (Kind::Number { min: 0, max: i64::MAX }, "128"), (Scope::Server, Access::RunTime),
+        "Maximum number of entries that ACL LOG keeps"),
+    row("Security", ("acl-pubsub-default", "RULE"), (Kind::Choice(&["allchannels", "resetchannels"]), "resetchannels"), (Scope::Server, Access::RunTime),
+        "Channels of a new user: allchannels, or resetchannels for none"),
     common(row("Memory", ("snapshot-dir", "DIR"), (Kind::Text, ""), (Scope::Node, Access::Start),
         "Directory for snapshots: keys survive an orderly restart\nIt is created if necessary. Each node needs one of its own; `up` makes one inside for each of its nodes. Without it, no key is written to disk.")),
     row("Memory", ("save", "RULES"), (Kind::Form(save_rules), ""), (Scope::Node, Access::RunTime),

@@ -17,6 +17,7 @@ use super::link::class::{Class, LARGE_BYTES_MIN};
 use super::link::deliver::Target;
 use super::plan::gather::{Caller, Held, Sink};
 use super::plan::merge::merged;
+use super::plan::users::{NOT_ENFORCED, as_user, carried};
 use super::plan::{self, Envelope, Part, Planned, Stop};
 use super::router::LinkChoice;
 use super::router::scripts::{self, Lookup};
@@ -133,6 +134,10 @@ impl Coordinator {
         if !link.is_up() {
             return call.reject_request(Error::CLUSTER_DOWN);
         }
+        if class == Class::Slow && carried(call.session, found).is_some() && !routes.is_larder(node)
+        {
+            return call.reject_request(NOT_ENFORCED);
+        }
         let place =
             call.replies.borrow_mut().reserve(args.payload_len(), found.row.is_reply_short(args));
         let target = Target::Client {
@@ -146,6 +151,8 @@ impl Coordinator {
         if class == Class::Slow && found.row.group == Group::Scripting {
             let link_to = (link, routes.is_larder(node));
             let request = scripts::prepare(call.server, link_to, (found, args), script);
+            let args = request.as_ref().map_or(args, ArgsBuf::args);
+            let request = carried(call.session, found).map(|rules| as_user(rules, args));
             let args = request.as_ref().map_or(args, ArgsBuf::args);
             link.send(envelope, call.started, target, |out| args.forward_into(out));
             return Outcome::Pending;
@@ -202,7 +209,8 @@ impl Coordinator {
         args: Args<'_>,
         since: Timestamp,
     ) -> Outcome {
-        if found.row.keys.first(args).is_none() {
+        // The queue of the router knows no users.
+        if found.row.keys.first(args).is_none() || carried(call.session, found).is_some() {
             return self.try_later(call, since);
         }
         let short = found.row.is_reply_short(args);

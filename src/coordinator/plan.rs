@@ -7,6 +7,7 @@ pub(super) mod gather;
 pub(super) mod latency;
 pub(super) mod merge;
 pub(super) mod transaction;
+pub(super) mod users;
 mod walk;
 
 pub(super) use combine::combine;

@@ -310,7 +310,7 @@ fn stats_section(server: &Server, keyspace: &Keyspace<'_>, out: &mut String) -> 
     ] {
         writeln!(out, "{name}:{value}\r")?;
     }
-    Ok(())
+    server.denials.lock().counts().try_for_each(|(name, count)| writeln!(out, "{name}:{count}\r"))
 }
 
 fn replication_section(run_id: &str, out: &mut String) -> Written {

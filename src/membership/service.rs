@@ -86,7 +86,7 @@ pub(super) fn profile(server: &Server, store: &Store, transfers: Transfers) -> P
     let is_loopback = server.addr().is_some_and(|addr| addr.ip().is_loopback());
     Profile {
         policy: store.budget.policy().name().to_owned(),
-        has_password: server.config.has_password(),
+        has_password: server.has_password(),
         is_protected: is_loopback || server.config.is_on(Id::ProtectedMode),
         clock_ms: Some(server.now_us() / 1000),
         ahead_ms: None,

@@ -72,6 +72,10 @@ fn enqueue(server: &Server, blocked: &Arc<Request>, db: u8) -> Box<[Position]> {
 /// A tracking client reads the keys once more: the write that serves it has ended the tracking of its first read.
 fn retry(cx: &mut Context<'_, '_>, blocked: &Request, args: Args<'_>) -> Option<Output> {
     let (found, proto) = (command_of(blocked), blocked.proto);
+    if let Err(error) = cx.server.reauthorize(&blocked.client, found.id, blocked.request.args()) {
+        blocked.client.note_served();
+        return Some(error_reply(&error, proto));
+    }
     let (_, is_quiet) = blocked.client.mode();
     let actor = Actor { db: cx.keyspace.db, is_quiet, writer: 0, reader: blocked.reader };
     let reply = match attempt(cx, actor, (found, args, proto)) {

@@ -315,7 +315,11 @@ fn long_length_line(
 /// Splits an inline request into its arguments by the quoting rules of Redis's `sdssplitargs`: double quotes with
 /// `\xHH`, `\n`, `\r`, `\t`, `\b`, `\a` escapes, single quotes with `\'`. Returns `None` if a quote is not closed or is
 /// followed by anything but a space.
-fn split_inline(line: &[u8], out: &mut Vec<u8>, ranges: &mut Vec<(u32, u32)>) -> Option<()> {
+pub(crate) fn split_inline(
+    line: &[u8],
+    out: &mut Vec<u8>,
+    ranges: &mut Vec<(u32, u32)>,
+) -> Option<()> {
     let space = |b: &u8| matches!(*b, b' ' | b'\n' | b'\r' | b'\t' | 0x0b | 0x0c);
     let mut rest = line;
     loop {

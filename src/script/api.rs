@@ -172,13 +172,14 @@ extern "C-unwind" fn acl_check_cmd(lua: Stack) -> c_int {
     if let Err(text) = gather(lua) {
         refuse(lua, text);
     }
-    let is_known = current()
-        .is_some_and(|run| run.host.knows(Args::in_buffer(&run.state.request, &run.state.ranges)));
-    if !is_known {
+    let allowed = current().and_then(|run| {
+        let args = Args::in_buffer(&run.state.request, &run.state.ranges);
+        run.host.knows(args).then(|| run.host.allows(args))
+    });
+    if allowed.is_none() {
         refuse(lua, "ERR Invalid command passed to redis.acl_check_cmd()");
     }
-    // The only user may do everything.
-    lua.push_boolean(true);
+    lua.push_boolean(allowed == Some(true));
     1
 }
 

@@ -14,6 +14,11 @@ pub trait Host {
     /// Returns whether a request is a known command with a valid number of arguments.
     fn knows(&self, args: Args<'_>) -> bool;
 
+    /// Returns whether the user of the script may send a known request.
+    fn allows(&self, _args: Args<'_>) -> bool {
+        true
+    }
+
     /// Called after every few thousand instructions of Lua. Returns whether to kill the script.
     fn is_killed(&mut self) -> bool;
 }

@@ -56,7 +56,7 @@ impl Newcomer {
     fn is_foreign(&self, server: &Server) -> bool {
         self.ip.is_some_and(|ip| !ip.to_canonical().is_loopback())
             && server.config.is_on(Id::ProtectedMode)
-            && !server.config.has_password()
+            && !server.has_password()
     }
 
     /// Waits for its first bytes, and returns whether they are the login of a member, which is sent in one piece.

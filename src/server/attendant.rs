@@ -276,9 +276,11 @@ fn answer(
     (found, args): (Found, Args<'_>),
     output: &mut Output,
 ) -> Result<(), Error> {
-    if !session.user.may_run(found.id) {
+    session.refresh_user(server);
+    if !session.is_authenticated() && !found.row.has(flag::NO_AUTH) {
         return Err(if session.is_restricted() { DENIED } else { NOAUTH });
     }
+    server.authorize((&session.user, &session.client), (found.id, args), "toplevel")?;
     // A coordinator must be able to connect; otherwise its clients would not even see that the node is busy.
     let is_about_link = concerns_session(found);
     let is_open = found.row.flags & (flag::ALLOW_BUSY | flag::NO_AUTH) != 0;
@@ -413,7 +415,6 @@ fn answer_all(
         if is_coordinator {
             session.stand_in(server.member().is_some());
         }
-        session.user = server.users.get(is_known);
         session.set_proto(client.proto());
         let rest = &requests[at..];
         let request = Request { args: decoder.args(rest, &decoded), length: decoded.length, rest };

@@ -179,7 +179,7 @@ pub(super) fn dispatch<'a, S: Service>(
     route_key: u64,
 ) -> Outcome {
     let is_plain = found.row.flags & (flag::BARRIER | flag::PROTECTED | flag::REPLICAS) == 0;
-    let is_allowed = call.session.user.may_run(found.id) && call.session.is_unbound();
+    let is_allowed = call.session.user.has_shortcut(found.id) && call.session.is_unbound();
     if !(is_plain && is_allowed && call.session.reply_mode == ReplyMode::On) {
         return check_and_dispatch(service, held, call, *args, found, route_key);
     }
@@ -203,6 +203,7 @@ fn check_and_dispatch<'a, S: Service>(
     if found.row.has(flag::BARRIER) && call.replies.borrow().waiting() > 0 {
         return Outcome::Wait;
     }
+    call.session.refresh_user(call.server);
     if call.session.reply_mode == ReplyMode::On {
         return check_and_execute(service, held, call, args, found, route_key);
     }
@@ -213,7 +214,10 @@ fn check_and_dispatch<'a, S: Service>(
     let is_message = found.row.has(flag::PUBSUB | flag::SUBSCRIBED);
     let is_heard = is_message || found.row.has(flag::UNMUTED) && unmutes;
     // But `+QUEUED` is a reply, and so is the error if the command is refused.
-    let muted = !is_heard || is_to_queue(call, found) || refusal(call, found).is_some();
+    let muted = !is_heard
+        || is_to_queue(call, found)
+        || refusal(call, found).is_some()
+        || call.session.user.check(found.id, args).is_err();
     let done =
         mute(call, muted, |call| check_and_execute(service, held, call, args, found, route_key));
     if done == Outcome::Wait {
@@ -227,8 +231,11 @@ fn check_and_dispatch<'a, S: Service>(
 #[inline]
 pub(super) fn log_in_if_open(server: &Server, session: &mut Session) {
     let is_denied = || session.is_restricted() && server.config.is_on(Id::ProtectedMode);
-    if !session.is_authenticated() && !is_denied() && !server.config.has_password() {
-        session.log_in(server);
+    if !session.is_authenticated()
+        && !is_denied()
+        && let Some(user) = server.open_user()
+    {
+        session.log_in(server, &user);
     }
 }
 
@@ -258,6 +265,14 @@ pub(super) fn refuse_unknown(call: &mut Call<'_>, args: Args<'_>) -> Outcome {
         // The lookup has failed before; if it succeeds now, reply with a syntax error.
         let error = match find(args.at(0)).filter(|_| args.len() > 1) {
             Some(found) if !call.is_allowed(found.row) => NO_DEBUG,
+            // For Redis, the subcommands of DEBUG are arguments.
+            Some(found)
+                if found.row.has(flag::LOOSE)
+                    && call.session.is_authenticated()
+                    && let Err(error) = authorize(call, found, args) =>
+            {
+                error
+            }
             _ => command::lookup(args).err().unwrap_or(Error::SYNTAX),
         };
         reject(call, args, error)
@@ -285,6 +300,7 @@ fn check_and_execute<'a, S: Service>(
     route_key: u64,
 ) -> Outcome {
     let refused = refusal(call, found)
+        .or_else(|| authorize(call, found, args).err())
         .or_else(|| command::check_debugging(call.session, found.row, args).err());
     if let Some(error) = refused {
         call.stats.rejected(found.id);
@@ -333,7 +349,7 @@ fn check_and_execute<'a, S: Service>(
 /// Returns why the client may not use a command now, if so.
 fn refusal(call: &Call<'_>, found: Found) -> Option<Error> {
     let (row, session) = (found.row, &*call.session);
-    if !session.user.may_run(found.id) {
+    if !session.is_authenticated() && !row.has(flag::NO_AUTH) {
         Some(if session.is_restricted() { DENIED } else { NOAUTH })
     } else if !call.is_allowed(row) {
         Some(NO_DEBUG)
@@ -349,6 +365,24 @@ fn refusal(call: &Call<'_>, found: Found) -> Option<Error> {
     } else {
         None
     }
+}
+
+/// Checks a request against the rules of its user. For EXEC, checks the queue again: they may have changed.
+#[inline]
+fn authorize(call: &mut Call<'_>, found: Found, args: Args<'_>) -> Result<(), Error> {
+    let (session, queue) = (&*call.session, call.session.queue.as_deref());
+    // It is too late for a transaction that nodes are executing.
+    if session.user.limits.is_none() || queue.is_some_and(|queue| queue.is_sent) {
+        return Ok(());
+    }
+    let context = if queue.is_some() { "multi" } else { "toplevel" };
+    let due = queue.filter(|_| found.row.route == Route::Transaction);
+    let mut requests = [(found, args)].into_iter().chain(due.into_iter().flat_map(command::queued));
+    let checked = requests.try_for_each(|(found, args)| {
+        call.server.authorize((&session.user, &session.client), (found.id, args), context)
+    });
+    // If this was a retry, the next request must not find its state.
+    checked.inspect_err(|_| *call.pending = None)
 }
 
 /// Returns whether a command has to wait for EXEC.

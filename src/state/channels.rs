@@ -341,6 +341,18 @@ impl Channels {
         subscribers.map(|subscriber| subscriber.client.kill()).count()
     }
 
+    /// Disconnects the clients that have a subscription for which a condition holds.
+    pub(super) fn close_if(&self, holds: impl Fn(&Client, Topic, &[u8]) -> bool) {
+        for topic in Topic::ALL {
+            for (name, subscribers) in self.of(topic).iter() {
+                let clients = subscribers.iter().map(|subscriber| &subscriber.client);
+                clients
+                    .filter(|client| holds(client, topic, name))
+                    .for_each(|client| client.kill());
+            }
+        }
+    }
+
     /// Marks the subscribers of a channel or pattern whose node has no room for a connection.
     pub(crate) fn note_surplus(&self, topic: Topic, name: &[u8]) {
         let all = self.of(topic);

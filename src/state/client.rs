@@ -9,6 +9,7 @@ mod unsent;
 
 use super::assignment::Assignment;
 use super::memory::Share;
+use super::user::{User, Users};
 use crate::resp::Proto;
 use crate::stats::now_us;
 use crate::store::Watch;
@@ -75,6 +76,8 @@ pub struct Client {
     text: Mutex<Option<Box<Text>>>,
     /// The length of the names, in bytes, if they are long.
     text_bytes: AtomicU32,
+    /// The current rules of its user, once it has a session.
+    user: parking_lot::Mutex<Option<Arc<User>>>,
     /// Pushed data.
     mailbox: Mailbox,
     /// Whether the last push found earlier data there. [`Client::take_more_pushed`] resets it.
@@ -125,6 +128,7 @@ impl Client {
             owed_since_ms: AtomicU64::new(0),
             text: Mutex::default(),
             text_bytes: AtomicU32::new(0),
+            user: Default::default(),
             mailbox: Mailbox::default(),
             has_several: AtomicBool::new(false),
             taken: AtomicU64::new(0),
@@ -140,6 +144,27 @@ impl Client {
     pub(crate) fn inner(now: u64) -> Arc<Self> {
         let share = Share::default();
         Arc::new(Client::new(0, "inner".to_owned(), "inner".to_owned(), now, share))
+    }
+
+    /// Returns its user, once it has a session.
+    pub(crate) fn user(&self) -> Option<Arc<User>> {
+        self.user.lock().clone()
+    }
+
+    /// Returns the name of its user.
+    pub(crate) fn user_name(&self) -> Vec<u8> {
+        self.user.lock().as_ref().map_or(crate::acl::DEFAULT, |user| &user.name).to_vec()
+    }
+
+    /// Takes the current rules of a new user, or else of its own. Closes the connection if the user has been deleted.
+    pub(super) fn update_user(&self, users: &Users, new: Option<&Arc<User>>) -> Arc<User> {
+        // Under the lock, a login cannot put back rules that a change has just replaced.
+        let mut own = self.user.lock();
+        let current = new.or(own.as_ref()).and_then(|user| users.current(user));
+        if current.is_none() {
+            self.kill();
+        }
+        own.insert(current.unwrap_or_else(|| users.anonymous.clone())).clone()
     }
 
     /// Returns whether it is the server itself.

@@ -3,6 +3,7 @@
 pub(super) mod queue;
 pub(super) mod watching;
 
+use super::access::may_listen;
 use super::logins::FAILURES_MAX;
 use super::{Caching, Client, LeaseGate, Queue, Server, Subscriptions, Topic, User, Watching};
 use crate::cluster::Challenge;
@@ -103,10 +104,17 @@ pub struct Session {
 impl Session {
     /// Creates the session of a new connection.
     pub fn new(client: Arc<Client>, server: &Server) -> Self {
+        // A session that stands in for that of a connection has its user.
+        let user = client.user().unwrap_or_else(|| {
+            let users = &server.users;
+            let first =
+                if client.is_inner() { Some(users.system.clone()) } else { server.open_user() };
+            client.update_user(users, first.as_ref().or(Some(&users.anonymous)))
+        });
         Session {
             proto: Proto::Resp2,
             db: 0,
-            user: server.users.get(client.is_inner() || !server.config.has_password()),
+            user,
             peer: Peer::Client,
             challenge: None,
             publications: None,
@@ -141,7 +149,8 @@ impl Session {
         self.client.set_name(String::new());
         self.set_db(0);
         self.set_proto(Proto::Resp2);
-        self.set_user(server.users.get(!server.config.has_password() && !self.restricted));
+        let user = server.open_user().filter(|_| !self.restricted);
+        self.set_user(server, user.as_ref().unwrap_or(&server.users.anonymous));
         (self.peer, self.challenge) = (Peer::Client, None);
         self.client.connection_state.note_coordinator(false);
         server.clients.drop_claim(&self.client);
@@ -243,7 +252,7 @@ impl Session {
     /// Logs in a coordinator of the cluster, after its proof.
     pub(crate) fn log_in_internal(&mut self, server: &Server) {
         self.peer = Peer::Member;
-        self.set_user(server.users.get(true));
+        self.set_user(server, &server.users.system);
         self.client.note_coordinator();
     }
 
@@ -281,14 +290,23 @@ impl Session {
         self.user.is_authenticated
     }
 
-    fn set_user(&mut self, user: Arc<User>) {
-        self.client.connection_state.note_login(user.is_authenticated);
-        self.user = user;
+    fn set_user(&mut self, server: &Server, user: &Arc<User>) {
+        self.user = self.client.update_user(&server.users, Some(user));
+        self.client.connection_state.note_login(self.user.is_authenticated);
     }
 
-    /// Logs in the default user.
-    pub(crate) fn log_in(&mut self, server: &Server) {
-        self.set_user(server.users.get(true));
+    /// Takes the new rules of its user, if they have changed.
+    #[inline]
+    pub(crate) fn refresh_user(&mut self, server: &Server) {
+        if self.user.is_outdated() {
+            self.user = self.client.update_user(&server.users, None);
+            self.closing |= !self.user.is_authenticated;
+        }
+    }
+
+    /// Logs in a user.
+    pub(crate) fn log_in(&mut self, server: &Server, user: &Arc<User>) {
+        self.set_user(server, user);
         if self.is_internal() {
             self.peer = Peer::Client;
             self.set_db(0);
@@ -336,7 +354,7 @@ impl Session {
     /// Restricts it to coordinators (protected mode).
     pub(crate) fn restrict(&mut self, server: &Server) {
         self.restricted = true;
-        self.set_user(server.users.get(false));
+        self.set_user(server, &server.users.anonymous);
     }
 
     /// Called when a coordinator sends no more requests: this node need not wait for its announcements any more.
@@ -362,6 +380,10 @@ impl Session {
         (self.monitoring, self.listens) = (true, true);
         self.client.note_monitor(true);
         server.monitors.add(&self.client);
+        if self.user.is_outdated() {
+            // The change came after the check of the request, and may have missed this monitor.
+            server.review_clients();
+        }
     }
 
     /// Records that a monitor also sees the commands of other coordinators' clients, until `relays` is dropped.
@@ -393,6 +415,10 @@ impl Session {
         if self.subscriptions.get_or_insert_default().add(topic, name) {
             self.keeps_names = true;
             server.channels_of(&self.client, topic, name).add(topic, name, &self.client);
+            // A change of its user after the check of the request may have missed this subscription.
+            if self.user.is_outdated() && !may_listen(&self.client, topic, name) {
+                self.client.kill();
+            }
             self.note_subscriptions();
         }
     }

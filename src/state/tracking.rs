@@ -40,6 +40,19 @@ impl Follower {
 
     /// Notifies the client that keys have changed; `None` means any key.
     pub(crate) fn invalidate(&self, keys: Option<&[&[u8]]>) {
+        let user = self.prefixes.as_ref().and_then(|_| self.client.user());
+        let Some((keys, user)) = keys.zip(user.filter(|user| user.limits.is_some())) else {
+            return self.send(keys);
+        };
+        // A broadcast must not tell the names of other users' keys.
+        let own: Vec<_> =
+            keys.iter().copied().filter(|key| user.permissions.have_key(key)).collect();
+        if !own.is_empty() {
+            self.send(Some(&own));
+        }
+    }
+
+    fn send(&self, keys: Option<&[&[u8]]>) {
         let mut output = Output::default();
         let target = match &self.redirect {
             Some(other) if other.has_left() => {

@@ -1,53 +1,198 @@
 //! Users, and the commands that each may run.
+//!
+//! A user's rules never change: a new [`User`] replaces it, and the old one loses its shortcuts. So the next request of
+//! each session takes the slow path, where the session finds the new one. Requests pay nothing else for that.
 
-use crate::spec::{Entry, flag};
+use crate::acl::{self, DEFAULT, Denial, Permissions, Rules};
+use crate::resp::{Args, Error};
+use crate::spec::Entry;
+use parking_lot::{Mutex, RwLock};
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 /// Maximum number of commands and subcommands.
 const COMMANDS_MAX: usize = 1024;
+/// Maximum number of coordinators' users that a node keeps compiled.
+const CARRIED_MAX: usize = 4096;
 
 /// The permissions of a session.
 pub struct User {
-    /// A bit for each command that it may run, by [`Entry::id`].
-    commands: [u64; COMMANDS_MAX / 64],
+    /// A bit for each command that needs no check, by [`Entry::id`].
+    shortcuts: [AtomicU64; COMMANDS_MAX / 64],
+    is_outdated: AtomicBool,
     /// False for clients that have not logged in yet.
     pub(super) is_authenticated: bool,
+    /// Stays when its rules change, but not when it is deleted and created again.
+    serial: u64,
+    /// Its stored line. `default` has none until it is defined.
+    line: Option<String>,
+    /// Its line without passwords, which its scripts take to nodes; `None` if it may do everything.
+    pub(crate) limits: Option<String>,
+    pub(crate) name: Vec<u8>,
+    pub(super) rules: Rules,
+    pub(super) permissions: Permissions,
+    commands: &'static [Entry],
 }
 
 impl User {
-    fn new<'a>(allowed: impl Iterator<Item = &'a Entry>, is_authenticated: bool) -> Arc<Self> {
-        let mut commands = [0; _];
-        allowed.for_each(|entry| commands[usize::from(entry.id / 64)] |= 1 << (entry.id % 64));
-        Arc::new(User { commands, is_authenticated })
+    fn new((name, rules): (Vec<u8>, Rules), commands: &'static [Entry]) -> Self {
+        static SERIAL: AtomicU64 = AtomicU64::new(0);
+        let (permissions, mut shortcuts) =
+            (Permissions::new(&rules, commands), [0; COMMANDS_MAX / 64]);
+        for entry in commands.iter().filter(|entry| permissions.always_allow(entry)) {
+            shortcuts[usize::from(entry.id / 64)] |= 1 << (entry.id % 64);
+        }
+        let limits = || acl::line_of(&name, &Rules { passwords: Vec::new(), ..rules.clone() });
+        User {
+            shortcuts: shortcuts.map(AtomicU64::new),
+            is_outdated: AtomicBool::new(false),
+            is_authenticated: true,
+            serial: SERIAL.fetch_add(1, Relaxed),
+            line: None,
+            limits: (!permissions.are_unlimited()).then(limits),
+            name,
+            rules,
+            permissions,
+            commands,
+        }
     }
 
-    /// Returns whether it may run the command with this id.
-    #[inline]
+    fn unlimited(commands: &'static [Entry]) -> Self {
+        User::new((DEFAULT.to_vec(), Rules::unlimited(Vec::new())), commands)
+    }
+
+    /// Returns whether it may run the command with this id, at least with some keys.
     pub fn may_run(&self, id: u16) -> bool {
-        self.commands.get(usize::from(id / 64)).is_some_and(|word| word >> (id % 64) & 1 == 1)
+        self.permissions.have_command(id)
+    }
+
+    /// Returns whether a command needs no check.
+    #[inline]
+    pub(crate) fn has_shortcut(&self, id: u16) -> bool {
+        let word = self.shortcuts.get(usize::from(id / 64));
+        word.is_some_and(|word| word.load(Relaxed) >> (id % 64) & 1 == 1)
+    }
+
+    /// Checks a request for the command with this id.
+    #[inline]
+    pub(crate) fn check(&self, id: u16, args: Args<'_>) -> Result<(), Denial> {
+        if self.has_shortcut(id) {
+            return Ok(());
+        }
+        self.permissions.check(&self.commands[usize::from(id)], args)
+    }
+
+    /// Returns whether it has been changed or deleted.
+    #[inline]
+    pub(super) fn is_outdated(&self) -> bool {
+        self.is_outdated.load(Relaxed)
+    }
+
+    /// Returns false for `default` while `requirepass` is its password.
+    pub(crate) fn is_defined(&self) -> bool {
+        self.line.is_some()
     }
 }
 
 /// The users of a server.
 pub(crate) struct Users {
-    /// May run every command.
-    default: Arc<User>,
+    /// Always includes `default`.
+    named: RwLock<BTreeMap<Vec<u8>, Arc<User>>>,
     /// Stands for clients that have not logged in yet.
-    anonymous: Arc<User>,
+    pub(super) anonymous: Arc<User>,
+    /// Stands for the server itself and the members of its cluster. No rule applies to it.
+    pub(crate) system: Arc<User>,
+    /// The users that scripts have come with, by [`User::limits`].
+    carried: Mutex<HashMap<Vec<u8>, Arc<User>>>,
+    /// Held while the users are changed or saved.
+    pub(crate) changing: Mutex<()>,
 }
 
 impl Users {
-    pub(super) fn new(commands: &[Entry]) -> Self {
-        let before_login = commands.iter().filter(|entry| entry.spec.has(flag::NO_AUTH));
+    pub(super) fn new(commands: &'static [Entry]) -> Self {
+        let anonymous = User::new((DEFAULT.to_vec(), Rules::default()), commands);
         Users {
-            default: User::new(commands.iter(), true),
-            anonymous: User::new(before_login, false),
+            named: RwLock::new([(DEFAULT.to_vec(), Arc::new(User::unlimited(commands)))].into()),
+            anonymous: Arc::new(User { is_authenticated: false, ..anonymous }),
+            system: Arc::new(User::unlimited(commands)),
+            carried: Mutex::default(),
+            changing: Mutex::default(),
         }
     }
 
-    /// Returns the user of a client.
-    pub(crate) fn get(&self, is_authenticated: bool) -> Arc<User> {
-        if is_authenticated { self.default.clone() } else { self.anonymous.clone() }
+    pub(crate) fn find(&self, name: &[u8]) -> Option<Arc<User>> {
+        self.named.read().get(name).cloned()
+    }
+
+    pub(crate) fn default_user(&self) -> Arc<User> {
+        self.find(DEFAULT).unwrap_or_else(|| self.anonymous.clone())
+    }
+
+    /// Returns all, in the order of their names.
+    pub(crate) fn all(&self) -> Vec<Arc<User>> {
+        self.named.read().values().cloned().collect()
+    }
+
+    /// Returns the defined users as they are stored.
+    pub(crate) fn text(&self) -> String {
+        let named = self.named.read();
+        named
+            .values()
+            .filter_map(|user| user.line.as_deref())
+            .flat_map(|line| [line, "\n"])
+            .collect()
+    }
+
+    /// Returns what has become of a user, unless it was deleted.
+    pub(super) fn current(&self, user: &Arc<User>) -> Option<Arc<User>> {
+        if !user.is_outdated() {
+            return Some(user.clone());
+        }
+        self.find(&user.name).filter(|now| now.serial == user.serial)
+    }
+
+    /// Replaces all users, or none. Returns whether any has been changed or deleted. Needs [`Users::changing`].
+    pub(super) fn replace(&self, text: &str) -> Result<bool, Error> {
+        let commands = self.system.commands;
+        let mut lines = BTreeMap::from([(DEFAULT.to_vec(), None)]);
+        lines.extend(acl::by_name(text)?.into_iter().map(|(name, line)| (name, Some(line))));
+        let (mut before, mut after) = (self.named.read().clone(), BTreeMap::new());
+        for (name, line) in lines {
+            let known = before.get(&name);
+            if known.is_some_and(|known| known.line.as_deref() == line) {
+                after.extend(before.remove_entry(&name));
+                continue;
+            }
+            let user = match line {
+                Some(line) => User::new(acl::parse_line(line)?, commands),
+                None => User::unlimited(commands),
+            };
+            let serial = known.map_or(user.serial, |known| known.serial);
+            after.insert(name, Arc::new(User { serial, line: line.map(str::to_owned), ..user }));
+        }
+        let mut named = self.named.write();
+        *named = after;
+        for user in before.values() {
+            user.is_outdated.store(true, Relaxed);
+            user.shortcuts.iter().for_each(|word| word.store(0, Relaxed));
+        }
+        Ok(!before.is_empty())
+    }
+
+    /// Returns the user that a coordinator has sent with a script.
+    pub(crate) fn carried(&self, limits: &[u8]) -> Result<Arc<User>, Error> {
+        let mut carried = self.carried.lock();
+        if let Some(user) = carried.get(limits) {
+            return Ok(user.clone());
+        }
+        let parsed = acl::parse_line(&String::from_utf8_lossy(limits))?;
+        let user = Arc::new(User::new(parsed, self.system.commands));
+        if carried.len() >= CARRIED_MAX {
+            carried.clear();
+        }
+        carried.insert(limits.to_vec(), user.clone());
+        Ok(user)
     }
 }
 
@@ -58,17 +203,14 @@ mod tests {
     #[test]
     fn a_client_may_only_log_in_or_leave_before_its_login() {
         let commands = crate::command::entries();
-        let allowed = |is_authenticated| -> Vec<&str> {
-            let user = Users::new(commands).get(is_authenticated);
-            commands
-                .iter()
-                .filter(|entry| user.may_run(entry.id))
-                .map(|entry| entry.full_name)
-                .collect()
+        let allowed = |user: &User| -> Vec<&str> {
+            let allowed = commands.iter().filter(|entry| user.has_shortcut(entry.id));
+            allowed.map(|entry| entry.full_name).collect()
         };
-        assert_eq!(allowed(true).len(), commands.len());
+        let users = Users::new(commands);
+        assert_eq!(allowed(&users.default_user()).len(), commands.len());
         assert_eq!(
-            allowed(false),
+            allowed(&users.anonymous),
             ["auth", "hello", "quit", "reset", "larder|challenge", "larder|prove"]
         );
     }

@@ -88,13 +88,13 @@ impl SlowLog {
 
 /// Returns the arguments of a command, with passwords redacted.
 pub(crate) fn redacted<'a>(spec: &Spec, args: Args<'a>) -> impl Iterator<Item = &'a [u8]> {
-    let mut secret = false;
+    let (mut secret, hides_all) = (false, spec.has(flag::SECRET));
     let (is_admin, logs_in) = (spec.has(flag::ADMIN), spec.has(flag::NO_AUTH));
     (0..args.len()).map(move |at| {
         // AUTH, HELLO 3 AUTH, CONFIG SET requirepass.
         let of_secret =
             at > 0 && is_admin && config::find(args.at(at - 1)).is_some_and(Param::is_secret);
-        let hidden = secret || of_secret;
+        let hidden = secret || of_secret || (hides_all && at > 1);
         secret |= logs_in && args.is(at, "AUTH");
         if hidden { REDACTED } else { args.at(at) }
     })

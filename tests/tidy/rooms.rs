@@ -5,7 +5,7 @@ use super::{report, root, sources};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The top-level modules. Each depends only on those after it. `src/lib.rs` lists the same order.
-const ROOMS: [&str; 27] = [
+const ROOMS: [&str; 29] = [
     "cli",
     "start",
     "client",
@@ -23,6 +23,7 @@ const ROOMS: [&str; 27] = [
     "report",
     "stats",
     "config",
+    "acl",
     "spec",
     "logging",
     "dump",
@@ -32,6 +33,7 @@ const ROOMS: [&str; 27] = [
     "collections",
     "net",
     "slot",
+    "glob",
     "short",
 ];
 

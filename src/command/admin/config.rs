@@ -1,8 +1,9 @@
 //! CONFIG: the parameters.
 
-use crate::command::glob::Pattern;
 use crate::command::row::Context;
+use crate::command::users::require_password;
 use crate::config::{Access, Config, Id, PARAMS, Param, SAVE, Scope, find_named};
+use crate::glob::Pattern;
 use crate::logging;
 use crate::resp::{Args, Error, Reply};
 use crate::state::{Role, Server};
@@ -96,6 +97,11 @@ pub(crate) fn set(
     {
         return Err(failed(param.name, "this cache keeps nothing on disk without --snapshot-dir"));
     }
+    if let Some((_, password)) =
+        changes.iter().find(|(param, _)| param.index == Id::Requirepass as usize)
+    {
+        require_password(cx.server, password)?;
+    }
     for (param, value) in changes {
         // `changes` has checked all values, so this cannot fail half-way.
         config.set(param, value).map_err(|reason| failed(param.name, &reason))?;
@@ -132,6 +138,7 @@ pub(crate) fn resetstat(
 ) -> Result<(), Error> {
     cx.keyspace.reset_stats();
     cx.server.stats.reset();
+    cx.server.denials.lock().reset_counts();
     cx.server.clients.memory.reset();
     cx.server.scripts.reset_evicted();
     reply.ok();

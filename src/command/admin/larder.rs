@@ -8,7 +8,8 @@ use crate::command::row::Context;
 use crate::command::types::streams::stream_id;
 use crate::report::{Form, Report};
 use crate::resp::{Args, Error, Reply};
-use crate::state::{Awaited, Need, Notice, Role, Waiter};
+use crate::state::{Awaited, Need, Notice, PROCESS_SECRET, Role, Server, User, Waiter};
+use std::sync::Arc;
 
 const NOT_INTRODUCED: Error = Error::new(
     "ERR this is for coordinators that have introduced themselves by LARDER CHALLENGE and LARDER PROVE",
@@ -122,7 +123,7 @@ fn check_name(cx: &Context<'_, '_>, wanted: &str) -> Result<(), Error> {
         return Err(Error::new("ERR this server is a coordinator, not a node"));
     }
     // No password is set that could be misused, or the client has already given it.
-    if !cx.server.config.has_password() || cx.session.is_authenticated() {
+    if !cx.server.has_password() || cx.session.is_authenticated() {
         return Ok(());
     }
     let own = &cx.session.client.laddr;
@@ -130,6 +131,19 @@ fn check_name(cx: &Context<'_, '_>, wanted: &str) -> Result<(), Error> {
     let text =
         || format!("ERR this server is {own}, not {wanted}: it must be named as it sees itself");
     if is_own { Ok(()) } else { Err(Error::from(text())) }
+}
+
+/// Returns what a coordinator may prove to know, and its user then. That of a fixed list logs in as `default`.
+fn secrets(server: &Server) -> Vec<(Secret, Arc<User>)> {
+    let (system, default) = (server.users.system.clone(), server.users.default_user());
+    if let Some(cluster) = server.cluster_handle() {
+        return vec![(cluster.secret.clone(), system)];
+    }
+    let rules = server.rules_of(&default);
+    let digests = rules.passwords.iter().map(Some).chain(rules.nopass.then_some(None));
+    let passwords = digests.filter(|_| rules.is_on).map(Secret::of_password);
+    let own = PROCESS_SECRET.map(|secret| (Secret::of_password(Some(&secret)), system));
+    passwords.map(|secret| (secret, default.clone())).chain(own).collect()
 }
 
 /// `LARDER PROVE proof`: answers the challenge. The reply is the proof of this node.
@@ -142,12 +156,10 @@ pub(crate) fn prove(
         return Err(Error::new("ERR LARDER PROVE without LARDER CHALLENGE"));
     };
     let coordinator = challenge.coordinator().to_owned();
-    let secret = match cx.server.cluster_handle() {
-        Some(cluster) => cluster.secret.clone(),
-        None => Secret::of_password(cx.server.config.password_digest().as_ref()),
-    };
-    let proved = challenge.prove(&secret, args.at(2)).filter(|_| cx.session.may_log_in());
-    let Some(own) = proved else {
+    let mut secrets = secrets(cx.server).into_iter();
+    let proved =
+        secrets.find_map(|(secret, user)| Some((challenge.try_secret(&secret, args.at(2))?, user)));
+    let Some((own, user)) = proved.filter(|_| cx.session.may_log_in()) else {
         cx.session.note_failed_login(cx.server);
         return Err(WRONGPASS);
     };
@@ -158,7 +170,7 @@ pub(crate) fn prove(
             cx.session.client.set_name("larder-coordinator".to_owned());
         }
     } else {
-        cx.session.log_in(cx.server);
+        cx.session.log_in(cx.server, &user);
         cx.session.introduce(&coordinator);
     }
     reply.bulk(own.as_bytes());
@@ -304,7 +316,7 @@ pub(crate) fn cluster(
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
     let cluster = cx.server.cluster_handle().ok_or(NO_MEMBER)?;
-    let warnings = cluster.warnings(cx.server.config.has_password());
+    let warnings = cluster.warnings(cx.server.has_password());
     let (overview, lost_keys, is_draining) =
         (Overview::of(cluster), cluster.lost_keys(), cluster.is_draining());
     let text = serde_json::to_string(&Description { overview, warnings, lost_keys, is_draining });

@@ -34,6 +34,12 @@ const SEVERAL_SLOTS: Error =
 /// they would consider the node down.
 const LINKS_MS: u64 = 50;
 
+/// Returns what a script gets for a command that its user may not run.
+#[cold]
+fn acl_failure(error: Error) -> Error {
+    Error::from(format!("ERR ACL failure in script:{}", &error.text()[error.code().len()..]))
+}
+
 /// Shows a request that runs a script to monitors, before the commands that the script calls.
 pub(crate) fn show_first(cx: &Context<'_, '_>, spec: &Spec, args: Args<'_>) {
     cx.server.show_from(&cx.session.client.addr, cx.session.db(), spec, args);
@@ -188,7 +194,7 @@ impl<'c, 'a, 's> ScriptHost<'c, 'a, 's> {
             }
             return Err(if known.is_some() { ARITY } else { UNKNOWN });
         };
-        let admitted = self.admit(&found.row.spec, args);
+        let admitted = self.admit(found.id, &found.row.spec, args);
         if let Err(error) = admitted {
             if let Some(stats) = &self.stats {
                 stats.rejected(found.id);
@@ -232,7 +238,7 @@ impl<'c, 'a, 's> ScriptHost<'c, 'a, 's> {
     }
 
     /// Checks whether the script may call a command now.
-    fn admit(&mut self, spec: &Spec, args: Args<'_>) -> Result<(), Error> {
+    fn admit(&mut self, id: u16, spec: &Spec, args: Args<'_>) -> Result<(), Error> {
         // These would change the environment that the script runs in.
         let never = flag::IMMEDIATE | flag::BARRIER | flag::SUBSCRIBED;
         let allows_all = || self.cx.server.scripts.allows_all.load(Relaxed);
@@ -242,6 +248,11 @@ impl<'c, 'a, 's> ScriptHost<'c, 'a, 's> {
         if is_denied || spec.has(flag::NO_MULTI) {
             return Err(NOT_ALLOWED);
         }
+        let session = &*self.cx.session;
+        self.cx
+            .server
+            .authorize((&session.user, &session.client), (id, args), "lua")
+            .map_err(acl_failure)?;
         if self.read_only && spec.flags & (flag::WRITE | flag::MAY_REPLICATE) != 0 {
             return Err(READ_ONLY);
         }
@@ -276,6 +287,12 @@ impl Host for ScriptHost<'_, '_, '_> {
 
     fn knows(&self, args: Args<'_>) -> bool {
         self.index.lookup(args).is_ok()
+    }
+
+    fn allows(&self, args: Args<'_>) -> bool {
+        self.index
+            .lookup(args)
+            .is_ok_and(|found| self.cx.session.user.check(found.id, args).is_ok())
     }
 
     fn is_killed(&mut self) -> bool {

@@ -3,11 +3,11 @@
 use super::caller::{ScriptHost, show_first};
 use super::engines::{keep_known, with_functions};
 use super::scripts::{check_keys, with_node};
-use crate::command::glob::Pattern;
 use crate::command::index::Index;
 use crate::command::pubsub::hand_back;
 use crate::command::row::Context;
 use crate::dump;
+use crate::glob::Pattern;
 use crate::resp::{Args, Error, Reply, parse_int};
 use crate::script::{Flags, Function, Invocation, Library, Metadata, digest};
 use crate::state::Server;

@@ -1,8 +1,8 @@
 //! Shared by the commands of sets, hashes and sorted sets: scans within a key, and random elements.
 
 use crate::collections::buckets::Seed;
-use crate::command::glob::Pattern;
 use crate::command::options::REPEATED_BYTES_MAX;
+use crate::glob::Pattern;
 use crate::resp::{Args, Error, Reply, parse_int};
 use std::collections::HashSet;
 

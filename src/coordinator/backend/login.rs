@@ -11,6 +11,7 @@ use super::socket::Socket;
 use crate::cluster::{Asked, NodeId, Secret, Versions};
 use crate::net::Stream;
 use crate::resp::{ArgsBuf, parse_int};
+use crate::state::PROCESS_SECRET;
 use anyhow::{Context, Result, anyhow, bail};
 use bytes::BytesMut;
 
@@ -152,9 +153,9 @@ pub(crate) async fn log_in(
         }
         Settings::List { password, name, .. } => {
             let digest = match password {
-                Some(NodePassword::OfNodes(nodes)) => {
-                    nodes.get(node.addr).and_then(|node| node.config.password_digest())
-                }
+                Some(NodePassword::OfNodes(nodes)) => nodes
+                    .get(node.addr)
+                    .and_then(|node| PROCESS_SECRET.or(node.config.password_digest())),
                 _ => None,
             };
             match handshake.prove_listed(digest, name).await? {

@@ -34,7 +34,7 @@ impl Settings {
         match self {
             Settings::List { password: None, .. } => true,
             Settings::List { password: Some(NodePassword::OfNodes(nodes)), .. } => {
-                nodes.get(addr).is_some_and(|node| !node.config.has_password())
+                nodes.get(addr).is_some_and(|node| !node.has_password())
             }
             _ => false,
         }

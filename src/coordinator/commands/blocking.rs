@@ -193,6 +193,11 @@ impl Waiting {
         if !watched.is_empty() {
             // The time for which the client was blocked does not count as latency.
             self.caller.started = Timestamp::now();
+            let (server, args) = (self.router.server(), self.blocked.request.args());
+            if let Err(error) = server.reauthorize(&self.client, self.found.id, args) {
+                self.tried = self.caller.started;
+                return Some(encode_error(&error));
+            }
         }
         let reply =
             if self.is_of_streams() { self.read(watched).await } else { self.pop(watched).await };

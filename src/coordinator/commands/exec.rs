@@ -10,7 +10,8 @@ use crate::coordinator::link::unsent::UnsentGuard;
 use crate::coordinator::plan::failure::NOT_SENT;
 use crate::coordinator::plan::gather::{Caller, Held, Sink, count};
 use crate::coordinator::plan::transaction::{self, Execute, Transaction};
-use crate::coordinator::plan::{Part, Stop};
+use crate::coordinator::plan::users::{NOT_ENFORCED, carried};
+use crate::coordinator::plan::{Part, Planned, Stop};
 use crate::coordinator::router::LinkChoice;
 use crate::coordinator::router::lane::{Lane, Lanes, gather};
 use crate::resp::{Args, Error};
@@ -85,7 +86,15 @@ impl Coordinator {
             },
         };
         let table = self.router.routes().shared_table();
-        let plan = |found, db, args: Args<'_>| self.router.plan(class, found, db, args);
+        let is_foreign = |part: &Part| !self.router.routes().is_larder(part.node);
+        let plan = |found, db, args: Args<'_>| match self.router.plan(class, found, db, args)? {
+            Planned::Parts(parts, _)
+                if carried(call.session, found).is_some() && parts.iter().any(is_foreign) =>
+            {
+                Err(Stop::Fail(NOT_ENFORCED))
+            }
+            planned => Ok(planned),
+        };
         let planned = transaction::plan(call.server, table, call.session, &queue, plan);
         let (mut transaction, mut parts) = match planned {
             Ok(planned) => planned,

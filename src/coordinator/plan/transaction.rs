@@ -8,6 +8,7 @@
 
 use super::failure::Failure;
 use super::merge::{Join, merged};
+use super::users::{as_user, carried};
 use super::{Part, Planned, Stop, one_slot};
 use crate::cluster::SlotTable;
 use crate::command::{
@@ -178,7 +179,13 @@ pub(crate) fn plan(
                         });
                     }
                     let group = &mut groups[index];
-                    if !is_flushed && let Some(request) = group.with_text(server, found, args) {
+                    let mut request =
+                        if is_flushed { None } else { group.with_text(server, found, args) };
+                    if let Some(rules) = carried(session, found) {
+                        request =
+                            Some(as_user(rules, request.as_ref().map_or(args, ArgsBuf::args)));
+                    }
+                    if let Some(request) = request {
                         part = Part::whole(part.node, part.db, request.args());
                     }
                     let element = group.push(&mut part, proto);

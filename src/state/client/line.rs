@@ -46,7 +46,7 @@ impl Client {
         format!(
             "id={} addr={} laddr={} fd={} name={} age={} idle={} flags={flags} db={} sub={} psub={} ssub={} \
              multi={} watch={} qbuf={query} qbuf-free=0 argv-mem=0 multi-mem={} rbs=0 rbp=0 obl={output} oll=0 \
-             omem={output} tot-mem={} events=r cmd={} user=default redir={} resp={} lib-name={} lib-ver={}",
+             omem={output} tot-mem={} events=r cmd={} user={} redir={} resp={} lib-name={} lib-ver={}",
             self.id,
             self.addr,
             self.laddr,
@@ -63,6 +63,7 @@ impl Client {
             self.queue_bytes.load(Relaxed),
             self.memory().max(query + output),
             command.map_or("NULL", |found| found.full_name),
+            String::from_utf8_lossy(&self.user_name()),
             if tracking == 0 { -1 } else { self.redirect.load(Relaxed) as i64 },
             self.proto.load(Relaxed),
             text.lib_name,

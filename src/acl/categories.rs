@@ -1,0 +1,71 @@
+//! What the names in rules such as `+@read` and `-config|set` stand for.
+
+use crate::spec::{Entry, Group, Lock, flag};
+
+/// The categories, in Redis's order.
+#[rustfmt::skip]
+pub(crate) const CATEGORIES: [&str; 21] = [
+    "keyspace", "read", "write", "set", "sortedset", "list", "hash", "string", "bitmap", "hyperloglog", "geo", "stream",
+    "pubsub", "admin", "fast", "slow", "blocking", "dangerous", "connection", "transaction", "scripting",
+];
+
+/// Categories and commands of Redis and Valkey that rules may name even if the table lacks them, so that their files load.
+const FOREIGN: &str = "@array @bloom @cms @cuckoo @json @search @tdigest @timeseries @topk \
+    bgrewriteaof clusterscan commandlog failover hotkeys increx lolwut migrate psync replconf replicaof restore-asking \
+    sentinel slaveof sync xcfgset xidmprecord xnack client|capa client|import-source script|show \
+    commandlog|get commandlog|len commandlog|reset module|load module|loadex module|unload \
+    cluster|addslots cluster|addslotsrange cluster|bumpepoch cluster|delslots cluster|delslotsrange cluster|failover \
+    cluster|flushslots cluster|forget cluster|meet cluster|migration cluster|replicate cluster|reset cluster|saveconfig \
+    cluster|set-config-epoch cluster|setslot cluster|slaves cluster|slot-stats";
+
+pub(super) fn is_foreign(name: &str) -> bool {
+    FOREIGN.split(' ').any(|known| known == name)
+}
+
+/// Returns the commands of a category. The subcommands of DEBUG and LARDER have the categories of these: `+@read` must
+/// not allow any of them.
+pub(crate) fn members<'a>(commands: &'a [Entry], category: &str) -> Vec<&'a Entry> {
+    let mut container = None;
+    let is_member = |entry: &&'a Entry| {
+        if entry.full_name == entry.spec.name {
+            container = Some(*entry).filter(|entry| entry.spec.has(flag::ADMIN));
+        }
+        categories(container.unwrap_or(entry)).contains(&category)
+    };
+    commands.iter().filter(is_member).collect()
+}
+
+/// Returns the ACL categories of a command, without the `@`, in Redis's order.
+pub(crate) fn categories(entry: &Entry) -> Vec<&'static str> {
+    let row = entry.spec;
+    // A container does nothing itself.
+    let is_of = |group| row.group == group && entry.subcommands == 0;
+    let sorts = is_of(Group::Generic) && row.lock == Lock::All;
+    let is_generic = is_of(Group::Generic) && !sorts && !row.has(flag::CONNECTION);
+    let is_of_all_keys = row.keys.is_none() && row.flags & (flag::WRITE | flag::READONLY) != 0;
+    let is_admin = row.has(flag::ADMIN) || row.has(flag::ACL_ADMIN);
+    let named = [
+        (is_generic || (is_of(Group::Server) && is_of_all_keys), "keyspace"),
+        (row.has(flag::READONLY) && !is_of(Group::Scripting), "read"),
+        (row.has(flag::WRITE), "write"),
+        (is_of(Group::Set) || sorts, "set"),
+        (is_of(Group::SortedSet) || sorts, "sortedset"),
+        (is_of(Group::List) || sorts, "list"),
+        (is_of(Group::Hash), "hash"),
+        (is_of(Group::String), "string"),
+        (is_of(Group::Bitmap), "bitmap"),
+        (is_of(Group::HyperLogLog), "hyperloglog"),
+        (is_of(Group::Geo), "geo"),
+        (is_of(Group::Stream), "stream"),
+        (row.has(flag::PUBSUB), "pubsub"),
+        (is_admin, "admin"),
+        (row.has(flag::FAST), "fast"),
+        (!row.has(flag::FAST), "slow"),
+        (row.has(flag::BLOCKING), "blocking"),
+        (row.has(flag::DANGEROUS) || is_admin, "dangerous"),
+        (row.has(flag::CONNECTION) || is_of(Group::Connection), "connection"),
+        (is_of(Group::Transactions), "transaction"),
+        (is_of(Group::Scripting), "scripting"),
+    ];
+    named.into_iter().filter(|(holds, _)| *holds).map(|(_, name)| name).collect()
+}
