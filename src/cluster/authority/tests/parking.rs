@@ -104,9 +104,10 @@ fn the_time_for_a_missing_node_counts_while_all_others_are_ready() {
 
 #[test]
 fn a_handover_ends_before_the_slots_are_parked() {
-    let (mut tester, now) = Tester::with_a_third();
-    tester.copy(now + 10, 1, true);
-    assert!(tester.copy(now + 20, 2, true) > 0);
+    let (mut tester, joined) = Tester::with_a_third();
+    let now = joined + 100;
+    tester.copy(now, 1, true);
+    assert_eq!(tester.copy(now, 2, true), usize::from(THIRD));
     tester.authority.begin_stop(now + 20, Order { number: 1, is_forced: false });
     for node in 1..4 {
         tester
