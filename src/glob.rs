@@ -6,15 +6,14 @@
 //! steps for literal text, and n steps per 64 elements of a part with classes or `?` (see [`segment`]). A long match
 //! can be interrupted and resumed.
 
+mod element;
 mod segment;
 
+use element::{Element, Set, contains, element};
 use segment::{KEPT_BLOCKS, Scan, Search, Segment};
 
 /// Classes of at least this many bytes are cached as sets; parsing a shorter one again is faster than a lookup.
 const LONG_CLASS: usize = 16;
-
-/// A bitmap of the bytes that a class matches.
-type Set = [u64; 4];
 
 /// A parsed pattern.
 pub(crate) struct Pattern {
@@ -48,15 +47,6 @@ pub(crate) struct Progress {
     text: usize,
     /// The search for a segment, if it was interrupted.
     scan: Option<Box<Scan>>,
-}
-
-/// An element of a pattern.
-enum Element {
-    Star,
-    /// `?`
-    Any,
-    Literal(u8),
-    Class(Set),
 }
 
 /// Returns whether `text` matches `pattern`, for patterns that are used only once.
@@ -208,57 +198,6 @@ impl Pattern {
         };
         is_match.then_some(len)
     }
-}
-
-/// Parses the first element of a non-empty pattern. Returns its length and the element.
-fn element(pattern: &[u8]) -> (usize, Element) {
-    match pattern {
-        [b'*', ..] => (1, Element::Star),
-        [b'?', ..] => (1, Element::Any),
-        [b'\\', escaped, ..] => (2, Element::Literal(*escaped)),
-        [b'[', ..] => {
-            let (len, set) = parse_class(pattern);
-            (len, Element::Class(set))
-        }
-        [literal, ..] => (1, Element::Literal(*literal)),
-        [] => (0, Element::Star),
-    }
-}
-
-fn contains(set: &Set, byte: u8) -> bool {
-    set[usize::from(byte / 64)] >> (byte % 64) & 1 == 1
-}
-
-/// Parses the class at the start of a pattern. Returns its length, and the bytes that it matches.
-fn parse_class(pattern: &[u8]) -> (usize, Set) {
-    let negated = pattern.get(1) == Some(&b'^');
-    let (mut at, mut set) = (1 + usize::from(negated), [0u64; 4]);
-    let mut add = |byte: u8| set[usize::from(byte / 64)] |= 1 << (byte % 64);
-    loop {
-        match &pattern[at..] {
-            // A class that is never closed ends with the pattern.
-            [] => break,
-            [b'\\', escaped, ..] => {
-                add(*escaped);
-                at += 2;
-            }
-            [b']', ..] => {
-                at += 1;
-                break;
-            }
-            [low, b'-', high, ..] => {
-                // Redis compares the ends as `char`, which is signed on x86-64.
-                let (low, high) = (*low as i8, *high as i8);
-                (low.min(high)..=low.max(high)).for_each(|byte| add(byte as u8));
-                at += 3;
-            }
-            [literal, ..] => {
-                add(*literal);
-                at += 1;
-            }
-        }
-    }
-    (at, if negated { set.map(|bits| !bits) } else { set })
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@
 //! A longer segment is split into blocks of 64 elements, which are matched one after another against the whole text.
 //! Each block leaves a bitmap of the positions where it ended, at which the next block may begin.
 
-use super::{Element, Set, contains, element};
+use super::element::{Element, Set, contains, element};
 use memchr::memmem::Finder;
 
 /// Elements per block.
