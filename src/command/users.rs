@@ -17,6 +17,10 @@ const NO_FILE: Error = Error::new(
     "ERR This Redis instance is not configured to use an ACL file. Start it with --aclfile FILE.",
 );
 
+const WOULD_OPEN: Error = Error::new(
+    "ERR the ACL file lacks the user default, which would then need no password: add it. No user was changed.",
+);
+
 fn all_channels(server: &Server) -> bool {
     server.config.number_of(ACL_PUBSUB_DEFAULT) == 0
 }
@@ -46,7 +50,12 @@ pub(crate) fn acl_change(server: &Server, args: Args<'_>) -> Result<Change, Erro
     if args.is(1, "LOAD") {
         file(server)?;
         let unchanged = |reason| Error::from(format!("ERR {reason}. No user was changed."));
-        return configured_users(server).map(Change::Load).map_err(unchanged);
+        let text = configured_users(server).map_err(unchanged)?;
+        let is_closed_by_acl = server.has_password() && !server.config.has_password();
+        if is_closed_by_acl && !acl::by_name(&text)?.contains_key(DEFAULT) {
+            return Err(WOULD_OPEN);
+        }
+        return Ok(Change::Load(text));
     }
     // A member without a password must not open the others by accident.
     let inherited = Some(server.config.password_digests())

@@ -102,6 +102,7 @@ fn requirepass_holds_until_default_gets_another_password() {
     admin.cmd("CONFIG SET requirepass \"\"");
     for rules in [">fourth", "nopass off"] {
         admin.cmd(&format!("ACL SETUSER default {rules}"));
+        refused(&mut admin, "ACL LOAD", "lacks the user default");
         assert!(!proves(None), "{rules}");
     }
 }
