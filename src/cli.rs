@@ -55,6 +55,7 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode> {
     match matches.subcommand() {
         Some(("client", matches)) => client::run(target::client_options(matches)?),
         Some(("import", matches)) => import::run(matches),
+        Some(("export", matches)) => export(matches),
         Some(("stats", matches)) => {
             let (addr, view) = stats_view(matches)?;
             stats::run(&target::options(addr, matches)?, &view)
@@ -97,6 +98,22 @@ fn change_voters(matches: &ArgMatches) -> Result<ExitCode> {
     };
     let login = login_options(matches)?;
     voters::change(&login, action, &text(matches, "coordinator"))
+}
+
+fn export(matches: &ArgMatches) -> Result<ExitCode> {
+    let file = matches.get_one::<std::path::PathBuf>("file").context("no file")?;
+    let word = file.to_string_lossy();
+    if word == "-"
+        || word.contains("://")
+        || !word.contains('/') && crate::config::port_of(&word).is_some()
+    {
+        bail!(Misuse(
+            "the last argument must name a file, as in `larder export HOST:PORT dump.rdb`"
+                .to_owned()
+        ));
+    }
+    let field_ttls = matches.get_one::<String>("field-ttls").map(String::as_str);
+    client::export::run(&login_options(matches)?, file, field_ttls)
 }
 
 /// Reports invalid usage in the format in which clap reports other errors.

@@ -4,6 +4,7 @@ pub mod cluster;
 mod complete;
 mod connection;
 mod execute;
+pub(crate) mod export;
 mod format;
 mod help;
 mod human;

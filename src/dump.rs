@@ -10,6 +10,7 @@ mod lzf;
 mod packed;
 mod parts;
 pub(crate) mod rdb;
+pub(crate) mod rdb_writer;
 mod read;
 mod scalars;
 mod streams;

@@ -11,6 +11,7 @@ mod connection;
 mod cores;
 pub(crate) mod descriptors;
 mod dispatch;
+pub(crate) mod export;
 mod handle;
 mod heartbeats;
 mod input;

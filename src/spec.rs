@@ -165,6 +165,8 @@ pub mod flag {
     pub(crate) const PATTERNS: u64 = 1 << 39;
     /// Any argument of this subcommand may be a password.
     pub(crate) const SECRET: u64 = 1 << 40;
+    /// Turns the connection into an export. Needs [`BARRIER`].
+    pub(crate) const EXPORTS: u64 = 1 << 47;
     /// May trim the stream that it adds to.
     pub(crate) const TRIMS: u64 = 1 << 32;
     /// Redis allows it while it loads its data. Only COMMAND uses this flag and the next two.

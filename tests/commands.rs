@@ -21,6 +21,7 @@ mod dumps;
 mod events;
 mod exec_checks;
 mod expiry;
+mod exports;
 mod failed_exec;
 mod field_expiry;
 mod freeing;

@@ -9,6 +9,7 @@ mod client;
 mod cluster;
 mod commands;
 mod docs;
+mod export;
 mod failure;
 mod import;
 mod installing;

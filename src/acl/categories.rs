@@ -11,8 +11,8 @@ pub(crate) const CATEGORIES: [&str; 21] = [
 
 /// Categories and commands of Redis and Valkey that rules may name even if the table lacks them, so that their files load.
 const FOREIGN: &str = "@array @bloom @cms @cuckoo @json @search @tdigest @timeseries @topk \
-    bgrewriteaof clusterscan commandlog failover hotkeys increx lolwut migrate psync replconf replicaof restore-asking \
-    sentinel slaveof sync xcfgset xidmprecord xnack client|capa client|import-source script|show \
+    bgrewriteaof clusterscan commandlog failover hotkeys increx lolwut migrate replicaof restore-asking \
+    sentinel slaveof xcfgset xidmprecord xnack client|capa client|import-source script|show \
     commandlog|get commandlog|len commandlog|reset module|load module|loadex module|unload \
     cluster|addslots cluster|addslotsrange cluster|bumpepoch cluster|delslots cluster|delslotsrange cluster|failover \
     cluster|flushslots cluster|forget cluster|meet cluster|migration cluster|replicate cluster|reset cluster|saveconfig \

@@ -4,6 +4,7 @@ use super::help::{self, flag};
 use super::{target, values, variables};
 use crate::client::{self, stats};
 use crate::config::{PARAMS, Scope};
+use crate::dump::rdb_writer::FieldTtls;
 use clap::{Arg, ArgAction, Command, value_parser};
 
 /// Returns the definition of the whole command line.
@@ -18,7 +19,7 @@ pub fn command() -> Command {
         )
         .subcommand_required(true)
         .arg_required_else_help(true)
-        .subcommands([up(), node(), coordinator(), cluster(), client(), stats(), import()]);
+        .subcommands([up(), node(), coordinator(), cluster(), client(), stats(), import(), export()]);
     variables::give(larder)
 }
 
@@ -275,6 +276,34 @@ fn client() -> Command {
 
 fn import() -> Command {
     super::import::command().arg(server()).args(login())
+}
+
+fn export() -> Command {
+    Command::new("export")
+        .about("Save all keys and functions as an RDB file that Redis and Valkey load")
+        .after_help(
+            "Examples:\n  larder export 127.0.0.1:6379 dump.rdb\n  larder export 127.0.0.1:6379 dump.rdb --field-ttls \
+             valkey\n\nA coordinator exports its whole cluster, a node its own keys. Clients may go on writing: each key is \
+             saved as of some moment during the export.\n\nExit code:\n  0  the file is complete\n  1  the export has \
+             failed; an existing file is unchanged\n  2  the command line is wrong",
+        )
+        .allow_missing_positional(true)
+        .arg(server())
+        .arg(
+            Arg::new("file")
+                .value_name("FILE")
+                .required(true)
+                .value_parser(value_parser!(std::path::PathBuf))
+                .help("File to create or replace"),
+        )
+        .arg(
+            flag("field-ttls", None, "For hash fields with a TTL: redis, valkey, drop or refuse\nWith redis, only Redis 7.4 and later loads the file; with valkey, only Valkey 9 and later. drop keeps the fields without their TTLs. Default: the server's export-field-ttls.")
+                .value_name("CHOICE")
+                .value_parser(FieldTtls::NAMES)
+                .hide_possible_values(true)
+                .help_heading(help::OUTPUT),
+        )
+        .args(login())
 }
 
 fn stats() -> Command {

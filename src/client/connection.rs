@@ -191,6 +191,12 @@ impl Connection {
         Ok(reply)
     }
 
+    /// Gives [`Connection::receive`] a timeout: this one, or the user's if that is longer.
+    pub(super) fn allow_silence(&mut self, least: Duration) -> Result<()> {
+        self.timeout = self.timeout.max(least);
+        self.set_timeout(Some(self.timeout))
+    }
+
     fn set_timeout(&self, timeout: Option<Duration>) -> Result<()> {
         if let Some(socket) = &self.socket {
             socket.set_timeout(timeout)?;

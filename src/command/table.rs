@@ -16,7 +16,7 @@ use super::types::{geo, geo_search, hyperloglog, lists};
 use super::types::{hash_expiry, hashes, sets, strings};
 use super::types::{zset_algebra, zset_ranges, zsets};
 use super::{clients, cluster, connection, expire, introspect, keys};
-use super::{databases, dump};
+use super::{databases, dump, export};
 use super::{replicas, tracking, transactions, users};
 use crate::resp::{Args, Error};
 use crate::spec::flag::*;
@@ -630,6 +630,9 @@ pub static COMMANDS: &[Command] = &[
         help(Group::Server),
         local(("list", 2, ADMIN | NO_SCRIPT | ANY_ORDER, "4.0.0", "", "Lists the modules: none."), Group::Server, server::module_list),
     ]),
+    local(("sync", 1, ADMIN | READS_ALL | NO_ASYNC_LOADING | NO_MULTI | NO_SCRIPT | BARRIER | EXPORTS, "1.0.0", "", "Sends all keys as an RDB file, for `redis-cli --rdb`. Refuses replicas."), Group::Server, export::refuse),
+    local(("psync", -3, ADMIN | READS_ALL | NO_ASYNC_LOADING | NO_MULTI | NO_SCRIPT, "2.8.0", "replicationid offset", "Refuses a replica, since changes are not sent."), Group::Server, export::refuse),
+    local(("replconf", -1, ADMIN | NO_SCRIPT | ALLOW_BUSY | ANYTIME, "3.0.0", "[option value [option value ...]]", "Sets options for SYNC."), Group::Server, export::replconf),
     of_clients(("monitor", -1, ADMIN | READS_ALL | NO_SCRIPT | ANYTIME, "1.0.0", "[CLUSTER]", "Streams the commands of all clients of this server as they are executed; with CLUSTER those of all coordinators' clients."), Group::Server, Merge::Own, connection::monitor),
     local(("role", 1, FAST | ACL_ADMIN | NO_SCRIPT | ANYTIME, "2.8.12", "", "Returns the replication role: a master without replicas."), Group::Server, server::role),
     row(("save", 1, ADMIN | NO_ASYNC_LOADING | DANGEROUS | NO_MULTI | NO_SCRIPT | BARRIER | SAVES, "1.0.0", "", "Saves a snapshot and waits for it, while other clients are served."), Group::Server, Keys::NONE, Route::AllNodes(Merge::AllOk), Lock::None, saving::save),
@@ -722,6 +725,7 @@ pub static COMMANDS: &[Command] = &[
         local(("digest", 3, ADMIN | NO_MULTI | NO_SCRIPT | ALLOW_BUSY, "7.4.0", "latest", "Returns a checksum of the function libraries, the time of the latest change, and how often the scripts were flushed, for a coordinator that compares them with its own."), Group::Cluster, libraries::compare),
         on(&[GET], keyed(("dump", 4, ADMIN | READONLY | VALUE, "7.4.0", "key bytes", "Like DUMP, but refuses a value that takes more bytes of memory than this."), Group::Generic, Keys::SUBCOMMAND, dump::dump_limited)),
         local(("epoch", 3, ADMIN | FAST | NO_SCRIPT | ALLOW_BUSY, "7.4.0", "epoch", "Announces the epoch of the slot table by which a coordinator routes the requests that follow."), Group::Cluster, larder::epoch),
+        local(("export", -2, ADMIN | READS_ALL | NO_MULTI | NO_SCRIPT | BARRIER | EXPORTS, "7.4.0", "[REFUSE | REDIS | VALKEY | DROP] [FEED]", "Sends all keys as an RDB file, in parts and with the progress, for `larder export`. Then closes the connection."), Group::Cluster, export::refuse),
         local(("flushed", 2, ADMIN | NO_MULTI | NO_SCRIPT, "7.4.0", "", "Returns a bit set of the databases that were flushed or swapped after this connection copied keys to them."), Group::Cluster, import::flushed),
         local(("forgo", 4, ADMIN | NO_MULTI | NO_SCRIPT | LOCKING, "7.4.0", "number key", "Cancels an AWAIT."), Group::Cluster, larder::forgo_key),
         help(Group::Cluster),

@@ -3,6 +3,7 @@
 
 use super::param::{Access, Effect, Kind, Param, Scope};
 use super::value::{save_rules, shutdown_options};
+use crate::dump::rdb_writer::FieldTtls;
 
 /// A parameter, and how the help shows its flag.
 pub(crate) struct Row {
@@ -48,4 +49,6 @@ pub(crate) const ROWS: &[Row] = &[
         "With nosave, Ctrl-C writes no final snapshot\nThe options now and force have no effect."),
     row("Memory", ("shutdown-on-sigterm", "OPTIONS"), (Kind::Form(shutdown_options), "default"), (Scope::Server, Access::RunTime),
         "With nosave, SIGTERM writes no final snapshot\nThe options now and force have no effect."),
+    row("Memory", ("export-field-ttls", "CHOICE"), (Kind::Choice(&FieldTtls::NAMES), "refuse"), (Scope::Server, Access::RunTime),
+        "How hash fields with a TTL are exported: redis, valkey, drop or refuse\nRedis and Valkey have no common format for them. It applies to `redis-cli --rdb`, and to `larder export` without --field-ttls."),
 ];

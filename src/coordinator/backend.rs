@@ -8,7 +8,7 @@ pub(super) mod joining;
 mod lag;
 pub(super) mod lane_pool;
 pub(super) mod libraries;
-mod login;
+pub(super) mod login;
 pub(super) mod reply;
 pub(super) mod settings;
 pub(super) mod side;

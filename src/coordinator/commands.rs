@@ -3,6 +3,7 @@
 
 mod blocking;
 mod exec;
+mod export;
 mod flushing;
 mod leaving;
 mod lookups;
@@ -29,6 +30,7 @@ use crate::server::{Call, Outcome, Queue, Replies, Service, Usage};
 use crate::stats::Timestamp;
 use crate::store::Keyspace;
 use bytes::Bytes;
+use export::Nodes;
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
@@ -325,6 +327,10 @@ impl Coordinator {
             Route::Unsubscribe => self.update_subscriptions(call, found, args),
             Route::Coordinators(merge) => self.ask_peers(call, found, args, merge),
             Route::Authority => self.ask_authority(call, found, args),
+            Route::Local if found.row.has(flag::EXPORTS) => {
+                let nodes = Nodes::new(self.router.server().clone(), self.router.settings.clone());
+                call.export(args, Some(Box::new(nodes)))
+            }
             // EXEC gets here only without MULTI.
             Route::Local | Route::Transaction => {
                 let since = Self::first_try(call);

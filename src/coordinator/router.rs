@@ -58,7 +58,7 @@ impl LinkChoice {
 
 /// The router of a coordinator's worker.
 pub(crate) struct Router {
-    settings: Arc<Settings>,
+    pub(super) settings: Arc<Settings>,
     controls: Arc<Controls>,
     server: Arc<Server>,
     worker: usize,

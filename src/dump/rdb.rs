@@ -16,14 +16,14 @@ use std::io::{self, BufRead};
 const KEY_METADATA: u8 = 243;
 const SLOT_SIZES: u8 = 244;
 const MODULE_DATA: u8 = 247;
-const IDLE: u8 = 248;
-const FREQUENCY: u8 = 249;
-const FIELD: u8 = 250;
+pub(super) const IDLE: u8 = 248;
+pub(super) const FREQUENCY: u8 = 249;
+pub(super) const FIELD: u8 = 250;
 const SIZES: u8 = 251;
-const DEADLINE_MS: u8 = 252;
+pub(super) const DEADLINE_MS: u8 = 252;
 const DEADLINE_S: u8 = 253;
-const DATABASE: u8 = 254;
-const END: u8 = 255;
+pub(super) const DATABASE: u8 = 254;
+pub(crate) const END: u8 = 255;
 
 /// The first version with a checksum.
 const VERSION_CHECKED: u16 = 5;

@@ -24,6 +24,16 @@ const IDEMPOTENT: Refusal =
 /// Appends a stream in a format: [`kind::STREAM_2`] of redis-server 7.0, or [`kind::STREAM_3`], which also has the times at
 /// which consumers were last active.
 pub(super) fn write(out: &mut Vec<u8>, stream: &Stream, kind: u8) {
+    write_spilling(out, stream, kind, &mut |_| {});
+}
+
+/// Does the same. Now and then, `spill` may take what has been written.
+pub(super) fn write_spilling(
+    out: &mut Vec<u8>,
+    stream: &Stream,
+    kind: u8,
+    spill: &mut impl FnMut(&mut Vec<u8>),
+) {
     let log = &stream.log;
     out.push(kind);
     number(out, log.len().div_ceil(ENTRIES) as u64);
@@ -59,6 +69,7 @@ pub(super) fn write(out: &mut Vec<u8>, stream: &Stream, kind: u8) {
         let bytes = list.finish();
         number(out, bytes.len() as u64);
         out.extend_from_slice(&bytes);
+        spill(out);
     }
     number(out, log.len() as u64);
     for of in [log.last_id(), log.first_id(), log.max_deleted_id()] {
@@ -66,10 +77,10 @@ pub(super) fn write(out: &mut Vec<u8>, stream: &Stream, kind: u8) {
     }
     number(out, log.added() as u64);
     number(out, stream.groups_len() as u64);
-    stream.groups().for_each(|one| group(out, one, kind));
+    stream.groups().for_each(|one| group(out, one, kind, spill));
 }
 
-fn group(out: &mut Vec<u8>, group: GroupRef<'_>, kind: u8) {
+fn group(out: &mut Vec<u8>, group: GroupRef<'_>, kind: u8, spill: &mut impl FnMut(&mut Vec<u8>)) {
     string(out, group.name());
     id(out, group.last_id());
     number(out, group.entries_read().unwrap_or(-1) as u64);
@@ -78,6 +89,7 @@ fn group(out: &mut Vec<u8>, group: GroupRef<'_>, kind: u8) {
         raw_id(out, pending.id);
         out.extend_from_slice(&pending.time.to_le_bytes());
         number(out, pending.count);
+        spill(out);
     }
     number(out, group.consumers_len() as u64);
     for consumer in group.consumers() {
@@ -87,7 +99,10 @@ fn group(out: &mut Vec<u8>, group: GroupRef<'_>, kind: u8) {
             out.extend_from_slice(&consumer.active.unwrap_or(u64::MAX).to_le_bytes());
         }
         number(out, consumer.pending as u64);
-        group.pending_of(consumer.name, Id::ZERO).for_each(|pending| raw_id(out, pending.id));
+        group.pending_of(consumer.name, Id::ZERO).for_each(|pending| {
+            raw_id(out, pending.id);
+            spill(out);
+        });
     }
 }
 

@@ -8,6 +8,15 @@ use crate::store::Value;
 
 /// Appends a value.
 pub(super) fn value(out: &mut Vec<u8>, value: Value<'_>) {
+    value_spilling(out, value, &mut |_| {});
+}
+
+/// Appends a value. After each element, `spill` may take what has been written.
+pub(super) fn value_spilling(
+    out: &mut Vec<u8>,
+    value: Value<'_>,
+    spill: &mut impl FnMut(&mut Vec<u8>),
+) {
     match value {
         Value::Str(bytes) => {
             // Almost exactly the size of the payload, footer included.
@@ -17,21 +26,28 @@ pub(super) fn value(out: &mut Vec<u8>, value: Value<'_>) {
         }
         Value::Collection(Collection::List(list)) => {
             let len = begin(out, kind::LIST, list.len());
-            list.iter(0..len).for_each(|element| string(out, element));
+            list.iter(0..len).for_each(|element| {
+                string(out, element);
+                spill(out);
+            });
         }
         Value::Collection(Collection::Set(set)) => {
             begin(out, kind::SET, set.len());
-            set.iter().for_each(|member| string(out, member));
+            set.iter().for_each(|member| {
+                string(out, member);
+                spill(out);
+            });
         }
-        Value::Collection(Collection::Hash(hash)) => self::hash(out, hash),
+        Value::Collection(Collection::Hash(hash)) => self::hash(out, hash, spill),
         Value::Collection(Collection::Stream(stream)) => {
-            streams::write(out, stream, kind::STREAM_2)
+            streams::write_spilling(out, stream, kind::STREAM_2, spill)
         }
         Value::Collection(Collection::Zset(zset)) => {
             let len = begin(out, kind::ZSET_2, zset.len());
             for (member, score) in zset.iter(0..len) {
                 string(out, member);
                 out.extend_from_slice(&score.to_le_bytes());
+                spill(out);
             }
         }
     }
@@ -45,7 +61,7 @@ fn begin(out: &mut Vec<u8>, kind: u8, len: usize) -> usize {
 }
 
 /// Appends a hash, including expired fields. Expiring fields need the format of redis-server 7.4.
-fn hash(out: &mut Vec<u8>, hash: HashRef<'_>) {
+fn hash(out: &mut Vec<u8>, hash: HashRef<'_>, spill: &mut impl FnMut(&mut Vec<u8>)) {
     let first = hash.next_expiry();
     match first {
         Some(first) => {
@@ -61,5 +77,6 @@ fn hash(out: &mut Vec<u8>, hash: HashRef<'_>) {
         }
         string(out, field);
         string(out, value);
+        spill(out);
     }
 }

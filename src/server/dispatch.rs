@@ -1,5 +1,6 @@
 //! Dispatches requests to the service, after the checks that apply to every command, and queues those of a transaction.
 
+use super::export::{Job, Source};
 use super::input::Usage;
 use super::{DENIED, Queue, Replies, ReplyMode, Server, Session, replicas, saving};
 use crate::command::{self, Command, Found, Route, find, flag, with_node};
@@ -159,6 +160,20 @@ impl Call<'_> {
     pub fn reject_request(&mut self, error: Error) -> Outcome {
         self.refuse(with_node(error, self.session));
         Outcome::Refused
+    }
+
+    /// Accepts a request for an export, of a coordinator's `nodes` or else of the own keys. The connection executes no
+    /// further requests, and starts the job when it has sent its replies.
+    #[cold]
+    pub(crate) fn export(&mut self, args: Args<'_>, nodes: Option<Box<dyn Source>>) -> Outcome {
+        match Job::new(self.server, self.session, args, nodes) {
+            Ok(job) => {
+                *self.pending = Some(Box::new(job));
+                self.session.closing = true;
+                Outcome::Done { failed: false }
+            }
+            Err(error) => self.refuse(error),
+        }
     }
 
     /// Replies with an error.
@@ -337,6 +352,9 @@ fn check_and_execute<'a, S: Service>(
                 call.session.watching = None;
             }
             outcome
+        }
+        None if found.row.has(flag::EXPORTS) && call.server.store.is_some() => {
+            call.export(args, None)
         }
         None => service.execute(held, call, found, &args, route_key),
     };

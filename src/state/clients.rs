@@ -20,6 +20,8 @@ pub struct Clients {
     map: Mutex<BTreeMap<u64, Arc<Client>>>,
     /// The slot tables of connected coordinators.
     claims: Claims,
+    /// Each running export holds a reference.
+    pub(crate) exports: Arc<()>,
 }
 
 impl Clients {

@@ -85,6 +85,8 @@ pub struct Session {
     pub in_script: bool,
     /// SCRIPT DEBUG was refused, so the next script is, too.
     pub(crate) expects_debugger: bool,
+    /// What REPLCONF has set for SYNC, as bits.
+    pub(crate) sync_options: u8,
     monitoring: bool,
     /// On a coordinator: shows it the commands of other coordinators' clients, until this is dropped.
     relays: Option<Box<oneshot::Sender<()>>>,
@@ -132,6 +134,7 @@ impl Session {
             error_counted: false,
             in_script: false,
             expects_debugger: false,
+            sync_options: 0,
             monitoring: false,
             relays: None,
             subscriptions: None,
@@ -158,6 +161,7 @@ impl Session {
         (self.queue, self.watching) = (None, None);
         self.reply_mode = ReplyMode::On;
         (self.is_quiet, self.expects_debugger) = (false, false);
+        self.sync_options = 0;
         self.client.note_quiet(false);
         self.client.set_no_evict(false);
         self.stop_monitoring(server);

@@ -9,6 +9,7 @@ use super::settings::Settings;
 use crate::cluster::NodeId;
 use crate::command::scripting::libraries;
 use crate::config::Id;
+use crate::net::Stream;
 use crate::script::LibraryList;
 use crate::server::{Role, Server};
 use anyhow::{Result, anyhow};
@@ -128,13 +129,18 @@ async fn exchange(peer: Arc<Peer>) {
 async fn try_exchange(peer: &Peer) -> Result<()> {
     let node = Node { addr: &peer.addr, id: peer.id };
     let mut stream = connect_control(node, &peer.settings).await?;
+    exchange_on(&mut stream, &peer.server).await
+}
+
+/// Exchanges the libraries with a node, on a connection that is logged in.
+pub(crate) async fn exchange_on(stream: &mut Stream, server: &Server) -> Result<()> {
     let mut request = BytesMut::new();
-    libraries::notices_request(&peer.server).args().encode_into(&mut request);
-    let reply = converse(&mut stream, &request, 1).await?.swap_remove(0);
+    libraries::notices_request(server).args().encode_into(&mut request);
+    let reply = converse(stream, &request, 1).await?.swap_remove(0);
     let refused = || anyhow!("it answers: {}", String::from_utf8_lossy(&reply).trim_end());
     let found = elements(&reply).ok_or_else(refused)?;
     let words = found.into_iter().map(|range| text(&reply[range]).unwrap_or_default());
     let notices = libraries::read(words).map_err(|error| anyhow!("{}", error.text()))?;
-    libraries::follow(&peer.server, notices);
+    libraries::follow(server, notices);
     Ok(())
 }

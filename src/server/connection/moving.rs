@@ -8,6 +8,7 @@ use super::Connection;
 use super::worker::Worker;
 use crate::config::Id;
 use crate::server::dispatch::Service;
+use crate::server::export::Job;
 use crate::server::handle::{Arrival, Moving};
 use crate::state::TOO_MANY_CLIENTS;
 use std::io::IoSlice;
@@ -111,6 +112,16 @@ impl<S: Service> Serving<S> {
         Serving { connection: Some(connection), began: false, load }
     }
 
+    /// Hands the connection over to the thread of an export.
+    #[cold]
+    fn export(&mut self, job: Job) {
+        let Some(Connection { worker, stream, session, .. }) = self.connection.take() else {
+            return;
+        };
+        session.client.forget_descriptor();
+        job.start(worker.server.clone(), stream, session);
+    }
+
     /// Hands the connection over to another worker; keeps it if that refuses.
     #[cold]
     fn depart(&mut self, next: usize) {
@@ -171,6 +182,11 @@ impl<S: Service> Future for Serving<S> {
             tracing::debug!(client, %error, "connection lost");
         } else if let Some(next) = connection.moves_to {
             this.depart(next.into());
+        } else if let Some(pending) = connection.pending.take()
+            && let Ok(job) = pending.downcast()
+            && !connection.session.client.is_killed()
+        {
+            this.export(*job);
         }
         Poll::Ready(())
     }

@@ -29,6 +29,11 @@ pub struct SlotCursor {
 }
 
 impl SlotCursor {
+    /// Returns the beginning of a slot.
+    pub(crate) fn start_of(slot: u16) -> Self {
+        SlotCursor { slot, position: 0 }
+    }
+
     /// Returns the slot at which a cursor continues.
     pub fn slot_of(cursor: u64) -> u16 {
         (cursor >> POSITION_IN_SLOT_BITS) as u16 % SLOTS as u16

@@ -1,0 +1,160 @@
+//! `larder export`: saves the RDB file that a server sends.
+
+use super::Options;
+use super::connection::Connection;
+use super::human::{bytes, thousands};
+use super::outcome::{exit_code, remark};
+use super::progress::Progress;
+use super::reply::{Reply, with_advice};
+use crate::command::Exported;
+use crate::dump::rdb_writer::FieldTtls;
+use crate::logging::print_line;
+use crate::slot::SLOTS;
+use anyhow::{Context, Result, bail, ensure};
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::time::{Duration, Instant};
+use tokio::signal::unix::{SignalKind, signal};
+
+/// How long the server may be silent: longer than it waits for a node, so that it can name that.
+const SILENCE_MAX: Duration = Duration::from_secs(60);
+const PROGRESS_PERIOD: Duration = Duration::from_millis(500);
+
+/// Exports the keys of a server. Without `field_ttls`, its setting applies.
+pub(crate) fn run(options: &Options, path: &Path, field_ttls: Option<&str>) -> Result<ExitCode> {
+    exit_code(export(options, path, field_ttls).map(|()| true))
+}
+
+fn export(options: &Options, path: &Path, field_ttls: Option<&str>) -> Result<()> {
+    let (started, name) = (Instant::now(), path.display());
+    let mut connection = Connection::open(options)?;
+    let mut draft = Draft::create(path).with_context(|| format!("cannot write {name}"))?;
+    let words = ["LARDER", "EXPORT"].into_iter().chain(field_ttls);
+    connection.send(&words.map(Vec::from).collect::<Vec<_>>())?;
+    connection.allow_silence(SILENCE_MAX)?;
+    let summary = receive(&mut connection, &mut draft.file)
+        .with_context(|| format!("{name} was not written"))?;
+    let size = bytes(draft.commit().with_context(|| format!("cannot write {name}"))?);
+    let seconds = started.elapsed().as_secs_f64();
+    print_line(&format!("Exported to {name}: {size} in {seconds:.1} s"));
+    report(&summary);
+    Ok(())
+}
+
+fn receive(connection: &mut Connection, file: &mut File) -> Result<Exported> {
+    let addr = connection.addr().to_owned();
+    let (mut progress, mut shown) =
+        (Progress::new("of the keys are exported"), (-1, Instant::now()));
+    loop {
+        match connection.receive()? {
+            Some(Reply::Bulk(part)) => file.write_all(&part)?,
+            Some(Reply::Integer(percent @ 0..=100)) => {
+                if percent != shown.0 && shown.1.elapsed() >= PROGRESS_PERIOD {
+                    progress.show(percent as u8);
+                    shown = (percent, Instant::now());
+                }
+            }
+            Some(Reply::Status(json)) if json.starts_with(b"{") => {
+                return Ok(serde_json::from_slice(&json)?);
+            }
+            Some(Reply::Error(text)) if text.starts_with(b"ERR unknown") => {
+                bail!(
+                    "{addr} cannot export: upgrade it if it is Larder, or else use `redis-cli --rdb`"
+                )
+            }
+            Some(Reply::Error(text)) => {
+                let text = with_advice(&String::from_utf8_lossy(&text));
+                bail!("{addr}: {}", text.trim_start_matches("ERR "))
+            }
+            Some(_) => bail!("{addr} sends something other than an export"),
+            None => bail!("{addr} closed the connection before the export was complete"),
+        }
+    }
+}
+
+fn report(summary: &Exported) {
+    let field_ttls = FieldTtls::named(summary.field_ttls.as_bytes());
+    let (keys, expiring) = (thousands(summary.keys), thousands(summary.keys_with_ttl));
+    let readers = match field_ttls {
+        Some(FieldTtls::Redis) => "Redis 7.4 and later",
+        Some(FieldTtls::Valkey) => "Valkey 9.0 and later",
+        _ => "Redis 7.0 and later, Valkey",
+    };
+    print_line(&format!("  keys       {keys} ({expiring} with a TTL)"));
+    print_line(&format!("  databases  {}", summary.databases));
+    print_line(&format!("  libraries  {}", summary.libraries));
+    print_line(&format!("  loads in   {readers}"));
+    if field_ttls == Some(FieldTtls::Drop) && summary.fields_with_ttl > 0 {
+        let fields = thousands(summary.fields_with_ttl);
+        remark(&format!("hash fields whose TTL was dropped, so that they never expire: {fields}"));
+    }
+    if let Some(slots) = summary.only_slots {
+        remark(&format!(
+            "this node has only {slots} of its cluster's {SLOTS} slots: for all keys, export at a coordinator"
+        ));
+    }
+}
+
+/// A file that replaces another one when it is complete, and is removed otherwise.
+struct Draft {
+    file: File,
+    path: PathBuf,
+    target: PathBuf,
+}
+
+impl Draft {
+    fn create(target: &Path) -> Result<Self> {
+        // A symbolic link stays one.
+        let target = fs::canonicalize(target).or_else(|_| std::path::absolute(target))?;
+        let old = fs::metadata(&target).ok();
+        ensure!(old.as_ref().is_none_or(fs::Metadata::is_file), "it is not a regular file");
+        let path = target.with_added_extension(format!("{:08x}.partial", fastrand::u32(..)));
+        remove_at_signal(path.clone())?;
+        let file = File::options().write(true).create_new(true).mode(0o600).open(&path)?;
+        let draft = Draft { file, path, target };
+        if let Some(old) = old {
+            draft.file.set_permissions(old.permissions())?;
+        }
+        Ok(draft)
+    }
+
+    /// Returns its size.
+    fn commit(self) -> io::Result<u64> {
+        self.file.sync_all()?;
+        fs::rename(&self.path, &self.target)?;
+        if let Some(directory) = self.target.parent() {
+            File::open(directory)?.sync_all()?;
+        }
+        Ok(self.file.metadata()?.len())
+    }
+}
+
+impl Drop for Draft {
+    fn drop(&mut self) {
+        fs::remove_file(&self.path).ok();
+    }
+}
+
+/// Makes SIGINT and SIGTERM remove a file before they end the process.
+fn remove_at_signal(path: PathBuf) -> io::Result<()> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build()?;
+    let kinds = [SignalKind::interrupt(), SignalKind::terminate()];
+    let (mut interrupt, mut terminate) = {
+        let _entered = runtime.enter();
+        (signal(kinds[0])?, signal(kinds[1])?)
+    };
+    std::thread::Builder::new().spawn(move || {
+        let kind = runtime.block_on(async {
+            tokio::select! {
+                _ = interrupt.recv() => kinds[0],
+                _ = terminate.recv() => kinds[1],
+            }
+        });
+        fs::remove_file(path).ok();
+        std::process::exit(128 + kind.as_raw_value());
+    })?;
+    Ok(())
+}

@@ -1,0 +1,149 @@
+//! Both ends of the connection on which a node feeds the export of a coordinator.
+//!
+//! After `LARDER EXPORT choice FEED`, the node replies `+keys expiring-hashes`. The coordinator then sends orders: a
+//! database (1 byte), a first slot and an end (2 bytes each). The node answers each with frames: a tag, a length (4
+//! bytes), and content. Numbers are little-endian.
+
+use super::file::{Census, Key, PATIENCE, Sink};
+use super::keys::OwnKeys;
+use super::outlet::{Outlet, blocking, is_pause};
+use crate::dump::rdb_writer::{FieldTtls, PART_BYTES};
+use crate::net::Accepted;
+use crate::slot::SLOTS;
+use crate::store::DATABASES;
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use rustix::net::{RecvFlags, recv};
+use socket2::Socket;
+use std::io::{self, BufRead, BufReader, Read, Write};
+use std::ops::Range;
+
+/// Bytes of a record; none as a sign of life.
+const PART: u8 = 0;
+/// Ends a record: its fields with a TTL (8 bytes), whether it has one itself (1 byte), and its key.
+const KEY: u8 = 1;
+/// Ends an order: the first slot that is not complete.
+const REACHED: u8 = 2;
+/// The text of an error.
+const FAILED: u8 = 3;
+
+const GARBLED: &str = "it sends something other than an export";
+
+/// Executes the orders of a coordinator, which also reports any failure.
+pub(super) fn serve(mut outlet: Outlet, keys: &OwnKeys, field_ttls: FieldTtls) {
+    if let Err(error) = execute_orders(&mut outlet, keys, field_ttls) {
+        frame(&mut outlet, FAILED, &[format!("{error:#}").as_bytes()]).ok();
+        outlet.flush(&mut || Ok(())).ok();
+    }
+}
+
+fn execute_orders(outlet: &mut Outlet, keys: &OwnKeys, field_ttls: FieldTtls) -> Result<()> {
+    let census = keys.census();
+    write!(outlet.unsent, "+{} {}\r\n", census.keys, census.expiring_hashes)?;
+    loop {
+        outlet.flush(&mut || Ok(()))?;
+        let Ok([db, a, b, c, d]) = outlet.receive() else { return Ok(()) };
+        let slots = u16::from_le_bytes([a, b])..u16::from_le_bytes([c, d]);
+        let exists = usize::from(db) < DATABASES && usize::from(slots.end) <= SLOTS;
+        ensure!(exists && !slots.is_empty(), "there is no database {db} with the slots {slots:?}");
+        let reached = keys.walk((db, slots), field_ttls, outlet)?;
+        frame(outlet, REACHED, &[&reached.to_le_bytes()])?;
+    }
+}
+
+fn frame(outlet: &mut Outlet, tag: u8, content: &[&[u8]]) -> Result<()> {
+    let len = u32::try_from(content.iter().map(|part| part.len()).sum::<usize>())?;
+    outlet.unsent.push(tag);
+    outlet.unsent.extend_from_slice(&len.to_le_bytes());
+    content.iter().for_each(|part| outlet.unsent.extend_from_slice(part));
+    if outlet.unsent.len() < PART_BYTES { Ok(()) } else { outlet.flush(&mut || Ok(())) }
+}
+
+impl Sink for Outlet {
+    fn part(&mut self, bytes: &[u8]) -> Result<()> {
+        frame(self, PART, &[bytes])
+    }
+
+    fn end(&mut self, key: &Key<'_>) -> Result<()> {
+        frame(self, KEY, &[&key.fields_with_ttl.to_le_bytes(), &[key.has_ttl.into()], key.name])
+    }
+
+    fn tick(&mut self) -> Result<()> {
+        if self.is_due() {
+            self.part(&[])?;
+            self.flush(&mut || Ok(()))?;
+        }
+        Ok(())
+    }
+}
+
+/// What a node sends.
+pub(crate) enum Frame<'a> {
+    Part(&'a [u8]),
+    Key(Key<'a>),
+    Reached(u16),
+}
+
+/// The coordinator's end.
+pub(crate) struct Feed(BufReader<Socket>);
+
+impl Feed {
+    /// Begins on a connection that is logged in.
+    pub(crate) fn open(socket: Accepted, field_ttls: FieldTtls) -> Result<(Self, Census)> {
+        let mut socket = blocking(socket, PATIENCE)?;
+        socket.write_all(format!("LARDER EXPORT {} FEED\r\n", field_ttls.name()).as_bytes())?;
+        let (mut input, mut line) = (BufReader::with_capacity(PART_BYTES, socket), String::new());
+        input.by_ref().take(1024).read_line(&mut line).map_err(explain)?;
+        if line.starts_with("-ERR unknown") {
+            bail!("it runs an earlier release: upgrade it");
+        }
+        let numbers = line.trim_end().strip_prefix('+').and_then(|rest| rest.split_once(' '));
+        let (keys, hashes) = numbers.with_context(|| format!("it answers: {}", line.trim_end()))?;
+        let (keys, expiring_hashes) =
+            keys.parse().ok().zip(hashes.parse().ok()).context(GARBLED)?;
+        Ok((Feed(input), Census { keys, expiring_hashes, only_slots: None }))
+    }
+
+    pub(crate) fn order(&mut self, db: u8, slots: Range<u16>) -> Result<()> {
+        let ([a, b], [c, d]) = (slots.start.to_le_bytes(), slots.end.to_le_bytes());
+        self.0.get_mut().write_all(&[db, a, b, c, d]).map_err(explain)
+    }
+
+    /// Reads the next frame into a buffer.
+    pub(crate) fn read<'a>(&mut self, content: &'a mut Vec<u8>) -> Result<Frame<'a>> {
+        let mut head = [0; 5];
+        self.0.read_exact(&mut head).map_err(explain)?;
+        let [tag, len @ ..] = head;
+        let len = u64::from(u32::from_le_bytes(len));
+        content.clear();
+        self.0.by_ref().take(len).read_to_end(content).map_err(explain)?;
+        ensure!(content.len() as u64 == len, "it has closed the connection");
+        Ok(match (tag, &content[..]) {
+            (PART, bytes) => Frame::Part(bytes),
+            (KEY, bytes) => {
+                let (&[fields @ .., has_ttl], name) =
+                    bytes.split_first_chunk::<9>().context(GARBLED)?;
+                let fields_with_ttl = u64::from_le_bytes(fields);
+                Frame::Key(Key { name, has_ttl: has_ttl != 0, fields_with_ttl })
+            }
+            (REACHED, &[a, b]) => Frame::Reached(u16::from_le_bytes([a, b])),
+            (FAILED, text) => bail!("{}", String::from_utf8_lossy(text)),
+            _ => bail!(GARBLED),
+        })
+    }
+
+    /// Returns whether the node is known to have closed the connection. Does not wait.
+    pub(crate) fn is_closed(&self) -> bool {
+        match recv(self.0.get_ref(), &mut [0u8; 1], RecvFlags::PEEK | RecvFlags::DONTWAIT) {
+            Ok((_, len)) => len == 0,
+            Err(error) => !is_pause(&error.into()),
+        }
+    }
+}
+
+fn explain(error: io::Error) -> anyhow::Error {
+    match error.kind() {
+        io::ErrorKind::WouldBlock => anyhow!("it has been silent for {PATIENCE:?}"),
+        io::ErrorKind::UnexpectedEof => anyhow!("it has closed the connection"),
+        _ => error.into(),
+    }
+}

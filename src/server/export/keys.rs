@@ -1,0 +1,179 @@
+//! Walks the store of a node for an export. Values are frozen while their shard is locked, and encoded afterwards.
+
+use super::file::{Census, File, Key, PATIENCE, RETRY_PAUSE, Sink, Source};
+use crate::cluster::{Fence, Fences, now_ms};
+use crate::dump::rdb_writer::{FieldTtls, PART_BYTES, Record};
+use crate::slot::{SLOTS, SlotSet};
+use crate::state::Server;
+use crate::store::{DATABASES, Keyspace, ScanCursor, SlotCursor, Store, Visited, Visitor};
+use anyhow::{Context, Result, ensure};
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Instant;
+
+/// The keys of this node.
+pub(super) struct OwnKeys {
+    server: Arc<Server>,
+    store: Arc<Store>,
+    /// The slots that it had at the start.
+    slots: SlotSet,
+}
+
+impl OwnKeys {
+    pub(super) fn new(server: Arc<Server>) -> Result<Self> {
+        let store = server.store.clone().context("this server has no keys")?;
+        let mut own = OwnKeys { server, store, slots: SlotSet::all() };
+        if let Some(fences) = own.fences() {
+            own.slots = fences.current().slots().clone();
+        }
+        Ok(own)
+    }
+
+    fn fences(&self) -> Option<&Fences> {
+        self.server.member()?.fences.as_ref()
+    }
+
+    fn keyspace(&self, db: u8) -> Keyspace<'_> {
+        self.store.lock_none(db, self.server.now_us() / 1000)
+    }
+
+    fn is_empty(&self, db: u8) -> bool {
+        self.keyspace(db).db_stats()[usize::from(db)].keys == 0
+    }
+
+    pub(super) fn census(&self) -> Census {
+        let keyspace = self.keyspace(0);
+        Census {
+            keys: keyspace.shown_db_stats().iter().map(|db| db.keys).sum(),
+            expiring_hashes: (0..DATABASES as u8).map(|db| keyspace.expiring_hashes(db)).sum(),
+            only_slots: Some(self.slots.len()).filter(|&slots| slots < SLOTS),
+        }
+    }
+
+    /// Writes the keys that a database has in some slots. A member of a cluster does so in the order of slots, up to
+    /// the first one that it does not have any more, of which it may have written a part. Returns that slot, or the end.
+    pub(super) fn walk(
+        &self,
+        (db, slots): (u8, Range<u16>),
+        field_ttls: FieldTtls,
+        sink: &mut impl Sink,
+    ) -> Result<u16> {
+        let mut batch = Batch::default();
+        let Some(fences) = self.fences() else {
+            // A node of a fixed list may still have keys of another list's slots.
+            let (mut wanted, mut cursor) = (SlotSet::default(), ScanCursor::default());
+            wanted.insert(slots.clone());
+            let has_keys = !self.is_empty(db);
+            while has_keys && !cursor.is_end() {
+                batch
+                    .fill(self.keyspace(db), |keys, to| keys.visit_slots(&mut cursor, &wanted, to));
+                batch.write(field_ttls, sink)?;
+            }
+            return Ok(slots.end);
+        };
+        let fence = fences.current();
+        if self.is_empty(db) && has_served(fences, &fence, slots.clone()) {
+            return Ok(slots.end);
+        }
+        let (mut cursor, mut unserved) = (SlotCursor::start_of(slots.start), None);
+        while let Some(slot) = cursor.slot().filter(|slot| slots.contains(slot)) {
+            let (fence, mut next) = (fences.current(), cursor);
+            if !fence.slots().has(slot) {
+                return Ok(slot);
+            }
+            batch.fill(self.keyspace(db), |keys, to| keys.visit_in_slot(&mut next, to));
+            if has_served(fences, &fence, slot..slot + 1) {
+                (cursor, unserved) = (next, None);
+                batch.write(field_ttls, sink)?;
+            } else {
+                let waited = unserved.get_or_insert_with(Instant::now).elapsed();
+                ensure!(waited < PATIENCE, "the node has held no lease for {PATIENCE:?}");
+                sink.tick()?;
+                std::thread::sleep(RETRY_PAUSE);
+            }
+        }
+        Ok(slots.end)
+    }
+}
+
+/// Returns whether the node has had these slots ever since it took an earlier fence, and still has its lease.
+fn has_served(fences: &Fences, earlier: &Fence, mut slots: Range<u16>) -> bool {
+    let current = fences.current();
+    // It takes at least two tables to lose a slot and get it back.
+    current.epoch() <= earlier.epoch() + 1
+        && current.holds(now_ms())
+        && slots.all(|slot| earlier.slots().has(slot) && current.slots().has(slot))
+}
+
+impl Source for OwnKeys {
+    fn open(&mut self, _: FieldTtls) -> Result<Census> {
+        ensure!(!self.slots.is_empty(), "this node has no slots: export at a coordinator");
+        Ok(self.census())
+    }
+
+    fn write(&mut self, db: u8, file: &mut File) -> Result<()> {
+        let view = || self.server.member().map(|cluster| cluster.view());
+        let before = view();
+        for run in self.slots.runs() {
+            let reached = self.walk((db, run.clone()), file.field_ttls(), file)?;
+            // A node that was given up may have got the same slots back, without their keys.
+            let is_same = before.as_ref().zip(view()).is_none_or(|(before, after)| {
+                before.table.slots.within(run.clone()).eq(after.table.slots.within(run.clone()))
+            });
+            ensure!(
+                reached == run.end && is_same,
+                "slots have left this node meanwhile: export at a coordinator, which follows them"
+            );
+        }
+        Ok(())
+    }
+}
+
+/// The keys of one step.
+#[derive(Default)]
+struct Batch {
+    records: Vec<Record>,
+    bytes: usize,
+    now: u64,
+    buffer: Vec<u8>,
+}
+
+impl Batch {
+    fn fill(
+        &mut self,
+        mut keyspace: Keyspace<'_>,
+        step: impl FnOnce(&mut Keyspace<'_>, &mut Self),
+    ) {
+        self.records.clear();
+        (self.bytes, self.now) = (0, keyspace.now);
+        step(&mut keyspace, self);
+    }
+
+    fn write(&mut self, field_ttls: FieldTtls, sink: &mut impl Sink) -> Result<()> {
+        for record in self.records.drain(..).filter(|record| !record.is_vacant()) {
+            let mut written = Ok(());
+            record.write(field_ttls, &mut self.buffer, |part| {
+                if written.is_ok() {
+                    written = sink.part(part);
+                }
+            });
+            written?;
+            let (has_ttl, fields_with_ttl) =
+                (record.expires_at.is_some(), record.fields_with_ttl());
+            sink.end(&Key { name: &record.key, has_ttl, fields_with_ttl })?;
+        }
+        sink.tick()
+    }
+}
+
+impl Visitor for Batch {
+    fn visit(&mut self, visited: Visited<'_>) {
+        let record = Record::of(&visited, self.now);
+        self.bytes += record.bytes();
+        self.records.push(record);
+    }
+
+    fn continues(&mut self, _: usize) -> bool {
+        self.bytes < PART_BYTES
+    }
+}

@@ -1,0 +1,103 @@
+//! The blocking socket of an export. No wait outlasts CLIENT KILL or the server.
+
+use crate::net::Accepted;
+use crate::state::{Client, Server};
+use anyhow::{Context, Result, ensure};
+use socket2::Socket;
+use std::io::{self, ErrorKind, Read, Write};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// How often a wait is interrupted, and a sign of life is sent.
+pub(super) const TICK: Duration = Duration::from_millis(100);
+/// How long a client may read nothing, as with Redis's default `repl-timeout`.
+const STALL_MAX: Duration = Duration::from_secs(60);
+
+/// Called repeatedly during a wait, which its error ends.
+pub(super) type Check<'a> = &'a mut dyn FnMut() -> Result<()>;
+
+pub(super) struct Outlet {
+    socket: Socket,
+    server: Arc<Server>,
+    pub(super) client: Arc<Client>,
+    /// What has not been sent yet.
+    pub(super) unsent: Vec<u8>,
+    flushed_at: Instant,
+}
+
+impl Outlet {
+    pub(super) fn new(
+        socket: Accepted,
+        server: Arc<Server>,
+        client: Arc<Client>,
+    ) -> io::Result<Self> {
+        let socket = blocking(socket, TICK)?;
+        Ok(Outlet { socket, server, client, unsent: Vec::new(), flushed_at: Instant::now() })
+    }
+
+    /// Returns whether it is time for a sign of life.
+    pub(super) fn is_due(&self) -> bool {
+        self.flushed_at.elapsed() >= TICK
+    }
+
+    pub(super) fn flush(&mut self, check: Check<'_>) -> Result<()> {
+        let mut since = Instant::now();
+        while !self.unsent.is_empty() {
+            match self.socket.write(&self.unsent) {
+                Ok(written) => {
+                    self.unsent.drain(..written);
+                    self.client.note_active();
+                    since = Instant::now();
+                }
+                // A coordinator waits for its own client, which has this limit there.
+                Err(error) if is_pause(&error) => ensure!(
+                    since.elapsed() < STALL_MAX || self.client.connection_state.is_coordinator(),
+                    "the client has read nothing for {STALL_MAX:?}"
+                ),
+                Err(error) => return Err(error).context("cannot send to the client"),
+            }
+            self.check_open()?;
+            check()?;
+        }
+        self.flushed_at = Instant::now();
+        Ok(())
+    }
+
+    pub(super) fn receive<const N: usize>(&mut self) -> Result<[u8; N]> {
+        let (mut bytes, mut filled) = ([0; N], 0);
+        while filled < N {
+            self.check_open()?;
+            match self.socket.read(&mut bytes[filled..]) {
+                Ok(read) => {
+                    ensure!(read > 0, "the client has closed the connection");
+                    filled += read;
+                }
+                Err(error) if is_pause(&error) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Ok(bytes)
+    }
+
+    pub(super) fn check_open(&self) -> Result<()> {
+        ensure!(!self.server.is_stopping(), "the server is stopping");
+        ensure!(!self.client.is_killed(), "the connection was killed");
+        Ok(())
+    }
+}
+
+/// Makes the calls on a socket block, each for a limited time.
+pub(super) fn blocking(socket: Accepted, limit: Duration) -> io::Result<Socket> {
+    let socket = match socket {
+        Accepted::Tcp(stream) => Socket::from(stream),
+        Accepted::Unix(stream) => Socket::from(stream),
+    };
+    socket.set_nonblocking(false)?;
+    socket.set_read_timeout(Some(limit))?;
+    socket.set_write_timeout(Some(limit))?;
+    Ok(socket)
+}
+
+pub(super) fn is_pause(error: &io::Error) -> bool {
+    matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted)
+}
