@@ -35,6 +35,7 @@ mod names;
 pub mod partition;
 mod pauses;
 mod peers;
+mod planned;
 mod ports;
 mod publishers;
 mod queue_history;

@@ -1,7 +1,7 @@
 //! Logs changes of the cluster. The authority logs members that join and leave, and slots that have moved. Every
 //! coordinator logs nodes that are lost.
 
-use crate::cluster::{Epoch, Loss, Member, NodeId, Peer, Role, SLOTS, Table};
+use crate::cluster::{Epoch, Loss, Member, NodeId, Peer, Role, SLOTS, SlotSet, Table};
 use std::collections::BTreeMap;
 
 /// Logs each lost node once, whether this coordinator learns of it as the authority or from the authority.
@@ -16,7 +16,13 @@ impl LossLog {
     pub(super) fn note(&mut self, table: &Table) {
         let is_new = |loss: &&Loss| self.epoch > 0 && loss.epoch > self.epoch;
         for Loss { id, address, slots, epoch } in table.losses.iter().filter(is_new) {
-            tracing::info!(node = %id, address, slots, epoch, "a node is lost: its slots go to others, empty");
+            // A slot without an owner may be on its way from or to that node.
+            let mut affected = SlotSet::default();
+            let runs =
+                table.slots.iter().filter(|(_, slot)| slot.since >= *epoch || slot.owner.is_none());
+            runs.for_each(|(run, _)| affected.insert(run));
+            let ranges = affected.ranges();
+            tracing::info!(node = %id, address, slots, epoch, ranges, "a node is lost: its slots go to others, empty");
         }
         self.epoch = self.epoch.max(table.epoch);
     }

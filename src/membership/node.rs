@@ -568,12 +568,17 @@ impl Driver {
             return;
         }
         let share = |table: &crate::cluster::Table| {
-            let number = table.number(self.cluster.id);
-            number.and_then(|number| table.shares().get(&number).copied()).unwrap_or(0)
+            let mut slots = SlotSet::default();
+            if let Some(number) = table.number(self.cluster.id) {
+                table.owned_by(number).for_each(|(run, _)| slots.insert(run));
+            }
+            slots
         };
-        let (was, is) = (share(&before.table), share(table));
-        if was != is {
-            tracing::info!(slots = is, before = was, epoch = table.epoch, "slots of this node");
+        let (old, new) = (share(&before.table), share(table));
+        let (was, is) = (old.len() as u16, new.len() as u16);
+        if old != new {
+            let (epoch, ranges) = (table.epoch, new.ranges());
+            tracing::info!(slots = is, before = was, epoch, ranges, "slots of this node");
         }
         if let Some(why) = self.server.default_maxmemory.get()
             && is > MOST

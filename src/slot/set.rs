@@ -78,6 +78,12 @@ impl SlotSet {
         runs
     }
 
+    /// Returns its runs for the log: `0-99,200-200`.
+    pub(crate) fn ranges(&self) -> String {
+        let runs = self.runs().into_iter().map(|run| format!("{}-{}", run.start, run.end - 1));
+        runs.collect::<Vec<_>>().join(",")
+    }
+
     /// Returns the number of slots.
     pub fn len(&self) -> usize {
         self.0.iter().map(|word| word.count_ones() as usize).sum()

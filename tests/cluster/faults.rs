@@ -1,5 +1,5 @@
 //! Random faults under load, reproducible by a seed: no read returns a value that was overwritten before the read
-//! began, and no acknowledged write is lost, except on nodes that died or were frozen for long. One cluster has a
+//! began, and no acknowledged write is lost, except on nodes that died or were given up. One cluster has a
 //! single coordinator that decides, the other one a group of three, whose members also change. The disks of
 //! coordinators run full, if this system permits mounting small ones.
 //!

@@ -150,7 +150,12 @@ impl Done {
         println!("{} replies, {reads} hits, {misses} misses, {errors} errors", self.replies);
         self.errors.values().for_each(|(count, error)| println!("{count} like: {error}"));
         assert!(reads > 100, "the cluster serves, in between");
-        let wrong = history::check(&self.events, &losses.all());
+        let allowed = losses.all();
+        println!(
+            "keys that each loss excuses: {:?}",
+            allowed.iter().map(|loss| loss.keys.len()).collect::<Vec<_>>()
+        );
+        let wrong = history::check(&self.events, &allowed);
         if let Some((first, _)) = wrong.first() {
             losses.print_logs(*first);
         }

@@ -1,19 +1,18 @@
-//! Finds out when a cluster may have lost keys, and which: by faults that a test causes, and by what members log.
+//! Finds out which keys a cluster may have lost, and when: those in the slots of a node that was killed, that the
+//! authority has given up, or that had to stop with nobody to take over. Slots on their way from or to it count as its.
 //!
-//! The check of [`super::history`] allows no other losses. So a node that keeps running must keep its keys, whatever
-//! happens to other members.
+//! The check of [`super::history`] allows no other losses. So a node that stays a member must keep its keys, even if
+//! it is frozen or cut off, and whatever happens to other members.
 
 use super::history::{Loss, Time, now};
 use super::load::KEYS;
 use crate::util::{Conn, Value};
-use std::collections::HashSet;
+use larder::slot::{SlotSet, slot_of};
+use std::collections::{BTreeMap, HashSet};
 use std::ops::Range;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 const MILLISECOND: Time = 1_000_000;
-/// A node that was frozen for less than this keeps its slots. It is given up after 1.5 s without a heartbeat, and sends
-/// one every 0.5 s.
-const HARMLESS: Time = 900 * MILLISECOND;
 /// A line of a log may be written this long after the keys were lost, ...
 const LATE: Time = 1000 * MILLISECOND;
 /// ... or this long before: a node may still serve while it stops.
@@ -22,12 +21,18 @@ const EARLY: Time = 2000 * MILLISECOND;
 const AFTERWARDS: Time = 3000 * MILLISECOND;
 /// The log line of coordinators about a node that is lost.
 const LOST: &str = "a node is lost: its slots go to others, empty";
-/// Log lines about slots that a running node gives up without their keys.
-const COLD: [&str; 3] = [
-    "slots have moved to other nodes without their keys",
+/// How long a handover may wait for a node that is lost.
+const HANDOVER: Time = 12_000 * MILLISECOND;
+/// Log lines of a node that stops although it has keys.
+const STOPS: [&str; 3] = [
     "leaving though the cluster has not taken over all slots",
     "the last node of the cluster stops",
+    "stopping: the slots of this node have no keys",
 ];
+/// The log line of a node whose handover has failed.
+const COLD: &str = "slots have moved to other nodes without their keys";
+/// The log line of a node whose slots have changed.
+const OWNS: &str = "slots of this node slots=";
 
 /// A fault of a node.
 struct Fault {
@@ -37,11 +42,17 @@ struct Fault {
     repaired: Option<Time>,
 }
 
+impl Fault {
+    fn has_effect(&self, at: Time) -> bool {
+        (self.loss.began..=self.repaired.map_or(Time::MAX, |end| end + AFTERWARDS)).contains(&at)
+    }
+}
+
 /// The faults of nodes, and what the members have logged.
 #[derive(Default)]
 pub struct Losses {
     faults: Vec<Fault>,
-    /// The times and texts of all log lines.
+    /// The times and texts of all log lines, in order. Each text begins with the address of its member.
     logged: Vec<(Time, String)>,
 }
 
@@ -62,57 +73,102 @@ impl Losses {
     pub fn read_log(&mut self, addr: &str, log: &str) {
         let timed = |line: &str| Some((logged_at(line)?, format!("{addr} {line}")));
         self.logged.extend(log.lines().filter_map(timed));
+        self.logged.sort_by_key(|(at, _)| *at);
     }
 
     /// Prints what all members logged before and shortly after this time.
     pub fn print_logs(&self, time: Time) {
         let near = time.saturating_sub(5000 * MILLISECOND)..time + LATE;
-        let mut lines: Vec<_> = self.logged.iter().filter(|(at, _)| near.contains(at)).collect();
-        lines.sort_unstable();
-        lines.iter().for_each(|(at, line)| println!("{} {line}", at / 1000));
+        let lines = self.logged.iter().filter(|(at, _)| near.contains(at));
+        lines.for_each(|(at, line)| println!("{} {line}", at / 1000));
     }
 
-    /// Returns whether a node got slots between its fault and this time: a handover may end while it is cut off. It then
-    /// has more keys than were recorded.
-    fn has_gained_slots(&self, fault: &Fault, until: Time) -> bool {
-        let to = format!(" to {}", fault.addr);
-        let mut lines = self.logged.iter().filter(|(at, _)| (fault.loss.began..until).contains(at));
-        lines.any(|(_, line)| line.contains("slots have moved slots=") && line.contains(&to))
+    /// Returns the time, the member and the text of the lines with these words.
+    fn lines(&self, words: &str) -> impl Iterator<Item = (Time, &str, &str)> {
+        let lines = self.logged.iter().filter(move |(_, line)| line.contains(words));
+        lines.map(|(at, line)| (*at, line.split(' ').next().unwrap(), line.as_str()))
+    }
+
+    /// Returns the first line about each node that was given up, with that node. Every coordinator logs it, with the same
+    /// epoch; one that was frozen or cut off does so late, and no longer knows exactly which slots it had.
+    fn given_up(&self) -> impl Iterator<Item = (Time, &str, &str)> {
+        let mut known = HashSet::new();
+        let lines = self.lines(LOST).map(|(at, _, line)| (at, field(line, "address"), line));
+        lines.filter(move |(.., line)| known.insert((field(line, "node"), field(line, "epoch"))))
+    }
+
+    /// Returns the slots that a node had at a time, and those that no other one had. `ends` are the nodes that were lost.
+    fn slots_at_stake(&self, node: &str, time: Time, ends: &[(Time, &str)]) -> SlotSet {
+        let lines = self.lines(OWNS).take_while(|(at, ..)| *at <= time);
+        let mut latest: BTreeMap<_, _> = lines.map(|(at, by, line)| (by, (at, line))).collect();
+        let own = latest.remove(node).map(|(_, line)| ranges(line)).unwrap_or_default();
+        latest.retain(|by, (at, _)| {
+            !ends.iter().any(|(end, of)| of == by && (*at..=time).contains(end))
+        });
+        let mut slots =
+            latest.values().fold(SlotSet::all(), |rest, (_, line)| rest.without(&ranges(line)));
+        slots.add(&own);
+        slots
     }
 
     /// Returns all losses that the check must allow.
     pub fn all(&self) -> Vec<Loss> {
-        let is_long = |fault: &&Fault| {
-            fault.is_killed || fault.repaired.is_none_or(|end| end > fault.loss.began + HARMLESS)
+        let killed = || self.faults.iter().filter(|fault| fault.is_killed);
+        let stopped = || STOPS.iter().flat_map(|words| self.lines(words));
+        let ends = stopped().chain(self.given_up()).map(|(at, node, _)| (at, node));
+        let ends: Vec<_> =
+            ends.chain(killed().map(|fault| (fault.loss.ended, &*fault.addr))).collect();
+        let around = |at: Time, slots: SlotSet| Loss {
+            keys: keys_in(0..KEYS, &slots),
+            began: at.saturating_sub(LATE),
+            ended: at + EARLY,
         };
-        let mut losses: Vec<Loss> =
-            self.faults.iter().filter(is_long).map(|fault| fault.loss.clone()).collect();
-        let tells = |line: &str| line.contains(LOST) || COLD.iter().any(|cold| line.contains(cold));
-        let mut lines: Vec<_> = self.logged.iter().filter(|(_, line)| tells(line)).collect();
-        // Every coordinator logs a lost node, with the same epoch; one that was frozen or cut off does so late. Only the
-        // first line tells when the keys were lost, so the others must excuse nothing.
-        lines.sort_unstable();
-        let mut known = HashSet::new();
-        lines.retain(|(_, line)| {
-            line.split_once(LOST).is_none_or(|(_, loss)| known.insert(loss.to_owned()))
-        });
-        for (at, line) in lines {
-            let explains = |fault: &&Fault| {
-                let until = fault.repaired.map_or(Time::MAX, |end| end + AFTERWARDS);
-                line.contains(&format!("\"{}\"", fault.addr))
-                    && (fault.loss.began..=until).contains(at)
-            };
-            let fault = self.faults.iter().rfind(explains).filter(|_| line.contains(LOST));
-            let fault = fault.filter(|fault| !self.has_gained_slots(fault, *at));
-            let keys = fault.map(|fault| fault.loss.keys.clone()).unwrap_or_else(|| {
-                // On a busy machine, a healthy node may be given up, too. Its keys are unknown.
-                println!("any key may be lost: {line}");
-                (0..KEYS).collect()
-            });
-            losses.push(Loss { keys, began: at.saturating_sub(LATE), ended: at + EARLY });
+        let mut losses = Vec::new();
+        for Fault { addr, loss, .. } in killed() {
+            let slots = self.slots_at_stake(addr, loss.ended, &ends);
+            losses.push(Loss { keys: keys_in(loss.keys.iter().copied(), &slots), ..*loss });
+        }
+        losses.extend(
+            stopped().map(|(at, node, _)| around(at, self.slots_at_stake(node, at, &ends))),
+        );
+        for (at, node, line) in self.given_up() {
+            // On a busy machine, a node may be given up without any fault.
+            let mut loss = around(at, ranges(line));
+            if let Some(fault) =
+                self.faults.iter().rfind(|fault| fault.addr == node && fault.has_effect(at))
+            {
+                loss.began = loss.began.min(fault.loss.began);
+            }
+            losses.push(loss);
+        }
+        for (at, _, line) in self.lines(COLD) {
+            let during = at.saturating_sub(HANDOVER)..at + AFTERWARDS;
+            if ends.iter().any(|(end, _)| during.contains(end)) {
+                losses.push(around(at, ranges(line)));
+            }
         }
         losses
     }
+}
+
+fn keys_in(keys: impl Iterator<Item = usize>, slots: &SlotSet) -> Vec<usize> {
+    keys.filter(|key| slots.has(slot_of(format!("key:{key}").as_bytes()))).collect()
+}
+
+/// Returns a field of a log line.
+fn field<'a>(line: &'a str, name: &str) -> &'a str {
+    let mut values = line.split(' ').filter_map(|word| word.strip_prefix(name)?.strip_prefix('='));
+    values.next().unwrap_or_else(|| panic!("no {name} in {line}")).trim_matches('"')
+}
+
+/// Returns the slots that a log line names.
+pub fn ranges(line: &str) -> SlotSet {
+    let mut slots = SlotSet::default();
+    for range in field(line, "ranges").split_terminator(',') {
+        let (first, last) = range.split_once('-').unwrap();
+        slots.insert(first.parse().unwrap()..last.parse::<u16>().unwrap() + 1);
+    }
+    slots
 }
 
 /// Returns those of these keys that a node does not serve.
@@ -135,12 +191,89 @@ fn logged_at(line: &str) -> Option<Time> {
     Some(now().saturating_sub((today + DAY - then) % DAY))
 }
 
-#[test]
-fn only_the_first_line_about_a_lost_node_counts() {
-    let line = |at: Time, by: &str, epoch: u64| {
-        (at * LATE, format!("{by} INFO {LOST} node=a7 address=\"h:1\" slots=9 epoch={epoch}"))
-    };
-    let logged = vec![line(9, "h:2", 5), line(3, "h:3", 5), line(20, "h:3", 8)];
-    let losses = Losses { faults: Vec::new(), logged }.all();
-    assert_eq!(losses.iter().map(|loss| loss.began / LATE).collect::<Vec<_>>(), [2, 19]);
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::harness::Cluster;
+    use crate::cluster::history::{Event, What, check};
+
+    const SECOND: Time = 1000 * MILLISECOND;
+    const LOWER: &str = "ranges=\"0-99,100-8191\"";
+    const UPPER: &str = "ranges=\"8192-16383\"";
+    const ALL: &str = "ranges=\"0-16383\"";
+    const NONE: &str = "ranges=\"\"";
+
+    /// The node a:1 has the lower half of the slots, b:1 the upper one. Then these lines follow, at these seconds.
+    fn with(lines: &[(Time, String)]) -> Losses {
+        let first = [(0, format!("a:1 {OWNS} {LOWER}")), (0, format!("b:1 {OWNS} {UPPER}"))];
+        let logged = first.iter().chain(lines).map(|(at, line)| (at * SECOND, line.clone()));
+        Losses { faults: Vec::new(), logged: logged.collect() }
+    }
+
+    fn lost(at: Time, slots: &str) -> (Time, String) {
+        (at, format!("c:1 {LOST} node=a address=\"a:1\" epoch=5 {slots}"))
+    }
+
+    /// Lets all keys vanish around a time, and returns those that the check does not complain of.
+    fn excused(losses: &Losses, at: Time) -> Vec<usize> {
+        let event =
+            |key, what, at| Event { key, what, invoked: at, returned: Some(at), failed: None };
+        let vanishes = |key| [event(key, What::Set(1), at - 1), event(key, What::Miss, at + 1)];
+        let losses = losses.all();
+        (0..KEYS).filter(|&key| check(&vanishes(key), &losses).is_empty()).collect()
+    }
+
+    #[track_caller]
+    fn assert_excused(losses: &Losses, second: Time, slots: &str) {
+        assert_eq!(excused(losses, second * SECOND), keys_in(0..KEYS, &ranges(slots)));
+    }
+
+    #[test]
+    fn a_lost_node_excuses_its_own_slots_once() {
+        let losses = with(&[lost(10, LOWER), lost(20, ALL)]);
+        for (second, slots) in [(5, NONE), (10, LOWER), (15, NONE), (20, NONE)] {
+            assert_excused(&losses, second, slots);
+        }
+        assert_excused(&with(&[(10, format!("b:1 {}", STOPS[0]))]), 10, UPPER);
+    }
+
+    #[test]
+    fn a_fault_excuses_only_the_slots_of_a_killed_node() {
+        for (is_killed, slots) in [(true, LOWER), (false, NONE)] {
+            // No node has a lease, so none serves any key.
+            let loss = Loss { keys: (0..KEYS).collect(), began: 10 * SECOND, ended: 10 * SECOND };
+            let mut losses = with(&[]);
+            losses.node_fails("a:1", is_killed, loss);
+            assert_excused(&losses, 10, slots);
+        }
+    }
+
+    #[test]
+    fn a_failed_handover_is_no_excuse_without_a_lost_node() {
+        let cold = (10, format!("b:1 {COLD} {UPPER}"));
+        assert_excused(&with(std::slice::from_ref(&cold)), 10, NONE);
+        assert_excused(&with(&[lost(5, LOWER), cold]), 10, UPPER);
+    }
+
+    #[test]
+    fn the_logs_name_exactly_the_slots_of_a_lost_node() {
+        // The clock starts with its first use.
+        let began = now();
+        let (mut cluster, mut losses) = (Cluster::start(3), Losses::default());
+        let victim = &mut cluster.nodes[1].server;
+        let others = unserved((0..KEYS).collect(), &victim.addr);
+        let own: Vec<usize> = (0..KEYS).filter(|key| !others.contains(key)).collect();
+        victim.kill();
+        losses.node_fails(
+            &victim.addr,
+            true,
+            Loss { keys: (0..KEYS).collect(), began, ended: now() },
+        );
+        cluster.authority().wait_logged(&[LOST]);
+        for member in cluster.nodes.iter().chain(&cluster.coordinators) {
+            losses.read_log(&member.server.addr, &member.server.stderr());
+        }
+        let all = losses.all();
+        assert!(!own.is_empty() && all[0].keys == own && all[1].keys == own, "{own:?} {all:?}");
+    }
 }

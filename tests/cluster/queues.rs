@@ -9,8 +9,10 @@ use super::fixed_list::FixedList;
 use super::harness::{Cluster, Member, is_settled, overview};
 use super::history::Time;
 use super::load::{Stop, from_environment};
+use super::losses::ranges;
 use super::queue_history::{Death, Fate, Missed, Pop, Push, Queues};
 use crate::util::{Conn, Server, Value, ok, wait_for};
+use larder::slot::slot_of;
 use std::collections::HashSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -146,21 +148,22 @@ impl Faults {
         (0..QUEUES).filter(has).collect()
     }
 
-    /// Returns whether the authority has given up a node other than `victim` since the last call. On a busy machine
-    /// this may happen to a healthy node.
-    fn has_given_up(&mut self, victim: Option<&str>) -> bool {
+    /// Returns the queues of the nodes that the authority has given up since the last call. On a busy machine this may
+    /// happen to a healthy node.
+    fn given_up_queues(&mut self) -> Vec<usize> {
         let logged = self.cluster.authority().server.stderr();
         let lost = logged.lines().filter(|line| line.contains("a node is lost"));
         let lost: Vec<&str> = lost.skip(self.given_up).collect();
         self.given_up += lost.len();
-        lost.iter().any(|line| victim.is_none_or(|victim| !line.contains(victim)))
+        let slot = |queue: &usize| slot_of(format!("queue:{queue}").as_bytes());
+        (0..QUEUES).filter(|queue| lost.iter().any(|line| ranges(line).has(slot(queue)))).collect()
     }
 
     /// Causes one or more faults at the same time. Returns after all of them have been repaired.
     fn round(&mut self) -> Death {
         let began = self.began.elapsed().as_nanos() as Time;
         let nodes = self.cluster.nodes.len();
-        let (mut queues, mut victim, mut others) = (HashSet::new(), None, false);
+        let mut queues = HashSet::new();
         // A node joins or leaves, or neither.
         let change = self.random.u8(..3);
         let (joins, leaves) =
@@ -179,15 +182,16 @@ impl Faults {
         std::thread::sleep(pause);
         if !(joins || leaves) && self.random.bool() {
             let number = self.random.usize(..nodes);
-            queues = Self::queues_of(&self.cluster.nodes[number]);
-            self.say(&format!("a node with the queues {queues:?}:"));
-            let fault = draw(&mut self.random);
+            let fault @ (is_killed, _) = draw(&mut self.random);
+            // A node that freezes keeps its keys, unless it is given up.
+            if is_killed {
+                queues = Self::queues_of(&self.cluster.nodes[number]);
+            }
             hurt(&mut self.cluster.nodes[number], fault, self.began);
-            victim = Some(self.cluster.nodes[number].server.addr.clone());
         } else {
             let number = self.random.usize(..self.cluster.coordinators.len());
             let fault = draw(&mut self.random);
-            others = self.has_given_up(None);
+            queues.extend(self.given_up_queues());
             hurt(&mut self.cluster.coordinators[number], fault, self.began);
             if number == 0 && fault.0 {
                 // After the restart its log begins again.
@@ -199,11 +203,8 @@ impl Faults {
             self.say("has left");
         }
         self.settle();
-        self.say("settled");
-        if others | self.has_given_up(victim.as_deref()) {
-            self.say("other nodes were given up");
-            queues = (0..QUEUES).collect();
-        }
+        queues.extend(self.given_up_queues());
+        self.say(&format!("settled; lost queues: {queues:?}"));
         let ended = self.began.elapsed().as_nanos() as Time;
         Death { queues, began, ended }
     }

@@ -38,7 +38,13 @@ impl Uncopied {
             let keys = keys_of(&self.slots).saturating_sub(kept.sum::<u64>() / 100);
             let (slots, unwanted) = (self.slots.len(), keys_of(&self.unwanted));
             if keys > 0 {
-                tracing::warn!(slots, keys, "slots have moved to other nodes without their keys");
+                let ranges = self.slots.ranges();
+                tracing::warn!(
+                    slots,
+                    keys,
+                    ranges,
+                    "slots have moved to other nodes without their keys"
+                );
             }
             let mut lost = lost.lock();
             lost.slots += if keys > 0 { slots as u32 } else { 0 };
