@@ -45,7 +45,7 @@ pub fn repeat_during<T>(
     step();
     std::thread::scope(|scope| {
         // It is also dropped by a panic.
-        let (_running, ended) = mpsc::channel::<()>();
+        let (_running, ended) = mpsc::sync_channel::<()>(0);
         scope.spawn(move || {
             while ended.recv_timeout(pause) == Err(RecvTimeoutError::Timeout) {
                 step();

@@ -101,7 +101,8 @@ fn the_progress_of_a_move_is_shown() {
     assert_eq!(sample("larder_cluster_copied_ratio"), None);
 
     // The owner's shards are nearly always locked, so the move takes long.
-    let (mut owner, (release, released)) = (cluster.nodes[0].server.conn(), mpsc::channel::<()>());
+    let (mut owner, (release, released)) =
+        (cluster.nodes[0].server.conn(), mpsc::sync_channel::<()>(0));
     let sleeper = std::thread::spawn(move || {
         let mut held = Instant::now();
         while held.elapsed() < Duration::from_secs(3) {

@@ -98,7 +98,9 @@ def served(program, role, address, metrics):
             yield f"metric of {role}", name
             yield from ((f"metric of {role}", f"{name}.{label}") for label in re.findall(r'(\w+)="', labels))
     for path in paths(json.loads(run(program, "stats", address, "--json"))):
-        yield f"stats of {role}", path
+        # Other errors occur only if a request arrives before the node has its slots.
+        if not path.startswith(".errors.") or path == ".errors.ERR":
+            yield f"stats of {role}", path
 
 
 def names(program):
