@@ -80,6 +80,7 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode> {
             Some(("stop", matches)) => {
                 client::stop::stop(&login_options(matches)?, matches.get_flag("force"))
             }
+            Some(("upgrade", matches)) => client::upgrade::upgrade(&login_options(matches)?),
             Some(("voters", matches)) => change_voters(matches),
             _ => bail!("no command"),
         },

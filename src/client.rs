@@ -26,6 +26,7 @@ mod state;
 pub mod stats;
 pub(crate) mod stop;
 mod table;
+pub(crate) mod upgrade;
 pub mod voters;
 
 use std::io::{self, BufRead, IsTerminal, Write};

@@ -107,6 +107,7 @@ mod lease;
 mod leavers;
 mod links;
 mod message;
+pub(crate) mod metadata;
 mod parked;
 mod placement;
 mod ports;

@@ -34,9 +34,12 @@ mod walk;
 pub use crate::deprecated::command::*;
 pub(crate) use crate::glob::{Pattern as GlobPattern, matches as glob_matches};
 pub use crate::spec::{Apart, Group, KeyRange, Keys, Lock, Merge, Route, Touch, flag};
-pub(crate) use admin::config::changes as config_changes;
+pub(crate) use admin::config::{
+    changes as config_changes, is_own as is_own_parameter, reconfigure,
+};
 pub(crate) use admin::latency::no_samples;
 pub(crate) use admin::leaving::{Caches, needs_authority, remove_node};
+pub(crate) use admin::metadata::{NOT_UPGRADED, edit as metadata_edit};
 pub(crate) use admin::slowlog::wanted as slowlog_wanted;
 #[cfg(test)]
 pub(crate) use admin::voters::voter_order;
@@ -62,6 +65,7 @@ pub use table::COMMANDS;
 pub(crate) use tracking::watch_link;
 pub(crate) use types::elements::scan_cursor;
 pub(crate) use types::streams::{entry_after, group_name, settle, stream_id};
+pub(crate) use users::acl_change;
 pub(crate) use users::configured_users;
 
 /// Applies any bytes to a small store as a block of the journal, for the fuzzer.

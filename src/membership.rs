@@ -31,6 +31,7 @@ mod duplicate;
 mod group;
 mod journal;
 mod key;
+mod metadata;
 mod network;
 mod node;
 mod parking;
@@ -111,6 +112,7 @@ impl Member {
         orders: Receiver<Order>,
     ) -> Result<(SocketAddr, JoinHandle<()>)> {
         let table = self.table()?;
+        let replica = metadata::replica::Replica::open(server.clone(), &self.settings, &table)?;
         let known = self.settings.data.as_ref().map(DataDir::coordinators).transpose()?;
         let endpoint = VoterAddress { member: handle.id, address: handle.address.clone() };
         let is_alone = self.settings.kind == Kind::Authority;
@@ -159,6 +161,7 @@ impl Member {
                             orders,
                             settings.data,
                             parking,
+                            replica,
                         ) {
                             driver.run().await;
                         }
@@ -166,6 +169,7 @@ impl Member {
                     _ => {
                         let driver = coordinator::Driver::new(
                             network, identity, server, handle, orders, settings, table, group,
+                            replica,
                         );
                         driver.run().await;
                     }

@@ -16,6 +16,7 @@ mod handle;
 mod heartbeats;
 mod input;
 mod listener;
+mod metadata;
 mod moderation;
 mod pending;
 mod replicas;

@@ -149,6 +149,8 @@ pub mod flag {
     pub(crate) const SAVES: u64 = 1 << 44;
     /// Redis refuses it on a replica that loads in the background. Only COMMAND uses this flag.
     pub(crate) const NO_ASYNC_LOADING: u64 = 1 << 45;
+    /// At a member of a cluster, it may edit the metadata that the authority stores.
+    pub(crate) const EDITS: u64 = 1 << 51;
     /// Waits for replicas, outside of MULTI and scripts.
     pub const REPLICAS: u64 = 1 << 30;
     /// Makes the server forget its scripts.

@@ -228,6 +228,7 @@ fn start_node(
     load_users(&server)?;
     if let Some(part) = &part {
         server.config.set_number(Id::ClusterEnabled, 1);
+        server.metadata.has_own_maxmemory.store(given, std::sync::atomic::Ordering::Relaxed);
         if !why.is_empty() {
             server.default_maxmemory.get_or_init(|| why);
         }

@@ -14,6 +14,7 @@ mod intake;
 mod leases;
 mod logins;
 mod memory;
+mod metadata;
 mod monitors;
 mod pause;
 mod saves;
@@ -40,6 +41,7 @@ pub use leases::{Coordinators, LeaseGate};
 pub(crate) use leases::{LANE, TRACKING_LINK};
 pub(crate) use logins::Logins;
 pub use memory::ClientMemory;
+pub(crate) use metadata::{IN_DOUBT, Submitted};
 pub use monitors::Monitors;
 pub use pause::Pause;
 pub(crate) use saves::{AtStop, SaveStatus, Saved};
@@ -104,6 +106,8 @@ pub struct Server {
     pub(crate) users: user::Users,
     /// ACL LOG.
     pub(crate) denials: parking_lot::Mutex<denials::Denials>,
+    /// The users, settings and feature level of its cluster.
+    pub(crate) metadata: metadata::MetadataHandle,
     /// Failed logins of clients.
     pub(crate) logins: Logins,
     /// Clients that monitor the commands of others.
@@ -189,6 +193,7 @@ impl Server {
             clients: Clients::default(),
             users: user::Users::new(commands),
             denials: Default::default(),
+            metadata: metadata::MetadataHandle::default(),
             logins: Logins::default(),
             monitors: Monitors::default(),
             channels,

@@ -29,6 +29,7 @@ mod libraries;
 mod load;
 mod losses;
 mod lost_nodes;
+mod metadata;
 mod mixed;
 mod moving;
 mod names;

@@ -125,10 +125,10 @@ fn configuration() -> String {
          ```\n\
          larder client 127.0.0.1:6379 config set maxmemory 1gb\n\
          ```\n\n\
-         A coordinator passes the parameters marked \"nodes\" on to all nodes that there are. For most of them, CONFIG \
+         A coordinator passes the parameters marked \"nodes\" on to all nodes. For most of them, CONFIG \
          GET asks the nodes, and replies `mixed` if their values differ. The others change only the server that gets \
-         the command, also under `larder up`. CONFIG SET does not write to a \
-         file: to keep a value after a restart, and for nodes that join later, set the flag or variable, too.\n",
+         the command, also under `larder up`. A cluster [stores](metadata.md#settings) the parameters of nodes; \
+         to keep any other value after a restart, set the flag or variable, too.\n",
     );
     let can_change = |param: &Param| !matches!(param.access, Access::Fixed | Access::Protected);
     text.push_str("\n## Take effect\n\n");

@@ -203,13 +203,21 @@ fn cluster() -> Command {
         .arg(server())
         .arg(flag("force", None, "Stop even if keys are lost\nThey are on nodes that are down, cannot save, or are of an earlier release.").action(ArgAction::SetTrue))
         .args(login());
+    let upgrade = Command::new("upgrade")
+        .about("Raise the feature level once all members run this release")
+        .after_help(
+            "Example:\n  larder cluster upgrade 10.0.0.3:6379\n\nUsers and stored settings need it. It cannot be undone: \
+             earlier releases are refused from then on. A new cluster has the level from the start.",
+        )
+        .arg(server())
+        .args(login());
     Command::new("cluster")
         .about(
             "Make a cluster key, show or stop the members, remove a node, rebalance, change voters",
         )
         .subcommand_required(true)
         .arg_required_else_help(true)
-        .subcommands([keygen, status, leave, rebalance, stop, voters()])
+        .subcommands([keygen, status, leave, rebalance, stop, upgrade, voters()])
 }
 
 /// Returns `larder cluster voters` with its subcommands.

@@ -85,6 +85,8 @@ pub struct ClusterHandle {
     pub leavers: Mutex<Leavers>,
     /// The stop of the whole cluster.
     pub(crate) stop: stop::Handle,
+    /// What the authority advises about the feature level.
+    pub(crate) level_advice: Mutex<Option<String>>,
     orders: mpsc::Sender<Order>,
     links: Links,
     /// The nodes to which a coordinator's links cannot connect, each with its client address, and why.
@@ -122,6 +124,7 @@ impl ClusterHandle {
             leavers: Mutex::default(),
             stop: stop::Handle::default(),
             orders,
+            level_advice: Mutex::default(),
             links: Links::default(),
             failures: Mutex::default(),
             profiles: Mutex::default(),
@@ -235,6 +238,9 @@ impl ClusterHandle {
         let mut warnings: Vec<Warning> = self.service.borrow().mistakes().map(mistake).collect();
         let view = self.view();
         let Some(status) = &view.status else { return warnings };
+        warnings.extend(
+            self.level_advice.lock().clone().map(|text| Warning::new(Warning::FEATURE_LEVEL, text)),
+        );
         let down = status.rescue().or_else(|| outage(&status.group.as_ref()?.voters));
         warnings.extend(down.map(|text| Warning::new(Warning::VOTER_DOWN, text)));
         let profiles = self.profiles.lock();

@@ -264,6 +264,8 @@ pub(crate) struct Description {
     pub(crate) overview: Overview,
     #[serde(default)]
     pub(crate) warnings: Vec<Warning>,
+    #[serde(default)]
+    pub(crate) feature_level: u16,
     /// How many keys the running nodes have lost in moves, as far as their releases count that.
     #[serde(default)]
     pub(crate) lost_keys: Vec<(NodeId, u64)>,

@@ -43,12 +43,14 @@ impl Warning {
     const MIXED_POLICIES: &str = "mixed_policies";
     const OPEN_NODE: &str = "open_node";
     const CLOCK_SKEW: &str = "clock_skew";
-    pub(crate) const KINDS: [&str; 5] = [
+    pub(super) const FEATURE_LEVEL: &str = "feature_level";
+    pub(crate) const KINDS: [&str; 6] = [
         Self::VOTER_DOWN,
         Self::WRONG_JOIN,
         Self::MIXED_POLICIES,
         Self::OPEN_NODE,
         Self::CLOCK_SKEW,
+        Self::FEATURE_LEVEL,
     ];
 
     pub(super) fn new(kind: &str, text: String) -> Self {

@@ -7,6 +7,7 @@ pub(super) mod intake;
 pub(super) mod larder;
 pub(super) mod latency;
 pub(super) mod leaving;
+pub(super) mod metadata;
 pub(super) mod mirror;
 pub(super) mod saving;
 pub(super) mod server;

@@ -2,7 +2,7 @@
 
 use super::admin::intake;
 use super::admin::{config, debug, import, larder, mirror};
-use super::admin::{latency, leaving};
+use super::admin::{latency, leaving, metadata};
 use super::admin::{saving, server, slowlog, stop, voters};
 use super::index::Index;
 use super::pubsub;
@@ -590,7 +590,7 @@ pub static COMMANDS: &[Command] = &[
         help(Group::Server),
         row(("resetstat", 2, ADMIN | DANGEROUS | NO_SCRIPT | ANYTIME | TO_NODES | ALL_OK, "2.0.0", "", "Resets the statistics."), Group::Server, Keys::NONE, Route::LocalAndNodes(Merge::AllOk), Lock::Each, config::resetstat),
         local(("rewrite", 2, ADMIN | DANGEROUS | NO_SCRIPT | ANYTIME | TO_NODES | ALL_OK, "2.8.0", "", "Fails: there is no configuration file."), Group::Server, config::rewrite),
-        row(("set", -4, ADMIN | DANGEROUS | NO_SCRIPT | ANYTIME | TO_NODES | ALL_OK, "2.0.0", "parameter value [parameter value ...]", "Changes parameters at run time."), Group::Server, Keys::NONE, Route::LocalAndNodes(Merge::ConfigSet), Lock::None, config::set),
+        row(("set", -4, ADMIN | EDITS | DANGEROUS | NO_SCRIPT | ANYTIME | TO_NODES | ALL_OK, "2.0.0", "parameter value [parameter value ...]", "Changes parameters at run time."), Group::Server, Keys::NONE, Route::LocalAndNodes(Merge::ConfigSet), Lock::None, metadata::config_set),
     ]),
     each(("dbsize", 1, READ | TO_SHARDS | AGG_SUM, "1.0.0", "", "Counts the keys of the database."), Group::Server, Route::AllNodes(Merge::Sum), server::dbsize),
     container(("debug", -2, ADMIN | DANGEROUS | LOOSE | PROTECTED | NO_SCRIPT | ANYTIME, "1.0.0", "subcommand", "Commands for tests."), Group::Server, introspect::help, &[
@@ -745,11 +745,14 @@ pub static COMMANDS: &[Command] = &[
         walk(("renew", 3, ADMIN | NO_MULTI | NO_SCRIPT, "7.4.0", "database", "Removes the keys that this connection has copied to a database, before it copies them again."), Group::Cluster, Route::Local, (import::renew_walk, import::renew)),
         walk(("scan", -3, ADMIN | READONLY | NO_SCRIPT, "7.4.0", "cursor [MATCH pattern] [COUNT count] [TYPE type]", "Like SCAN, but in the order of slots, up to the first one that another node serves."), Group::Cluster, Route::Local, (keys::slot_scan_walk, keys::slot_scan)),
         local(("script", 3, ADMIN | NO_MULTI | NO_SCRIPT | ALLOW_BUSY, "7.4.0", "sha1", "Returns the text of a script, and 1 if it was loaded by SCRIPT LOAD, for a coordinator that does not know it."), Group::Cluster, scripts::text),
+        local(("settings", 2, ADMIN | DANGEROUS | OPERATES | NO_SCRIPT, "7.4.0", "", "Returns the parameters that the cluster stores for its members."), Group::Cluster, metadata::settings),
         local(("slots", 4, ADMIN | NO_MULTI | NO_SCRIPT, "7.4.0", "first last", "Sets the slots that a coordinator with a fixed list of nodes assigns to this node: its scripts may use no others here."), Group::Cluster, larder::slots),
         row(("stats", -2, ADMIN | OPERATES | NO_MULTI | NO_SCRIPT, "7.4.0", "[JSON | TEXT] [section [section ...]]", "Returns statistics of a server or cluster: traffic, hits, commands, prefixes, hot keys and more."), Group::Server, Keys::NONE, Route::LocalAndNodes(Merge::Report), Lock::None, larder::stats),
         local(("stop", -2, ADMIN | OPERATES | DANGEROUS | NO_MULTI | NO_SCRIPT, "7.4.0", "[FORCE | STATUS]", "Makes all nodes save their keys, and all members stop. Called off if keys would be lost, unless FORCE is given. STATUS returns the progress as JSON."), Group::Cluster, stop::stop),
         local(("table", 3, ADMIN | NO_SCRIPT, "7.4.0", "hash", "Announces the hash of a coordinator's slot table; a node refuses a second, different one."), Group::Cluster, larder::table),
         local(("unlink", 4, ADMIN | NO_MULTI | NO_SCRIPT | ALLOW_BUSY, "7.4.0", "coordinator link", "Closes the connection of a coordinator's link. Its unread requests are not executed."), Group::Cluster, larder::unlink),
+        local(("unset", -3, ADMIN | DANGEROUS | OPERATES | EDITS | NO_MULTI | NO_SCRIPT, "7.4.0", "parameter [parameter ...]", "Removes parameters that the cluster stores: members return to the values with which they were started."), Group::Cluster, metadata::no_member),
+        local(("upgrade", 2, ADMIN | DANGEROUS | OPERATES | EDITS | NO_MULTI | NO_SCRIPT, "7.4.0", "", "Raises the feature level of the cluster to that of this release. Earlier releases are then refused."), Group::Cluster, metadata::no_member),
         local(("voters", 4, ADMIN | OPERATES | NO_SCRIPT, "7.4.0", "<ADD | REMOVE | PROMOTE> coordinator", "Changes the coordinators that decide on the slot table, or their leader. ADD accepts two, separated by a comma, to make five voters."), Group::Cluster, voters::change),
     ]),
     local(("readonly", 1, SESSION | ANYTIME, "3.0.0", "", "Accepted without effect on a cluster's nodes: there are no replicas."), Group::Cluster, cluster::accept),

@@ -188,6 +188,11 @@ impl Param {
         matches!(self.access, Access::RunTime | Access::Start)
     }
 
+    /// Returns whether a cluster stores the value that is set through a coordinator.
+    pub(crate) fn is_of_cluster(&self) -> bool {
+        matches!(self.scope, Scope::Node | Scope::Shared)
+    }
+
     /// Returns whether its value must not be logged.
     pub fn is_secret(&self) -> bool {
         matches!(self.kind, Kind::Secret) || SECRETS.contains(&self.name)

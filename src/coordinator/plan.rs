@@ -264,7 +264,7 @@ pub(super) fn reads_all_keys(found: Found) -> bool {
 
 /// Returns whether a change of a parameter is forwarded to the nodes.
 fn is_of_nodes(name: &[u8]) -> bool {
-    config::find(name).is_some_and(|param| matches!(param.scope, Scope::Node | Scope::Shared))
+    config::find(name).is_some_and(Param::is_of_cluster)
 }
 
 /// The known nodes, for a request that is executed here and on nodes.

@@ -4,6 +4,7 @@
 
 mod authority;
 mod cluster_stop;
+mod editing;
 mod promotion;
 mod sightings;
 mod stopping;
@@ -13,10 +14,12 @@ use super::disk::DataDir;
 use super::duplicate::Duplicate;
 use super::group::{Group, Leader};
 use super::journal::LossLog;
+use super::metadata::replica::Replica;
+use super::metadata::roll::Roll;
 use super::network::connections::{Channel, Connections, Event};
 use super::service::{publish_service, publish_versions};
 use super::settings::{Kind, Settings};
-use super::tasks::{sleep, timeout};
+use super::tasks::{JoinHandle, sleep, timeout};
 use super::wire::{Answer, Origin, Request};
 use crate::cluster::{
     ClusterHandle, Epoch, Follower, Grant, Heartbeat, Identity, LostKeys, Monitor, NodeId, Order,
@@ -44,6 +47,12 @@ pub(super) struct Driver<N> {
     follower: Follower,
     decides: Option<AuthorityState>,
     losses: LossLog,
+    replica: Replica,
+    /// The replica has metadata that no heartbeat has confirmed.
+    must_confirm: bool,
+    roll: Roll,
+    /// Writes an edit of the metadata, while this coordinator decides alone.
+    storing: Option<JoinHandle<Result<(), String>>>,
     /// The nodes that have reported lost keys.
     lost_keys: BTreeMap<NodeId, LostKeys>,
     /// Its membership in the Raft group; `None` without a data directory.
@@ -89,14 +98,20 @@ impl<N: Connections> Driver<N> {
         settings: Settings,
         table: Table,
         group: Option<Group>,
+        replica: Replica,
     ) -> Self {
         let now = now_ms();
         let decides = matches!(settings.kind, Kind::Authority);
         Driver {
             network,
             follower: Follower::new(identity, now),
-            decides: decides.then(|| AuthorityState::alone(&settings, table, now)),
+            decides: decides
+                .then(|| AuthorityState::alone(&settings, table, &server.metadata.current(), now)),
             losses: LossLog::default(),
+            replica,
+            must_confirm: false,
+            roll: Roll::default(),
+            storing: None,
             lost_keys: BTreeMap::new(),
             group,
             sightings: Sightings::default(),
@@ -144,19 +159,22 @@ impl<N: Connections> Driver<N> {
 
     /// Handles the next event, or returns without one when `end` is ready.
     async fn turn(&mut self, end: impl Future<Output = ()>) {
+        let edits = self.advance_edits();
         self.check_service();
         let decides = self.decides.as_ref().map_or(u64::MAX, |decides| decides.next_ms);
         let group =
             self.group.as_ref().map_or(u64::MAX, |group| self.voters_ms.min(group.next_ms()));
         let stop = self.stop.next_ms.unwrap_or(u64::MAX);
-        let pause =
-            self.follower.next_ms().min(decides).min(group).min(stop).saturating_sub(now_ms());
+        let next_ms = self.follower.next_ms().min(decides).min(group).min(stop).min(edits);
+        let pause = next_ms.saturating_sub(now_ms());
         // Rare events come first and the network last, so that heartbeats of many members do not delay the rest.
         tokio::select! {
             biased;
             () = end => {}
             () = sleep(Duration::from_millis(pause)) => self.tick(),
             outcome = written(&mut self.decides), if self.is_writing() => self.written(outcome),
+            outcome = editing::stored(&mut self.storing) => self.edit_stored(outcome),
+            () = self.server.metadata.submitted.notified() => {}
             Some(order) = self.orders.recv() => self.execute_order(order),
             order = self.cluster.stop.next_order() => self.order_stop(order),
             Ok(()) = self.ports.changed() => {
@@ -217,6 +235,7 @@ impl<N: Connections> Driver<N> {
     fn send(&mut self, mut heartbeat: Heartbeat) {
         heartbeat.voter = self.group.as_ref().and_then(Group::reported);
         heartbeat.leaving |= self.is_leaving;
+        self.note_holding(&heartbeat);
         if self.decides.is_none() || self.is_in_group() {
             self.network.ask_coordinators(&Request::Heartbeat(heartbeat.clone()));
         }
@@ -246,6 +265,8 @@ impl<N: Connections> Driver<N> {
                 match request {
                     Request::News(epoch) => self.news(epoch),
                     Request::Rival(has_table, since) => self.rival(id, has_table, since),
+                    Request::Edit(number, edit) => self.queue_edit(id, number, edit),
+                    Request::Edited(number, result) => self.replica.answered(number, result),
                     Request::Voters(order) => self.queue_order(order),
                     Request::Stop(order) => self.lead_stop(order),
                     _ => {}
@@ -255,6 +276,9 @@ impl<N: Connections> Driver<N> {
                 let now = now_ms();
                 self.check_origin(now, &origin);
                 self.step_down_if_superseded(&origin);
+                if !self.take_offer(id, &grant, &origin.offer) {
+                    return;
+                }
                 self.monitor.granted(now, id, &origin.address);
                 self.status = origin.status.map(|status| (status, now)).or(self.status.take());
                 self.granted(&grant);
@@ -281,6 +305,7 @@ impl<N: Connections> Driver<N> {
             Event::Closed(id) => {
                 self.monitor.closed(id);
                 self.sightings.closed(id);
+                self.roll.closed(id);
                 if let Some(group) = &mut self.group {
                     group.closed(id);
                 }
@@ -301,6 +326,9 @@ impl<N: Connections> Driver<N> {
 
     fn heartbeat(&mut self, id: NodeId, heartbeat: Heartbeat, channel: Channel) {
         let now = now_ms();
+        if !self.note_holding(&heartbeat) {
+            return self.network.answer(channel, Answer::Noted);
+        }
         let holder = match &mut self.decides {
             Some(decides) => decides.authority.id_holder(now, &heartbeat),
             None => self.follower.id_holder(now, &heartbeat).map(str::to_owned),

@@ -1,10 +1,11 @@
 //! The files of a member in `--data-dir`: its identity, the number of its incarnation, the members that it was to join,
-//! known coordinators and, on the authority, the slot table.
+//! known coordinators, the cluster's metadata and, on the authority, the slot table.
 
 pub(super) mod format;
 
 use super::tasks::spawn_blocking;
 use crate::cluster::Table;
+use crate::cluster::metadata::Metadata;
 use anyhow::{Context, Result, anyhow};
 use libp2p::identity::Keypair;
 use parking_lot::Mutex;
@@ -22,6 +23,7 @@ const INCARNATION: &str = "boot.json";
 const TABLE: &str = "table.json";
 const COORDINATORS: &str = "coordinators.json";
 const JOIN: &str = "join.json";
+const METADATA: &str = "metadata.json";
 const GROUP: &str = "group";
 /// Advice for a damaged slot table.
 const TABLE_HELP: &str = "restore the file from a copy that is not older; if there is none, stop all nodes and \
@@ -49,7 +51,7 @@ struct Superseded {
 pub struct DataDir {
     path: PathBuf,
     _lock: File,
-    /// Held while the addresses of coordinators are written.
+    /// Held while the addresses of coordinators, or the metadata, are written.
     noting: Mutex<()>,
 }
 
@@ -168,6 +170,21 @@ impl DataDir {
         checked.with_context(|| not_written(&path))
     }
 
+    /// Returns the metadata: the original if this coordinator decides alone, otherwise a copy.
+    pub(super) fn metadata(&self) -> Result<Metadata> {
+        let help = "replace it by the same file of another member";
+        Ok(self.read(METADATA, help)?.unwrap_or_default())
+    }
+
+    /// Writes the metadata, unless a later call has been faster.
+    pub(super) fn write_metadata(&self, metadata: &Metadata) -> Result<()> {
+        let _turn = self.noting.lock();
+        match self.metadata() {
+            Ok(stored) if stored == *metadata || stored.stamp.supersedes(&metadata.stamp) => Ok(()),
+            _ => self.write(METADATA, metadata),
+        }
+    }
+
     /// Returns the last known addresses of coordinators.
     ///
     /// # Errors
@@ -192,7 +209,7 @@ impl DataDir {
             tracing::info!(
                 "--join names other members than at the last start: forgetting the former cluster"
             );
-            let files = [Some(COORDINATORS), is_node.then_some(IDENTITY)];
+            let files = [Some(COORDINATORS), Some(METADATA), is_node.then_some(IDENTITY)];
             for path in files.into_iter().flatten().map(|name| self.path.join(name)) {
                 match std::fs::remove_file(&path) {
                     Err(error) if error.kind() != std::io::ErrorKind::NotFound => {

@@ -36,6 +36,7 @@ use super::disk::DataDir;
 use super::network::connections::Channel;
 use super::tasks::spawn;
 use super::wire::{Answer, Frame};
+use crate::cluster::metadata::Metadata;
 use crate::cluster::{ClusterId, GroupRule, Mark, NodeId, Table, Voter, VoterId, holds, now_ms};
 use anyhow::Result;
 use directory::{Opened, VoterDir};
@@ -82,6 +83,8 @@ pub(super) enum Event {
     Confirmed(Leader, u64, bool),
     /// Whether the proposed table was committed.
     Written(Leader, bool),
+    /// Whether the proposed patch of the metadata was committed.
+    Patched(Leader, bool),
     /// The leader or the voters may have changed.
     Changed,
 }
@@ -100,6 +103,7 @@ enum TaskEvent {
 struct Running {
     raft: Raft,
     tables: watch::Receiver<Arc<Table>>,
+    metadata: watch::Receiver<Arc<Metadata>>,
     metrics: watch::Receiver<RaftServerMetrics<VoterId, VoterAddress>>,
 }
 
@@ -181,8 +185,13 @@ impl Group {
     ///
     /// # Errors
     /// It cannot be written. The file remains valid.
-    pub(super) fn found(&mut self, data: &DataDir, table: &Table) -> Result<()> {
-        self.directory.found(self.endpoint.clone(), table)?;
+    pub(super) fn found(
+        &mut self,
+        data: &DataDir,
+        table: &Table,
+        metadata: &Metadata,
+    ) -> Result<()> {
+        self.directory.found(self.endpoint.clone(), table, metadata)?;
         let opened = self.directory.read()?;
         data.supersede_table()?;
         self.open(opened);
@@ -265,9 +274,10 @@ impl Group {
         self.phase = Phase::Opening;
         self.spawn(async move {
             let Opened { log, machine, .. } = opened;
-            let tables = machine.tables();
+            let (tables, metadata) = (machine.tables(), machine.metadata());
             let raft = Raft::new(id, Arc::new(config), rpc, log, machine).await;
-            let running = |raft: Raft| Running { metrics: raft.server_metrics(), tables, raft };
+            let running =
+                |raft: Raft| Running { metrics: raft.server_metrics(), tables, metadata, raft };
             Some(TaskEvent::Opened(raft.map(running).map_err(|error| error.to_string())))
         });
     }

@@ -14,7 +14,7 @@ mod socket;
 mod transport;
 
 use super::settings::{Kind, Settings};
-use super::wire::{Request, SentAnswer, SentRequest, is_credible, node_id};
+use super::wire::{Holding, Request, SentAnswer, SentRequest, is_credible, node_id};
 use crate::cluster::{self, NodeId, Profile};
 use crate::server::{Pending, PendingLimits};
 use address::{host_and_port, in_words, multiaddr, socket_addr};
@@ -68,6 +68,8 @@ struct Contact {
     protocol: Option<u16>,
     /// The settings that a node has sent with its last heartbeat.
     profile: Option<Profile>,
+    /// What its last heartbeat has said about metadata.
+    holding: Option<Holding>,
     clock: clock::Offset,
 }
 
@@ -83,6 +85,7 @@ pub(super) struct Network {
     affiliation: Own,
     /// The settings that this node sends with its heartbeats.
     pub(super) profile: Option<Profile>,
+    holding: Option<Holding>,
     failure_log: FailureLog,
     pending: Pending,
     /// When evicted connections were last counted.
@@ -140,6 +143,7 @@ impl Network {
             kind,
             affiliation,
             profile: None,
+            holding: None,
             failure_log: FailureLog::new(settings.key.fingerprint()),
             pending,
             counted: Instant::now(),
@@ -296,6 +300,7 @@ impl Network {
                     protocol: None,
                     clock: clock::Offset::default(),
                     profile: None,
+                    holding: None,
                 };
                 (self.is_changed, self.provide_after) = (true, PROVIDE_SOON);
                 self.looked_up.remove(&peer_id);
@@ -424,7 +429,7 @@ impl Network {
         }
         match message {
             request_response::Message::Request {
-                request: SentRequest { request, profile, .. },
+                request: SentRequest { request, holding, profile, .. },
                 channel,
                 ..
             } => {
@@ -438,6 +443,11 @@ impl Network {
                     profile.ahead_ms =
                         profile.clock_ms.and_then(|sent| contact.clock.add(now, sent, wall_ms));
                     contact.profile = Some(profile);
+                }
+                if let (Some(contact), Request::Heartbeat(_)) =
+                    (self.contacts.get_mut(&id), &request)
+                {
+                    contact.holding = Some(holding.unwrap_or_default());
                 }
                 Some(Event::Asked(id, request, Channel::Member(channel)))
             }
@@ -461,7 +471,12 @@ impl Network {
         contact.protocol = transport::common_version(&info.protocols);
         if cfg!(feature = "next-protocol") {
             // Tests that this release ignores unknown requests of the next one.
-            let empty = SentRequest { cluster: None, profile: None, request: Request::Empty };
+            let empty = SentRequest {
+                cluster: None,
+                profile: None,
+                holding: None,
+                request: Request::Empty,
+            };
             self.swarm.behaviour_mut().rpc.send_request(&peer_id, empty);
         }
         self.discovery.found(peer_id, kind, &info.listen_addrs);

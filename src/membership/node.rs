@@ -5,6 +5,7 @@ mod cluster_stop;
 use super::departure::{Departure, Time, outcome};
 use super::disk::DataDir;
 use super::duplicate::Duplicate;
+use super::metadata::replica::{Replica, Taken};
 use super::network::Network;
 use super::network::connections::{Connections, Event};
 use super::parking::Parking;
@@ -15,6 +16,7 @@ use super::steps::{Step, prolong};
 use super::transfer::copier::Copier;
 use super::transfer::removal::remove_keys;
 use super::wire::{Answer, Origin, Request};
+use crate::cluster::metadata::EditId;
 use crate::cluster::{
     ClusterHandle, Epoch, Fence, Grant, Identity, LEASE_MS, Lease, Monitor, NodeAction, NodeId,
     Order, SlotSet, Transfers, capacity, now_ms,
@@ -46,6 +48,7 @@ pub(super) struct Driver {
     orders: Receiver<Order>,
     store: Arc<Store>,
     duplicate: Duplicate,
+    replica: Replica,
     data: Option<Arc<DataDir>>,
     /// The authority that granted the last lease: its id, its group and its term.
     authority: Option<(NodeId, u64, u64)>,
@@ -83,6 +86,7 @@ pub(super) struct Driver {
 
 impl Driver {
     /// Returns `None` if the server is not a node.
+    #[expect(clippy::too_many_arguments, reason = "called once, with the parts of a member")]
     pub(super) fn new(
         network: Network,
         identity: Identity,
@@ -91,6 +95,7 @@ impl Driver {
         orders: Receiver<Order>,
         data: Option<DataDir>,
         parking: Parking,
+        replica: Replica,
     ) -> Option<Self> {
         let (store, published) = (server.store.clone()?, cluster.fences.as_ref()?.current());
         let copier = Copier::new(server.clone(), cluster.clone(), store.clone());
@@ -104,6 +109,7 @@ impl Driver {
             store,
             duplicate: Duplicate::new(data.as_ref()),
             data: data.map(Arc::new),
+            replica,
             authority: None,
             monitor: Monitor::new(now_ms()),
             lapse: LeaseTimeout::default(),
@@ -131,6 +137,9 @@ impl Driver {
         while !server.is_stopping() {
             self.advance();
             self.publish_status();
+            if let Some((id, edit)) = self.replica.due_edit(now_ms()) {
+                self.network.ask_coordinators(&Request::Edit(id, edit));
+            }
             let (now, links) = (now_ms(), self.waits_for_links());
             // The copier does nothing before the links are ready.
             let next = links.map_or_else(|| self.copier.next_ms(), |(_, deadline)| deadline);
@@ -164,6 +173,7 @@ impl Driver {
                     self.act(actions);
                 }
                 swept = ended(&mut self.sweep), if self.sweep.is_some() => self.swept(swept),
+                () = server.metadata.submitted.notified() => {}
                 () = server.stopped() => {}
             }
         }
@@ -178,6 +188,10 @@ impl Driver {
             Event::Asked(_, request, channel) => {
                 let actions = match request {
                     Request::News(epoch) => self.lease.news(now, epoch),
+                    Request::Edited(id, result) => {
+                        self.replica.answered(id, result);
+                        Vec::new()
+                    }
                     Request::Leave => self.leave(),
                     Request::Rebalance(force) => {
                         self.copier.retry(now, force);
@@ -219,10 +233,21 @@ impl Driver {
             tracing::warn!(coordinator = %from, "ignored a coordinator that grants leases: another one does already");
             return Vec::new();
         }
+        let is_new = match self.replica.take(grant, &origin.offer, self.data.as_ref()) {
+            Taken::Behind(edit) => {
+                self.network.ask(from, Request::Edit(EditId::default(), edit));
+                return Vec::new();
+            }
+            Taken::Refused => return Vec::new(),
+            taken => taken == Taken::New,
+        };
         self.authority = Some((from, origin.group, origin.term));
         self.monitor.granted(now, from, &origin.address);
         let was_member = self.lease.table().member(self.cluster.id).is_some();
-        let actions = self.lease.grant(now, grant);
+        let mut actions = self.lease.grant(now, grant);
+        if is_new {
+            actions.extend(self.lease.news(now, 0));
+        }
         let is_draining = self.departure.as_ref().is_some_and(|it| !it.is_finished());
         if is_draining && was_member && self.lease.table().member(self.cluster.id).is_none() {
             // It has slots left if it was silent for so long that it counted as lost.
@@ -358,6 +383,7 @@ impl Driver {
                     heartbeat.capacity = capacity(self.server.config.number(Id::Maxmemory));
                     self.network.profile =
                         Some(profile(&self.server, &self.store, self.transfers.clone()));
+                    self.network.set_holding(self.replica.holding());
                     self.network.ask_coordinators(&Request::Heartbeat(heartbeat));
                 }
                 NodeAction::Publish(fence) => {

@@ -3,6 +3,7 @@
 //! A message is a map. One of its fields depends on the kind of message, and one names the sender's cluster. Most
 //! values are maps, too. So older releases can skip fields and kinds that newer ones add (`cluster/versions.rs`).
 
+use crate::cluster::metadata::{Edit, EditId, Edited, Metadata, Stamp};
 use crate::cluster::stop::{self, Readiness};
 use crate::cluster::{
     ClusterId, Epoch, Grant, Heartbeat, NodeId, Profile, Status, VoterId, VoterOrder,
@@ -22,7 +23,32 @@ pub(super) struct SentRequest {
     pub(super) cluster: Option<ClusterId>,
     /// The settings of a node, with its heartbeats.
     pub(super) profile: Option<Profile>,
+    /// The sender's metadata, with its heartbeats.
+    pub(super) holding: Option<Holding>,
     pub(super) request: Request,
+}
+
+/// What a heartbeat says about metadata. The default stands for a release that knows none.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Holding {
+    /// The highest feature level of the sender's release.
+    pub(super) supports: u16,
+    /// What it has applied.
+    pub(super) stamp: Stamp,
+    /// It has a directory for snapshots, which the setting `save` needs.
+    pub(super) can_save: bool,
+}
+
+/// What a grant says about metadata.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Offer {
+    pub(super) stamp: Stamp,
+    /// `None` if the member has it.
+    pub(super) metadata: Option<Metadata>,
+    /// What an operator should do about the feature level.
+    pub(super) advice: Option<String>,
 }
 
 /// A request.
@@ -48,6 +74,10 @@ pub(super) enum Request {
     Stop(stop::Order),
     /// From the authority, repeatedly, while it does that.
     Stopping(stop::Progress),
+    /// To all coordinators, repeatedly: the authority is to edit the metadata.
+    Edit(EditId, Edit),
+    /// From the authority: the result.
+    Edited(EditId, Edited),
     /// Says only to which cluster the sender belongs. Requests that only newer releases know are read as this one.
     Empty,
 }
@@ -78,6 +108,12 @@ struct RequestFields {
     stop: Option<stop::Order>,
     #[serde(skip_serializing_if = "Option::is_none")]
     stopping: Option<stop::Progress>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    holding: Option<Holding>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    edit: Option<(EditId, Edit)>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    edited: Option<(EditId, Edited)>,
     /// A field, or alone a kind of request, that the next release might add.
     #[cfg(feature = "next-protocol")]
     next: u64,
@@ -126,8 +162,8 @@ struct Duplicate {
 }
 
 impl From<SentRequest> for RequestFields {
-    fn from(SentRequest { cluster, profile, request }: SentRequest) -> Self {
-        let mut fields = RequestFields { cluster, profile, ..RequestFields::default() };
+    fn from(SentRequest { cluster, profile, holding, request }: SentRequest) -> Self {
+        let mut fields = RequestFields { cluster, profile, holding, ..RequestFields::default() };
         match request {
             Request::Heartbeat(heartbeat) => fields.heartbeat = Some(heartbeat),
             Request::News(epoch) => fields.news = Some(News { epoch }),
@@ -140,6 +176,8 @@ impl From<SentRequest> for RequestFields {
             Request::Voters(order) => fields.voters = Some(order),
             Request::Stop(order) => fields.stop = Some(order),
             Request::Stopping(progress) => fields.stopping = Some(progress),
+            Request::Edit(id, edit) => fields.edit = Some((id, edit)),
+            Request::Edited(id, result) => fields.edited = Some((id, result)),
             Request::Empty => {}
         }
         fields
@@ -148,7 +186,7 @@ impl From<SentRequest> for RequestFields {
 
 impl From<RequestFields> for SentRequest {
     fn from(mut fields: RequestFields) -> Self {
-        let (cluster, profile) = (fields.cluster, fields.profile.take());
+        let (cluster, profile, holding) = (fields.cluster, fields.profile.take(), fields.holding);
         let request = match fields {
             RequestFields { heartbeat: Some(heartbeat), .. } => Request::Heartbeat(heartbeat),
             RequestFields { news: Some(News { epoch }), .. } => Request::News(epoch),
@@ -161,9 +199,11 @@ impl From<RequestFields> for SentRequest {
             RequestFields { voters: Some(order), .. } => Request::Voters(order),
             RequestFields { stop: Some(order), .. } => Request::Stop(order),
             RequestFields { stopping: Some(progress), .. } => Request::Stopping(progress),
+            RequestFields { edit: Some((id, edit)), .. } => Request::Edit(id, edit),
+            RequestFields { edited: Some((id, result)), .. } => Request::Edited(id, result),
             _ => Request::Empty,
         };
-        SentRequest { cluster, profile, request }
+        SentRequest { cluster, profile, holding, request }
     }
 }
 
@@ -259,6 +299,8 @@ pub(super) struct Origin {
     pub(super) group: u64,
     #[serde(default)]
     pub(super) term: u64,
+    #[serde(default)]
+    pub(super) offer: Offer,
 }
 
 impl Origin {
@@ -356,7 +398,12 @@ mod tests {
         ] {
             let policy = "noeviction".to_owned();
             let profile = Some(Profile { policy, has_password: true, ..Profile::default() });
-            let sent = SentRequest { cluster: Some(ClusterId(7)), profile, request };
+            let sent = SentRequest {
+                cluster: Some(ClusterId(7)),
+                profile,
+                holding: Some(Holding::default()),
+                request,
+            };
             let mut value = to_value(&sent).unwrap();
             add_field(&mut value);
             assert_eq!(from_value::<SentRequest>(value.clone()).unwrap(), sent, "{value}");
@@ -377,6 +424,7 @@ mod tests {
             status: Some(Status::default()),
             group: 6,
             term: 5,
+            offer: Offer::default(),
         };
         let group = Answer::Group(3, "text".to_owned());
         let grant = Answer::Grant(Box::new(grant), Box::new(origin));
@@ -394,7 +442,7 @@ mod tests {
         let (request, answer) = (Request::Empty, Answer::Noted);
         assert_eq!(
             from_value::<SentRequest>(value.clone()).unwrap(),
-            SentRequest { cluster: None, profile: None, request }
+            SentRequest { cluster: None, profile: None, holding: None, request }
         );
         assert_eq!(from_value::<SentAnswer>(value).unwrap(), SentAnswer { cluster: None, answer });
     }

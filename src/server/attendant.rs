@@ -9,7 +9,7 @@ use super::admission::give;
 use super::dispatch::{EXECABORT, NOAUTH, limits, log_in_if_open};
 use super::handle::{Arrival, Moving, WorkerHandle};
 use super::replies::REPLY_BYTES_ASSUMED;
-use super::{DENIED, Listeners, Server};
+use super::{DENIED, Listeners, Server, metadata};
 use crate::command::{Context, Found, Group, Lock, lookup, with_node};
 use crate::net::{Accepted, BorrowedSocket};
 use crate::resp::{Args, Decoder, Error, Output, Proto, Reply};
@@ -281,6 +281,11 @@ fn answer(
         return Err(if session.is_restricted() { DENIED } else { NOAUTH });
     }
     server.authorize((&session.user, &session.client), (found.id, args), "toplevel")?;
+    if metadata::is_in_doubt(server, session)
+        && let Some(error) = metadata::refusal(server, session, found)
+    {
+        return Err(error);
+    }
     // A coordinator must be able to connect; otherwise its clients would not even see that the node is busy.
     let is_about_link = concerns_session(found);
     let is_open = found.row.flags & (flag::ALLOW_BUSY | flag::NO_AUTH) != 0;

@@ -2,7 +2,7 @@
 
 use super::export::{Job, Source};
 use super::input::Usage;
-use super::{DENIED, Queue, Replies, ReplyMode, Server, Session, replicas, saving};
+use super::{DENIED, Queue, Replies, ReplyMode, Server, Session, metadata, replicas, saving};
 use crate::command::{self, Command, Found, Route, find, flag, with_node};
 use crate::config::{BULK_BYTES_MAX, DEBUG_LOCAL, DEBUG_YES, Id};
 use crate::resp::{Args, Error, Limits, Reply};
@@ -193,7 +193,8 @@ pub(super) fn dispatch<'a, S: Service>(
     found: Found,
     route_key: u64,
 ) -> Outcome {
-    let is_plain = found.row.flags & (flag::BARRIER | flag::PROTECTED | flag::REPLICAS) == 0;
+    let is_plain =
+        found.row.flags & (flag::EDITS | flag::BARRIER | flag::PROTECTED | flag::REPLICAS) == 0;
     let is_allowed = call.session.user.has_shortcut(found.id) && call.session.is_unbound();
     if !(is_plain && is_allowed && call.session.reply_mode == ReplyMode::On) {
         return check_and_dispatch(service, held, call, *args, found, route_key);
@@ -239,6 +240,30 @@ fn check_and_dispatch<'a, S: Service>(
         call.session.reply_mode = mode;
     }
     done
+}
+
+/// Does the same while the cluster may have other users than this server knows.
+#[cold]
+pub(super) fn dispatch_in_doubt<'a, S: Service>(
+    service: &'a S,
+    held: &mut S::Held<'a>,
+    call: &mut Call<'_>,
+    args: Args<'_>,
+    found: Found,
+    route_key: u64,
+) -> Outcome {
+    // A request that is under way was admitted before.
+    if call.pending.is_none() {
+        if metadata::postpone(call.server, call.session, found, args) {
+            return Outcome::Wait;
+        }
+        if let Some(error) = metadata::refusal(call.server, call.session, found) {
+            call.stats.rejected(found.id);
+            let muted = call.session.reply_mode != ReplyMode::On;
+            return mute(call, muted, |call| reject(call, args, error));
+        }
+    }
+    check_and_dispatch(service, held, call, args, found, route_key)
 }
 
 /// Logs in a client that no longer has to do so itself: since it connected, the password was removed or protected mode
@@ -335,6 +360,27 @@ fn check_and_execute<'a, S: Service>(
     {
         return Outcome::UnderWay;
     }
+    if found.row.flags & (flag::EDITS | flag::CHANGES_USERS) != 0
+        && call.server.cluster_handle().is_some()
+    {
+        if call.server.store.is_none() && call.replies.borrow().waiting() > 0 {
+            // It would overtake the client's requests on the links.
+            return Outcome::Wait;
+        }
+        match metadata::edit_of(call.server, found, args) {
+            Ok(Some(edit)) => {
+                metadata::submit(
+                    call.server,
+                    (&call.session.client, call.replies),
+                    call.stats,
+                    (found, edit),
+                );
+                return Outcome::UnderWay;
+            }
+            Ok(None) => {}
+            Err(error) => return call.refuse(error),
+        }
+    }
     if found.row.has(flag::SAVES) && call.server.saves.directory().is_some() {
         saving::wait(call.server, (&call.session.client, call.replies), call.stats, found);
         return Outcome::UnderWay;
@@ -373,6 +419,11 @@ fn refusal(call: &Call<'_>, found: Found) -> Option<Error> {
         Some(NO_DEBUG)
     } else if session.queue.is_some() && row.has(flag::NO_MULTI) {
         Some(NO_MULTI)
+    } else if session.queue.is_some()
+        && row.has(flag::CHANGES_USERS)
+        && call.server.cluster_handle().is_some()
+    {
+        Some(Error::new("ERR the users of a cluster cannot be changed inside a transaction"))
     } else if session.is_only_subscriber() && !row.has(flag::SUBSCRIBED) {
         Some(only_subscriber(found))
     } else if session.is_monitoring()

@@ -132,6 +132,7 @@ impl Part {
     /// Gives the server access to its cluster. Must be called before the server listens.
     pub(super) fn attach(&self, server: &Server) {
         server.cluster.get_or_init(|| self.cluster.clone());
+        server.metadata.await_grant();
     }
 
     /// Starts the membership. Returns the address on which the server listens for other members.

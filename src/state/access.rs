@@ -108,6 +108,9 @@ impl Server {
         id: u16,
         args: Args<'_>,
     ) -> Result<(), Error> {
+        if self.metadata.is_in_doubt() && !client.connection_state.is_coordinator() {
+            return Err(super::IN_DOUBT);
+        }
         client.user().map_or(Ok(()), |user| self.authorize((&user, client), (id, args), "toplevel"))
     }
 

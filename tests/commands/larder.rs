@@ -249,5 +249,8 @@ fn of_members(cx: &mut Cx) {
     cx.error("LARDER LEAVE 00", no_member);
     cx.error("LARDER REBALANCE", no_member);
     cx.error("LARDER STOP STATUS", no_member);
+    cx.error("LARDER SETTINGS", no_member);
+    cx.error("LARDER UNSET maxmemory", no_member);
+    cx.error("LARDER UPGRADE", no_member);
     cx.error("LARDER VOTERS ADD 00", no_member);
 }

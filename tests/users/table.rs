@@ -75,7 +75,18 @@ fn every_key_and_channel_needs_a_pattern() {
 
 #[test]
 fn no_command_gets_around_the_patterns() {
-    let harmless = ["cluster", "help", "leave", "rebalance", "stats", "stop", "voters"];
+    let harmless = [
+        "cluster",
+        "help",
+        "leave",
+        "rebalance",
+        "settings",
+        "stats",
+        "stop",
+        "unset",
+        "upgrade",
+        "voters",
+    ];
     let reaches_all = |entry: &Entry| match entry.full_name.strip_prefix("larder|") {
         Some(name) => !harmless.contains(&name),
         None => ["monitor", "sync", "psync"].contains(&entry.full_name),

@@ -87,11 +87,17 @@ pub(crate) fn set(
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    let config = &cx.server.config;
+    reconfigure(cx.server, changes(&cx.server.config, args)?)?;
+    reply.ok();
+    Ok(())
+}
+
+/// Sets parameters of this server, and makes them take effect.
+pub(crate) fn reconfigure(server: &Server, mut changes: Vec<(&Param, &str)>) -> Result<(), Error> {
+    let config = &server.config;
     let level = config.number(Id::Loglevel);
-    let mut changes = changes(config, args)?;
     // Only the nodes know whether they can save.
-    changes.retain(|(param, _)| cx.server.role == Role::Node || !SAVE.is(param));
+    changes.retain(|(param, _)| server.role == Role::Node || !SAVE.is(param));
     if let Some((param, _)) =
         changes.iter().find(|(param, value)| config.lacks_snapshot_dir(param, value))
     {
@@ -100,26 +106,25 @@ pub(crate) fn set(
     if let Some((_, password)) =
         changes.iter().find(|(param, _)| param.index == Id::Requirepass as usize)
     {
-        require_password(cx.server, password)?;
+        require_password(server, password)?;
     }
     for (param, value) in changes {
         // `changes` has checked all values, so this cannot fail half-way.
         config.set(param, value).map_err(|reason| failed(param.name, &reason))?;
     }
-    if let Some(store) = cx.keyspace.store() {
+    if let Some(store) = &server.store {
         let separator = store.usage.separator();
         config.apply_to(store);
         if store.usage.separator() != separator {
-            cx.server.stats.forget_prefixes();
+            server.stats.forget_prefixes();
         }
-        cx.server.stats.rearm();
+        server.stats.rearm();
     }
-    cx.server.stats.set_tracking(config.is_on(Id::LatencyTracking));
+    server.stats.set_tracking(config.is_on(Id::LatencyTracking));
     if config.number(Id::Loglevel) != level {
         logging::set_level(config.number(Id::Loglevel));
     }
-    cx.server.limit_clients();
-    reply.ok();
+    server.limit_clients();
     Ok(())
 }
 

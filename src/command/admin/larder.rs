@@ -316,10 +316,17 @@ pub(crate) fn cluster(
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
     let cluster = cx.server.cluster_handle().ok_or(NO_MEMBER)?;
+    let feature_level = cx.server.metadata.level();
     let warnings = cluster.warnings(cx.server.has_password());
     let (overview, lost_keys, is_draining) =
         (Overview::of(cluster), cluster.lost_keys(), cluster.is_draining());
-    let text = serde_json::to_string(&Description { overview, warnings, lost_keys, is_draining });
+    let text = serde_json::to_string(&Description {
+        feature_level,
+        overview,
+        warnings,
+        lost_keys,
+        is_draining,
+    });
     reply.bulk(text.map_err(|_| Error::new("ERR the overview cannot be written"))?.as_bytes());
     Ok(())
 }

@@ -69,8 +69,11 @@ pub(crate) fn compare(
     check_coordinator(cx)?;
     let (digest, latest) = cx.server.scripts.libraries.compare(time(args.at(2))?);
     let flushes = cx.server.scripts.flushes();
-    reply.array(3);
-    for number in [digest, latest, flushes] {
+    // A coordinator that is cut off from all ports for members learns only here that there are users.
+    let leased =
+        (cx.server.metadata.current().stamp.is_leased && cx.session.is_internal()).then_some(1);
+    reply.array(3 + usize::from(leased.is_some()));
+    for number in [digest, latest, flushes].into_iter().chain(leased) {
         reply.bulk(number.to_string().as_bytes());
     }
     Ok(())

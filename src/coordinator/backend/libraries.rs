@@ -91,6 +91,9 @@ impl Comparison {
         if let Some(flushes) = others.first() {
             self.note_flushes(*flushes);
         }
+        if others.get(1) == Some(&1) {
+            self.peer.server.metadata.require_lease();
+        }
         let (own, _) = self.peer.server.scripts.libraries.compare(*latest);
         let is_recent = self.exchanged.is_some_and(|last| last.elapsed() < PAUSE);
         if *digest != own && !is_recent {

@@ -7,6 +7,8 @@ use super::super::settings::Settings;
 use super::super::tasks::{JoinHandle, spawn_blocking};
 use super::super::wire::{Answer, Origin, Request};
 use super::Driver;
+use super::editing::Editor;
+use crate::cluster::metadata::Metadata;
 use crate::cluster::{
     Authority, AuthorityAction, ClusterHandle, Decider, Epoch, FileAuthority, Grant, HEARTBEAT_MS,
     MemberState, NodeId, Roster, SILENT_MS, STEP_SLOTS, Status, Table, TableAuthority, now_ms,
@@ -28,6 +30,7 @@ pub(super) struct AuthorityState {
     pub(super) is_alone: bool,
     /// Its leadership of the group. `None` if it decides alone, or has just founded the group.
     pub(super) leader: Option<Leader>,
+    pub(super) editor: Editor,
     roster: Roster,
     since: u64,
     /// Logs changes of the cluster.
@@ -46,17 +49,23 @@ pub(super) struct AuthorityState {
 
 impl AuthorityState {
     /// Creates the state of a coordinator that decides alone.
-    pub(super) fn alone(settings: &Settings, table: Table, now_ms: u64) -> Self {
+    pub(super) fn alone(
+        settings: &Settings,
+        table: Table,
+        metadata: &Metadata,
+        now_ms: u64,
+    ) -> Self {
         let journal = Journal::new(table.clone());
         let file = Decider::File(FileAuthority::new(table, fastrand::u64(..)));
         let new = if settings.is_new_cluster { Authority::of_new_cluster } else { Authority::new };
         let mut authority = new(file, STEP_SLOTS, now_ms);
         authority.expect(settings.expected_nodes);
+        let editor = Editor::new(metadata.clone(), now_ms, authority.lease_from_ms());
         let since = crate::server::now_us() / 1000;
         AuthorityState {
             is_alone: true,
             since,
-            ..AuthorityState::leading(authority, journal, None, now_ms)
+            ..AuthorityState::leading(authority, journal, editor, None, now_ms)
         }
     }
 
@@ -64,6 +73,7 @@ impl AuthorityState {
     pub(super) fn leading(
         authority: Authority<Decider>,
         journal: Journal,
+        editor: Editor,
         leader: Option<Leader>,
         now_ms: u64,
     ) -> Self {
@@ -71,6 +81,7 @@ impl AuthorityState {
             authority,
             is_alone: false,
             leader,
+            editor,
             roster: Roster::default(),
             since: GROUP,
             journal,
@@ -103,6 +114,9 @@ impl<N: Connections> Driver<N> {
         for action in actions {
             match action {
                 AuthorityAction::Grant(id, grant) if id == own => {
+                    if !self.take_offer(own, &grant, &self.offer(own, &grant)) {
+                        continue;
+                    }
                     self.monitor.granted(now_ms(), own, &self.cluster.address);
                     self.granted(&grant);
                 }
@@ -142,7 +156,8 @@ impl<N: Connections> Driver<N> {
         let status = (grant.lease_ms == 0).then(|| self.status_now()).flatten();
         let term = self.led.map_or(0, |leader| leader.term);
         let group = self.own_group();
-        let origin = Origin { address: self.cluster.address.clone(), status, group, term };
+        let offer = self.offer(id, &grant);
+        let origin = Origin { address: self.cluster.address.clone(), status, group, term, offer };
         self.network.answer(channel, Answer::Grant(Box::new(grant), Box::new(origin)));
     }
 

@@ -3,9 +3,11 @@
 
 use super::super::group::{Event, Group, Leader, VoterAddress};
 use super::super::journal::Journal;
+use super::super::metadata::roll::EXPIRED_MS;
 use super::super::wire::{Answer, Frame, Origin, Request};
 use super::Driver;
 use super::authority::AuthorityState;
+use super::editing::Editor;
 use crate::cluster::{
     Authority, Candidate, Decider, GroupAuthority, GroupStatus, IDLE_TICK_MS, NodeId, RaftMember,
     SILENT_MS, STEP_SLOTS, Table, TableAuthority, VOTERS, VoterId, VoterOrder, VoterStatus,
@@ -85,15 +87,19 @@ impl<N: Connections> Driver<N> {
     /// Passes the request of another voter to the group.
     pub(super) fn asked(&mut self, id: NodeId, frame: Frame, channel: Channel) {
         let is_alone = self.decides.as_ref().is_some_and(|decides| decides.is_alone);
+        let is_outdated = self.is_outdated(id);
         match &mut self.group {
-            Some(group) if !is_alone => group.asked(id, frame, channel),
+            Some(group) if !is_alone && !is_outdated => group.asked(id, frame, channel),
             _ => self.network.answer(channel, Answer::Noted),
         }
     }
 
     pub(super) fn take_group_event(&mut self, event: Event) {
         match event {
-            Event::Ask(member, frame) if self.network.reaches(member) => {
+            // An earlier release would drop the metadata from its log.
+            Event::Ask(member, frame)
+                if self.network.reaches(member) && !self.is_outdated(member) =>
+            {
                 self.network.ask(member, Request::Group(frame));
             }
             Event::Ask(_, frame) => {
@@ -110,6 +116,15 @@ impl<N: Connections> Driver<N> {
             }
             Event::Written(leader, is_decided) => {
                 self.decided(leader, |tables| tables.written(is_decided));
+            }
+            Event::Patched(leader, is_decided) => {
+                if self.decides.as_ref().is_some_and(|decides| decides.leader == Some(leader)) {
+                    self.edit_stored(if is_decided {
+                        Ok(())
+                    } else {
+                        Err("the leader has changed".to_owned())
+                    });
+                }
             }
             Event::Changed => self.check_leader(),
         }
@@ -185,6 +200,7 @@ impl<N: Connections> Driver<N> {
             decides.leader = Some(leader);
             return self.act(Vec::new());
         }
+        let editor = Editor::new(group.metadata(), now, now + EXPIRED_MS);
         let decider = Decider::Group(GroupAuthority::new(table.clone(), fastrand::u64(..)));
         let is_starting = group.is_only_voter() && now < self.started_ms + STARTING_MS;
         let authority = if is_starting {
@@ -201,7 +217,7 @@ impl<N: Connections> Driver<N> {
         let known = self.follower.table();
         let is_next = known.epoch + 1 == table.epoch;
         let journal = Journal::new(if is_next { known } else { table }.clone());
-        let decides = AuthorityState::leading(authority, journal, Some(leader), now);
+        let decides = AuthorityState::leading(authority, journal, editor, Some(leader), now);
         let decides = self.decides.insert(decides);
         let gone = self.sightings.gone();
         let mut actions: Vec<_> =
@@ -256,14 +272,16 @@ impl<N: Connections> Driver<N> {
         else {
             return;
         };
-        let is_idle = decides.writing.is_none() && decides.authority.refused().is_none();
+        let is_idle = decides.writing.is_none()
+            && self.storing.is_none()
+            && decides.authority.refused().is_none();
         let table = match decides.authority.decider() {
             Decider::File(file) if up >= VOTERS && is_idle && file.is_idle() => {
                 file.table().clone()
             }
             _ => return,
         };
-        if let Err(error) = group.found(data, &table) {
+        if let Err(error) = group.found(data, &table, &decides.editor.metadata) {
             self.voters_ms = now + FOUND_AGAIN_MS;
             return tracing::error!(
                 error = format!("{error:#}"),

@@ -4,6 +4,7 @@ use super::super::disk::{self, DataDir};
 use super::log::{Log, forget_leading};
 use super::machine::Machine;
 use super::types::{Entry, LogId, Proposal, VoterAddress, VoterSets, mark, voters};
+use crate::cluster::metadata::Metadata;
 use crate::cluster::{ClusterId, GroupRule, Mark, NodeId, Table, VoterId, holds};
 use anyhow::{Context, Result, bail};
 use openraft::entry::RaftPayload;
@@ -125,11 +126,19 @@ impl VoterDir {
 
     /// Founds a group with this voter and the table from the file. The file remains valid until it is marked as
     /// superseded.
-    pub(super) fn found(&mut self, endpoint: VoterAddress, table: &Table) -> Result<()> {
+    pub(super) fn found(
+        &mut self,
+        endpoint: VoterAddress,
+        table: &Table,
+        metadata: &Metadata,
+    ) -> Result<()> {
         let first = CommittedLeaderId::new(0, 0);
         let voters = BTreeMap::from([(self.id(), endpoint)]);
         let membership = openraft::Membership::from(voters);
-        let proposal = Proposal { leader: first, expected: 0, update: table.update_since(0) };
+        let patch = (metadata.stamp.level > 0)
+            .then(|| Box::new(metadata.patch_since(&Metadata::default())));
+        let proposal =
+            Proposal { leader: first, expected: 0, update: table.update_since(0), patch };
         let payloads = [EntryPayload::Membership(membership), EntryPayload::Normal(proposal)];
         let entry = |(index, payload)| Entry { log_id: LogId::new(first, index), payload };
         Log::create(&self.path.join(LOG), (0..).zip(payloads).map(entry).collect())?;

@@ -3,7 +3,10 @@
 use super::super::tasks::{sleep, timeout};
 use super::types::{Call, Leader, LogId, Proposal, Raft, VoterAddress};
 use super::{ANSWER, Event, Group, Phase, Running, TaskEvent};
-use crate::cluster::{Epoch, GroupRule, NodeId, RaftMember, Update, VoterId, VotersChange, holds};
+use crate::cluster::metadata::{Metadata, Patch};
+use crate::cluster::{
+    Epoch, GroupRule, NodeId, RaftMember, Table, Update, VoterId, VotersChange, holds,
+};
 use openraft::error::{CheckIsLeaderError, RaftError};
 use openraft::{ChangeMembers, ServerState};
 use std::collections::BTreeSet;
@@ -59,7 +62,7 @@ impl Group {
         let Phase::Running(Running { raft, .. }) = &self.phase else { return };
         let raft = raft.clone();
         self.spawn(async move {
-            let written = raft.client_write(Proposal { leader, expected, update });
+            let written = raft.client_write(Proposal { leader, expected, update, patch: None });
             if !holds(GroupRule::Majority) {
                 drop(timeout(Duration::from_millis(1), written).await);
                 return Some(TaskEvent::Forward(Event::Written(leader, true)));
@@ -67,6 +70,30 @@ impl Group {
             let written = written.await;
             Some(TaskEvent::Forward(Event::Written(leader, written.ok()?.data)))
         });
+    }
+
+    /// Does the same for the metadata, with [`Event::Patched`].
+    pub(in crate::membership) fn propose_patch(&self, leader: Leader, patch: Patch) {
+        let Some(raft) = self.raft() else { return };
+        // No table follows from this update.
+        let update = Table::default().update_since(0);
+        self.spawn(async move {
+            let written = raft
+                .client_write(Proposal {
+                    leader,
+                    expected: 0,
+                    update,
+                    patch: Some(Box::new(patch)),
+                })
+                .await;
+            Some(TaskEvent::Forward(Event::Patched(leader, written.ok()?.data)))
+        });
+    }
+
+    /// Returns the last committed metadata.
+    pub(in crate::membership) fn metadata(&self) -> Metadata {
+        let Phase::Running(running) = &self.phase else { return Metadata::default() };
+        Metadata::clone(&running.metadata.borrow())
     }
 
     /// Returns whether the membership is being changed.

@@ -1,7 +1,8 @@
-//! The state machine: the last committed table, and its snapshots.
+//! The state machine: the last committed table and metadata, and their snapshots.
 
 use super::super::{disk, tasks};
 use super::types::{Entry, LogId, Membership, Meta, StorageError, Tables};
+use crate::cluster::metadata::Metadata;
 use crate::cluster::{ClusterId, GroupRule, Table, holds};
 use anyhow::Result;
 use openraft::storage::RaftStateMachine;
@@ -16,6 +17,7 @@ use tokio::sync::watch;
 struct State {
     last: Option<LogId>,
     membership: Membership,
+    metadata: Arc<Metadata>,
     table: Table,
 }
 
@@ -32,13 +34,21 @@ impl State {
             EntryPayload::Normal(proposal) => {
                 let is_leaders =
                     proposal.leader == entry.log_id.leader_id || !holds(GroupRule::Term);
+                let patched = proposal
+                    .patch
+                    .filter(|_| is_leaders)
+                    .and_then(|patch| self.metadata.patched(*patch));
+                let is_patched = patched.is_some();
+                if let Some(metadata) = patched {
+                    self.metadata = Arc::new(metadata);
+                }
                 let fits = is_leaders && proposal.expected == self.table.epoch;
                 match self.table.updated(&proposal.update) {
                     Ok(table) if fits && table.epoch > self.table.epoch => {
                         self.table = table;
                         true
                     }
-                    _ => false,
+                    _ => is_patched,
                 }
             }
         }
@@ -50,6 +60,8 @@ impl State {
 struct Stored {
     meta: Meta,
     table: Table,
+    #[serde(default)]
+    metadata: Metadata,
 }
 
 /// The snapshot file and its content. Clones share it.
@@ -66,7 +78,7 @@ impl Snapshots {
     #[cfg(test)]
     pub(super) fn up_to(last: LogId) -> Self {
         let meta = Meta { last_log_id: Some(last), ..Meta::default() };
-        let stored = Some(Stored { meta, table: Table::default() });
+        let stored = Some(Stored { meta, table: Table::default(), metadata: Metadata::default() });
         Snapshots { stored: Arc::new(Mutex::new(stored)), ..Snapshots::default() }
     }
 
@@ -99,6 +111,7 @@ pub(super) struct Machine {
     snapshots: Snapshots,
     /// Publishes the last committed table.
     table: watch::Sender<Arc<Table>>,
+    metadata: watch::Sender<Arc<Metadata>>,
 }
 
 impl Machine {
@@ -113,11 +126,13 @@ impl Machine {
             last: stored.meta.last_log_id,
             membership: stored.meta.last_membership.clone(),
             table: stored.table.clone(),
+            metadata: Arc::new(stored.metadata.clone()),
         });
         let table = watch::Sender::new(Arc::new(state.table.clone()));
         let stored = Arc::new(Mutex::new(stored));
         let snapshots = Snapshots { path: path.to_owned(), stored, ..Snapshots::default() };
-        Ok(Machine { state, snapshots, table })
+        let metadata = watch::Sender::new(state.metadata.clone());
+        Ok(Machine { state, snapshots, table, metadata })
     }
 
     /// Returns its snapshots.
@@ -128,6 +143,11 @@ impl Machine {
     /// Subscribes to the last committed table.
     pub(super) fn tables(&self) -> watch::Receiver<Arc<Table>> {
         self.table.subscribe()
+    }
+
+    /// Subscribes to the last committed metadata.
+    pub(super) fn metadata(&self) -> watch::Receiver<Arc<Metadata>> {
+        self.metadata.subscribe()
     }
 
     /// Returns the membership in the last snapshot.
@@ -145,6 +165,7 @@ impl Machine {
     }
 
     fn publish(&self) {
+        self.metadata.send_replace(self.state.metadata.clone());
         self.table.send_replace(Arc::new(self.state.table.clone()));
     }
 }
@@ -170,20 +191,22 @@ impl RaftStateMachine<Tables> for Machine {
         Builder { state: self.state.clone(), snapshots: self.snapshots() }
     }
 
-    async fn begin_receiving_snapshot(&mut self) -> Result<Box<Table>, StorageError> {
+    async fn begin_receiving_snapshot(&mut self) -> Result<Box<(Table, Metadata)>, StorageError> {
         Ok(Box::default())
     }
 
     async fn install_snapshot(
         &mut self,
         meta: &Meta,
-        table: Box<Table>,
+        content: Box<(Table, Metadata)>,
     ) -> Result<(), StorageError> {
-        let stored = Stored { meta: meta.clone(), table: (*table).clone() };
+        let (table, metadata) = *content;
+        let stored =
+            Stored { meta: meta.clone(), table: table.clone(), metadata: metadata.clone() };
         let kept = self.snapshots.keep(stored).await;
         kept.map_err(|error| StorageIOError::write_snapshot(Some(meta.signature()), &error))?;
         let (last, membership) = (meta.last_log_id, meta.last_membership.clone());
-        self.state = State { last, membership, table: *table };
+        self.state = State { last, membership, table, metadata: Arc::new(metadata) };
         self.publish();
         Ok(())
     }
@@ -191,7 +214,7 @@ impl RaftStateMachine<Tables> for Machine {
     async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot<Tables>>, StorageError> {
         Ok(self.snapshots.stored().as_ref().map(|stored| Snapshot {
             meta: stored.meta.clone(),
-            snapshot: Box::new(stored.table.clone()),
+            snapshot: Box::new((stored.table.clone(), stored.metadata.clone())),
         }))
     }
 }
@@ -204,12 +227,16 @@ pub(super) struct Builder {
 
 impl RaftSnapshotBuilder<Tables> for Builder {
     async fn build_snapshot(&mut self) -> Result<Snapshot<Tables>, StorageError> {
-        let State { last, membership, table } = self.state.clone();
+        let State { last, membership, table, metadata } = self.state.clone();
+        let metadata = Arc::unwrap_or_clone(metadata);
         let snapshot_id = last.map_or_else(String::new, |last| last.to_string());
         let meta = Meta { last_log_id: last, last_membership: membership, snapshot_id };
-        let kept = self.snapshots.keep(Stored { meta: meta.clone(), table: table.clone() }).await;
+        let kept = self
+            .snapshots
+            .keep(Stored { meta: meta.clone(), table: table.clone(), metadata: metadata.clone() })
+            .await;
         kept.map_err(|error| StorageIOError::write_snapshot(Some(meta.signature()), &error))?;
-        Ok(Snapshot { meta, snapshot: Box::new(table) })
+        Ok(Snapshot { meta, snapshot: Box::new((table, metadata)) })
     }
 }
 
@@ -223,7 +250,7 @@ mod tests {
         let next = Table { epoch, ..last.clone() };
         let (leader, of) = (CommittedLeaderId::new(proposer, 1), CommittedLeaderId::new(2, 1));
         let update = next.update_since(last.epoch);
-        let proposal = Proposal { leader, expected: last.epoch, update };
+        let proposal = Proposal { leader, expected: last.epoch, update, patch: None };
         Entry { log_id: LogId::new(of, index), payload: EntryPayload::Normal(proposal) }
     }
 
@@ -247,7 +274,7 @@ mod tests {
         assert_eq!(again.tables().borrow().epoch, 9);
         let last = again.applied_state().await.unwrap().0.unwrap();
         assert_eq!(last.index, 3);
-        let table = again.get_current_snapshot().await.unwrap().unwrap().snapshot;
+        let (table, _) = *again.get_current_snapshot().await.unwrap().unwrap().snapshot;
         assert_eq!(table.epoch, 9);
     }
 }

@@ -162,7 +162,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let data = DataDir::open(dir.path().to_str().unwrap()).unwrap();
         let mut directory = VoterDir::open(&data, MEMBER).unwrap();
-        directory.found(VoterAddress::default(), &Table::default()).unwrap();
+        directory.found(VoterAddress::default(), &Table::default(), &Default::default()).unwrap();
         let mut opened = directory.read().unwrap();
         opened.voters = vec![others.iter().chain(&[1]).map(|&id| (id, MEMBER)).collect()];
         Recall::new(1, opened)

@@ -139,7 +139,11 @@ impl RaftNetwork<Tables> for RpcClient {
         _: RPCOption,
     ) -> Result<SnapshotResponse<VoterId>, StreamingError<Tables, Fatal<VoterId>>> {
         let last = snapshot.meta.last_log_id;
-        let call = Call::Snapshot(vote, snapshot.meta, *snapshot.snapshot);
+        let (table, metadata) = *snapshot.snapshot;
+        let call = match metadata.stamp.level {
+            0 => Call::Snapshot(vote, snapshot.meta, table),
+            _ => Call::SnapshotWithMetadata(vote, snapshot.meta, table, metadata),
+        };
         let answer = tokio::select! {
             biased;
             answer = timeout(SNAPSHOT, self.ask(&call)) => answer,
@@ -177,7 +181,11 @@ pub(super) async fn execute(
             raft.vote(request).await.ok().map(Return::Vote)
         }
         Call::Snapshot(vote, meta, table) => {
-            let snapshot = Snapshot { meta, snapshot: Box::new(table) };
+            let snapshot = Snapshot { meta, snapshot: Box::new((table, Default::default())) };
+            raft.install_full_snapshot(vote, snapshot).await.ok().map(Return::Snapshot)
+        }
+        Call::SnapshotWithMetadata(vote, meta, table, metadata) => {
+            let snapshot = Snapshot { meta, snapshot: Box::new((table, metadata)) };
             raft.install_full_snapshot(vote, snapshot).await.ok().map(Return::Snapshot)
         }
         Call::Recall | Call::Voters => None,

@@ -1,6 +1,7 @@
 //! The types of the log and of the messages between voters.
 
 use super::runtime::PausableRuntime;
+use crate::cluster::metadata::{Metadata, Patch};
 use crate::cluster::{Epoch, Mark, NodeId, Table, Update, VoterId};
 use openraft::entry::RaftPayload;
 use openraft::raft::{
@@ -18,7 +19,7 @@ openraft::declare_raft_types!(
         NodeId = VoterId,
         Node = VoterAddress,
         Entry = openraft::Entry<Tables>,
-        SnapshotData = Table,
+        SnapshotData = (Table, Metadata),
         AsyncRuntime = PausableRuntime,
 );
 
@@ -47,6 +48,9 @@ pub(in crate::membership) struct Proposal {
     pub(super) leader: Leader,
     pub(super) expected: Epoch,
     pub(super) update: Update,
+    /// A change of the metadata, which does not depend on `expected`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) patch: Option<Box<Patch>>,
 }
 
 /// The voters according to the last membership in a log.
@@ -70,7 +74,9 @@ pub(super) fn voters(membership: &openraft::Membership<VoterId, VoterAddress>) -
 pub(super) enum Call {
     Append(AppendEntriesRequest<Tables>),
     Vote(VoteRequest<VoterId>),
+    /// At feature level 0.
     Snapshot(Vote, Meta, Table),
+    SnapshotWithMetadata(Vote, Meta, Table, Metadata),
     /// Asks which progress of the sender's log the receiver knows of.
     Recall,
     /// Asks for the voters according to the receiver's log.
@@ -107,7 +113,7 @@ impl Call {
                     && request.entries.iter().all(&mut follows)
             }
             Call::Vote(request) => is_own(&request.vote),
-            Call::Snapshot(vote, meta, _) => {
+            Call::Snapshot(vote, meta, _) | Call::SnapshotWithMetadata(vote, meta, ..) => {
                 vote.is_committed()
                     && is_own(vote)
                     && meta.last_log_id.is_some()

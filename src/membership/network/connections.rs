@@ -1,7 +1,7 @@
 //! The interface between a member and its network.
 
 use crate::cluster::{ClusterId, JoinFailure, NegotiatedVersions, NodeId, Profile};
-use crate::membership::wire::{Answer, Request, SentAnswer};
+use crate::membership::wire::{Answer, Holding, Request, SentAnswer};
 use libp2p::request_response::ResponseChannel;
 
 /// The destination of the answer to a request.
@@ -52,6 +52,12 @@ pub(crate) trait Connections {
 
     /// Returns what a node has sent with its last heartbeat.
     fn profile(&self, id: NodeId) -> Option<&Profile>;
+
+    /// Sets what the next heartbeats say about metadata.
+    fn set_holding(&mut self, holding: Holding);
+
+    /// Returns what the last heartbeat of a connected member has said about it.
+    fn holding(&self, id: NodeId) -> Option<Holding>;
 
     /// Returns whether there is a connection to a member.
     fn reaches(&self, id: NodeId) -> bool;

@@ -1,7 +1,7 @@
 //! The interface of the network for the drivers of nodes and coordinators.
 
 use super::super::settings::Kind;
-use super::super::wire::{Answer, Request, SentAnswer, SentRequest};
+use super::super::wire::{Answer, Holding, Request, SentAnswer, SentRequest};
 use super::affiliation::Affiliation;
 use super::connections::{Channel, Connections, Event};
 use super::{Contact, EVICTIONS_EVERY, Network};
@@ -53,6 +53,14 @@ impl Connections for Network {
         self.contacts.iter().filter_map(|(&id, one)| Some((id, one.profile.clone()?))).collect()
     }
 
+    fn set_holding(&mut self, holding: Holding) {
+        self.holding = Some(holding);
+    }
+
+    fn holding(&self, id: NodeId) -> Option<Holding> {
+        self.contacts.get(&id)?.holding
+    }
+
     fn reaches(&self, id: NodeId) -> bool {
         self.contacts.contains_key(&id)
     }
@@ -64,7 +72,9 @@ impl Connections for Network {
     fn ask(&mut self, id: NodeId, request: Request) {
         if let Some(contact) = self.contacts.get(&id) {
             let profile = self.profile.clone().filter(|_| matches!(request, Request::Heartbeat(_)));
-            let sent = SentRequest { cluster: self.affiliation.cluster(), profile, request };
+            let holding = self.holding.filter(|_| matches!(request, Request::Heartbeat(_)));
+            let sent =
+                SentRequest { cluster: self.affiliation.cluster(), profile, holding, request };
             self.swarm.behaviour_mut().rpc.send_request(&contact.peer, sent);
         }
     }

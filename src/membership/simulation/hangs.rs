@@ -40,7 +40,7 @@ fn requests_do_not_pile_up_while_the_disk_hangs() {
         let endpoint =
             VoterAddress { member: NodeId([1; 20]), address: "10.0.0.1:6379".to_owned() };
         let mut group = Group::new(&data, endpoint, true).unwrap();
-        group.found(&data, &table(5)).unwrap();
+        group.found(&data, &table(5), &Default::default()).unwrap();
         let leader = lead(&mut group).await;
         executor::slow(executor::current(), 0, 1 << 40);
         group.propose(leader, 5, table(6).update_since(5));

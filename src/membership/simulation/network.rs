@@ -4,7 +4,7 @@ use super::executor::{self, Process};
 use crate::cluster::{ClusterId, JoinFailure, NegotiatedVersions, NodeId, Profile};
 use crate::membership::network::connections::{Channel, Connections, Event};
 use crate::membership::settings::Kind;
-use crate::membership::wire::{Answer, Frame, Request};
+use crate::membership::wire::{Answer, Frame, Holding, Request};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::future::poll_fn;
@@ -287,6 +287,12 @@ impl Connections for Endpoint {
 
     fn reaches(&self, id: NodeId) -> bool {
         self.contact(id, |_, _| ()).is_some()
+    }
+
+    fn set_holding(&mut self, _: Holding) {}
+
+    fn holding(&self, _: NodeId) -> Option<Holding> {
+        None
     }
 
     fn is_authority(&self, id: NodeId) -> bool {

@@ -50,7 +50,7 @@ fn late_requests(without: Option<GroupRule>) -> (bool, bool) {
     let first = in_process(async move {
         let data = open(&path);
         let mut group = Group::new(&data, own, true).unwrap();
-        group.found(&data, &table(5)).unwrap();
+        group.found(&data, &table(5), &Default::default()).unwrap();
         lead(&mut group).await
     });
     let path = dir.path().to_owned();

@@ -271,7 +271,10 @@ impl World {
                 (Some(server.clone()), Some(cluster.clone()));
         }
         let (table, group) = (table.unwrap_or_default(), Some(group));
-        Driver::new(network, identity, server, cluster, orders, settings, table, group).run().await;
+        let replica = crate::membership::metadata::replica::Replica::new(server.clone());
+        Driver::new(network, identity, server, cluster, orders, settings, table, group, replica)
+            .run()
+            .await;
         // The server was stopped, and the process ends now.
         let world = self.clone();
         executor::after(0, 0, move || {

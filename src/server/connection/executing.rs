@@ -5,8 +5,9 @@ use super::pause::TURN_REQUESTS;
 use super::{Connection, Gate, Worker};
 use crate::resp::{Error, Output, Reply};
 use crate::server::dispatch::{
-    BATCH_MAX, Call, Outcome, Service, dispatch, log_in_if_open, refuse_unknown,
+    BATCH_MAX, Call, Outcome, Service, dispatch, dispatch_in_doubt, log_in_if_open, refuse_unknown,
 };
+use crate::server::metadata;
 use crate::state::ReplyMode;
 use crate::stats::Timestamp;
 
@@ -90,6 +91,7 @@ impl<S: Service> Connection<S> {
         let began = progress.end;
         let is_seen = !server.monitors.is_empty() || self.session.client.is_tracking();
         let mut is_held = server.pause.is_known();
+        let is_in_doubt = metadata::is_in_doubt(server, &self.session);
         let mut is_exact = server.wants_exact_times();
         let mut requests = batch.iter().enumerate();
         while let Some((number, request)) = requests.next() {
@@ -130,6 +132,14 @@ impl<S: Service> Connection<S> {
                 pending: &mut self.pending,
             };
             let outcome = match request.found {
+                Some(found) if is_in_doubt && !call.session.is_internal() => dispatch_in_doubt(
+                    &worker.service,
+                    held,
+                    &mut call,
+                    args,
+                    found,
+                    request.route_key,
+                ),
                 Some(found) => {
                     dispatch(&worker.service, held, &mut call, &args, found, request.route_key)
                 }

@@ -4,7 +4,7 @@ use super::{Connection, Gate};
 use crate::config::Id;
 use crate::resp::Output;
 use crate::server::dispatch::Service;
-use crate::server::moderation;
+use crate::server::{metadata, moderation};
 use crate::state::ReplyMode;
 use crate::stats::{Timestamp, add};
 use std::io;
@@ -108,6 +108,11 @@ impl<S: Service> Connection<S> {
 
     #[inline(never)]
     fn take_messages(&mut self) {
+        let listens = || self.session.client.is_subscriber() || self.session.is_monitoring();
+        if metadata::is_in_doubt(&self.worker.server, &self.session) && listens() {
+            // It may have lost the right to them, and must not miss any without notice.
+            return self.session.client.kill();
+        }
         let mut replies = self.replies.borrow_mut();
         let (client, missing) = (&self.session.client, replies.waiting());
         if self.session.queue.as_ref().is_some_and(|queue| queue.is_sent) && client.is_tracking() {

@@ -1,0 +1,30 @@
+//! `larder cluster upgrade`: raises the feature level of a cluster.
+
+use super::Options;
+use super::connection::Connection;
+use super::overview::ask;
+use crate::cluster::Description;
+use crate::logging::print_line;
+use anyhow::{Context, Result, bail};
+use std::process::ExitCode;
+
+/// Raises the feature level to that of the server's release.
+///
+/// # Errors
+///
+/// The server cannot be reached, or not all members support the level.
+pub(crate) fn upgrade(options: &Options) -> Result<ExitCode> {
+    super::exit_code(Connection::open(options).and_then(|mut connection| {
+        match ask(&mut connection, &["LARDER", "UPGRADE"]) {
+            Err(error) if error.to_string().contains("unknown subcommand") => {
+                bail!("{} runs an earlier release: upgrade all members first", connection.addr())
+            }
+            asked => asked?,
+        };
+        let text = ask(&mut connection, &["LARDER", "CLUSTER"])?;
+        let Description { feature_level, .. } = serde_json::from_str(&text)
+            .context("this version of larder does not understand its reply")?;
+        print_line(&format!("Done: the cluster has feature level {feature_level}."));
+        Ok(true)
+    }))
+}

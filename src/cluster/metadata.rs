@@ -1,0 +1,128 @@
+//! What the authority stores for all members beside the slot table: the feature level, users and settings. It has a
+//! version of its own, since each new epoch cancels every WATCH.
+//!
+//! 1. A member sends an [`Edit`] to the authority, which makes the result durable.
+//! 2. From then on, every grant brings the result to a member that lacks it. Heartbeats confirm it.
+//! 3. The edit is answered when each member has confirmed it, or its last grant without it has expired.
+//!
+//! Step 3 binds a member that is cut off only if it stops serving when its grant expires. It does so once the metadata
+//! is [leased](Stamp::is_leased), and before its first grant. So the edit that makes it leased has to be confirmed.
+
+use crate::acl;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The highest feature level that this release supports. At level 0, a cluster has no metadata.
+pub(crate) const LEVEL: u16 = 1;
+
+/// Identifies a state of the metadata.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Stamp {
+    /// Random from the first edit on. Versions of different lineages are unrelated.
+    pub(crate) lineage: u64,
+    /// 0 before the first edit. It is at least the time of the edit, so that a restored directory reuses none.
+    pub(crate) version: u64,
+    /// How often an authority has got it back from a member.
+    pub(crate) restores: u64,
+    /// The feature level.
+    pub(crate) level: u16,
+    /// Members serve clients only while they hold a grant. This is never unset.
+    pub(crate) is_leased: bool,
+}
+
+impl Stamp {
+    /// Returns whether `other` lacks edits that this has, and so must not replace it.
+    pub(crate) fn supersedes(&self, other: &Stamp) -> bool {
+        if self.is_leased != other.is_leased {
+            return self.is_leased;
+        }
+        (self.lineage == other.lineage || other.version == 0) && self.version > other.version
+    }
+}
+
+/// The metadata of a cluster.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Metadata {
+    pub(crate) stamp: Stamp,
+    /// The lines of an ACL file. `None` until users are defined: each member then has its own.
+    pub(crate) users: Option<BTreeSet<String>>,
+    /// By the name of the parameter.
+    pub(crate) settings: BTreeMap<String, Setting>,
+    /// The last edits of the latest senders. They repeat an edit until it is answered, also to the next leader.
+    pub(crate) receipts: Vec<Receipt>,
+}
+
+/// The value of a parameter.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Setting {
+    pub(crate) value: String,
+    /// When it was set. Setting the same value again overrides what was set at single nodes since.
+    pub(crate) version: u64,
+}
+
+/// An edit that was made.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Receipt {
+    pub(crate) id: EditId,
+    /// The number of users or settings that it has removed.
+    pub(crate) removed: u64,
+}
+
+/// Identifies an edit.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct EditId {
+    /// Random for each process, which sends one edit at a time.
+    pub(crate) sender: u64,
+    pub(crate) number: u64,
+}
+
+/// A request to change the metadata.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) enum Edit {
+    Users(acl::Change),
+    /// The users with which a coordinator has started. Has no effect if the cluster has some.
+    Seed(String),
+    /// Names and values of parameters.
+    Set(Vec<(String, String)>),
+    Unset(Vec<String>),
+    /// Raises the feature level.
+    Upgrade(u16),
+    /// The copy of a member, for an authority that has lost edits with its directory.
+    Restore(Box<Metadata>),
+}
+
+/// The result of an edit: [`Receipt::removed`], or the error for the client.
+pub(crate) type Edited = Result<u64, String>;
+
+/// The difference between two states, for the log of voters.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Patch {
+    base: Stamp,
+    /// The new state, without the users that it shares with the old one.
+    next: Metadata,
+    removed: BTreeSet<String>,
+}
+
+impl Metadata {
+    /// Returns the users as the text of an ACL file.
+    pub(crate) fn users_text(&self) -> String {
+        self.users.iter().flatten().flat_map(|line| [line.as_str(), "\n"]).collect()
+    }
+
+    pub(crate) fn patch_since(&self, base: &Metadata) -> Patch {
+        let mut patch = Patch { base: base.stamp, next: self.clone(), removed: BTreeSet::new() };
+        if let (Some(new), Some(old)) = (&self.users, &base.users) {
+            (patch.next.users, patch.removed) = (Some(new - old), old - new);
+        }
+        patch
+    }
+
+    /// Returns `None` if the patch is for another state.
+    pub(crate) fn patched(&self, Patch { base, mut next, removed }: Patch) -> Option<Metadata> {
+        if let (Some(new), Some(old)) = (&mut next.users, &self.users) {
+            new.extend(old - &removed);
+        }
+        (base == self.stamp).then_some(next)
+    }
+}

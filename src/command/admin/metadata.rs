@@ -1,0 +1,91 @@
+//! The requests that read and edit the metadata of a cluster: users, settings and the feature level.
+
+use super::config::{changes, reconfigure};
+use crate::cluster::metadata::{Edit, LEVEL};
+use crate::command::row::Context;
+use crate::config::{Param, SAVE, find};
+use crate::resp::{Args, Error, Reply};
+use crate::state::{Role, Server};
+
+pub(crate) const NOT_UPGRADED: &str = "ERR this cluster stores no users or settings yet: when all members run this \
+                                       release, raise its feature level by `larder cluster upgrade`";
+const NO_MEMBER: Error = Error::new("ERR this server is not a cluster member");
+
+/// Returns the edit for a request with `flag::EDITS` at a member, or `None` if it is executed as outside a cluster.
+/// Parameters of this server alone are set at once.
+pub(crate) fn edit(server: &Server, args: Args<'_>) -> Result<Option<Edit>, Error> {
+    if args.is(1, "UPGRADE") {
+        return Ok(Some(Edit::Upgrade(LEVEL)));
+    }
+    if args.is(1, "UNSET") {
+        let name = |given: &[u8]| match find(given).filter(|param| param.is_of_cluster()) {
+            Some(param) => Ok(param.name.to_owned()),
+            None => Err(Error::from(format!(
+                "ERR '{}' is not a parameter that a cluster stores: see LARDER SETTINGS",
+                given[..given.len().min(128)].escape_ascii()
+            ))),
+        };
+        return Ok(Some(Edit::Unset(args.from(2).map(name).collect::<Result<_, _>>()?)));
+    }
+    let mut changes = changes(&server.config, args)?;
+    let edit = edit_of(server, &changes);
+    if edit.is_some() {
+        changes.retain(|(param, _)| !param.is_of_cluster());
+        reconfigure(server, changes)?;
+    }
+    Ok(edit)
+}
+
+/// Returns the edit that stores the values of a CONFIG SET, if the cluster is to store any.
+fn edit_of(server: &Server, changes: &[(&Param, &str)]) -> Option<Edit> {
+    if server.role == Role::Node || server.metadata.level() == 0 {
+        return None;
+    }
+    let stored = changes.iter().filter(|(param, _)| param.is_of_cluster());
+    // Applications turn saving off when they connect. That must not override the nodes' flags for good.
+    let ends_saving = |(param, value): &(&Param, &str)| {
+        SAVE.is(param)
+            && value.is_empty()
+            && !server.metadata.current().settings.contains_key(param.name)
+    };
+    let values = stored.clone().map(|(param, value)| (param.name.to_owned(), (*value).to_owned()));
+    (!stored.clone().all(ends_saving)).then(|| Edit::Set(values.collect()))
+}
+
+/// CONFIG SET, unless [`edit`] has taken it.
+pub(crate) fn config_set(
+    cx: &mut Context<'_, '_>,
+    args: Args<'_>,
+    reply: &mut Reply<'_>,
+) -> Result<(), Error> {
+    let edit = edit_of(cx.server, &changes(&cx.server.config, args)?);
+    super::config::set(cx, args, reply)?;
+    // This is part of a transaction, which has reached the nodes, and cannot wait for the authority.
+    drop(edit.map(|edit| cx.server.metadata.submit(edit)));
+    Ok(())
+}
+
+/// `LARDER SETTINGS`.
+pub(crate) fn settings(
+    cx: &mut Context<'_, '_>,
+    _: Args<'_>,
+    reply: &mut Reply<'_>,
+) -> Result<(), Error> {
+    cx.server.cluster_handle().ok_or(NO_MEMBER)?;
+    let metadata = cx.server.metadata.current();
+    reply.map(metadata.settings.len());
+    for (name, setting) in &metadata.settings {
+        reply.bulk(name.as_bytes());
+        reply.bulk(setting.value.as_bytes());
+    }
+    Ok(())
+}
+
+/// `LARDER UNSET` and `LARDER UPGRADE` outside a cluster.
+pub(crate) fn no_member(
+    _: &mut Context<'_, '_>,
+    _: Args<'_>,
+    _: &mut Reply<'_>,
+) -> Result<(), Error> {
+    Err(NO_MEMBER)
+}

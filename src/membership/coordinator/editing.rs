@@ -1,0 +1,285 @@
+//! A coordinator's part in the metadata. As the authority, it makes one edit at a time: stores it, and answers when it
+//! holds on all members.
+
+use super::Driver;
+use crate::cluster::metadata::{Edit, EditId, Edited, LEVEL, Metadata};
+use crate::cluster::{Grant, Heartbeat, NodeId, TICK_MS, now_ms};
+use crate::membership::metadata::edits::edited;
+use crate::membership::metadata::replica::{EDIT_MS, Taken};
+use crate::membership::metadata::roll::Spread;
+use crate::membership::network::connections::Connections;
+use crate::membership::tasks::{JoinHandle, spawn_blocking};
+use crate::membership::wire::{Offer, Request};
+use std::collections::VecDeque;
+
+/// The metadata at the authority.
+#[derive(Default)]
+pub(super) struct Editor {
+    /// The durable state, and since when grants carry it.
+    pub(super) metadata: Metadata,
+    since_ms: u64,
+    /// Before this time, grants of an earlier authority may hold, and members may not have been heard.
+    from_ms: u64,
+    /// Edits with their senders and times of arrival.
+    queue: VecDeque<(NodeId, EditId, Edit, u64)>,
+    current: Option<Current>,
+}
+
+/// The edit that is being made.
+struct Current {
+    member: NodeId,
+    id: EditId,
+    /// Its result, until that is durable.
+    next: Option<Metadata>,
+    /// See [`crate::membership::metadata::roll::Roll::spread`].
+    is_strict: bool,
+}
+
+impl Editor {
+    pub(super) fn new(metadata: Metadata, now_ms: u64, from_ms: u64) -> Self {
+        Editor { metadata, since_ms: now_ms, from_ms, ..Editor::default() }
+    }
+}
+
+/// Waits until the file of a coordinator that decides alone is written.
+pub(super) async fn stored(
+    writing: &mut Option<JoinHandle<Result<(), String>>>,
+) -> Result<(), String> {
+    let Some(handle) = writing else { return std::future::pending().await };
+    let outcome = handle.await.unwrap_or_else(|error| Err(error.to_string()));
+    *writing = None;
+    outcome
+}
+
+impl<N: Connections> Driver<N> {
+    /// Records the metadata of a heartbeat's sender. Returns false if its release is too old for the cluster.
+    pub(super) fn note_holding(&mut self, heartbeat: &Heartbeat) -> bool {
+        let is_own = heartbeat.id == self.cluster.id;
+        let holding =
+            if is_own { Some(self.replica.holding()) } else { self.network.holding(heartbeat.id) };
+        let holding = holding.unwrap_or_default();
+        if holding.stamp.is_leased {
+            self.server.metadata.require_lease();
+        }
+        if is_own {
+            self.roll.forget(now_ms());
+            self.network.set_holding(holding);
+        }
+        let is_new = self.roll.heard(now_ms(), heartbeat, holding);
+        // An authority that has lost its directory must learn that others have a table.
+        let is_refused = self.is_outdated(heartbeat.id)
+            && (heartbeat.epoch == 0 || self.follower.table().epoch > 0);
+        if is_new && is_refused {
+            tracing::warn!(
+                member = heartbeat.address,
+                "refused a member whose release does not support the cluster's feature level: upgrade it"
+            );
+        }
+        !is_refused
+    }
+
+    /// Returns whether a member is known not to support the feature level of the cluster.
+    pub(super) fn is_outdated(&self, id: NodeId) -> bool {
+        let decided = self.decides.as_ref().map(|decides| decides.editor.metadata.stamp.level);
+        let level = decided.unwrap_or_else(|| self.server.metadata.level());
+        self.network.holding(id).is_some_and(|holding| holding.supports < level)
+    }
+
+    /// Returns the metadata for a grant to a member.
+    pub(super) fn offer(&self, id: NodeId, grant: &Grant) -> Offer {
+        let Some(decides) = &self.decides else { return Offer::default() };
+        let (metadata, stamp) = (&decides.editor.metadata, decides.editor.metadata.stamp);
+        let held = match id == self.cluster.id {
+            true => self.server.metadata.current().stamp,
+            false => self.network.holding(id).unwrap_or_default().stamp,
+        };
+        // Operators ask coordinators.
+        let advice = (grant.lease_ms == 0).then(|| self.advice(stamp.level)).flatten();
+        Offer { stamp, metadata: (held != stamp).then(|| metadata.clone()), advice }
+    }
+
+    fn advice(&self, level: u16) -> Option<String> {
+        let refused = self.roll.below(level).collect::<Vec<_>>().join(", ");
+        if !refused.is_empty() {
+            return Some(format!(
+                "members of an earlier release are refused at feature level {level}: upgrade {refused}"
+            ));
+        }
+        (level < LEVEL && self.blockers().is_empty()).then(|| {
+            format!(
+                "all members support feature level {LEVEL}, which users and stored settings need: raise it by `larder \
+                 cluster upgrade`. Earlier releases are refused from then on"
+            )
+        })
+    }
+
+    /// Returns the addresses of members that may not support this release's feature level.
+    fn blockers(&self) -> Vec<String> {
+        let voters = self.group.iter().filter_map(|group| group.raft_members()).flatten();
+        let nodes =
+            self.follower.table().members.values().map(|node| (node.id, node.address.clone()));
+        let members = nodes.chain(voters.map(|voter| (voter.member, voter.address)));
+        let unknown =
+            members.filter(|(id, _)| !self.roll.is_upgraded(*id)).map(|(_, address)| address);
+        let mut all: Vec<String> =
+            unknown.chain(self.roll.below(LEVEL).map(str::to_owned)).collect();
+        all.sort_unstable();
+        all.dedup();
+        all
+    }
+
+    /// Applies the metadata of a grant. Returns false if the grant must be ignored.
+    pub(super) fn take_offer(&mut self, from: NodeId, grant: &Grant, offer: &Offer) -> bool {
+        self.cluster.level_advice.lock().clone_from(&offer.advice);
+        match self.replica.take(grant, offer, self.data.as_ref()) {
+            Taken::Same => return true,
+            Taken::New => {
+                self.must_confirm = true;
+                return true;
+            }
+            Taken::Refused => {}
+            Taken::Behind(edit) if from == self.cluster.id => {
+                self.queue_edit(from, EditId::default(), edit)
+            }
+            Taken::Behind(edit) => self.network.ask(from, Request::Edit(EditId::default(), edit)),
+        }
+        false
+    }
+
+    /// Handles an edit, which all coordinators receive.
+    pub(super) fn queue_edit(&mut self, member: NodeId, id: EditId, edit: Edit) {
+        let Some(editor) = self.decides.as_mut().map(|decides| &mut decides.editor) else { return };
+        let is_same = |other: NodeId, its: EditId| (other, its) == (member, id);
+        if editor.current.iter().any(|current| is_same(current.member, current.id))
+            || editor.queue.iter().any(|&(other, its, ..)| is_same(other, its))
+        {
+            return;
+        }
+        match edit {
+            Edit::Restore(_) => editor.queue.push_front((member, id, edit, now_ms())),
+            _ => editor.queue.push_back((member, id, edit, now_ms())),
+        }
+    }
+
+    /// Does what is due. Returns when to call it again at the latest.
+    pub(super) fn advance_edits(&mut self) -> u64 {
+        let now = now_ms();
+        loop {
+            if std::mem::take(&mut self.must_confirm) {
+                self.news(0);
+            }
+            if let Some((id, edit)) = self.replica.due_edit(now) {
+                self.network.ask_coordinators(&Request::Edit(id, edit.clone()));
+                self.queue_edit(self.cluster.id, id, edit);
+            }
+            if self.end_edit(now).or_else(|| self.begin_edit(now)).is_none() {
+                break;
+            }
+        }
+        let editor = self.decides.as_ref().map(|decides| &decides.editor);
+        let is_busy = editor.is_some_and(|it| it.current.is_some() || !it.queue.is_empty());
+        if is_busy { now + TICK_MS } else { u64::MAX }
+    }
+
+    /// Begins the next edit. Returns `None` if there is none, or it has to wait.
+    fn begin_edit(&mut self, now: u64) -> Option<()> {
+        let decides = self.decides.as_mut()?;
+        let (editor, leader) = (&mut decides.editor, decides.leader);
+        // Their senders have given up.
+        editor.queue.retain(|(.., at_ms)| now < at_ms + EDIT_MS);
+        let is_restore = matches!(editor.queue.front()?.2, Edit::Restore(_));
+        let can_store =
+            (decides.is_alone || leader.is_some()) && decides.authority.refused().is_none();
+        let is_early = now < editor.from_ms && !is_restore;
+        if editor.current.is_some() || !can_store || is_early || self.promotion.is_some() {
+            return None;
+        }
+        let (member, id, edit, _) = editor.queue.pop_front()?;
+        let current = &self.decides.as_ref()?.editor.metadata;
+        let is_made = current
+            .receipts
+            .iter()
+            .any(|it| it.id.sender == id.sender && it.id.number >= id.number);
+        let next = match is_made {
+            true => Ok(None),
+            false => edited(current, (id, edit), &self.roll, &self.blockers()),
+        };
+        let next = match next {
+            Ok(next) => next,
+            Err(error) => {
+                self.answer_edit(member, id, Err(error));
+                return Some(());
+            }
+        };
+        if is_restore && next.is_some() {
+            tracing::warn!(%member, "--data-dir lacks users or settings that a member has: restoring them from its copy");
+        }
+        let is_strict = next.as_ref().unwrap_or(current).stamp.is_leased;
+        match (&next, leader.zip(self.group.as_ref())) {
+            (None, _) => {}
+            (Some(next), Some((leader, group))) => {
+                group.propose_patch(leader, next.patch_since(current))
+            }
+            (Some(next), None) => {
+                let (next, data) = (next.clone(), self.data.clone());
+                self.storing = Some(spawn_blocking(move || {
+                    let written = data.map_or(Ok(()), |data| data.write_metadata(&next));
+                    written.map_err(|error| format!("{error:#}"))
+                }));
+            }
+        }
+        self.decides.as_mut()?.editor.current = Some(Current { member, id, next, is_strict });
+        Some(())
+    }
+
+    /// Handles the result of storing the current edit.
+    pub(super) fn edit_stored(&mut self, outcome: Result<(), String>) {
+        let Some(decides) = &mut self.decides else { return };
+        let editor = &mut decides.editor;
+        let Some(mut current) = editor.current.take() else { return };
+        if let Err(error) = outcome {
+            let text = format!("ERR the authority cannot store the change: {error}");
+            return self.answer_edit(current.member, current.id, Err(text));
+        }
+        if let Some(next) = current.next.take() {
+            (editor.metadata, editor.since_ms) = (next, now_ms());
+        }
+        editor.current = Some(current);
+        let actions = decides.authority.renew();
+        self.act(actions);
+    }
+
+    /// Answers the current edit. Returns `None` if there is none, or it has to wait.
+    fn end_edit(&mut self, now: u64) -> Option<()> {
+        let editor = &mut self.decides.as_mut()?.editor;
+        let &Current { member, id, is_strict, .. } =
+            editor.current.as_ref().filter(|it| it.next.is_none())?;
+        self.roll.forget(now);
+        let result = match self.roll.spread(now, editor.metadata.stamp, editor.since_ms, is_strict)
+        {
+            // Nobody waits for a restore, and a member with a later copy would never confirm it.
+            _ if id == EditId::default() => Ok(0),
+            Spread::Pending => return None,
+            Spread::Complete => Ok(editor
+                .metadata
+                .receipts
+                .iter()
+                .find(|it| it.id == id)
+                .map_or(0, |it| it.removed)),
+            Spread::Unconfirmed(address) => Err(format!(
+                "TRYAGAIN the change is stored, but the member at {address} does not answer, and may serve clients \
+                 without any of the cluster's users: repeat the request when it is back, or a minute after it has ended"
+            )),
+        };
+        editor.current = None;
+        self.answer_edit(member, id, result);
+        Some(())
+    }
+
+    fn answer_edit(&mut self, member: NodeId, id: EditId, result: Edited) {
+        match member == self.cluster.id {
+            true => self.replica.answered(id, result),
+            false => self.network.ask(member, Request::Edited(id, result)),
+        }
+    }
+}

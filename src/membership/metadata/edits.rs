@@ -1,0 +1,103 @@
+//! What each edit makes of the metadata, and when the authority refuses it.
+
+use super::roll::Roll;
+use crate::cluster::metadata::{Edit, EditId, Metadata, Receipt, Setting};
+use crate::config::{SAVE, find, format_size};
+use crate::server::now_us;
+
+/// Maximum size of the text of all users. Each change sends it to all members.
+const USERS_BYTES_MAX: usize = 1 << 20;
+/// Maximum size of the value of a setting.
+const VALUE_BYTES_MAX: usize = 16 << 10;
+/// Number of senders whose last edit is remembered.
+const RECEIPTS_MAX: usize = 64;
+
+/// Returns the metadata after an edit, or `None` if it has no effect. `blockers` are the addresses of members that may
+/// not support this release's feature level.
+///
+/// # Errors
+/// The reply to the client.
+pub(crate) fn edited(
+    current: &Metadata,
+    (id, edit): (EditId, Edit),
+    roll: &Roll,
+    blockers: &[String],
+) -> Result<Option<Metadata>, String> {
+    let (mut next, mut removed) = (current.clone(), 0);
+    let version = current.stamp.version.saturating_add(1).max(now_us() / 1000);
+    match edit {
+        Edit::Restore(mut copy) => {
+            copy.stamp.restores = copy.stamp.restores.max(current.stamp.restores).saturating_add(1);
+            return Ok(copy.stamp.supersedes(&current.stamp).then_some(*copy));
+        }
+        Edit::Upgrade(level) if level <= current.stamp.level => return Ok(None),
+        Edit::Upgrade(level) if level > crate::cluster::metadata::LEVEL => {
+            return Err("ERR the authority runs an earlier release: upgrade it first".to_owned());
+        }
+        Edit::Upgrade(_) if !blockers.is_empty() => {
+            return Err(format!(
+                "ERR these members run an earlier release, or are down: {}. Upgrade or start them first",
+                blockers.join(", ")
+            ));
+        }
+        Edit::Upgrade(level) => next.stamp.level = level,
+        _ if current.stamp.level == 0 => return Err(crate::command::NOT_UPGRADED.to_owned()),
+        Edit::Seed(_) if current.users.is_some() => return Ok(None),
+        Edit::Seed(text) => set_users(&mut next, &text)?,
+        Edit::Users(change) => {
+            let changed = change.apply(&current.users_text(), crate::command::entries());
+            let (text, deleted) = changed.map_err(|error| error.text().into_owned())?;
+            if !text.is_empty() || current.users.is_some() {
+                set_users(&mut next, &text)?;
+            }
+            removed = deleted;
+        }
+        Edit::Set(values) => {
+            for (name, value) in values {
+                check(&name, &value, roll).map_err(|reason| {
+                    format!(
+                        "ERR CONFIG SET failed (possibly related to argument '{name}') - {reason}"
+                    )
+                })?;
+                next.settings.insert(name, Setting { value, version });
+            }
+        }
+        Edit::Unset(names) => {
+            removed = names.iter().filter_map(|name| next.settings.remove(name)).count() as u64;
+        }
+    }
+    if current.stamp.version == 0 {
+        next.stamp.lineage = fastrand::u64(1..);
+    }
+    next.stamp.version = version;
+    next.receipts.retain(|receipt| receipt.id.sender != id.sender);
+    next.receipts.insert(0, Receipt { id, removed });
+    next.receipts.truncate(RECEIPTS_MAX);
+    Ok(Some(next))
+}
+
+fn set_users(metadata: &mut Metadata, text: &str) -> Result<(), String> {
+    if text.len() > USERS_BYTES_MAX {
+        let most = format_size(USERS_BYTES_MAX as u64);
+        return Err(format!(
+            "ERR the rules of all users of a cluster may take {most}: nothing was changed"
+        ));
+    }
+    metadata.users = Some(text.lines().map(str::to_owned).collect());
+    metadata.stamp.is_leased = true;
+    Ok(())
+}
+
+/// Checks what the client's coordinator cannot know about a value.
+fn check(name: &str, value: &str, roll: &Roll) -> Result<(), String> {
+    if value.len() > VALUE_BYTES_MAX {
+        return Err(format!("argument must be at most {VALUE_BYTES_MAX} bytes"));
+    }
+    let saves = find(name.as_bytes()).is_some_and(|param| SAVE.is(param)) && !value.is_empty();
+    match roll.node_without_snapshots().filter(|_| saves) {
+        Some(node) => {
+            Err(format!("this cache keeps nothing on disk without --snapshot-dir (node {node})"))
+        }
+        None => Ok(()),
+    }
+}

@@ -1,0 +1,111 @@
+//! Which metadata each process has, according to its heartbeats. Every coordinator keeps this, as it may be the next
+//! leader.
+
+use crate::cluster::metadata::{LEVEL, Stamp};
+use crate::cluster::{FORGET_MS, Heartbeat, LEASE_MS, MARGIN_MS, NodeId, Role};
+use crate::membership::wire::Holding;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// A grant has certainly expired this long after its heartbeat has arrived.
+pub(crate) const EXPIRED_MS: u64 = LEASE_MS + MARGIN_MS;
+
+struct Process {
+    address: String,
+    role: Role,
+    holding: Holding,
+    heard_ms: u64,
+    is_leaving: bool,
+    is_connected: bool,
+}
+
+/// Whether metadata holds on all members.
+pub(crate) enum Spread {
+    Pending,
+    Complete,
+    /// The member at this address has not confirmed it, and may serve without a grant.
+    Unconfirmed(String),
+}
+
+/// The processes that were heard lately, by id and incarnation.
+#[derive(Default)]
+pub(crate) struct Roll(BTreeMap<(NodeId, u64), Process>);
+
+impl Roll {
+    /// Records a heartbeat. Returns whether the sender is new, or has other metadata than before.
+    pub(crate) fn heard(&mut self, now_ms: u64, heartbeat: &Heartbeat, holding: Holding) -> bool {
+        let Heartbeat { id, role, leaving: is_leaving, .. } = *heartbeat;
+        let address = heartbeat.address.clone();
+        let process =
+            Process { address, role, holding, heard_ms: now_ms, is_leaving, is_connected: true };
+        let last = self.0.insert((id, heartbeat.incarnation), process);
+        last.is_none_or(|last| last.holding != holding)
+    }
+
+    pub(crate) fn closed(&mut self, id: NodeId) {
+        self.0.range_mut((id, 0)..=(id, u64::MAX)).for_each(|(_, one)| one.is_connected = false);
+    }
+
+    /// Forgets processes that have long been silent, or whose address another one has taken.
+    pub(crate) fn forget(&mut self, now_ms: u64) {
+        let is_recent = |one: &Process| now_ms < one.heard_ms + EXPIRED_MS;
+        let taken: BTreeSet<String> =
+            self.0.values().filter(|one| is_recent(one)).map(|one| one.address.clone()).collect();
+        self.0.retain(|_, one| {
+            is_recent(one)
+                || now_ms < one.heard_ms + FORGET_MS
+                    && (one.is_connected || !taken.contains(&one.address))
+        });
+    }
+
+    /// Returns how far metadata has got that all grants carry since `since_ms`. With `is_strict`, a process whose
+    /// connection is closed counts as running.
+    pub(crate) fn spread(
+        &self,
+        now_ms: u64,
+        stamp: Stamp,
+        since_ms: u64,
+        is_strict: bool,
+    ) -> Spread {
+        let mut spread = Spread::Complete;
+        for one in self.0.values() {
+            let is_refused = one.holding.supports < stamp.level;
+            if one.holding.stamp == stamp || is_refused || !(one.is_connected || is_strict) {
+                continue;
+            }
+            // A node that has just started may wait that long for its first grant.
+            if now_ms < one.heard_ms.min(since_ms + EXPIRED_MS) + EXPIRED_MS {
+                spread = Spread::Pending;
+            } else if is_strict && !one.holding.stamp.is_leased && one.may_serve() {
+                return Spread::Unconfirmed(one.address.clone());
+            }
+        }
+        spread
+    }
+
+    /// Returns the addresses of processes that do not support a feature level, and may be running.
+    pub(crate) fn below(&self, level: u16) -> impl Iterator<Item = &str> {
+        let below =
+            self.0.iter().filter(move |(_, one)| one.holding.supports < level && one.may_serve());
+        below.map(|(_, one)| one.address.as_str())
+    }
+
+    /// Returns whether a member is connected, and supports this release's feature level.
+    pub(crate) fn is_upgraded(&self, id: NodeId) -> bool {
+        self.0
+            .range((id, 0)..=(id, u64::MAX))
+            .any(|(_, one)| one.is_connected && one.holding.supports >= LEVEL)
+    }
+
+    /// Returns the address of a node that has no directory for snapshots.
+    pub(crate) fn node_without_snapshots(&self) -> Option<&str> {
+        let mut nodes = self.0.iter().filter(|(_, one)| one.role == Role::Node && one.is_connected);
+        nodes.find(|(_, one)| !one.holding.can_save).map(|(_, one)| one.address.as_str())
+    }
+}
+
+impl Process {
+    /// Returns whether it may be running, and reach keys. A node loses them with its connection.
+    fn may_serve(&self) -> bool {
+        self.is_connected || self.role == Role::Coordinator && !self.is_leaving
+    }
+}

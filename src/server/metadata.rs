@@ -1,0 +1,127 @@
+//! Requests that depend on the metadata of a cluster: those that edit it, and all while it is in doubt.
+
+use super::replies::Replies;
+use super::timers::sleep;
+use crate::cluster::metadata::Edit;
+use crate::cluster::{LEASE_MS, MARGIN_MS};
+use crate::command::{self, Found, NOT_UPGRADED, flag};
+use crate::resp::{Args, Error, Output, Reply};
+use crate::state::{Client, IN_DOUBT, Role, Server, Session};
+use crate::stats::WorkerStats;
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::task::spawn_local;
+
+/// For how long after its start a coordinator expects its first grant. A node may have to wait twice as long.
+const FIRST_GRANT: Duration = Duration::from_millis(LEASE_MS + MARGIN_MS);
+/// Interval at which requests are retried meanwhile.
+const RETRY: Duration = Duration::from_millis(10);
+
+/// Returns whether a client may have other rights than this server knows. Must be called after its requests were read.
+#[inline]
+pub(super) fn is_in_doubt(server: &Server, session: &Session) -> bool {
+    // A client that has logged in while there was doubt is killed before the doubt ends.
+    server.metadata.is_guarded()
+        && !(session.is_internal() || session.client.is_inner())
+        && (server.metadata.is_in_doubt() || session.client.is_killed())
+}
+
+/// Returns whether a command only sets up a connection, or helps to find out what is wrong.
+fn is_diagnostic(server: &Server, found: Found) -> bool {
+    match found.full_name {
+        "ping" | "info" | "select" | "discard" | "larder|cluster" => true,
+        "client|id" | "client|setname" | "client|setinfo" | "command" | "command|docs" => true,
+        "cluster|info" | "cluster|myid" | "cluster|nodes" | "cluster|shards" | "cluster|slots" => {
+            true
+        }
+        // Statistics name keys, but there are none before the first grant.
+        "larder|stats" => !server.metadata.was_granted(),
+        _ => found.row.has(flag::NO_AUTH),
+    }
+}
+
+/// Returns why a client whose rights are in doubt may not use a command, if so.
+pub(super) fn refusal(server: &Server, session: &Session, found: Found) -> Option<Error> {
+    if is_diagnostic(server, found) || !session.is_authenticated() {
+        return None;
+    }
+    Some(if found.row.keys.is_none() || server.metadata.is_leased() {
+        IN_DOUBT
+    } else {
+        Error::CLUSTER_DOWN
+    })
+}
+
+/// Returns whether a request of such a client waits for the first grant, and if so, has it retried.
+pub(super) fn postpone(server: &Server, session: &Session, found: Found, args: Args<'_>) -> bool {
+    let patience = match server.role {
+        Role::Coordinator => FIRST_GRANT,
+        Role::Node if found.row.keys.is_none() => 2 * FIRST_GRANT,
+        Role::Node => return false,
+    };
+    // Its user may be one that this member has yet to learn of.
+    let names_user = matches!((found.full_name, args.len()), ("auth", 3) | ("hello", 5..));
+    let waits = (names_user && !server.metadata.is_leased()
+        || refusal(server, session, found).is_some())
+        && server.started.elapsed() < patience
+        && !server.is_stopping();
+    if waits {
+        let client = session.client.clone();
+        spawn_local(async move {
+            sleep(RETRY).await;
+            client.wake();
+        });
+    }
+    waits
+}
+
+/// Returns the edit that a request asks for, or `None` if it is executed as outside a cluster.
+pub(super) fn edit_of(
+    server: &Server,
+    found: Found,
+    args: Args<'_>,
+) -> Result<Option<Edit>, Error> {
+    if !found.row.has(flag::CHANGES_USERS) {
+        return command::metadata_edit(server, args);
+    }
+    if server.metadata.level() == 0 {
+        return Err(Error::new(NOT_UPGRADED));
+    }
+    Ok(Some(Edit::Users(command::acl_change(server, args)?)))
+}
+
+/// Submits an edit, and replies when it holds on all members.
+pub(super) fn submit(
+    server: &Server,
+    (client, replies): (&Arc<Client>, &Rc<RefCell<Replies>>),
+    stats: &Arc<WorkerStats>,
+    (found, edit): (Found, Edit),
+) {
+    let result = server.metadata.submit(edit.clone());
+    client.note_command(found.id);
+    client.connection_state.note_work(true);
+    let place = replies.borrow_mut().reserve(0, true);
+    let (client, replies, stats) = (client.clone(), Rc::downgrade(replies), stats.clone());
+    spawn_local(async move {
+        let Ok(result) = result.await else { return client.kill() };
+        client.connection_state.note_work(false);
+        stats.executed(found.id, 1, 0, result.is_err().into());
+        let mut output = Output::default();
+        let mut reply = Reply::new(&mut output, client.proto());
+        match (result, edit) {
+            (Ok(removed), Edit::Users(change)) => change.reply(removed, &mut reply),
+            (Ok(removed), Edit::Unset(_)) => reply.int(removed as i64),
+            (Ok(_), _) => reply.ok(),
+            (Err(text), _) => {
+                let error = Error::from(text);
+                reply.error(&error);
+                stats.error(error.code());
+            }
+        }
+        if let Some(replies) = replies.upgrade() {
+            replies.borrow_mut().fill_from(place, &mut output);
+        }
+    });
+}

@@ -1,0 +1,119 @@
+//! The metadata of its cluster as a member has applied it, and the edits that its clients wait for.
+
+use crate::cluster::metadata::{Edit, Edited, Metadata};
+use crate::cluster::now_ms;
+use crate::resp::Error;
+use parking_lot::Mutex;
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
+use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU64};
+use tokio::sync::{Notify, oneshot};
+
+pub(crate) const IN_DOUBT: Error = Error::new(
+    "CLUSTERDOWN this member does not hear the authority, so it cannot know the cluster's users; nothing was executed",
+);
+/// Maximum number of edits that wait at a member.
+const EDITS_MAX: usize = 10_000;
+
+/// An edit that has not been answered.
+pub(crate) struct Submitted {
+    pub(crate) edit: Edit,
+    pub(crate) since_ms: u64,
+    pub(crate) done: oneshot::Sender<Edited>,
+}
+
+/// What a server and its membership share. Outside a cluster it stays empty.
+#[derive(Default)]
+pub(crate) struct MetadataHandle {
+    current: Mutex<Arc<Metadata>>,
+    level: AtomicU16,
+    /// Clients are served only until `until_ms`.
+    is_guarded: AtomicBool,
+    /// Some member has leased metadata. Locked to write `is_guarded`.
+    is_leased: Mutex<bool>,
+    /// The end of the last grant; 0 before the first.
+    until_ms: AtomicU64,
+    /// The node was started with a `maxmemory`.
+    pub(crate) has_own_maxmemory: AtomicBool,
+    edits: Mutex<VecDeque<Submitted>>,
+    pub(crate) submitted: Notify,
+}
+
+impl MetadataHandle {
+    /// Returns the feature level of the cluster.
+    #[inline]
+    pub(crate) fn level(&self) -> u16 {
+        self.level.load(Relaxed)
+    }
+
+    pub(crate) fn current(&self) -> Arc<Metadata> {
+        self.current.lock().clone()
+    }
+
+    /// Records the metadata that has been applied.
+    pub(crate) fn publish(&self, metadata: Arc<Metadata>) {
+        self.level.store(metadata.stamp.level, Relaxed);
+        if metadata.stamp.is_leased {
+            self.require_lease();
+        }
+        *self.current.lock() = metadata;
+    }
+
+    /// Serves no client before the first grant. Must be called before a member listens.
+    pub(crate) fn await_grant(&self) {
+        self.is_guarded.store(true, Release);
+    }
+
+    /// Serves clients only while a grant holds, from now on.
+    pub(crate) fn require_lease(&self) {
+        let mut is_leased = self.is_leased.lock();
+        *is_leased = true;
+        self.is_guarded.store(true, Release);
+    }
+
+    /// Records a grant whose metadata has been applied.
+    pub(crate) fn renew(&self, until_ms: u64) {
+        let is_leased = self.is_leased.lock();
+        self.until_ms.fetch_max(until_ms, Release);
+        self.is_guarded.store(*is_leased, Release);
+    }
+
+    pub(crate) fn is_leased(&self) -> bool {
+        *self.is_leased.lock()
+    }
+
+    pub(crate) fn was_granted(&self) -> bool {
+        self.until_ms.load(Acquire) > 0
+    }
+
+    /// Returns whether the metadata can be [in doubt](Self::is_in_doubt) at all.
+    #[inline]
+    pub(crate) fn is_guarded(&self) -> bool {
+        self.is_guarded.load(Acquire)
+    }
+
+    /// Returns whether the cluster may have other users than this member knows.
+    #[inline]
+    pub(crate) fn is_in_doubt(&self) -> bool {
+        self.is_guarded() && self.until_ms.load(Acquire) <= now_ms()
+    }
+
+    /// Passes an edit to the authority. The result arrives when it holds on all members.
+    pub(crate) fn submit(&self, edit: Edit) -> oneshot::Receiver<Edited> {
+        let (done, result) = oneshot::channel();
+        let mut edits = self.edits.lock();
+        if edits.len() < EDITS_MAX {
+            edits.push_back(Submitted { edit, since_ms: now_ms(), done });
+            self.submitted.notify_one();
+        } else {
+            let text = "TRYAGAIN too many changes wait for the authority: nothing was changed";
+            drop(done.send(Err(text.to_owned())));
+        }
+        result
+    }
+
+    pub(crate) fn take_submitted(&self) -> Option<Submitted> {
+        self.edits.lock().pop_front()
+    }
+}

@@ -1,0 +1,69 @@
+//! The feature level.
+
+use super::{done, parameter, refused, served};
+use crate::cluster::group::wait_voters;
+use crate::cluster::harness::{AGREE, Cluster, Home, cluster_command, cluster_status};
+use crate::util::wait_for;
+
+/// Raises the level of a cluster that is ready for it.
+fn upgrade(cluster: &Cluster) {
+    let coordinator = cluster.authority();
+    let is_advised = || {
+        cluster_status(&coordinator.server.addr)
+            .1
+            .replace('\n', " ")
+            .contains("support feature level 1")
+    };
+    wait_for("the status says so", AGREE, is_advised);
+    refused(&coordinator.server, &["ACL SETUSER app on nopass"], "larder cluster upgrade");
+    done(&coordinator.server, &["CONFIG SET slowlog-max-len 7"]);
+    assert_eq!(parameter(&cluster.nodes[0].server, "slowlog-max-len"), "7");
+    assert!(served(&coordinator.server, &["LARDER SETTINGS"]).items().is_empty());
+    assert!(cluster_command(&["upgrade", &coordinator.server.addr]).contains("feature level 1"));
+    wait_for("the advice is gone", AGREE, || !is_advised());
+    done(&coordinator.server, &["ACL SETUSER app on nopass"]);
+    done(&cluster.nodes[0].server, &["AUTH app any"]);
+}
+
+#[test]
+fn a_directory_without_metadata_has_level_0_until_it_is_raised() {
+    let mut cluster = Cluster::start(1);
+    assert_eq!(cluster.nodes[0].overview()["feature_level"], 1);
+    let authority = &mut cluster.coordinators[0];
+    authority.server.kill();
+    std::fs::remove_file(format!("{}/metadata.json", authority.data)).unwrap();
+    authority.restart();
+    cluster.wait_settled(1);
+    assert_eq!(cluster.authority().overview()["feature_level"], 0);
+    upgrade(&cluster);
+}
+
+#[test]
+#[ignore = "needs the release 2e322a75: tests/mixed"]
+fn the_previous_release_blocks_the_upgrade_and_is_refused_after_it() {
+    let mut home = Home::new();
+    let previous = std::env::var("LARDER_TEST_PREVIOUS").expect("the path of that release");
+    let this = std::mem::replace(&mut home.program, previous);
+    let mut cluster = Cluster::start_in(home, 1, 2);
+    for number in 0..3 {
+        wait_voters(&cluster, 3, None);
+        cluster.coordinators[number].server.terminate();
+        cluster.coordinators[number].program.clone_from(&this);
+        cluster.coordinators[number].restart();
+    }
+    wait_voters(&cluster, 3, None);
+    refused(&cluster.authority().server, &["LARDER UPGRADE"], &cluster.nodes[0].server.addr);
+    cluster.nodes[0].server.terminate();
+    cluster.nodes[0].program = this;
+    cluster.nodes[0].restart();
+    cluster.wait_settled(1);
+    upgrade(&cluster);
+    let join = [cluster.authority().control.as_str()];
+    for old in [cluster.home.node(&join, &[]), cluster.home.coordinator(&join, &[])] {
+        wait_for("the status names it", AGREE, || {
+            cluster.authority().overview()["warnings"].to_string().contains(&old.server.addr)
+        });
+        old.wait_logged(&["no authority has been heard"]);
+        assert_eq!(old.overview()["epoch"], 0);
+    }
+}
