@@ -8,6 +8,7 @@ mod import;
 mod line;
 mod redis_url;
 mod target;
+mod tls;
 mod values;
 mod variables;
 

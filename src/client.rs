@@ -42,6 +42,7 @@ use outcome::exit_code;
 
 pub(crate) use options::DEFAULT_ADDR;
 pub use options::Options;
+pub(crate) use socket::use_tls;
 
 /// Separates the address from the command. ADDR is optional; if it is missing, clap stores the first word of the
 /// command there (`larder client get k`). `given` is whether that argument was present.

@@ -5,9 +5,11 @@ mod address;
 mod misuse;
 mod param;
 mod params;
+pub(crate) mod pem;
 mod redis;
 mod secret;
 mod settings;
+mod tls;
 mod value;
 
 pub(crate) use address::{
@@ -50,6 +52,7 @@ pub struct Config {
     usable_memory: AtomicU64,
     /// The maximum value of `maxclients`, since each client needs a file descriptor.
     clients_max: AtomicU64,
+    tls: tls::Tls,
 }
 
 /// Minimum of the memory limit for all clients together. With less, nobody could connect to change it.
@@ -64,6 +67,7 @@ impl Default for Config {
             users: Mutex::default(),
             usable_memory: AtomicU64::new(0),
             clients_max: AtomicU64::new(u64::MAX),
+            tls: tls::Tls::default(),
         };
         for param in &PARAMS {
             if let Err(reason) = config.set(param, param.default) {

@@ -12,11 +12,13 @@ use crate::cluster::{Status, Warning};
 use crate::config::Id;
 use crate::coordinator::Settings;
 use crate::net::Stream;
+use crate::net::tls::TlsStream;
 use crate::report::{Form, NodeReport, Report};
 use crate::resp::ArgsBuf;
 use crate::server::descriptors::Purpose;
 use crate::server::{
     LoopbackConnector, Pending, PendingLimits, Registration, Role, Running, Server, bind_tcp,
+    log_failed_handshake,
 };
 use anyhow::{Context, Result, anyhow, bail};
 use bytes::{Bytes, BytesMut};
@@ -140,7 +142,7 @@ async fn accept(listener: TcpListener, source: Arc<Source>) -> Result<Infallible
         match listener.accept().await {
             Ok((stream, peer)) => {
                 if let Some(registration) = pending.admit(peer.ip(), Purpose::Operator) {
-                    tokio::spawn(exchange(Stream::Tcp(stream), source.clone(), registration));
+                    tokio::spawn(welcome(stream, peer, source.clone(), registration));
                 }
                 // Lets an evicted connection close before the next one takes a descriptor.
                 tokio::task::yield_now().await;
@@ -151,6 +153,29 @@ async fn accept(listener: TcpListener, source: Arc<Source>) -> Result<Infallible
                 sleep(Duration::from_millis(50)).await;
             }
         }
+    }
+}
+
+/// Serves a connection, with `tls-metrics` after a handshake.
+async fn welcome(
+    socket: tokio::net::TcpStream,
+    peer: SocketAddr,
+    source: Arc<Source>,
+    mut registration: Registration,
+) {
+    const HINT: &str = "HTTP/1.0 400 Bad Request\r\n\r\nthis port expects TLS: use https://\n";
+    let Some(config) = source.server.config.tls().metrics.clone() else {
+        return exchange(Stream::Tcp(socket), source, registration).await;
+    };
+    // The response must not wait until the end of the handshake is acknowledged.
+    socket.set_nodelay(true).ok();
+    let accepted = tokio::select! {
+        accepted = timeout(EXCHANGE, TlsStream::accept(socket, config, HINT)) => accepted,
+        () = registration.evicted() => return,
+    };
+    match accepted.unwrap_or_else(|late| Err(late.into())) {
+        Ok(stream) => exchange(Stream::Tls(stream), source, registration).await,
+        Err(error) => log_failed_handshake(peer, &error),
     }
 }
 

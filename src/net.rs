@@ -1,6 +1,6 @@
 //! The byte streams below all connections: to clients, nodes, members and readers of metrics.
 //!
-//! All of them use a [`Stream`], which is a TCP or a Unix socket. Encryption will be another variant, so other modules
+//! All of them use a [`Stream`], which is a TCP socket, with or without TLS, or a Unix socket. Other modules
 //! do not access sockets. Only the stream knows if there is something to read: one that decrypts may hold bytes
 //! although its socket is not ready.
 //!
@@ -8,6 +8,7 @@
 //! with one system call for everything that is available. Less performance-critical code uses the traits of tokio.
 
 pub(crate) mod names;
+pub(crate) mod tls;
 
 use rustix::buffer::spare_capacity;
 use rustix::io::Errno;
@@ -17,8 +18,10 @@ use std::io::{self, IoSlice, Read, Write};
 use std::net::{IpAddr, SocketAddr};
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
+use tls::{Session, TlsStream};
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use tokio::net::{TcpStream, UnixStream};
 
@@ -45,6 +48,8 @@ pub(crate) enum Stream {
     Tcp(TcpStream),
     /// A Unix socket.
     Unix(UnixStream),
+    /// A TCP socket with TLS.
+    Tls(TlsStream),
 }
 
 /// A connection without a runtime. Its socket is non-blocking.
@@ -53,10 +58,12 @@ pub(crate) enum Accepted {
     Tcp(std::net::TcpStream),
     /// A Unix socket.
     Unix(std::os::unix::net::UnixStream),
+    /// A TCP socket with TLS.
+    Tls(Arc<Session>),
 }
 
 /// The socket of a connection whose own task is suspended, or executes the current command.
-pub(crate) struct BorrowedSocket(BorrowedFd<'static>);
+pub(crate) struct BorrowedSocket(BorrowedFd<'static>, Option<Arc<Session>>);
 
 impl BorrowedSocket {
     /// Refers to a socket by its descriptor, which must stay open as long as this is used. A negative one stands for no
@@ -65,7 +72,13 @@ impl BorrowedSocket {
     pub(crate) fn new(descriptor: i32) -> Option<Self> {
         // SAFETY: the caller is the connection, or has locked the socket, as a connection must before it closes the
         // socket. This type never closes it.
-        (descriptor >= 0).then(|| BorrowedSocket(unsafe { BorrowedFd::borrow_raw(descriptor) }))
+        let socket = (descriptor >= 0).then(|| unsafe { BorrowedFd::borrow_raw(descriptor) })?;
+        Some(BorrowedSocket(socket, Session::of(descriptor)))
+    }
+
+    /// Returns whether the connection's own task must be woken, for bytes that its socket will not signal.
+    pub(crate) fn has_backlog(&self) -> bool {
+        self.1.as_deref().is_some_and(Session::has_backlog)
     }
 
     /// Does the same as [`Stream::set_unconfirmed_max`]. Fails for a Unix socket.
@@ -75,18 +88,36 @@ impl BorrowedSocket {
 
     /// Reads available bytes without removing them.
     pub(crate) fn peek(&self, buffer: &mut [u8]) -> io::Result<usize> {
-        Ok(recv(self.0, buffer, RecvFlags::PEEK | RecvFlags::DONTWAIT)?.0)
+        match &self.1 {
+            Some(session) => session.peek(buffer),
+            None => Ok(recv(self.0, buffer, RecvFlags::PEEK | RecvFlags::DONTWAIT)?.0),
+        }
     }
 
     /// Reads available bytes.
     pub(crate) fn receive(&self, buffer: &mut [u8]) -> io::Result<usize> {
-        if buffer.is_empty() { Ok(0) } else { Ok(recv(self.0, buffer, RecvFlags::DONTWAIT)?.0) }
+        match &self.1 {
+            _ if buffer.is_empty() => Ok(0),
+            Some(session) => session.read(buffer),
+            None => Ok(recv(self.0, buffer, RecvFlags::DONTWAIT)?.0),
+        }
     }
 
     /// Sends as much as the socket accepts at once. Returns the number of bytes.
     pub(crate) fn send(&self, bytes: &[u8]) -> io::Result<usize> {
         if bytes.is_empty() {
             return Ok(0);
+        }
+        if let Some(session) = &self.1 {
+            let mut sent = 0;
+            while sent < bytes.len() {
+                match session.write(&[IoSlice::new(&bytes[sent..])]) {
+                    Ok(count @ 1..) => sent += count,
+                    Err(error) if error.kind() != io::ErrorKind::WouldBlock => return Err(error),
+                    _ => break,
+                }
+            }
+            return Ok(sent);
         }
         match send(self.0, bytes, SendFlags::NOSIGNAL | SendFlags::DONTWAIT) {
             Err(Errno::WOULDBLOCK) => Ok(0),
@@ -96,11 +127,21 @@ impl BorrowedSocket {
 }
 
 impl Accepted {
+    /// Returns the descriptor of the socket.
+    pub(crate) fn descriptor(&self) -> i32 {
+        match self {
+            Accepted::Tcp(stream) => stream.as_raw_fd(),
+            Accepted::Unix(stream) => stream.as_raw_fd(),
+            Accepted::Tls(session) => session.as_raw_fd(),
+        }
+    }
+
     /// Reads available bytes.
     pub(crate) fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         match self {
             Accepted::Tcp(stream) => stream.read(buffer),
             Accepted::Unix(stream) => stream.read(buffer),
+            Accepted::Tls(session) => session.read(buffer),
         }
     }
 
@@ -109,6 +150,7 @@ impl Accepted {
         match self {
             Accepted::Tcp(stream) => stream.write_vectored(slices),
             Accepted::Unix(stream) => stream.write_vectored(slices),
+            Accepted::Tls(session) => session.write(slices),
         }
     }
 
@@ -117,6 +159,7 @@ impl Accepted {
         Ok(match self {
             Accepted::Tcp(stream) => Stream::Tcp(TcpStream::from_std(stream)?),
             Accepted::Unix(stream) => Stream::Unix(UnixStream::from_std(stream)?),
+            Accepted::Tls(session) => Stream::Tls(TlsStream::register(session)?),
         })
     }
 }
@@ -127,17 +170,22 @@ impl Stream {
         Ok(match self {
             Stream::Tcp(stream) => Accepted::Tcp(stream.into_std()?),
             Stream::Unix(stream) => Accepted::Unix(stream.into_std()?),
+            Stream::Tls(stream) => Accepted::Tls(stream.unregister()),
         })
     }
 
-    /// Connects to `host:port`. Small writes are not delayed.
+    /// Connects to `host:port`. Small writes are not delayed. With `tls-cluster`, the handshake is part of the first
+    /// exchange, so that a frozen server looks the same as without TLS.
     pub(crate) async fn connect(addr: &str) -> io::Result<Self> {
         let stream = names::connect(addr).await?;
         stream.set_nodelay(true)?;
         if let Err(error) = SockRef::from(&stream).set_tcp_keepalive(&PROBES) {
             tracing::debug!(%error, "cannot set keep-alive probes");
         }
-        Ok(Stream::Tcp(stream))
+        match tls::connector() {
+            Some(connector) => Accepted::Tls(connector.begin(stream.into_std()?, addr)?).register(),
+            None => Ok(Stream::Tcp(stream)),
+        }
     }
 
     /// Makes the kernel close the connection if the other end has not acknowledged data for this long.
@@ -145,6 +193,9 @@ impl Stream {
         match self {
             Stream::Tcp(stream) => SockRef::from(stream).set_tcp_user_timeout(Some(limit)),
             Stream::Unix(_) => Ok(()),
+            Stream::Tls(stream) => {
+                SockRef::from(&stream.session().socket).set_tcp_user_timeout(Some(limit))
+            }
         }
     }
 
@@ -152,6 +203,7 @@ impl Stream {
     pub(crate) fn peer_addr(&self) -> io::Result<SocketAddr> {
         match self {
             Stream::Tcp(stream) => stream.peer_addr(),
+            Stream::Tls(stream) => stream.session().socket.peer_addr(),
             Stream::Unix(_) => Err(io::ErrorKind::Unsupported.into()),
         }
     }
@@ -161,6 +213,7 @@ impl Stream {
         match self {
             Stream::Tcp(stream) => stream.as_raw_fd(),
             Stream::Unix(stream) => stream.as_raw_fd(),
+            Stream::Tls(stream) => stream.session().as_raw_fd(),
         }
     }
 
@@ -186,6 +239,7 @@ impl Stream {
         match self {
             Stream::Tcp(stream) => stream.poll_read_ready(cx),
             Stream::Unix(stream) => stream.poll_read_ready(cx),
+            Stream::Tls(stream) => stream.poll_read_ready(cx),
         }
     }
 
@@ -194,6 +248,17 @@ impl Stream {
         match self {
             Stream::Tcp(stream) => stream.poll_write_ready(cx),
             Stream::Unix(stream) => stream.poll_write_ready(cx),
+            Stream::Tls(stream) => stream.poll_write_ready(cx),
+        }
+    }
+
+    /// Returns whether the socket has all that was written. If not, the task is woken when it accepts more. Waiting for
+    /// input sends the rest, too.
+    #[inline(always)]
+    pub(crate) fn is_sent(&self, cx: &mut Context<'_>) -> io::Result<bool> {
+        match self {
+            Stream::Tls(stream) => Ok(stream.poll_sent(cx)?.is_ready()),
+            _ => Ok(true),
         }
     }
 
@@ -208,6 +273,14 @@ impl Stream {
         &self,
         buf: impl FnOnce() -> &'a mut Vec<u8>,
     ) -> io::Result<usize> {
+        if let Stream::Tls(stream) = self {
+            return stream.try_read(|bytes| {
+                let buf = buf();
+                let count = bytes.len().min(buf.capacity() - buf.len());
+                buf.extend_from_slice(&bytes[..count]);
+                count
+            });
+        }
         let mut read = 0;
         let result = self.try_io(Interest::READABLE, |fd| {
             let buf = buf();
@@ -223,6 +296,7 @@ impl Stream {
     /// Writes as much as the socket accepts at once.
     pub(crate) fn try_write(&self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
         match (self, slices) {
+            (Stream::Tls(stream), _) => stream.try_write(slices),
             (_, [slice]) => {
                 self.try_io(Interest::WRITABLE, |fd| Ok(send(fd, slice, SendFlags::NOSIGNAL)?))
             }
@@ -236,6 +310,7 @@ impl Stream {
         let result = match self {
             Stream::Tcp(stream) => shutdown(stream.as_fd(), Shutdown::Write),
             Stream::Unix(stream) => shutdown(stream.as_fd(), Shutdown::Write),
+            Stream::Tls(stream) => return stream.session().shutdown_write(),
         };
         Ok(result?)
     }
@@ -250,6 +325,7 @@ impl Stream {
         match self {
             Stream::Tcp(stream) => stream.try_io(interest, || call(stream.as_fd())),
             Stream::Unix(stream) => stream.try_io(interest, || call(stream.as_fd())),
+            Stream::Tls(_) => Err(io::ErrorKind::Unsupported.into()),
         }
     }
 }
@@ -258,6 +334,10 @@ impl Stream {
 macro_rules! pinned {
     ($stream:expr, $inner:ident => $call:expr) => {
         match $stream.get_mut() {
+            Stream::Tls(stream) => {
+                let $inner = Pin::new(stream);
+                $call
+            }
             Stream::Tcp(stream) => {
                 let $inner = Pin::new(stream);
                 $call

@@ -24,6 +24,7 @@ mod replies;
 mod saving;
 mod threads;
 mod timers;
+mod tls;
 mod upkeep;
 
 pub use crate::deprecated::server::*;
@@ -36,6 +37,7 @@ pub(crate) use pending::{Pending, PendingLimits, Registration};
 pub use replies::{PartReply, Replies};
 pub use threads::{Running, start};
 pub(crate) use timers::{sleep, sleep_to_multiple, sleep_until, spawn_punctual, timeout};
+pub(crate) use tls::log_failed_handshake;
 
 pub(crate) use crate::config::canonical;
 pub(crate) use crate::state::DENIED;

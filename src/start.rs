@@ -5,6 +5,7 @@ mod member;
 mod memory;
 mod signals;
 mod snapshots;
+mod tls;
 mod warm;
 
 pub(crate) use addresses::{has_address_flags, is_given};
@@ -131,10 +132,10 @@ fn cores() -> usize {
 }
 
 /// Sets the parameters by which CONFIG GET shows the address and the number of workers.
-fn note_address(config: &Config, addr: SocketAddr, workers: usize) -> Result<()> {
+fn note_address(config: &Config, listeners: &Listeners, workers: usize) -> Result<()> {
     for (id, value) in [
-        (Id::Port, addr.port().to_string()),
-        (Id::Bind, addr.ip().to_string()),
+        (Id::Port, listeners.plain_port().to_string()),
+        (Id::Bind, listeners.addr.ip().to_string()),
         (Id::IoThreads, workers.to_string()),
     ] {
         config.set(&PARAMS[id as usize], &value).map_err(|reason| anyhow!(reason))?;
@@ -147,7 +148,8 @@ fn serve_metrics(metrics: Option<Metrics>, running: &mut Running) -> Result<()> 
     let Some(metrics) = metrics else { return Ok(()) };
     let server = &running.server;
     let of = server.addr().map(|addr| addr.to_string()).unwrap_or_default();
-    say(&format!("metrics http://{}/metrics  of {} {of}", metrics.addr, server.role.name()));
+    let scheme = if server.config.tls().metrics.is_some() { "https" } else { "http" };
+    say(&format!("metrics {scheme}://{}/metrics  of {} {of}", metrics.addr, server.role.name()));
     metrics.serve(running)
 }
 
@@ -199,10 +201,11 @@ fn start_node(
         config.set_number(Id::Maxclients, config.number(Id::Maxclients).max(UP_NODE_CLIENTS));
     }
     let workers = workers(&config, if number.is_some() { 1 } else { cores() });
+    tls::prepare(&config, matches, addr, number.unwrap_or(0))?;
     let listeners = Listeners::bind_by(addr, &config, address_flag(matches))?;
     let metrics = bind_metrics(&config, number.unwrap_or(0))?;
     let addr = listeners.addr;
-    note_address(&config, addr, workers)?;
+    note_address(&config, &listeners, workers)?;
     let policy = Policy::from_index(config.number(Id::MaxmemoryPolicy));
     let policy_name = policy.name();
     let memory = match limit {
@@ -234,6 +237,7 @@ fn start_node(
         }
         part.attach(&server);
     }
+    tls::announce(&server, addr);
     warn_if_open(&server, addr);
     snapshots::open(&server, number)?;
     let (controls, shared) = (Arc::<Controls>::default(), server.clone());
@@ -269,6 +273,7 @@ fn start_coordinator(
     let config = configure(matches)?;
     config.set_number(Id::ClusterEnabled, config.number(Id::ClusterMode));
     let workers = workers(&config, default_workers);
+    tls::prepare(&config, matches, addr, 0)?;
     let (table, password, in_cluster) = match over {
         Backends::Nodes(nodes, own) => {
             let password = node_password(&nodes, own, matches, &config)?;
@@ -290,7 +295,7 @@ fn start_coordinator(
             "the list of nodes names {node}, which is this coordinator itself: name nodes only"
         )));
     }
-    note_address(&config, addr, workers)?;
+    note_address(&config, &listeners, workers)?;
     let part = match in_cluster {
         Some(up) => {
             let decides = matches.try_get_one::<bool>("authority").ok().flatten();
@@ -315,6 +320,7 @@ fn start_coordinator(
         table: table.clone(),
         name: format!("{addr}/{}", &server.run_id[..8]),
     });
+    tls::announce(&server, addr);
     warn_if_open(&server, addr);
     let metrics = metrics.map(|metrics| metrics.with_logins(settings.clone()));
     let (controls, shared) = (Arc::<Controls>::default(), server.clone());

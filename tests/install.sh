@@ -88,7 +88,7 @@ need_compilers() {
 # The servers and clients that the integration tests start.
 need_test_tools() {
     local programs=(redis-cli:redis-tools redis-benchmark:redis-tools redis-server nutcracker prometheus
-        promtool:prometheus prometheus-redis-exporter faketime)
+        promtool:prometheus prometheus-redis-exporter faketime openssl curl)
     [ "$(uname)" != Linux ] || programs+=(ip:iproute2)
     need_programs "${programs[@]}"
     need_venv target/venv tests/python/requirements.txt

@@ -23,6 +23,7 @@ mod snapshots;
 mod startup;
 mod statistics;
 mod tidy;
+mod tls;
 mod tools;
 mod users;
 mod workers;

@@ -214,11 +214,11 @@ class Fleet:
         server.start()
         return server
 
-    def redis(self, name="redis-server", under=()):
+    def redis(self, name="redis-server", under=(), flags=()):
         """Starts redis-server without snapshots, append-only file and memory limit, optionally under another program."""
         port = free_ports(1)
         options = ["--bind", HOST, "--save", "", "--appendonly", "no", "--maxmemory", 0, "--loglevel", "warning"]
-        return self.run(name, [*under, tool("redis-server"), "--port", port, *options], port)
+        return self.run(name, [*under, tool("redis-server"), "--port", port, *options, *flags], port)
 
     def nutcracker(self, backends):
         """Starts twemproxy for redis-servers, with default settings and one connection to each."""

@@ -360,7 +360,7 @@ fn server() -> Arg {
 }
 
 /// Returns the arguments for connecting and logging in.
-fn login() -> [Arg; 7] {
+fn login() -> impl Iterator<Item = Arg> {
     [
         Arg::new(target::HOST).long("host").value_name("HOST").help("Host of the server, instead of ADDR; also -h HOST"),
         Arg::new(target::PORT).long("port").short('p').value_name("PORT").value_parser(value_parser!(u16).range(1..)).help("Port of the server, instead of ADDR"),
@@ -381,6 +381,8 @@ fn login() -> [Arg; 7] {
             .value_parser(values::timeout_ms),
     ]
     .map(|arg| arg.help_heading(help::CONNECTION))
+    .into_iter()
+    .chain(super::tls::flags())
 }
 
 fn listen() -> Arg {

@@ -39,6 +39,7 @@ pub(super) fn command() -> Command {
                 .value_name("FILE").hide_short_help(true)
                 .help_heading(help::CONNECTION),
         ])
+        .args(super::tls::source_flags())
 }
 
 pub(super) fn run(matches: &ArgMatches) -> Result<ExitCode> {
@@ -77,6 +78,7 @@ fn source(matches: &ArgMatches, target: &Options) -> Result<Source> {
             url.addr
         )));
     }
+    super::tls::prepare_source(&url, matches)?;
     let password = file.map(|path| read_secret(path)).transpose()?.or(url.password);
     let server = Options { addr: url.addr, user: url.user, password, ..target.clone() };
     Ok(match (follows, scans) {

@@ -71,7 +71,9 @@ fn as_host(word: &str, next: Option<&OsString>, has_port: bool) -> Option<String
 fn only_precedes_command(word: &str) -> bool {
     match word.strip_prefix("--") {
         Some(long) => {
-            matches!(long.split('=').next(), Some("host" | "port" | "url" | "password-file"))
+            let name = long.split('=').next();
+            matches!(name, Some("host" | "port" | "url" | "password-file"))
+                || super::tls::flags().iter().any(|flag| flag.get_long() == name)
         }
         None => word.starts_with('-') && word.contains(['p', 'u']),
     }

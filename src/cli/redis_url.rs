@@ -13,6 +13,7 @@ const FORM: &str = "expected redis://USER:PASSWORD@HOST:PORT/DB, in which only H
 pub(super) struct RedisUrl {
     /// `HOST:PORT`, or the path of a Unix socket.
     pub(super) addr: String,
+    pub(super) has_tls: bool,
     pub(super) user: Option<String>,
     pub(super) password: Option<String>,
     pub(super) db: Option<u32>,
@@ -31,7 +32,8 @@ impl RedisUrl {
             ..RedisUrl::default()
         };
         match url.scheme() {
-            "redis" | "valkey" if url.has_authority() => {
+            "redis" | "valkey" | "rediss" | "valkeys" if url.has_authority() => {
+                found.has_tls = matches!(url.scheme(), "rediss" | "valkeys");
                 let host = url.host_str().unwrap_or(DEFAULT_HOST);
                 found.addr = format!("{host}:{}", url.port().unwrap_or(DEFAULT_PORT));
                 let db = Some(url.path().trim_matches('/')).filter(|db| !db.is_empty());
@@ -39,9 +41,6 @@ impl RedisUrl {
             }
             "unix" | "redis+unix" if url.host_str().is_none() => {
                 found.addr = decode(url.path())?.ok_or(FORM)?;
-            }
-            "rediss" | "valkeys" => {
-                return Err("TLS is not supported: use redis://, through a VPN or a TLS proxy");
             }
             _ => return Err(FORM),
         }

@@ -81,6 +81,7 @@ pub(super) fn server(addr: Option<String>, matches: &ArgMatches) -> Result<Redis
 }
 
 fn login(url: RedisUrl, matches: &ArgMatches) -> Result<Options> {
+    super::tls::prepare(&url, matches)?;
     let password = match matches.get_one::<String>("password-file") {
         Some(path) if is_given(matches, "password-file") || url.password.is_none() => {
             Some(read_secret(path)?)

@@ -1,19 +1,32 @@
-//! A TCP or Unix connection to an address given by the user.
+//! A TCP, TLS or Unix connection to an address given by the user.
 
-use std::io::{self, Read, Write};
+use std::collections::BTreeMap;
+use std::io::{self, IoSlice, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
 use std::os::unix::net::UnixStream;
+use std::sync::Arc;
 use std::time::Duration;
 
 use crate::config::{Misuse, port_of};
+use crate::net::tls::{Connector, Session};
 use anyhow::{Result, anyhow, bail};
+use parking_lot::Mutex;
 
 pub(super) const START_HINT: &str = "; is larder running? start one with: larder up";
+
+/// The addresses that are reached by TLS. `Options` is public, and so cannot get a field for that.
+static CONNECTORS: Mutex<BTreeMap<String, Connector>> = Mutex::new(BTreeMap::new());
+
+/// Encrypts all further connections to an address.
+pub(crate) fn use_tls(addr: &str, connector: Connector) {
+    CONNECTORS.lock().insert(addr.to_owned(), connector);
+}
 
 #[derive(Debug)]
 pub(super) enum Socket {
     Tcp(TcpStream),
     Unix(UnixStream),
+    Tls(Arc<Session>),
 }
 
 impl Socket {
@@ -40,7 +53,11 @@ impl Socket {
                 Ok(stream) => {
                     // A request is a single write, so delaying it is useless.
                     stream.set_nodelay(true)?;
-                    return Ok(Socket::Tcp(stream));
+                    return Socket::secure(stream, addr, timeout).map_err(|error| {
+                        let is_explained = error.kind() == io::ErrorKind::InvalidData;
+                        let hint = if is_explained { "" } else { "; is that its port for TLS?" };
+                        anyhow!("could not connect to {addr}: {}{hint}", reason(&error, timeout))
+                    });
                 }
                 Err(error) => last = no_connection(addr, &reason(&error, timeout), error.kind()),
             }
@@ -48,10 +65,23 @@ impl Socket {
         Err(last)
     }
 
+    /// Performs the handshake if the address is one for TLS.
+    fn secure(stream: TcpStream, addr: &str, timeout: Duration) -> io::Result<Socket> {
+        let Some(connector) = CONNECTORS.lock().get(addr).cloned() else {
+            return Ok(Socket::Tcp(stream));
+        };
+        stream.set_read_timeout(Some(timeout))?;
+        let session = connector.begin(stream, addr)?;
+        session.handshake()?;
+        session.socket.set_read_timeout(None)?;
+        Ok(Socket::Tls(session))
+    }
+
     pub(super) fn set_nonblocking(&self, on: bool) -> io::Result<()> {
         match self {
             Socket::Tcp(stream) => stream.set_nonblocking(on),
             Socket::Unix(stream) => stream.set_nonblocking(on),
+            Socket::Tls(session) => session.socket.set_nonblocking(on),
         }
     }
 
@@ -60,6 +90,7 @@ impl Socket {
         match self {
             Socket::Tcp(stream) => stream.set_read_timeout(timeout),
             Socket::Unix(stream) => stream.set_read_timeout(timeout),
+            Socket::Tls(session) => session.socket.set_read_timeout(timeout),
         }
     }
 }
@@ -69,6 +100,7 @@ impl Read for Socket {
         match self {
             Socket::Tcp(stream) => stream.read(buffer),
             Socket::Unix(stream) => stream.read(buffer),
+            Socket::Tls(session) => session.read(buffer),
         }
     }
 }
@@ -78,6 +110,10 @@ impl Write for Socket {
         match self {
             Socket::Tcp(stream) => stream.write(bytes),
             Socket::Unix(stream) => stream.write(bytes),
+            Socket::Tls(session) => {
+                let written = session.write(&[IoSlice::new(bytes)])?;
+                session.flush().map(|()| written)
+            }
         }
     }
 

@@ -94,7 +94,10 @@ pub(super) fn shards(
     _: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    topology(cx)?.shards(reply);
+    let (config, is_member) = (&cx.server.config, cx.server.member().is_some());
+    let has_tls =
+        |port| if is_member { config.has_tls_cluster() } else { port == config.tls_port() };
+    topology(cx)?.shards(has_tls, reply);
     Ok(())
 }
 

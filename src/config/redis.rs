@@ -24,12 +24,12 @@ const LOG: &str = "the log goes to standard error";
 const REPLICAS: &str = "there are no replicas";
 const SYSTEM: &str = "left to the operating system";
 const TIMERS: &str = "timers drive expiry and maintenance";
-const TLS: &str = "there is no TLS";
+const SESSIONS: &str = "a server keeps up to 256 sessions, until it reloads its certificates";
 
 // Why a value is refused.
 const NO_AOF: &str = "this cache keeps nothing on disk but snapshots";
 const NO_REPLICAS: &str = "replication is not supported";
-const NO_TLS: &str = "TLS is not supported";
+const NO_PASSPHRASE: &str = "keys with a passphrase are not supported: remove it with openssl pkey";
 
 const fn number(min: i64, max: i64) -> Kind {
     Kind::Number { min, max }
@@ -119,7 +119,7 @@ pub(super) const WITHOUT_EFFECT: &[Param] = &[
     kept("cluster-announce-human-nodename", Kind::Text, "", CLUSTER),
     kept("cluster-announce-ip", Kind::Text, "", CLUSTER),
     kept("cluster-announce-port", PORT, "0", CLUSTER),
-    kept("cluster-announce-tls-port", PORT, "0", TLS),
+    kept("cluster-announce-tls-port", PORT, "0", CLUSTER),
     fixed("cluster-config-file", Kind::Text, "nodes.conf", CLUSTER),
     kept("cluster-link-sendbuf-limit", size(0, u64::MAX), "0", CLUSTER),
     kept("cluster-migration-barrier", number(0, INT), "1", REPLICAS),
@@ -154,7 +154,7 @@ pub(super) const WITHOUT_EFFECT: &[Param] = &[
     refused("masterauth", Kind::Text, "", NO_REPLICAS),
     refused("masteruser", Kind::Text, "", NO_REPLICAS),
     kept("max-new-connections-per-cycle", number(1, 1000), "10", "connections are accepted as they come"),
-    kept("max-new-tls-connections-per-cycle", number(1, 1000), "1", TLS),
+    kept("max-new-tls-connections-per-cycle", number(1, 1000), "1", "handshakes have a thread of their own"),
     kept("maxmemory-eviction-tenacity", number(0, 100), "10", EVICTION),
     alias("min-slaves-max-lag", kept("min-replicas-max-lag", number(0, INT), "10", REPLICAS)),
     alias("min-slaves-to-write", refused("min-replicas-to-write", number(0, INT), "0", NO_REPLICAS)),
@@ -199,24 +199,10 @@ pub(super) const WITHOUT_EFFECT: &[Param] = &[
     fixed("syslog-enabled", Kind::Bool, "no", LOG),
     fixed("syslog-facility", Kind::Text, "local0", LOG),
     fixed("syslog-ident", Kind::Text, "redis", LOG),
-    kept("tls-auth-clients", Kind::Choice(&["no", "yes", "optional"]), "yes", TLS),
-    refused("tls-ca-cert-dir", Kind::Text, "", NO_TLS),
-    refused("tls-ca-cert-file", Kind::Text, "", NO_TLS),
-    refused("tls-cert-file", Kind::Text, "", NO_TLS),
-    refused("tls-ciphers", Kind::Text, "", NO_TLS),
-    refused("tls-ciphersuites", Kind::Text, "", NO_TLS),
-    refused("tls-client-cert-file", Kind::Text, "", NO_TLS),
-    refused("tls-client-key-file", Kind::Text, "", NO_TLS),
-    refused("tls-client-key-file-pass", Kind::Text, "", NO_TLS),
-    refused("tls-cluster", Kind::Bool, "no", NO_TLS),
-    refused("tls-dh-params-file", Kind::Text, "", NO_TLS),
-    refused("tls-key-file", Kind::Text, "", NO_TLS),
-    refused("tls-key-file-pass", Kind::Text, "", NO_TLS),
-    refused("tls-port", PORT, "0", NO_TLS),
-    kept("tls-prefer-server-ciphers", Kind::Bool, "no", TLS),
-    refused("tls-protocols", Kind::Text, "", NO_TLS),
-    refused("tls-replication", Kind::Bool, "no", NO_TLS),
-    kept("tls-session-cache-size", number(0, INT), "20480", TLS),
-    kept("tls-session-cache-timeout", number(0, INT), "300", TLS),
-    kept("tls-session-caching", Kind::Bool, "yes", TLS),
+    refused("tls-client-key-file-pass", Kind::Text, "", NO_PASSPHRASE),
+    kept("tls-dh-params-file", Kind::Text, "", "keys are exchanged by elliptic curves only"),
+    refused("tls-key-file-pass", Kind::Text, "", NO_PASSPHRASE),
+    kept("tls-replication", Kind::Bool, "no", REPLICAS),
+    kept("tls-session-cache-size", number(0, INT), "20480", SESSIONS),
+    kept("tls-session-cache-timeout", number(0, INT), "300", SESSIONS),
 ];

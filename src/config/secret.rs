@@ -8,19 +8,21 @@ pub(crate) const BOM: char = '\u{feff}';
 
 /// Returns the text of a file in UTF-8, or in UTF-16 with a byte order mark. The mark stays in the text.
 pub(crate) fn read_text(path: &str) -> Result<String> {
-    let bytes = std::fs::read(path)?;
+    decode_text(std::fs::read(path)?).context("it is not text in UTF-8 or UTF-16: save it as UTF-8")
+}
+
+pub(super) fn decode_text(bytes: Vec<u8>) -> Option<String> {
     let utf16 = |unit: fn([u8; 2]) -> u16| {
         let (pairs, []) = bytes.as_chunks() else { return None };
         let units: Vec<u16> = pairs.iter().copied().map(unit).collect();
         // UTF-32 begins with the same mark.
         String::from_utf16(&units).ok().filter(|text| !text.contains('\0'))
     };
-    let text = match bytes[..] {
+    match bytes[..] {
         [0xff, 0xfe, ..] => utf16(u16::from_le_bytes),
         [0xfe, 0xff, ..] => utf16(u16::from_be_bytes),
         _ => String::from_utf8(bytes).ok(),
-    };
-    text.context("it is not text in UTF-8 or UTF-16: save it as UTF-8")
+    }
 }
 
 /// The password in a file.

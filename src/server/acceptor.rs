@@ -20,17 +20,17 @@ pub(super) async fn accept(
     listeners: Arc<Listeners>,
     handles: Arc<[WorkerHandle]>,
 ) {
-    let tcp = listeners.tcp.try_clone().and_then(TcpListener::from_std);
+    let tcp = listeners.tcp.as_ref().map(|tcp| tcp.try_clone().and_then(TcpListener::from_std));
     let unix =
         listeners.unix.as_ref().map(|unix| unix.try_clone().and_then(UnixListener::from_std));
-    let (Ok(tcp), Ok(unix)) = (tcp, unix.transpose()) else {
+    let (Ok(tcp), Ok(unix)) = (tcp.transpose(), unix.transpose()) else {
         tracing::error!("cannot register the listening sockets: stopping");
         return server.stop();
     };
     loop {
         let accepted = tokio::select! {
             () = server.stopped() => return,
-            accepted = tcp.accept() => accepted
+            accepted = accept_tcp(tcp.as_ref()) => accepted
                 .and_then(|(stream, peer)| by_tcp(&server, stream.into_std()?, peer)),
             accepted = accept_unix(unix.as_ref()) => accepted
                 .and_then(|stream| Ok(by_unix(&server, stream.into_std()?))),
@@ -50,6 +50,13 @@ pub(super) async fn accept(
     }
 }
 
+async fn accept_tcp(tcp: Option<&TcpListener>) -> io::Result<(tokio::net::TcpStream, SocketAddr)> {
+    match tcp {
+        Some(tcp) => tcp.accept().await,
+        None => std::future::pending().await,
+    }
+}
+
 async fn accept_unix(unix: Option<&UnixListener>) -> std::io::Result<tokio::net::UnixStream> {
     match unix {
         Some(unix) => unix.accept().await.map(|(stream, _)| stream),
@@ -57,9 +64,14 @@ async fn accept_unix(unix: Option<&UnixListener>) -> std::io::Result<tokio::net:
     }
 }
 
+/// Sets the options of a client's socket. Returns the address that it has connected to.
+pub(super) fn set_up(server: &Server, stream: &TcpStream) -> io::Result<String> {
+    prepare(stream, server.config.number(Id::TcpKeepalive))?;
+    Ok(stream.local_addr()?.to_string())
+}
+
 fn by_tcp(server: &Server, stream: TcpStream, peer: SocketAddr) -> io::Result<Newcomer> {
-    prepare(&stream, server.config.number(Id::TcpKeepalive))?;
-    let local = stream.local_addr()?.to_string();
+    let local = set_up(server, &stream)?;
     Ok(Newcomer {
         stream: Accepted::Tcp(stream),
         peer: peer.to_string(),
@@ -80,8 +92,9 @@ pub(super) fn accept_now(
     listeners: &Listeners,
 ) -> Option<Arrival> {
     loop {
-        let by_tcp = listeners.tcp.accept().and_then(|(stream, peer)| by_tcp(server, stream, peer));
-        let newcomer = by_tcp.ok().or_else(|| {
+        let accepted = listeners.tcp.as_ref().and_then(|tcp| tcp.accept().ok());
+        let by_tcp = accepted.and_then(|(stream, peer)| by_tcp(server, stream, peer).ok());
+        let newcomer = by_tcp.or_else(|| {
             let (stream, _) = listeners.unix.as_ref()?.accept().ok()?;
             stream.set_nonblocking(true).ok()?;
             Some(by_unix(server, stream))

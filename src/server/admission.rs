@@ -10,14 +10,11 @@ use super::pending::{Pending, PendingLimits, Registration};
 use super::timers::{self, sleep};
 use super::{Client, DENIED, Role, Server};
 use crate::config::Id;
-use crate::net::Accepted;
+use crate::net::{Accepted, BorrowedSocket};
 use crate::resp::Error;
 use crate::state::TOO_MANY_CLIENTS;
-use rustix::io::Errno;
-use rustix::net::{RecvFlags, recv};
-use std::io::IoSlice;
+use std::io::{ErrorKind, IoSlice};
 use std::net::IpAddr;
-use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
@@ -45,13 +42,6 @@ pub(super) struct Newcomer {
 }
 
 impl Newcomer {
-    fn socket(&self) -> BorrowedFd<'_> {
-        match &self.stream {
-            Accepted::Tcp(stream) => stream.as_fd(),
-            Accepted::Unix(stream) => stream.as_fd(),
-        }
-    }
-
     /// Returns whether protected mode applies to it.
     fn is_foreign(&self, server: &Server) -> bool {
         self.ip.is_some_and(|ip| !ip.to_canonical().is_loopback())
@@ -61,10 +51,11 @@ impl Newcomer {
 
     /// Waits for its first bytes, and returns whether they are the login of a member, which is sent in one piece.
     async fn begins_login(&self) -> bool {
+        let Some(socket) = BorrowedSocket::new(self.stream.descriptor()) else { return false };
         let (began, mut first) = (Instant::now(), [0; 40]);
         loop {
-            match recv(self.socket(), &mut first[..], RecvFlags::PEEK | RecvFlags::DONTWAIT) {
-                Err(Errno::WOULDBLOCK) if began.elapsed() < SILENCE_MAX => {}
+            match socket.peek(&mut first).map_err(|error| error.kind()) {
+                Err(ErrorKind::WouldBlock) if began.elapsed() < SILENCE_MAX => {}
                 _ => return memchr::memmem::find(&first, CHALLENGE).is_some(),
             }
             sleep(PAUSE).await;
@@ -113,7 +104,7 @@ pub(super) fn admit(
         newcomer.refuse(&DENIED);
         return None;
     }
-    if !is_at_maxclients(server) && Purpose::Client.may_keep(newcomer.socket().as_raw_fd()) {
+    if !is_at_maxclients(server) && Purpose::Client.may_keep(newcomer.stream.descriptor()) {
         return Some(newcomer.register(server).1);
     }
     let has_peers = server.role == Role::Node || server.cluster_handle().is_some();

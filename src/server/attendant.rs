@@ -348,7 +348,18 @@ fn concerns_session(found: Found) -> bool {
 pub(super) fn has_input(client: &Client) -> bool {
     let Some(_socket) = client.connection_state.try_lock_socket() else { return false };
     let neighbour = BorrowedSocket::new(client.descriptor());
-    neighbour.is_some_and(|neighbour| neighbour.peek(&mut [0]).is_ok_and(|seen| seen > 0))
+    neighbour.is_some_and(|neighbour| {
+        let seen = neighbour.peek(&mut [0]);
+        hand_back(&neighbour, client);
+        seen.is_ok_and(|seen| seen > 0)
+    })
+}
+
+/// Wakes a connection for what is left in its TLS session: even a look at the input takes that out of the socket.
+fn hand_back(socket: &BorrowedSocket, client: &Client) {
+    if socket.has_backlog() {
+        client.wake();
+    }
 }
 
 /// Replies to the requests of a client whose own worker is blocked, or whose connection locks the socket in its turns.
@@ -384,6 +395,7 @@ pub(super) fn reply_for(server: &Server, client: &Arc<Client>, is_busy: bool) ->
     let replies = output.take();
     let sent = neighbour.send(&replies)?;
     leave_unsent(client, &replies[sent..]);
+    hand_back(&neighbour, client);
     Ok(())
 }
 

@@ -1,6 +1,6 @@
 //! Listening sockets.
 
-use crate::config::{Config, Id, check_address};
+use crate::config::{Config, Id, check_address, port_of};
 use anyhow::{Context, Result, anyhow, bail};
 use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
 use std::net::{SocketAddr, TcpListener, TcpStream, ToSocketAddrs};
@@ -8,18 +8,22 @@ use std::os::unix::fs::{FileTypeExt, PermissionsExt};
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::time::Duration;
 
+const TLS_PORT: &str = "--tls-port";
+
 /// The sockets of a server, bound before anything else is started.
 pub struct Listeners {
-    pub(super) tcp: TcpListener,
+    pub(super) tcp: Option<TcpListener>,
+    pub(super) tls: Option<TcpListener>,
     pub(super) unix: Option<UnixListener>,
     unix_path: Option<String>,
-    /// The address it listens on, with the real port if 0 was requested.
+    /// The address it listens on, with the real port if 0 was requested. It is that for TLS if there is no other, or
+    /// with `tls-cluster`.
     pub addr: SocketAddr,
 }
 
 impl Listeners {
     /// Listens on `addr` (`127.0.0.1:6379`, `[::1]:6379`, `name:6379`, port 0 for a free one), and on the Unix
-    /// socket of the configuration if there is one.
+    /// socket of the configuration if there is one. With `tls-port`, it listens there too, and port 0 means none.
     ///
     /// # Errors
     /// The address is invalid or in use; the message says what to do.
@@ -33,15 +37,35 @@ impl Listeners {
     /// As [`Listeners::bind`].
     pub fn bind_by(addr: &str, config: &Config, by: &str) -> Result<Self> {
         let backlog = config.number(Id::TcpBacklog) as i32;
-        let tcp = bind_tcp(addr, backlog, by)?;
-        let local = tcp.local_addr().context("the address of the listening socket")?;
+        if config.uses_tls() {
+            config.reload_tls(&[]).map_err(|why| anyhow!(why))?;
+        }
+        let tls_port = config.tls_port();
+        if tls_port != 0 && port_of(addr) == Some(tls_port) {
+            bail!("--tls-port {tls_port} is the plain port too: choose another, or give --port 0");
+        }
+        let has_plain = tls_port == 0 || port_of(addr) != Some(0);
+        let tcp = has_plain.then(|| bind_tcp(addr, backlog, by)).transpose()?;
+        let host = addr.rsplit_once(':').map_or(addr, |(host, _)| host);
+        let bind_tls = || bind_tcp(&format!("{host}:{tls_port}"), backlog, TLS_PORT);
+        let tls = (tls_port != 0).then(bind_tls).transpose()?;
+        let main = tls.as_ref().filter(|_| config.has_tls_cluster() || !has_plain).or(tcp.as_ref());
+        let local = main
+            .context("no port to listen on")?
+            .local_addr()
+            .context("the address of the listening socket")?;
         let path = config.text(Id::Unixsocket);
         let (unix, unix_path) = if path.is_empty() {
             (None, None)
         } else {
             (Some(bind_unix(&path, &config.text(Id::Unixsocketperm))?), Some(path))
         };
-        Ok(Listeners { tcp, unix, unix_path, addr: local })
+        Ok(Listeners { tcp, tls, unix, unix_path, addr: local })
+    }
+
+    /// Returns the port without TLS, or 0.
+    pub(crate) fn plain_port(&self) -> u16 {
+        self.tcp.as_ref().and_then(|tcp| tcp.local_addr().ok()).map_or(0, |addr| addr.port())
     }
 }
 
@@ -87,7 +111,8 @@ pub(crate) fn bind_tcp(addr: &str, backlog: i32, by: &str) -> Result<TcpListener
         std::io::ErrorKind::AddrNotAvailable => "this machine does not have that address",
         _ => "choose another address",
     };
-    bail!("cannot listen on {addr}: {error}; {advice}: that is {by} (port 0 picks a free one)")
+    let free = if by == TLS_PORT { "" } else { " (port 0 picks a free one)" };
+    bail!("cannot listen on {addr}: {error}; {advice}: that is {by}{free}")
 }
 
 fn listen(addr: SocketAddr, backlog: i32) -> std::io::Result<TcpListener> {

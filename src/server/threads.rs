@@ -53,7 +53,7 @@ impl Running {
 ///
 /// # Errors
 /// Threads or their runtimes cannot be created.
-pub fn start<S, F>(server: Arc<Server>, listeners: Listeners, make: F) -> Result<Running>
+pub fn start<S, F>(server: Arc<Server>, mut listeners: Listeners, make: F) -> Result<Running>
 where
     S: Service,
     F: Fn(usize) -> S + Clone + Send + 'static,
@@ -62,6 +62,7 @@ where
     timers::start().context("cannot start the timers' thread")?;
     let handles: Arc<[WorkerHandle]> = (0..server.workers).map(|_| WorkerHandle::new()).collect();
     let loopback = LoopbackConnector::new(server.clone(), handles[0].clone());
+    let tls_listener = listeners.tls.take();
     let listeners = Arc::new(listeners);
     server.attendant.get_or_init(|| Box::new(Attendant::new(&server, &listeners, handles.clone())));
     heartbeats::start(&server);
@@ -108,6 +109,10 @@ where
     // Returns an error as soon as all workers have dropped their senders.
     if let Ok(error) = failures.recv() {
         return Err(error).context("cannot start a worker's runtime");
+    }
+    if server.config.uses_tls() {
+        let thread = super::tls::start(server.clone(), tls_listener, handles);
+        threads.push(thread.context("cannot start the thread for TLS")?);
     }
     Ok(Running { server, loopback, threads })
 }

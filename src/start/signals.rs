@@ -131,7 +131,9 @@ async fn announce_ready(role: &str, main: &Server, others: &[Running]) {
         let ip = if ip == Ipv6Addr::UNSPECIFIED { Ipv6Addr::LOCALHOST.into() } else { ip };
         let is_default = ip.is_unspecified() || ip == Ipv4Addr::LOCALHOST;
         let host = if is_default { String::new() } else { format!("-h {ip} ") };
-        say(&format!("Connect with: redis-cli {host}-p {}", main.port()));
+        let has_tls = main.port() == main.config.tls_port();
+        let tls = if has_tls { " --tls --cacert FILE [--cert FILE --key FILE]" } else { "" };
+        say(&format!("Connect with: redis-cli {host}-p {}{tls}", main.port()));
     } else if main.cluster_handle().is_some() {
         ready = "Ready for connections; slots are served as the cluster assigns them.";
     }

@@ -97,7 +97,6 @@ fn urls_are_read_and_never_shown() {
         assert!(typed(&format!("client {url} client info"), &[]).ok().contains(field), "{url}");
     }
     for (url, said) in [
-        (format!("rediss://:secret@{addr}"), "TLS"),
         (format!("http://:secret@{addr}"), "redis://"),
         (format!("redis://:secret#1@{addr}"), "%23"),
         (format!("redis://{addr}/secret"), "DB"),

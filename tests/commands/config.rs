@@ -103,7 +103,7 @@ fn the_version_promises_what_is_there() {
 
 /// Parameters for which the value or the accepted values differ from redis-server, with the reason.
 const DIFFERENT: &[(&str, &str)] = &[
-    ("bind port", "where it listens"),
+    ("bind port tls-port tls-cluster", "where it listens"),
     ("requirepass", "a password is never shown"),
     ("maxmemory-clients", "its default is a bound"),
     ("maxmemory-policy", "there is one more"),
@@ -112,6 +112,7 @@ const DIFFERENT: &[(&str, &str)] = &[
         "proto-max-bulk-len client-query-buffer-limit",
         "there is a bound that keeps memory in bounds",
     ),
+    ("tls-replication", "redis-server needs a certificate for it"),
     ("tls-cert-file tls-key-file", "redis-server tries to read it"),
 ];
 /// Values to set for each parameter.
@@ -250,7 +251,7 @@ fn what_is_not_there_is_not_promised() {
             ("replicaof", "127.0.0.1 6379", "can't set immutable config"),
             ("min-slaves-to-write", "1", "replication is not supported"),
             ("masterauth", "secret", "replication is not supported"),
-            ("tls-port", "6380", "TLS is not supported"),
+            ("tls-port", "6380", "a change of tls-port needs a restart"),
             ("dir", "/etc", "can't set protected config"),
             ("port", "1", "a server keeps the address that it was started with"),
         ] {

@@ -1,6 +1,7 @@
 //! A blocking client connection that sends raw bytes and parses replies.
 
 use super::Value;
+use rustls::{ClientConfig, ClientConnection, StreamOwned};
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Shutdown, TcpStream};
 use std::os::unix::net::UnixStream;
@@ -21,6 +22,7 @@ pub struct Conn {
 enum Stream {
     Tcp(TcpStream),
     Unix(UnixStream),
+    Tls(Box<StreamOwned<ClientConnection, TcpStream>>),
 }
 
 impl Conn {
@@ -40,6 +42,16 @@ impl Conn {
         Some(Conn { stream: Stream::Tcp(stream), buffer: Vec::new(), eof: false })
     }
 
+    /// Connects to a port of 127.0.0.1 by TLS. It never sends close_notify, but expects one from the server.
+    pub fn tls(addr: &str, config: ClientConfig) -> Conn {
+        let socket = TcpStream::connect(addr).unwrap();
+        socket.set_nodelay(true).unwrap();
+        socket.set_read_timeout(Some(REPLY_LIMIT)).unwrap();
+        let tls = ClientConnection::new(config.into(), "127.0.0.1".try_into().unwrap()).unwrap();
+        let stream = Stream::Tls(Box::new(StreamOwned::new(tls, socket)));
+        Conn { stream, buffer: Vec::new(), eof: false }
+    }
+
     /// Connects to a Unix socket.
     pub fn unix(path: &Path) -> Conn {
         let stream = UnixStream::connect(path)
@@ -52,6 +64,7 @@ impl Conn {
         let stream = match &self.stream {
             Stream::Tcp(stream) => Stream::Tcp(stream.try_clone().unwrap()),
             Stream::Unix(stream) => Stream::Unix(stream.try_clone().unwrap()),
+            Stream::Tls(_) => panic!("a TLS connection has one handle"),
         };
         Conn { stream, buffer: Vec::new(), eof: false }
     }
@@ -61,6 +74,7 @@ impl Conn {
         let finished = match &self.stream {
             Stream::Tcp(stream) => stream.shutdown(Shutdown::Write),
             Stream::Unix(stream) => stream.shutdown(Shutdown::Write),
+            Stream::Tls(stream) => stream.sock.shutdown(Shutdown::Write),
         };
         finished.unwrap();
     }
@@ -78,6 +92,7 @@ impl Conn {
         let sent = match &mut self.stream {
             Stream::Tcp(stream) => stream.write_all(bytes),
             Stream::Unix(stream) => stream.write_all(bytes),
+            Stream::Tls(stream) => stream.write_all(bytes),
         };
         if let Err(error) = sent {
             assert!(is_gone(error.kind()), "sending failed: {error}");
@@ -166,6 +181,10 @@ impl Conn {
         let left = Some(left.max(Duration::from_millis(1)));
         let mut chunk = [0; 65536];
         let got = match &mut self.stream {
+            Stream::Tls(stream) => {
+                stream.sock.set_read_timeout(left).unwrap();
+                stream.read(&mut chunk)
+            }
             Stream::Tcp(stream) => {
                 stream.set_read_timeout(left).unwrap();
                 stream.read(&mut chunk)

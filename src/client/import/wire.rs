@@ -25,6 +25,7 @@ pub(super) fn connect(options: &Options) -> Result<Socket> {
     match &socket {
         Socket::Tcp(stream) => stream.set_write_timeout(patience)?,
         Socket::Unix(stream) => stream.set_write_timeout(patience)?,
+        Socket::Tls(session) => session.socket.set_write_timeout(patience)?,
     }
     Ok(socket)
 }

@@ -103,6 +103,9 @@ pub(crate) fn reconfigure(server: &Server, mut changes: Vec<(&Param, &str)>) -> 
     {
         return Err(failed(param.name, "this cache keeps nothing on disk without --snapshot-dir"));
     }
+    if let Some((param, _)) = changes.iter().find(|(param, _)| param.is_of_tls()) {
+        config.reload_tls(&changes).map_err(|reason| failed(param.name, &reason))?;
+    }
     if let Some((_, password)) =
         changes.iter().find(|(param, _)| param.index == Id::Requirepass as usize)
     {

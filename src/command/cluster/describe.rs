@@ -156,8 +156,8 @@ impl Topology {
         }
     }
 
-    /// Writes the reply to CLUSTER SHARDS.
-    pub(super) fn shards(&self, reply: &mut Reply<'_>) {
+    /// Writes the reply to CLUSTER SHARDS. `has_tls` tells whether a port is for TLS.
+    pub(super) fn shards(&self, has_tls: impl Fn(u16) -> bool, reply: &mut Reply<'_>) {
         reply.array(self.nodes.len());
         for node in &self.nodes {
             reply.map(2);
@@ -169,18 +169,22 @@ impl Topology {
             }
             reply.bulk(b"nodes");
             reply.array(1);
-            self.shard_node(node, reply);
+            self.shard_node(node, has_tls(node.member.host_and_port().1), reply);
         }
     }
 
-    fn shard_node(&self, node: &Node, reply: &mut Reply<'_>) {
+    fn shard_node(&self, node: &Node, has_tls: bool, reply: &mut Reply<'_>) {
         let (host, port) = node.member.host_and_port();
         let is_online = !node.is_down && (self.serves || node.member.id != self.myself);
-        reply.map(7);
+        reply.map(7 + usize::from(has_tls));
         reply.bulk(b"id");
         reply.bulk(node.member.id.to_string().as_bytes());
         reply.bulk(b"port");
         reply.int(port.into());
+        if has_tls {
+            reply.bulk(b"tls-port");
+            reply.int(port.into());
+        }
         for (name, value) in [("ip", host), ("endpoint", host), ("role", "master")] {
             reply.bulk(name.as_bytes());
             reply.bulk(value.as_bytes());

@@ -57,7 +57,8 @@ impl<S: BorrowMut<Stream>> Socket<S> {
     }
 
     pub(crate) async fn send(&mut self, requests: &[u8]) -> io::Result<()> {
-        self.stream.borrow_mut().write_all(requests).await
+        self.stream.borrow_mut().write_all(requests).await?;
+        self.stream.borrow_mut().flush().await
     }
 
     /// Reads once. Returns false at the end of the stream. Nothing is lost if this is cancelled.

@@ -164,6 +164,6 @@ impl<S: Service> Connection<S> {
                 }
             }
         }
-        Ok(true)
+        self.stream.is_sent(cx)
     }
 }

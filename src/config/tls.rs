@@ -1,0 +1,205 @@
+//! Turns the `tls-*` parameters and their files into configurations of rustls, and replaces these as a whole.
+
+mod algorithms;
+
+use super::{Config, PARAMS, Param, Setting, lock, pem};
+use crate::net::tls::{Authorities, Check, Connector, check_dates, connect_with, provider};
+use anyhow::{Result, ensure};
+use rustls::ServerConfig;
+use rustls::crypto::CryptoProvider;
+use rustls::pki_types::{CertificateDer, UnixTime};
+use rustls::server::NoServerSessionStorage;
+use rustls::sign::SingleCertAndKey;
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::os::unix::fs::MetadataExt;
+use std::path::PathBuf;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+const PORT: Setting = Setting::named("tls-port");
+const CLUSTER: Setting = Setting::named("tls-cluster");
+const METRICS: Setting = Setting::named("tls-metrics");
+const CERT: Setting = Setting::named("tls-cert-file");
+const KEY: Setting = Setting::named("tls-key-file");
+const CLIENT_CERT: Setting = Setting::named("tls-client-cert-file");
+const CLIENT_KEY: Setting = Setting::named("tls-client-key-file");
+const CA_FILE: Setting = Setting::named("tls-ca-cert-file");
+const CA_DIR: Setting = Setting::named("tls-ca-cert-dir");
+const AUTH_CLIENTS: Setting = Setting::named("tls-auth-clients");
+const VERIFY_NAMES: Setting = Setting::named("tls-verify-names");
+const PROTOCOLS: Setting = Setting::named("tls-protocols");
+const CIPHERS: Setting = Setting::named("tls-ciphers");
+const CIPHERSUITES: Setting = Setting::named("tls-ciphersuites");
+const PREFER_SERVER: Setting = Setting::named("tls-prefer-server-ciphers");
+const CACHING: Setting = Setting::named("tls-session-caching");
+
+/// What a server has loaded.
+#[derive(Default)]
+pub(super) struct Tls {
+    /// The [`stamp`] of what is in force. Locked while files are read, which handshakes do not wait for.
+    stamp: Mutex<u64>,
+    loaded: Mutex<Arc<Loaded>>,
+}
+
+/// The configurations for new connections.
+#[derive(Default)]
+pub(crate) struct Loaded {
+    pub(crate) clients: Option<Arc<ServerConfig>>,
+    pub(crate) metrics: Option<Arc<ServerConfig>>,
+    members: Option<Connector>,
+    /// The server's own certificates, with their paths.
+    own: Vec<(String, CertificateDer<'static>)>,
+}
+
+impl Loaded {
+    /// Returns the path of an own certificate that is not valid any more after this time.
+    pub(crate) fn expiring(&self, within: Duration) -> Option<&str> {
+        let now = Duration::from_secs(UnixTime::now().as_secs());
+        let then = UnixTime::since_unix_epoch(now + within);
+        let found = self.own.iter().find(|(_, own)| check_dates(own, then).is_err());
+        found.map(|(path, _)| path.as_str())
+    }
+}
+
+impl Param {
+    pub(crate) fn is_of_tls(&self) -> bool {
+        self.name.starts_with("tls-")
+    }
+}
+
+impl Config {
+    /// Returns the port for TLS, or 0.
+    pub(crate) fn tls_port(&self) -> u16 {
+        self.number_of(PORT) as u16
+    }
+
+    /// Returns whether connections to other servers are encrypted.
+    pub(crate) fn has_tls_cluster(&self) -> bool {
+        self.number_of(CLUSTER) != 0
+    }
+
+    /// Sets these two, before the server starts.
+    pub(crate) fn set_tls(&self, port: u16, has_cluster: bool) {
+        self.numbers[PORT.0].store(port.into(), Relaxed);
+        self.numbers[CLUSTER.0].store(has_cluster.into(), Relaxed);
+    }
+
+    pub(crate) fn uses_tls(&self) -> bool {
+        [PORT, CLUSTER, METRICS].into_iter().any(|setting| self.number_of(setting) != 0)
+    }
+
+    pub(crate) fn tls(&self) -> Arc<Loaded> {
+        lock(&self.tls.loaded).clone()
+    }
+
+    /// Applies those of the changes that concern TLS, and reads its files. After an error, nothing has changed.
+    pub(crate) fn reload_tls(&self, changes: &[(&Param, &str)]) -> Result<(), String> {
+        let mut in_force = lock(&self.tls.stamp);
+        let apply = |config: &Config| {
+            let mut own = changes.iter().filter(|(param, _)| param.is_of_tls());
+            own.try_for_each(|(param, value)| config.set(param, value))
+        };
+        let wanted = Config::default();
+        for param in PARAMS.iter().filter(|param| param.is_of_tls()) {
+            wanted.set(param, &self.get(param))?;
+        }
+        apply(&wanted)?;
+        for setting in [PORT, CLUSTER, METRICS] {
+            if wanted.number_of(setting) != self.number_of(setting) {
+                return Err(format!("a change of {} needs a restart", PARAMS[setting.0].name));
+            }
+        }
+        if self.uses_tls() {
+            // First, so that a file that changes meanwhile is read again.
+            let stamp = stamp(&wanted);
+            let loaded = load(&wanted).map_err(|error| format!("{error:#}"))?;
+            if let Some(connector) = &loaded.members {
+                connect_with(connector.clone());
+            }
+            *lock(&self.tls.loaded) = Arc::new(loaded);
+            *in_force = stamp;
+        }
+        apply(self)
+    }
+
+    /// Returns whether a parameter or a file of TLS differs from what is in force.
+    pub(crate) fn is_tls_outdated(&self) -> bool {
+        let in_force = lock(&self.tls.stamp);
+        *in_force != stamp(self)
+    }
+}
+
+/// Returns a number that changes with the parameters and their files, also if a link on the way to one is replaced.
+fn stamp(config: &Config) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    for param in PARAMS.iter().filter(|param| param.is_of_tls()) {
+        config.get(param).hash(&mut hasher);
+    }
+    let files = [CERT, KEY, CLIENT_CERT, CLIENT_KEY, CA_FILE];
+    let files = files.into_iter().map(|file| PathBuf::from(config.text_of(file)));
+    for path in files.chain(pem::hashed_files(&config.text_of(CA_DIR)).unwrap_or_default()) {
+        let file = path.metadata().ok();
+        file.map(|it| (it.ino(), it.len(), it.ctime(), it.ctime_nsec())).hash(&mut hasher);
+    }
+    hasher.finish()
+}
+
+fn load(config: &Config) -> Result<Loaded> {
+    let text = |setting: Setting| config.get(&PARAMS[setting.0]);
+    let is_on = |setting: Setting| config.number_of(setting) != 0;
+    let versions = algorithms::versions(&text(PROTOCOLS))?;
+    let cipher_suites = algorithms::suites(&text(CIPHERSUITES), &text(CIPHERS))?;
+    let provider = Arc::new(CryptoProvider { cipher_suites, ..provider() });
+
+    let mut own = Vec::new();
+    let mut identity = |cert: Setting, key: Setting| -> Result<_> {
+        let (one, other) = (PARAMS[cert.0].name, PARAMS[key.0].name);
+        let (cert, key) = (text(cert), text(key));
+        ensure!(cert.is_empty() == key.is_empty(), "give both {one} and {other}");
+        let found = (!cert.is_empty()).then(|| pem::identity(&cert, &key)).transpose()?;
+        own.extend(found.as_ref().map(|found| (cert, found.cert[0].clone())));
+        Ok(found)
+    };
+    let (as_server, as_client) = (identity(CERT, KEY)?, identity(CLIENT_CERT, CLIENT_KEY)?);
+    let trusted = pem::authorities(&text(CA_FILE), &text(CA_DIR))?;
+    let has_ca = !trusted.is_empty();
+    let mut trusted = Authorities::new(trusted, provider.clone());
+    trusted.own = as_server.as_ref().map(|identity| identity.cert[0].clone());
+
+    // `auth` is a value of tls-auth-clients.
+    let server = |auth: &str, remedy: &str| -> Result<Arc<ServerConfig>> {
+        let Some(identity) = as_server.clone() else {
+            anyhow::bail!("TLS needs a certificate: give tls-cert-file and tls-key-file")
+        };
+        let builder = ServerConfig::builder_with_provider(provider.clone())
+            .with_protocol_versions(&versions)?;
+        let builder = if auth == "no" {
+            builder.with_no_client_auth()
+        } else {
+            ensure!(has_ca, "give tls-ca-cert-file to verify clients' certificates, or {remedy}");
+            builder.with_client_cert_verifier(trusted.for_clients(auth == "yes")?)
+        };
+        let mut server = builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(identity)));
+        server.ignore_client_order = is_on(PREFER_SERVER);
+        if !is_on(CACHING) {
+            server.session_storage = Arc::new(NoServerSessionStorage {});
+            server.send_tls13_tickets = 0;
+        }
+        Ok(Arc::new(server))
+    };
+    let mut loaded = Loaded { own, ..Loaded::default() };
+    if is_on(PORT) {
+        loaded.clients = Some(server(&text(AUTH_CLIENTS), "set tls-auth-clients to no")?);
+    }
+    if is_on(METRICS) {
+        let auth = if text(METRICS) == "mutual" { "yes" } else { "no" };
+        loaded.metrics = Some(server(auth, "set tls-metrics to yes")?);
+    }
+    if is_on(CLUSTER) {
+        ensure!(has_ca, "give tls-ca-cert-file to verify the certificates of nodes");
+        let check = if is_on(VERIFY_NAMES) { Check::IssuerAndName } else { Check::Issuer };
+        loaded.members = Some(trusted.connector(check, as_client.or(as_server), &versions)?);
+    }
+    Ok(loaded)
+}
