@@ -2,6 +2,7 @@
 //! line, the environment, CONFIG GET and SET, and `--help`. `docs/configuration.md` describes them.
 
 mod address;
+mod certificates;
 mod misuse;
 mod param;
 mod params;
@@ -52,7 +53,7 @@ pub struct Config {
     usable_memory: AtomicU64,
     /// The maximum value of `maxclients`, since each client needs a file descriptor.
     clients_max: AtomicU64,
-    tls: tls::Tls,
+    tls: certificates::Tls,
 }
 
 /// Minimum of the memory limit for all clients together. With less, nobody could connect to change it.
@@ -67,7 +68,7 @@ impl Default for Config {
             users: Mutex::default(),
             usable_memory: AtomicU64::new(0),
             clients_max: AtomicU64::new(u64::MAX),
-            tls: tls::Tls::default(),
+            tls: certificates::Tls::default(),
         };
         for param in &PARAMS {
             if let Err(reason) = config.set(param, param.default) {

@@ -10,9 +10,7 @@ use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
 use std::time::Duration;
 
-/// The ids of the client's `--host` and `--port`. They have no variables: those say where a server listens.
-pub(super) const HOST: &str = "server-host";
-pub(super) const PORT: &str = "server-port";
+pub(super) use super::variables::{HOST, PORT};
 
 /// Returns the options of `stats` or a command of `cluster`. `addr` is the ADDR on the command line.
 pub(super) fn options(addr: Option<String>, matches: &ArgMatches) -> Result<Options> {

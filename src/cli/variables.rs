@@ -1,13 +1,16 @@
 //! Environment variables: there is one for every flag. Unknown variables with the prefix `LARDER_` are an error, and
 //! those that a command ignores get a warning.
 
-use super::target;
 use crate::start::{has_address_flags, is_given};
 use clap::builder::{BoolishValueParser, Resettable};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command, Id};
 use std::collections::BTreeSet;
 use std::ffi::OsString;
+
+/// The ids of the client's `--host` and `--port`. They have no variables: those say where a server listens.
+pub(super) const HOST: &str = "server-host";
+pub(super) const PORT: &str = "server-port";
 
 const PREFIX: &str = "LARDER_";
 /// Variables without a flag: the client's history file, and those of the project's tests and benchmarks.
@@ -101,7 +104,7 @@ fn without_excluded(command: Command, matches: &ArgMatches) -> Command {
 }
 
 fn variable_of(arg: &Arg) -> Option<String> {
-    let has_none = [target::HOST, target::PORT].contains(&arg.get_id().as_str());
+    let has_none = [HOST, PORT].contains(&arg.get_id().as_str());
     arg.get_long().filter(|_| !has_none).map(name_of)
 }
 

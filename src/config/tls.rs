@@ -2,20 +2,19 @@
 
 mod algorithms;
 
+use super::certificates::Loaded;
 use super::{Config, PARAMS, Param, Setting, lock, pem};
-use crate::net::tls::{Authorities, Check, Connector, check_dates, connect_with, provider};
+use crate::net::tls::{Authorities, Check, connect_with, provider};
 use anyhow::{Result, ensure};
 use rustls::ServerConfig;
 use rustls::crypto::CryptoProvider;
-use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::NoServerSessionStorage;
 use rustls::sign::SingleCertAndKey;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 const PORT: Setting = Setting::named("tls-port");
 const CLUSTER: Setting = Setting::named("tls-cluster");
@@ -33,34 +32,6 @@ const CIPHERS: Setting = Setting::named("tls-ciphers");
 const CIPHERSUITES: Setting = Setting::named("tls-ciphersuites");
 const PREFER_SERVER: Setting = Setting::named("tls-prefer-server-ciphers");
 const CACHING: Setting = Setting::named("tls-session-caching");
-
-/// What a server has loaded.
-#[derive(Default)]
-pub(super) struct Tls {
-    /// The [`stamp`] of what is in force. Locked while files are read, which handshakes do not wait for.
-    stamp: Mutex<u64>,
-    loaded: Mutex<Arc<Loaded>>,
-}
-
-/// The configurations for new connections.
-#[derive(Default)]
-pub(crate) struct Loaded {
-    pub(crate) clients: Option<Arc<ServerConfig>>,
-    pub(crate) metrics: Option<Arc<ServerConfig>>,
-    members: Option<Connector>,
-    /// The server's own certificates, with their paths.
-    own: Vec<(String, CertificateDer<'static>)>,
-}
-
-impl Loaded {
-    /// Returns the path of an own certificate that is not valid any more after this time.
-    pub(crate) fn expiring(&self, within: Duration) -> Option<&str> {
-        let now = Duration::from_secs(UnixTime::now().as_secs());
-        let then = UnixTime::since_unix_epoch(now + within);
-        let found = self.own.iter().find(|(_, own)| check_dates(own, then).is_err());
-        found.map(|(path, _)| path.as_str())
-    }
-}
 
 impl Param {
     pub(crate) fn is_of_tls(&self) -> bool {
