@@ -221,7 +221,7 @@ mod tests {
             for arg in command.get_arguments() {
                 if let Some(long) =
                     arg.get_long().filter(|long| !["help", "version"].contains(long))
-                    && ![target::HOST, target::PORT].contains(&arg.get_id().as_str())
+                    && ![HOST, PORT].contains(&arg.get_id().as_str())
                 {
                     let variable = arg.get_env().map(|name| name.to_string_lossy().into_owned());
                     assert_eq!(variable, Some(name_of(long)), "{} --{long}", command.get_name());

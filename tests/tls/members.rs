@@ -116,3 +116,14 @@ fn redis_servers_are_nodes_if_their_certificates_are_trusted() {
     assert_eq!(conn.args(&[b"SET", b"k", &value]), ok());
     assert_eq!(conn.cmd("GET k"), Value::Bulk(value));
 }
+
+#[test]
+fn exports_are_encrypted_from_the_nodes_on() {
+    let site = Site::new();
+    let up = site.start(&format!("up --fixed --nodes 2 --port 0 --tls-port {}", free_ports(3)));
+    let value = large(6 << 20);
+    assert_eq!(served(&mut site.conn(&up.addr), &[b"SET", b"k", &value]), ok());
+    site.ok(&format!("larder export {CLIENT} rediss://{} dump.rdb", up.addr));
+    let redis = site.redis("server");
+    assert_eq!(served(&mut site.conn(&redis.addr), &[b"GET", b"k"]), Value::Bulk(value));
+}

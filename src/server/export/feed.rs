@@ -6,14 +6,12 @@
 
 use super::file::{Census, Key, PATIENCE, Sink};
 use super::keys::OwnKeys;
-use super::outlet::{Outlet, blocking, is_pause};
+use super::outlet::{Blocking, Outlet, blocking, is_pause};
 use crate::dump::rdb_writer::{FieldTtls, PART_BYTES};
 use crate::net::Accepted;
 use crate::slot::SLOTS;
 use crate::store::DATABASES;
 use anyhow::{Context, Result, anyhow, bail, ensure};
-use rustix::net::{RecvFlags, recv};
-use socket2::Socket;
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::ops::Range;
 
@@ -84,7 +82,7 @@ pub(crate) enum Frame<'a> {
 }
 
 /// The coordinator's end.
-pub(crate) struct Feed(BufReader<Socket>);
+pub(crate) struct Feed(BufReader<Blocking>);
 
 impl Feed {
     /// Begins on a connection that is logged in.
@@ -133,9 +131,9 @@ impl Feed {
 
     /// Returns whether the node is known to have closed the connection. Does not wait.
     pub(crate) fn is_closed(&self) -> bool {
-        match recv(self.0.get_ref(), &mut [0u8; 1], RecvFlags::PEEK | RecvFlags::DONTWAIT) {
-            Ok((_, len)) => len == 0,
-            Err(error) => !is_pause(&error.into()),
+        match self.0.get_ref().peek(&mut [0]) {
+            Ok(len) => len == 0,
+            Err(error) => !is_pause(&error),
         }
     }
 }

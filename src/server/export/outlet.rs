@@ -3,8 +3,9 @@
 use crate::net::Accepted;
 use crate::state::{Client, Server};
 use anyhow::{Context, Result, ensure};
-use socket2::Socket;
-use std::io::{self, ErrorKind, Read, Write};
+use rustix::net::{RecvFlags, recv};
+use socket2::SockRef;
+use std::io::{self, ErrorKind, IoSlice, Read, Write};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -17,7 +18,7 @@ const STALL_MAX: Duration = Duration::from_secs(60);
 pub(super) type Check<'a> = &'a mut dyn FnMut() -> Result<()>;
 
 pub(super) struct Outlet {
-    socket: Socket,
+    socket: Blocking,
     server: Arc<Server>,
     pub(super) client: Arc<Client>,
     /// What has not been sent yet.
@@ -42,8 +43,14 @@ impl Outlet {
 
     pub(super) fn flush(&mut self, check: Check<'_>) -> Result<()> {
         let mut since = Instant::now();
-        while !self.unsent.is_empty() {
-            match self.socket.write(&self.unsent) {
+        loop {
+            // TLS may still hold the last bytes.
+            let sent = match self.unsent.is_empty() {
+                true => self.socket.flush().map(|()| 0),
+                false => self.socket.write(&self.unsent),
+            };
+            match sent {
+                Ok(0) if self.unsent.is_empty() => break,
                 Ok(written) => {
                     self.unsent.drain(..written);
                     self.client.note_active();
@@ -87,15 +94,50 @@ impl Outlet {
 }
 
 /// Makes the calls on a socket block, each for a limited time.
-pub(super) fn blocking(socket: Accepted, limit: Duration) -> io::Result<Socket> {
-    let socket = match socket {
-        Accepted::Tcp(stream) => Socket::from(stream),
-        Accepted::Unix(stream) => Socket::from(stream),
+pub(super) fn blocking(accepted: Accepted, limit: Duration) -> io::Result<Blocking> {
+    let socket = match &accepted {
+        Accepted::Tcp(stream) => SockRef::from(stream),
+        Accepted::Unix(stream) => SockRef::from(stream),
+        Accepted::Tls(session) => SockRef::from(&session.socket),
     };
     socket.set_nonblocking(false)?;
     socket.set_read_timeout(Some(limit))?;
     socket.set_write_timeout(Some(limit))?;
-    Ok(socket)
+    Ok(Blocking(accepted))
+}
+
+pub(super) struct Blocking(Accepted);
+
+impl Blocking {
+    /// Reads available bytes without removing them. Does not wait.
+    pub(super) fn peek(&self, buffer: &mut [u8]) -> io::Result<usize> {
+        let flags = RecvFlags::PEEK | RecvFlags::DONTWAIT;
+        match &self.0 {
+            Accepted::Tcp(stream) => Ok(recv(stream, buffer, flags)?.0),
+            Accepted::Unix(stream) => Ok(recv(stream, buffer, flags)?.0),
+            Accepted::Tls(session) => {
+                session.socket.set_nonblocking(true)?;
+                let seen = session.peek(buffer);
+                session.socket.set_nonblocking(false).and(seen)
+            }
+        }
+    }
+}
+
+impl Read for Blocking {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.0.read(buffer)
+    }
+}
+
+impl Write for Blocking {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.write(&[IoSlice::new(bytes)])
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        if let Accepted::Tls(session) = &self.0 { session.flush() } else { Ok(()) }
+    }
 }
 
 pub(super) fn is_pause(error: &io::Error) -> bool {
