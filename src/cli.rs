@@ -2,6 +2,7 @@
 //! parameters in [`crate::config::PARAMS`].
 
 mod commands;
+mod config;
 mod failure;
 mod help;
 mod import;
@@ -17,6 +18,7 @@ pub use failure::{failed, refused};
 
 use crate::client::{self, cluster, leave, rebalance, stats, voters};
 use crate::config::Misuse;
+use crate::config_file::Location;
 use crate::logging::{self, print_line};
 use crate::membership::ClusterKey;
 use crate::start::{self, text};
@@ -33,7 +35,8 @@ use std::time::Duration;
 /// They are invalid, or help was requested: see [`refused`].
 pub fn parse() -> clap::error::Result<ArgMatches> {
     let command = command();
-    let line = line::disambiguate(&command, std::env::args_os().collect())?;
+    let line = config::name_file(&command, std::env::args_os().collect());
+    let line = line::disambiguate(&command, line)?;
     variables::parse(command, &line)
 }
 
@@ -47,14 +50,20 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode> {
     if let Some(mistake) = variables::mistake(&command, std::env::vars_os()) {
         return Ok(misused(&mistake));
     }
-    if let Some(("up" | "node" | "coordinator", matches)) = matches.subcommand() {
+    let mut with_file = None;
+    if let Some((role @ ("up" | "node" | "coordinator"), matches)) = matches.subcommand() {
+        let adopted = config::adopt(&command, role, matches);
+        // A mistake in the file is reported in the format that the flags ask for.
+        let matches = adopted.as_ref().ok().and_then(Option::as_ref).unwrap_or(matches);
         logging::init(&text(matches, "log-level"), &text(matches, "log-format"))?;
+        with_file = adopted?;
     }
     for warning in variables::ignored(&command, matches) {
         logging::warn(&warning);
     }
     match matches.subcommand() {
         Some(("client", matches)) => client::run(target::client_options(matches)?),
+        Some(("config", matches)) => config::run(&command, matches),
         Some(("import", matches)) => import::run(matches),
         Some(("export", matches)) => export(matches),
         Some(("stats", matches)) => {
@@ -85,7 +94,12 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode> {
             Some(("voters", matches)) => change_voters(matches),
             _ => bail!("no command"),
         },
-        Some((role, matches)) => start::run(role, matches),
+        Some((role, matches)) => {
+            let reread = |file: &Location| {
+                config::load((&command, role), Some(matches), file, &file.read_again()?)
+            };
+            start::run(role, with_file.as_ref().unwrap_or(matches), &reread)
+        }
         None => bail!("no command"),
     }
 }

@@ -48,7 +48,7 @@ pub(crate) use executor::Actor;
 pub(crate) use export::{Export, Exported, Framing};
 pub use index::Found;
 pub use lookup::{LastCommand, all, entries, lookup};
-pub(crate) use lookup::{find, queued, with_wrong_arity};
+pub(crate) use lookup::{find, queued, remove, with_wrong_arity};
 pub(crate) use options::REPEATED_BYTES_MAX;
 pub(crate) use pubsub::hand_back;
 pub(crate) use replay::Replay;

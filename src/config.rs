@@ -22,7 +22,7 @@ pub(crate) use params::{ACL_PUBSUB_DEFAULT, ACLFILE, ACLLOG_MAX_LEN};
 pub use params::{DEBUG_LOCAL, DEBUG_YES, PARAMS};
 pub(crate) use params::{SAVE, SHUTDOWN_ON_SIGINT, SHUTDOWN_ON_SIGTERM, SNAPSHOT_DIR, Setting};
 pub use secret::read_secret;
-pub(crate) use secret::{BOM, SavedPassword, read_text};
+pub(crate) use secret::{BOM, SavedPassword, decode_text, read_text};
 pub(crate) use settings::ROWS;
 pub use value::{OutputLimit, format_size, parse_size};
 
@@ -254,6 +254,10 @@ impl Config {
         let mut digests = lock(&self.password).map_or(Vec::new(), Vec::from);
         digests.dedup();
         digests
+    }
+
+    pub(crate) fn set_users(&self, lines: Vec<acl::Line>) {
+        *lock(&self.users) = lines;
     }
 
     /// Returns the `user` directives.

@@ -90,6 +90,7 @@
 //! - `journal`: the keys of a store and their changes as a stream of records, for moves and snapshots.
 //! - [`report`]: statistics of a server or a cluster as data: aggregated, and written as RESP, JSON or text.
 //! - [`stats`]: counters, latency histograms, slow log, clocks.
+//! - `config_file`: reads and rewrites files in the syntax of redis.conf.
 //! - [`config`]: every parameter, defined once ([`config::PARAMS`]).
 //! - `acl`: the rules of users, and the check of a request against them.
 //! - [`spec`]: the properties of a command, without its handler.
@@ -136,6 +137,10 @@ pub mod cluster;
 pub mod collections;
 pub mod command;
 pub mod config;
+#[cfg(not(fuzzing))]
+mod config_file;
+#[cfg(fuzzing)]
+pub mod config_file;
 pub mod coordinator;
 mod deprecated;
 pub mod dump;

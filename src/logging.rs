@@ -1,12 +1,15 @@
-//! Logs to standard error, as text or as one JSON object per line.
+//! Logs to standard error or a file, as text or as one JSON object per line.
 
 mod escape;
+mod sink;
 
 pub(crate) use escape::{escape_json, is_unprintable};
+pub(crate) use sink::write_to;
 
 use anyhow::{Result, anyhow};
 use escape::{EscapedFields, EscapedJson};
-use std::io::{IsTerminal, Write};
+use sink::Sink;
+use std::io::Write;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use tracing::level_filters::LevelFilter;
@@ -46,13 +49,12 @@ pub(crate) fn init(level: &str, format: &str) -> Result<()> {
     let registry = tracing_subscriber::registry().with(filter);
     // Without `log_internal_errors(false)`, a line that cannot be written causes a panic, for example if standard error
     // is closed.
-    let layer =
-        fmt::layer().with_writer(std::io::stderr).with_target(false).log_internal_errors(false);
+    let layer = fmt::layer().with_writer(|| Sink).with_target(false).log_internal_errors(false);
     IS_JSON.store(format == "json", Relaxed);
     let done = if format == "json" {
         registry.with(layer.json().flatten_event(true).with_writer(|| EscapedJson)).try_init()
     } else {
-        let layer = layer.with_ansi(std::io::stderr().is_terminal());
+        let layer = layer.with_ansi(Sink::is_terminal());
         registry.with(layer.fmt_fields(EscapedFields)).try_init()
     };
     FILTER.get_or_init(|| handle);

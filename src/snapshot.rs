@@ -10,12 +10,15 @@ mod background;
 mod directory;
 mod format;
 mod load;
+mod rdb;
 mod save;
 
+pub(crate) use directory::is_used;
 #[cfg(fuzzing)]
 pub use format::fuzz;
 pub(crate) use format::{Summary, is_snapshot};
 pub(crate) use load::load;
+pub(crate) use rdb::load_dump_once;
 
 use crate::config::SAVE;
 use crate::slot::SlotSet;

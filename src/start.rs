@@ -1,8 +1,10 @@
 //! Starts and stops servers according to the command line.
 
 mod addresses;
+pub(crate) mod file;
 mod member;
 mod memory;
+mod reload;
 mod signals;
 mod snapshots;
 mod tls;
@@ -31,8 +33,6 @@ use std::net::SocketAddr;
 use std::process::ExitCode;
 use std::sync::{Arc, OnceLock};
 
-/// Memory of each node of `up`, in bytes.
-const UP_MAXMEMORY: u64 = 256 << 20;
 /// Each node of `up` admits at least this many connections, whatever the limit of the coordinator.
 const UP_NODE_CLIENTS: u64 = 10_000;
 
@@ -41,7 +41,12 @@ const UP_NODE_CLIENTS: u64 = 10_000;
 /// # Errors
 ///
 /// A server cannot be started. The message is written for the user.
-pub(crate) fn run(role: &str, matches: &ArgMatches) -> Result<ExitCode> {
+pub(crate) fn run(
+    role: &str,
+    matches: &ArgMatches,
+    reread: reload::Reread<'_>,
+) -> Result<ExitCode> {
+    file::announce();
     raise_descriptor_limit();
     let signals = Signals::catch()?;
     let (main, others) = match role {
@@ -50,7 +55,8 @@ pub(crate) fn run(role: &str, matches: &ArgMatches) -> Result<ExitCode> {
         _ => (start_coordinator_alone(matches)?, Vec::new()),
     };
     limit_clients(&main, &others);
-    Ok(if signals.wait(role, main, others) { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    let _pid_file = file::PidFile::write();
+    Ok(if signals.wait(role, main, others, reread) { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
 /// Returns an argument; empty if it was not given.
@@ -70,6 +76,7 @@ fn configure(matches: &ArgMatches) -> Result<Config> {
                 .map_err(|reason| anyhow!("--{} {value:?}: {reason}", param.name))?;
         }
     }
+    file::configure(&config)?;
     snapshots::check(&config)?;
     config.set_usable_memory(process::usable_memory());
     if matches.try_get_one::<String>("maxmemory-clients").ok().flatten().is_none() {
@@ -135,7 +142,7 @@ fn cores() -> usize {
 fn note_address(config: &Config, listeners: &Listeners, workers: usize) -> Result<()> {
     for (id, value) in [
         (Id::Port, listeners.plain_port().to_string()),
-        (Id::Bind, listeners.addr.ip().to_string()),
+        (Id::Bind, listeners.hosts()),
         (Id::IoThreads, workers.to_string()),
     ] {
         config.set(&PARAMS[id as usize], &value).map_err(|reason| anyhow!(reason))?;
@@ -187,7 +194,7 @@ fn start_node(
     let given = matches.get_one::<String>("maxmemory").is_some();
     let (limit, why) = match number {
         _ if given => (config.number(Id::Maxmemory), String::new()),
-        Some(_) => (UP_MAXMEMORY, String::new()),
+        Some(_) => (memory::UP_MAXMEMORY, String::new()),
         None => {
             let (limit, why) = process::default_maxmemory();
             (limit, format!(" ({why})"))
@@ -240,6 +247,7 @@ fn start_node(
     tls::announce(&server, addr);
     warn_if_open(&server, addr);
     snapshots::open(&server, number)?;
+    file::remove_commands();
     let (controls, shared) = (Arc::<Controls>::default(), server.clone());
     let make = move |worker| Node::new(store.clone(), &controls, &shared, worker);
     let mut running = server::start(server, listeners, make)?;
@@ -452,7 +460,8 @@ fn literal(node: &str) -> Option<SocketAddr> {
 }
 
 fn warn_if_open(server: &Server, addr: SocketAddr) {
-    if addr.ip().is_loopback() || server.has_password() {
+    let is_local = |host: &str| host.parse().is_ok_and(|ip: std::net::IpAddr| ip.is_loopback());
+    if server.config.text(Id::Bind).split(' ').all(is_local) || server.has_password() {
         return;
     }
     if server.config.is_on(Id::ProtectedMode) {

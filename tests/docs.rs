@@ -117,11 +117,11 @@ fn configuration() -> String {
         "# Configuration\n\n\
          <!-- Made from the tables in src/config by `LARDER_WRITE_README=1 cargo test --test tests docs`. -->\n\n\
          Set a parameter under \"Take effect\" by a flag (`--maxmemory 4gb`), an environment variable \
-         (`LARDER_MAXMEMORY=4gb`) or CONFIG SET. Flags override variables, and an empty variable counts \
+         (`LARDER_MAXMEMORY=4gb`), a [file](config-file.md) or CONFIG SET. Flags override variables, and an empty variable counts \
          as not set. `larder node -h` shows the most common \
          flags, `larder node --help` and `larder coordinator --help` show all. Parameters marked \"at start only\" \
          cannot be changed while the server runs; those marked \"by CONFIG SET only\" have no flag and no variable \
-         of that name. To change a parameter at run time:\n\n\
+         of that name, but may be in the file. To change a parameter at run time:\n\n\
          ```\n\
          larder client 127.0.0.1:6379 config set maxmemory 1gb\n\
          ```\n\n\
@@ -182,7 +182,11 @@ fn configuration() -> String {
         "CONFIG SET accepts only the current value: another one would promise something that Larder does not do.",
         &|param| matches!(param.effect, Effect::Refused(_)) && can_change(param),
     );
-    part("Shown only", "CONFIG SET cannot change these, as in Redis.", &|param| !can_change(param));
+    part(
+        "Shown only",
+        "CONFIG SET cannot change these, as in Redis. A [file](config-file.md) can set `dir`, `dbfilename`, `logfile` and `pidfile`.",
+        &|param| !can_change(param),
+    );
     text
 }
 

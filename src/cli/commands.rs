@@ -19,7 +19,7 @@ pub fn command() -> Command {
         )
         .subcommand_required(true)
         .arg_required_else_help(true)
-        .subcommands([up(), node(), coordinator(), cluster(), client(), stats(), import(), export()]);
+        .subcommands([up(), node(), coordinator(), cluster(), super::config::command(), client(), stats(), import(), export()]);
     variables::give(larder)
 }
 
@@ -388,8 +388,10 @@ fn login() -> impl Iterator<Item = Arg> {
 fn listen() -> Arg {
     Arg::new("addr")
         .value_name("ADDR")
-        .required_unless_present_any(["bind", "port"])
-        .help("Address to listen on, as HOST:PORT; port 0 picks a free one")
+        .required_unless_present_any(["bind", "port", "config"])
+        .help(
+            "Address to listen on, as HOST:PORT (port 0 picks a free one), or a configuration file",
+        )
 }
 
 /// Returns the flags that can take the place of [`listen`].
@@ -411,6 +413,11 @@ fn server_flags(scopes: &[Scope]) -> Vec<Arg> {
         None => arg,
     };
     let mut args: Vec<Arg> = help::params(scopes).into_iter().map(parsed).collect();
+    args.push(
+        flag("config", None, "File in the syntax of redis.conf\nIt may also be the first argument. Flags and variables win over it, and SIGHUP reloads it. `larder config default ROLE` prints one.")
+            .value_name("FILE")
+            .hide_short_help(true),
+    );
     args.push(
         flag("requirepass-file", None, "File with the password that clients must give")
             .value_name("FILE")

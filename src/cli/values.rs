@@ -1,6 +1,7 @@
 //! The values of flags, as people write them: `512Mi`, `30s`, `true`. CONFIG SET takes only the syntax of Redis.
 
 use crate::config::{Config, Id, Kind, Param, parse_size};
+use std::sync::LazyLock;
 use std::time::Duration;
 
 /// The unit in which a flag counts time, and its name.
@@ -94,18 +95,24 @@ pub(super) fn of_param(param: &Param, given: &str) -> Result<String, String> {
             .ok_or("expected a size such as 256mb, 1.5gb, 512Mi or 1073741824")?
             .to_string(),
         (Kind::OutputLimits, _) => output_limits(text),
-        (Kind::Bool, _) => match text.to_ascii_lowercase().as_str() {
-            "true" | "on" | "1" => "yes".to_owned(),
-            "false" | "off" | "0" => "no".to_owned(),
-            _ => text.to_owned(),
-        },
+        (Kind::Bool, _) => boolean(text),
         (Kind::Text | Kind::Secret | Kind::Separator, _) => given.to_owned(),
         _ => text.to_owned(),
     };
-    Config::default().check(param, &text).map(|()| text).map_err(|reason| match unit {
+    static DEFAULTS: LazyLock<Config> = LazyLock::new(Config::default);
+    DEFAULTS.check(param, &text).map(|()| text).map_err(|reason| match unit {
         Some(Unit(_, name)) => format!("{reason} ({name})"),
         None => reason,
     })
+}
+
+/// Returns `yes` or `no` for the words that mean them.
+pub(super) fn boolean(text: &str) -> String {
+    match text.to_ascii_lowercase().as_str() {
+        "yes" | "true" | "on" | "1" => "yes".to_owned(),
+        "no" | "false" | "off" | "0" => "no".to_owned(),
+        _ => text.to_owned(),
+    }
 }
 
 /// Converts the sizes and times in `CLASS HARD SOFT SECONDS ...`. Invalid ones stay, for the parameter to refuse.

@@ -194,7 +194,7 @@ fn is_of_service(name: &str, value: &str) -> bool {
 }
 
 /// Returns the edit distance of two names: the number of letters to insert, remove or replace.
-fn distance(one: &str, other: &str) -> usize {
+pub(super) fn distance(one: &str, other: &str) -> usize {
     let mut row: Vec<usize> = (0..=other.len()).collect();
     for (at, letter) in one.bytes().enumerate() {
         let mut diagonal = std::mem::replace(&mut row[0], at + 1);

@@ -3,6 +3,7 @@
 use super::row::Command;
 use crate::resp::{Args, Error};
 use crate::spec::{Entry, Lock, flag};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 const EMPTY: u16 = u16::MAX;
 const BUCKETS: usize = 1024;
@@ -36,13 +37,19 @@ pub(super) struct Index {
     pub(super) entries: Vec<Entry>,
     /// A hash table with open addressing: maps lower-case names of top-level commands to indexes of `rows`.
     buckets: Vec<u16>,
+    /// By id: whether `rename-command` has removed the row.
+    removed: Vec<AtomicBool>,
 }
 
 impl Index {
     /// Creates the index of a table.
     pub(super) fn new(commands: &'static [Command]) -> Self {
-        let mut index =
-            Index { rows: Vec::new(), entries: Vec::new(), buckets: vec![EMPTY; BUCKETS] };
+        let mut index = Index {
+            rows: Vec::new(),
+            entries: Vec::new(),
+            buckets: vec![EMPTY; BUCKETS],
+            removed: Vec::new(),
+        };
         for row in commands {
             let id = index.rows.len() as u16;
             index.rows.push(Numbered::new(id, row, row.name));
@@ -58,7 +65,23 @@ impl Index {
             }
         }
         index.entries = index.rows.iter().map(entry).collect();
+        index.removed.resize_with(index.rows.len(), AtomicBool::default);
         index
+    }
+
+    /// See [`super::remove`].
+    pub(super) fn remove(&self, names: &[&str]) {
+        for (Numbered { row, full_name, .. }, is_removed) in self.rows.iter().zip(&self.removed) {
+            // They could do the work of a removed command.
+            let is_internal = full_name.starts_with("larder|")
+                && row.flags & (flag::ADMIN | flag::OPERATES) == flag::ADMIN;
+            is_removed.store(is_internal || names.contains(full_name), Relaxed);
+        }
+    }
+
+    #[inline]
+    fn is_removed(&self, id: u16) -> bool {
+        self.removed[usize::from(id)].load(Relaxed)
     }
 
     /// See [`super::lookup()`].
@@ -74,6 +97,7 @@ impl Index {
         let name = args.at(1);
         let sub = found.row.subcommands.iter().zip(found.id + 1..);
         match sub.into_iter().find(|(row, _)| row.name.as_bytes().eq_ignore_ascii_case(name)) {
+            Some((_, id)) if self.is_removed(id) => Err(unknown_subcommand(found.row, name)),
             Some((row, id)) if row.accepts(args.len()) => Ok(&self.rows[id as usize]),
             Some((_, id)) if !found.row.has(flag::LOOSE) => {
                 Err(Error::arity(self.rows[id as usize].full_name))
@@ -106,7 +130,7 @@ impl Index {
                 id => {
                     let found = &self.rows[id as usize];
                     if found.row.name.as_bytes().eq_ignore_ascii_case(name) {
-                        return Some(found);
+                        return (!self.is_removed(id)).then_some(found);
                     }
                 }
             }

@@ -5,7 +5,7 @@ use super::index::Index;
 use super::room::make_room;
 use super::row::Context;
 use crate::journal::{Applied, Damaged, Edit, Key, Receiver, Record, Records};
-use crate::resp::{ArgsBuf, Output, Proto, Reply};
+use crate::resp::{ArgsBuf, Error, Output, Proto, Reply};
 use crate::spec::flag;
 use crate::state::{Client, Server, Session};
 use crate::stats::now_us;
@@ -144,6 +144,26 @@ impl Replay {
         let mut session = Session::new(Client::inner(0), server);
         session.begin_import();
         Replay { index, receiver: store.map(|store| Receiver::new(store, 0)), session }
+    }
+
+    /// Executes a command that adds to the key in its first argument.
+    pub(crate) fn execute(
+        &mut self,
+        server: &Server,
+        db: u8,
+        words: &[&[u8]],
+    ) -> Result<(), Error> {
+        let (store, request) = (server.store.as_ref().ok_or(Error::SYNTAX)?, ArgsBuf::build(words));
+        let (args, now) = (request.args(), now_us() / 1000);
+        let (found, hash) = (self.index.lookup(args)?, store.hash(args.at(1)));
+        let mut keyspace = store.lock_none(db, now);
+        keyspace.lock_key(hash).map_err(|Busy| Error::new("BUSY a script is running"))?;
+        keyspace.switch_to(db, now, args.at(1), hash);
+        make_room(server, &mut keyspace, found.row, args)?;
+        let (actor, mut unread) =
+            (Actor { db, is_quiet: false, writer: 0, reader: None }, Output::default());
+        let mut cx = Context::new(server, &mut self.session, &mut keyspace);
+        cx.execute_as(actor, found, args, &mut Reply::new(&mut unread, Proto::Resp2))
     }
 
     /// Applies a block. Returns the number of keys for which there was no memory.

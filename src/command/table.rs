@@ -589,7 +589,7 @@ pub static COMMANDS: &[Command] = &[
         row(("get", -3, ADMIN | DANGEROUS | NO_SCRIPT | ANYTIME, "2.0.0", "parameter [parameter ...]", "Returns parameters that match patterns."), Group::Server, Keys::NONE, Route::LocalAndNodes(Merge::ConfigGet), Lock::None, config::get),
         help(Group::Server),
         row(("resetstat", 2, ADMIN | DANGEROUS | NO_SCRIPT | ANYTIME | TO_NODES | ALL_OK, "2.0.0", "", "Resets the statistics."), Group::Server, Keys::NONE, Route::LocalAndNodes(Merge::AllOk), Lock::Each, config::resetstat),
-        local(("rewrite", 2, ADMIN | DANGEROUS | NO_SCRIPT | ANYTIME | TO_NODES | ALL_OK, "2.8.0", "", "Fails: there is no configuration file."), Group::Server, config::rewrite),
+        local(("rewrite", 2, ADMIN | DANGEROUS | NO_SCRIPT | ANYTIME | TO_NODES | ALL_OK, "2.8.0", "", "Writes the parameters and users that have changed to the configuration file."), Group::Server, config::rewrite),
         row(("set", -4, ADMIN | EDITS | DANGEROUS | NO_SCRIPT | ANYTIME | TO_NODES | ALL_OK, "2.0.0", "parameter value [parameter value ...]", "Changes parameters at run time."), Group::Server, Keys::NONE, Route::LocalAndNodes(Merge::ConfigSet), Lock::None, metadata::config_set),
     ]),
     each(("dbsize", 1, READ | TO_SHARDS | AGG_SUM, "1.0.0", "", "Counts the keys of the database."), Group::Server, Route::AllNodes(Merge::Sum), server::dbsize),

@@ -10,7 +10,8 @@ use crate::state::Server;
 use rustix::rand::{GetRandomFlags, getrandom};
 use std::fs::{self, File};
 use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
+use std::path::Path;
 
 /// Tools know the first sentence from Redis.
 const NO_FILE: Error = Error::new(
@@ -95,23 +96,26 @@ pub(super) fn save(
 ) -> Result<(), Error> {
     let path = file(cx.server)?;
     let _changing = cx.server.users.changing.lock();
-    replace(&path, &cx.server.users.text())
+    replace(Path::new(&path), cx.server.users.text().as_bytes())
         .map_err(|error| Error::from(format!("ERR cannot replace the ACL file {path}: {error}")))?;
     reply.ok();
     Ok(())
 }
 
 /// Replaces a file atomically. It keeps its mode, and a link to it stays one.
-fn replace(path: &str, text: &str) -> io::Result<()> {
+pub(super) fn replace(path: &Path, text: &[u8]) -> io::Result<()> {
     let path = fs::canonicalize(path).or_else(|_| std::path::absolute(path))?;
     // Several servers may share the file.
     let temporary = path.with_extension(format!("{:x}.new", fastrand::u64(..)));
     let mut file = File::options().write(true).create_new(true).mode(0o600).open(&temporary)?;
     let mut write = || {
         if let Ok(old) = fs::metadata(&path) {
+            // As far as this process may.
+            drop(fchown(&file, None, Some(old.gid())));
+            drop(fchown(&file, Some(old.uid()), None));
             file.set_permissions(old.permissions())?;
         }
-        file.write_all(text.as_bytes())?;
+        file.write_all(text)?;
         file.sync_all()?;
         fs::rename(&temporary, &path)
     };

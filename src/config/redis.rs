@@ -20,7 +20,7 @@ const DISK: &str = "snapshots have a format of their own, and are kept in `snaps
 const ENCODING: &str = "lists, sets and hashes have layouts of their own here";
 const EVICTION: &str = "eviction always makes room before a write";
 const LAZY: &str = "large values are always freed in the background";
-const LOG: &str = "the log goes to standard error";
+const LOG: &str = "the log goes to standard error, or to `logfile`";
 const REPLICAS: &str = "there are no replicas";
 const SYSTEM: &str = "left to the operating system";
 const TIMERS: &str = "timers drive expiry and maintenance";
@@ -64,9 +64,9 @@ const fn fixed(name: &'static str, kind: Kind, default: &'static str, why: &'sta
     Param { access: Access::Fixed, ..kept(name, kind, default, why) }
 }
 
-/// Returns a parameter that Redis protects with `enable-protected-configs`, which is always `no` here.
-const fn protected(name: &'static str, default: &'static str, why: &'static str) -> Param {
-    Param { access: Access::Protected, ..kept(name, Kind::Text, default, why) }
+/// Returns a path that only a configuration file can set.
+const fn of_file(name: &'static str, default: &'static str, access: Access) -> Param {
+    Param { access, effect: Effect::Acts, ..kept(name, Kind::Text, default, "") }
 }
 
 /// Returns a parameter that only accepts its current value.
@@ -132,8 +132,8 @@ pub(super) const WITHOUT_EFFECT: &[Param] = &[
     kept("crash-log-enabled", Kind::Bool, "yes", CRASH),
     kept("crash-memcheck-enabled", Kind::Bool, "yes", CRASH),
     fixed("daemonize", Kind::Bool, "no", SYSTEM),
-    protected("dbfilename", "dump.rdb", DISK),
-    protected("dir", "", DISK),
+    of_file("dbfilename", "dump.rdb", Access::Protected),
+    of_file("dir", "", Access::Protected),
     fixed("disable-thp", Kind::Bool, "no", "entries are in huge pages if the system has them"),
     kept("dynamic-hz", Kind::Bool, "yes", TIMERS),
     fixed("enable-module-command", Kind::Choice(&["no", "yes", "local"]), "no", "there are no modules"),
@@ -150,7 +150,7 @@ pub(super) const WITHOUT_EFFECT: &[Param] = &[
     encoding("list-compress-depth", number(0, INT), "0"),
     alias("list-max-ziplist-size", encoding("list-max-listpack-size", number(-INT - 1, INT), "-2")),
     refused("locale-collate", Kind::Text, "", "texts are compared byte by byte"),
-    fixed("logfile", Kind::Text, "", LOG),
+    of_file("logfile", "", Access::Fixed),
     refused("masterauth", Kind::Text, "", NO_REPLICAS),
     refused("masteruser", Kind::Text, "", NO_REPLICAS),
     kept("max-new-connections-per-cycle", number(1, 1000), "10", "connections are accepted as they come"),
@@ -161,7 +161,7 @@ pub(super) const WITHOUT_EFFECT: &[Param] = &[
     kept("no-appendfsync-on-rewrite", Kind::Bool, "no", AOF),
     kept("oom-score-adj", Kind::Choice(&["no", "yes", "relative", "absolute"]), "no", SYSTEM),
     kept("oom-score-adj-values", Kind::Form(oom_score_values), "0 200 800", SYSTEM),
-    fixed("pidfile", Kind::Text, "", SYSTEM),
+    of_file("pidfile", "", Access::Fixed),
     kept("proc-title-template", Kind::Form(title_template), "{title} {listen-addr} {server-mode}", SYSTEM),
     kept("propagation-error-behavior", Kind::Choice(&["ignore", "panic", "panic-on-replicas"]), "ignore", REPLICAS),
     kept("rdb-del-sync-files", Kind::Bool, "no", DISK),

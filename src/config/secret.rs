@@ -11,7 +11,7 @@ pub(crate) fn read_text(path: &str) -> Result<String> {
     decode_text(std::fs::read(path)?).context("it is not text in UTF-8 or UTF-16: save it as UTF-8")
 }
 
-pub(super) fn decode_text(bytes: Vec<u8>) -> Option<String> {
+pub(crate) fn decode_text(bytes: Vec<u8>) -> Option<String> {
     let utf16 = |unit: fn([u8; 2]) -> u16| {
         let (pairs, []) = bytes.as_chunks() else { return None };
         let units: Vec<u16> = pairs.iter().copied().map(unit).collect();

@@ -113,7 +113,13 @@ fn server_section(server: &Server, out: &mut String) -> Written {
     // Redis's LRU clock: 24 bits of the time in seconds.
     let clock = (server.now_us() / 1_000_000) & 0x00ff_ffff;
     writeln!(out, "hz:{hz}\r\nconfigured_hz:{hz}\r\nlru_clock:{clock}\r")?;
-    writeln!(out, "executable:{}\r\nconfig_file:\r", process::executable())?;
+    let file = crate::config_file::FILE.get().map(|file| file.location.path.to_string_lossy());
+    writeln!(
+        out,
+        "executable:{}\r\nconfig_file:{}\r",
+        process::executable(),
+        file.unwrap_or_default()
+    )?;
     writeln!(out, "io_threads_active:{}\r", u8::from(server.workers_in_use() > 1))
 }
 

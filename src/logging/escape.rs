@@ -1,5 +1,6 @@
 //! Keeps text from users and other servers from acting on a log or a terminal.
 
+use super::sink::Sink;
 use std::fmt;
 use std::io;
 use tracing_subscriber::field::RecordFields;
@@ -43,16 +44,16 @@ impl<'w> FormatFields<'w> for EscapedFields {
     }
 }
 
-/// Standard error for the JSON log, which writes a whole line at a time.
+/// The sink of the JSON log, which writes a whole line at a time.
 pub(super) struct EscapedJson;
 
 impl io::Write for EscapedJson {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        io::stderr().write_all(escape_json(&String::from_utf8_lossy(line)).as_bytes())?;
+        Sink.write_all(escape_json(&String::from_utf8_lossy(line)).as_bytes())?;
         Ok(line.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        io::stderr().flush()
+        Sink.flush()
     }
 }

@@ -11,6 +11,7 @@ use std::io;
 use std::net::{SocketAddr, TcpStream};
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 use tokio::net::{TcpListener, UnixListener};
 
@@ -20,17 +21,17 @@ pub(super) async fn accept(
     listeners: Arc<Listeners>,
     handles: Arc<[WorkerHandle]>,
 ) {
-    let tcp = listeners.tcp.as_ref().map(|tcp| tcp.try_clone().and_then(TcpListener::from_std));
+    let tcp = listeners.tcp.iter().map(|tcp| tcp.try_clone().and_then(TcpListener::from_std));
     let unix =
         listeners.unix.as_ref().map(|unix| unix.try_clone().and_then(UnixListener::from_std));
-    let (Ok(tcp), Ok(unix)) = (tcp.transpose(), unix.transpose()) else {
+    let (Ok(mut tcp), Ok(unix)) = (tcp.collect::<io::Result<Vec<_>>>(), unix.transpose()) else {
         tracing::error!("cannot register the listening sockets: stopping");
         return server.stop();
     };
     loop {
         let accepted = tokio::select! {
             () = server.stopped() => return,
-            accepted = accept_tcp(tcp.as_ref()) => accepted
+            accepted = accept_tcp(&mut tcp) => accepted
                 .and_then(|(stream, peer)| by_tcp(&server, stream.into_std()?, peer)),
             accepted = accept_unix(unix.as_ref()) => accepted
                 .and_then(|stream| Ok(by_unix(&server, stream.into_std()?))),
@@ -50,11 +51,15 @@ pub(super) async fn accept(
     }
 }
 
-async fn accept_tcp(tcp: Option<&TcpListener>) -> io::Result<(tokio::net::TcpStream, SocketAddr)> {
-    match tcp {
-        Some(tcp) => tcp.accept().await,
-        None => std::future::pending().await,
-    }
+/// Accepts a connection at any of the sockets, which take turns.
+pub(super) async fn accept_tcp(
+    all: &mut [TcpListener],
+) -> io::Result<(tokio::net::TcpStream, SocketAddr)> {
+    all.rotate_left(all.len().min(1));
+    std::future::poll_fn(|cx| {
+        all.iter().map(|tcp| tcp.poll_accept(cx)).find(Poll::is_ready).unwrap_or(Poll::Pending)
+    })
+    .await
 }
 
 async fn accept_unix(unix: Option<&UnixListener>) -> std::io::Result<tokio::net::UnixStream> {
@@ -92,7 +97,7 @@ pub(super) fn accept_now(
     listeners: &Listeners,
 ) -> Option<Arrival> {
     loop {
-        let accepted = listeners.tcp.as_ref().and_then(|tcp| tcp.accept().ok());
+        let accepted = listeners.tcp.iter().find_map(|tcp| tcp.accept().ok());
         let by_tcp = accepted.and_then(|(stream, peer)| by_tcp(server, stream, peer).ok());
         let newcomer = by_tcp.or_else(|| {
             let (stream, _) = listeners.unix.as_ref()?.accept().ok()?;

@@ -1,6 +1,7 @@
 //! Listening sockets.
 
-use crate::config::{Config, Id, check_address, port_of};
+use crate::config::{Config, Id, check_address, join_address, port_of};
+use crate::config_file::{self, further_hosts};
 use anyhow::{Context, Result, anyhow, bail};
 use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
 use std::net::{SocketAddr, TcpListener, TcpStream, ToSocketAddrs};
@@ -12,8 +13,8 @@ const TLS_PORT: &str = "--tls-port";
 
 /// The sockets of a server, bound before anything else is started.
 pub struct Listeners {
-    pub(super) tcp: Option<TcpListener>,
-    pub(super) tls: Option<TcpListener>,
+    pub(super) tcp: Vec<TcpListener>,
+    pub(super) tls: Vec<TcpListener>,
     pub(super) unix: Option<UnixListener>,
     unix_path: Option<String>,
     /// The address it listens on, with the real port if 0 was requested. It is that for TLS if there is no other, or
@@ -44,16 +45,17 @@ impl Listeners {
         if tls_port != 0 && port_of(addr) == Some(tls_port) {
             bail!("--tls-port {tls_port} is the plain port too: choose another, or give --port 0");
         }
-        let has_plain = tls_port == 0 || port_of(addr) != Some(0);
+        let has_plain = (tls_port == 0 || port_of(addr) != Some(0)) && !config_file::is_unix_only();
         let tcp = has_plain.then(|| bind_tcp(addr, backlog, by)).transpose()?;
         let host = addr.rsplit_once(':').map_or(addr, |(host, _)| host);
         let bind_tls = || bind_tcp(&format!("{host}:{tls_port}"), backlog, TLS_PORT);
         let tls = (tls_port != 0).then(bind_tls).transpose()?;
         let main = tls.as_ref().filter(|_| config.has_tls_cluster() || !has_plain).or(tcp.as_ref());
-        let local = main
-            .context("no port to listen on")?
-            .local_addr()
-            .context("the address of the listening socket")?;
+        let local = match main {
+            Some(main) => main.local_addr().context("the address of the listening socket")?,
+            None => SocketAddr::from(([127, 0, 0, 1], 0)),
+        };
+        let (tcp, tls) = (on_all_hosts(tcp, backlog)?, on_all_hosts(tls, backlog)?);
         let path = config.text(Id::Unixsocket);
         let (unix, unix_path) = if path.is_empty() {
             (None, None)
@@ -63,10 +65,27 @@ impl Listeners {
         Ok(Listeners { tcp, tls, unix, unix_path, addr: local })
     }
 
+    /// Returns the IP addresses on which it listens, separated by spaces.
+    pub(crate) fn hosts(&self) -> String {
+        let further = if self.tcp.is_empty() { &self.tls } else { &self.tcp }.iter().skip(1);
+        let all = [self.addr].into_iter().chain(further.flat_map(TcpListener::local_addr));
+        all.map(|addr| addr.ip().to_string()).collect::<Vec<_>>().join(" ")
+    }
+
     /// Returns the port without TLS, or 0.
     pub(crate) fn plain_port(&self) -> u16 {
-        self.tcp.as_ref().and_then(|tcp| tcp.local_addr().ok()).map_or(0, |addr| addr.port())
+        self.tcp.first().and_then(|tcp| tcp.local_addr().ok()).map_or(0, |addr| addr.port())
     }
+}
+
+/// Returns a socket, and others on its port for the further hosts of `bind`.
+fn on_all_hosts(first: Option<TcpListener>, backlog: i32) -> Result<Vec<TcpListener>> {
+    let Some(first) = first else { return Ok(Vec::new()) };
+    let (port, mut all) = (first.local_addr()?.port(), vec![first]);
+    for host in further_hosts() {
+        all.push(bind_tcp(&join_address(host, port)?, backlog, config_file::ADDRESS)?);
+    }
+    Ok(all)
 }
 
 impl Drop for Listeners {
@@ -111,7 +130,11 @@ pub(crate) fn bind_tcp(addr: &str, backlog: i32, by: &str) -> Result<TcpListener
         std::io::ErrorKind::AddrNotAvailable => "this machine does not have that address",
         _ => "choose another address",
     };
-    let free = if by == TLS_PORT { "" } else { " (port 0 picks a free one)" };
+    let free = if [TLS_PORT, config_file::ADDRESS].contains(&by) {
+        ""
+    } else {
+        " (port 0 picks a free one)"
+    };
     bail!("cannot listen on {addr}: {error}; {advice}: that is {by}{free}")
 }
 

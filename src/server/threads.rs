@@ -62,7 +62,7 @@ where
     timers::start().context("cannot start the timers' thread")?;
     let handles: Arc<[WorkerHandle]> = (0..server.workers).map(|_| WorkerHandle::new()).collect();
     let loopback = LoopbackConnector::new(server.clone(), handles[0].clone());
-    let tls_listener = listeners.tls.take();
+    let tls_listeners = std::mem::take(&mut listeners.tls);
     let listeners = Arc::new(listeners);
     server.attendant.get_or_init(|| Box::new(Attendant::new(&server, &listeners, handles.clone())));
     heartbeats::start(&server);
@@ -111,7 +111,7 @@ where
         return Err(error).context("cannot start a worker's runtime");
     }
     if server.config.uses_tls() {
-        let thread = super::tls::start(server.clone(), tls_listener, handles);
+        let thread = super::tls::start(server.clone(), tls_listeners, handles);
         threads.push(thread.context("cannot start the thread for TLS")?);
     }
     Ok(Running { server, loopback, threads })

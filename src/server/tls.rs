@@ -4,7 +4,7 @@
 //! also lets clients connect while a script blocks a worker.
 
 use super::Server;
-use super::acceptor::set_up;
+use super::acceptor::{accept_tcp, set_up};
 use super::admission::{Newcomer, admit, give};
 use super::descriptors::Purpose;
 use super::handle::WorkerHandle;
@@ -33,13 +33,15 @@ const HINT: &str =
 /// Starts the thread, which ends when the server stops.
 pub(super) fn start(
     server: Arc<Server>,
-    listener: Option<std::net::TcpListener>,
+    listeners: Vec<std::net::TcpListener>,
     handles: Arc<[WorkerHandle]>,
 ) -> io::Result<JoinHandle<()>> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    if let Some(listener) = listener {
+    if !listeners.is_empty() {
         let _entered = runtime.enter();
-        runtime.spawn(accept(server.clone(), TcpListener::from_std(listener)?, handles));
+        let listeners =
+            listeners.into_iter().map(TcpListener::from_std).collect::<io::Result<_>>()?;
+        runtime.spawn(accept(server.clone(), listeners, handles));
     }
     runtime.spawn(watch(server.clone()));
     std::thread::Builder::new().name("tls".to_owned()).spawn(move || {
@@ -48,10 +50,14 @@ pub(super) fn start(
     })
 }
 
-async fn accept(server: Arc<Server>, listener: TcpListener, handles: Arc<[WorkerHandle]>) {
+async fn accept(
+    server: Arc<Server>,
+    mut listeners: Vec<TcpListener>,
+    handles: Arc<[WorkerHandle]>,
+) {
     let pending = Pending::new(PENDING);
     loop {
-        match listener.accept().await {
+        match accept_tcp(&mut listeners).await {
             Ok((socket, peer)) => {
                 if let Some(place) = pending.admit(peer.ip(), Purpose::Member) {
                     tokio::spawn(welcome(server.clone(), handles.clone(), socket, peer, place));

@@ -30,6 +30,18 @@ pub(super) fn has(directory: &Path, name: &str) -> Result<bool> {
     path.try_exists().with_context(|| format!("cannot read {}", path.display()))
 }
 
+/// Returns whether a node has used a directory, or the nodes of `up` have.
+pub(crate) fn is_used(directory: &Path) -> bool {
+    let inner = directory.read_dir().into_iter().flatten().flatten();
+    let mut of_up = inner.filter(|entry| {
+        entry
+            .file_name()
+            .to_str()
+            .is_some_and(|name| name == "node-1" || name.starts_with("slots-0-"))
+    });
+    directory.join(LOCK).exists() || of_up.any(|entry| entry.path().join(LOCK).exists())
+}
+
 /// Creates and locks a directory, and removes the remains of interrupted saves.
 pub(super) fn lock(directory: &Path) -> Result<File> {
     let unusable = || format!("cannot use {} for snapshots (--snapshot-dir)", directory.display());

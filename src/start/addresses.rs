@@ -43,6 +43,10 @@ pub(super) fn with_port(matches: &ArgMatches, port: u16) -> Result<String> {
 
 /// Returns how the address of a server is given on the command line.
 pub(super) fn address_flag(matches: &ArgMatches) -> &'static str {
+    if crate::config_file::FILE.get().is_some_and(|file| !file.at_start.overridden.contains("port"))
+    {
+        return crate::config_file::ADDRESS;
+    }
     if positional(matches).is_some() { "ADDR, the first argument" } else { "--port or --bind" }
 }
 

@@ -4,6 +4,8 @@ use crate::config::format_size;
 use crate::stats::process;
 use clap::ArgMatches;
 
+/// Memory of each node of `up`, in bytes.
+pub(super) const UP_MAXMEMORY: u64 = 256 << 20;
 /// Minimum memory, in bytes, beyond what an empty node uses. With less, a node cannot hold any working set.
 const LEAST: u64 = 64 << 10;
 

@@ -1,5 +1,6 @@
 //! Runs servers until a signal stops them.
 
+use super::reload::{Reread, reload};
 use super::{member, snapshots, warm};
 use crate::cluster::stop::Phase;
 use crate::config::{SHUTDOWN_ON_SIGINT, SHUTDOWN_ON_SIGTERM};
@@ -29,9 +30,10 @@ impl LastSignal {
     }
 }
 
-/// The signals that stop a server. They are caught even before the server reports that it is ready.
+/// The signals that stop or reload a server. They are caught even before the server reports that it is ready.
 pub(super) struct Signals {
     runtime: tokio::runtime::Runtime,
+    hangup: Signal,
     terminate: Signal,
     interrupt: Signal,
     last: LastSignal,
@@ -43,21 +45,29 @@ impl Signals {
             .enable_all()
             .build()
             .context("cannot start a runtime")?;
-        let (terminate, interrupt) = {
+        let (hangup, terminate, interrupt) = {
             let _entered = runtime.enter();
-            // As in Redis, SIGHUP does nothing: once it was caught, it does not end the process any more.
-            drop(signal(SignalKind::hangup())?);
             // A snapshot beyond `ulimit -f` then fails like one on a full disk.
             drop(signal(SignalKind::from_raw(rustix::process::Signal::XFSZ.as_raw()))?);
-            (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?)
+            (
+                signal(SignalKind::hangup())?,
+                signal(SignalKind::terminate())?,
+                signal(SignalKind::interrupt())?,
+            )
         };
-        Ok(Signals { runtime, terminate, interrupt, last: LastSignal::default() })
+        Ok(Signals { runtime, hangup, terminate, interrupt, last: LastSignal::default() })
     }
 
     /// Reports when the servers are ready. Runs until a signal arrives or the main server stops, and then stops all
     /// servers. A node of a cluster gives its slots to others first, unless a second signal arrives. Returns whether no
     /// server has failed or was kept from that.
-    pub(super) fn wait(mut self, role: &str, main: Running, others: Vec<Running>) -> bool {
+    pub(super) fn wait(
+        mut self,
+        role: &str,
+        main: Running,
+        others: Vec<Running>,
+        reread: Reread<'_>,
+    ) -> bool {
         let mut is_well = true;
         self.runtime.block_on(async {
             let mut ready = pin!(announce_ready(role, &main.server, &others));
@@ -66,6 +76,10 @@ impl Signals {
                 let (cause, options) = tokio::select! {
                     () = &mut ready, if !is_ready => {
                         is_ready = true;
+                        continue;
+                    }
+                    _ = self.hangup.recv() => {
+                        reload(reread, &main, &others);
                         continue;
                     }
                     _ = self.terminate.recv() => ("SIGTERM", SHUTDOWN_ON_SIGTERM),

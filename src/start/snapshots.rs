@@ -40,6 +40,7 @@ pub(super) fn open(server: &Arc<Server>, number: Option<u16>) -> Result<()> {
         (None, None) => {
             snapshot::open(server, &path)?;
             snapshot::load_alone(server)?;
+            super::file::load_dump(server)?;
             snapshot::consume_final(server)
         }
     }

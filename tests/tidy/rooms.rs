@@ -5,7 +5,7 @@ use super::{report, root, sources};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The top-level modules. Each depends only on those after it. `src/lib.rs` lists the same order.
-const ROOMS: [&str; 29] = [
+const ROOMS: [&str; 30] = [
     "cli",
     "start",
     "client",
@@ -22,6 +22,7 @@ const ROOMS: [&str; 29] = [
     "journal",
     "report",
     "stats",
+    "config_file",
     "config",
     "acl",
     "spec",

@@ -1,8 +1,11 @@
 //! CONFIG: the parameters.
 
 use crate::command::row::Context;
-use crate::command::users::require_password;
-use crate::config::{Access, Config, Id, PARAMS, Param, SAVE, Scope, find_named};
+use crate::command::users::{replace, require_password};
+use crate::config::{
+    ACLFILE, Access, Config, Effect, Id, Kind, PARAMS, Param, SAVE, Scope, find_named,
+};
+use crate::config_file::FILE;
 use crate::glob::Pattern;
 use crate::logging;
 use crate::resp::{Args, Error, Reply};
@@ -114,6 +117,7 @@ pub(crate) fn reconfigure(server: &Server, mut changes: Vec<(&Param, &str)>) -> 
     for (param, value) in changes {
         // `changes` has checked all values, so this cannot fail half-way.
         config.set(param, value).map_err(|reason| failed(param.name, &reason))?;
+        note_for_rewrite(server, param, value);
     }
     if let Some(store) = &server.store {
         let separator = store.usage.separator();
@@ -131,12 +135,31 @@ pub(crate) fn reconfigure(server: &Server, mut changes: Vec<(&Param, &str)>) -> 
     Ok(())
 }
 
+fn note_for_rewrite(server: &Server, param: &Param, value: &str) {
+    let Some(file) = FILE.get().filter(|_| is_own(server, param)) else { return };
+    // The file of `up` has the values of its coordinator, where that has any.
+    let is_in_file = file.is_of_node || server.role != Role::Node || param.scope == Scope::Node;
+    if is_in_file && !matches!(param.effect, Effect::Refused(_)) {
+        let is_hidden = matches!(param.kind, Kind::Secret);
+        file.note_change(
+            param,
+            if is_hidden { value.to_owned() } else { server.config.get(param) },
+        );
+    }
+}
+
 pub(crate) fn rewrite(
-    _: &mut Context<'_, '_>,
+    cx: &mut Context<'_, '_>,
     _: Args<'_>,
-    _: &mut Reply<'_>,
+    reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    Err(Error::new("ERR The server is running without a config file"))
+    let file = FILE.get().ok_or(Error::new("ERR The server is running without a config file"))?;
+    let is_main = file.is_of_node || cx.server.role != Role::Node;
+    let has_users = is_main && cx.server.config.text_of(ACLFILE).is_empty();
+    file.rewrite(|| has_users.then(|| cx.server.users.text()), replace)
+        .map_err(|error| Error::from(format!("ERR Rewriting config file: {error:#}")))?;
+    reply.ok();
+    Ok(())
 }
 
 pub(crate) fn resetstat(

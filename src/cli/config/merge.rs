@@ -1,0 +1,210 @@
+//! Puts flags and variables over a file, and checks the directives that depend on each other.
+
+use super::directives::{Meaning, name_of};
+use super::redis;
+use crate::config::find;
+use crate::config_file::Location;
+use crate::snapshot;
+use crate::start::file::Loaded;
+use crate::start::has_address_flags;
+use anyhow::{Result, bail};
+use clap::builder::Resettable;
+use clap::parser::ValueSource;
+use clap::{Arg, ArgMatches, Command};
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+struct Merger<'a> {
+    role: &'a Command,
+    /// The values of flags and variables, by the names of their directives.
+    given: BTreeMap<String, String>,
+    file: Meaning,
+}
+
+pub(super) fn merge(
+    role: &Command,
+    given: Option<&ArgMatches>,
+    location: &Location,
+    file: Meaning,
+) -> Result<Loaded> {
+    let given = given.map(|given| explicit(role, given)).unwrap_or_default();
+    let mut merger = Merger { role, given, file };
+    merger.exclude()?;
+    merger.check()?;
+    merger.choose_snapshots(&location.base);
+    merger.remark();
+    Ok(Loaded { matches: merger.matches()?, content: merger.file.content })
+}
+
+fn explicit(role: &Command, matches: &ArgMatches) -> BTreeMap<String, String> {
+    let mut given = BTreeMap::new();
+    for arg in role.get_arguments() {
+        let id = arg.get_id().as_str();
+        if matches!(matches.value_source(id), None | Some(ValueSource::DefaultValue)) {
+            continue;
+        }
+        let words = matches.get_raw(id).into_iter().flatten().map(|word| word.to_string_lossy());
+        let is_off = !arg.get_action().takes_values() && !matches.get_flag(id);
+        let value = if is_off { String::new() } else { words.collect::<Vec<_>>().join(" ") };
+        given.insert(name_of(arg), value);
+    }
+    if has_address_flags(matches)
+        && let Some(first) = given.remove("addr")
+    {
+        let nodes = format!("{first} {}", given.remove("nodes").unwrap_or_default());
+        given.insert("nodes".to_owned(), nodes);
+    }
+    given
+}
+
+impl Merger<'_> {
+    fn get(&self, name: &str) -> Option<&str> {
+        self.given.get(name).or(self.file.content.values.get(name)).map(String::as_str)
+    }
+
+    fn has(&self, name: &str) -> bool {
+        self.get(name).is_some_and(|value| !value.is_empty())
+    }
+
+    fn is_lone_node(&self) -> bool {
+        self.role.get_name() == "node" && !self.has("cluster-key-file")
+    }
+
+    /// Fails if the file has a directive.
+    fn refuse(&self, name: &str, reason: &str) -> Result<()> {
+        match self.file.places.get(name).filter(|_| !self.file.content.value(name).is_empty()) {
+            Some(place) => bail!("{place}: {name}: {reason}"),
+            None => Ok(()),
+        }
+    }
+
+    /// Drops the directives that flags and variables replace or exclude.
+    fn exclude(&mut self) -> Result<()> {
+        let mut pairs =
+            Vec::from(["bind", "port"].map(|name| ("addr".to_owned(), name.to_owned())));
+        for arg in self.role.get_arguments() {
+            for other in self.role.get_arg_conflicts_with(arg) {
+                pairs.extend([(name_of(arg), name_of(other)), (name_of(other), name_of(arg))]);
+            }
+        }
+        let content = &mut self.file.content;
+        let is_given = |name: &String| self.given.get(name).is_some_and(|value| !value.is_empty());
+        let excluded = pairs.iter().filter(|(one, _)| is_given(one)).map(|(_, other)| other);
+        content.overridden = self.given.keys().chain(excluded).cloned().collect();
+        content.values.retain(|name, _| !content.overridden.contains(name));
+        for (one, other) in pairs.iter().filter(|(one, other)| one != other && self.has(other)) {
+            self.refuse(one, &format!("it excludes {other}: remove one of them"))?;
+        }
+        self.file.content.has_password_file = self.has("requirepass-file");
+        Ok(())
+    }
+
+    fn check(&mut self) -> Result<()> {
+        let (role, content) = (self.role.get_name(), &self.file.content);
+        let dir = content.value("dir");
+        if !Path::new(dir).is_dir() {
+            self.refuse("dir", &format!("{dir} is no directory: create it"))?;
+        }
+        if !self.is_lone_node() {
+            let reason = "only a node on its own can remove commands: deny them instead, as in `user default on \
+                          >PASSWORD ~* &* +@all -flushall`";
+            self.refuse("rename-command", reason)?;
+        }
+        if !self.has("cluster-key-file") {
+            let reason = "it is for members of a cluster: add `cluster-key-file FILE`";
+            self.refuse("join", reason)?;
+            if role == "node" {
+                for name in ["cluster-addr", "cluster-announce", "data-dir"] {
+                    self.refuse(name, reason)?;
+                }
+            }
+        } else if role != "up"
+            && !self.has("cluster-announce")
+            && matches!(content.value("bind").split(' ').next(), Some("0.0.0.0" | "::"))
+        {
+            self.refuse("bind", "other members need an address: add `cluster-announce HOST:PORT`")?;
+        }
+        let has_tls = self.get("tls-port").is_some_and(|port| port.trim() != "0");
+        if content.value("port").parse() == Ok(0_u16) && !has_tls {
+            if role == "up" || self.has("cluster-key-file") {
+                self.refuse("port", "0 turns TCP off, which a cluster needs: give a port")?;
+            } else if !self.has("unixsocket") {
+                self.refuse("port", "0 turns TCP off: give a port, a tls-port or a unixsocket")?;
+            }
+            self.file.content.is_unix_only = true;
+            self.file.content.remarks.push("TCP is off: clients need the unixsocket.".to_owned());
+        }
+        Ok(())
+    }
+
+    /// Derives `snapshot-dir` and `save` from `dir`, and the reverse.
+    fn choose_snapshots(&mut self, base: &Path) {
+        if self.role.get_name() == "coordinator" {
+            return;
+        }
+        let named = self.get("dir").or(self.get("snapshot-dir"));
+        let dir = named.map_or(base.to_owned(), |dir| base.join(dir));
+        let dump: PathBuf = dir.join(self.get("dbfilename").unwrap_or("dump.rdb"));
+        let wants_snapshots = match self.get("save").map(str::trim) {
+            // Redis loads what is there even without rules.
+            Some("") => self.has("dir") && (dump.is_file() || snapshot::is_used(&dir)),
+            Some(_) => true,
+            None => self.has("dir"),
+        };
+        let mut remarks = Vec::new();
+        if wants_snapshots && self.get("snapshot-dir").is_none() {
+            if self.get("save").is_none() {
+                self.file.content.values.insert("save".to_owned(), redis::SAVE.to_owned());
+            }
+            let dir = dir.display().to_string();
+            remarks.push(format!(
+                "Snapshots go to {dir}, also at a stop; `snapshot-dir \"\"` turns them off."
+            ));
+            self.file.content.values.insert("snapshot-dir".to_owned(), dir);
+        }
+        if self.is_lone_node() && self.has("snapshot-dir") {
+            self.file.content.dump = Some(dump);
+        } else if dump.is_file() {
+            remarks.push(format!("{} is not loaded: `larder import` does that.", dump.display()));
+        }
+        self.file.content.remarks.extend(remarks);
+    }
+
+    fn remark(&mut self) {
+        let is_default = |name: &str| {
+            let is_set = self.get(name).is_some() || self.file.content.overridden.contains(name);
+            !is_set && self.role.get_arguments().any(|arg| arg.get_id() == name)
+        };
+        let defaults = redis::DEFAULTS.iter().filter(|(name, _)| is_default(name));
+        let defaults: Vec<_> = defaults.map(|(name, text)| format!("{name} {text}")).collect();
+        let idle: Vec<_> = self.file.without_effect.iter().cloned().collect();
+        for (title, list) in [("Defaults that differ", defaults), ("Without effect", idle)] {
+            if !list.is_empty() {
+                self.file.content.remarks.push(format!("{title}: {}.", list.join(", ")));
+            }
+        }
+    }
+
+    /// Returns all values as if they were flags. They are passed as defaults, whose conflicts clap does not check again.
+    fn matches(&self) -> Result<ArgMatches> {
+        let command = self.role.clone().mut_args(|arg: Arg| {
+            let (name, arg) = (name_of(&arg), arg.env(Resettable::Reset));
+            let is_unset_if_empty = match find(name.as_bytes()) {
+                Some(param) => param.default.is_empty(),
+                None => !arg.get_action().takes_values() || arg.is_positional(),
+            };
+            let value = match self.get(&name) {
+                Some(hosts) if name == "bind" && !self.given.contains_key("bind") => {
+                    hosts.split(' ').next()
+                }
+                Some("") if is_unset_if_empty => None,
+                value => value,
+            };
+            match value {
+                Some(value) => arg.default_value(value.to_owned()),
+                None => arg,
+            }
+        });
+        Ok(command.try_get_matches_from([self.role.get_name(), "--config", "FILE"])?)
+    }
+}

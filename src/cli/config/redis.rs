@@ -1,0 +1,44 @@
+//! Directives of Redis and Valkey that need more than a row of the parameters.
+
+/// The rules of Redis, if a file has none.
+pub(super) const SAVE: &str = "3600 1 300 100 60 10000";
+
+/// Directives that would promise what Larder does not do: the name, the only harmless value, and the remedy.
+#[rustfmt::skip]
+pub(super) const REFUSED: [(&str, &str, &str); 8] = [
+    ("appendonly", "no", "there is no append-only file, so a crash loses the writes since the last snapshot. If that is acceptable, run SAVE in Redis and write `appendonly no`"),
+    ("cluster-enabled", "no", "Larder forms clusters by `cluster-key-file` and `join`: use these, and `cluster-mode yes` at coordinators for clients of Redis Cluster"),
+    ("import-mode", "no", "remove the line: `larder import` holds back expiry by itself"),
+    ("loadmodule", "", "there are no modules: remove the line if no application needs this one"),
+    ("rdma-port", "0", "RDMA is not supported: remove the line, and use `port`"),
+    ("replicaof", "no one", "there are no replicas: remove the line, and copy the server with `larder import`"),
+    ("tls-auth-clients-user", "off", "certificates do not name users: remove the line, and let clients use AUTH"),
+    ("unixsocketgroup", "", "remove the line, and give the socket's directory that group and the setgid bit"),
+];
+
+/// Directives up to Redis 8.8 and Valkey 9.1 that CONFIG does not know here. They tune what Larder does not have.
+pub(super) const WITHOUT_EFFECT: &str = "\
+    active-defrag-cycle-us aof-load-corrupt-tail-max-size array-slice-size array-sparse-kmax array-sparse-kmin \
+    availability-zone cluster-announce-client-ipv4 cluster-announce-client-ipv6 cluster-announce-client-port \
+    cluster-announce-client-tls-port cluster-blacklist-ttl cluster-compatibility-sample-ratio \
+    cluster-config-save-behavior cluster-databases cluster-manual-failover-timeout \
+    cluster-slot-migration-handoff-max-lag-bytes cluster-slot-migration-log-max-len \
+    cluster-slot-migration-write-pause-timeout cluster-slot-stats-enabled commandlog-large-reply-max-len \
+    commandlog-large-request-max-len commandlog-reply-larger-than commandlog-request-larger-than \
+    dual-channel-replication-enabled extended-redis-compatibility hash-seed key-memory-histograms \
+    list-max-ziplist-entries list-max-ziplist-value log-timestamp-format lookahead lua-replicate-commands mptcp \
+    prefetch-batch-max-size rdb-version-check rdma-bind rdma-completion-vector rdma-rx-size repl-mptcp \
+    replica-full-sync-buffer-limit slot-migration-max-failover-repl-bytes slowlog-entry-max-argc \
+    slowlog-entry-max-string-len stream-idmp-duration stream-idmp-maxsize tls-auto-reload-interval \
+    vset-force-single-threaded-execution";
+
+/// Commands of Redis that Larder may lack. To remove one is no mistake.
+pub(super) const COMMANDS: &str = "bgrewriteaof commandlog failover migrate module pfdebug pfselftest psync replconf replicaof slaveof sync";
+
+/// Directives whose defaults differ, and how.
+pub(super) const DEFAULTS: [(&str, &str); 4] = [
+    ("bind", "127.0.0.1 (Redis: all addresses)"),
+    ("maxmemory", "limited (Redis: 0)"),
+    ("maxmemory-policy", "allkeys-lru, which evicts keys (Redis: noeviction)"),
+    ("maxmemory-clients", "20 % of the memory (Redis: 0)"),
+];

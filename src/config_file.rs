@@ -1,0 +1,144 @@
+//! The configuration file, in the syntax of redis.conf. A process has at most one, which all its servers share. The
+//! command line gives the directives their meaning, as most of them are its flags.
+
+mod edit;
+mod read;
+mod syntax;
+
+#[cfg(fuzzing)]
+pub use edit::fuzz;
+pub(crate) use read::{Directive, Location};
+pub(crate) use syntax::{canonical, line_of};
+
+use crate::acl;
+use crate::config::Param;
+use anyhow::{Context, Result, bail, ensure};
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
+
+/// The file that this process was started with.
+pub(crate) static FILE: OnceLock<File> = OnceLock::new();
+
+/// How errors refer to the address in the file.
+pub(crate) const ADDRESS: &str = "`bind` or `port` in the configuration file";
+
+/// Values by the [`canonical`] names of their directives.
+pub(crate) type Values = BTreeMap<String, String>;
+
+/// What a file says to one role, checked.
+#[derive(Default)]
+pub(crate) struct Content {
+    /// Also those that follow from others, but none that are `overridden`.
+    pub(crate) values: Values,
+    /// The directives over which a flag or a variable wins.
+    pub(crate) overridden: BTreeSet<String>,
+    pub(crate) users: Vec<acl::Line>,
+    /// Where Redis would keep its keys.
+    pub(crate) dump: Option<PathBuf>,
+    /// `port 0`, and no `tls-port`.
+    pub(crate) is_unix_only: bool,
+    pub(crate) has_password_file: bool,
+    /// What has no effect, and where defaults differ from those of Redis.
+    pub(crate) remarks: Vec<String>,
+}
+
+impl Content {
+    /// Returns a value; empty if there is none.
+    pub(crate) fn value(&self, name: &str) -> &str {
+        self.values.get(name).map_or("", String::as_str)
+    }
+}
+
+/// The file of a running process.
+pub(crate) struct File {
+    pub(crate) location: Location,
+    pub(crate) at_start: Content,
+    /// Whether the main server of the process is a node.
+    pub(crate) is_of_node: bool,
+    /// Locked during a rewrite or a reload.
+    pub(crate) saved: Mutex<Saved>,
+    /// The parameters that were set at run time, and are not in the file yet.
+    pub(crate) unsaved: Mutex<Values>,
+}
+
+/// What the file said when it was last read or written.
+pub(crate) struct Saved {
+    pub(crate) values: Values,
+    /// As they are stored.
+    pub(crate) users: String,
+}
+
+/// Returns the hosts of `bind` after the first.
+pub(crate) fn further_hosts() -> impl Iterator<Item = &'static str> {
+    FILE.get().map_or("", |file| file.at_start.value("bind")).split_whitespace().skip(1)
+}
+
+/// Returns whether the file turns TCP off.
+pub(crate) fn is_unix_only() -> bool {
+    FILE.get().is_some_and(|file| file.at_start.is_unix_only)
+}
+
+/// Returns whether stored users include a `default` that needs no password.
+pub(crate) fn has_open_default(users: &str) -> bool {
+    let mut all = users.lines().flat_map(acl::parse_line);
+    all.any(|(name, rules)| name == acl::DEFAULT && rules.is_on && rules.nopass)
+}
+
+impl File {
+    pub(crate) fn note_change(&self, param: &Param, value: String) {
+        self.unsaved.lock().insert(param.name.to_owned(), value);
+    }
+
+    /// Writes the unsaved parameters, and the users if they have changed, with a function that replaces a file.
+    pub(crate) fn rewrite(
+        &self,
+        users: impl FnOnce() -> Option<String>,
+        replace: impl FnOnce(&Path, &[u8]) -> io::Result<()>,
+    ) -> Result<()> {
+        let mut saved = self.saved.lock();
+        let (path, mut unsaved) = (&self.location.path, self.unsaved.lock().clone());
+        let users = users().filter(|users| *users != saved.users);
+        // A file with both would be refused.
+        if users.as_deref().is_some_and(has_open_default)
+            && [&saved.values, &unsaved].iter().any(|values| values.contains_key("requirepass"))
+        {
+            unsaved.insert("requirepass".to_owned(), String::new());
+            self.unsaved.lock().remove("requirepass");
+        }
+        ensure!(
+            !(self.at_start.has_password_file && unsaved.contains_key("requirepass")),
+            "the password comes from requirepass-file: write the new one there, and send SIGHUP"
+        );
+        let directives = self.location.read_again()?;
+        let is_included = |name: &str| {
+            directives.iter().find(|directive| directive.is_included && directive.name == name)
+        };
+        let mut lines = BTreeMap::new();
+        for (name, value) in &unsaved {
+            // Rules add up.
+            let reset = is_included(name).filter(|_| name == "save").map(|_| line_of(name, ""));
+            lines.insert(name.as_str(), reset.into_iter().chain([line_of(name, value)]).collect());
+        }
+        if let Some(users) = &users {
+            if let Some(Directive { place, .. }) = is_included("user") {
+                bail!("{place}: included files are not rewritten: move the users to the main file");
+            }
+            lines.insert("user", users.lines().map(str::to_owned).collect());
+        }
+        let before = read::text(path)?;
+        let after = edit::replaced(&before, lines);
+        ensure!(after.len() <= read::BYTES_MAX, read::TOO_LARGE);
+        if after != before {
+            replace(path, &after).with_context(|| format!("cannot replace {}", path.display()))?;
+        }
+        self.unsaved.lock().retain(|name, value| unsaved.get(name) != Some(&*value));
+        saved.values.extend(unsaved);
+        if let Some(users) = users {
+            saved.users = users;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,189 @@
+//! What a configuration file does besides giving flags.
+
+use super::addresses;
+use crate::config::{ACLFILE, Config, Id, PARAMS, Param, SavedPassword, read_text};
+use crate::config_file::{Content, FILE, File, Location, Saved, Values, has_open_default};
+use crate::logging::{self, LEVELS};
+use crate::membership::ClusterKey;
+use crate::server::Server;
+use crate::{acl, command, snapshot};
+use anyhow::{Context, Error, Result, bail};
+use clap::ArgMatches;
+use parking_lot::Mutex;
+use std::path::Path;
+
+/// A file, combined with the flags and variables.
+pub(crate) struct Loaded {
+    /// All that has a flag.
+    pub(crate) matches: ArgMatches,
+    pub(crate) content: Content,
+}
+
+impl Loaded {
+    fn flag(&self, name: &str) -> Option<&String> {
+        self.matches.try_get_one(name).ok().flatten()
+    }
+
+    /// Returns the users of the directives, as they are stored.
+    pub(super) fn users(&self) -> Result<String> {
+        if let (Some(line), Some(path)) = (self.content.users.first(), self.flag("aclfile")) {
+            bail!("{}: user: it excludes aclfile: move the line to {path}", line.place);
+        }
+        let users = self.compile(&self.content.users)?;
+        // Redis writes such a line by itself, and then ignores the password.
+        if (self.content.has_password_file || self.flag("requirepass").is_some())
+            && has_open_default(&users)
+            && let Some(line) = self.content.users.iter().find(|line| line.words[0] == acl::DEFAULT)
+        {
+            bail!(
+                "{}: user: with nopass, requirepass would be ignored: remove one of them",
+                line.place
+            );
+        }
+        Ok(users)
+    }
+
+    fn compile(&self, lines: &[acl::Line]) -> Result<String> {
+        let rule = self.flag("acl-pubsub-default");
+        let all_channels = rule.is_some_and(|rule| rule.eq_ignore_ascii_case("allchannels"));
+        acl::text_of(lines, command::entries(), all_channels).map_err(Error::msg)
+    }
+
+    /// Returns the values as CONFIG SET takes them.
+    pub(super) fn values(&self) -> Result<Values> {
+        let mut values = self.content.values.clone();
+        if let Some(level) = values.get_mut("loglevel") {
+            *level = LEVELS[logging::number_of(level) as usize].to_owned();
+        }
+        // A pipe can be read only once.
+        let is_pipe = |path: &&String| Path::new(path).exists() && !Path::new(path).is_file();
+        if let Some(path) = self.flag("requirepass-file").filter(|path| !is_pipe(path)) {
+            values.remove("requirepass-file");
+            values
+                .insert("requirepass".to_owned(), SavedPassword::read_with(path, |_| {})?.password);
+        }
+        Ok(values)
+    }
+
+    fn enter_directory(&self) -> Result<()> {
+        match self.content.value("dir") {
+            "" => Ok(()),
+            dir => {
+                std::env::set_current_dir(dir).with_context(|| format!("cannot enter dir {dir}"))
+            }
+        }
+    }
+}
+
+/// Makes it the file of this process, before the log starts. Returns the flags.
+pub(crate) fn adopt(role: &str, location: Location, loaded: Loaded) -> Result<ArgMatches> {
+    loaded.enter_directory()?;
+    let saved = Mutex::new(Saved { values: loaded.values()?, users: loaded.users()? });
+    logging::write_to(loaded.content.value("logfile"));
+    let (is_of_node, unsaved) = (role == "node", Mutex::default());
+    FILE.get_or_init(|| File { location, at_start: loaded.content, is_of_node, saved, unsaved });
+    Ok(loaded.matches)
+}
+
+/// Checks the files that directives name, and changes none.
+pub(crate) fn check(role: &str, loaded: &Loaded) -> Result<()> {
+    loaded.enter_directory()?;
+    loaded.users()?;
+    let config = Config::default();
+    for param in PARAMS.iter().filter(|param| param.is_flag()) {
+        if let Some(value) = loaded.flag(param.name) {
+            config.set(param, value).map_err(Error::msg)?;
+        }
+    }
+    if let Some(param) =
+        PARAMS.iter().find(|param| config.lacks_snapshot_dir(param, &config.get(param)))
+    {
+        bail!("{} needs dir or snapshot-dir", param.name);
+    }
+    for path in
+        ["requirepass-file", "node-password-file"].iter().filter_map(|name| loaded.flag(name))
+    {
+        SavedPassword::read(path)?;
+    }
+    if let Some(path) = loaded.flag("cluster-key-file") {
+        ClusterKey::read(path)?;
+    }
+    config.reload_tls(&[]).map_err(Error::msg)?;
+    let path = config.text_of(ACLFILE);
+    if !path.is_empty() {
+        let text = read_text(&path).with_context(|| format!("cannot read the ACL file {path}"))?;
+        loaded.compile(&acl::lines_of(&path, &text).map_err(Error::msg)?)?;
+    }
+    if role == "coordinator"
+        && addresses::nodes(&loaded.matches)
+            .ok()
+            .context("add `nodes` or `cluster-key-file`")?
+            .is_empty()
+        && (loaded.flag("join").is_none() || loaded.matches.get_flag("authority"))
+        && loaded.flag("data-dir").is_none()
+    {
+        bail!("this coordinator would be the authority, which needs a data-dir");
+    }
+    Ok(())
+}
+
+/// Logs what has no effect, and where defaults differ.
+pub(super) fn announce() {
+    let Some(file) = FILE.get() else { return };
+    let (path, remarks) = (file.location.path.display(), file.at_start.remarks.join(" "));
+    tracing::info!("configured by {path}. {remarks}");
+}
+
+/// Sets the users, and the parameters that have no flag.
+pub(super) fn configure(config: &Config) -> Result<()> {
+    let Some(File { at_start, .. }) = FILE.get() else { return Ok(()) };
+    config.set_users(at_start.users.clone());
+    let has_flag = |param: &Param| {
+        param.is_flag()
+            || [Id::Port, Id::Bind, Id::Loglevel].map(|id| id as usize).contains(&param.index)
+    };
+    for param in PARAMS.iter().filter(|param| !has_flag(param)) {
+        if let Some(value) = at_start.values.get(param.name) {
+            config.set(param, value).map_err(Error::msg)?;
+        }
+    }
+    Ok(())
+}
+
+/// Loads the dump of Redis into a lone node, if it is due.
+pub(super) fn load_dump(server: &Server) -> Result<()> {
+    let dump = FILE.get().and_then(|file| file.at_start.dump.as_deref());
+    dump.map_or(Ok(()), |path| snapshot::load_dump_once(server, path))
+}
+
+/// Applies `rename-command`. Snapshots must be loaded before, as they may need the commands.
+pub(super) fn remove_commands() {
+    if let Some(names) = FILE.get().and_then(|file| file.at_start.values.get("rename-command")) {
+        command::remove(&names.split(' ').collect::<Vec<_>>());
+    }
+}
+
+/// The `pidfile`, which is removed when this is dropped.
+pub(super) struct PidFile(&'static str);
+
+impl PidFile {
+    /// As in Redis, a server runs without it if it cannot be written.
+    pub(super) fn write() -> Option<Self> {
+        let path = Some(FILE.get()?.at_start.value("pidfile")).filter(|path| !path.is_empty())?;
+        let written = std::fs::write(path, format!("{}\n", std::process::id()));
+        written
+            .inspect_err(|error| tracing::warn!(path, %error, "cannot write the pidfile"))
+            .ok()?;
+        Some(PidFile(path))
+    }
+}
+
+impl Drop for PidFile {
+    fn drop(&mut self) {
+        // The next process may have written it already.
+        let is_own = |text: String| text.trim() == std::process::id().to_string();
+        if Path::new(self.0).is_file() && std::fs::read_to_string(self.0).is_ok_and(is_own) {
+            drop(std::fs::remove_file(self.0));
+        }
+    }
+}
