@@ -128,6 +128,9 @@ fn export(matches: &ArgMatches) -> Result<ExitCode> {
                 .to_owned()
         ));
     }
+    if target::server(target::given_addr(matches), matches)?.db.is_some_and(|db| db > 0) {
+        bail!(Misuse("an export has all databases: leave the number out of the URL".to_owned()));
+    }
     let field_ttls = matches.get_one::<String>("field-ttls").map(String::as_str);
     client::export::run(&login_options(matches)?, file, field_ttls)
 }

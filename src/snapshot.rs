@@ -37,7 +37,7 @@ pub(crate) fn open(server: &Arc<Server>, path: &Path) -> Result<()> {
     let loads_latest = server.member().is_none() && !server.config.text_of(SAVE).is_empty();
     server.saves.is_suspended.store(has_final || loads_latest, Relaxed);
     // The next save of the empty node would replace it before anybody could restore it.
-    if !has_final && !loads_latest && directory::rename(path, LATEST, UNLOADED)? {
+    if !has_final && !loads_latest && set_aside(path)? {
         tracing::warn!(
             file = %path.join(UNLOADED).display(),
             "the last run left no final snapshot. An earlier one is kept but not loaded, as it may have overwritten \
@@ -45,6 +45,42 @@ pub(crate) fn open(server: &Arc<Server>, path: &Path) -> Result<()> {
         );
     }
     background::start(server.clone())
+}
+
+/// Gives the latest snapshot a name that no save uses, and returns whether it has. An empty one replaces no other.
+fn set_aside(directory: &Path) -> Result<bool> {
+    if load::inspect(&directory.join(LATEST)).is_ok_and(|summary| summary.keys == 0)
+        && directory::has(directory, UNLOADED)?
+    {
+        return Ok(false);
+    }
+    directory::rename(directory, LATEST, UNLOADED)
+}
+
+/// Keeps a final snapshot that must not be loaded for `larder import`. The node may serve afterwards.
+pub(crate) fn set_final_aside(server: &Server) -> Result<()> {
+    let directory = directory::of(server)?;
+    // An older snapshot must not take its place after a crash.
+    directory::rename(directory, FINAL, LATEST)?;
+    set_aside(directory)?;
+    consume_final(server)
+}
+
+/// Saves the keys of a member that has stopped with nobody to take them, for `larder import`.
+pub(crate) fn save_stranded(server: &Server) -> Result<()> {
+    let fences = server.member().and_then(|cluster| cluster.fences.as_ref());
+    let Some((fences, store)) = fences.zip(server.store.as_ref()) else { return Ok(()) };
+    let (slots, directory) = (fences.current().slots().clone(), directory::of(server)?);
+    if store.lock_none(0, 0).keys_of(&slots) > 0 && !has_final(directory)? {
+        save::save(server, LATEST, slots, &[], &|| Ok(()))?;
+        set_aside(directory)?;
+        tracing::warn!(
+            file = %directory.join(UNLOADED).display(),
+            "keys that no other node has taken are saved: `larder import FILE ADDR --merge` restores them. After \
+             `larder cluster stop`, they would come back by themselves"
+        );
+    }
+    Ok(())
 }
 
 /// Returns whether a directory has a snapshot that a node might load.

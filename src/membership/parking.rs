@@ -129,11 +129,11 @@ impl Parking {
             (File::Found(claim), _) => {
                 tracing::warn!(
                     keys = self.keys.load(SeqCst),
-                    "the final snapshot is not loaded, as its values may be outdated: {}. It becomes latest.snapshot, \
+                    "the final snapshot is not loaded, as its values may be outdated: {}. It becomes unloaded.snapshot, \
                      which `larder import` can load",
                     claim.why_void(table, id)
                 );
-                self.retire();
+                self.begin(File::Retiring, |server| snapshot::set_final_aside(server).map(|()| 0));
             }
             (File::Saved(claim), valid) if Some(claim) != valid => self.retire(),
             (File::None, Some(claim)) if self.is_due && self.served == Some(claim) => {

@@ -55,9 +55,22 @@ fn is_due(server: &Server, elapsed: Duration) -> bool {
     let ripe = numbers.as_chunks().0.iter().filter(|[seconds, _]| elapsed.as_secs() >= *seconds);
     let least = ripe.map(|[_, changes]| *changes).min();
     least.is_some_and(|least| server.unsaved_changes(&store.lock_none(0, 0)) >= least)
+        && !is_moving(server)
+}
+
+/// Returns whether slots are on their way to this node, or between two owners. Their keys may be in no node's snapshot.
+fn is_moving(server: &Server) -> bool {
+    server.member().is_some_and(|cluster| {
+        !cluster.imports.slots().is_empty()
+            || cluster.view().table.slots.iter().any(|(_, slot)| slot.owner.is_none())
+    })
 }
 
 fn save_latest(server: &Server) -> Result<Saved> {
+    ensure!(
+        !is_moving(server),
+        "slots are moving; try again when `larder cluster status` shows none"
+    );
     let fences = server.member().and_then(|cluster| cluster.fences.as_ref());
     let first = fences.map(|fences| fences.current());
     let slots = first.as_ref().map_or_else(SlotSet::all, |fence| fence.slots().clone());

@@ -8,11 +8,12 @@ use crate::slot::SlotSet;
 use crate::snapshot;
 use crate::state::AtStop;
 use anyhow::{Result, bail};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// The directories of `up --fixed` are named by slots, since the order of its nodes depends on their ports.
 const SLOTS: &str = "slots-";
+const NODE: &str = "node-";
 
 fn directory(config: &Config) -> Option<PathBuf> {
     Some(config.text_of(SNAPSHOT_DIR)).filter(|path| !path.is_empty()).map(PathBuf::from)
@@ -26,11 +27,36 @@ pub(super) fn check(config: &Config) -> Result<()> {
     }
 }
 
+/// Refuses a directory with snapshots of another command, whose next start would bring back overwritten values. `own` is
+/// how the subdirectories of this one begin, if it has any.
+fn check_layout(root: &Path, own: Option<&str>) -> Result<()> {
+    let mut places = vec![(root.to_owned(), None, "node")];
+    for entry in
+        root.read_dir().into_iter().flatten().flatten().filter(|entry| entry.path().is_dir())
+    {
+        for (prefix, command) in [(NODE, "up"), (SLOTS, "up --fixed")] {
+            if entry.file_name().to_string_lossy().starts_with(prefix) {
+                places.push((entry.path(), Some(prefix), command));
+            }
+        }
+    }
+    for (path, prefix, command) in places {
+        if prefix != own && snapshot::has_any(&path)? {
+            bail!(
+                "{} was saved by `larder {command}`: start that, or use another --snapshot-dir and `larder import` the files",
+                path.display()
+            );
+        }
+    }
+    Ok(())
+}
+
 /// Prepares a node that does not listen yet. `number` is its number in `up`.
 pub(super) fn open(server: &Arc<Server>, number: Option<u16>) -> Result<()> {
     let Some(path) = directory(&server.config) else { return Ok(()) };
+    check_layout(&path, number.map(|_| if server.member().is_some() { NODE } else { SLOTS }))?;
     match (server.member(), number) {
-        (Some(_), Some(number)) => snapshot::open(server, &path.join(format!("node-{number}"))),
+        (Some(_), Some(number)) => snapshot::open(server, &path.join(format!("{NODE}{number}"))),
         (Some(_), None) => snapshot::open(server, &path),
         (None, Some(_)) => {
             // Until `restore_fixed`.
@@ -84,15 +110,19 @@ pub(super) fn note_signal(server: &Server, options: Setting) {
     server.saves.set_at_stop(AtStop::of(is_given));
 }
 
-/// Stops a server. A node outside a cluster then writes its final snapshot, unless it or the whole `process` was told
+/// Stops a server. A node then saves the keys that it still has, unless it or the whole `process` was told
 /// not to. Returns whether nothing has failed.
 pub(super) fn stop(running: Running, process: AtStop) -> bool {
     let server = running.server.clone();
     server.stop();
     running.join();
     let is_declined = [process, server.saves.at_stop()].contains(&AtStop::NoSave);
-    let saves = server.saves.directory().is_some() && server.member().is_none() && !is_declined;
-    if saves && let Err(error) = snapshot::save_final(&server, SlotSet::all(), &[]) {
+    let saves = server.saves.directory().is_some() && !is_declined;
+    let save = || match server.member() {
+        Some(_) => snapshot::save_stranded(&server),
+        None => snapshot::save_final(&server, SlotSet::all(), &[]).map(drop),
+    };
+    if saves && let Err(error) = save() {
         tracing::error!("{error:#}; there is no final snapshot");
         return false;
     }

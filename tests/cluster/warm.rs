@@ -207,3 +207,39 @@ fn the_cluster_goes_on_unless_all_can_save_or_it_is_forced() {
     restart(&mut cluster);
     assert_eq!(count(&mut cluster.conn(), "new"), KEYS - lost);
 }
+
+/// Returns how many of the keys the nodes' files of a name have together.
+fn saved(cluster: &Cluster, name: &str) -> usize {
+    let target = crate::util::Server::node(&[]);
+    for path in (0..cluster.nodes.len()).map(|node| file(cluster, node, name)) {
+        if fs::exists(&path).unwrap() {
+            let output = larder(&["import", &path, &target.addr, "--merge"]).output().unwrap();
+            assert!(output.status.success(), "{output:?}");
+        }
+    }
+    count(&mut target.conn(), "old")
+}
+
+#[test]
+fn a_node_that_stops_with_nobody_to_take_its_keys_saves_them() {
+    let mut cluster = start(2, 0);
+    cluster.coordinators[0].server.kill();
+    cluster.nodes.iter().for_each(|node| node.server.signal("TERM"));
+    for node in &mut cluster.nodes {
+        assert_eq!(node.server.wait_exit(AGREE).code(), Some(1));
+    }
+    assert_eq!(saved(&cluster, "unloaded.snapshot"), KEYS);
+}
+
+#[test]
+fn a_save_that_succeeds_during_a_join_has_all_keys() {
+    let mut cluster = start(2, 0);
+    add_node(&mut cluster);
+    let mut conn = cluster.conn();
+    wait_for("a save after the join", 3 * AGREE, || {
+        let has_keys = cluster.nodes[2].server.conn().cmd("DBSIZE") != Value::Int(0);
+        let is_saved = conn.cmd("SAVE") == ok();
+        assert!(!is_saved || saved(&cluster, "latest.snapshot") == KEYS);
+        is_saved && has_keys
+    });
+}

@@ -118,3 +118,26 @@ fn a_stored_snapshot_of_format_1_loads() {
     std::fs::copy(stored, directory.file(FINAL)).unwrap();
     check_sample(&mut directory.node(&[]).conn());
 }
+
+#[test]
+fn an_empty_snapshot_does_not_replace_one_that_was_not_loaded() {
+    let directory = Directory::new();
+    let mut node = directory.node(&[]);
+    fill(&mut node.conn(), 100);
+    assert_eq!(node.conn().cmd("SAVE"), ok());
+    node.kill();
+    let saved = directory.read(LATEST);
+    stop(directory.node(&[]));
+    directory.node(&[]).kill();
+    stop(directory.node(&[]));
+    assert!(directory.read("unloaded.snapshot") == saved);
+}
+
+#[test]
+fn the_directory_of_another_command_is_refused() {
+    let directory = Directory::new();
+    stop(Server::up(&directory.flags(&["--fixed"])));
+    assert!(directory.refusal(&[]).contains("was saved by `larder up --fixed`"));
+    let log = log_of(&directory.flags(&["up", "--port", "0"]), 1);
+    assert!(log.contains("was saved by `larder up --fixed`"), "{log}");
+}

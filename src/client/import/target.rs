@@ -6,13 +6,15 @@ use super::skipped::{Skipped, name_key};
 use super::wire::{Wire, databases, field, items, text};
 use crate::client::Options;
 use crate::client::human::thousands;
+use crate::client::progress::Progress;
 use crate::client::reply::{Reply, with_advice};
+use crate::cluster::Overview;
 use crate::dump::{Decoded, Limits, Parts, Refusal, decode_or_explain};
 use anyhow::{Context, Result, bail};
 use bytes::Bytes;
 use smallvec::SmallVec;
 use std::collections::VecDeque;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// As the time of an import: the nodes use their own clocks.
 pub(super) const OWN_TIME: u64 = i64::MAX as u64;
@@ -22,6 +24,33 @@ const BATCH_BYTES: usize = 128 << 10;
 const PIECE_BYTES: usize = 64 << 10;
 /// The lowest `proto-max-bulk-len`.
 const BULK_MIN: usize = 1 << 20;
+
+/// How long nodes may take to join before an import.
+const JOIN_MAX: Duration = Duration::from_secs(30);
+
+/// Waits while nodes are joining a cluster, as that would stop the import.
+fn await_nodes(wire: &mut Wire) -> Result<()> {
+    let (began, mut is_told) = (Instant::now(), false);
+    loop {
+        // A fixed list has no status.
+        let overview = serde_json::from_str::<Overview>(&text(&wire.ask("LARDER CLUSTER")?)).ok();
+        let Some(status) = overview.and_then(|overview| overview.status) else { return Ok(()) };
+        if status.joining == 0
+            && status.members.iter().all(|node| node.slots > 0 || node.share.unwrap_or(0) == 0)
+        {
+            return Ok(());
+        }
+        if began.elapsed() > JOIN_MAX {
+            bail!(
+                "a node is still joining: import when `larder cluster status` shows that it has slots"
+            );
+        }
+        if !std::mem::replace(&mut is_told, true) {
+            Progress::new("").print("Waiting for nodes that are joining.");
+        }
+        std::thread::sleep(Duration::from_millis(100));
+    }
+}
 
 /// A request whose reply has not been read.
 struct Pending {
@@ -74,6 +103,9 @@ impl Target {
         };
         if role == "node" && field(&info, "redis_mode") == Some("cluster") {
             bail!("{addr} is one node of a cluster: give the address of a coordinator");
+        }
+        if role != "node" {
+            await_nodes(&mut wire)?;
         }
         let number = |reply: &Reply, at: usize| text(items(reply).get(at)?).parse::<u64>().ok();
         let bulk_max = number(&wire.ask("CONFIG GET proto-max-bulk-len")?, 1);
