@@ -4,6 +4,7 @@
 mod commands;
 mod config;
 mod failure;
+mod generate;
 mod help;
 mod import;
 mod line;
@@ -94,6 +95,7 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode> {
             Some(("voters", matches)) => change_voters(matches),
             _ => bail!("no command"),
         },
+        Some(("generate", matches)) => generate::run(command, matches),
         Some((role, matches)) => {
             let reread = |file: &Location| {
                 config::load((&command, role), Some(matches), file, &file.read_again()?)

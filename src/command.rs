@@ -23,6 +23,7 @@ mod replicas;
 mod room;
 mod row;
 pub(crate) mod scripting;
+mod sentinel;
 mod slot_scan;
 mod table;
 mod tracking;

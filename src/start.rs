@@ -7,6 +7,7 @@ mod memory;
 mod reload;
 mod signals;
 mod snapshots;
+mod systemd;
 mod tls;
 mod warm;
 
@@ -49,6 +50,7 @@ pub(crate) fn run(
     file::announce();
     raise_descriptor_limit();
     let signals = Signals::catch()?;
+    let systemd = systemd::Systemd::start()?;
     let (main, others) = match role {
         "up" => start_up(matches)?,
         "node" => (start_node(&addresses::own(matches)?, matches, None, None)?.0, Vec::new()),
@@ -56,7 +58,9 @@ pub(crate) fn run(
     };
     limit_clients(&main, &others);
     let _pid_file = file::PidFile::write();
-    Ok(if signals.wait(role, main, others, reread) { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    let server = main.server.clone();
+    let is_well = signals.wait(role, main, others, reread, &systemd);
+    Ok(systemd.finish(&server, is_well))
 }
 
 /// Returns an argument; empty if it was not given.

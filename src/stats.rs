@@ -8,6 +8,7 @@ mod counter;
 mod events;
 mod histogram;
 pub mod process;
+pub(crate) mod progress;
 mod slowlog;
 mod sparkline;
 mod timestamp;

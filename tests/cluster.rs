@@ -48,6 +48,7 @@ mod restarts;
 mod scanning;
 mod screens;
 mod scripts;
+mod sentinel;
 mod silent_connections;
 mod status;
 mod tickets;

@@ -51,6 +51,7 @@ mod routed_messages;
 mod sandbox;
 mod saving;
 mod scripts;
+mod sentinel;
 mod server;
 mod sets;
 mod settings;

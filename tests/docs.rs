@@ -385,6 +385,9 @@ fn flags_and_variables_exist() {
     texts.retain(|(page, _)| !["benchmarks/README.md", "docs/CONTRIBUTING.md"].contains(&&**page));
     for entry in std::fs::read_dir(root().join("deploy")).expect("deploy/ is there") {
         let path = entry.unwrap().path();
+        if path.is_dir() {
+            continue;
+        }
         let name = path.file_name().unwrap().to_string_lossy().into_owned();
         texts.push((format!("deploy/{name}"), std::fs::read_to_string(&path).unwrap()));
     }

@@ -4,9 +4,11 @@ mod access;
 mod environment;
 mod escapes;
 mod flags;
+mod generating;
 mod messages;
 mod secrets;
 mod stopping;
+mod systemd;
 
 use crate::tools::{Output, cli, redis_cli, run, run_within};
 use crate::util::{Conn, Server, Value, free_addr, larder, wait_for};

@@ -20,7 +20,7 @@ pub fn command() -> Command {
         .subcommand_required(true)
         .arg_required_else_help(true)
         .subcommands([up(), node(), coordinator(), cluster(), super::config::command(), client(), stats(), import(), export()]);
-    variables::give(larder)
+    variables::give(larder.subcommand(super::generate::command()))
 }
 
 /// Adds the end of the help screens of a server.

@@ -8,6 +8,7 @@ use super::index::Index;
 use super::pubsub;
 use super::row::{Burst, Check, Combine, Command, Follow, Growth, Handler, Run, Runs, Start, Wait};
 use super::scripting::{functions, libraries, scripts};
+use super::sentinel;
 use super::types::streams::{self, deleting, groups, info, read};
 use super::types::strings::{compare, lcs, numbers, set};
 use super::types::{bitfield, bits};
@@ -639,6 +640,16 @@ pub static COMMANDS: &[Command] = &[
     row(("bgsave", -1, ADMIN | NO_ASYNC_LOADING | DANGEROUS | NO_SCRIPT, "1.0.0", "[SCHEDULE]", "Saves a snapshot in the background."), Group::Server, Keys::NONE, Route::AllNodes(Merge::AllOk), Lock::None, saving::bgsave),
     row(("lastsave", 1, FAST | ACL_ADMIN | DANGEROUS | ANYTIME | ANY_OUTPUT, "1.0.0", "", "Returns the Unix time of the latest snapshot, or else of the start."), Group::Server, Keys::NONE, Route::AllNodes(Merge::AllOk), Lock::None, saving::lastsave),
     local(("shutdown", -1, ADMIN | NO_MULTI | DANGEROUS | BARRIER | NO_SCRIPT | ALLOW_BUSY | ANYTIME, "1.0.0", "[NOSAVE | SAVE] [NOW] [FORCE] [ABORT]", "Stops the server after pending replies have been sent."), Group::Server, server::shutdown),
+    container(("sentinel", -2, 0, "2.8.4", "subcommand", "Finds a coordinator that serves, for clients of Redis Sentinel."), Group::Server, introspect::help, &[
+        local(("get-master-addr-by-name", 3, NO_SCRIPT | ANYTIME | ANY_OUTPUT, "2.8.4", "name", "Returns the host and port of this coordinator if it serves, else null."), Group::Server, sentinel::master_address),
+        help(Group::Server),
+        local(("master", 3, NO_SCRIPT | ANYTIME | ANY_OUTPUT, "2.8.4", "name", "Describes this coordinator as the master; fails if it does not serve."), Group::Server, sentinel::master),
+        local(("masters", 2, NO_SCRIPT | ANYTIME | ANY_OUTPUT, "2.8.4", "", "Describes this coordinator as the master, once for each name in `sentinel-master-name`."), Group::Server, sentinel::masters),
+        local(("myid", 2, NO_SCRIPT | ANYTIME | ANY_OUTPUT, "6.2.0", "", "Returns the id of this coordinator."), Group::Server, sentinel::myid),
+        local(("replicas", 3, NO_SCRIPT | ANYTIME | ANY_OUTPUT, "5.0.0", "name", "Lists the replicas: none."), Group::Server, sentinel::replicas),
+        local(("sentinels", 3, NO_SCRIPT | ANYTIME | ANY_OUTPUT, "2.8.4", "name", "Lists the other coordinators that are up."), Group::Server, sentinel::sentinels),
+        local(("slaves", 3, NO_SCRIPT | ANYTIME | ANY_OUTPUT, "2.8.0", "name", "The same as SENTINEL REPLICAS."), Group::Server, sentinel::replicas),
+    ]),
     container(("slowlog", -2, 0, "2.2.12", "subcommand", "Shows commands that took longer than `slowlog-log-slower-than`; through a coordinator those of all nodes."), Group::Server, introspect::help, &[
         row(("get", -2, ADMIN | DANGEROUS | ANYTIME | ANY_OUTPUT | TO_NODES, "2.2.12", "[count]", "Returns the latest entries: id, time, microseconds, arguments, client, and its name (through a coordinator: name@node)."), Group::Server, Keys::NONE, Route::AllNodes(Merge::Slowlog), Lock::None, slowlog::get),
         help(Group::Server),

@@ -45,6 +45,8 @@ pub(crate) const ROWS: &[Row] = &[
         "When to save a snapshot: pairs of seconds and changes, such as \"3600 1 60 10000\"\nNeeds --snapshot-dir. A node outside a cluster that starts with rules loads its latest snapshot after a crash, which brings back values that were overwritten since."),
     row("Cluster", ("resume-timeout", "SECONDS"), (Kind::Number { min: 0, max: 31_536_000 }, "60"), (Scope::Coordinator, Access::RunTime),
         "How many seconds a cluster that was stopped waits for missing nodes\nIt serves nothing meanwhile, and then goes on without their keys. The time starts anew with each node that returns, and stands still while one loads. The authority's value counts."),
+    row("Cluster", ("sentinel-master-name", "NAMES"), (Kind::Text, "mymaster"), (Scope::Coordinator, Access::RunTime),
+        "Names, separated by spaces, under which clients of Redis Sentinel find this coordinator\nWithout any, it refuses SENTINEL."),
     row("Memory", ("shutdown-on-sigint", "OPTIONS"), (Kind::Form(shutdown_options), "default"), (Scope::Server, Access::RunTime),
         "With nosave, Ctrl-C writes no final snapshot\nThe options now and force have no effect."),
     row("Memory", ("shutdown-on-sigterm", "OPTIONS"), (Kind::Form(shutdown_options), "default"), (Scope::Server, Access::RunTime),

@@ -324,6 +324,8 @@ impl Driver {
             departure.note_pause(gap);
         }
         departure.note_progress(self.copier.progress_ms(now, self.lease.table()));
+        // The departure ends by itself when it stalls.
+        crate::stats::progress::note("handing the keys to other nodes");
         self.copier.check_room(now, has_lease);
         let time = departure.time_left(now, has_lease, has_slots);
         self.copier.set_urgent(time != Time::Enough);

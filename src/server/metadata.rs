@@ -36,6 +36,8 @@ fn is_diagnostic(server: &Server, found: Found) -> bool {
         "cluster|info" | "cluster|myid" | "cluster|nodes" | "cluster|shards" | "cluster|slots" => {
             true
         }
+        // Their replies send a client on to the next coordinator; an error would not.
+        "sentinel|masters" | "sentinel|master" | "sentinel|get-master-addr-by-name" => true,
         // Statistics name keys, but there are none before the first grant.
         "larder|stats" => !server.metadata.was_granted(),
         _ => found.row.has(flag::NO_AUTH),

@@ -102,6 +102,7 @@ fn replay(
             }
             None => break,
         }
+        crate::stats::progress::note("loading the snapshot");
         progress(reader.offset, reader.end);
     }
     for (notice, library) in libraries {

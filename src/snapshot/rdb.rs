@@ -69,6 +69,7 @@ fn load(server: &Server, path: &Path, bytes: u64, maxmemory: u64) -> Result<()> 
     let mut reader = Reader::new(BufReader::with_capacity(256 << 10, File::open(path)?))?;
     let (mut replay, mut logged) = (Replay::new(server), Instant::now());
     while let Some(record) = reader.next()? {
+        crate::stats::progress::note("loading the dump");
         let percent = reader.position() * 100 / bytes.max(1);
         match record {
             Record::Key(key) => {

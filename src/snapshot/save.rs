@@ -49,6 +49,7 @@ fn write(
     let mut block = Vec::new();
     let mut drain = |reader: &mut journal::Reader| loop {
         check()?;
+        crate::stats::progress::note("saving a snapshot");
         block.clear();
         if !reader.read(&mut block)? {
             return anyhow::Ok(());

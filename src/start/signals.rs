@@ -1,6 +1,7 @@
 //! Runs servers until a signal stops them.
 
 use super::reload::{Reread, reload};
+use super::systemd::Systemd;
 use super::{member, snapshots, warm};
 use crate::cluster::stop::Phase;
 use crate::config::{SHUTDOWN_ON_SIGINT, SHUTDOWN_ON_SIGTERM};
@@ -67,6 +68,7 @@ impl Signals {
         main: Running,
         others: Vec<Running>,
         reread: Reread<'_>,
+        systemd: &Systemd,
     ) -> bool {
         let mut is_well = true;
         self.runtime.block_on(async {
@@ -76,6 +78,7 @@ impl Signals {
                 let (cause, options) = tokio::select! {
                     () = &mut ready, if !is_ready => {
                         is_ready = true;
+                        systemd.started(&main.server);
                         continue;
                     }
                     _ = self.hangup.recv() => {
