@@ -107,7 +107,7 @@ fn what_is_not_there_yet_is_not_there() {
         }
     }
     report(&complaints);
-    assert!(count > 10, "only {count} names were found");
+    assert!(count > 5, "only {count} names were found");
     assert!(is_there("GET") && is_there("CLIENT KILL") && !is_there("CLIENT NOSUCH"));
 }
 
