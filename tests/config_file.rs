@@ -2,6 +2,7 @@
 
 mod changing;
 mod dumps;
+mod members;
 mod mistakes;
 mod starting;
 

@@ -113,6 +113,12 @@ fn check(larder: &Command, matches: &ArgMatches) -> Result<()> {
     let loaded = load((larder, role), None, &location, &directives)?;
     file::check(role, &loaded).with_context(|| path.clone())?;
     print_line(&format!("{path} is valid for `larder {role}`."));
+    let has = |name: &str| !loaded.content.value(name).is_empty();
+    if given.is_none() && role == "node" && has("cluster-key-file") && !has("join") {
+        print_line(
+            "It has no `join`: if it is for the first coordinator, check it with --role coordinator.",
+        );
+    }
     loaded.content.remarks.iter().for_each(|remark| print_line(remark));
     Ok(())
 }

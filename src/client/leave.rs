@@ -11,6 +11,7 @@ use super::rebalance::{failure, is_stuck};
 use crate::cluster::{Description, MemberState, NodeId, Overview};
 use crate::logging::print_line;
 use anyhow::{Result, bail};
+use std::collections::BTreeSet;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
@@ -88,11 +89,12 @@ pub fn leave(options: &Options, node: &str, wait: bool, force: bool) -> Result<E
         };
         let is_asked = before.id.to_string() == id;
         let mut departure = watch(&mut connection, &id, is_asked, force)?;
-let counted = lost_by(&lost_keys, &id);
-let lost = departure.lost_keys.saturating_sub(counted.unwrap_or(0));
-if lost == 0 && departure.left == 0 && departure.lost == 0 && counted.is_some() {
-// The failure has passed. A node that does not count its losses may have given up.
-departure.failure = None; }
+        let counted = lost_by(&lost_keys, &id);
+        let lost = departure.lost_keys.saturating_sub(counted.unwrap_or(0));
+        if lost == 0 && departure.left == 0 && departure.lost == 0 && counted.is_some() {
+            // The failure has passed. A node that does not count its losses may have given up.
+            departure.failure = None;
+        }
         let (mut slots, mut keys) = (Vec::new(), Losses::default());
         if !is_last {
             slots = departure.losses();
@@ -119,7 +121,7 @@ fn watch(connection: &mut Connection, id: &str, is_asked: bool, force: bool) -> 
     let mut progress = Progress::new("of its keys copied");
     let mut departure = Departure::default();
     let (mut lost_before, mut was_leaving, mut gone_since) = (None, false, None);
-    let asked = Instant::now();
+    let (asked, mut printed) = (Instant::now(), BTreeSet::new());
     loop {
         // A new connection could reach the next process at this address.
         if is_asked && !connection.still_open() {
@@ -156,7 +158,12 @@ fn watch(connection: &mut Connection, id: &str, is_asked: bool, force: bool) -> 
         if let Some(member) = member.filter(|_| !is_gone) {
             let before = *lost_before.get_or_insert(member.lost_slots);
             departure.lost = departure.lost.max(member.lost_slots.saturating_sub(before));
-            departure.failure = failure(member).or(departure.failure);
+            if let Some(failure) = failure(member) {
+                if printed.insert(failure.clone()) {
+                    progress.print(&format!("{failure}."));
+                }
+                departure.failure = Some(failure);
+            }
             // The node was only silent for a while.
             departure.left = 0;
         }

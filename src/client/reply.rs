@@ -54,7 +54,8 @@ impl Reply {
 
 /// Returns what to do about an error, if the user can do something.
 pub(super) fn advice(error: &[u8]) -> Option<&'static str> {
-    let advice = "Give the password with --password or in LARDER_PASSWORD.";
+    let advice =
+        "Give the password with --password or in LARDER_PASSWORD, and any user name with --user.";
     error.starts_with(b"NOAUTH").then_some(advice)
 }
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::config::{Misuse, port_of};
-use crate::net::tls::{Connector, Session};
+use crate::net::tls::{CERTIFICATE_REQUIRED, Connector, Session, UNTRUSTED};
 use anyhow::{Result, anyhow, bail};
 use parking_lot::Mutex;
 
@@ -142,7 +142,14 @@ pub(super) fn reason(error: &io::Error, timeout: Duration) -> String {
         }
         _ => {
             let text = error.to_string();
-            text.split(" (os error").next().unwrap_or(&text).to_owned()
+            let hint = if text.ends_with(UNTRUSTED) {
+                "; give its CA with --cacert FILE"
+            } else if text.ends_with(CERTIFICATE_REQUIRED) {
+                "; give one with --cert FILE and --key FILE"
+            } else {
+                ""
+            };
+            text.split(" (os error").next().unwrap_or(&text).to_owned() + hint
         }
     }
 }

@@ -75,7 +75,8 @@ impl Ports {
 /// Says what to do about a port for clients to which a coordinator cannot connect. `reason` is the last error.
 pub(super) fn advice(reason: &str) -> String {
     format!(
-        "Open this port in the firewall, or correct --cluster-announce of the node; the last attempt failed: {}",
+        "Open this port in the firewall, correct --cluster-announce of the node, or give all members the same \
+         --tls-cluster; the last attempt failed: {}",
         reason.lines().next().unwrap_or_default()
     )
 }

@@ -4,7 +4,7 @@ mod algorithms;
 
 use super::certificates::Loaded;
 use super::{Config, PARAMS, Param, Setting, lock, pem};
-use crate::net::tls::{Authorities, Check, connect_with, provider};
+use crate::net::tls::{Authorities, Check, connect_with, permits, provider};
 use anyhow::{Result, ensure};
 use rustls::ServerConfig;
 use rustls::crypto::CryptoProvider;
@@ -15,6 +15,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use webpki::KeyUsage;
 
 const PORT: Setting = Setting::named("tls-port");
 const CLUSTER: Setting = Setting::named("tls-cluster");
@@ -143,6 +144,12 @@ fn load(config: &Config) -> Result<Loaded> {
         let Some(identity) = as_server.clone() else {
             anyhow::bail!("TLS needs a certificate: give tls-cert-file and tls-key-file")
         };
+        ensure!(
+            permits(&identity.cert[0], KeyUsage::server_auth()),
+            "{}: the certificate's extendedKeyUsage lacks serverAuth, so clients would refuse it: give tls-cert-file \
+             one that has it",
+            text(CERT)
+        );
         let builder = ServerConfig::builder_with_provider(provider.clone())
             .with_protocol_versions(&versions)?;
         let builder = if auth == "no" {
@@ -170,7 +177,17 @@ fn load(config: &Config) -> Result<Loaded> {
     if is_on(CLUSTER) {
         ensure!(has_ca, "give tls-ca-cert-file to verify the certificates of nodes");
         let check = if is_on(VERIFY_NAMES) { Check::IssuerAndName } else { Check::Issuer };
-        loaded.members = Some(trusted.connector(check, as_client.or(as_server), &versions)?);
+        let path = text(if as_client.is_some() { CLIENT_CERT } else { CERT });
+        let shown = as_client.or(as_server);
+        // The other servers presumably ask for a certificate if this one does.
+        if let Some(shown) = shown.as_ref().filter(|_| text(AUTH_CLIENTS) != "no") {
+            ensure!(
+                permits(&shown.cert[0], KeyUsage::client_auth()),
+                "{path}: the certificate's extendedKeyUsage lacks clientAuth, so other servers would refuse it: give \
+                 tls-client-cert-file and tls-client-key-file for one that has it"
+            );
+        }
+        loaded.members = Some(trusted.connector(check, shown, &versions)?);
     }
     Ok(loaded)
 }

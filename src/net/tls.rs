@@ -8,10 +8,10 @@ mod session;
 mod stream;
 mod trust;
 
-pub(crate) use errors::explain;
+pub(crate) use errors::{CERTIFICATE_REQUIRED, UNTRUSTED, explain};
 pub(crate) use session::Session;
 pub(crate) use stream::TlsStream;
-pub(crate) use trust::{Authorities, Check, Connector, check_dates};
+pub(crate) use trust::{Authorities, Check, Connector, check_dates, permits};
 
 use parking_lot::Mutex;
 

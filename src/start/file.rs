@@ -108,6 +108,10 @@ pub(crate) fn check(role: &str, loaded: &Loaded) -> Result<()> {
     if let Some(path) = loaded.flag("cluster-key-file") {
         ClusterKey::read(path)?;
     }
+    // As at the start, `up` without plain ports implies tls-cluster.
+    if role == "up" && config.tls_port() != 0 && loaded.matches.get_one::<u16>("port") == Some(&0) {
+        config.set_tls(config.tls_port(), true);
+    }
     config.reload_tls(&[]).map_err(Error::msg)?;
     let path = config.text_of(ACLFILE);
     if !path.is_empty() {

@@ -95,6 +95,14 @@ impl Part {
         let data = data_dir(config, up)?;
         // A coordinator that belongs to a group does not decide alone, and the group knows the table.
         let is_in_group = data.as_ref().map(DataDir::is_in_group).transpose()?.unwrap_or(false);
+        // No error: the directory of a retired coordinator may serve a node, which leaves the table and the log alone.
+        let has_table = |data: &DataDir| matches!(data.table(), Ok(Some(_)));
+        if role == Role::Node && (is_in_group || data.as_ref().is_some_and(has_table)) {
+            tracing::warn!(
+                "this node has the data directory and the id of a coordinator, but neither votes nor decides: start \
+                 `larder coordinator` instead, or give the node a --data-dir of its own"
+            );
+        }
         let decides = role == Role::Coordinator
             && !is_in_group
             && (is_authority

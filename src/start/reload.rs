@@ -95,7 +95,10 @@ fn apply(file: &File, saved: &mut Saved, loaded: &Loaded, servers: &[&Server]) -
         tracing::warn!("these changes need a restart: {}", at_restart.join(", "));
     }
     if !of_cluster.is_empty() {
-        tracing::warn!("the cluster's values win over these changes: {}", of_cluster.join(", "));
+        let has_users = of_cluster.contains(&"user");
+        let hint = if has_users { "; change its users by ACL SETUSER and ACL DELUSER" } else { "" };
+        let names = of_cluster.join(", ");
+        tracing::warn!("the cluster's values win over these changes: {names}{hint}");
     }
     tracing::info!(changed = changed.join(" "), "configuration reloaded");
     Ok(())

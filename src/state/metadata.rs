@@ -36,6 +36,8 @@ pub(crate) struct MetadataHandle {
     until_ms: AtomicU64,
     /// The node was started with a `maxmemory`.
     pub(crate) has_own_maxmemory: AtomicBool,
+    /// The cluster ends with this process: `up` without a directory. Only CONFIG REWRITE can keep its metadata.
+    pub(crate) is_transient: AtomicBool,
     edits: Mutex<VecDeque<Submitted>>,
     pub(crate) submitted: Notify,
 }

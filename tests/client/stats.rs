@@ -158,6 +158,7 @@ fn what_is_wrong_and_what_to_do() {
     let node = Server::node(&["--requirepass", "secret"]);
     let message = complaint(&[&node.addr]);
     assert!(message.contains("NOAUTH") && message.contains("LARDER_PASSWORD"), "{message}");
+    assert!(message.contains("--user"), "{message}");
     let message = complaint(&[&node.addr, "-a", "wrong"]);
     assert!(message.contains("could not log in") && message.contains("WRONGPASS"), "{message}");
     assert!(!message.contains("wrong\""), "it does not repeat the password");

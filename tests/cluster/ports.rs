@@ -47,7 +47,10 @@ fn a_node_gets_slots_once_its_port_for_clients_can_be_reached() {
     wait_for("the status command reports it", AGREE, || {
         let (code, page) = cluster_status(&authority.server.addr);
         let page = page.replace('\n', " ");
-        code == Some(3) && page.contains(&problem) && page.contains("correct --cluster-announce")
+        code == Some(3)
+            && page.contains(&problem)
+            && page.contains("correct --cluster-announce")
+            && page.contains("--tls-cluster")
     });
     let health = page("/healthz");
     assert!(health.status == 200 && health.body.contains(&problem), "{health:?}");

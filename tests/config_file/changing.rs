@@ -1,7 +1,6 @@
 //! CONFIG REWRITE and SIGHUP.
 
 use super::*;
-use crate::util::free_addr;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 
 #[test]
@@ -92,26 +91,4 @@ fn the_file_of_up_is_that_of_its_nodes_too() {
     for node in &up.nodes {
         assert_eq!(get(&mut Conn::tcp(node), "maxmemory"), "268435456");
     }
-}
-
-#[test]
-fn settings_of_the_cluster_win_over_the_file_of_a_member() {
-    let member =
-        |addr: &str| format!("port {}\ncluster-addr {addr}\ncluster-key-file key\n", free_port());
-    let first = free_addr();
-    let text = member(&free_addr()) + &format!("join {first}\n");
-    let home = Home::new(&text);
-    home.write("first", member(&first) + "data-dir table\nauthority yes");
-    home.output(&["cluster", "keygen", "key"]);
-    let (coordinator, node) = (home.start(&["coordinator", "first"]), home.start(&["node", FILE]));
-    for line in ["SET k v", "CONFIG SET slowlog-max-len 7"] {
-        wait_for(line, LIMIT, || coordinator.conn().cmd(line) == ok());
-    }
-    let conn = &mut node.conn();
-    wait_for("the setting", LIMIT, || get(conn, "slowlog-max-len") == "7");
-    has(
-        &home.reload(&node, &(text + "slowlog-max-len 8\nlfu-log-factor 8")),
-        "changes: slowlog-max-len",
-    );
-    assert_eq!([get(conn, "slowlog-max-len"), get(conn, "lfu-log-factor")], ["7", "8"]);
 }

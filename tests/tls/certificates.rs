@@ -135,3 +135,43 @@ fn versions_and_suites_can_be_restricted() {
         site.ok(&format!("larder client {CLIENT} rediss://{} ping", node.addr));
     }
 }
+
+#[test]
+fn a_certificate_must_permit_its_use() {
+    let site = Site::new();
+    for usage in ["serverAuth", "clientAuth"] {
+        site.write("names", format!("extendedKeyUsage={usage}\n"));
+        site.issue(usage, 30);
+    }
+    let no_client = "serverAuth.crt: the certificate's extendedKeyUsage lacks clientAuth";
+    let no_server = "clientAuth.crt: the certificate's extendedKeyUsage lacks serverAuth";
+    let node = site.serve("node --tls-cluster yes");
+    let mut conn = site.conn(&node.addr);
+    for (prefix, name, said) in [
+        ("tls", "serverAuth", no_client),
+        ("tls-client", "serverAuth", no_client),
+        ("tls", "clientAuth", no_server),
+    ] {
+        let cert = format!("{prefix}-cert-file {name}.crt");
+        let key = format!("{prefix}-key-file {name}.key");
+        let start = format!("larder node --port 0 --tls-port {} --tls-cluster yes", free_port());
+        site.fails(&format!("{start} --{cert} --{key}"), said);
+        check_has(&conn.cmd(&format!("CONFIG SET {cert} {key}")).text(), said);
+        check_has(&handshake(&site, &node, ""), "subject=CN=server\n");
+    }
+
+    let file = "port 0\ntls-port 6379\ntls-ca-cert-file ca.crt\ntls-cert-file serverAuth.crt\n\
+                tls-key-file serverAuth.key\n";
+    let check = |rest: &str| {
+        site.write("tls.conf", format!("{file}{rest}"));
+        "larder config check tls.conf"
+    };
+    site.ok(check(""));
+    site.fails(check("nodes 2"), no_client);
+    site.fails(check("tls-cluster yes"), "give tls-client-cert-file");
+    site.fails(check("tls-cluster yes\ntls-auth-clients optional"), no_client);
+    site.ok(check("tls-cluster yes\ntls-auth-clients no"));
+    site.ok(check(
+        "tls-cluster yes\ntls-client-cert-file clientAuth.crt\ntls-client-key-file clientAuth.key",
+    ));
+}

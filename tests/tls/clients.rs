@@ -115,9 +115,15 @@ fn the_own_client_verifies_the_server() {
     site.ok(&ping(&format!("{CLIENT} --sni cache --any-name")));
     site.ok(&ping("--insecure --cert client.crt --key client.key"));
     site.fails(&ping(&format!("{CLIENT} --sni cache")), "does not match the name cache");
-    site.fails(&ping("--cacert other.crt --any-name"), "not signed by a trusted CA");
+    site.fails(
+        &ping("--cacert other.crt --any-name"),
+        "not signed by a trusted CA; give its CA with --cacert",
+    );
     site.fails(&ping(""), "trusted CA");
-    site.fails(&ping("--cacert ca.crt"), "requires a client certificate");
+    site.fails(
+        &ping("--cacert ca.crt"),
+        "requires a client certificate; give one with --cert FILE and --key",
+    );
     site.fails(&format!("larder client {CLIENT} {} ping", node.addr), "needs --tls");
     site.fails(&format!("larder client {CLIENT} rediss://{} ping", expired.addr), "has expired");
 }

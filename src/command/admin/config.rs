@@ -10,6 +10,7 @@ use crate::glob::Pattern;
 use crate::logging;
 use crate::resp::{Args, Error, Reply};
 use crate::state::{Role, Server};
+use std::sync::atomic::Ordering::Relaxed;
 
 /// Returns whether a parameter applies to this server. A coordinator asks its nodes for the others.
 pub(crate) fn is_own(server: &Server, param: &Param) -> bool {
@@ -96,7 +97,25 @@ pub(crate) fn set(
 }
 
 /// Sets parameters of this server, and makes them take effect.
-pub(crate) fn reconfigure(server: &Server, mut changes: Vec<(&Param, &str)>) -> Result<(), Error> {
+pub(crate) fn reconfigure(server: &Server, changes: Vec<(&Param, &str)>) -> Result<(), Error> {
+    apply(server, changes, true)
+}
+
+/// Does the same for a parameter that the cluster has set or unset.
+pub(crate) fn adopt_setting(server: &Server, param: &Param, value: &str) -> Result<(), Error> {
+    apply(server, vec![(param, value)], !is_kept_by_cluster(server))
+}
+
+/// Returns whether a cluster keeps users and settings. A copy in the file would outlast their removal.
+fn is_kept_by_cluster(server: &Server) -> bool {
+    server.cluster_handle().is_some() && !server.metadata.is_transient.load(Relaxed)
+}
+
+fn apply(
+    server: &Server,
+    mut changes: Vec<(&Param, &str)>,
+    is_for_file: bool,
+) -> Result<(), Error> {
     let config = &server.config;
     let level = config.number(Id::Loglevel);
     // Only the nodes know whether they can save.
@@ -117,7 +136,11 @@ pub(crate) fn reconfigure(server: &Server, mut changes: Vec<(&Param, &str)>) -> 
     for (param, value) in changes {
         // `changes` has checked all values, so this cannot fail half-way.
         config.set(param, value).map_err(|reason| failed(param.name, &reason))?;
-        note_for_rewrite(server, param, value);
+        if is_for_file {
+            note_for_rewrite(server, param, value);
+        } else if let Some(file) = FILE.get() {
+            file.unsaved.lock().remove(param.name);
+        }
     }
     if let Some(store) = &server.store {
         let separator = store.usage.separator();
@@ -155,7 +178,8 @@ pub(crate) fn rewrite(
 ) -> Result<(), Error> {
     let file = FILE.get().ok_or(Error::new("ERR The server is running without a config file"))?;
     let is_main = file.is_of_node || cx.server.role != Role::Node;
-    let has_users = is_main && cx.server.config.text_of(ACLFILE).is_empty();
+    let has_users =
+        is_main && !is_kept_by_cluster(cx.server) && cx.server.config.text_of(ACLFILE).is_empty();
     file.rewrite(|| has_users.then(|| cx.server.users.text()), replace)
         .map_err(|error| Error::from(format!("ERR Rewriting config file: {error:#}")))?;
     reply.ok();

@@ -1,9 +1,11 @@
 //! A member's side: applies the metadata that grants bring, keeps a copy, and sends the edits of its clients.
 
+use crate::acl::{Change, DEFAULT, parse_line};
 use crate::cluster::metadata::{Edit, EditId, Edited, LEVEL, Metadata, Stamp};
 use crate::cluster::{Grant, LEASE_MS, Table};
-use crate::command::{is_own_parameter, reconfigure};
-use crate::config::{Id, PARAMS, Param, SNAPSHOT_DIR};
+use crate::command::{adopt_setting, is_own_parameter};
+use crate::config::{ACLFILE, Id, PARAMS, Param, SNAPSHOT_DIR};
+use crate::config_file::has_open_default;
 use crate::membership::disk::DataDir;
 use crate::membership::settings::{Kind, Settings};
 use crate::membership::tasks::spawn_blocking;
@@ -11,6 +13,7 @@ use crate::membership::wire::{Holding, Offer};
 use crate::server::{Role, Server};
 use crate::state::Submitted;
 use anyhow::{Context, Result, anyhow};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -18,6 +21,8 @@ use std::sync::atomic::Ordering::Relaxed;
 const REPEAT_MS: u64 = 200;
 /// Maximum time for an edit. It allows for an election, and for the grants of both leaders to expire.
 pub(crate) const EDIT_MS: u64 = 10_000;
+/// Maximum number of users that a warning names.
+const NAMED_MAX: usize = 20;
 
 /// What a member makes of a grant.
 #[derive(PartialEq)]
@@ -37,6 +42,10 @@ pub(crate) struct Replica {
     /// The parameters that settings can override, with their values at the start.
     own_values: Vec<(&'static Param, String)>,
     own_users: String,
+    /// Whether they have been compared with those of the cluster.
+    is_compared: bool,
+    /// Such a node has the files of its coordinator.
+    is_node_of_up: bool,
     /// Whether the cluster has users, or this member has none to propose.
     is_seeded: bool,
     /// The edit that is being sent, and when to send it next.
@@ -53,7 +62,16 @@ impl Replica {
         let is_seeded = own_users.is_empty() || server.role == Role::Node;
         let sender = u64::from_str_radix(&server.run_id[..16], 16).unwrap_or_default();
         let id = EditId { sender, number: 0 };
-        Replica { server, own_values, own_users, is_seeded, sending: None, id }
+        Replica {
+            server,
+            own_values,
+            own_users,
+            is_compared: false,
+            is_node_of_up: false,
+            is_seeded,
+            sending: None,
+            id,
+        }
     }
 
     /// Applies the stored metadata of a member that starts. `table` is the last one that it has decided on.
@@ -67,7 +85,9 @@ impl Replica {
             metadata.stamp.level = LEVEL;
             data.map(|data| data.write_metadata(&metadata)).transpose()?;
         }
-        let replica = Replica::new(server);
+        server.metadata.is_transient.store(settings.is_new_cluster && data.is_none(), Relaxed);
+        let mut replica = Replica::new(server);
+        replica.is_node_of_up = settings.kind == Kind::Node && settings.expected_nodes > 0;
         replica.apply(Arc::new(metadata)).context("metadata.json in --data-dir")?;
         Ok(replica)
     }
@@ -85,8 +105,7 @@ impl Replica {
         offer: &Offer,
         data: Option<&Arc<DataDir>>,
     ) -> Taken {
-        let shared = &self.server.metadata;
-        let current = shared.current();
+        let current = self.server.metadata.current();
         if current.stamp.supersedes(&offer.stamp) {
             return Taken::Behind(Edit::Restore(Box::new((*current).clone())));
         }
@@ -112,33 +131,61 @@ impl Replica {
                 }));
             }
         }
+        let shared = &self.server.metadata;
+        if !self.is_compared && shared.current().users.is_some() {
+            (self.is_compared, self.is_seeded) = (true, true);
+            self.compare_users();
+        }
         if offer.stamp.level > 0 && !self.is_seeded && self.sending.is_none() {
-            self.is_seeded = shared.current().users.is_some();
-            self.seed();
+            drop(shared.submit(Edit::Seed(self.own_users.clone())));
         }
         shared.renew(grant.sent_ms + LEASE_MS);
         if is_new { Taken::New } else { Taken::Same }
     }
 
-    /// Makes the users with which this coordinator has started those of a cluster that has none.
-    fn seed(&self) {
-        if self.server.metadata.current().users.is_none() {
-            drop(self.server.metadata.submit(Edit::Seed(self.own_users.clone())));
-        } else if self.server.users.text() != self.own_users {
-            tracing::warn!(
-                "the cluster has other users than this coordinator was started with, and keeps them: ACL LOAD replaces \
-                 them by those of --aclfile"
-            );
+    /// Warns if the cluster's users are not those of this member's files.
+    fn compare_users(&self) {
+        let in_force = self.server.users.text();
+        let [own, in_force] =
+            [&self.own_users, &in_force].map(|text| text.lines().collect::<BTreeSet<_>>());
+        if own.is_empty() || own == in_force || self.is_node_of_up {
+            return;
         }
+        // Its own come first, as the list may be cut.
+        let lines = own.difference(&in_force).chain(in_force.difference(&own));
+        let names: BTreeSet<_> =
+            lines.clone().take(NAMED_MAX).filter_map(|line| line.split(' ').nth(1)).collect();
+        let more = (lines.count() > NAMED_MAX).then_some("...");
+        let has_file = !self.server.config.text_of(ACLFILE).is_empty();
+        let load =
+            if has_file { ", or replace them with those of --aclfile by ACL LOAD" } else { "" };
+        tracing::warn!(
+            differing = names.into_iter().chain(more).collect::<Vec<_>>().join(" "),
+            "the cluster has other users than this {} is configured with, and keeps them: change them by ACL SETUSER \
+             and ACL DELUSER{load}",
+            self.server.role.name()
+        );
     }
 
-    fn apply(&self, next: Arc<Metadata>) -> Result<()> {
+    /// Returns whether this is a node whose own files turn `default` off.
+    fn stays_closed(&self) -> bool {
+        let mut own = self.own_users.lines().flat_map(parse_line);
+        self.server.role == Role::Node
+            && !self.is_node_of_up
+            && own.any(|(name, rules)| name == DEFAULT && !rules.is_on)
+    }
+
+    fn apply(&mut self, next: Arc<Metadata>) -> Result<()> {
         let (last, level) = (self.server.metadata.current(), next.stamp.level);
         anyhow::ensure!(
             level <= LEVEL,
             "the feature level {level} needs a later release of Larder"
         );
         if next.users != last.users {
+            if last.users.is_none() {
+                // A reload may have changed them since the start.
+                self.own_users = self.server.users.text();
+            }
             self.apply_users(&next, next.stamp.restores != last.stamp.restores)?;
         }
         if next.settings != last.settings {
@@ -154,6 +201,13 @@ impl Replica {
         if !text.lines().any(|line| is_default(&line)) {
             // Like `requirepass`, it holds until the cluster defines `default`.
             text.extend(self.own_users.lines().find(is_default));
+        } else if self.stays_closed() && has_open_default(&text) {
+            tracing::warn!(
+                "the cluster's user default needs no password, but stays off here, as this node is configured"
+            );
+            let off = Change::set(DEFAULT, [&b"off"[..]].into_iter(), false, None);
+            text =
+                off.apply(&text, server.commands).map_err(|error| anyhow!("{}", error.text()))?.0;
         }
         let before = server.users.text();
         server.install_users(&text).map_err(|error| anyhow!("{}", error.text()))?;
@@ -180,7 +234,7 @@ impl Replica {
             }
             let (name, value) = (param.name, setting.map_or(own, |setting| &setting.value));
             let before = config.get(param);
-            match reconfigure(&self.server, vec![(*param, value.as_str())]) {
+            match adopt_setting(&self.server, param, value) {
                 Ok(()) if config.get(param) == before => {}
                 Ok(()) => {
                     tracing::info!(name, value, before, "the cluster has changed a parameter")

@@ -3,6 +3,10 @@
 use rustls::pki_types::UnixTime;
 use rustls::{AlertDescription as Alert, CertificateError, Error, InvalidMessage};
 
+// The remedies for these differ between servers and client commands.
+pub(crate) const CERTIFICATE_REQUIRED: &str = "the server requires a client certificate";
+pub(crate) const UNTRUSTED: &str = "is not signed by a trusted CA";
+
 /// Returns what is wrong, and the remedy if that is not obvious.
 pub(crate) fn explain(error: &Error) -> String {
     let text = match error {
@@ -10,9 +14,7 @@ pub(crate) fn explain(error: &Error) -> String {
         Error::NoCertificatesPresented => {
             "the client has sent no certificate, which tls-auth-clients or tls-metrics requires"
         }
-        Error::AlertReceived(Alert::CertificateRequired) => {
-            "the server requires a client certificate"
-        }
+        Error::AlertReceived(Alert::CertificateRequired) => CERTIFICATE_REQUIRED,
         Error::AlertReceived(Alert::CertificateExpired) => {
             "the other end says that our certificate has expired"
         }
@@ -44,7 +46,7 @@ fn describe(fault: &CertificateError) -> String {
         }
         (CertificateError::Expired, _) => "has expired",
         (CertificateError::UnknownIssuer | CertificateError::BadSignature, _)
-        | (_, Some(webpki::Error::CaUsedAsEndEntity)) => "is not signed by a trusted CA",
+        | (_, Some(webpki::Error::CaUsedAsEndEntity)) => UNTRUSTED,
         (_, Some(webpki::Error::UnsupportedCertVersion)) => {
             "is of X.509 version 1: issue it again with an extension, such as subjectAltName"
         }

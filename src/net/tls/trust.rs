@@ -32,6 +32,15 @@ pub(crate) fn check_dates(certificate: &CertificateDer<'_>, time: UnixTime) -> R
     }
 }
 
+/// Returns false if the other end would refuse a certificate for its extendedKeyUsage.
+pub(crate) fn permits(certificate: &CertificateDer<'_>, usage: webpki::KeyUsage) -> bool {
+    // Like the dates, the usage is checked before the issuer is looked for.
+    let verified = webpki::EndEntityCert::try_from(certificate).and_then(|parsed| {
+        parsed.verify_for_usage(&[], &[], &[], UnixTime::now(), usage, None, None).map(drop)
+    });
+    !matches!(verified, Err(webpki::Error::RequiredEkuNotFoundContext(_)))
+}
+
 /// What a client verifies about the certificate of a server.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Check {

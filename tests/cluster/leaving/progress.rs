@@ -135,3 +135,18 @@ fn a_node_that_is_given_up_during_its_drain_reports_the_loss() {
     assert_eq!(cluster.nodes[0].server.wait_exit(AGREE).code(), Some(1));
     cluster.nodes[0].wait_logged(&["ERROR", "keys were lost"]);
 }
+
+#[test]
+fn leave_says_why_copies_fail_while_it_waits() {
+    let cluster = start(2, &[]);
+    cluster.store_small_keys(1000);
+    close(&cluster, 1);
+    let (path, addr) = (cluster.home.path("said"), &cluster.authority().server.addr);
+    let mut leave = larder(&["cluster", "leave", "--force", &cluster.nodes[0].id, addr]);
+    let mut leave = leave.stdout(std::fs::File::create(&path).unwrap()).spawn().unwrap();
+    let reason = format!("cannot copy keys to {}", cluster.nodes[1].server.addr);
+    wait_for(&reason, 2 * AGREE, || std::fs::read_to_string(&path).unwrap().contains(&reason));
+    leave.kill().unwrap();
+    leave.wait().unwrap();
+    assert!(cluster.nodes[0].server.conn().cmd("DBSIZE").int() > 0);
+}
