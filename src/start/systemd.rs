@@ -6,7 +6,7 @@ use anyhow::{Context, Result};
 use sd_notify::NotifyState;
 use std::process::ExitCode;
 use std::sync::Arc;
-use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -20,14 +20,14 @@ const WAITS_FOR_OTHERS: Duration = Duration::from_secs(5);
 const LEFT_WITH_LOSS: u8 = 3;
 
 /// The thread that notifies, if systemd listens. Sending may block, so no other thread does it.
-pub(super) struct Systemd(Option<(Sender<Arc<Server>>, JoinHandle<()>)>);
+pub(super) struct Systemd(Option<(SyncSender<Arc<Server>>, JoinHandle<()>)>);
 
 impl Systemd {
     pub(super) fn start() -> Result<Self> {
         if std::env::var_os("NOTIFY_SOCKET").is_none_or(|path| path.is_empty()) {
             return Ok(Systemd(None));
         }
-        let (sender, started) = channel();
+        let (sender, started) = sync_channel(1);
         let thread = std::thread::Builder::new().name("systemd".to_owned());
         let thread = thread.spawn(move || report(&started)).context("cannot start a thread")?;
         Ok(Systemd(Some((sender, thread))))

@@ -3,7 +3,7 @@
 use crate::cluster::harness::{AGREE, Home, wait_settled};
 use crate::util::{Server, free_addr, larder, ok};
 use std::os::unix::net::UnixDatagram;
-use std::sync::mpsc::{Receiver, channel};
+use std::sync::mpsc::{Receiver, sync_channel};
 use std::time::Instant;
 use tempfile::TempDir;
 
@@ -19,7 +19,7 @@ impl Unit {
         let path = directory.path().join("notify");
         let socket = UnixDatagram::bind(&path).unwrap();
         socket.set_read_timeout(Some(3 * AGREE)).unwrap();
-        let (sender, messages) = channel();
+        let (sender, messages) = sync_channel(1000);
         std::thread::spawn(move || {
             let mut buffer = [0; 4096];
             loop {
