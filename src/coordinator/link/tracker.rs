@@ -90,8 +90,10 @@ impl Tracker {
 
     /// Does the same, unless the client has sent no request since the last time.
     fn invalidate_once(&self) {
-        if !self.knows_nothing.replace(!self.broadcasts) {
-            self.follower.borrow().invalidate(None);
+        let follower = self.follower.borrow();
+        // The links outlast CLIENT TRACKING OFF by a moment.
+        if follower.client.is_tracking() && !self.knows_nothing.replace(!self.broadcasts) {
+            follower.invalidate(None);
         }
     }
 
