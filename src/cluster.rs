@@ -97,6 +97,7 @@
 
 mod authority;
 mod clock;
+pub(crate) mod commit;
 mod copies;
 mod fence;
 mod fences;

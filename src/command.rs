@@ -64,6 +64,7 @@ pub(crate) use scripting::scripts::{
 };
 pub use table::COMMANDS;
 pub(crate) use tracking::watch_link;
+pub(crate) use transactions::NO_PARTS;
 pub(crate) use types::elements::scan_cursor;
 pub(crate) use types::streams::{entry_after, group_name, settle, stream_id};
 pub(crate) use users::acl_change;

@@ -31,6 +31,7 @@ mod tests;
 
 pub use backend::control::Controls;
 pub(crate) use backend::handshake::{Member, connect_member};
+pub(crate) use backend::reply;
 pub use backend::settings::{NodePassword, PasswordFile, Settings};
 pub(crate) use backend::socket::Socket;
 

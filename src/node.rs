@@ -4,7 +4,9 @@
 mod blocking;
 mod following;
 mod intake;
+mod locked;
 mod member;
+mod parts;
 mod prefetch;
 mod relay;
 mod service;
@@ -22,7 +24,7 @@ use crate::server::Server;
 use crate::store::{self, Busy, Keyspace, LockSet, Store};
 use member::Member;
 use relay::Relay;
-use std::cell::Cell;
+use std::cell::{Cell, OnceCell};
 use std::rc::Rc;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
@@ -45,6 +47,8 @@ pub struct Node {
     walks: Arc<Semaphore>,
     /// When this worker last searched all shards for room in vain, in milliseconds since 1970.
     full_at: Cell<u64>,
+    /// Where commands of transactions across nodes are drafted.
+    scratch: OnceCell<Box<Store>>,
 }
 
 impl Node {
@@ -57,14 +61,19 @@ impl Node {
     ) -> Self {
         following::register_listener(server);
         let relay = |cluster| Relay::new(cluster, controls, server, worker);
-        Node {
+        let node = Node {
             store,
             member: Member::of(server.cluster_handle(), worker),
             relay: server.member().map(relay),
             server: server.clone(),
             walks: Arc::new(Semaphore::new(WALKS_MAX)),
             full_at: Cell::new(0),
+            scratch: OnceCell::new(),
+        };
+        if worker == 0 && server.member().is_some() {
+            node.begin_reviews();
         }
+        node
     }
 
     /// Returns whether one worker serves all connections, so that no other worker needs the shards that a batch locks.

@@ -167,6 +167,8 @@ pub mod flag {
     pub(crate) const PATTERNS: u64 = 1 << 39;
     /// Any argument of this subcommand may be a password.
     pub(crate) const SECRET: u64 = 1 << 40;
+    /// A step of a transaction across nodes, which a member executes without the handler.
+    pub(crate) const PART: u64 = 1 << 41;
     /// Turns the connection into an export. Needs [`BARRIER`].
     pub(crate) const EXPORTS: u64 = 1 << 47;
     /// May trim the stream that it adds to.

@@ -3,6 +3,7 @@
 
 mod access;
 mod assignment;
+mod atomicity;
 mod attend;
 mod blocking;
 mod channels;
@@ -12,6 +13,7 @@ mod clients;
 mod denials;
 mod intake;
 mod leases;
+pub(crate) mod ledger;
 mod logins;
 mod memory;
 mod metadata;
@@ -24,6 +26,7 @@ mod user;
 
 pub use crate::deprecated::state::*;
 pub(crate) use access::PROCESS_SECRET;
+pub(crate) use atomicity::Atomicity;
 pub(crate) use attend::Attend;
 pub use blocking::awaited::Awaited;
 pub use blocking::waiters::{Need, Notice, Position, Request, Waiter, Waiters};
@@ -126,6 +129,8 @@ pub struct Server {
     pub(crate) mirror: parking_lot::Mutex<Option<crate::journal::Reader>>,
     /// Requests that wait for keys.
     pub waiters: Arc<Waiters>,
+    /// Its parts of transactions across nodes.
+    pub(crate) ledger: ledger::Ledger,
     /// Its snapshots.
     pub(crate) saves: saves::Saves,
     /// The known scripts.
@@ -187,6 +192,7 @@ impl Server {
             role,
             config,
             intake: intake::Intake::new(store.clone()),
+            ledger: ledger::Ledger::new(store.clone()),
             startup_bytes: store.as_ref().map_or(0, |store| store.budget.used() as u64),
             store,
             commands,

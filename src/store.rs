@@ -64,6 +64,7 @@ pub(crate) use feed::Feed;
 pub(crate) use horizon::Hold;
 pub(crate) use journal::{Change, Recorder};
 pub use key_sample::KeySample;
+pub(crate) use keyspace::Stored;
 pub use keyspace::{Keyspace, LockSet, RandomKey, SlotCursor, Visited, Visitor};
 pub(crate) use large::allocated;
 pub use partition::{DATABASES, SHARDS};

@@ -63,3 +63,15 @@ pub(super) fn unwatch(
 pub(super) fn exec(_: &mut Context<'_, '_>, _: Args<'_>, _: &mut Reply<'_>) -> Result<(), Error> {
     Err(Error::new("ERR EXEC without MULTI"))
 }
+
+pub(crate) const NO_PARTS: Error =
+    Error::new("ERR LARDER TXN is for coordinators that joined the cluster of this node");
+
+/// LARDER TXN at a server that is no node of a cluster.
+pub(super) fn take_part(
+    _: &mut Context<'_, '_>,
+    _: Args<'_>,
+    _: &mut Reply<'_>,
+) -> Result<(), Error> {
+    Err(NO_PARTS)
+}

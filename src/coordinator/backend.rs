@@ -9,7 +9,7 @@ mod lag;
 pub(super) mod lane_pool;
 pub(super) mod libraries;
 pub(super) mod login;
-pub(super) mod reply;
+pub(crate) mod reply;
 pub(super) mod settings;
 pub(super) mod side;
 pub(super) mod socket;

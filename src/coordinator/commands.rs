@@ -1,6 +1,7 @@
 //! Dispatches a request by its route. The modules below run the commands that take several steps: they wait, keep
 //! state for their client, or ask other coordinators.
 
+mod atomic;
 mod blocking;
 mod exec;
 mod export;
@@ -27,6 +28,7 @@ use crate::cluster::slot_of;
 use crate::command::{Context, Found, Group, Merge, Route, Runs, flag, queued, script_named};
 use crate::resp::{Args, ArgsBuf, Error, Reply};
 use crate::server::{Call, Outcome, Queue, Replies, Service, Usage};
+use crate::state::Atomicity;
 use crate::stats::Timestamp;
 use crate::store::Keyspace;
 use bytes::Bytes;
@@ -50,6 +52,8 @@ enum Retry {
     Watches { since: Timestamp, held: Rc<Held> },
     /// EXEC: nodes that are executing parts of it.
     Nodes(exec::SentTransaction),
+    /// EXEC: its transaction across nodes.
+    Commit { since: Timestamp, result: atomic::queue::Awaited },
 }
 
 impl Retry {
@@ -119,6 +123,12 @@ impl Coordinator {
             since = Self::first_try(call);
             match plan::one_slot(found, args) {
                 Ok(slot) => slot,
+                // Its keys are on one node, or it would not have got here.
+                Err(error)
+                    if error == Error::CROSS_SLOT && call.server.atomicity() != Atomicity::Node =>
+                {
+                    found.row.keys.first(args).map_or(0, slot_of)
+                }
                 Err(_) if found.row.apart.is_some() => {
                     let planned = self.router.plan(class, found, call.session.db(), args);
                     return self.run_plan(call, found, args, since, planned);
@@ -316,6 +326,11 @@ impl Coordinator {
     ) -> Outcome {
         if found.row.run.wait.is_some()
             && let Some(outcome) = self.execute_or_wait(call, found, args)
+        {
+            return outcome;
+        }
+        if !found.is_single_key
+            && let Some(outcome) = self.execute_across(call, found, args)
         {
             return outcome;
         }

@@ -14,6 +14,7 @@
 mod carrier;
 pub(super) mod class;
 pub(super) mod deliver;
+pub(super) mod parts;
 mod polling;
 mod queue;
 mod sent_scripts;

@@ -42,7 +42,7 @@ impl Envelope {
 }
 
 /// The part of a request for one node.
-pub(super) struct Part {
+pub(crate) struct Part {
     /// The node's number.
     pub(super) node: usize,
     /// Its database.
@@ -85,7 +85,7 @@ impl Part {
 }
 
 /// How a request is executed.
-pub(super) enum Planned {
+pub(crate) enum Planned {
     /// Not at all, because the reply is known.
     Here(Bytes),
     /// By this server alone.
@@ -96,7 +96,7 @@ pub(super) enum Planned {
 
 /// Why a request is not sent to nodes.
 #[derive(PartialEq, Debug)]
-pub(super) enum Stop {
+pub(crate) enum Stop {
     /// Not yet: one of its slots is currently not served, or earlier requests wait for a slot.
     Wait,
     /// It fails.
@@ -121,6 +121,11 @@ pub(super) fn one_slot(found: Found, args: Args<'_>) -> Result<u16, Error> {
         }
     }
     Ok(slot)
+}
+
+/// Returns whether a request cannot be routed by its keys alone: SORT with patterns, and MSETEX with a condition.
+pub(super) fn needs_others(found: Found, args: Args<'_>) -> bool {
+    found.row.run.check_slots.is_some_and(|check| check(args).is_err())
 }
 
 /// Plans a request whose keys must be in one slot, but are not; `error` says so, or that the request is invalid.

@@ -7,6 +7,7 @@ pub(super) mod publishing;
 mod routes;
 pub(super) mod scripts;
 pub(super) mod subscriptions;
+pub(super) mod txn;
 pub(super) mod waiting;
 
 use super::backend::control::Controls;

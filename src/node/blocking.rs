@@ -4,8 +4,8 @@
 //! locks their other keys, such as the target of BLMOVE, but cannot wait for them: if another worker holds one, the
 //! request is told to retry by itself.
 
-use super::Node;
 use super::member::{LeaseGuard, Member};
+use super::{Node, locked};
 use crate::command::{
     Actor, Context, Found, Group, Waits, all, entry_after, flag, group_name, settle,
 };
@@ -154,6 +154,11 @@ impl Node {
                 self.make_room(&mut keyspace, (found, &args, route_key), db, call.now)
         {
             return call.reject_request(error);
+        }
+        if server.ledger.is_in_use()
+            && let Some(outcome) = locked::postpone(&self.server, call, found, args)
+        {
+            return outcome;
         }
         let actor @ Actor { reader, .. } = Actor::of(call.session, found.row);
         let mut cx = Context::new(server, call.session, &mut keyspace);

@@ -6,7 +6,7 @@ use crate::resp::{Args, Error};
 use crate::server::Session;
 use std::sync::Arc;
 
-const NO_LEASE: Error =
+pub(super) const NO_LEASE: Error =
     Error::new("CLUSTERDOWN this node holds no lease just now; nothing was executed");
 
 /// Checks the requests of a worker.

@@ -1,7 +1,7 @@
 //! The path of a batch of requests through a node.
 
 use super::member::LeaseGuard;
-use super::{Node, blocking, intake, prefetch, transaction};
+use super::{Node, blocking, intake, locked, prefetch, transaction};
 use crate::command::{Context, Found, Group, flag, queued, stored_bytes};
 use crate::resp::{Args, Error, Reply};
 use crate::server::{BATCH_MAX, Call, Outcome, Queue, Service, Usage};
@@ -114,7 +114,7 @@ impl Service for Node {
             return call.reject_request(error.aborting_exec());
         }
         held.release();
-        transaction::execute(&self.store, call, &queue)
+        transaction::execute((&self.server, &self.store), call, queue)
     }
 
     fn admit<'a>(
@@ -177,6 +177,10 @@ impl Node {
             let admitted = if found.is_single_key {
                 member.admit_slot(guard, call.session, self.store.slot(route_key, args.at(1)))
             } else {
+                if found.row.has(flag::PART) {
+                    keyspace.release();
+                    return self.take_part(call, *args);
+                }
                 if found.row.group == Group::Pubsub
                     && let Some(relay) = &self.relay
                     && let Some(outcome) = relay.execute(call, found, *args)
@@ -193,6 +197,11 @@ impl Node {
         call.session.client.note_command(found.id);
         if let Some(start) = found.row.run.walk {
             keyspace.release();
+            if server.ledger.is_in_use()
+                && let Some(outcome) = locked::postpone(&self.server, call, found, *args)
+            {
+                return outcome;
+            }
             return self.walk(call, found, *args, start);
         }
         if found.row.run.wait.is_some() {
@@ -210,6 +219,10 @@ impl Node {
         let outcome = if needs_room && let Err(error) = server.timed(Event::EvictionCycle, room) {
             call.refuse(error);
             Outcome::Refused
+        } else if server.ledger.is_in_use()
+            && let Some(outcome) = locked::postpone(&self.server, call, found, *args)
+        {
+            outcome
         } else {
             run(call, keyspace, found, args)
         };

@@ -1,18 +1,21 @@
 //! Executes a transaction (EXEC) on a node.
 
-use super::blocking;
+use super::{blocking, locked};
+use crate::cluster::slot_of;
 use crate::command::{
-    self, Context, PredictedSession, REPEATED_BYTES_MAX, adds_elements, flag, freed_bytes,
+    self, Context, Found, PredictedSession, REPEATED_BYTES_MAX, adds_elements, flag, freed_bytes,
     hand_back, queued, stored_bytes,
 };
 use crate::resp::{Args, Error, Reply};
-use crate::server::{Call, Outcome, Queue, Server, Session};
+use crate::server::{Call, Outcome, Queue, Server};
 use crate::spec::{Group, Spec};
 use crate::state::Watching;
+use crate::state::ledger::Slots;
 use crate::stats::{Event, Timestamp, WorkerStats};
 use crate::store::{self, Keyspace, Store};
 use smallvec::SmallVec;
 use std::collections::HashMap;
+use std::sync::Arc;
 
 /// The error for the rest of a transaction whose reply has become too large.
 const NOT_EXECUTED: Error = Error::new(
@@ -20,8 +23,12 @@ const NOT_EXECUTED: Error = Error::new(
 );
 
 /// Locks the keys of a transaction and executes it, unless a watched key has changed. No shard may be locked yet.
-pub(super) fn execute(store: &Store, call: &mut Call<'_>, queue: &Queue) -> Outcome {
-    let (server, now, stats) = (call.server, call.now, call.stats);
+pub(super) fn execute(
+    (server, store): (&Arc<Server>, &Store),
+    call: &mut Call<'_>,
+    owned: Queue,
+) -> Outcome {
+    let (queue, now, stats) = (&owned, call.now, call.stats);
     let db = call.session.db();
     let watching = call.session.watching.take();
     let locked = if queued(queue).any(|(found, _)| found.row.lock.is_whole()) {
@@ -35,8 +42,25 @@ pub(super) fn execute(store: &Store, call: &mut Call<'_>, queue: &Queue) -> Outc
     let Ok(mut keyspace) = locked else {
         return call.reject_request(server.scripts.running.busy().aborting_exec());
     };
+    if server.ledger.is_in_use() {
+        match locked::must_wait(server, call, slots_of(queue, watching.as_deref())) {
+            Ok(false) => {}
+            Ok(true) => {
+                (call.session.queue, call.session.watching) = (Some(Box::new(owned)), watching);
+                return Outcome::Wait;
+            }
+            Err(error) => return call.reject_request(error.aborting_exec()),
+        }
+    }
+    let mut predicted = PredictedSession { db, proto: call.session.proto() };
+    let requests = queued(queue).map(|(found, args)| {
+        if let Some(follow) = found.row.run.follow {
+            follow(server, args, &mut predicted);
+        }
+        (predicted.db, (found, args))
+    });
     // This comes first, as it may evict a watched key.
-    let room = || make_room(server, call.session, queue, &mut keyspace);
+    let room = || make_room(server, requests, &mut keyspace);
     if let Err(error) = server.timed(Event::EvictionCycle, room) {
         return call.reject_request(Error::from(error).aborting_exec());
     }
@@ -64,6 +88,19 @@ pub(super) fn execute(store: &Store, call: &mut Call<'_>, queue: &Queue) -> Outc
         blocking::finish(&mut cx);
         Ok(())
     })
+}
+
+/// Returns the slots that a transaction must find unlocked. An empty one needs none: by it, a coordinator asks about
+/// watched keys that it has locked.
+fn slots_of(queue: &Queue, watching: Option<&Watching>) -> Slots {
+    let watched = watching.iter().flat_map(|watching| &watching.keys);
+    let watched = watched.filter(|_| !queue.commands.is_empty());
+    let mut slots: Slots = watched.map(|(_, key)| slot_of(key)).collect();
+    for (found, args) in queued(queue) {
+        let is_script = found.row.run.runs.is_some();
+        slots.add(&if is_script { Slots::All } else { locked::slots_of(found, args) });
+    }
+    slots
 }
 
 /// Executes the queued commands, and replies with the array of their replies.
@@ -116,22 +153,17 @@ fn execute_each(
 
 /// Makes room for what the commands of a transaction will write at most: their arguments, and how much a value may grow
 /// beyond those.
-fn make_room(
+pub(super) fn make_room<'a>(
     server: &Server,
-    session: &Session,
-    queue: &Queue,
+    requests: impl Iterator<Item = (u8, (Found, Args<'a>))>,
     keyspace: &mut Keyspace<'_>,
 ) -> Result<(), store::Error> {
-    let mut predicted = PredictedSession { db: session.db(), proto: session.proto() };
     let mut sizes = SmallVec::<[(usize, usize); 16]>::new();
     let mut growth = keyspace.has_large_shard().then(Growth::new);
     // What trimming will have freed, and later writes have not taken.
     let mut spare = 0;
-    for (found, args) in queued(queue) {
-        if let Some(follow) = found.row.run.follow {
-            follow(server, args, &mut predicted);
-        }
-        keyspace.db = predicted.db;
+    for (db, (found, args)) in requests {
+        keyspace.db = db;
         if found.row.has(flag::DENYOOM) {
             let beyond = found.row.run.growth.map_or(0, |growth| growth(server, keyspace, args));
             let stored = stored_bytes(found.row, args);

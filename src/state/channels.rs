@@ -316,6 +316,25 @@ impl Channels {
         find(&self.of(topic), name).map_or(0, |subscribers| subscribers.send(topic, body))
     }
 
+    /// Returns what publishing to a channel or shard channel would return.
+    pub(crate) fn receivers(
+        &self,
+        topic: Topic,
+        channel: &[u8],
+        matches: impl Fn(&[u8], &[u8]) -> bool,
+    ) -> u64 {
+        let exact = self.count(topic, channel);
+        let patterns = self.of(Topic::Pattern);
+        let matching = patterns
+            .iter()
+            .filter(|(pattern, _)| topic != Topic::Shard && matches(pattern, channel));
+        exact
+            + matching
+                .flat_map(|(_, subscribers)| subscribers.iter())
+                .map(|one| one.audience)
+                .sum::<u64>()
+    }
+
     /// Returns the number of subscribers.
     pub fn count(&self, topic: Topic, name: &[u8]) -> u64 {
         let all = self.of(topic);

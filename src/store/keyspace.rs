@@ -8,11 +8,13 @@ mod objects;
 mod room;
 mod scan;
 mod slots;
+mod stored;
 mod totals;
 mod walk;
 
 pub use locks::LockSet;
 pub use scan::SlotCursor;
+pub(crate) use stored::Stored;
 pub use walk::{RandomKey, Visited, Visitor};
 
 use super::access::{Access, Expiry, View};
@@ -54,6 +56,8 @@ pub struct Keyspace<'a> {
     pub admits_all: bool,
     /// Writes do not remove expired fields first, as records of the journal do that.
     pub(crate) keeps_expired_fields: bool,
+    /// Commands publish no events: they stand in for another one.
+    pub(crate) is_muted: bool,
     /// Set while a script or transaction runs.
     deferred: Option<Deferred>,
     /// The database that keys are looked up in.
@@ -86,6 +90,7 @@ impl<'a> Keyspace<'a> {
             has_skipped: false,
             admits_all: false,
             keeps_expired_fields: false,
+            is_muted: false,
             deferred: None,
             db,
             now,
@@ -444,7 +449,7 @@ impl<'a> Keyspace<'a> {
     /// Publishes an event of a key, if its class is enabled.
     #[inline]
     pub fn notify(&self, class: Classes, event: &str, key: &[u8]) {
-        if let Some(store) = self.store {
+        if let Some(store) = self.store.filter(|_| !self.is_muted) {
             store.events.notify(class, event, self.db, key);
         }
     }

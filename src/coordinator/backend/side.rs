@@ -45,13 +45,18 @@ impl<Tag, Interest> Side<Tag, Interest> {
 
     /// Queues a request for the next turn.
     pub(crate) fn send(&self, tag: Tag, words: &[&[u8]]) {
+        self.send_with(tag, |unsent| encode(unsent, words.iter().copied()));
+    }
+
+    /// Does the same with a request that `write` encodes.
+    pub(crate) fn send_with(&self, tag: Tag, write: impl FnOnce(&mut BytesMut)) {
         self.unanswered.borrow_mut().push_back(tag);
         let mut unsent = self.unsent.borrow_mut();
         if unsent.is_empty() {
             unsent.reserve(OUT_BYTES);
             self.wake();
         }
-        encode(&mut unsent, words.iter().copied());
+        write(&mut unsent);
     }
 
     /// Takes the tag of the request whose reply has just arrived.

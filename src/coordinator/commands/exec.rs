@@ -2,7 +2,7 @@
 //! own part of the queue. The connection retries it until there is a reply, and executes nothing else meanwhile.
 
 use super::{Retry, subscribing, watching};
-use crate::command::{Found, Runs, queued};
+use crate::command::{Found, Runs, flag, queued};
 use crate::coordinator::Coordinator;
 use crate::coordinator::backend::reply::NodeReply;
 use crate::coordinator::link::class::Class;
@@ -50,13 +50,30 @@ impl SentTransaction {
 impl Coordinator {
     /// Executes a queue, or continues to do so.
     pub(super) fn exec(&self, call: &mut Call<'_>, queue: Queue) -> Outcome {
+        if let Some(&Retry::Commit { since, ref result }) = Retry::of(call) {
+            let Some(result) = result.take() else {
+                call.session.queue = Some(Box::new(queue));
+                return Outcome::Wait;
+            };
+            *call.pending = None;
+            if queued(&queue).any(|(found, _)| !found.row.has(flag::WRITE)) {
+                self.router.forget_all();
+            }
+            return match result {
+                Ok(Some(executed)) => self.reply(call, &queue, executed, since),
+                Ok(None) => Self::cancel(call),
+                Err(error) => call.reject_request(error),
+            };
+        }
+        let spans_nodes = !queue.is_sent && self.spans_nodes(&queue, watching::lanes(call.session));
         // A client that has just received a large reply is expected to get another one.
         let bytes = queue.bytes.max(call.replies.borrow().recent());
         let class = Class::of_all(bytes, queued(&queue).map(|(found, _)| found));
         // Neither the connections that watch keys nor those that carry messages may overtake the client's requests on
         // the links.
         let overtakes = call.replies.borrow().waiting() > 0
-            && (watching::lanes(call.session).is_some()
+            && (spans_nodes
+                || watching::lanes(call.session).is_some()
                 || queued(&queue).any(|(found, _)| subscribing::concerns(found)));
         if overtakes || !Self::is_in_turn(call, class) {
             call.session.queue = Some(Box::new(queue));
@@ -65,6 +82,10 @@ impl Coordinator {
         if class == Class::Slow && self.learn(call, digests(&queue)) {
             call.session.queue = Some(Box::new(queue));
             return Outcome::Wait;
+        }
+        if spans_nodes {
+            let (since, result) = (call.started, self.transact_queue(call, &queue));
+            return hold(call, Queue { is_sent: true, ..queue }, Retry::Commit { since, result });
         }
         let since = match Retry::take(call) {
             Some(Retry::Nodes(underway)) => return self.go_on(call, queue, underway),
@@ -258,11 +279,19 @@ impl Coordinator {
         })
     }
 
-    /// Executes this server's own part if the nodes have executed theirs, and replies.
     fn finish(&self, call: &mut Call<'_>, queue: &Queue, underway: SentTransaction) -> Outcome {
+        self.reply(call, queue, (underway.transaction, underway.replies), underway.choice.started)
+    }
+
+    /// Executes this server's own part if the nodes have executed theirs, and replies.
+    fn reply(
+        &self,
+        call: &mut Call<'_>,
+        queue: &Queue,
+        (mut transaction, replies): (Transaction, Vec<NodeReply>),
+        since: Timestamp,
+    ) -> Outcome {
         call.session.watching = None;
-        let SentTransaction { choice, mut transaction, replies, .. } = underway;
-        let since = choice.started;
         let now = Timestamp::now();
         let of_command = |(found, args)| subscribing::named(call.session, found, args);
         let subscriptions: Vec<Subscription> = queued(queue).flat_map(of_command).collect();

@@ -18,6 +18,7 @@ use crate::coordinator::backend::reply::{MAY_HAVE_RUN, NodeReply, elements, enco
 use crate::resp::{Args, ArgsBuf, EXEC, Error, MULTI, Output, Proto};
 use crate::script::Digest;
 use crate::server::{Queue, Server, Session};
+use crate::state::Atomicity;
 use crate::stats::Timestamp;
 use bytes::Bytes;
 use std::collections::HashSet;
@@ -27,11 +28,12 @@ use std::sync::Arc;
 /// A queued command, and the origin of its reply.
 pub(crate) struct Step {
     pub(crate) found: Found,
-    proto: Proto,
-    origin: Origin,
+    pub(crate) proto: Proto,
+    pub(crate) origin: Origin,
 }
 
-enum Origin {
+/// Where the reply to a command comes from.
+pub(crate) enum Origin {
     /// Known in advance.
     Known(Bytes),
     /// Executed by this server.
@@ -40,12 +42,27 @@ enum Origin {
     Nodes { sources: Vec<Source>, join: Join, own: bool },
 }
 
+impl Origin {
+    /// Returns the reply to a command that this server takes no part in, given the nodes' replies to a commit.
+    pub(crate) fn reply(self, proto: Proto, replies: &[Bytes]) -> Bytes {
+        match self {
+            Origin::Known(reply) => reply,
+            Origin::Local => encode_error(&Error::CLUSTER_DOWN),
+            Origin::Nodes { mut sources, join, .. } => {
+                let parsed =
+                    replies.iter().map(|reply| (reply, elements(reply).unwrap_or_default()));
+                Replies(parsed.collect()).merge(&mut sources, &join, proto)
+            }
+        }
+    }
+}
+
 /// An element of a node's reply.
-struct Source {
+pub(crate) struct Source {
     /// The index of the part.
-    part: usize,
-    element: usize,
-    keys: Vec<u32>,
+    pub(crate) part: usize,
+    pub(crate) element: usize,
+    pub(crate) keys: Vec<u32>,
 }
 
 /// The commands for one node.
@@ -151,7 +168,10 @@ pub(crate) fn plan(
         }
         is_flushed |= found.row.has(flag::FORGETS_SCRIPTS);
         // The values would not be read atomically from several nodes, and which slots share a node can change.
-        if found.row.route == Route::Combine && one_slot(found, args) == Err(Error::CROSS_SLOT) {
+        if found.row.route == Route::Combine
+            && server.atomicity() == Atomicity::Node
+            && one_slot(found, args) == Err(Error::CROSS_SLOT)
+        {
             return Err(apart());
         }
         let origin = match plan(found, db, args) {
@@ -206,6 +226,11 @@ pub(crate) fn plan(
 }
 
 impl Transaction {
+    /// Creates one that all its nodes have committed.
+    pub(crate) fn committed(steps: Vec<Step>, table: Arc<SlotTable>) -> Self {
+        Transaction { steps, nodes: Vec::new(), table }
+    }
+
     /// Returns the table by which it was planned.
     pub(crate) fn table(&self) -> &SlotTable {
         &self.table
@@ -277,11 +302,7 @@ impl Transaction {
                     let own = if *own { here.execute(number, found) } else { Ok(Bytes::new()) };
                     own.map(|own| {
                         join.set_own(own, None);
-                        let parts: Vec<NodeReply> =
-                            sources.iter().map(|source| replies.element(source)).collect();
-                        let keys =
-                            sources.iter_mut().map(|source| std::mem::take(&mut source.keys));
-                        merged(join, *proto, &keys.collect::<Vec<_>>(), &parts)
+                        replies.merge(sources, join, *proto)
                     })
                 }
             };
@@ -323,6 +344,12 @@ pub(crate) fn refusal(reply: &NodeReply, reason: &[u8]) -> NodeReply {
 struct Replies<'a>(Vec<(&'a Bytes, Vec<Range<usize>>)>);
 
 impl Replies<'_> {
+    fn merge(&self, sources: &mut [Source], join: &Join, proto: Proto) -> Bytes {
+        let parts: Vec<NodeReply> = sources.iter().map(|source| self.element(source)).collect();
+        let keys = sources.iter_mut().map(|source| std::mem::take(&mut source.keys));
+        merged(join, proto, &keys.collect::<Vec<_>>(), &parts)
+    }
+
     fn element(&self, source: &Source) -> NodeReply {
         let found = self.0.get(source.part);
         let element = found

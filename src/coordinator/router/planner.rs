@@ -9,6 +9,7 @@ use crate::coordinator::link::class::Class;
 use crate::coordinator::plan::merge::{Join, ListedNode};
 use crate::coordinator::plan::{self, Part, Planned, Stop, latency};
 use crate::resp::{Args, Error};
+use crate::state::Atomicity;
 
 impl Router {
     /// Plans a request for links of a class, without executing anything.
@@ -60,7 +61,16 @@ impl Router {
                 Ok(slot) => {
                     Planned::Parts(vec![Part::whole(node_of(slot)?, db, args)], Join::Whole)
                 }
-                Err(error) => plan::apart(node_of, db, found, args, error)?,
+                Err(error) => {
+                    let may_cross =
+                        error == Error::CROSS_SLOT && self.server.atomicity() != Atomicity::Node;
+                    match if may_cross { self.only_node(found, args)? } else { None } {
+                        Some(node) => {
+                            Planned::Parts(vec![Part::whole(node, db, args)], Join::Whole)
+                        }
+                        None => plan::apart(node_of, db, found, args, error)?,
+                    }
+                }
             },
             Route::Split(merge) => {
                 plan::split(table.nodes().len(), node_of, db, found, args, merge)?
@@ -110,6 +120,19 @@ impl Router {
         }
         check_nodes(&routes, class, &planned)?;
         Ok(planned)
+    }
+
+    /// Returns the node of a request's keys, unless they are on several.
+    pub(crate) fn only_node(&self, found: Found, args: Args<'_>) -> Result<Option<usize>, Stop> {
+        let routes = self.routes();
+        let mut slots = found.row.keys.positions(args).map(|at| slot_of(args.at(at)));
+        let first = self.node_of(&routes, slots.next().unwrap_or(0))?;
+        for slot in slots {
+            if self.node_of(&routes, slot)? != first {
+                return Ok(None);
+            }
+        }
+        Ok(Some(first))
     }
 
     /// Returns the nodes that are down, according to the authority or to the links.

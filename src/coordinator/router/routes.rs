@@ -5,8 +5,10 @@ use crate::coordinator::backend::control::Control;
 use crate::coordinator::backend::lane_pool::LanePool;
 use crate::coordinator::link::Link;
 use crate::coordinator::link::class::Class;
+use crate::coordinator::link::parts::PartsLink;
 use crate::coordinator::link::tracker::Tracker;
 use crate::coordinator::link::wakeups::Wakeups;
+use crate::coordinator::plan::Stop;
 use crate::resp::{Error, Proto};
 use crate::stats::Timestamp;
 use std::collections::HashMap;
@@ -31,6 +33,8 @@ struct Links {
     wakeups: Rc<Wakeups>,
     /// Unused connections for clients that need their own.
     lane_pool: Rc<LanePool>,
+    /// Carries transactions across nodes.
+    parts: Rc<PartsLink>,
 }
 
 impl Links {
@@ -101,7 +105,8 @@ impl Routes {
                     None => of(class),
                 });
                 let wakeups = Wakeups::new(control.clone());
-                Links { fast, slow, large, wakeups, lane_pool: Rc::default() }
+                let parts = PartsLink::new(control.clone());
+                Links { fast, slow, large, wakeups, lane_pool: Rc::default(), parts }
             };
             let links = links.remove(&key).unwrap_or_else(new);
             for link in links.all() {
@@ -168,6 +173,15 @@ impl Routes {
     /// Returns the unused connections to a node for clients that need their own.
     pub(crate) fn lane_pool(&self, node: usize) -> &Rc<LanePool> {
         &self.links[node].lane_pool
+    }
+
+    /// Returns the link for transactions to a node, which may have left the table.
+    pub(crate) fn parts_link(&self, id: NodeId) -> Result<Rc<PartsLink>, Stop> {
+        let node = (0..self.links.len()).find(|&node| self.table.node(node).id == Some(id));
+        match node.ok_or(Stop::Wait)? {
+            node if self.is_up(node) => Ok(self.links[node].parts.clone()),
+            _ => Err(Stop::Fail(Error::CLUSTER_DOWN)),
+        }
     }
 
     /// Returns the link to a node.

@@ -73,7 +73,7 @@ impl Keyspace<'_> {
     }
 
     /// Removes a key. Returns its value and its expiry time, or 0.
-    fn take_entry(&mut self, key: &[u8]) -> Option<(Taken, u64)> {
+    pub(super) fn take_entry(&mut self, key: &[u8]) -> Option<(Taken, u64)> {
         let (store, hash, db, now) = self.prepare(key);
         let shard = self.shard(hash);
         let handle = shard.find(hash, db, key, now, &store.budget)?;

@@ -1,0 +1,160 @@
+//! How the nodes of a prepared transaction agree on its outcome without its coordinator. No I/O and no clock.
+//!
+//! A coordinator commits only when all parties have prepared. A party that loses it asks the others, through the
+//! authority. The outcome is commit if any of them has committed, and otherwise abort. The rules:
+//!
+//! 1. *seal*: a party that asks, or was asked, takes no commit from the coordinator any more. One that has not
+//!    prepared yet never will.
+//! 2. *all*: a party aborts only when each other one has answered or is lost: the table has removed it, or it has
+//!    restarted.
+//! 3. *ignore*: a question names the lost parties, and whoever gets it ignores their answers from then on.
+//! 4. *round*: an answer counts towards an abort only if its question named all parties that are now known as lost.
+//! 5. *remember*: a party remembers its commit until no other one is prepared.
+//! 6. *stay*: until then it hands none of the transaction's slots over, so the part of a lost party is really gone.
+//!
+//! So the first survivor to commit after a complete round would have had to hear of it from another survivor. That is why
+//! no verdict needs to be stored.
+
+use super::table::{Epoch, NodeId};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+
+/// A node in a transaction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Party {
+    pub(crate) node: NodeId,
+    /// Random for each start of the node.
+    pub(crate) run: u64,
+    /// The node's number for the coordinator's connection.
+    pub(crate) link: u64,
+}
+
+impl Party {
+    /// The length of an encoded party.
+    pub(crate) const BYTES: usize = 36;
+
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        [&self.node.0[..], &self.run.to_le_bytes(), &self.link.to_le_bytes()].concat()
+    }
+
+    pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
+        let (node, rest) = bytes.split_first_chunk()?;
+        let (run, link) = rest.split_first_chunk()?;
+        let [run, link] = [*run, link.try_into().ok()?].map(u64::from_le_bytes);
+        Some(Party { node: NodeId(*node), run, link })
+    }
+}
+
+/// What a party says of a transaction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Stage {
+    /// It has ended there, or will never be prepared.
+    Absent,
+    Prepared,
+    Committed,
+    /// The node has restarted.
+    Lost,
+}
+
+/// A question to another party, or its answer. It may be lost, duplicated or delayed.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Inquiry {
+    pub(crate) transaction: u64,
+    pub(crate) asker: NodeId,
+    pub(crate) asked: Party,
+    pub(crate) lost: BTreeSet<NodeId>,
+    pub(crate) answer: Option<Stage>,
+}
+
+impl Inquiry {
+    pub(crate) fn recipient(&self) -> NodeId {
+        if self.answer.is_some() { self.asker } else { self.asked.node }
+    }
+}
+
+/// A transaction at one of its parties, from its preparation until it may be forgotten.
+#[derive(Clone, Debug)]
+pub(crate) struct Commit {
+    /// A table that no party has joined after.
+    epoch: Epoch,
+    others: Vec<Party>,
+    lost: BTreeSet<NodeId>,
+    /// The others that need not be asked again.
+    cleared: BTreeSet<NodeId>,
+    is_sealed: bool,
+    is_committed: bool,
+}
+
+impl Commit {
+    pub(crate) fn prepare(epoch: Epoch, others: Vec<Party>) -> Self {
+        let (lost, cleared) = Default::default();
+        Commit { epoch, others, lost, cleared, is_sealed: false, is_committed: false }
+    }
+
+    pub(crate) fn is_committed(&self) -> bool {
+        self.is_committed
+    }
+
+    /// Takes the coordinator's commit. Returns false if it comes too late.
+    pub(crate) fn commit(&mut self) -> bool {
+        self.is_committed |= !self.is_sealed;
+        !self.is_sealed
+    }
+
+    /// Goes on without the coordinator.
+    pub(crate) fn seal(&mut self) {
+        self.is_sealed = true;
+    }
+
+    /// Takes the members of a table.
+    pub(crate) fn follow(&mut self, epoch: Epoch, is_member: impl Fn(NodeId) -> bool) {
+        if epoch >= self.epoch {
+            let gone = self.others.iter().map(|party| party.node).filter(|&node| !is_member(node));
+            self.lose(gone.collect::<Vec<_>>());
+        }
+    }
+
+    fn lose(&mut self, nodes: impl IntoIterator<Item = NodeId>) {
+        for node in nodes {
+            if self.lost.insert(node) {
+                self.cleared.clear();
+            }
+        }
+    }
+
+    fn awaited(&self) -> impl Iterator<Item = &Party> {
+        let is_done = |node| self.lost.contains(node) || self.cleared.contains(node);
+        self.others.iter().filter(move |party| !is_done(&party.node))
+    }
+
+    /// Returns the questions that have no sufficient answer yet.
+    pub(crate) fn questions(&self, transaction: u64, asker: NodeId) -> Vec<Inquiry> {
+        let ask =
+            |&asked| Inquiry { transaction, asker, asked, lost: self.lost.clone(), answer: None };
+        self.awaited().filter(|_| self.is_sealed).map(ask).collect()
+    }
+
+    pub(crate) fn asked(&mut self, question: &Inquiry) -> Stage {
+        self.seal();
+        self.lose(question.lost.iter().copied());
+        if self.is_committed { Stage::Committed } else { Stage::Prepared }
+    }
+
+    pub(crate) fn answered(&mut self, Inquiry { asked, lost, answer, .. }: &Inquiry) {
+        match answer {
+            _ if self.lost.contains(&asked.node) => {}
+            Some(Stage::Lost) => self.lose([asked.node]),
+            Some(Stage::Committed) if !self.is_committed => {
+                (self.is_committed, self.cleared) = (true, [asked.node].into());
+            }
+            Some(Stage::Prepared) if self.is_committed => {}
+            Some(_) if *lost == self.lost => _ = self.cleared.insert(asked.node),
+            _ => {}
+        }
+    }
+
+    /// Returns whether it may be forgotten. Unless it is committed, that aborts it.
+    pub(crate) fn is_settled(&self) -> bool {
+        self.is_sealed && self.awaited().next().is_none()
+    }
+}

@@ -1,0 +1,61 @@
+//! Executes any command but a script within a transaction across nodes.
+
+use super::across;
+use crate::command::{Found, Lock, Route};
+use crate::coordinator::backend::reply::encode_error;
+use crate::coordinator::link::class::Class;
+use crate::coordinator::plan::merge::merged;
+use crate::coordinator::plan::transaction::{Origin, Source};
+use crate::coordinator::plan::{Planned, Stop};
+use crate::coordinator::router::txn::{Halt, Mode, Txn, When, slots_of};
+use crate::resp::{Args, Error};
+
+/// Adds a command to a transaction. Returns where its reply comes from: with [`When::Now`], not from the commit.
+pub(super) async fn submit(
+    txn: &mut Txn,
+    (found, args): (Found, Args<'_>),
+    mode: Mode<'_>,
+    when: When,
+) -> Result<Origin, Halt> {
+    let epoch = txn.router.routes().table().epoch();
+    txn.lock(slots_of(found, args)).await?;
+    if epoch != txn.router.routes().table().epoch() {
+        return Err(Halt::Again);
+    }
+    let is_joint = match found.row.route {
+        // SORT may read keys that it does not name.
+        Route::OneSlot if found.row.lock == Lock::All => true,
+        Route::OneSlot | Route::Combine => txn.router.only_node(found, args)?.is_none(),
+        _ => false,
+    };
+    let planned = match is_joint {
+        true => Err(Stop::Fail(Error::CROSS_SLOT)),
+        false => txn.router.plan(Class::Fast, found, mode.db, args),
+    };
+    let (parts, join) = match planned {
+        Ok(Planned::Parts(parts, join)) => (parts, join),
+        Ok(Planned::Here(reply)) => return Ok(Origin::Known(reply)),
+        Ok(Planned::Local) => return Ok(Origin::Local),
+        Err(Stop::Fail(error)) if error == Error::CROSS_SLOT => {
+            return Box::pin(across::execute(txn, (found, args), mode)).await.map(Origin::Known);
+        }
+        Err(Stop::Fail(error)) if error != Error::CLUSTER_DOWN => {
+            return Ok(Origin::Known(encode_error(&error)));
+        }
+        Err(stop) => return Err(stop.into()),
+    };
+    let parts: Vec<_> = parts.into_iter().map(|part| (txn.id_of(part.node), part)).collect();
+    let mut sources = Vec::with_capacity(parts.len());
+    for (node, mut share) in parts {
+        let (request, mode) = (share.request.as_bytes(), Mode { db: share.db, ..mode });
+        let (part, element) = txn.send_part((node, found), request, mode, when).await?;
+        sources.push(Source { part, element, keys: share.keys });
+    }
+    if when == When::AtCommit {
+        let own = matches!(found.row.route, Route::LocalAndNodes(_));
+        return Ok(Origin::Nodes { sources, join, own });
+    }
+    let replies: Vec<_> = txn.replies().await?.into_iter().map(Ok).collect();
+    let keys: Vec<_> = sources.into_iter().map(|source| source.keys).collect();
+    Ok(Origin::Known(merged(&join, mode.proto, &keys, &replies)))
+}

@@ -1,0 +1,136 @@
+//! EXEC in a transaction across nodes. This server executes its own commands of the queue after the commit.
+
+use super::{command, script};
+use crate::cluster::slot_of;
+use crate::command::{PredictedSession, Route, queued};
+use crate::coordinator::Coordinator;
+use crate::coordinator::backend::reply::{MAY_HAVE_RUN, NodeReply};
+use crate::coordinator::plan::needs_others;
+use crate::coordinator::plan::transaction::{Step, Transaction};
+use crate::coordinator::router::lane::{Lanes, answer};
+use crate::coordinator::router::txn::{Halt, Mode, Txn, When, concerns_all, slots_of};
+use crate::resp::{EXEC, Error, MULTI};
+use crate::server::{Call, Client, Queue};
+use crate::state::Atomicity;
+use crate::state::ledger::Slots;
+use std::cell::Cell;
+use std::rc::Rc;
+use std::sync::Arc;
+
+/// A committed queue, with the replies of its nodes. `None` if a watched key has changed.
+type Executed = Option<(Transaction, Vec<NodeReply>)>;
+
+/// Where the result of an EXEC arrives. Its client is woken then.
+pub(crate) type Awaited = Rc<Cell<Option<Result<Executed, Error>>>>;
+
+/// An EXEC that outlives its connection.
+struct Exec {
+    client: Arc<Client>,
+    session: PredictedSession,
+    queue: Queue,
+    /// The slots of its commands and of the watched keys.
+    slots: Slots,
+    lanes: Option<Box<Lanes>>,
+    /// The nodes have been asked about the watched keys, which ends the watch.
+    is_checked: bool,
+}
+
+impl Coordinator {
+    /// Returns whether a queue may need more than one node.
+    pub(crate) fn spans_nodes(&self, queue: &Queue, lanes: Option<&Lanes>) -> bool {
+        if self.router.server().atomicity() == Atomicity::Node {
+            return false;
+        }
+        let (routes, mut first) = (self.router.routes(), None);
+        let is_shared = routes.table().nodes().len() > 1;
+        // A slot without an owner makes the transaction wait in any case.
+        let mut is_second =
+            |node: Option<usize>| node.is_some_and(|node| *first.get_or_insert(node) != node);
+        lanes.is_some_and(|lanes| lanes.lanes.iter().any(|lane| is_second(Some(lane.node))))
+            || queued(queue).any(|(found, args)| {
+                let channel = (found.row.route == Route::Channel).then_some(1);
+                let mut names = found.row.keys.positions(args).chain(channel);
+                (is_shared && (found.row.run.runs.is_some() || concerns_all(found)))
+                    || needs_others(found, args)
+                    || names.any(|at| is_second(routes.owner(slot_of(args.at(at)))))
+            })
+    }
+
+    /// Starts to execute a queue.
+    pub(crate) fn transact_queue(&self, call: &mut Call<'_>, queue: &Queue) -> Awaited {
+        let watched = call.session.watching.iter().flat_map(|watching| &watching.keys);
+        let mut slots: Slots = watched.map(|(_, key)| slot_of(key)).collect();
+        queued(queue).for_each(|(found, args)| slots.add(&slots_of(found, args)));
+        let lanes = call.session.watching.as_mut().and_then(|watching| watching.lanes.take());
+        let mut exec = Exec {
+            client: call.session.client.clone(),
+            session: PredictedSession { db: call.session.db(), proto: call.session.proto() },
+            queue: Queue { commands: queue.commands.clone(), ..Queue::default() },
+            slots,
+            lanes: lanes.and_then(|lanes| lanes.downcast().ok()),
+            is_checked: false,
+        };
+        let (txn, awaited) = (Txn::new(&self.router, call.session.is_quiet), Awaited::default());
+        let result = awaited.clone();
+        tokio::task::spawn_local(async move {
+            let executed = txn.complete(async |txn| exec.attempt(txn).await).await;
+            result.set(Some(executed.map_err(failure)));
+            exec.client.wake();
+        });
+        awaited
+    }
+}
+
+/// Returns the reply to an EXEC that has failed.
+fn failure(error: Error) -> Error {
+    let is_plain = matches!(error.code(), "CLUSTERDOWN" | "TRYAGAIN");
+    if is_plain || error.text().ends_with(MAY_HAVE_RUN) { error } else { error.aborting_exec() }
+}
+
+impl Exec {
+    async fn attempt(&mut self, txn: &mut Txn) -> Result<Executed, Halt> {
+        if !self.is_watching(txn) {
+            return Ok(None);
+        }
+        txn.lock(self.slots.clone()).await?;
+        let (mut session, mut steps) =
+            (self.session, Vec::with_capacity(self.queue.commands.len()));
+        for (found, args) in queued(&self.queue) {
+            let mode = Mode { db: session.db, proto: session.proto, events: "" };
+            if let Some(follow) = found.row.run.follow {
+                follow(txn.router.server(), args, &mut session);
+            }
+            let origin = match found.row.run.runs {
+                Some(_) => script::run(txn, &self.client, (found, args), mode).await?,
+                None => command::submit(txn, (found, args), mode, When::AtCommit).await?,
+            };
+            steps.push(Step { found, proto: mode.proto, origin });
+        }
+        txn.prepare().await?;
+        if !self.is_watching(txn) || self.has_changed().await {
+            return Ok(None);
+        }
+        let replies = txn.commit().await?.into_iter().map(Ok).collect();
+        Ok(Some((Transaction::committed(steps, txn.router.routes().shared_table()), replies)))
+    }
+
+    /// Returns false if the nodes cannot tell any more whether a watched key has changed.
+    fn is_watching(&self, txn: &Txn) -> bool {
+        let epoch = txn.router.routes().table().epoch();
+        self.lanes.as_ref().is_none_or(|lanes| lanes.epoch == epoch && !self.is_checked)
+    }
+
+    /// Asks about the watched keys, which are locked by now. An empty transaction does not wait for locks.
+    async fn has_changed(&mut self) -> bool {
+        let Some(lanes) = &self.lanes else { return false };
+        let (PredictedSession { db, proto }, request) = (self.session, [MULTI, EXEC].concat());
+        let asked: Vec<_> =
+            lanes.lanes.iter().map(|lane| lane.ask(proto, db, &request, 2)).collect();
+        self.is_checked = true;
+        let mut has_changed = false;
+        for reply in asked {
+            has_changed |= !answer(reply).await.is_ok_and(|reply| reply == "*0\r\n");
+        }
+        has_changed
+    }
+}

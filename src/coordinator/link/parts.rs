@@ -1,0 +1,217 @@
+//! The link on which a worker's transactions across nodes reach a node (`node/parts.rs`). The other links pause at a
+//! locked key, so a commit must not be behind them.
+//!
+//! If its connection ends, the node aborts or seals the parts that came on it.
+
+use crate::cluster::Epoch;
+use crate::cluster::commit::Party;
+use crate::coordinator::backend::control::Control;
+use crate::coordinator::backend::dial::no_room;
+use crate::coordinator::backend::handshake::{Opening, connect};
+use crate::coordinator::backend::reply::{first_line, int, is_busy, text};
+use crate::coordinator::backend::side::Side;
+use crate::coordinator::backend::socket::Socket;
+use crate::resp::{Error, Proto, encode, parse_int, put_bulk, put_header};
+use crate::server::descriptors::Purpose;
+use crate::state::ledger::ABORTED;
+use anyhow::{Result, bail};
+use bytes::{Bytes, BytesMut};
+use std::cell::{Cell, RefCell};
+use std::collections::HashMap;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use tokio::sync::{Notify, OnceCell};
+
+/// Collects the replies to one attempt of a transaction.
+pub(crate) struct Inbox {
+    pub(crate) id: u64,
+    missing: Cell<usize>,
+    replies: RefCell<Vec<Bytes>>,
+    /// The first one.
+    refusal: RefCell<Option<Error>>,
+    changed: Notify,
+}
+
+impl Inbox {
+    pub(crate) fn new() -> Rc<Self> {
+        let (missing, replies, refusal, changed) = Default::default();
+        let id = fastrand::i64(0..).unsigned_abs();
+        Rc::new(Inbox { id, missing, replies, refusal, changed })
+    }
+
+    /// Waits for all replies, or the first refusal. Returns those that were to be kept, in the order of the requests.
+    pub(crate) async fn replies(&self) -> Result<Vec<Bytes>, Error> {
+        while self.missing.get() > 0 && self.refusal.borrow().is_none() {
+            self.changed.notified().await;
+        }
+        self.refusal.borrow().clone().map_or_else(|| Ok(self.replies.take()), Err)
+    }
+
+    fn fill(&self, place: Option<usize>, reply: Result<Bytes, Error>) {
+        self.missing.update(|missing| missing - 1);
+        if self.missing.get() == 0 || reply.is_err() {
+            self.changed.notify_one();
+        }
+        match (reply, place) {
+            (Ok(reply), Some(place)) => self.replies.borrow_mut()[place] = reply,
+            (Ok(_), None) => {}
+            (Err(error), _) => _ = self.refusal.borrow_mut().get_or_insert(error),
+        }
+    }
+}
+
+fn refusal(reply: &[u8]) -> Option<Error> {
+    Some(Error::from_parts(&[reply.strip_prefix(b"-")?.trim_ascii_end()]))
+}
+
+/// A connection of the link.
+pub(crate) struct Line {
+    pub(crate) party: Party,
+    side: Side<(Rc<Inbox>, Option<usize>), ()>,
+    /// The transactions that wait for locks.
+    waiting: RefCell<HashMap<u64, Rc<Inbox>>>,
+    is_closed: Cell<bool>,
+}
+
+impl Line {
+    /// Sends a verb with its arguments, followed by those of an encoded command, if that is not empty.
+    pub(crate) fn send(&self, inbox: &Rc<Inbox>, words: &[&[u8]], command: &[u8], keeps: bool) {
+        inbox.missing.update(|missing| missing + 1);
+        if self.is_closed.get() {
+            return inbox.fill(None, Err(ABORTED));
+        }
+        let mut replies = inbox.replies.borrow_mut();
+        let place = keeps.then_some(replies.len());
+        replies.extend(keeps.then(Bytes::new));
+        let head =
+            first_line(command).and_then(|(line, end)| Some((parse_int(line.get(1..)?)?, end)));
+        let (count, start) = head.unwrap_or_default();
+        self.side.send_with((inbox.clone(), place), |out| {
+            put_header(out, b'*', 3 + words.len() + count as usize);
+            out.extend_from_slice(b"$6\r\nLARDER\r\n$3\r\nTXN\r\n");
+            put_bulk(out, itoa::Buffer::new().format(inbox.id).as_bytes());
+            words.iter().for_each(|word| put_bulk(out, word));
+            out.extend_from_slice(&command[start..]);
+        });
+    }
+
+    async fn serve(self: Rc<Self>, mut socket: Socket, term: u64) {
+        let node = &self.side.control.addr;
+        tokio::select! {
+            ended = self.converse(&mut socket) => tracing::debug!(node, ?ended, "a link for transactions has ended"),
+            _ = self.side.control.given_up(term) => {}
+        }
+        self.is_closed.set(true);
+        let unanswered = std::iter::from_fn(|| self.side.answered()).map(|(inbox, _)| inbox);
+        for inbox in unanswered.chain(self.waiting.take().into_values()) {
+            inbox.fill(None, Err(ABORTED));
+        }
+        self.side.clear();
+    }
+
+    async fn converse(&self, socket: &mut Socket) -> Result<()> {
+        while !self.is_closed.get() {
+            self.side.turn(socket, drop).await?;
+            while let Some(reply) = socket.take()? {
+                if reply.len() > 1 << 20 {
+                    socket.shrink();
+                }
+                self.take(reply.freeze())?;
+            }
+        }
+        Ok(())
+    }
+
+    fn take(&self, reply: Bytes) -> Result<()> {
+        if let Some(id) = reply.strip_prefix(b">1\r\n").and_then(int) {
+            if let Some(inbox) = self.waiting.borrow_mut().remove(&id.unsigned_abs()) {
+                inbox.fill(None, Ok(reply));
+            }
+            return Ok(());
+        }
+        let Some((inbox, place)) = self.side.answered() else { bail!("a reply without a request") };
+        if reply == "+WAIT\r\n" {
+            self.waiting.borrow_mut().insert(inbox.id, inbox);
+            return Ok(());
+        }
+        let is_unread = is_busy(&reply) && reply.windows(8).any(|word| word == b"SHUTDOWN");
+        inbox.fill(place, refusal(&reply).map_or(Ok(reply), Err));
+        if is_unread {
+            // It would refuse END, too.
+            bail!("the node is busy with a script");
+        }
+        Ok(())
+    }
+}
+
+type Attempt = OnceCell<Result<Rc<Line>, Error>>;
+
+/// The link to a node. It connects on demand.
+pub(crate) struct PartsLink {
+    control: Arc<Control>,
+    number: u64,
+    current: RefCell<Rc<Attempt>>,
+}
+
+impl PartsLink {
+    pub(crate) fn new(control: Arc<Control>) -> Rc<Self> {
+        static NUMBER: AtomicU64 = AtomicU64::new(0);
+        let number = NUMBER.fetch_add(1, Relaxed);
+        Rc::new(PartsLink { control, number, current: RefCell::default() })
+    }
+
+    /// Returns its connection. Those who ask at the same time share one attempt to connect.
+    pub(crate) async fn line(&self, epoch: Epoch) -> Result<Rc<Line>, Error> {
+        let mut attempt = self.current.borrow().clone();
+        match attempt.get() {
+            Some(Ok(line)) if !line.is_closed.get() => return Ok(line.clone()),
+            Some(_) => {
+                attempt = Rc::default();
+                self.current.replace(attempt.clone());
+            }
+            None => {}
+        }
+        attempt.get_or_init(|| Box::pin(self.open(epoch))).await.clone()
+    }
+
+    async fn open(&self, epoch: Epoch) -> Result<Rc<Line>, Error> {
+        let control = &self.control;
+        let opening = Opening {
+            node: control.node(),
+            proto: Proto::Resp2,
+            settings: &control.settings,
+            coordinator: control.name(),
+            link: &format!("transactions-{}", self.number),
+            purpose: Purpose::Shared,
+            unconfirmed_max: control.unconfirmed_max(),
+            tracking: None,
+        };
+        let connecting = async {
+            let (stream, backend) = connect(&opening, control.up(), || epoch).await?;
+            let (mut socket, mut request) = (Socket::new(stream), BytesMut::new());
+            encode(&mut request, [&b"LARDER"[..], b"TXN", b"0", b"OPEN"].into_iter());
+            socket.send(&request).await?;
+            Ok((socket.replies(1).await?.swap_remove(0), socket, backend.term))
+        };
+        let (reply, socket, term) = control.connect_in_time(connecting).await.map_err(|error| {
+            tracing::debug!(node = control.addr, "cannot connect for transactions: {error:#}");
+            no_room(&error, &control.addr).unwrap_or(Error::CLUSTER_DOWN)
+        })?;
+        let party = text(&reply).and_then(Party::decode);
+        let party = party.ok_or_else(|| refusal(&reply).unwrap_or(Error::CLUSTER_DOWN))?;
+        let (side, (waiting, is_closed)) = (Side::new(control.clone()), Default::default());
+        let line = Rc::new(Line { party, side, waiting, is_closed });
+        tokio::task::spawn_local(line.clone().serve(socket, term));
+        Ok(line)
+    }
+}
+
+impl Drop for PartsLink {
+    fn drop(&mut self) {
+        if let Some(Ok(line)) = self.current.get_mut().get() {
+            line.is_closed.set(true);
+            line.side.wake();
+        }
+    }
+}

@@ -1,0 +1,355 @@
+//! A transaction across nodes, at its coordinator: locks on slots, and two-phase commit.
+//!
+//! Its first attempt takes locks as it needs them, and never waits for one. After a conflict it gives all up, and takes
+//! those that it has needed so far node by node, in the order of their ids. Only then does it wait, so there is no
+//! deadlock. If it keeps meeting others at new keys, it locks whole nodes.
+//!
+//! While it holds locks, it must not wait for anything on the shared links.
+
+use super::Router;
+use crate::cluster::{NodeId, slot_of};
+use crate::command::{Found, REPEATED_BYTES_MAX, Route, flag, lookup};
+use crate::config::Id;
+use crate::coordinator::backend::reply::MAY_HAVE_RUN;
+use crate::coordinator::link::parts::{Inbox, Line};
+use crate::coordinator::plan::{Part, Stop};
+use crate::resp::{Args, Error, Proto};
+use crate::server::sleep;
+use crate::state::ledger::{ABORTED, CONFLICT, Slots};
+use bytes::Bytes;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::{Duration, Instant};
+
+/// After this many conflicts, a transaction locks whole nodes.
+const CONFLICTS_MAX: u32 = 8;
+/// Pause before another attempt, unless a table arrives.
+const PAUSE: Duration = Duration::from_millis(10);
+/// Replies up to this size, in bytes, are accepted whatever `maxmemory-clients` is.
+const REPLY_MAX_MIN: u64 = 1 << 20;
+
+/// Why an attempt ends.
+#[derive(Debug)]
+pub(crate) enum Halt {
+    /// Another transaction has a slot.
+    Conflict,
+    /// A slot is moving, or a node has given the attempt up.
+    Again,
+    /// The client gets this error.
+    Fail(Error),
+}
+
+impl From<Error> for Halt {
+    fn from(error: Error) -> Self {
+        match error {
+            _ if error == CONFLICT => Halt::Conflict,
+            _ if error == ABORTED => Halt::Again,
+            _ => Halt::Fail(error),
+        }
+    }
+}
+
+impl From<Stop> for Halt {
+    fn from(stop: Stop) -> Self {
+        match stop {
+            Stop::Wait => Halt::Again,
+            Stop::Fail(error) => Halt::Fail(error),
+        }
+    }
+}
+
+/// How a node executes a command.
+#[derive(Clone, Copy)]
+pub(crate) struct Mode<'a> {
+    pub(crate) db: u8,
+    pub(crate) proto: Proto,
+    /// See [`Step::events`](crate::state::ledger::Step::events).
+    pub(crate) events: &'a str,
+}
+
+/// When the reply to a command is needed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum When {
+    /// From [`Txn::replies`]. The node has to draft it.
+    Now,
+    /// From [`Txn::commit`], if at all.
+    AtCommit,
+}
+
+/// A node of an attempt.
+struct Participant {
+    line: Rc<Line>,
+    slots: Slots,
+    /// The number of replies that its commit will have.
+    queued: usize,
+}
+
+/// A transaction. Dropping it aborts it.
+pub(crate) struct Txn {
+    pub(crate) router: Rc<Router>,
+    is_quiet: bool,
+    /// A node whose memory is full refuses it, if it may need more there.
+    pub(crate) needs_room: bool,
+    inbox: Rc<Inbox>,
+    participants: Vec<Participant>,
+    writes: bool,
+    is_prepared: bool,
+    is_committing: bool,
+    /// The slots that its attempts have needed.
+    wanted: Slots,
+    conflicts: u32,
+    /// How long it has waited for tables.
+    waited: Duration,
+}
+
+impl Txn {
+    pub(crate) fn new(router: &Rc<Router>, is_quiet: bool) -> Self {
+        Txn {
+            router: router.shared(),
+            is_quiet,
+            needs_room: true,
+            inbox: Inbox::new(),
+            participants: Vec::new(),
+            writes: false,
+            is_prepared: false,
+            is_committing: false,
+            wanted: Slots::NONE,
+            conflicts: 0,
+            waited: Duration::ZERO,
+        }
+    }
+
+    /// Repeats an attempt, which ends with [`Txn::commit`], until it succeeds or fails for good.
+    pub(crate) async fn complete<T>(
+        mut self,
+        mut attempt: impl AsyncFnMut(&mut Txn) -> Result<T, Halt>,
+    ) -> Result<T, Error> {
+        loop {
+            let attempted = async {
+                if self.conflicts > 0 {
+                    self.lock_in_order().await?;
+                }
+                attempt(&mut self).await
+            };
+            let halt = match attempted.await {
+                Ok(result) => return Ok(result),
+                Err(halt) => halt,
+            };
+            self.end(b"END");
+            match halt {
+                Halt::Fail(error) => return Err(error),
+                Halt::Conflict => self.conflicts += 1,
+                Halt::Again => self.await_table().await?,
+            }
+        }
+    }
+
+    async fn await_table(&mut self) -> Result<(), Error> {
+        let allowed_ms = self.router.server().config.number(Id::BackendTimeoutMs);
+        if self.waited >= Duration::from_millis(allowed_ms) {
+            return Err(Error::CLUSTER_DOWN);
+        }
+        let since = Instant::now();
+        tokio::select! {
+            () = self.router.table_changed() => {}
+            () = sleep(PAUSE) => {}
+        }
+        self.waited += since.elapsed();
+        Ok(())
+    }
+
+    /// Ends the attempt at its nodes.
+    fn end(&mut self, verb: &[u8]) {
+        if !self.participants.is_empty() {
+            self.tell_all(&[verb], false);
+            self.participants.clear();
+            self.inbox = Inbox::new();
+        }
+        (self.writes, self.is_prepared, self.is_committing) = (false, false, false);
+    }
+
+    fn tell_all(&self, words: &[&[u8]], keeps: bool) {
+        self.participants.iter().for_each(|one| one.line.send(&self.inbox, words, b"", keeps));
+    }
+
+    /// Returns the id of a node of the current table.
+    pub(crate) fn id_of(&self, node: usize) -> NodeId {
+        self.router.routes().table().node(node).id.unwrap_or_default()
+    }
+
+    /// Returns the node of a slot.
+    pub(crate) fn owner(&self, slot: u16) -> Result<NodeId, Halt> {
+        let node = self.router.node_of(&self.router.routes(), slot)?;
+        Ok(self.id_of(node))
+    }
+
+    /// Groups slots by their nodes. Also returns the epoch of the table.
+    fn by_node(&self, slots: &Slots) -> Result<(BTreeMap<NodeId, Slots>, u64), Halt> {
+        let (mut nodes, table) = (BTreeMap::new(), self.router.routes().shared_table());
+        match slots {
+            Slots::All => {
+                nodes.extend((0..table.nodes().len()).map(|at| (self.id_of(at), Slots::All)))
+            }
+            Slots::These(slots) => {
+                for &slot in slots {
+                    if let Slots::These(own) = nodes.entry(self.owner(slot)?).or_insert(Slots::NONE)
+                    {
+                        own.insert(slot);
+                    }
+                }
+            }
+        }
+        Ok((nodes, table.epoch()))
+    }
+
+    async fn lock_in_order(&mut self) -> Result<(), Halt> {
+        let (mut nodes, epoch) = self.by_node(&self.wanted)?;
+        if self.conflicts >= CONFLICTS_MAX {
+            nodes.values_mut().for_each(|slots| *slots = Slots::All);
+        }
+        for (node, slots) in nodes {
+            self.join((node, epoch), slots, b"AWAIT").await?;
+            self.inbox.replies().await?;
+        }
+        Ok(())
+    }
+
+    /// Asks for locks. A conflict shows when replies are awaited.
+    pub(crate) async fn lock(&mut self, slots: Slots) -> Result<(), Halt> {
+        self.wanted.add(&slots);
+        let (nodes, epoch) = self.by_node(&slots)?;
+        for (node, slots) in nodes {
+            self.join((node, epoch), slots, b"BEGIN").await?;
+        }
+        Ok(())
+    }
+
+    /// Asks for locks at a node, by `verb` if they are the first there. Returns the index of the participant.
+    async fn join(
+        &mut self,
+        (node, epoch): (NodeId, u64),
+        slots: Slots,
+        verb: &[u8],
+    ) -> Result<usize, Halt> {
+        let known = self.participants.iter().position(|one| one.line.party.node == node);
+        if known.is_none() {
+            let link = self.router.routes().parts_link(node)?;
+            let line = link.line(epoch).await?;
+            if line.party.node != node {
+                return Err(Halt::Again);
+            }
+            self.participants.push(Participant { line, slots: Slots::NONE, queued: 0 });
+        }
+        let index = known.unwrap_or(self.participants.len() - 1);
+        let one = &mut self.participants[index];
+        let more = slots.without(&one.slots);
+        if known.is_none() || more != Slots::NONE {
+            let (verb, epoch) = (if known.is_some() { b"LOCK" } else { verb }, epoch.to_string());
+            one.line.send(&self.inbox, &[verb, epoch.as_bytes(), &more.encode()], b"", false);
+            one.slots.add(&more);
+        }
+        Ok(index)
+    }
+
+    /// Sends a node its encoded share of a command, whose slots must have been locked. Returns the index of the
+    /// participant, and that of the reply within its reply to the commit.
+    pub(crate) async fn send_part(
+        &mut self,
+        (node, found): (NodeId, Found),
+        request: &[u8],
+        mode: Mode<'_>,
+        when: When,
+    ) -> Result<(usize, usize), Halt> {
+        let epoch = self.router.routes().table().epoch();
+        let index = self.join((node, epoch), Slots::NONE, b"BEGIN").await?;
+        self.writes |= !found.row.has(flag::READONLY);
+        let verb: &[u8] = if when == When::Now { b"RUN" } else { b"QUEUE" };
+        let bytes = [mode.db, mode.proto.version() as u8, self.is_quiet.into()];
+        let one = &mut self.participants[index];
+        one.line.send(
+            &self.inbox,
+            &[verb, &bytes, mode.events.as_bytes()],
+            request,
+            when == When::Now,
+        );
+        let element = one.queued;
+        one.queued += usize::from(when == When::AtCommit);
+        Ok((index, element))
+    }
+
+    /// Locks the keys of a command, which must be on one node, and sends it there. Returns as [`Txn::send_part`].
+    pub(crate) async fn send(
+        &mut self,
+        args: Args<'_>,
+        mode: Mode<'_>,
+        when: When,
+    ) -> Result<(usize, usize), Halt> {
+        let found = lookup(args)?;
+        let node = self.owner(found.row.keys.first(args).map_or(0, slot_of))?;
+        self.lock(slots_of(found, args)).await?;
+        let mut part = Part::whole(0, mode.db, args);
+        self.send_part((node, found), part.request.as_bytes(), mode, when).await
+    }
+
+    /// Waits for the nodes. Returns the replies to the commands that were sent with [`When::Now`] since the last call.
+    pub(crate) async fn replies(&mut self) -> Result<Vec<Bytes>, Halt> {
+        let unwrap = |reply: Bytes| reply.slice(reply.len().min(b"*1\r\n".len())..);
+        Ok(self.inbox.replies().await?.into_iter().map(unwrap).collect())
+    }
+
+    /// Waits until it holds all its locks, and the nodes have promised to commit its writes.
+    pub(crate) async fn prepare(&mut self) -> Result<(), Halt> {
+        if self.writes && !std::mem::replace(&mut self.is_prepared, true) {
+            let parties = self.participants.iter().flat_map(|one| one.line.party.encode());
+            let parties: Vec<u8> = parties.collect();
+            let epoch = self.router.routes().table().epoch().to_string();
+            let room = if self.needs_room { b"1" } else { b"0" };
+            self.tell_all(&[b"PREPARE", epoch.as_bytes(), &parties, room], false);
+        }
+        self.replies().await.map(drop)
+    }
+
+    /// Commits. Returns, for each participant, the array of the replies that were left for now. What the transaction has
+    /// read counts only if this succeeds.
+    pub(crate) async fn commit(&mut self) -> Result<Vec<Bytes>, Halt> {
+        self.prepare().await?;
+        let bytes_max = match self.router.server().config.clients_limit() {
+            0 => REPEATED_BYTES_MAX as u64,
+            limit => limit.clamp(REPLY_MAX_MIN, REPEATED_BYTES_MAX as u64),
+        };
+        self.tell_all(&[b"COMMIT", bytes_max.to_string().as_bytes()], true);
+        self.is_committing = true;
+        let replies = self.inbox.replies().await;
+        let is_open = replies.is_err() && self.writes;
+        self.end(if is_open { b"SEAL" } else { b"END" });
+        if is_open {
+            return Err(Halt::Fail(Error::from(format!(
+                "ERR a node did not confirm the commit, which takes effect on all remaining nodes or on none; \
+                 {MAY_HAVE_RUN}"
+            ))));
+        }
+        Ok(replies?)
+    }
+}
+
+impl Drop for Txn {
+    fn drop(&mut self) {
+        self.end(if self.is_committing { b"SEAL" } else { b"END" });
+    }
+}
+
+/// Returns the slots that a transaction locks for a command.
+pub(crate) fn slots_of(found: Found, args: Args<'_>) -> Slots {
+    let row = found.row;
+    match row.route {
+        Route::Channel => Slots::from_iter([slot_of(args.at(1))]),
+        _ if concerns_all(found) => Slots::All,
+        _ => row.keys.positions(args).map(|at| slot_of(args.at(at))).collect(),
+    }
+}
+
+/// Returns whether a command reads or changes all keys.
+pub(crate) fn concerns_all(found: Found) -> bool {
+    let row = found.row;
+    row.keys.is_none() && row.lock.is_whole() && row.flags & (flag::READONLY | flag::WRITE) != 0
+}

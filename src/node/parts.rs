@@ -1,0 +1,204 @@
+//! A node's part of a transaction across nodes: `LARDER TXN id verb ...`, on a link that a coordinator's worker shares
+//! among its transactions. No request on it waits, and a refused one aborts a part that is not prepared.
+//!
+//! | verb | meaning |
+//! | --- | --- |
+//! | `OPEN` | Begins the link. Replies with the node as a [`Party`]. |
+//! | `BEGIN epoch slots`, `LOCK epoch slots` | Locks the first slots, or further ones, if they are free. |
+//! | `AWAIT epoch slots` | As `BEGIN`, but may reply `+WAIT`. The id is pushed when the wait is over. |
+//! | `QUEUE mode events command...` | Adds a command. The mode has three bytes: database, protocol and NO-TOUCH. |
+//! | `RUN mode events command...` | The same, but replies with its result at once, in an array. |
+//! | `PREPARE epoch parties room` | Promises to commit. With `room` 1, it is refused if memory is full. |
+//! | `COMMIT bytes` | Executes the commands and unlocks. Replies with those of `QUEUE`, up to this size. |
+//! | `END` | Aborts it, or forgets it after all have committed. |
+//! | `SEAL` | Leaves the outcome to the parties (`cluster/commit.rs`). |
+//!
+//! Before the commit, commands change only drafts. So nothing is ever undone, and the journal, walks, subscribers and
+//! blocked clients need not know of transactions.
+
+mod apply;
+mod draft;
+mod listing;
+
+use super::member::NO_LEASE;
+use super::{Node, intake};
+use crate::cluster::commit::{Commit, Party};
+use crate::cluster::{Fence, now_ms, slot_of};
+use crate::command::{NO_PARTS, flag, lookup};
+use crate::config::Id;
+use crate::resp::{Args, Error, Output, Proto, Reply, parse_int};
+use crate::server::{Call, Outcome, Server, Session, sleep};
+use crate::state::ledger::{ABORTED, Claim, Slots, Step};
+use crate::store::{DATABASES, Policy, Store};
+use draft::Drafter;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Interval between reviews of the ledger, while it has parts.
+const REVIEW: Duration = Duration::from_millis(10);
+
+fn number(args: Args<'_>, at: usize) -> Result<u64, Error> {
+    let number = args.get(at).and_then(parse_int);
+    number.and_then(|number| u64::try_from(number).ok()).ok_or(Error::NOT_INTEGER)
+}
+
+impl Node {
+    /// Makes this worker end the parts that their coordinators leave behind.
+    pub(super) fn begin_reviews(&self) {
+        tokio::task::spawn_local(review(self.server.clone(), self.store.clone()));
+    }
+
+    /// Executes LARDER TXN. No shard may be locked.
+    #[inline(never)]
+    pub(super) fn take_part(&self, call: &mut Call<'_>, args: Args<'_>) -> Outcome {
+        if !call.session.is_internal() {
+            return call.refuse(NO_PARTS);
+        }
+        let mut output = Output::with_capacity(64);
+        let mut reply = Reply::new(&mut output, Proto::Resp2);
+        call.session.in_exec = true;
+        let done = number(args, 2).and_then(|id| {
+            let done = self.follow(call, id, args.inner(3), &mut reply);
+            done.inspect_err(|_| call.server.ledger.seal(id))
+        });
+        call.session.in_exec = false;
+        if let Err(error) = done {
+            reply.out.clear();
+            reply.error(&error);
+        }
+        call.replies.borrow_mut().writer().append(&mut output);
+        // The commands count, not the steps of the protocol.
+        Outcome::Pending
+    }
+
+    fn follow(
+        &self,
+        call: &mut Call<'_>,
+        id: u64,
+        args: Args<'_>,
+        reply: &mut Reply<'_>,
+    ) -> Result<(), Error> {
+        let (server, ledger) = (call.server, &call.server.ledger);
+        let cluster = server.member().ok_or(NO_PARTS)?;
+        let fence = cluster.fences.as_ref().ok_or(NO_PARTS)?.current();
+        match (args.at(0), args.len()) {
+            (b"OPEN", 1) => {
+                let client = &call.session.client;
+                ledger.open(client.clone(), call.session.gate().ok_or(NO_PARTS)?);
+                // Its requests name their tables themselves.
+                call.session.forget_routes(server);
+                reply.bulk(&Party { node: cluster.id, run: ledger.run, link: client.id }.encode());
+                return Ok(());
+            }
+            (b"END", 1) => ledger.end(id),
+            (b"SEAL", 1) => ledger.seal(id),
+            (b"COMMIT", 2) => {
+                let bytes_max = number(args, 1)? as usize;
+                let due = ledger.commit(id)?;
+                apply::apply(
+                    (server, &self.store, call.stats),
+                    call.session,
+                    due,
+                    bytes_max,
+                    reply,
+                );
+                // The slots may have another owner, so what was read may be stale.
+                return if cluster.has_lease() { Ok(()) } else { Err(NO_LEASE) };
+            }
+            _ if !fence.holds(now_ms()) => return Err(NO_LEASE),
+            _ if cluster.stop.is_sealed() => return Err(Error::CLUSTER_DOWN),
+            (verb @ (b"BEGIN" | b"AWAIT" | b"LOCK"), 3) => {
+                let (epoch, slots) = (number(args, 1)?, Slots::decode(args.at(2)));
+                let claim =
+                    Claim { slots, epoch, begins: verb != b"LOCK", waits: verb == b"AWAIT" };
+                if !ledger.lock((id, &call.session.client), claim, (&fence, &server.config))? {
+                    reply.simple("WAIT");
+                    return Ok(());
+                }
+            }
+            (b"QUEUE" | b"RUN", 4..) => return self.add(call, (id, &fence), args, reply),
+            (b"PREPARE", 4) => {
+                let parties = args.at(2).chunks(Party::BYTES).map(Party::decode);
+                let mut others: Vec<_> = parties.collect::<Option<_>>().ok_or(Error::SYNTAX)?;
+                others.retain(|party| party.node != cluster.id);
+                ledger.work(id, |work| match args.is(3, "1") {
+                    true => apply::make_room(server, &self.store, work, call.now),
+                    false => Ok(()),
+                })?;
+                ledger.prepare(id, Commit::prepare(number(args, 1)?, others))?;
+            }
+            _ => return Err(Error::SYNTAX),
+        }
+        reply.ok();
+        Ok(())
+    }
+
+    /// Executes QUEUE or RUN.
+    fn add(
+        &self,
+        call: &mut Call<'_>,
+        (id, fence): (u64, &Fence),
+        args: Args<'_>,
+        reply: &mut Reply<'_>,
+    ) -> Result<(), Error> {
+        let (server, command, is_queued) = (call.server, args.inner(3), args.is(0, "QUEUE"));
+        let (&[db, proto, is_quiet], found) = (args.at(1), lookup(command)?) else {
+            return Err(Error::SYNTAX);
+        };
+        let row = found.row;
+        if usize::from(db) >= DATABASES || row.has(flag::NO_MULTI) || row.run.runs.is_some() {
+            return Err(Error::SYNTAX);
+        }
+        let mut keys = row.keys.positions(command).map(|at| command.at(at));
+        if !keys.all(|key| fence.slots().has(slot_of(key))) {
+            return Err(ABORTED);
+        }
+        let is_importing = server.intake.is_on();
+        if is_importing {
+            intake::admit(call, found, command)?;
+        }
+        server.ledger.work(id, |work| {
+            work.bytes += command.payload_len() + size_of::<Step>();
+            work.steps.push(Step {
+                request: Some((found.id, command.to_owned())),
+                db,
+                proto: if proto == 3 { Proto::Resp3 } else { Proto::Resp2 },
+                is_quiet: is_quiet != 0,
+                events: String::from_utf8_lossy(args.at(2)).into_owned(),
+                is_queued,
+                reply: None,
+            });
+            if work.now.is_none() && (is_importing || !is_queued) {
+                work.now = Some(call.now);
+                server.ledger.hold_expiry(id, work.now);
+            }
+            let bytes_max = server.config.number(Id::ClientQueryBufferLimit) as usize;
+            if is_queued {
+                reply.ok();
+                return draft::check_size(work, bytes_max);
+            }
+            let scratch = self.scratch.get_or_init(|| Box::new(Store::new(0, Policy::NoEviction)));
+            let mut result = Drafter { call, store: &self.store, scratch, work }.run(bytes_max)?;
+            reply.array(1);
+            reply.append(&mut result);
+            Ok(())
+        })
+    }
+}
+
+async fn review(server: Arc<Server>, store: Arc<Store>) {
+    loop {
+        if server.ledger.is_empty() {
+            server.ledger.begun.notified().await;
+        }
+        sleep(REVIEW).await;
+        for due in server.ledger.review(&server.config) {
+            let mut session = Session::new(due.client.clone(), &server);
+            session.stand_in(true);
+            session.in_exec = true;
+            let mut unread = Output::default();
+            let reply = &mut Reply::new(&mut unread, Proto::Resp2);
+            apply::apply((&server, &store, server.stats.worker(0)), &mut session, due, 0, reply);
+        }
+    }
+}

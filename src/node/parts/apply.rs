@@ -1,0 +1,131 @@
+//! Executes the commands of a committed part on the store. Drafted ones find the same values at the same time, so they
+//! have the same effects.
+
+use crate::command::{self, Actor, Context, Found, all, flag};
+use crate::node::{blocking, transaction};
+use crate::resp::{Args, Error, Output, Reply};
+use crate::server::{Server, Session};
+use crate::state::ledger::{Due, Step, Work};
+use crate::stats::{Event, Timestamp, WorkerStats};
+use crate::store::{Classes, Keyspace, Store};
+
+const TOO_LARGE: Error = Error::new(
+    "ERR the replies of this transaction are larger than maxmemory-clients or 1 GB; its writes were executed",
+);
+
+/// Returns the command of a step, unless only its reply matters.
+pub(super) fn request(step: &Step) -> Option<(Found, Args<'_>)> {
+    step.request.as_ref().map(|(id, args)| (&all()[usize::from(*id)], args.args()))
+}
+
+/// Executes a command in a database, and counts it if there are `stats`. Returns its reply.
+pub(super) fn execute(
+    cx: &mut Context<'_, '_>,
+    (found, args): (Found, Args<'_>),
+    (step, db): (&Step, u8),
+    stats: Option<&WorkerStats>,
+) -> Output {
+    let (mut output, start) = (Output::with_capacity(64), Timestamp::now());
+    let reply = &mut Reply::new(&mut output, step.proto);
+    cx.session.set_db(db);
+    let actor = Actor { db, is_quiet: step.is_quiet, writer: 0, reader: None };
+    let result = cx.execute_as(actor, found, args, reply);
+    if let Err(error) = &result {
+        reply.error(error);
+        stats.inspect(|stats| stats.error(error.code()));
+    }
+    if stats.is_some() {
+        cx.record(stats, (found, args), Timestamp::now().ns_since(start), result.is_err());
+        cx.server.show(cx.session, found.row, args);
+    }
+    output
+}
+
+fn lock<'a>(store: &'a Store, work: &Work, now: u64) -> Keyspace<'a> {
+    let (requests, now) = (|| work.steps.iter().filter_map(request), work.now.unwrap_or(now));
+    if requests().any(|(found, _)| found.row.lock.is_whole()) {
+        return store.lock_all(0, now);
+    }
+    let keys = requests()
+        .flat_map(|(found, args)| found.row.keys.positions(args).map(move |at| args.at(at)));
+    store.lock_keys(0, now, keys.chain(work.originals.keys().map(|(_, key)| &key[..])))
+}
+
+/// Admits the writes of a part, or refuses all of them.
+pub(super) fn make_room(
+    server: &Server,
+    store: &Store,
+    work: &Work,
+    now: u64,
+) -> Result<(), Error> {
+    let requests = work.steps.iter().filter_map(|step| Some((step.db, request(step)?)));
+    Ok(transaction::make_room(server, requests, &mut lock(store, work, now))?)
+}
+
+/// Applies a part and unlocks its slots. Replies with the array of the queued commands' replies.
+pub(super) fn apply(
+    (server, store, stats): (&Server, &Store, &WorkerStats),
+    session: &mut Session,
+    Due { id, mut work, epoch, client }: Due,
+    bytes_max: usize,
+    reply: &mut Reply<'_>,
+) {
+    // Without their clones, large values are changed in place.
+    work.layers.clear();
+    let mut keyspace = lock(store, &work, server.wall.ms(Timestamp::now()));
+    keyspace.defer_eviction();
+    for ((db, key), original) in work.originals.drain() {
+        keyspace.db = db;
+        if !keyspace.contains(&key) {
+            keyspace.put_back(&key, original);
+        }
+    }
+    // A flush tells nodes that copy keys here by which table it was routed.
+    let announced = server.member().filter(|_| keyspace.holds_all());
+    announced.inspect(|cluster| cluster.announce(client.id, epoch));
+    let mut cx = Context::new(server, session, &mut keyspace);
+    reply.array(work.steps.iter().filter(|step| step.is_queued).count());
+    for mut step in work.steps {
+        let has_room = reply.out.len() <= bytes_max;
+        let request =
+            request(&step).filter(|(found, _)| has_room || !found.row.has(flag::READONLY));
+        let output = request.map(|request| apply_step(&mut cx, request, &step, stats));
+        match step.reply.take().or(output) {
+            _ if !step.is_queued => {}
+            Some(mut output) if has_room => reply.append(&mut output),
+            _ => reply.error(&TOO_LARGE),
+        }
+    }
+    announced.inspect(|cluster| cluster.forget(client.id));
+    server.ledger.applied(id);
+    if !cx.ready.is_empty() && !server.member().is_some_and(|cluster| cluster.has_lease()) {
+        // The slots may have another owner. A retry checks that.
+        cx.ready.clear();
+        server.waiters.call();
+    }
+    blocking::serve(&mut cx);
+    server.timed(Event::EvictionCycle, || cx.keyspace.resume_eviction());
+    blocking::finish(&mut cx);
+}
+
+fn apply_step(
+    cx: &mut Context<'_, '_>,
+    (found, args): (Found, Args<'_>),
+    step: &Step,
+    stats: &WorkerStats,
+) -> Output {
+    (cx.keyspace.db, cx.keyspace.admits_all) = (step.db, true);
+    if found.row.has(flag::DENYOOM) {
+        command::make_room(cx.server, cx.keyspace, found.row, args).ok();
+    }
+    cx.keyspace.is_muted = !step.events.is_empty();
+    let output = execute(cx, (found, args), (step, step.db), Some(stats));
+    cx.keyspace.is_muted = false;
+    cx.signal_keys(found.row, args);
+    for (class, event) in step.events.split(' ').filter_map(|event| event.split_once(':')) {
+        if let Some((class, key)) = Classes::parse(class).zip(found.row.keys.first(args)) {
+            cx.keyspace.notify(class, event, key);
+        }
+    }
+    output
+}

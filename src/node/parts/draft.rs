@@ -1,0 +1,230 @@
+//! Executes commands of a transaction before its commit, without changing the store. A write works on clones of its
+//! keys, which are moved into a scratch store for its duration.
+
+use super::apply::{execute, request};
+use super::listing;
+use crate::cluster::slot_of;
+use crate::command::{Context, Found, Route, flag, glob_matches, lookup};
+use crate::coordinator::reply::{elements, text};
+use crate::resp::{Args, ArgsBuf, Error, Output, Reply, parse_int};
+use crate::server::Call;
+use crate::state::Topic;
+use crate::state::ledger::{Layer, Step, Work};
+use crate::store::{DATABASES, Keyspace, Store, Stored};
+use std::collections::BTreeSet;
+
+/// About how much memory a key takes in the tables of a part, and the most that the clone of a value takes.
+const KEY_BYTES: usize = 256;
+const CLONE_BYTES_MAX: usize = 8 << 10;
+
+pub(super) fn check_size(work: &Work, bytes_max: usize) -> Result<(), Error> {
+    if work.bytes <= bytes_max {
+        return Ok(());
+    }
+    Err(Error::from(format!(
+        "ERR a transaction across nodes may hold {bytes_max} bytes of commands and values at each node \
+         (client-query-buffer-limit): split it, or colocate its keys; nothing was executed"
+    )))
+}
+
+/// Drafts the steps of a part.
+pub(super) struct Drafter<'a, 'c> {
+    pub(super) call: &'a mut Call<'c>,
+    pub(super) store: &'a Store,
+    /// Empty between commands.
+    pub(super) scratch: &'a Store,
+    pub(super) work: &'a mut Work,
+}
+
+impl<'a> Drafter<'a, '_> {
+    /// Returns the reply to the last step, for which it drafts those before it, too.
+    pub(super) fn run(mut self, bytes_max: usize) -> Result<Output, Error> {
+        let mut last = None;
+        for mut step in self.work.steps.split_off(self.work.drafted) {
+            self.draft(&mut step)?;
+            last = step.reply.take_if(|_| !step.is_queued);
+            self.work.bytes += step.reply.as_ref().map_or(0, Output::len);
+            if step.is_queued || step.request.is_some() {
+                self.work.steps.push(step);
+            }
+            check_size(self.work, bytes_max)?;
+        }
+        self.work.drafted = self.work.steps.len();
+        Ok(last.unwrap_or_default())
+    }
+
+    fn now(&self) -> u64 {
+        self.work.now.unwrap_or(self.call.now)
+    }
+
+    /// Sets the reply of a step, and leaves of its request what the commit has to execute.
+    fn draft(&mut self, step: &mut Step) -> Result<(), Error> {
+        let Some(request @ (found, args)) = request(step) else { return Ok(()) };
+        let (row, server) = (found.row, self.call.server);
+        let mut output = if !row.keys.is_none() {
+            self.with_keys(request, step)?
+        } else if row.lock.is_whole() && row.has(flag::WRITE) {
+            self.replace_databases(request, step)
+        } else if row.lock.is_whole() && row.has(flag::READONLY) {
+            let mut keyspace = self.lock(request)?;
+            let mut cx = Context::new(server, self.call.session, &mut keyspace);
+            listing::list(&mut cx, self.work.layer(step.db), request, step)
+        } else if step.is_queued {
+            return Ok(());
+        } else if row.route == Route::Channel {
+            let topic = if row.routing_keys().is_none() { Topic::Channel } else { Topic::Shard };
+            let (count, mut output) =
+                (server.channels.receivers(topic, args.at(1), glob_matches), Output::default());
+            Reply::new(&mut output, step.proto).int(count as i64);
+            output
+        } else {
+            let mut keyspace = self.lock(request)?;
+            self.execute(&mut keyspace, request, (step, step.db))
+        };
+        if !row.has(flag::WRITE) && row.route != Route::Channel {
+            self.work.bytes -= args.payload_len() + size_of::<Step>();
+            step.request = None;
+        } else if row.name == "spop" {
+            let key = args.at(1).to_vec();
+            self.fix_choice(step, &key, output.as_bytes());
+        }
+        step.reply = Some(output);
+        Ok(())
+    }
+
+    /// Makes the commit remove the members that SPOP has drawn.
+    fn fix_choice(&mut self, step: &mut Step, key: &[u8], reply: &[u8]) {
+        let mut words = vec![&b"SREM"[..], key];
+        match elements(reply) {
+            Some(members) => words.extend(members.into_iter().filter_map(|at| text(&reply[at]))),
+            None => words.extend(text(reply)),
+        }
+        let removal = ArgsBuf::build(&words);
+        // Without members, SPOP changes nothing at the commit either.
+        if let Ok(found) = lookup(removal.args()) {
+            let is_left = matches!(self.work.layer(step.db).drafts.get(key), Some(Some(_)));
+            step.events = if is_left { "s:spop" } else { "s:spop g:del" }.to_owned();
+            self.work.bytes += removal.len();
+            step.request = Some((found.id, removal));
+        }
+    }
+
+    fn lock(&self, (found, args): (Found, Args<'_>)) -> Result<Keyspace<'a>, Error> {
+        let keys = found.row.keys.positions(args).map(|at| args.at(at));
+        let locked = match found.row.lock.is_whole() {
+            true => self.store.request_all(0, self.now()),
+            false => self.store.request_keys(0, self.now(), keys),
+        };
+        locked.map_err(|_| self.call.server.scripts.running.busy())
+    }
+
+    /// Executes a command. A write counts when it is committed.
+    fn execute(
+        &mut self,
+        keyspace: &mut Keyspace<'_>,
+        request: (Found, Args<'_>),
+        place: (&Step, u8),
+    ) -> Output {
+        let stats = Some(&**self.call.stats).filter(|_| !request.0.row.has(flag::WRITE));
+        let mut cx = Context::new(self.call.server, self.call.session, keyspace);
+        execute(&mut cx, request, place, stats)
+    }
+
+    fn with_keys(&mut self, request: (Found, Args<'_>), step: &Step) -> Result<Output, Error> {
+        let (found, args) = request;
+        // These name a second database.
+        let is_open = matches!(found.row.name, "move" | "copy");
+        let dbs = if is_open { 0..DATABASES as u8 } else { step.db..step.db + 1 };
+        let of_db = |db| found.row.keys.positions(args).map(move |at| (db, args.at(at)));
+        let keys: BTreeSet<(u8, &[u8])> = dbs.flat_map(of_db).collect();
+        let (mut keyspace, mut is_stored) = (self.lock(request)?, !found.row.has(flag::WRITE));
+        for &(db, key) in &keys {
+            is_stored &= self.keep_original(&mut keyspace, db, key);
+        }
+        if let Some(source) = self.work.layer(step.db).source.filter(|_| is_stored) {
+            return Ok(self.execute(&mut keyspace, request, (step, source)));
+        }
+        drop(keyspace);
+        let mut scratch = self.scratch.lock_all(0, self.now());
+        let before: usize = keys.iter().map(|&(db, key)| self.load(&mut scratch, db, key)).sum();
+        let output = self.execute(&mut scratch, request, (step, step.db));
+        let after: usize = keys.iter().map(|&(db, key)| self.unload(&mut scratch, db, key)).sum();
+        self.work.bytes += after.saturating_sub(before);
+        Ok(output)
+    }
+
+    /// Remembers the value that a key has in the store. Returns whether that is what the transaction sees.
+    fn keep_original(&mut self, keyspace: &mut Keyspace<'_>, db: u8, key: &[u8]) -> bool {
+        let layer = self.work.layer(db);
+        let Some(source) = layer.source.filter(|_| !layer.drafts.contains_key(key)) else {
+            return false;
+        };
+        keyspace.db = source;
+        let name = (source, key.to_vec());
+        if self.work.originals.contains_key(&name) {
+            return keyspace.contains(key);
+        }
+        if let Some(original) = keyspace.freeze(key) {
+            self.work.bytes += KEY_BYTES + key.len() + original.bytes().min(CLONE_BYTES_MAX);
+            self.work.originals.insert(name, original);
+        }
+        true
+    }
+
+    /// Puts the draft of a key into the scratch store. Returns its size.
+    fn load(&mut self, scratch: &mut Keyspace<'_>, db: u8, key: &[u8]) -> usize {
+        let layer = self.work.layer(db);
+        let source = layer.source;
+        let draft = layer.drafts.remove(key).unwrap_or_else(|| {
+            self.work.bytes += KEY_BYTES + 2 * key.len();
+            let original = self.work.originals.get(&(source?, key.to_vec()))?.clone();
+            self.work.layer(db).hidden += 1;
+            Some(original)
+        });
+        let Some(draft) = draft else { return 0 };
+        let bytes = draft.bytes();
+        scratch.db = db;
+        scratch.put_back(key, draft);
+        bytes
+    }
+
+    /// Takes it out again. Returns its size.
+    fn unload(&mut self, scratch: &mut Keyspace<'_>, db: u8, key: &[u8]) -> usize {
+        scratch.db = db;
+        let (draft, layer) = (scratch.take_out(key), self.work.layer(db));
+        let (name, bytes) = ((slot_of(key), key.to_vec()), draft.as_ref().map_or(0, Stored::bytes));
+        match draft {
+            Some(_) => layer.present.insert(name),
+            None => layer.present.remove(&name),
+        };
+        layer.drafts.insert(key.to_vec(), draft);
+        bytes
+    }
+
+    /// Drafts FLUSHDB, FLUSHALL or SWAPDB. Their handlers concern more than a store, so they only word the errors.
+    fn replace_databases(&mut self, (found, args): (Found, Args<'_>), step: &Step) -> Output {
+        let db = |at| {
+            let db = u8::try_from(parse_int(args.get(at)?)?).ok();
+            db.filter(|&db| usize::from(db) < DATABASES)
+        };
+        let is_plain = args.len() == 1 + usize::from(args.is(1, "ASYNC") || args.is(1, "SYNC"));
+        match (found.row.name, db(1).zip(db(2))) {
+            ("flushdb", _) if is_plain => *self.work.layer(step.db) = Layer::default(),
+            ("flushall", _) if is_plain => {
+                self.work.layers = (0..DATABASES as u8).map(|db| (db, Layer::default())).collect();
+            }
+            ("swapdb", Some((first, second))) if first == second => {}
+            ("swapdb", Some((first, second))) => {
+                let layer = std::mem::take(self.work.layer(first));
+                *self.work.layer(first) = std::mem::replace(self.work.layer(second), layer);
+            }
+            _ => {
+                let mut scratch = self.scratch.lock_all(0, self.now());
+                return self.execute(&mut scratch, (found, args), (step, step.db));
+            }
+        }
+        let mut output = Output::default();
+        Reply::new(&mut output, step.proto).ok();
+        output
+    }
+}

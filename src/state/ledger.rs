@@ -1,0 +1,439 @@
+//! A node's parts of transactions across nodes: their locks and their stages. `node/parts.rs` executes them.
+//!
+//! A request asks for locks while it holds the shards of its keys, so no shard may be locked within the ledger.
+
+mod locks;
+mod work;
+
+pub(crate) use locks::Slots;
+pub(crate) use work::{Layer, Step, Work};
+
+use super::client::Client;
+use super::leases::LeaseGate;
+use crate::cluster::commit::{Commit, Inquiry, Stage};
+use crate::cluster::{Epoch, Fence, NodeId, Table, now_ms};
+use crate::config::{Config, Id};
+use crate::resp::Error;
+use crate::store::{Hold, Store};
+use locks::{Locks, Woken};
+use parking_lot::Mutex;
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use tokio::sync::Notify;
+
+/// The refusals after which a coordinator starts the transaction again. No client sees them.
+pub(crate) const CONFLICT: Error = Error::new("CONFLICT another transaction has locked a slot");
+pub(crate) const ABORTED: Error = Error::new("ABORTED this node has given the transaction up");
+
+const IN_DOUBT: Error = Error::new(
+    "TRYAGAIN a transaction whose coordinator or node has failed still locks these keys; nothing was executed",
+);
+const TOO_LONG: Error = Error::new(
+    "BUSY a script or transaction across nodes has locked these keys for longer than busy-reply-threshold. SCRIPT KILL \
+     at its coordinator ends a script.",
+);
+
+/// A link with more sealed transactions is closed, which seals all.
+const SEALED_MAX: usize = 100_000;
+
+/// A coordinator's connection for transactions.
+struct Link {
+    client: Arc<Client>,
+    gate: Arc<LeaseGate>,
+    /// The transactions that must not begin on it any more.
+    sealed: HashSet<u64>,
+}
+
+/// This node's part of a transaction.
+struct Part {
+    client: Arc<Client>,
+    epoch: Epoch,
+    slots: Slots,
+    /// Since when it has its first locks; `None` while it waits for them.
+    locked_ms: Option<u64>,
+    /// Since when it does without its coordinator.
+    sealed_ms: Option<u64>,
+    /// Set when it is prepared.
+    commit: Option<Commit>,
+    /// `None` while a worker uses it, and after it was applied.
+    work: Option<Box<Work>>,
+    is_applied: bool,
+}
+
+impl Part {
+    fn is_applying(&self) -> bool {
+        !self.is_applied && self.commit.as_ref().is_some_and(Commit::is_committed)
+    }
+
+    /// Returns the error for those who want its slots, if they should not wait any longer.
+    fn obstacle(&self, config: &Config, now_ms: u64) -> Option<Error> {
+        let exceeds = |since: Option<u64>, id| {
+            let most = config.number(id);
+            most > 0 && since.is_some_and(|since| now_ms.saturating_sub(since) >= most)
+        };
+        let too_long = || exceeds(self.locked_ms, Id::BusyReplyThreshold).then_some(TOO_LONG);
+        exceeds(self.sealed_ms, Id::BackendTimeoutMs).then_some(IN_DOUBT).or_else(too_long)
+    }
+
+    /// Tells the coordinator that the wait for locks is over.
+    fn notify(&self, id: u64) {
+        self.client.push(format!(">1\r\n:{id}\r\n").as_bytes(), b"");
+    }
+
+    fn take_due(&mut self, id: u64) -> Option<Due> {
+        Some(Due { id, work: self.work.take()?, epoch: self.epoch, client: self.client.clone() })
+    }
+}
+
+/// A part that is committed. [`Ledger::applied`] must follow.
+pub(crate) struct Due {
+    pub(crate) id: u64,
+    pub(crate) work: Box<Work>,
+    pub(crate) epoch: Epoch,
+    pub(crate) client: Arc<Client>,
+}
+
+/// A request for locks.
+pub(crate) struct Claim {
+    pub(crate) slots: Slots,
+    /// The coordinator's table.
+    pub(crate) epoch: Epoch,
+    /// It is the first of its transaction.
+    pub(crate) begins: bool,
+    pub(crate) waits: bool,
+}
+
+/// Whether an ordinary request may use its slots.
+#[derive(PartialEq)]
+pub(crate) enum Passage {
+    Free,
+    /// They are kept free for it until [`Ledger::end_turn`].
+    Turn,
+    /// Not yet. Its client will be woken.
+    Locked,
+}
+
+#[derive(Default)]
+struct State {
+    locks: Locks,
+    parts: HashMap<u64, Part>,
+    links: HashMap<u64, Link>,
+    /// The clients whose requests wait for locks.
+    waiting: HashMap<u64, Arc<Client>>,
+    /// The newest fence, which may not be published yet.
+    upcoming: Option<Arc<Fence>>,
+    /// The parts that have just ended, to be freed outside the lock.
+    ended: Vec<(u64, Part)>,
+}
+
+impl State {
+    fn end(&mut self, id: u64) {
+        let Some(part) = self.parts.remove(&id) else { return };
+        self.locks.unlock(id, &part.slots);
+        if part.locked_ms.is_none() {
+            part.notify(id);
+        }
+        self.ended.push((id, part));
+    }
+
+    /// Goes on without the coordinator: aborts a part unless it is prepared.
+    fn seal(&mut self, id: u64) {
+        match self.parts.get_mut(&id) {
+            Some(Part { commit: Some(commit), sealed_ms, .. }) => {
+                commit.seal();
+                sealed_ms.get_or_insert_with(now_ms);
+            }
+            _ => self.end(id),
+        }
+    }
+
+    fn select(&self, is_it: impl Fn(&Part) -> bool) -> Vec<u64> {
+        self.parts.iter().filter(|(_, part)| is_it(part)).map(|(&id, _)| id).collect()
+    }
+
+    fn wake(&mut self, clients: &[u64]) {
+        clients.iter().filter_map(|id| self.waiting.remove(id)).for_each(|client| client.wake());
+    }
+
+    fn check_holders(&self, slots: &Slots, config: &Config, now: u64) -> Result<(), Error> {
+        let obstacle = |id| self.parts.get(&id)?.obstacle(config, now);
+        let stuck = self.locks.holders.find(slots, |id| obstacle(id).is_some());
+        stuck.and_then(obstacle).map_or(Ok(()), Err)
+    }
+}
+
+/// Returns whether a fence has the slots that a coordinator expects here by the table of an epoch.
+fn covers(fence: &Fence, slots: &Slots, epoch: Epoch) -> bool {
+    match slots {
+        Slots::All => epoch >= fence.epoch(),
+        Slots::These(slots) => slots.iter().all(|&slot| fence.slots().has(slot)),
+    }
+}
+
+/// The transactions across nodes in which a node takes part.
+pub(crate) struct Ledger {
+    /// Random for each start.
+    pub(crate) run: u64,
+    store: Option<Arc<Store>>,
+    is_in_use: AtomicBool,
+    state: Mutex<State>,
+    /// Notified when a part begins.
+    pub(crate) begun: Notify,
+    /// Notified while parts have [questions](Ledger::questions).
+    pub(crate) in_doubt: Notify,
+}
+
+impl Ledger {
+    pub(super) fn new(store: Option<Arc<Store>>) -> Self {
+        let (is_in_use, state, begun, in_doubt) = Default::default();
+        Ledger { run: fastrand::u64(..), store, is_in_use, state, begun, in_doubt }
+    }
+
+    /// Changes the state, and lets those go on whose slots are free then.
+    fn change<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
+        let mut state = self.state.lock();
+        let (result, now) = (change(&mut state), now_ms());
+        let Woken { clients, transactions } = state.locks.advance(now);
+        self.is_in_use.store(!state.locks.is_idle(), Relaxed);
+        state.wake(&clients);
+        for id in transactions {
+            if let Some(part) = state.parts.get_mut(&id) {
+                part.locked_ms = Some(now);
+                part.notify(id);
+            }
+        }
+        let ended = std::mem::take(&mut state.ended);
+        drop(state);
+        ended.iter().for_each(|(id, _)| self.hold_expiry(*id, None));
+        result
+    }
+
+    /// Lets nothing expire in the background that is still there at the time of a transaction.
+    pub(crate) fn hold_expiry(&self, id: u64, until: Option<u64>) {
+        if let Some(store) = &self.store {
+            store.budget.horizon.set(id, until.map(|until| Hold { until, lapses_at: u64::MAX }));
+        }
+    }
+
+    /// Returns whether any slot may be locked. The caller must hold the shards of the keys that it is about to use: a
+    /// transaction that locks them later cannot read them before.
+    #[inline(always)]
+    pub(crate) fn is_in_use(&self) -> bool {
+        self.is_in_use.load(Relaxed)
+    }
+
+    /// Returns whether a slot is locked, on the same condition.
+    #[inline]
+    pub(crate) fn is_locked(&self, slot: u16) -> bool {
+        self.is_in_use() && self.state.lock().locks.holders.has(slot)
+    }
+
+    /// Checks the slots of an ordinary request. Fails if one has been locked for too long.
+    pub(crate) fn pass(
+        &self,
+        client: &Arc<Client>,
+        slots: Slots,
+        config: &Config,
+    ) -> Result<Passage, Error> {
+        let mut state = self.state.lock();
+        if state.locks.holders.find(&slots, |_| true).is_none() {
+            return Ok(if state.locks.has_turn(client.id) { Passage::Turn } else { Passage::Free });
+        }
+        let now = now_ms();
+        state.check_holders(&slots, config, now)?;
+        state.locks.wait(client.id, slots, now);
+        state.waiting.insert(client.id, client.clone());
+        Ok(Passage::Locked)
+    }
+
+    pub(crate) fn end_turn(&self, client: u64) {
+        self.change(|state| state.locks.end_turn(client));
+    }
+
+    /// Registers a coordinator's connection.
+    pub(crate) fn open(&self, client: Arc<Client>, gate: Arc<LeaseGate>) {
+        let link = Link { client, gate, sealed: HashSet::new() };
+        self.state.lock().links.entry(link.client.id).or_insert(link);
+        self.begun.notify_one();
+    }
+
+    /// Locks slots for a transaction. Returns false if it waits for them.
+    pub(crate) fn lock(
+        &self,
+        (id, client): (u64, &Arc<Client>),
+        Claim { slots, epoch, begins, waits }: Claim,
+        (fence, config): (&Fence, &Config),
+    ) -> Result<bool, Error> {
+        self.change(|state| {
+            let mut fences = state.upcoming.as_deref().into_iter().chain([fence]);
+            if !fences.all(|fence| covers(fence, &slots, epoch))
+                || state.links.get(&client.id).is_none_or(|link| link.sealed.contains(&id))
+                || state.parts.contains_key(&id) == begins
+            {
+                return Err(ABORTED);
+            }
+            let now = now_ms();
+            if waits {
+                state.check_holders(&slots, config, now)?;
+            }
+            let held = state.parts.get(&id).map_or(const { &Slots::NONE }, |part| &part.slots);
+            let is_locked = state.locks.lock((id, held), &slots, waits, now);
+            if !is_locked && !waits {
+                return Err(CONFLICT);
+            }
+            let part = state.parts.entry(id).or_insert_with(|| Part {
+                client: client.clone(),
+                epoch,
+                slots: Slots::NONE,
+                locked_ms: is_locked.then_some(now),
+                sealed_ms: None,
+                commit: None,
+                work: Some(Box::default()),
+                is_applied: false,
+            });
+            part.slots.add(&slots);
+            part.epoch = epoch;
+            self.begun.notify_one();
+            Ok(is_locked)
+        })
+    }
+
+    /// Lends the work of a part that is not prepared. Fails unless the part has had its locks all along.
+    pub(crate) fn work<T>(
+        &self,
+        id: u64,
+        change: impl FnOnce(&mut Work) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        let is_open = |part: &&mut Part| part.locked_ms.is_some() && part.commit.is_none();
+        let lend = |state: &mut State| state.parts.get_mut(&id).filter(is_open)?.work.take();
+        let mut work = lend(&mut self.state.lock()).ok_or(ABORTED)?;
+        let result = change(&mut work);
+        if let Some(part) = self.state.lock().parts.get_mut(&id) {
+            part.work = Some(work);
+            return result;
+        }
+        self.hold_expiry(id, None);
+        Err(ABORTED)
+    }
+
+    pub(crate) fn prepare(&self, id: u64, commit: Commit) -> Result<(), Error> {
+        self.state.lock().parts.get_mut(&id).ok_or(ABORTED)?.commit.get_or_insert(commit);
+        Ok(())
+    }
+
+    /// Takes a coordinator's commit. A transaction that only reads need not be prepared.
+    pub(crate) fn commit(&self, id: u64) -> Result<Due, Error> {
+        let mut state = self.state.lock();
+        let part = state.parts.get_mut(&id).filter(|part| part.locked_ms.is_some());
+        let part = part.ok_or(ABORTED)?;
+        let is_in_time = part.commit.get_or_insert_with(|| Commit::prepare(0, Vec::new())).commit();
+        is_in_time.then(|| part.take_due(id)).flatten().ok_or(ABORTED)
+    }
+
+    /// Unlocks the slots of a committed part.
+    pub(crate) fn applied(&self, id: u64) {
+        self.hold_expiry(id, None);
+        self.change(|state| {
+            if let Some(part) = state.parts.get_mut(&id) {
+                part.is_applied = true;
+                state.locks.unlock(id, &part.slots);
+            }
+        });
+    }
+
+    /// Aborts a part, or forgets one that all parties have committed.
+    pub(crate) fn end(&self, id: u64) {
+        self.change(|state| {
+            if !state.parts.get(&id).is_some_and(Part::is_applying) {
+                state.end(id);
+            }
+        });
+    }
+
+    /// Leaves the outcome of a part to its parties.
+    pub(crate) fn seal(&self, id: u64) {
+        self.change(|state| state.seal(id));
+    }
+
+    /// Returns whether there is anything to [review](Ledger::review).
+    pub(crate) fn is_empty(&self) -> bool {
+        !self.is_in_use() && self.state.lock().parts.is_empty()
+    }
+
+    /// Seals the parts whose coordinator is gone, ends settled ones and vain waits. Returns the parts to apply.
+    pub(crate) fn review(&self, config: &Config) -> Vec<Due> {
+        self.change(|state| {
+            state.links.retain(|_, Link { client, gate, sealed }| {
+                if !gate.is_valid() || sealed.len() > SEALED_MAX {
+                    client.kill();
+                }
+                !client.is_killed() && !client.has_left()
+            });
+            for id in state.select(|part| !state.links.contains_key(&part.client.id)) {
+                state.seal(id);
+            }
+            let is_settled = |part: &Part| part.commit.as_ref().is_some_and(Commit::is_settled);
+            for id in state.select(|part| is_settled(part) && !part.is_applying()) {
+                state.end(id);
+            }
+            let (parts, now) = (&state.parts, now_ms());
+            let is_stuck =
+                |id| parts.get(&id).and_then(|part| part.obstacle(config, now)).is_some();
+            let Woken { clients, transactions } = state.locks.give_up(is_stuck);
+            state.wake(&clients);
+            transactions.into_iter().for_each(|id| state.end(id));
+            if state.parts.values().any(|part| part.sealed_ms.is_some()) {
+                self.in_doubt.notify_one();
+            }
+            let due = state.parts.iter_mut().filter(|(_, part)| part.is_applying());
+            due.filter_map(|(&id, part)| part.take_due(id)).collect()
+        })
+    }
+
+    /// Prepares for a fence: refuses locks that it does not cover, and aborts the parts that have such locks. Returns
+    /// false while one of them is prepared, and so the fence must wait.
+    pub(crate) fn admits(&self, fence: &Arc<Fence>, loses_slots: bool) -> bool {
+        self.change(|state| {
+            state.upcoming = Some(fence.clone());
+            let is_hit = |part: &Part| loses_slots && !covers(fence, &part.slots, part.epoch);
+            for id in state.select(|part| is_hit(part) && part.commit.is_none()) {
+                state.end(id);
+            }
+            !state.parts.values().any(is_hit)
+        })
+    }
+
+    /// Returns the open questions of this node to other parties.
+    pub(crate) fn questions(&self, own: NodeId, table: &Table) -> Vec<Inquiry> {
+        let mut questions = Vec::new();
+        for (&id, part) in &mut self.state.lock().parts {
+            if let Some(commit) = &mut part.commit {
+                commit.follow(table.epoch, |node| table.member(node).is_some());
+                questions.append(&mut commit.questions(id, own));
+            }
+        }
+        questions
+    }
+
+    /// Takes an answer, or answers a question.
+    pub(crate) fn inquire(&self, inquiry: Inquiry) -> Option<Inquiry> {
+        let id = inquiry.transaction;
+        let stage = self.change(|state| {
+            if inquiry.answer.is_some() {
+                state.parts.get_mut(&id)?.commit.as_mut()?.answered(&inquiry);
+                return None;
+            }
+            if inquiry.asked.run != self.run {
+                return Some(Stage::Lost);
+            }
+            if let Some(link) = state.links.get_mut(&inquiry.asked.link) {
+                link.sealed.insert(id);
+            }
+            state.seal(id);
+            let commit = state.parts.get_mut(&id).and_then(|part| part.commit.as_mut());
+            Some(commit.map_or(Stage::Absent, |commit| commit.asked(&inquiry)))
+        })?;
+        Some(Inquiry { answer: Some(stage), ..inquiry })
+    }
+}

@@ -1,0 +1,220 @@
+//! The slots that transactions across nodes have locked, and who waits for them.
+//!
+//! Transactions get their slots in the order of arrival. An ordinary request takes no lock: it waits until none of its
+//! slots is locked, and no transaction gets these before it has had its turn.
+
+use std::collections::{BTreeSet, HashMap, VecDeque};
+
+/// A transaction that must not wait may overtake those that have waited for less than this.
+const OVERTAKEN_MS: u64 = 50;
+/// A request that was woken loses its turn after this long: its connection may have ended.
+const TURN_MS: u64 = 50;
+
+/// Slots of a node.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum Slots {
+    All,
+    These(BTreeSet<u16>),
+}
+
+impl Slots {
+    pub(crate) const NONE: Slots = Slots::These(BTreeSet::new());
+
+    pub(crate) fn add(&mut self, more: &Slots) {
+        match (self, more) {
+            (Slots::These(own), Slots::These(more)) => own.extend(more),
+            (own, _) => *own = Slots::All,
+        }
+    }
+
+    /// Returns those that `other` lacks.
+    pub(crate) fn without(&self, other: &Slots) -> Slots {
+        match (self, other) {
+            (_, Slots::All) => Slots::NONE,
+            (Slots::All, _) => Slots::All,
+            (Slots::These(own), Slots::These(other)) => Slots::These(own - other),
+        }
+    }
+
+    fn overlaps(&self, other: &Slots) -> bool {
+        match (self, other) {
+            (Slots::These(own), Slots::These(other)) => !own.is_disjoint(other),
+            _ => *self != Slots::NONE && *other != Slots::NONE,
+        }
+    }
+
+    /// Returns two bytes for each slot, or a star.
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        match self {
+            Slots::All => b"*".to_vec(),
+            Slots::These(slots) => slots.iter().flat_map(|slot| slot.to_le_bytes()).collect(),
+        }
+    }
+
+    pub(crate) fn decode(bytes: &[u8]) -> Self {
+        let slot = |&pair| u16::from_le_bytes(pair) % crate::slot::SLOTS as u16;
+        if bytes == b"*" { Slots::All } else { bytes.as_chunks().0.iter().map(slot).collect() }
+    }
+}
+
+impl FromIterator<u16> for Slots {
+    fn from_iter<T: IntoIterator<Item = u16>>(slots: T) -> Self {
+        Slots::These(slots.into_iter().collect())
+    }
+}
+
+/// A transaction that waits, or the request of a client.
+struct Waiter {
+    id: u64,
+    slots: Slots,
+    since_ms: u64,
+    /// Set while a request has its turn.
+    woken_ms: Option<u64>,
+}
+
+/// Who may go on.
+#[derive(Default)]
+pub(super) struct Woken {
+    pub(super) clients: Vec<u64>,
+    pub(super) transactions: Vec<u64>,
+}
+
+/// The transaction of each locked slot.
+#[derive(Default)]
+pub(super) struct Holders {
+    by_slot: HashMap<u16, u64>,
+    of_all: Option<u64>,
+}
+
+impl Holders {
+    pub(super) fn has(&self, slot: u16) -> bool {
+        self.of_all.is_some() || self.by_slot.contains_key(&slot)
+    }
+
+    /// Returns a transaction that holds any of these slots and meets a condition.
+    pub(super) fn find(&self, slots: &Slots, is_it: impl Fn(u64) -> bool) -> Option<u64> {
+        let (of_all, is_it) = (self.of_all.iter(), |id: &&u64| is_it(**id));
+        match slots {
+            Slots::All => of_all.chain(self.by_slot.values()).find(is_it),
+            Slots::These(slots) if slots.is_empty() => None,
+            Slots::These(slots) => {
+                of_all.chain(slots.iter().filter_map(|slot| self.by_slot.get(slot))).find(is_it)
+            }
+        }
+        .copied()
+    }
+
+    fn are_free(&self, slots: &Slots) -> bool {
+        self.find(slots, |_| true).is_none()
+    }
+
+    fn add(&mut self, id: u64, slots: &Slots) {
+        match slots {
+            Slots::All => {
+                self.by_slot.clear();
+                self.of_all = Some(id);
+            }
+            Slots::These(slots) => self.by_slot.extend(slots.iter().map(|&slot| (slot, id))),
+        }
+    }
+}
+
+/// The locks of a node.
+#[derive(Default)]
+pub(super) struct Locks {
+    pub(super) holders: Holders,
+    transactions: VecDeque<Waiter>,
+    requests: Vec<Waiter>,
+}
+
+impl Locks {
+    pub(super) fn is_idle(&self) -> bool {
+        self.holders.of_all.is_none() && self.holders.by_slot.is_empty() && self.requests.is_empty()
+    }
+
+    /// Locks further slots for a transaction that holds `held`. If that fails and it `waits`, it is queued.
+    pub(super) fn lock(
+        &mut self,
+        (id, held): (u64, &Slots),
+        slots: &Slots,
+        waits: bool,
+        now_ms: u64,
+    ) -> bool {
+        let is_ahead = |other: &Waiter| {
+            (waits || other.woken_ms.is_some() || now_ms >= other.since_ms + OVERTAKEN_MS)
+                && other.slots.overlaps(slots)
+                && !other.slots.overlaps(held)
+        };
+        let is_free = self.holders.find(slots, |holder| holder != id).is_none()
+            && !self.requests.iter().chain(&self.transactions).any(is_ahead);
+        if is_free && *held != Slots::All {
+            self.holders.add(id, slots);
+        } else if waits {
+            let waiter = Waiter { id, slots: slots.clone(), since_ms: now_ms, woken_ms: None };
+            self.transactions.push_back(waiter);
+        }
+        is_free
+    }
+
+    /// Ends the locks of a transaction, or its wait for them.
+    pub(super) fn unlock(&mut self, id: u64, slots: &Slots) {
+        self.transactions.retain(|waiter| waiter.id != id);
+        self.holders.of_all.take_if(|holder| *holder == id);
+        let Slots::These(slots) = slots else { return };
+        for slot in slots {
+            if self.holders.by_slot.get(slot) == Some(&id) {
+                self.holders.by_slot.remove(slot);
+            }
+        }
+    }
+
+    /// Queues the request of a client.
+    pub(super) fn wait(&mut self, client: u64, slots: Slots, now_ms: u64) {
+        let before = self.requests.extract_if(.., |request| request.id == client).next();
+        let since_ms = before.map_or(now_ms, |request| request.since_ms);
+        self.requests.push(Waiter { id: client, slots, since_ms, woken_ms: None });
+    }
+
+    pub(super) fn has_turn(&self, client: u64) -> bool {
+        self.requests.iter().any(|request| request.id == client && request.woken_ms.is_some())
+    }
+
+    pub(super) fn end_turn(&mut self, client: u64) {
+        self.requests.retain(|request| request.id != client || request.woken_ms.is_none());
+    }
+
+    /// Hands out the slots that have become free.
+    pub(super) fn advance(&mut self, now_ms: u64) -> Woken {
+        let (mut woken, mut claimed) = (Woken::default(), Slots::NONE);
+        self.requests.retain(|request| request.woken_ms.is_none_or(|ms| now_ms < ms + TURN_MS));
+        for request in &mut self.requests {
+            if request.woken_ms.is_none() && self.holders.are_free(&request.slots) {
+                request.woken_ms = Some(now_ms);
+                woken.clients.push(request.id);
+            }
+            claimed.add(&request.slots);
+        }
+        self.transactions.retain(|Waiter { id, slots, .. }| {
+            let waits = slots.overlaps(&claimed) || !self.holders.are_free(slots);
+            if waits {
+                claimed.add(slots);
+            } else {
+                self.holders.add(*id, slots);
+                woken.transactions.push(*id);
+            }
+            waits
+        });
+        woken
+    }
+
+    /// Removes those that wait for a transaction which meets a condition.
+    pub(super) fn give_up(&mut self, is_stuck: impl Fn(u64) -> bool) -> Woken {
+        let is_vain = |waiter: &Waiter| self.holders.find(&waiter.slots, &is_stuck).is_some();
+        let clients = self.requests.extract_if(.., |request| is_vain(request));
+        let clients = clients.map(|request| request.id).collect();
+        let transactions = self.transactions.iter().filter(|waiter| is_vain(waiter));
+        let transactions = transactions.map(|waiter| waiter.id).collect();
+        self.transactions.retain(|waiter| !is_vain(waiter));
+        Woken { clients, transactions }
+    }
+}
