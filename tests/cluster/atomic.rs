@@ -1,0 +1,31 @@
+//! Transactions, scripts and commands with keys on several nodes.
+
+mod exec;
+
+use crate::util::{Conn, Server, Value};
+
+/// Starts `larder up` with three nodes. Also returns `count` unused keys of each.
+pub fn three_nodes(args: &[&str], count: usize) -> (Server, [Vec<String>; 3]) {
+    let up = Server::up(&[&["--nodes", "3"], args].concat());
+    let mut conn = up.conn();
+    let pairs: String = (0..50 + 10 * count).map(|number| format!(" k{number} 0")).collect();
+    assert_eq!(conn.cmd(&format!("MSET{pairs}")).text(), "OK");
+    let keys = [0, 1, 2].map(|node| {
+        let held = Conn::tcp(&up.nodes[node]).cmd("KEYS *");
+        held.items()[..count].iter().map(Value::text).collect()
+    });
+    assert_eq!(conn.cmd("FLUSHALL").text(), "OK");
+    (up, keys)
+}
+
+/// Sends commands, separated by semicolons, between MULTI and EXEC. Returns the reply to EXEC.
+#[track_caller]
+pub fn exec(conn: &mut Conn, commands: &str) -> Value {
+    let lines = format!("MULTI;{commands};EXEC;");
+    conn.send_raw(lines.replace(';', "\r\n").as_bytes());
+    assert_eq!(conn.read().text(), "OK");
+    for command in commands.split(';') {
+        assert_eq!(conn.read().text(), "QUEUED", "{command}");
+    }
+    conn.read()
+}
