@@ -37,7 +37,8 @@ impl Flushing {
     ) -> Result<Option<Self>, Error> {
         let Some(cluster) = cx.server.member().cloned() else { return Ok(None) };
         cluster.stop.flushes.fetch_add(1, SeqCst);
-        if cluster.stop.is_sealed() {
+        // The snapshot waits for a transaction that was prepared in time.
+        if cluster.stop.is_sealed() && !cx.server.ledger.is_applying_to_all() {
             cluster.stop.flushes.fetch_sub(1, SeqCst);
             return Err(Error::CLUSTER_DOWN);
         }

@@ -21,6 +21,7 @@ use super::service::{publish_service, publish_versions};
 use super::settings::{Kind, Settings};
 use super::tasks::{JoinHandle, sleep, timeout};
 use super::wire::{Answer, Origin, Request};
+use crate::cluster::commit::Inquiry;
 use crate::cluster::{
     ClusterHandle, Epoch, Follower, Grant, Heartbeat, Identity, LostKeys, Monitor, NodeId, Order,
     PendingOrders, Ports, Role, Situation, SlotTable, Status, Table, View, now_ms,
@@ -269,6 +270,7 @@ impl<N: Connections> Driver<N> {
                     Request::Edited(number, result) => self.replica.answered(number, result),
                     Request::Voters(order) => self.queue_order(order),
                     Request::Stop(order) => self.lead_stop(order),
+                    Request::Inquiries(epoch, inquiries) => self.relay(epoch, inquiries),
                     _ => {}
                 }
             }
@@ -321,6 +323,14 @@ impl<N: Connections> Driver<N> {
                     self.publish();
                 }
             }
+        }
+    }
+
+    /// Passes inquiries about transactions on to their nodes.
+    fn relay(&mut self, epoch: Epoch, mut inquiries: Vec<Inquiry>) {
+        inquiries.sort_by_key(Inquiry::recipient);
+        for batch in inquiries.chunk_by(|one, next| one.recipient() == next.recipient()) {
+            self.network.ask(batch[0].recipient(), Request::Inquiries(epoch, batch.to_vec()));
         }
     }
 

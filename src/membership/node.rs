@@ -1,6 +1,7 @@
 //! The driver of a node: executes the actions of its [`Lease`], with the workers and the store of the server.
 
 mod cluster_stop;
+mod recovery;
 
 use super::departure::{Departure, Time, outcome};
 use super::disk::DataDir;
@@ -25,6 +26,7 @@ use crate::config::Id;
 use crate::net::reachable;
 use crate::server::Server;
 use crate::store::Store;
+use recovery::Recovery;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -78,6 +80,7 @@ pub(super) struct Driver {
     /// Set while the node is leaving.
     departure: Option<Departure>,
     parking: Parking,
+    recovery: Recovery,
     /// It was told to stop while its parked keys were not saved.
     is_stop_deferred: bool,
     /// When this process last ran.
@@ -126,6 +129,7 @@ impl Driver {
             hidden: SlotSet::default(),
             departure: None,
             parking,
+            recovery: Recovery::default(),
             is_stop_deferred: false,
             last_ms: now_ms(),
         })
@@ -144,7 +148,7 @@ impl Driver {
             // The copier does nothing before the links are ready.
             let next = links.map_or_else(|| self.copier.next_ms(), |(_, deadline)| deadline);
             let end = self.departure.as_ref().map_or(u64::MAX, Departure::end_ms);
-            let next = next.min(self.lease.next_ms()).min(end);
+            let next = next.min(self.lease.next_ms()).min(end).min(self.recovery.next_ms(now));
             tokio::select! {
                 event = self.network.next() => self.take(event),
                 Some(order) = self.orders.recv() => self.execute_order(order),
@@ -174,6 +178,7 @@ impl Driver {
                 }
                 swept = ended(&mut self.sweep), if self.sweep.is_some() => self.swept(swept),
                 () = server.metadata.submitted.notified() => {}
+                () = server.ledger.in_doubt.notified(), if self.recovery.may_ask(now) => self.ask_parties(),
                 () = server.stopped() => {}
             }
         }
@@ -193,6 +198,7 @@ impl Driver {
                         Vec::new()
                     }
                     Request::Leave => self.leave(),
+                    Request::Inquiries(epoch, inquiries) => self.take_inquiries(epoch, inquiries),
                     Request::Rebalance(force) => {
                         self.copier.retry(now, force);
                         Vec::new()
@@ -380,6 +386,9 @@ impl Driver {
                     if self.parking.is_loading() {
                         // The authority waits for this node until it confirms the table.
                         heartbeat.epoch = 0;
+                    } else if self.recovery.delays_fence && self.lease.table().is_parked() {
+                        // No other node gets parked slots, and a dead party is removed only after they are given back.
+                        heartbeat.epoch = self.lease.table().epoch;
                     }
                     // CONFIG SET may just have changed it.
                     heartbeat.capacity = capacity(self.server.config.number(Id::Maxmemory));
@@ -439,13 +448,17 @@ impl Driver {
                 Step::Publish(_) if self.publishing.is_some() => break,
                 Step::Publish(fence) => {
                     let fence = fence.clone();
+                    let loses = self.published.has_more_than(&fence);
+                    self.recovery.delays_fence = !self.server.ledger.admits(&fence, loses);
+                    if self.recovery.delays_fence {
+                        break;
+                    }
                     self.dirty.add(&self.published.slots().without(fence.slots()));
                     // The keys must be hidden before other nodes can own the slots.
                     self.hide();
                     // From now on, other nodes change the keys of these slots. Clients that track them here must forget
                     // them.
                     self.server.tracking.note_flush();
-                    let loses = self.published.has_more_than(&fence);
                     let (cluster, store) = (self.cluster.clone(), self.store.clone());
                     self.publishing = Some(spawn_blocking(move || {
                         if let Some(fences) = &cluster.fences {
@@ -466,6 +479,9 @@ impl Driver {
                     self.dirty = self.dirty.without(&self.parking.keep(taken));
                     self.parking.advance(self.lease.table());
                 }
+                Step::HandOver(taken)
+                    if !self.copier.is_handing_over()
+                        && self.recovery.forfeits(taken, self.lease.table()) => {}
                 Step::HandOver(taken) => {
                     self.copier.follow_table(taken, self.lease.table());
                     self.copier.give_up_lost(self.lease.table());

@@ -3,6 +3,7 @@
 //! A message is a map. One of its fields depends on the kind of message, and one names the sender's cluster. Most
 //! values are maps, too. So older releases can skip fields and kinds that newer ones add (`cluster/versions.rs`).
 
+use crate::cluster::commit::Inquiry;
 use crate::cluster::metadata::{Edit, EditId, Edited, Metadata, Stamp};
 use crate::cluster::stop::{self, Readiness};
 use crate::cluster::{
@@ -78,6 +79,8 @@ pub(super) enum Request {
     Edit(EditId, Edit),
     /// From the authority: the result.
     Edited(EditId, Edited),
+    /// Between nodes, through the authority, with the epoch of the first sender's table.
+    Inquiries(Epoch, Vec<Inquiry>),
     /// Says only to which cluster the sender belongs. Requests that only newer releases know are read as this one.
     Empty,
 }
@@ -114,6 +117,8 @@ struct RequestFields {
     edit: Option<(EditId, Edit)>,
     #[serde(skip_serializing_if = "Option::is_none")]
     edited: Option<(EditId, Edited)>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    inquiries: Option<(Epoch, Vec<Inquiry>)>,
     /// A field, or alone a kind of request, that the next release might add.
     #[cfg(feature = "next-protocol")]
     next: u64,
@@ -178,6 +183,7 @@ impl From<SentRequest> for RequestFields {
             Request::Stopping(progress) => fields.stopping = Some(progress),
             Request::Edit(id, edit) => fields.edit = Some((id, edit)),
             Request::Edited(id, result) => fields.edited = Some((id, result)),
+            Request::Inquiries(epoch, all) => fields.inquiries = Some((epoch, all)),
             Request::Empty => {}
         }
         fields
@@ -201,6 +207,7 @@ impl From<RequestFields> for SentRequest {
             RequestFields { stopping: Some(progress), .. } => Request::Stopping(progress),
             RequestFields { edit: Some((id, edit)), .. } => Request::Edit(id, edit),
             RequestFields { edited: Some((id, result)), .. } => Request::Edited(id, result),
+            RequestFields { inquiries: Some((epoch, all)), .. } => Request::Inquiries(epoch, all),
             _ => Request::Empty,
         };
         SentRequest { cluster, profile, holding, request }

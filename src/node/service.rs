@@ -197,11 +197,6 @@ impl Node {
         call.session.client.note_command(found.id);
         if let Some(start) = found.row.run.walk {
             keyspace.release();
-            if server.ledger.is_in_use()
-                && let Some(outcome) = locked::postpone(&self.server, call, found, *args)
-            {
-                return outcome;
-            }
             return self.walk(call, found, *args, start);
         }
         if found.row.run.wait.is_some() {

@@ -1,7 +1,7 @@
 //! Commands about all keys run in slices. Between slices, no shard is locked, and the worker serves its other
 //! connections. Later requests of the same client wait for the reply.
 
-use super::Node;
+use super::{Node, locked};
 use crate::command::{Context, Found, Start, Walk, flag};
 use crate::resp::{Args, ArgsBuf, Output, Proto, Reply};
 use crate::server::{Call, Client, LeaseGate, Outcome, Replies, Server};
@@ -10,11 +10,33 @@ use crate::store::{Keyspace, Store};
 use std::cell::RefCell;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
+use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 use tokio::sync::Semaphore;
 
 /// The duration of a slice.
 const SLICE: Duration = Duration::from_micros(300);
+
+/// Keeps transactions across nodes out during a flush: their commits would bring back the keys that they have read.
+struct Bar(Arc<Server>);
+
+impl Bar {
+    fn new(server: Arc<Server>) -> Self {
+        server.ledger.bar();
+        Bar(server)
+    }
+
+    /// Returns false once the keys are gone, and only their memory is still being freed.
+    fn is_needed(&self) -> bool {
+        self.0.member().is_some_and(|cluster| cluster.stop.flushes.load(SeqCst) > 0)
+    }
+}
+
+impl Drop for Bar {
+    fn drop(&mut self) {
+        self.0.ledger.unbar();
+    }
+}
 
 impl Node {
     /// Executes a command in slices. If one slice suffices, the reply is written at once.
@@ -25,6 +47,12 @@ impl Node {
         args: Args<'_>,
         start: Start,
     ) -> Outcome {
+        let bar = found.row.has(flag::WRITE).then(|| Bar::new(self.server.clone()));
+        if call.server.ledger.is_in_use()
+            && let Some(outcome) = locked::postpone(&self.server, call, found, args)
+        {
+            return outcome;
+        }
         let Ok(mut keyspace) = self.store.request_each(call.session.db(), call.now) else {
             return call.reject_request(call.server.scripts.running.busy());
         };
@@ -43,6 +71,7 @@ impl Node {
         }
         let under_way = RunningWalk {
             walk,
+            bar,
             store: self.store.clone(),
             server: self.server.clone(),
             stats: call.stats.clone(),
@@ -86,6 +115,7 @@ fn slice(walk: &mut dyn Walk, keyspace: &mut Keyspace<'_>, begin: Timestamp) -> 
 /// A command that needs more than one slice.
 struct RunningWalk {
     walk: Box<dyn Walk>,
+    bar: Option<Bar>,
     store: Arc<Store>,
     server: Arc<Server>,
     stats: Arc<WorkerStats>,
@@ -109,6 +139,7 @@ impl RunningWalk {
         let _turn = walks.acquire_owned().await;
         loop {
             tokio::task::yield_now().await;
+            self.bar.take_if(|bar| !bar.is_needed());
             if self.client.is_killed() || self.replies.strong_count() == 0 {
                 return;
             }

@@ -123,6 +123,8 @@ struct State {
     waiting: HashMap<u64, Arc<Client>>,
     /// The newest fence, which may not be published yet.
     upcoming: Option<Arc<Fence>>,
+    /// It waits for prepared parts.
+    is_fence_delayed: bool,
     /// The parts that have just ended, to be freed outside the lock.
     ended: Vec<(u64, Part)>,
 }
@@ -251,6 +253,20 @@ impl Ledger {
         self.change(|state| state.locks.end_turn(client));
     }
 
+    /// Makes transactions wait for further locks, until [`Ledger::unbar`].
+    pub(crate) fn bar(&self) {
+        self.state.lock().locks.bars += 1;
+    }
+
+    pub(crate) fn unbar(&self) {
+        self.change(|state| state.locks.bars -= 1);
+    }
+
+    /// Returns whether a part that has all slots is being applied. No other request can write meanwhile.
+    pub(crate) fn is_applying_to_all(&self) -> bool {
+        self.state.lock().parts.values().any(|part| part.slots == Slots::All && part.is_applying())
+    }
+
     /// Registers a coordinator's connection.
     pub(crate) fn open(&self, client: Arc<Client>, gate: Arc<LeaseGate>) {
         let link = Link { client, gate, sealed: HashSet::new() };
@@ -268,6 +284,7 @@ impl Ledger {
         self.change(|state| {
             let mut fences = state.upcoming.as_deref().into_iter().chain([fence]);
             if !fences.all(|fence| covers(fence, &slots, epoch))
+                || state.is_fence_delayed && slots == Slots::All
                 || state.links.get(&client.id).is_none_or(|link| link.sealed.contains(&id))
                 || state.parts.contains_key(&id) == begins
             {
@@ -396,11 +413,15 @@ impl Ledger {
     pub(crate) fn admits(&self, fence: &Arc<Fence>, loses_slots: bool) -> bool {
         self.change(|state| {
             state.upcoming = Some(fence.clone());
-            let is_hit = |part: &Part| loses_slots && !covers(fence, &part.slots, part.epoch);
+            let is_hit = |part: &Part| {
+                // A part with all slots may have begun under an older table than its last.
+                loses_slots && (part.slots == Slots::All || !covers(fence, &part.slots, part.epoch))
+            };
             for id in state.select(|part| is_hit(part) && part.commit.is_none()) {
                 state.end(id);
             }
-            !state.parts.values().any(is_hit)
+            state.is_fence_delayed = state.parts.values().any(is_hit);
+            !state.is_fence_delayed
         })
     }
 

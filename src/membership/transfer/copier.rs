@@ -558,6 +558,10 @@ impl Copier {
         }
     }
 
+    pub(crate) fn is_handing_over(&self) -> bool {
+        self.hand_over_by_ms.is_some()
+    }
+
     /// Hands slots over to their next owners. No request for the slots may be in flight. Must be called again while it
     /// returns true.
     pub(crate) fn hand_over(&mut self, taken: &Taken, now_ms: u64) -> bool {

@@ -123,6 +123,8 @@ impl Holders {
 #[derive(Default)]
 pub(super) struct Locks {
     pub(super) holders: Holders,
+    /// The flushes that run in slices. No transaction gets a slot before they have ended.
+    pub(super) bars: usize,
     transactions: VecDeque<Waiter>,
     requests: Vec<Waiter>,
 }
@@ -145,7 +147,8 @@ impl Locks {
                 && other.slots.overlaps(slots)
                 && !other.slots.overlaps(held)
         };
-        let is_free = self.holders.find(slots, |holder| holder != id).is_none()
+        let is_free = self.bars == 0
+            && self.holders.find(slots, |holder| holder != id).is_none()
             && !self.requests.iter().chain(&self.transactions).any(is_ahead);
         if is_free && *held != Slots::All {
             self.holders.add(id, slots);
@@ -195,7 +198,7 @@ impl Locks {
             claimed.add(&request.slots);
         }
         self.transactions.retain(|Waiter { id, slots, .. }| {
-            let waits = slots.overlaps(&claimed) || !self.holders.are_free(slots);
+            let waits = self.bars > 0 || slots.overlaps(&claimed) || !self.holders.are_free(slots);
             if waits {
                 claimed.add(slots);
             } else {
