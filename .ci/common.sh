@@ -58,8 +58,10 @@ need_larder() {
     cargo test --locked --test tests --no-run
 }
 
+# differential ROUNDS OPTION...: a round through a cluster takes longer, so it gets a fifth of them.
 differential() {
     need_larder
-    tests/conformance/differential "$@"
-    tests/conformance/differential --coordinator "$@"
+    tests/conformance/differential --rounds "$@"
+    tests/conformance/differential --fixed --rounds "$@"
+    tests/conformance/differential --coordinator --rounds $(($1 / 5)) "${@:2}"
 }

@@ -2,8 +2,7 @@
 import assert from "node:assert/strict";
 import Queue from "bull";
 
-// Its scripts use many keys: with a tag in braces they are on one node.
-const queue = new Queue("mails", process.env.REDIS_URL, { prefix: "{bull}" });
+const queue = new Queue("mails", process.env.REDIS_URL);
 const order = [];
 const urgent = await Promise.all([9, 1, 5].map((priority) => queue.add({ priority }, { priority })));
 queue.process(async (job) => {

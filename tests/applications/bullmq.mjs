@@ -3,9 +3,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { FlowProducer, Queue, QueueEvents, Worker } from "bullmq";
 
-// Its scripts use many keys: with a tag in braces they are on one node.
 const options = {
-  prefix: "{bull}",
   connection: { host: process.env.REDIS_HOST, port: Number(process.env.REDIS_PORT), maxRetriesPerRequest: null },
 };
 const queue = new Queue("mails", options);

@@ -8,12 +8,8 @@ import time
 from celery import Celery, chain, chord, group
 from kombu import Queue
 
-# Celery's scripts use several keys. A common tag in braces puts them on one node.
-TAG = {"global_keyprefix": "{celery}:"}
 app = Celery("shop", broker=os.environ["REDIS_URL"], backend=os.environ["REDIS_URL"])
 app.conf.update(
-    broker_transport_options=TAG,
-    result_backend_transport_options=TAG,
     broker_connection_retry_on_startup=True,
     task_queues=[Queue("celery"), Queue("short-lived", expires=60)],
     task_default_queue="celery",

@@ -36,9 +36,8 @@ async def chat(layer):
 
 async def main():
     await chat(RedisPubSubChannelLayer(hosts=HOSTS))
-    # This layer runs scripts that do not name their keys. A coordinator sends such scripts to the node of slot 0, and
-    # {06S} is a tag of that slot.
-    await chat(RedisChannelLayer(hosts=HOSTS, prefix="{06S}"))
+    # This layer runs scripts that do not name their keys.
+    await chat(RedisChannelLayer(hosts=HOSTS))
 
 
 asyncio.run(main())

@@ -16,7 +16,7 @@ async def main():
         assert len({key async for key in client.scan_iter("user:*")}) == 50
 
         async with client.pipeline(transaction=True) as pipeline:
-            added, hits = pipeline.incr("{page}:hits"), pipeline.get("{page}:hits")
+            added, hits = pipeline.incr("page:hits"), pipeline.get("page:hits")
         assert (await added, await hits) == (1, "1")
 
         script = client.register_script("return redis.call('INCRBY', KEYS[1], ARGV[1])")

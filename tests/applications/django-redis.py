@@ -50,12 +50,11 @@ assert cache.sinter("tags", "more") == {"green"} and cache.sdiff("tags", "more")
 assert cache.srandmember("tags") in {"red", "green"} and set(cache.sscan_iter("tags")) == {"red", "green"}
 assert cache.srem("tags", "red") == 1 and cache.spop("tags") == "green"
 
-# Commands that write one key from another need both on one node, hence the common tag in braces.
-cache.sadd("{day}:open", "a", "b")
-assert cache.smove("{day}:open", "{day}:closed", "a")
-assert cache.sunionstore("{day}:all", "{day}:open", "{day}:closed") == 2
-assert cache.sinterstore("{day}:both", "{day}:open", "{day}:closed") == 0
-assert cache.sdiffstore("{day}:left", "{day}:all", "{day}:closed") == 1
+cache.sadd("day:open", "a", "b")
+assert cache.smove("day:open", "day:closed", "a")
+assert cache.sunionstore("day:all", "day:open", "day:closed") == 2
+assert cache.sinterstore("day:both", "day:open", "day:closed") == 0
+assert cache.sdiffstore("day:left", "day:all", "day:closed") == 1
 
 cache.hset("user", "name", "Ann")
 assert cache.hlen("user") == 1 and cache.hexists("user", "name") and cache.hkeys("user") == ["name"]

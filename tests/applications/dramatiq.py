@@ -11,8 +11,7 @@ from dramatiq.results import Results
 from dramatiq.results.backends import RedisBackend
 
 url = os.environ["REDIS_URL"]
-# The broker's script derives the names of its keys from its namespace. A tag in braces puts them on one node.
-broker = RedisBroker(url=url, namespace="{dramatiq}")
+broker = RedisBroker(url=url)
 broker.add_middleware(Results(backend=RedisBackend(url=url)))
 dramatiq.set_broker(broker)
 attempts = []

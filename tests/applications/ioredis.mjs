@@ -29,14 +29,13 @@ await assert.rejects(client.takeStock("stock:pen", 3), /SOLDOUT only 2/);
 await client.script("FLUSH");
 assert.equal(await client.takeStock("stock:pen", 2), 0);
 
-// With the same tag in braces, keys are on one node, and a transaction over them is atomic.
-assert.deepEqual(await client.multi().set("{order:1}:state", "paid").rpush("{order:1}:log", "paid").exec(), [
+assert.deepEqual(await client.multi().set("order:1:state", "paid").rpush("order:1:log", "paid").exec(), [
   [null, "OK"],
   [null, 1],
 ]);
-await client.watch("{order:1}:state");
-await other.set("{order:1}:state", "sent");
-assert.equal(await client.multi().set("{order:1}:state", "lost").exec(), null);
+await client.watch("order:1:state");
+await other.set("order:1:state", "sent");
+assert.equal(await client.multi().set("order:1:state", "lost").exec(), null);
 
 const waiting = other.blpop("jobs:high", "jobs:low", 5);
 await client.rpush("jobs:low", "resize");

@@ -52,8 +52,7 @@ check($cache->tags(['people', 'authors'])->get('eve') === null);
 $lock = $cache->lock('import', 10);
 check($lock->get() && !$cache->lock('import', 10)->get() && $lock->release() && $cache->lock('import', 10)->get());
 
-// A queue is three keys that scripts use together: with its name in braces they are on one node.
-$queue = new RedisQueue($redis, '{default}', null, 60, 1);
+$queue = new RedisQueue($redis, 'default', null, 60, 1);
 $queue->setContainer($app);
 foreach (range(1, 10) as $number) {
     $queue->push('Sum', [$number, 1]);
@@ -71,5 +70,5 @@ $run = fn ($limiter) => $limiter->block(0)->then(fn () => true, fn (LimiterTimeo
 $mail = fn () => $run($redis->throttle('mails')->allow(2)->every(60));
 check([$mail(), $mail(), $mail()] === [true, true, false]);
 // Each place in a funnel is a key.
-$report = fn () => $redis->funnel('{report}')->limit(2);
+$report = fn () => $redis->funnel('report')->limit(2);
 check($report()->then(fn () => $report()->then(fn () => $run($report()))) === false && $run($report()));

@@ -32,11 +32,11 @@ for name, strategy in STRATEGIES.items():
     time.sleep(2.1)
     assert limiter.hit(per_second, name), f"{name}: the window did not move on"
 
-# reset() deletes by pattern in a script. A tag in braces puts all keys on the script's node.
-tagged = storage_from_string(url, key_prefix="{limits}")
-limiter = STRATEGIES["fixed-window"](tagged)
+# reset() deletes by pattern in a script.
+storage.reset()
+limiter = STRATEGIES["fixed-window"](storage)
 assert all(limiter.hit(per_minute, str(user)) for user in range(10))
-assert tagged.reset() == 10
+assert storage.reset() == 10
 
 
 async def main():

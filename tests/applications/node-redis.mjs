@@ -35,14 +35,14 @@ const found = new Set();
 for await (const keys of client.scanIterator({ MATCH: "item:*" })) keys.forEach((key) => found.add(key));
 assert.equal(found.size, 50);
 
-assert.deepEqual(await client.multi().incr("{page}:hits").incr("{page}:hits").get("{page}:hits").exec(), [1, 2, "2"]);
+assert.deepEqual(await client.multi().incr("page:hits").incr("page:hits").get("page:hits").exec(), [1, 2, "2"]);
 const pool = await createClientPool({ url }).connect();
 await pool.execute(async (own) => {
-  await own.watch("{page}:hits");
-  await client.incr("{page}:hits");
-  await assert.rejects(own.multi().set("{page}:hits", "0").exec(), WatchError);
+  await own.watch("page:hits");
+  await client.incr("page:hits");
+  await assert.rejects(own.multi().set("page:hits", "0").exec(), WatchError);
 });
-assert.equal(await client.get("{page}:hits"), "3");
+assert.equal(await client.get("page:hits"), "3");
 
 const waiting = pool.execute((own) => own.blPop("jobs", 5));
 await client.rPush("jobs", "resize");

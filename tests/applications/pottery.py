@@ -14,9 +14,8 @@ user = RedisDict({"name": "Ann", "city": "Berlin"}, redis=redis, key="user:1")
 user["city"] = "Rome"
 assert user == {"name": "Ann", "city": "Rome"} and user.pop("city") == "Rome" and len(user) == 1
 
-# Operations on two containers need both on one node, hence the common tag in braces.
-red = RedisSet({"apple", "cherry"}, redis=redis, key="{fruit}:red")
-sweet = RedisSet({"cherry", "mango"}, redis=redis, key="{fruit}:sweet")
+red = RedisSet({"apple", "cherry"}, redis=redis, key="fruit:red")
+sweet = RedisSet({"cherry", "mango"}, redis=redis, key="fruit:sweet")
 assert red.intersection(sweet) == {"cherry"} and red.union(sweet) == {"apple", "cherry", "mango"}
 red.update(sweet)
 assert red == {"apple", "cherry", "mango"} and "mango" in red

@@ -39,17 +39,17 @@ check(count($replies) === 50);
 check(count(iterator_to_array(new Predis\Collection\Iterator\Keyspace($client, 'user:*'), false)) === 50);
 check($client->mget(['user:1', 'user:2', 'nobody']) === ['1', '2', null]);
 
-$client->set('{cart}:items', 1);
-$options = ['cas' => true, 'watch' => '{cart}:items', 'retry' => 3];
+$client->set('cart:items', 1);
+$options = ['cas' => true, 'watch' => 'cart:items', 'retry' => 3];
 $tries = 0;
 $replies = $client->transaction($options, function ($transaction) use ($server, &$tries) {
-    $items = $transaction->get('{cart}:items');
+    $items = $transaction->get('cart:items');
     if ($tries++ === 0) { // Somebody else is faster, once.
-        (new Predis\Client($server))->set('{cart}:items', 5);
+        (new Predis\Client($server))->set('cart:items', 5);
     }
     $transaction->multi();
-    $transaction->set('{cart}:items', $items + 1);
-    $transaction->get('{cart}:items');
+    $transaction->set('cart:items', $items + 1);
+    $transaction->get('cart:items');
 });
 check($tries === 2 && $replies[1] === '6');
 

@@ -51,24 +51,24 @@ except LockError:
 
 # A transaction whose watched key was written by another client executes nothing.
 with client.pipeline() as pipeline:
-    pipeline.watch("{cart}:items")
-    client.set("{cart}:items", 1)
+    pipeline.watch("cart:items")
+    client.set("cart:items", 1)
     pipeline.multi()
-    pipeline.incr("{cart}:items").incr("{cart}:version")
+    pipeline.incr("cart:items").incr("cart:version")
     try:
         pipeline.execute()
         raise AssertionError("a watched key had changed")
     except WatchError:
-        assert not client.exists("{cart}:version")
+        assert not client.exists("cart:version")
 
 
 def buy(pipeline):
-    items = int(pipeline.get("{cart}:items"))
+    items = int(pipeline.get("cart:items"))
     pipeline.multi()
-    pipeline.set("{cart}:items", items + 1).get("{cart}:items")
+    pipeline.set("cart:items", items + 1).get("cart:items")
 
 
-assert client.transaction(buy, "{cart}:items") == [True, "2"]
+assert client.transaction(buy, "cart:items") == [True, "2"]
 
 # The client loads a script again that the server no longer knows.
 at_most = client.register_script("if redis.call('INCR', KEYS[1]) > tonumber(ARGV[1]) then return 0 end return 1")

@@ -24,10 +24,9 @@ await Promise.all(
 );
 assert.equal(await client.get("balance"), "10");
 
-// Several things in one lock need the same tag in braces.
-const both = await redlock.lock(["{room}:1", "{room}:2"], 5000);
-await assert.rejects(once.lock("{room}:2", 5000), Redlock.LockError);
+const both = await redlock.lock(["room:1", "room:2"], 5000);
+await assert.rejects(once.lock("room:2", 5000), Redlock.LockError);
 await both.unlock();
-assert.equal(await client.exists("{room}:1", "{room}:2"), 0);
+assert.equal(await client.exists("room:1", "room:2"), 0);
 
 await client.quit();

@@ -6,10 +6,6 @@ import sys
 import time
 from datetime import timedelta
 
-# RQ moves jobs between lists. A common tag in braces puts them on one node. Set it before the import, as RQ reads it
-# there.
-os.environ["RQ_KEY_PREFIX"] = "{rq}"
-
 from redis import Redis
 from rq import Queue, Retry, SimpleWorker, Worker
 from rq.job import JobStatus

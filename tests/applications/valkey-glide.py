@@ -25,7 +25,7 @@ async def main():
     assert 50 < await client.ttl("session") <= 60
 
     batch = Batch(is_atomic=True)
-    batch.incr("{page}:hits").hset("{page}:info", {"title": "News"}).hgetall("{page}:info")
+    batch.incr("page:hits").hset("page:info", {"title": "News"}).hgetall("page:info")
     assert await client.exec(batch, raise_on_error=True) == [1, 1, {b"title": b"News"}]
 
     script = Script("return redis.call('INCRBY', KEYS[1], ARGV[1])")

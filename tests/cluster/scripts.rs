@@ -18,8 +18,9 @@ fn is_unknown(reply: &Value) -> bool {
 }
 
 #[test]
-fn flags_decide_which_keys_a_script_may_use() {
+fn without_transactions_flags_decide_which_keys_a_script_may_use() {
     let cluster = Cluster::start(2);
+    assert_eq!(cluster.conn().cmd("CONFIG SET atomicity node"), ok());
     let keys = cluster.owned_keys("key", 3);
     let (mut node, mut coordinator) = (cluster.nodes[0].server.conn(), cluster.conn());
     let mut slot = |key: &String| node.cmd(&format!("CLUSTER KEYSLOT {key}")).int();

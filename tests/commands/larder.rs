@@ -3,7 +3,7 @@
 use super::{Cx, Role, Value, bulk, cases};
 use crate::util::introduce;
 
-cases!(run_private: stats, stats_settings, epoch, links, imports, of_members, copies_of_keys; node: keys_that_are_awaited);
+cases!(run_private: stats, stats_settings, epoch, links, imports, parts_of_transactions, of_members, copies_of_keys; node: keys_that_are_awaited);
 
 fn stats(cx: &mut Cx) {
     cx.ok("SET user:1 value");
@@ -30,6 +30,15 @@ fn stats(cx: &mut Cx) {
          curve, hot-keys, big-keys, nodes)",
     );
     cx.int("DEL user:1", 1);
+}
+
+/// `cluster::atomic` tests it between members.
+fn parts_of_transactions(cx: &mut Cx) {
+    cx.errors(
+        "ERR LARDER TXN is for coordinators that joined the cluster of this node",
+        &["LARDER TXN 1 OPEN", "LARDER TXN 1 COMMIT 100"],
+    );
+    cx.arity("larder|txn", &["LARDER TXN", "LARDER TXN 1"]);
 }
 
 /// `import` tests these commands with real sources.

@@ -16,6 +16,8 @@ MIXED = [kind for kind in KINDS if kind != "lex"]
 # Earlier numbers, and earlier values of a round, are selected more often than later ones.
 NUMBERS = (0, 0, 0, 0, 1, 1, 2)
 TAGS = (b"{a}", b"{a}", b"{a}", b"{b}")
+# With these in place of tags, each key has its own slot.
+PREFIXES = (b"<a>", b"<a>", b"<a>", b"<b>")
 WRONG_KIND, MANY = 0.02, 0.05
 
 SHORT = [b"a", b"b", b"c", b"d", b"e", b"", b"0", b"1", b"2", b"10"]
@@ -47,7 +49,7 @@ CHOICES = {
     "ms": "200000 5000000 70000000 0 -1",
     "at": "4102444800 4102444900 4102445000 4102445100",
     "atms": "4102444800000 4102444800001 4102444900000 4102445000000",
-    "pattern": "* *a* {a}* {b}*1 ?a}set[01] nothing *[^01]",
+    "pattern": "* *a* ?a* ?b*1 ?a?set[01] nothing *[^01]",
     # Those of a, b, -3 and m0, the most frequent values.
     "digest": "e6c632b61e964e1f 575a0b1c44d8843f c3cb02dd06d01485 4fce858f2c81b5e0",
     "group": "g1 g1 g2",
@@ -64,8 +66,8 @@ MISTAKES = [b"", b"x", b"0", b"-1", b"1.5", b"COUNT", b"LIMIT", b"WITHSCORES", b
 class Draw:
     """The state of a round from which arguments are generated."""
 
-    def __init__(self, random, rows, one_slot):
-        self.random, self.one_slot = random, one_slot
+    def __init__(self, random, rows, one_slot, prefixes):
+        self.random, self.one_slot, self.prefixes = random, one_slot, prefixes
         self.kinds = sorted(set().union(*(row.kinds for row in rows)) - {"lex"}) or MIXED
         self.values = random.choice(VALUES)
         self.last_id = 0
@@ -96,7 +98,7 @@ class Draw:
         if not self.exact and random.random() < WRONG_KIND:
             family = next(family for family in FAMILIES if kind in family)
             kind = random.choice([other for other in MIXED if other not in family])
-        return b"%s%s%d" % (self.tag or random.choice(TAGS), kind.encode(), random.choice(NUMBERS))
+        return b"%s%s%d" % (self.tag or random.choice(self.prefixes), kind.encode(), random.choice(NUMBERS))
 
     def value(self):
         return self.values[int(self.random.random() ** 2 * len(self.values))]
@@ -124,7 +126,7 @@ def domains():
         "value": Draw.value,
         "field": Draw.value,
         "new": lambda draw: b"%x" % draw.random.getrandbits(40),
-        "weights": lambda draw: (draw.tag or TAGS[0]) + b"weight*",
+        "weights": lambda draw: (draw.tag or draw.prefixes[0]) + b"weight*",
         "id": Draw.stream_id,
         "newid": Draw.new_id,
         "from-id": lambda draw: draw.random.choice((b"-", b"-", draw.stream_id(), b"(" + draw.stream_id())),

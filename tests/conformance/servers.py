@@ -47,14 +47,14 @@ def redis_command(port):
 
 
 def larder_command(binary, target, port):
-    """Returns the command for a node, or for a coordinator and three nodes on the ports after it. `target` may also be
-    a redis-server."""
+    """Returns the command for a target: a "node", the "coordinator" of a cluster, or that of a "fixed" list. These have
+    three nodes, on the next ports. `binary` may also be a redis-server."""
     if Path(binary).name == "redis-server":
         return redis_command(port)
     role = ["node", f"{HOST}:{port}"]
-    if target == "coordinator":
+    if target != "node":
         # On a busy machine, a node may be silent for a long time.
-        role = ["up", "--fixed", "--port", str(port), "--backend-timeout-ms", "20000"]
+        role = ["up", *(["--fixed"] if target == "fixed" else []), "--port", str(port), "--backend-timeout-ms", "20000"]
     # These are the defaults of redis-server.
     return [str(binary), *role, "--enable-debug-command", "yes", "--maxmemory", "0", "--maxmemory-policy", "noeviction"]
 
