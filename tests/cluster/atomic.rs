@@ -1,6 +1,9 @@
 //! Transactions, scripts and commands with keys on several nodes.
 
+mod anomalies;
 mod exec;
+mod histories;
+mod workload;
 
 use crate::util::{Conn, Server, Value};
 

@@ -9,7 +9,7 @@
 use super::group::voters_in;
 use super::harness::{AGREE, Home, overview, wait_settled};
 use super::history::{Loss, Time, now};
-use super::load::{KEYS, Load, Target, from_environment};
+use super::load::{KEYS, Load, Target, seed_and_seconds};
 use super::losses::{Losses, unserved};
 use super::partition::{NOBODY, Side, enter, networks};
 use crate::tools::run as run_command;
@@ -24,10 +24,10 @@ const LONG_MS: u64 = 3200;
 /// ... or this many, if the leader may be on the far side: then another one must be elected, on a busy machine.
 const ELECTION_MS: u64 = 6000;
 /// The side and the role of each member. The first one is the authority, ...
-const ALONE: &[(usize, &str)] =
+pub const ALONE: &[(usize, &str)] =
     &[(0, "coordinator"), (1, "coordinator"), (0, "node"), (1, "node"), (1, "node")];
 /// ... unless there are three voters. Then the near side has two of them.
-const GROUP: &[(usize, &str)] = &[
+pub const GROUP: &[(usize, &str)] = &[
     (0, "coordinator"),
     (0, "coordinator"),
     (1, "coordinator"),
@@ -66,11 +66,11 @@ struct Member {
 }
 
 /// Two sides, near and far, and their members.
-struct Cuts {
+pub struct Cuts {
     random: fastrand::Rng,
     members: Vec<Member>,
     sides: [Side; 2],
-    doors: [Arc<File>; 2],
+    pub doors: [Arc<File>; 2],
     home: Home,
     /// The addresses at which members join.
     join: Vec<String>,
@@ -81,7 +81,7 @@ struct Cuts {
 }
 
 impl Cuts {
-    fn new(sides: [Side; 2], roles: &[(usize, &'static str)], seed: u64) -> Cuts {
+    pub fn new(sides: [Side; 2], roles: &[(usize, &'static str)], seed: u64) -> Cuts {
         let all = roles.iter().enumerate().filter(|(_, (_, role))| *role == "coordinator");
         let join = all.map(|(number, (side, _))| sides[*side].control(number));
         let mut cuts = Cuts {
@@ -116,13 +116,13 @@ impl Cuts {
     }
 
     /// Returns the addresses of the members of a side with this role.
-    fn addresses(&self, side: usize, role: &str) -> Vec<String> {
+    pub fn addresses(&self, side: usize, role: &str) -> Vec<String> {
         let those = self.members.iter().filter(|one| one.side == side && one.role == role);
         those.map(|one| one.server.addr.clone()).collect()
     }
 
     /// Waits until every coordinator, queried from its own side, reports that all slots are served.
-    fn wait_settled(&self) {
+    pub fn wait_settled(&self) {
         for coordinator in self.members.iter().filter(|one| one.role == "coordinator") {
             let server = &coordinator.server;
             self.at(coordinator.side, || wait_settled(server, 3));
@@ -134,7 +134,7 @@ impl Cuts {
     }
 
     /// Calls a function on a thread whose connections start on this side.
-    fn at<T: Send>(&self, side: usize, call: impl FnOnce() -> T + Send) -> T {
+    pub fn at<T: Send>(&self, side: usize, call: impl FnOnce() -> T + Send) -> T {
         let door = &self.doors[side];
         scope(|scope| {
             let called = scope.spawn(|| {
@@ -189,7 +189,7 @@ impl Cuts {
 
     /// Creates a partition, and perhaps a fault of one member as well. If there is only a partition, and it lasts long,
     /// the near side must keep serving. The first one is that long.
-    fn round(&mut self, is_first: bool, near_replies: impl Fn() -> usize) {
+    fn round(&mut self, is_first: bool, near_replies: Option<&dyn Fn() -> usize>) {
         let side = self.random.usize(..2);
         let is_whole = self.random.bool() || is_first && self.is_group;
         let cut = if is_whole { Cut::Whole(side) } else { Cut::OneWay(side) };
@@ -217,9 +217,10 @@ impl Cuts {
         // Ignore replies that were in flight when the partition began.
         let settling = Duration::from_millis(100);
         sleep(settling);
-        let replies = near_replies();
+        let count = || near_replies.map_or(0, |count| count());
+        let replies = count();
         sleep(length - settling);
-        let replies = near_replies() - replies;
+        let replies = count() - replies;
         if let Some(number) = victim.filter(|_| !after) {
             self.repair(number, fault);
         }
@@ -230,7 +231,8 @@ impl Cuts {
             self.repair(number, fault);
         }
         self.say(&format!("healed; the near side got {replies} replies"));
-        if victim.is_none() && length >= Duration::from_millis(long_ms) && replies == 0 {
+        let must_serve = near_replies.is_some() && victim.is_none();
+        if must_serve && length >= Duration::from_millis(long_ms) && replies == 0 {
             for Member { server, role, .. } in &self.members {
                 println!("--- {role} {}\n{}", server.addr, server.stderr());
             }
@@ -274,6 +276,29 @@ impl Cuts {
         self.say(&format!("is back: {}", self.members[number].server.addr));
     }
 
+    /// Creates partitions for some time, and waits until the cluster has recovered.
+    pub fn inflict(&mut self, seconds: u64, near_replies: Option<&dyn Fn() -> usize>) {
+        let deadline = Instant::now() + Duration::from_secs(seconds);
+        let mut is_first = true;
+        while Instant::now() < deadline {
+            self.round(is_first, near_replies);
+            is_first = false;
+            // Sometimes this is too short for members to reconnect.
+            sleep(Duration::from_millis(self.random.u64(50..2500)));
+        }
+        let healed = Instant::now();
+        self.wait_settled();
+        println!("settled after {:?}, at most {AGREE:?}", healed.elapsed());
+    }
+
+    /// Returns what the faults explain.
+    pub fn losses(&mut self) -> &Losses {
+        self.members
+            .iter()
+            .for_each(|one| self.losses.read_log(&one.server.addr, &one.server.stderr()));
+        &self.losses
+    }
+
     /// Makes the voter on the far side the leader.
     fn lead_from_far(&self) {
         let [near, far] = [0, 1].map(|side| self.addresses(side, "coordinator").remove(0));
@@ -297,9 +322,7 @@ fn no_read_is_stale_when_a_voter_is_cut_off() {
 
 fn run(roles: &[(usize, &'static str)], seconds: u64) {
     let (near, far) = networks();
-    let seed = from_environment("LARDER_HISTORY_SEED", 1);
-    let seconds = from_environment("LARDER_HISTORY_SECONDS", seconds);
-    println!("LARDER_HISTORY_SEED={seed} LARDER_HISTORY_SECONDS={seconds}");
+    let (seed, seconds) = seed_and_seconds(seconds);
     let mut cuts = Cuts::new([near, far], roles, seed);
     cuts.wait_settled();
     if cuts.is_group {
@@ -319,21 +342,8 @@ fn run(roles: &[(usize, &'static str)], seconds: u64) {
     let load = Load::start_with(&targets, seed, move |number| enter(&entered[number]));
     sleep(Duration::from_millis(500));
 
-    let deadline = Instant::now() + Duration::from_secs(seconds);
-    let mut is_first = true;
-    while Instant::now() < deadline {
-        cuts.round(is_first, || load.replies(&[0, 1, 2]));
-        is_first = false;
-        // Sometimes this is too short for members to reconnect.
-        sleep(Duration::from_millis(cuts.random.u64(50..2500)));
-    }
-    let healed = Instant::now();
-    cuts.wait_settled();
-    println!("settled after {:?}, at most {AGREE:?}", healed.elapsed());
+    cuts.inflict(seconds, Some(&|| load.replies(&[0, 1, 2])));
     sleep(Duration::from_millis(300));
     let done = load.stop();
-    cuts.members
-        .iter()
-        .for_each(|one| cuts.losses.read_log(&one.server.addr, &one.server.stderr()));
-    done.check(seed, &cuts.losses);
+    done.check(seed, cuts.losses());
 }

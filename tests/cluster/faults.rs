@@ -9,13 +9,13 @@
 use super::group::{knows_voters, wait_voters};
 use super::harness::{AGREE, Cluster, Home, Member, wait_settled_for};
 use super::history::{Loss, now};
-use super::load::{KEYS, List, Load, Target, from_environment};
+use super::load::{KEYS, List, Load, Target, seed_and_seconds};
 use super::losses::{Losses, unserved};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 /// Number of coordinators that vote.
-const VOTERS: usize = 3;
+pub const VOTERS: usize = 3;
 /// How often to check whether a new coordinator has become a voter.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 /// How long clients continue after all faults have been repaired.
@@ -56,14 +56,14 @@ struct Patient {
 }
 
 /// The members of the cluster, and their faults.
-struct Faults {
+pub struct Faults {
     random: fastrand::Rng,
     cluster: Cluster,
     coordinators: Vec<Patient>,
     nodes: Vec<Patient>,
     losses: Losses,
     /// The addresses of all coordinators that clients may use, and those of all nodes.
-    doors: List,
+    pub doors: List,
     addresses: List,
     began: Instant,
     /// Whether several coordinators vote.
@@ -73,7 +73,7 @@ struct Faults {
 
 impl Faults {
     /// Starts a cluster with this number of coordinators.
-    fn new(seed: u64, coordinators: usize) -> Faults {
+    pub fn new(seed: u64, coordinators: usize) -> Faults {
         let mut home = Home::new();
         // Where mounts are not permitted, the history has all other faults.
         let has_small_disks = home.use_small_disks();
@@ -312,8 +312,34 @@ impl Faults {
         }
     }
 
+    /// Causes faults for some time, and repairs them. Each waits a few seconds for the clients to be ready.
+    pub fn inflict(&mut self, seconds: u64, mut are_ready: impl FnMut() -> bool) {
+        let deadline = Instant::now() + Duration::from_secs(seconds);
+        while Instant::now() < deadline {
+            self.hurt();
+            let pause = Duration::from_millis(self.random.u64(50..800));
+            let next = (Instant::now() + pause).min(deadline);
+            let latest = (next + AFTERWARDS).min(deadline);
+            while Instant::now() < next || Instant::now() < latest && !are_ready() {
+                self.repair(false);
+                std::thread::sleep(Duration::from_millis(5));
+            }
+        }
+        self.say("the last faults end");
+        self.repair(true);
+    }
+
+    pub fn wait_settled(&self) {
+        let nodes = self.nodes.len();
+        let settled = Instant::now();
+        for coordinator in &self.coordinators {
+            wait_settled_for(&coordinator.member.server, nodes, SETTLE);
+        }
+        println!("settled after {:?}, at most {SETTLE:?}", settled.elapsed());
+    }
+
     /// Returns what the faults explain.
-    fn losses(&mut self) -> &Losses {
+    pub fn losses(&mut self) -> &Losses {
         for patient in self.nodes.iter().chain(&self.coordinators) {
             let server = &patient.member.server;
             self.losses.read_log(&server.addr, &server.stderr());
@@ -333,34 +359,16 @@ fn no_read_is_stale_with_a_group() {
 }
 
 fn run(coordinators: usize) {
-    let seed = from_environment("LARDER_HISTORY_SEED", 1);
-    let seconds = from_environment("LARDER_HISTORY_SECONDS", 20);
-    println!("LARDER_HISTORY_SEED={seed} LARDER_HISTORY_SECONDS={seconds}");
+    let (seed, seconds) = seed_and_seconds(20);
     let mut faults = Faults::new(seed, coordinators);
     let mut targets = vec![Target::Coordinators(faults.doors.clone()); 4];
     targets.extend(vec![Target::Nodes(faults.addresses.clone()); 3]);
     let load = Load::start(&targets, seed);
-    let deadline = Instant::now() + Duration::from_secs(seconds);
-    while Instant::now() < deadline {
-        faults.hurt();
-        let pause = Duration::from_millis(faults.random.u64(50..800));
-        let next = (Instant::now() + pause).min(deadline);
-        while Instant::now() < next {
-            faults.repair(false);
-            std::thread::sleep(Duration::from_millis(5));
-        }
-    }
-    faults.say("the last faults end");
-    faults.repair(true);
+    faults.inflict(seconds, || true);
     // Clients notice the last faults, and then must find that everything works again.
     std::thread::sleep(AFTERWARDS);
     load.stop().check(seed, faults.losses());
-    let nodes = faults.nodes.len();
-    let settled = Instant::now();
-    for coordinator in &faults.coordinators {
-        wait_settled_for(&coordinator.member.server, nodes, SETTLE);
-    }
-    println!("settled after {:?}, at most {SETTLE:?}", settled.elapsed());
+    faults.wait_settled();
     if faults.is_group {
         let members = faults.coordinators.drain(..).map(|one| one.member);
         faults.cluster.coordinators.extend(members);

@@ -21,6 +21,14 @@ pub fn from_environment(name: &str, default: u64) -> u64 {
     std::env::var(name).map_or(default, |text| text.parse().expect("a number"))
 }
 
+/// Returns and prints the seed of a history and its duration, which has this default.
+pub fn seed_and_seconds(seconds: u64) -> (u64, u64) {
+    let seed = from_environment("LARDER_HISTORY_SEED", 1);
+    let seconds = from_environment("LARDER_HISTORY_SECONDS", seconds);
+    println!("LARDER_HISTORY_SEED={seed} LARDER_HISTORY_SECONDS={seconds}");
+    (seed, seconds)
+}
+
 /// Addresses of servers.
 pub type List = Arc<Mutex<Vec<String>>>;
 

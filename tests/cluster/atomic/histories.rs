@@ -1,0 +1,109 @@
+//! Transactions stay strictly serializable while members crash, freeze, are cut off, join and leave. Duration and seed are
+//! set as in `faults`: `LARDER_HISTORY_SECONDS=600 LARDER_HISTORY_SEED=7 tests/run cluster::atomic::histories`.
+//! With an even seed, three coordinators vote; with an odd one, one of two decides.
+
+use super::workload::{ALL, PROGRESS, Record, Way, Workload};
+use crate::cluster::cuts::{ALONE, Cuts, GROUP};
+use crate::cluster::faults::{Faults, VOTERS};
+use crate::cluster::harness::{Cluster, wait_settled_for};
+use crate::cluster::load::{List, seed_and_seconds};
+use crate::cluster::losses::Losses;
+use crate::cluster::partition::networks;
+use crate::util::{ok, wait_for};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+const CLIENTS: usize = 6;
+
+fn list(addresses: Vec<String>) -> List {
+    Arc::new(Mutex::new(addresses))
+}
+
+#[track_caller]
+fn check(record: &Record, losses: &Losses) {
+    if let Some((at, anomaly)) = record.anomaly(&losses.all()) {
+        losses.print_logs(at);
+        panic!("{anomaly}");
+    }
+}
+
+#[test]
+fn atomicity_node_has_anomalies() {
+    let cluster = Cluster::start_with(3, 1);
+    assert_eq!(cluster.conn().cmd("CONFIG SET atomicity node"), ok());
+    let doors = list(cluster.coordinators.iter().map(|one| one.server.addr.clone()).collect());
+    let kinds: [(&'static [Way], &str); 2] =
+        [(&[Way::Plain, Way::Exec], "cycle"), (&[Way::WatchedTransfer, Way::Audit], "a total")];
+    for (ways, expected) in kinds {
+        wait_for(expected, PROGRESS, || {
+            let load = Workload::start(vec![(doors.clone(), None); CLIENTS], ways, 1);
+            load.advance(50);
+            load.finish(doors.clone()).anomaly(&[]).is_some_and(|it| it.1.starts_with(expected))
+        });
+    }
+}
+
+/// No node fails, so every transaction that a crash interrupts is checked on all its keys.
+#[test]
+fn while_slots_move_and_a_coordinator_crashes() {
+    let (seed, seconds) = seed_and_seconds(1);
+    let (mut cluster, mut losses) = (Cluster::start_with(2, 1), Losses::default());
+    let doors = [0, 1].map(|at| list(vec![cluster.coordinators[at].server.addr.clone()]));
+    let places = (0..CLIENTS).map(|at| (doors[at % 2].clone(), None));
+    let load = Workload::start(places.collect(), ALL, seed);
+    let crash = |cluster: &mut Cluster| {
+        load.advance(10);
+        cluster.coordinators[1].server.kill();
+        cluster.coordinators[1].restart();
+    };
+    let end = Instant::now() + Duration::from_secs(seconds);
+    while Instant::now() < end {
+        crash(&mut cluster);
+        cluster.add_node();
+        crash(&mut cluster);
+        wait_settled_for(&cluster.authority().server, 3, PROGRESS);
+        let mut leaver = cluster.nodes.remove(0).server;
+        leaver.signal("TERM");
+        crash(&mut cluster);
+        leaver.wait_exit(PROGRESS);
+        losses.read_log(&leaver.addr, &leaver.last_words());
+    }
+    let record = load.finish(doors[0].clone());
+    for member in cluster.nodes.iter().chain(&cluster.coordinators) {
+        losses.read_log(&member.server.addr, &member.server.stderr());
+    }
+    check(&record, &losses);
+}
+
+#[test]
+fn while_members_crash_and_freeze() {
+    let (seed, seconds) = seed_and_seconds(4);
+    let mut faults = Faults::new(seed, [VOTERS, 2][seed as usize % 2]);
+    let load = Workload::start(vec![(faults.doors.clone(), None); CLIENTS], ALL, seed);
+    load.advance(10);
+    // A fault should interrupt transactions, and few run while any node is down.
+    faults.inflict(seconds, || {
+        let before = load.commits();
+        std::thread::sleep(Duration::from_millis(50));
+        load.commits().iter().zip(before).filter(|(now, before)| *now > before).count()
+            > CLIENTS / 2
+    });
+    faults.wait_settled();
+    check(&load.finish(faults.doors.clone()), faults.losses());
+}
+
+#[test]
+#[ignore = "needs network namespaces: tests/run"]
+fn while_the_network_is_cut() {
+    let (seed, seconds) = seed_and_seconds(1);
+    let mut cuts = Cuts::new(networks().into(), [GROUP, ALONE][seed as usize % 2], seed);
+    cuts.wait_settled();
+    let doors = [0, 1].map(|side| list(cuts.addresses(side, "coordinator")));
+    let places = (0..CLIENTS).map(|at| (doors[at % 2].clone(), Some(cuts.doors[at % 2].clone())));
+    let load = Workload::start(places.collect(), ALL, seed);
+    load.advance(10);
+    // Nearly every transaction needs a far node, so none need commit before a partition ends.
+    cuts.inflict(seconds, None);
+    let record = cuts.at(0, || load.finish(doors[0].clone()));
+    check(&record, cuts.losses());
+}
