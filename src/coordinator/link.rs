@@ -73,7 +73,9 @@ enum State {
 /// A link to a node.
 pub(super) struct Link {
     control: Arc<Control>,
-    proto: Proto,
+    pub(super) proto: Proto,
+    /// The CLIENT ID of its connection, once a transaction has asked for it.
+    pub(super) client_id: Cell<Option<i64>>,
     class: Class,
     /// The part that its connections use.
     wire: Wire,
@@ -117,6 +119,7 @@ impl Link {
         Rc::new(Link {
             control,
             proto,
+            client_id: Cell::new(None),
             class,
             wire,
             worker,
@@ -140,6 +143,7 @@ impl Link {
     #[cold]
     fn enter(&self, state: State) -> State {
         self.connecting.set((state == State::Connecting).then(|| self.unsent.guard()));
+        self.client_id.set(None);
         self.state.replace(state)
     }
 

@@ -8,6 +8,7 @@
 //! | `AWAIT epoch slots` | As `BEGIN`, but may reply `+WAIT`. The id is pushed when the wait is over. |
 //! | `QUEUE mode events command...` | Adds a command. The mode has three bytes: database, protocol and NO-TOUCH. |
 //! | `RUN mode events command...` | The same, but replies with its result at once, in an array. |
+//! | `TRACK client [key]` | Attributes the following writes to a tracking link, and a read of the key. |
 //! | `PREPARE epoch parties room` | Promises to commit. With `room` 1, it is refused if memory is full. |
 //! | `COMMIT bytes` | Executes the commands and unlocks. Replies with those of `QUEUE`, up to this size. |
 //! | `END` | Aborts it, or forgets it after all have committed. |
@@ -117,6 +118,14 @@ impl Node {
                 }
             }
             (b"QUEUE" | b"RUN", 4..) => return self.add(call, (id, &fence), args, reply),
+            (b"TRACK", 2 | 3) => ledger.work(id, |work| {
+                work.tracker = number(args, 1)?;
+                if let Some(key) = args.get(2) {
+                    work.bytes += key.len() + size_of::<(usize, Vec<u8>)>();
+                    work.reads.push((work.writes, key.to_vec()));
+                }
+                Ok(())
+            })?,
             (b"PREPARE", 4) => {
                 let parties = args.at(2).chunks(Party::BYTES).map(Party::decode);
                 let mut others: Vec<_> = parties.collect::<Option<_>>().ok_or(Error::SYNTAX)?;
@@ -159,12 +168,14 @@ impl Node {
         }
         server.ledger.work(id, |work| {
             work.bytes += command.payload_len() + size_of::<Step>();
+            work.writes += usize::from(row.has(flag::WRITE));
             work.steps.push(Step {
                 request: Some((found.id, command.to_owned())),
                 db,
                 proto: if proto == 3 { Proto::Resp3 } else { Proto::Resp2 },
                 is_quiet: is_quiet != 0,
                 events: String::from_utf8_lossy(args.at(2)).into_owned(),
+                writer: work.tracker,
                 is_queued,
                 reply: None,
             });

@@ -3,6 +3,7 @@
 mod anomalies;
 mod exec;
 mod histories;
+mod tracking;
 mod workload;
 
 use crate::util::{Conn, Server, Value};

@@ -65,7 +65,7 @@ impl Coordinator {
         let (request, txn) = (args.to_owned(), Txn::new(&self.router, call.session.is_quiet));
         let mode = Mode { db: call.session.db(), proto: call.session.proto(), events: "" };
         let caller = Caller::reserve(call, found.id, request.memory(), false);
-        let (router, client) = (self.router.clone(), call.session.client.clone());
+        let client = call.session.client.clone();
         tokio::task::spawn_local(async move {
             let attempt = async |txn: &mut Txn| {
                 let args = request.args();
@@ -77,9 +77,6 @@ impl Coordinator {
             };
             let reply = txn.complete(attempt).await.unwrap_or_else(|error| encode_error(&error));
             caller.answer(&reply, Timestamp::now());
-            if !found.row.has(flag::WRITE) {
-                router.forget_all();
-            }
         });
         Outcome::UnderWay
     }

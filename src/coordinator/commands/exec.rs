@@ -2,7 +2,7 @@
 //! own part of the queue. The connection retries it until there is a reply, and executes nothing else meanwhile.
 
 use super::{Retry, subscribing, watching};
-use crate::command::{Found, Runs, flag, queued};
+use crate::command::{Found, Runs, queued};
 use crate::coordinator::Coordinator;
 use crate::coordinator::backend::reply::NodeReply;
 use crate::coordinator::link::class::Class;
@@ -56,9 +56,6 @@ impl Coordinator {
                 return Outcome::Wait;
             };
             *call.pending = None;
-            if queued(&queue).any(|(found, _)| !found.row.has(flag::WRITE)) {
-                self.router.forget_all();
-            }
             return match result {
                 Ok(Some(executed)) => self.reply(call, &queue, executed, since),
                 Ok(None) => Self::cancel(call),

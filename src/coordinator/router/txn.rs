@@ -6,6 +6,8 @@
 //!
 //! While it holds locks, it must not wait for anything on the shared links.
 
+mod tracking;
+
 use super::Router;
 use crate::cluster::{NodeId, slot_of};
 use crate::command::{Found, REPEATED_BYTES_MAX, Route, flag, lookup};
@@ -35,6 +37,8 @@ pub(crate) enum Halt {
     Conflict,
     /// A slot is moving, or a node has given the attempt up.
     Again,
+    /// The client's own link to this node must be identified first.
+    Unlinked(NodeId),
     /// The client gets this error.
     Fail(Error),
 }
@@ -87,6 +91,8 @@ struct Participant {
 /// A transaction. Dropping it aborts it.
 pub(crate) struct Txn {
     pub(crate) router: Rc<Router>,
+    /// The client's own links, if it is tracked.
+    own: Option<Rc<Router>>,
     is_quiet: bool,
     /// A node whose memory is full refuses it, if it may need more there.
     pub(crate) needs_room: bool,
@@ -106,6 +112,7 @@ impl Txn {
     pub(crate) fn new(router: &Rc<Router>, is_quiet: bool) -> Self {
         Txn {
             router: router.shared(),
+            own: router.tracker().map(|_| router.clone()),
             is_quiet,
             needs_room: true,
             inbox: Inbox::new(),
@@ -140,6 +147,7 @@ impl Txn {
                 Halt::Fail(error) => return Err(error),
                 Halt::Conflict => self.conflicts += 1,
                 Halt::Again => self.await_table().await?,
+                Halt::Unlinked(node) => self.identify_link(node).await?,
             }
         }
     }
@@ -263,6 +271,9 @@ impl Txn {
         let epoch = self.router.routes().table().epoch();
         let index = self.join((node, epoch), Slots::NONE, b"BEGIN").await?;
         self.writes |= !found.row.has(flag::READONLY);
+        if found.row.has(flag::WRITE) {
+            self.track(node, None)?;
+        }
         let verb: &[u8] = if when == When::Now { b"RUN" } else { b"QUEUE" };
         let bytes = [mode.db, mode.proto.version() as u8, self.is_quiet.into()];
         let one = &mut self.participants[index];

@@ -5,6 +5,7 @@ use crate::command::{self, Actor, Context, Found, all, flag};
 use crate::node::{blocking, transaction};
 use crate::resp::{Args, Error, Output, Reply};
 use crate::server::{Server, Session};
+use crate::state::Tracking;
 use crate::state::ledger::{Due, Step, Work};
 use crate::stats::{Event, Timestamp, WorkerStats};
 use crate::store::{Classes, Keyspace, Store};
@@ -28,7 +29,7 @@ pub(super) fn execute(
     let (mut output, start) = (Output::with_capacity(64), Timestamp::now());
     let reply = &mut Reply::new(&mut output, step.proto);
     cx.session.set_db(db);
-    let actor = Actor { db, is_quiet: step.is_quiet, writer: 0, reader: None };
+    let actor = Actor { db, is_quiet: step.is_quiet, writer: step.writer, reader: None };
     let result = cx.execute_as(actor, found, args, reply);
     if let Err(error) = &result {
         reply.error(error);
@@ -48,6 +49,7 @@ fn lock<'a>(store: &'a Store, work: &Work, now: u64) -> Keyspace<'a> {
     }
     let keys = requests()
         .flat_map(|(found, args)| found.row.keys.positions(args).map(move |at| args.at(at)));
+    let keys = keys.chain(work.reads.iter().map(|(_, key)| &key[..]));
     store.lock_keys(0, now, keys.chain(work.originals.keys().map(|(_, key)| &key[..])))
 }
 
@@ -85,7 +87,15 @@ pub(super) fn apply(
     announced.inspect(|cluster| cluster.announce(client.id, epoch));
     let mut cx = Context::new(server, session, &mut keyspace);
     reply.array(work.steps.iter().filter(|step| step.is_queued).count());
+    let (mut reads, mut writes) = (work.reads.iter().peekable(), 0);
+    let reader = Tracking::number(work.tracker);
     for mut step in work.steps {
+        if request(&step).is_some_and(|(found, _)| found.row.has(flag::WRITE)) {
+            while let Some((_, key)) = reads.next_if(|read| read.0 <= writes) {
+                cx.keyspace.add_reader(key, reader);
+            }
+            writes += 1;
+        }
         let has_room = reply.out.len() <= bytes_max;
         let request =
             request(&step).filter(|(found, _)| has_room || !found.row.has(flag::READONLY));
@@ -96,6 +106,7 @@ pub(super) fn apply(
             _ => reply.error(&TOO_LARGE),
         }
     }
+    reads.for_each(|(_, key)| cx.keyspace.add_reader(key, reader));
     announced.inspect(|cluster| cluster.forget(client.id));
     server.ledger.applied(id);
     if !cx.ready.is_empty() && !server.member().is_some_and(|cluster| cluster.has_lease()) {

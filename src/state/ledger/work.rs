@@ -13,6 +13,8 @@ pub(crate) struct Step {
     pub(crate) is_quiet: bool,
     /// Unless empty, the events of its first key, in place of its own: `s:spop g:del`, or `-` for none.
     pub(crate) events: String,
+    /// The tracking link of its client, or 0.
+    pub(crate) writer: u64,
     /// Its reply is a part of that to the commit.
     pub(crate) is_queued: bool,
     /// Its reply, if it was drafted.
@@ -43,6 +45,12 @@ pub(crate) struct Work {
     pub(crate) originals: HashMap<(u8, Vec<u8>), Stored>,
     /// The time of all its commands, once one has been executed.
     pub(crate) now: Option<u64>,
+    /// The tracking link of its client, or 0.
+    pub(crate) tracker: u64,
+    /// The number of steps that write.
+    pub(crate) writes: usize,
+    /// The keys to track, each with the number of writes before it was read.
+    pub(crate) reads: Vec<(usize, Vec<u8>)>,
     /// Its memory.
     pub(crate) bytes: usize,
 }

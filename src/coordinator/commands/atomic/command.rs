@@ -13,6 +13,17 @@ use crate::resp::{Args, Error};
 /// Adds a command to a transaction. Returns where its reply comes from: with [`When::Now`], not from the commit.
 pub(super) async fn submit(
     txn: &mut Txn,
+    request: (Found, Args<'_>),
+    mode: Mode<'_>,
+    when: When,
+) -> Result<Origin, Halt> {
+    let origin = send(txn, request, mode, when).await?;
+    txn.track_read(request)?;
+    Ok(origin)
+}
+
+async fn send(
+    txn: &mut Txn,
     (found, args): (Found, Args<'_>),
     mode: Mode<'_>,
     when: When,

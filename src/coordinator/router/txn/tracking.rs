@@ -1,0 +1,72 @@
+//! Transactions of a client with CLIENT TRACKING. The nodes attribute its reads and writes to its own links, which get
+//! the invalidations. Those wait for the transaction's reply, as they do for any other.
+
+use super::{Halt, Txn};
+use crate::cluster::{NodeId, slot_of};
+use crate::command::{Found, flag};
+use crate::coordinator::backend::dial::is_full;
+use crate::coordinator::backend::reply::int;
+use crate::coordinator::link::Link;
+use crate::coordinator::link::class::Class;
+use crate::coordinator::plan::Part;
+use crate::coordinator::plan::gather::Sink;
+use crate::coordinator::router::LinkChoice;
+use crate::resp::{Args, ArgsBuf, Error};
+use crate::stats::Timestamp;
+use std::rc::Rc;
+use tokio::sync::oneshot;
+
+impl Txn {
+    /// Returns the index of a node, and the client's own link to it.
+    fn own_link(&self, id: NodeId) -> Option<(usize, Rc<Link>)> {
+        let own = self.own.as_ref()?;
+        let (routes, proto) = (own.routes(), own.tracker()?.proto);
+        let node =
+            (0..routes.table().nodes().len()).find(|&at| routes.table().node(at).id == Some(id))?;
+        Some((node, routes.link(node, proto, Class::Fast).clone()))
+    }
+
+    /// Tells a participant the client's own link, for NOLOOP or as the reader of a key.
+    pub(super) fn track(&self, node: NodeId, key: Option<&[u8]>) -> Result<(), Halt> {
+        let Some((_, link)) = self.own_link(node) else { return Ok(()) };
+        let id = link.client_id.get().ok_or(Halt::Unlinked(node))?.to_string();
+        let one = self.participants.iter().find(|one| one.line.party.node == node);
+        let words: Vec<&[u8]> = [&b"TRACK"[..], id.as_bytes()].into_iter().chain(key).collect();
+        one.ok_or(Halt::Again)?.line.send(&self.inbox, &words, b"", false);
+        Ok(())
+    }
+
+    /// Tracks the keys of the client's last command, if that is a read. The steps that it took do not count.
+    pub(crate) fn track_read(&self, (found, args): (Found, Args<'_>)) -> Result<(), Halt> {
+        let Some(tracker) = self.own.as_ref().and_then(|own| own.tracker()) else { return Ok(()) };
+        if found.row.has(flag::READONLY) && !tracker.broadcasts {
+            tracker.note_request();
+            for key in found.row.keys.positions(args).map(|at| args.at(at)) {
+                self.track(self.owner(slot_of(key))?, Some(key))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Learns by which id a node knows the client's own link. No locks may be held.
+    pub(super) async fn identify_link(&self, id: NodeId) -> Result<(), Error> {
+        let Some((own, (node, link))) = self.own.as_ref().zip(self.own_link(id)) else {
+            return Ok(());
+        };
+        let (proto, started) = (link.proto, Timestamp::now());
+        let choice = LinkChoice { proto, class: Class::Fast, started, is_quiet: false };
+        let (sender, receiver) = oneshot::channel();
+        let part = Part::whole(node, 0, ArgsBuf::build(&[b"CLIENT", b"ID"]).args());
+        own.scatter(Sink::Task(Some(sender)), choice, vec![part]);
+        let reply = match receiver.await {
+            Ok(Ok(reply)) if link.is_connected() => reply,
+            Ok(Err(error)) if is_full(&error.text()) => return Err(error),
+            _ => return Err(Error::CLUSTER_DOWN),
+        };
+        if let Some(refusal) = reply.strip_prefix(b"-") {
+            return Err(Error::from_parts(&[refusal.trim_ascii_end()]));
+        }
+        link.client_id.set(Some(int(&reply).ok_or(Error::CLUSTER_DOWN)?));
+        Ok(())
+    }
+}
