@@ -17,11 +17,13 @@ mod introspect;
 mod keys;
 mod lookup;
 mod options;
+mod parcel;
 mod pubsub;
 mod replay;
 mod replicas;
 mod room;
 mod row;
+mod scratch;
 pub(crate) mod scripting;
 mod sentinel;
 mod slot_scan;
@@ -48,6 +50,7 @@ pub(crate) use cluster::slot_is_moving;
 pub(crate) use executor::Actor;
 pub(crate) use export::{Export, Exported, Framing};
 pub use index::Found;
+pub(crate) use keys::copy_options;
 pub use lookup::{LastCommand, all, entries, lookup};
 pub(crate) use lookup::{find, queued, remove, with_wrong_arity};
 pub(crate) use options::REPEATED_BYTES_MAX;
@@ -59,6 +62,7 @@ pub use row::{
     Burst, Check, Combine, Command, Context, Follow, Growth, Handler, PredictedSession, Run, Runs,
     Start, Wait, Waits, Walk,
 };
+pub(crate) use scratch::Scratch;
 pub(crate) use scripting::scripts::{
     check_debugging, learn_script, may_write, script_keys, script_named, with_node, with_text,
 };
@@ -66,6 +70,7 @@ pub use table::COMMANDS;
 pub(crate) use tracking::watch_link;
 pub(crate) use transactions::NO_PARTS;
 pub(crate) use types::elements::scan_cursor;
+pub(crate) use types::sort::lookup as sort_lookup;
 pub(crate) use types::streams::{entry_after, group_name, settle, stream_id};
 pub(crate) use users::acl_change;
 pub(crate) use users::configured_users;

@@ -118,7 +118,7 @@ pub(super) fn renamenx(
 }
 
 /// Parses the options of COPY: the target database, and whether to replace the target.
-fn copy_options(args: Args<'_>) -> Result<(Option<u8>, bool), Error> {
+pub(crate) fn copy_options(args: Args<'_>) -> Result<(Option<u8>, bool), Error> {
     let (mut target_db, mut replace, mut at) = (None, false, 3);
     while at < args.len() {
         if args.is(at, "REPLACE") {

@@ -10,7 +10,7 @@ pub(super) mod transaction;
 pub(super) mod users;
 mod walk;
 
-pub(super) use combine::combine;
+pub(super) use combine::{MEMORY_PER_BYTE, combine};
 pub(super) use walk::cursor;
 
 use crate::cluster::{SlotTable, slot_of};

@@ -8,10 +8,9 @@ use super::skipped::name_key;
 use super::target::{Stored, Target};
 use super::wire::items;
 use crate::client::reply::Reply;
-use crate::command::Found;
+use crate::command::{Found, sort_lookup};
 use crate::resp::{Args, parse_int};
 use anyhow::{Context, Result, bail};
-use memchr::{memchr, memmem};
 use std::collections::BTreeSet;
 
 pub(super) fn apply(
@@ -126,12 +125,10 @@ fn keys_of_patterns(scratch: &mut Scratch, db: u64, args: Args<'_>) -> Result<BT
     let elements = scratch.call(db, &[b"SORT", args.at(1), b"BY", b"nosort"])?;
     let mut keys = BTreeSet::new();
     for at in (3..args.len()).filter(|at| args.is(at - 1, "BY") || args.is(at - 1, "GET")) {
-        let Some(star) = memchr(b'*', args.at(at)) else { continue };
-        let (before, after) = (&args.at(at)[..star], &args.at(at)[star + 1..]);
-        let field = memmem::find(after, b"->").filter(|at| at + 2 < after.len());
-        let after = &after[..field.unwrap_or(after.len())];
         let elements = items(&elements).iter().filter_map(Reply::text);
-        keys.extend(elements.map(|element| [before, element, after].concat()));
+        keys.extend(
+            elements.filter_map(|element| sort_lookup(args.at(at), element)).map(|(key, _)| key),
+        );
     }
     Ok(keys)
 }

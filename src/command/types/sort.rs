@@ -74,6 +74,12 @@ impl<'a> Pattern<'a> {
     }
 }
 
+/// Returns the key that a pattern reads for an element, if any, and the field if it reads a hash.
+pub(crate) fn lookup<'a>(pattern: &'a [u8], element: &[u8]) -> Option<(Vec<u8>, Option<&'a [u8]>)> {
+    let Pattern::Key { before, after, field } = Pattern::parse(pattern) else { return None };
+    Some(([before, element, after].concat(), field))
+}
+
 /// The options of SORT.
 struct Options<'a> {
     by: Option<Pattern<'a>>,

@@ -8,7 +8,7 @@ use crate::resp::{Args, ArgsBuf};
 use std::collections::HashMap;
 
 /// The most memory that a value takes for each byte in the format of DUMP, roughly.
-const MEMORY_PER_BYTE: u64 = 4;
+pub(crate) const MEMORY_PER_BYTE: u64 = 4;
 
 /// Plans a request whose reply combines the values of its keys. If the keys are on several nodes, fetches the values,
 /// each once. A Larder node does not even encode one that is larger than `bytes_max`.

@@ -16,7 +16,7 @@ use tokio::sync::oneshot;
 use tokio::task::{spawn_blocking, spawn_local};
 
 /// Larger sets of values, in bytes, are combined by a separate thread, so as not to block the worker.
-const MERGED_HERE_MAX: usize = 256 * 1024;
+pub(crate) const MERGED_HERE_MAX: usize = 256 * 1024;
 
 /// The recipient of the reply to a request, with data for statistics.
 #[derive(Clone)]
@@ -320,7 +320,7 @@ impl Gather {
     }
 }
 
-fn too_large(bytes_max: usize) -> Error {
+pub(crate) fn too_large(bytes_max: usize) -> Error {
     Error::from(format!(
         "ERR the values of these keys are on several nodes and take more than gather-max ({bytes_max} bytes). Keys \
          with a common {{tag}} are on one node"

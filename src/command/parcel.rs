@@ -1,0 +1,130 @@
+//! LARDER FETCH and LARDER PUT, by which a coordinator executes a command whose keys are on several nodes.
+//!
+//! A whole value travels as a parcel. Unlike a payload of DUMP, it keeps the deadline and the encoding, and tells how
+//! much memory it needs: a [`Header`], then the value as a single part (`dump/parts.rs`).
+
+use super::admin::larder::number;
+use super::row::Context;
+use crate::collections::{Collection, Kind};
+use crate::dump::{Assembly, Decoded, Limits, append_part};
+use crate::resp::{Args, Error, Reply};
+use crate::state::Server;
+use crate::store::{Access, Expiry, Form, Keyspace, Value, View};
+use bytes::{Buf, BufMut, Bytes};
+
+const DAMAGED: Error = Error::new("ERR Bad data format");
+const FORMS: [Form; 4] = [Form::Natural, Form::Raw, Form::Embedded, Form::Single];
+
+struct Header {
+    /// 0 if it does not expire.
+    expires_at: u64,
+    memory: usize,
+    form: Form,
+    frequency: Option<u8>,
+}
+
+fn pack(view: &View<'_>, frequency: Option<u8>) -> Bytes {
+    let mut parcel = Vec::new();
+    parcel.put_u64(view.expires_at.unwrap_or(0));
+    parcel.put_u32(u32::try_from(view.charged).unwrap_or(u32::MAX));
+    parcel.put_u8(FORMS.iter().position(|&form| form == view.form).unwrap_or(0) as u8);
+    parcel.put_u16(frequency.map_or(u16::MAX, u16::from));
+    append_part(&mut parcel, view.value);
+    parcel.into()
+}
+
+fn unpack(mut parcel: &[u8]) -> Option<(Header, &[u8])> {
+    let header = Header {
+        expires_at: u64::try_from(parcel.try_get_i64().ok()?).ok()?,
+        memory: parcel.try_get_u32().ok()? as usize,
+        form: *FORMS.get(usize::from(parcel.try_get_u8().ok()?))?,
+        frequency: u8::try_from(parcel.try_get_u16().ok()?).ok(),
+    };
+    Some((header, parcel))
+}
+
+/// Returns the string or element that FETCH asks for, if the value is of the right type and has it.
+fn element(value: Value<'_>, what: &[u8], name: &[u8], now: u64) -> Option<Bytes> {
+    let collection = match value {
+        Value::Str(string) => return (what == b"STRING").then(|| string.to_bytes()),
+        Value::Collection(collection) => collection,
+    };
+    let found = match (what, collection) {
+        (b"FIELD", Collection::Hash(hash)) => hash.get(name, now).map(|entry| entry.value),
+        (b"MEMBER", Collection::Set(set)) => set.contains(name).then_some(&b""[..]),
+        (b"LEFT", Collection::List(list)) => list.get(0),
+        (b"RIGHT", Collection::List(list)) => list.get(list.len().checked_sub(1)?),
+        _ => None,
+    };
+    found.map(Bytes::copy_from_slice)
+}
+
+/// `LARDER FETCH key bytes what [name]`. Replies with null if the key does not exist. Otherwise with its type, the size
+/// of what was asked for, and that itself: null if it is missing, or larger than `bytes`.
+pub(super) fn fetch(
+    cx: &mut Context<'_, '_>,
+    args: Args<'_>,
+    reply: &mut Reply<'_>,
+) -> Result<(), Error> {
+    let (bytes_max, what, now) = (number(args.at(3))?, args.at(4).to_ascii_uppercase(), cx.now());
+    // Only what the client's command reads counts as a hit or a miss.
+    let access = match (&what[..], args.len()) {
+        (b"VALUE" | b"STRING", 5) | (b"FIELD", 6) => Access::Read,
+        (b"KEY" | b"TYPE" | b"LEFT" | b"RIGHT", 5) | (b"MEMBER", 6) => Access::Measure,
+        _ => return Err(Error::SYNTAX),
+    };
+    let Some(view) = cx.keyspace.view(args.at(2), access) else {
+        reply.null();
+        return Ok(());
+    };
+    let fits = |bytes: usize| bytes as u64 <= bytes_max;
+    let (bytes, content) = if matches!(&what[..], b"VALUE" | b"KEY") {
+        let frequency = view.frequency.filter(|_| what == b"KEY");
+        (view.charged, fits(view.charged).then(|| pack(&view, frequency)))
+    } else {
+        let found = element(view.value, &what, args.get(5).unwrap_or_default(), now);
+        (found.as_ref().map_or(0, Bytes::len), found.filter(|found| fits(found.len())))
+    };
+    reply.array(3);
+    reply.simple(match view.value {
+        Value::Str(_) => Kind::String.name(),
+        Value::Collection(collection) => collection.kind().name(),
+    });
+    reply.int(bytes as i64);
+    match content {
+        Some(content) => reply.bulk_shared(&content),
+        None => reply.null(),
+    }
+    Ok(())
+}
+
+/// `LARDER PUT key parcel`.
+pub(super) fn put(
+    cx: &mut Context<'_, '_>,
+    args: Args<'_>,
+    reply: &mut Reply<'_>,
+) -> Result<(), Error> {
+    let (key, (header, part)) = (args.at(2), unpack(args.at(3)).ok_or(DAMAGED)?);
+    let mut assembly = Assembly::new(Limits { bytes: u32::MAX as usize, ..Limits::default() }, 0);
+    assembly.add(part).map_err(|_| DAMAGED)?;
+    let (value, expires_at) = (assembly.finish().map_err(|_| DAMAGED)?, header.expires_at);
+    cx.keyspace.make_room(key.len() + value.bytes())?;
+    match value {
+        _ if (1..=cx.now()).contains(&expires_at) => _ = cx.keyspace.remove(key),
+        Decoded::Str(string) => {
+            let expiry = if expires_at == 0 { Expiry::Never } else { Expiry::At(expires_at) };
+            let form = if string.len() > Form::EMBEDDED_MAX { Form::Natural } else { header.form };
+            cx.keyspace.put_as(key, (&string).into(), expiry, form)?;
+        }
+        Decoded::Object(object) => cx.keyspace.put_object(key, object, expires_at)?,
+    }
+    if header.frequency.is_some() {
+        cx.keyspace.note_uses(key, None, header.frequency);
+    }
+    reply.ok();
+    Ok(())
+}
+
+pub(super) fn put_growth(_: &Server, _: &mut Keyspace<'_>, args: Args<'_>) -> usize {
+    unpack(args.at(3)).map_or(0, |(header, part)| header.memory.saturating_sub(part.len()))
+}

@@ -1,0 +1,50 @@
+//! A private store on which the handlers of a node run, for commands whose keys no single node has.
+
+use super::lookup::{entries, lookup};
+use super::row::Context;
+use crate::config::Config;
+use crate::resp::{Args, Output, Proto, Reply};
+use crate::state::{Role, Server, Session};
+use crate::store::{Policy, Store};
+use bytes::Bytes;
+use std::sync::Arc;
+
+pub(crate) struct Scratch {
+    pub(crate) store: Arc<Store>,
+    pub(crate) server: Arc<Server>,
+    session: Session,
+    /// The time for commands, in milliseconds since 1970.
+    pub(crate) now: u64,
+}
+
+impl Default for Scratch {
+    fn default() -> Self {
+        let store = Arc::new(Store::new(0, Policy::NoEviction));
+        let server = Server::new(Role::Node, Config::default(), Some(store.clone()), 1, entries());
+        let session =
+            Session::new(server.clients.register(String::new(), String::new(), 0), &server);
+        Scratch { store, server, session, now: 0 }
+    }
+}
+
+impl Scratch {
+    /// Executes a command. Returns its reply, which may be an error.
+    pub(crate) fn execute(&mut self, db: u8, proto: Proto, args: Args<'_>) -> Bytes {
+        let mut output = Output::with_capacity(64);
+        let mut reply = Reply::new(&mut output, proto);
+        self.session.set_db(db);
+        let done = lookup(args).and_then(|found| {
+            let keys = found.row.keys.positions(args).map(|at| args.at(at));
+            let mut keyspace = match found.row.lock.is_whole() {
+                true => self.store.lock_all(db, self.now),
+                false => self.store.lock_keys(db, self.now, keys),
+            };
+            let mut cx = Context::new(&self.server, &mut self.session, &mut keyspace);
+            cx.execute(found, args, &mut reply)
+        });
+        if let Err(error) = done {
+            reply.error(&error);
+        }
+        output.take()
+    }
+}

@@ -1,0 +1,159 @@
+//! Executes a command on fetched values in a scratch store, and writes its result back.
+
+use super::nodes::{Fetched, Nodes, unexpected};
+use crate::cluster::slot_of;
+use crate::collections::Kind;
+use crate::command::{Found, Group, Scratch, flag, lookup};
+use crate::config::{self, Id};
+use crate::coordinator::backend::reply::{elements, text};
+use crate::coordinator::plan::gather::MERGED_HERE_MAX;
+use crate::coordinator::router::txn::{Halt, When};
+use crate::resp::{Args, ArgsBuf, Error, Proto};
+use crate::stats::now_us;
+use bytes::{Bytes, BytesMut};
+use std::cell::RefCell;
+
+/// Asks for the parameters of a node that decide on the encoding of a result.
+const ENCODINGS: [&[u8]; 6] = [
+    b"CONFIG",
+    b"GET",
+    b"set-max-intset-entries",
+    b"zset-max-listpack-entries",
+    b"zset-max-listpack-value",
+    b"hll-sparse-max-bytes",
+];
+
+thread_local! {
+    /// For small jobs. Empty between them.
+    static SCRATCH: RefCell<Scratch> = RefCell::default();
+}
+
+/// Removes the keys of a request.
+fn clear(scratch: &Scratch, args: Args<'_>) {
+    let Ok(found) = lookup(args) else { return };
+    let keys = || found.row.keys.positions(args).map(|at| args.at(at));
+    let mut keyspace = scratch.store.lock_keys(0, scratch.now, keys());
+    keys().for_each(|key| drop(keyspace.take_out(key)));
+}
+
+/// Returns the reply to a command if none of its keys exists: an error if its arguments are invalid.
+pub(super) fn without_keys(proto: Proto, args: Args<'_>) -> Bytes {
+    SCRATCH.with_borrow_mut(|scratch| {
+        scratch.now = now_us() / 1000;
+        let reply = scratch.execute(0, proto, args);
+        clear(scratch, args);
+        reply
+    })
+}
+
+/// Returns the key in which a command stores its result. Of several options that name one, the last counts.
+fn destination<'a>((found, args): (Found, Args<'a>)) -> Option<&'a [u8]> {
+    let row = found.row;
+    let written =
+        row.keys.ranges.iter().zip(row.touches).filter(|(_, touch)| !touch.flags.contains(&"RO"));
+    let last = written.flat_map(|(&range, _)| row.keys.positions_in(range, args)).max();
+    last.filter(|_| row.has(flag::WRITE)).map(|at| args.at(at))
+}
+
+/// Returns the keyspace event for a stored result, with its class.
+fn event(found: Found) -> String {
+    match found.row.name {
+        "bitop" => "$:set".to_owned(),
+        "pfmerge" => "$:pfadd".to_owned(),
+        "sort" => "l:sortstore".to_owned(),
+        "georadius" | "georadiusbymember" => "z:georadiusstore".to_owned(),
+        name if found.row.group.kind() == Kind::Set => format!("s:{name}"),
+        name => format!("z:{name}"),
+    }
+}
+
+struct Job {
+    /// The commands that fill the store.
+    values: Vec<ArgsBuf>,
+    request: (Found, ArgsBuf),
+    proto: Proto,
+    bulk_max: u64,
+    /// The reply to [`ENCODINGS`], if they matter.
+    encodings: Bytes,
+}
+
+impl Job {
+    fn is_small(&self) -> bool {
+        let (found, args) = (self.request.0, self.request.1.args());
+        let bytes: usize = self.values.iter().map(|value| value.args().payload_len()).sum();
+        // LCS compares all bytes with each other. Other commands may name a value in each argument.
+        let passes = if found.row.group == Group::String { bytes } else { args.len() };
+        bytes.saturating_mul(passes) <= MERGED_HERE_MAX
+    }
+
+    /// Returns the reply, and the value of the destination.
+    fn run(&self, scratch: &mut Scratch) -> Result<(Bytes, Option<Fetched>), Error> {
+        // Only the nodes decide what has expired.
+        scratch.now = 0;
+        scratch.server.config.set_number(Id::ProtoMaxBulkLen, self.bulk_max);
+        let mut words = texts(&self.encodings);
+        while let Some((param, value)) = words.next().and_then(config::find).zip(words.next()) {
+            scratch.server.config.set(param, &String::from_utf8_lossy(value)).ok();
+        }
+        let mut replies =
+            self.values.iter().map(|value| scratch.execute(0, self.proto, value.args()));
+        if let Some(error) = replies.find(|reply| reply.starts_with(b"-")) {
+            return Err(unexpected(&error));
+        }
+        let (found, args) = (self.request.0, self.request.1.args());
+        let reply = scratch.execute(0, self.proto, args);
+        let Some(key) = destination((found, args)) else { return Ok((reply, None)) };
+        let bytes_max = self.bulk_max.to_string();
+        let fetch = ArgsBuf::build(&[b"LARDER", b"FETCH", key, bytes_max.as_bytes(), b"VALUE"]);
+        Ok((reply, Fetched::parse(&scratch.execute(0, self.proto, fetch.args()))?))
+    }
+}
+
+/// Returns the strings in an array or a map.
+pub(super) fn texts(reply: &[u8]) -> impl Iterator<Item = &[u8]> {
+    elements(reply).into_iter().flatten().filter_map(move |at| text(&reply[at]))
+}
+
+/// Asks the node of a key for [`ENCODINGS`].
+async fn encodings(nodes: &mut Nodes<'_>, key: &[u8]) -> Result<Bytes, Halt> {
+    let (request, mut encoded, mode) =
+        (ArgsBuf::build(&ENCODINGS), BytesMut::new(), nodes.mode(""));
+    request.args().encode_into(&mut encoded);
+    let to = (nodes.txn.owner(slot_of(key))?, lookup(request.args())?);
+    nodes.txn.send_part(to, &encoded, mode, When::Now).await?;
+    Ok(nodes.txn.replies().await?.pop().unwrap_or_default())
+}
+
+/// Executes a command on a store that the commands in `values` have filled, and stores its result at the node.
+pub(super) async fn execute(
+    nodes: &mut Nodes<'_>,
+    request @ (found, args): (Found, Args<'_>),
+    values: Vec<ArgsBuf>,
+) -> Result<Bytes, Halt> {
+    let target = destination(request);
+    let encodings = match target {
+        Some(key) if !matches!(found.row.group, Group::Bitmap | Group::Generic) => {
+            encodings(nodes, key).await?
+        }
+        _ => Bytes::new(),
+    };
+    let (proto, bulk_max) = (nodes.proto, nodes.setting(Id::ProtoMaxBulkLen));
+    let job = Job { values, request: (found, args.to_owned()), proto, bulk_max, encodings };
+    let (reply, result) = if job.is_small() {
+        SCRATCH.with_borrow_mut(|scratch| {
+            let done = job.run(scratch);
+            job.values.iter().for_each(|value| clear(scratch, value.args()));
+            clear(scratch, args);
+            done
+        })?
+    } else {
+        let done = tokio::task::spawn_blocking(move || job.run(&mut Scratch::default())).await;
+        done.map_err(|_| Error::new("ERR the reply can't be computed"))??
+    };
+    match (target.filter(|_| !reply.starts_with(b"-")), result) {
+        (Some(key), Some(value)) => nodes.put(key, value, &event(found)).await?,
+        (Some(key), None) => nodes.write(&[b"UNLINK", key], "").await?,
+        (None, _) => {}
+    }
+    Ok(reply)
+}
