@@ -4,6 +4,8 @@ mod caller;
 mod engines;
 pub(super) mod functions;
 pub(crate) mod libraries;
+pub(crate) mod program;
+pub(crate) mod rules;
 pub(super) mod scripts;
 
 pub(crate) use functions::library;

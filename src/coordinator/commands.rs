@@ -6,6 +6,7 @@ mod blocking;
 mod exec;
 mod export;
 mod flushing;
+mod killing;
 mod leaving;
 mod lookups;
 mod peers;
@@ -341,6 +342,7 @@ impl Coordinator {
             Route::Subscribe => self.subscribe(call, found, args),
             Route::Unsubscribe => self.update_subscriptions(call, found, args),
             Route::Coordinators(merge) => self.ask_peers(call, found, args, merge),
+            Route::AllNodes(Merge::AnyOk) => self.kill_script(call, found, args),
             Route::Authority => self.ask_authority(call, found, args),
             Route::Local if found.row.has(flag::EXPORTS) => {
                 let nodes = Nodes::new(self.router.server().clone(), self.router.settings.clone());

@@ -4,9 +4,11 @@ use super::digest::{ByDigest, Digest, Name, hexadecimal};
 use super::header::{self, Flags};
 use super::library::Libraries;
 use super::libs;
+use super::pool::Pool;
 use super::running::Running;
 use crate::resp::Error;
 use bytes::Bytes;
+use std::panic::AssertUnwindSafe;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -161,6 +163,8 @@ pub struct Scripts {
     pub libraries: Libraries,
     /// The state of the running script.
     pub running: Running,
+    /// On a coordinator: the threads of scripts that use several nodes.
+    pub(crate) pool: AssertUnwindSafe<Pool>,
 }
 
 impl Scripts {
@@ -177,6 +181,12 @@ impl Scripts {
             known.loaded.insert(*digest, script.clone());
         }
         Some(script)
+    }
+
+    /// Kills the scripts, or the functions, that take too long. Fails as [`Running::kill`] if there is none.
+    pub(crate) fn kill(&self, is_function: bool) -> Result<(), Error> {
+        let killed = self.pool.slow().into_iter().map(|script| script.kill(is_function));
+        killed.reduce(Result::or).unwrap_or_else(|| self.running.kill(is_function))
     }
 
     /// Returns whether a script was loaded explicitly (SCRIPT LOAD).

@@ -238,6 +238,12 @@ impl Libraries {
         self.state().list.clone()
     }
 
+    /// Returns the same libraries, to try changes on.
+    pub(crate) fn copy(&self) -> Self {
+        let state = Mutex::new(State { list: self.all(), ..State::default() });
+        Libraries { state, ..Libraries::default() }
+    }
+
     /// Returns the number of changes.
     pub fn changes(&self) -> u64 {
         self.changes.load(Relaxed)

@@ -1,14 +1,23 @@
 //! The generator of `math.random`: on all platforms, it gives the same numbers as Redis for the same seed.
 
+use std::cell::Cell;
+
 /// The generator of C's `lrand48`.
 pub(super) struct Random(u64);
 
-/// The state before the first seed.
-const START: u64 = 0x1234_abcd_330e;
+thread_local! {
+    /// The state before the first seed.
+    static START: Cell<u64> = const { Cell::new(0x1234_abcd_330e) };
+}
+
+/// Keeps the scripts of this thread from drawing the same numbers as those of others.
+pub(super) fn start_anywhere() {
+    START.set(fastrand::u64(..1 << 48));
+}
 
 impl Default for Random {
     fn default() -> Self {
-        Random(START)
+        Random(START.get())
     }
 }
 

@@ -1,10 +1,10 @@
 //! The state of the running script, by which other threads can kill it. The store admits one script at a time.
 
-use crate::resp::Error;
+use crate::resp::{Args, Error};
 use std::sync::atomic::AtomicU8;
 use std::sync::atomic::Ordering::{Release, SeqCst};
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 const RUNNING: u8 = 1;
 /// It is a function of a library.
@@ -69,6 +69,15 @@ impl Running {
     pub fn describe(&self, details: Details) {
         *self.details() = Some(details);
         self.state.fetch_or(SLOW, SeqCst);
+    }
+
+    /// Logs and [describes](Running::describe) a script that takes too long.
+    pub(crate) fn report(&self, request: Args<'_>, function: Option<&str>, elapsed: Duration) {
+        let command = request.from(0).map(<[u8]>::to_vec).collect();
+        let (name, ms) = (function.unwrap_or_default().to_owned(), elapsed.as_millis() as u64);
+        let kill = if name.is_empty() { "SCRIPT KILL" } else { "FUNCTION KILL" };
+        tracing::warn!(ms, name, "slow script detected; {kill} ends it");
+        self.describe(Details { name, command, begun: Instant::now().checked_sub(elapsed) });
     }
 
     /// Returns the details of the running function, if it takes too long.

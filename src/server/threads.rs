@@ -9,6 +9,7 @@ use super::handle::{LoopbackConnector, WorkerHandle};
 use super::timers::{self, sleep, timeout};
 use super::upkeep::{maintain_store, upkeep};
 use super::{Listeners, Server, Service, heartbeats, moderation};
+use crate::script::STACK_BYTES;
 use anyhow::{Context, Result};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -20,9 +21,6 @@ use tokio::runtime::{Builder, LocalOptions};
 
 /// How long sending pending replies may take when the server stops.
 const DRAIN: Duration = Duration::from_secs(5);
-
-/// The stack of a worker. Scripts can nest 200 calls of functions like `string.gsub`, which have large buffers there.
-const STACK_BYTES: usize = 8 << 20;
 
 /// A running server.
 pub struct Running {

@@ -3,6 +3,7 @@
 mod anomalies;
 mod exec;
 mod histories;
+mod scripts;
 mod tracking;
 mod workload;
 

@@ -52,7 +52,7 @@ fn without_addresses(reply: &[u8]) -> Vec<u8> {
     out
 }
 
-fn replay(server: &Server) {
+fn replay(server: &Server, in_exec: bool) {
     let (before, cases) = read_file();
     let (mut count, mut differences) = (0, String::new());
     for (at, mut conn) in [server.conn(), server.conn3()].into_iter().enumerate() {
@@ -61,8 +61,16 @@ fn replay(server: &Server) {
             for line in &before {
                 conn.cmd(line);
             }
-            conn.send_raw(&request(&[b"EVAL", script.as_bytes(), b"1", b"{t}k"]));
-            let got = without_addresses(&conn.read_raw());
+            let eval: &[&[u8]] = &[b"EVAL", script.as_bytes(), b"1", b"{t}k"];
+            let got = without_addresses(&if in_exec {
+                conn.cmd("MULTI");
+                conn.args(eval);
+                conn.send("EXEC");
+                conn.read_raw().split_off(b"*1\r\n".len())
+            } else {
+                conn.send_raw(&request(eval));
+                conn.read_raw()
+            });
             count += 1;
             if got != *want {
                 let (got, want) = (escape(&got), escape(want));
@@ -76,10 +84,15 @@ fn replay(server: &Server) {
 
 #[test]
 fn node_replies_to_scripts_as_recorded() {
-    replay(&Server::node(&[]));
+    replay(&Server::node(&[]), false);
 }
 
 #[test]
 fn coordinator_replies_to_scripts_as_recorded() {
-    replay(&Cluster::start(&[]).coordinator);
+    replay(&Cluster::start(&[]).coordinator, false);
+}
+
+#[test]
+fn scripts_in_transactions_across_nodes_reply_as_recorded() {
+    replay(&Server::up(&["--nodes", "3"]), true);
 }

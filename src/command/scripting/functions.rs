@@ -2,16 +2,17 @@
 
 use super::caller::{ScriptHost, show_first};
 use super::engines::{keep_known, with_functions};
-use super::scripts::{check_keys, with_node};
+use super::scripts::{check_keys, is_flush, with_node};
 use crate::command::index::Index;
 use crate::command::pubsub::hand_back;
 use crate::command::row::Context;
 use crate::dump;
 use crate::glob::Pattern;
 use crate::resp::{Args, Error, Reply, parse_int};
-use crate::script::{Flags, Function, Invocation, Library, Metadata, digest};
+use crate::script::{Flags, Function, Invocation, Libraries, Library, Metadata, digest};
 use crate::state::Server;
 use bytes::Bytes;
+use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 const NOT_FOUND: Error = Error::new("ERR Function not found");
@@ -26,9 +27,7 @@ pub(crate) fn fcall(
     let row = index.lookup(args)?.row;
     show_first(cx, row, args);
     let server = cx.server;
-    let (library, position) = server.scripts.libraries.find(args.at(1)).ok_or(NOT_FOUND)?;
-    let keys = parse_int(args.at(2)).ok_or(Error::new("ERR Bad number of keys provided"))?;
-    let keys = check_keys(keys, args)?;
+    let (library, position, keys) = find(&server.scripts.libraries, args)?;
     with_functions(server, |engine| {
         let Function { name, flags, .. } = &library.functions[position];
         let mut caller = ScriptHost::new(cx, index, (row, args, keys), Some(name), *flags)?;
@@ -43,6 +42,38 @@ pub(crate) fn fcall(
     })
 }
 
+/// Returns the library of the function that a request calls, the index there, and the number of keys.
+#[inline]
+pub(super) fn find(
+    libraries: &Libraries,
+    args: Args<'_>,
+) -> Result<(Arc<Library>, usize, usize), Error> {
+    let (library, position) = libraries.find(args.at(1)).ok_or(NOT_FOUND)?;
+    let keys = parse_int(args.at(2)).ok_or(Error::new("ERR Bad number of keys provided"))?;
+    Ok((library, position, check_keys(keys, args)?))
+}
+
+/// Applies a subcommand of FUNCTION to a copy of the server's libraries. An invalid one changes nothing.
+pub(super) fn rehearse(server: &Server, copy: &Libraries, args: Args<'_>) {
+    match &args.at(1).to_ascii_uppercase()[..] {
+        b"LOAD" => drop(load_into((server, copy), args)),
+        b"RESTORE" => drop(restore_into((server, copy), args)),
+        b"DELETE" => _ = copy.remove(args.at(2)),
+        b"FLUSH" if is_flush(args) => copy.flush(),
+        _ => {}
+    }
+    drop_unknown(server);
+}
+
+/// Drops the libraries that this worker has compiled, but the server does not have.
+fn drop_unknown(server: &Server) {
+    with_functions(server, |engine| {
+        keep_known(engine, &server.scripts.libraries);
+        Ok(())
+    })
+    .ok();
+}
+
 /// Loads a library, but does not add it to those of the server.
 pub(crate) fn library(server: &Server, code: &[u8]) -> Result<Library, Error> {
     let Metadata { name, start } = Metadata::parse(code)?;
@@ -52,23 +83,18 @@ pub(crate) fn library(server: &Server, code: &[u8]) -> Result<Library, Error> {
     Ok(Library { number, name, digest: digest(&code), code, functions, stamp })
 }
 
-/// Loads libraries and adds them, all or none: see [`Libraries::add`](crate::script::Libraries::add).
+/// Loads libraries and adds them, all or none: see [`Libraries::add`].
 fn add<'a>(
-    server: &Server,
+    (server, libraries): (&Server, &Libraries),
     codes: impl IntoIterator<Item = &'a [u8]>,
     replaces: bool,
     flushes: bool,
 ) -> Result<(), Error> {
-    let libraries = &server.scripts.libraries;
     let loaded: Result<Vec<_>, _> = codes.into_iter().map(|code| library(server, code)).collect();
     let added = loaded.and_then(|loaded| libraries.add(loaded, replaces, flushes));
     if added.is_err() {
         // Those that were loaded before the error would stay compiled.
-        with_functions(server, |engine| {
-            keep_known(engine, libraries);
-            Ok(())
-        })
-        .ok();
+        drop_unknown(server);
     }
     added
 }
@@ -88,21 +114,26 @@ pub(crate) fn load(
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
+    let server: &Server = cx.server;
+    reply.bulk(load_into((server, &server.scripts.libraries), args)?.as_bytes());
+    Ok(())
+}
+
+/// Returns the name of the library.
+fn load_into((server, libraries): (&Server, &Libraries), args: Args<'_>) -> Result<String, Error> {
     let last = args.len() - 1;
     for at in 2..last {
         if !args.is(at, "REPLACE") {
             return Err(Error::from_parts(&[b"ERR Unknown option given: ", args.at(at)]));
         }
     }
-    let libraries = &cx.server.scripts.libraries;
     let code = args.at(last);
     let Metadata { name, .. } = Metadata::parse(code)?;
     if last == 2 && libraries.all().iter().any(|library| library.name == name) {
         return Err(Error::from(format!("ERR Library '{name}' already exists")));
     }
-    add(cx.server, [code], last > 2, false)?;
-    reply.bulk(name.as_bytes());
-    Ok(())
+    add((server, libraries), [code], last > 2, false)?;
+    Ok(name)
 }
 
 /// FUNCTION DELETE.
@@ -125,7 +156,7 @@ pub(crate) fn flush(
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
     check_count(args, 3)?;
-    if args.len() == 3 && !args.is(2, "SYNC") && !args.is(2, "ASYNC") {
+    if !is_flush(args) {
         return Err(Error::new("ERR FUNCTION FLUSH only supports SYNC|ASYNC option"));
     }
     cx.server.scripts.libraries.flush();
@@ -139,7 +170,7 @@ pub(crate) fn kill(
     _: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    cx.server.scripts.running.kill(true).map_err(|error| with_node(error, cx.session))?;
+    cx.server.scripts.kill(true).map_err(|error| with_node(error, cx.session))?;
     reply.ok();
     Ok(())
 }
@@ -210,7 +241,8 @@ pub(crate) fn stats(
     _: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    let running = cx.server.scripts.running.function()?;
+    let slow = cx.server.scripts.pool.slow().into_iter().next();
+    let running = slow.as_deref().unwrap_or(&cx.server.scripts.running).function()?;
     reply.map(2);
     reply.bulk(b"running_script");
     match running {
@@ -255,6 +287,13 @@ pub(crate) fn restore(
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
+    let server: &Server = cx.server;
+    restore_into((server, &server.scripts.libraries), args)?;
+    reply.ok();
+    Ok(())
+}
+
+fn restore_into(target: (&Server, &Libraries), args: Args<'_>) -> Result<(), Error> {
     check_count(args, 4)?;
     let given = |policy: &str| args.is(3, policy);
     if args.len() > 3 && !["APPEND", "REPLACE", "FLUSH"].into_iter().any(given) {
@@ -266,7 +305,5 @@ pub(crate) fn restore(
         dump::Unreadable::Footer => Error::new("ERR DUMP payload version or checksum are wrong"),
         _ => Error::new("ERR failed loading the given functions payload"),
     })?;
-    add(cx.server, codes.iter().map(|code| &code[..]), given("REPLACE"), given("FLUSH"))?;
-    reply.ok();
-    Ok(())
+    add(target, codes.iter().map(|code| &code[..]), given("REPLACE"), given("FLUSH"))
 }

@@ -11,14 +11,14 @@ use crate::spec::flag;
 use crate::state::{Server, Session};
 use std::sync::Arc;
 
-const NO_SCRIPT: Error = Error::new("NOSCRIPT No matching script. Please use EVAL.");
+pub(super) const NO_SCRIPT: Error = Error::new("NOSCRIPT No matching script. Please use EVAL.");
 const NOT_DEBUGGED: Error = Error::new(
     "ERR the script was not run: SCRIPT DEBUG asked for a debugger, and there is none. Without --ldb or SCRIPT DEBUG \
      it runs, and its writes stay.",
 );
 
 /// Returns the script of a request that contains its text.
-fn script_of(
+pub(super) fn script_of(
     server: &Server,
     engine: &mut Engine,
     text: &[u8],
@@ -185,13 +185,18 @@ pub(crate) fn text(
     Ok(())
 }
 
+/// Returns whether SCRIPT FLUSH or FUNCTION FLUSH has valid arguments.
+pub(super) fn is_flush(args: Args<'_>) -> bool {
+    args.len() == 2 + usize::from(args.is(2, "SYNC") || args.is(2, "ASYNC"))
+}
+
 /// SCRIPT FLUSH.
 pub(crate) fn flush(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    if args.len() > 3 || (args.len() == 3 && !args.is(2, "SYNC") && !args.is(2, "ASYNC")) {
+    if !is_flush(args) {
         return Err(Error::new("ERR SCRIPT FLUSH only support SYNC|ASYNC option"));
     }
     cx.server.scripts.flush();
@@ -215,7 +220,7 @@ pub(crate) fn kill(
     _: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    cx.server.scripts.running.kill(false).map_err(|error| with_node(error, cx.session))?;
+    cx.server.scripts.kill(false).map_err(|error| with_node(error, cx.session))?;
     reply.ok();
     Ok(())
 }

@@ -113,6 +113,12 @@ impl Comparison {
     }
 }
 
+/// Returns whether a node has the libraries of this server, by its reply to LARDER DIGEST.
+pub(crate) fn are_same(server: &Server, reply: &[u8]) -> bool {
+    let (own, _) = server.scripts.libraries.compare(0);
+    numbers(reply).is_some_and(|numbers| numbers.first() == Some(&own))
+}
+
 /// Returns the numbers in a reply.
 fn numbers(reply: &[u8]) -> Option<Vec<u64>> {
     let number = |range| std::str::from_utf8(text(&reply[range])?).ok()?.parse().ok();

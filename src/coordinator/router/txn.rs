@@ -96,6 +96,9 @@ pub(crate) struct Txn {
     is_quiet: bool,
     /// A node whose memory is full refuses it, if it may need more there.
     pub(crate) needs_room: bool,
+    /// After such a refusal it is repeated with `is_full`, so that a script gets the error and can handle it.
+    pub(crate) repeats_if_full: bool,
+    pub(crate) is_full: bool,
     inbox: Rc<Inbox>,
     participants: Vec<Participant>,
     writes: bool,
@@ -115,6 +118,8 @@ impl Txn {
             own: router.tracker().map(|_| router.clone()),
             is_quiet,
             needs_room: true,
+            repeats_if_full: false,
+            is_full: false,
             inbox: Inbox::new(),
             participants: Vec::new(),
             writes: false,
@@ -144,6 +149,11 @@ impl Txn {
             };
             self.end(b"END");
             match halt {
+                Halt::Fail(error)
+                    if error == Error::OOM && self.repeats_if_full && !self.is_full =>
+                {
+                    self.is_full = true;
+                }
                 Halt::Fail(error) => return Err(error),
                 Halt::Conflict => self.conflicts += 1,
                 Halt::Again => self.await_table().await?,

@@ -2,7 +2,8 @@
 
 use super::{command, script};
 use crate::cluster::slot_of;
-use crate::command::{PredictedSession, Route, queued};
+use crate::command::scripting::program::Catalog;
+use crate::command::{PredictedSession, Route, flag, queued};
 use crate::coordinator::Coordinator;
 use crate::coordinator::backend::reply::{MAY_HAVE_RUN, NodeReply};
 use crate::coordinator::plan::needs_others;
@@ -95,13 +96,18 @@ impl Exec {
         txn.lock(self.slots.clone()).await?;
         let (mut session, mut steps) =
             (self.session, Vec::with_capacity(self.queue.commands.len()));
+        let mut catalog = Catalog::default();
+        txn.needs_room = queued(&self.queue).any(|(found, _)| found.row.has(flag::DENYOOM));
         for (found, args) in queued(&self.queue) {
+            catalog.follow(found, args);
             let mode = Mode { db: session.db, proto: session.proto, events: "" };
             if let Some(follow) = found.row.run.follow {
                 follow(txn.router.server(), args, &mut session);
             }
             let origin = match found.row.run.runs {
-                Some(_) => script::run(txn, &self.client, (found, args), mode).await?,
+                Some(_) => {
+                    script::run_with(txn, (&self.client, &mut catalog), (found, args), mode).await?
+                }
                 None => command::submit(txn, (found, args), mode, When::AtCommit).await?,
             };
             steps.push(Step { found, proto: mode.proto, origin });

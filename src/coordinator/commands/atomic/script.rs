@@ -1,18 +1,106 @@
 //! Runs a script or function at the coordinator, with each of its calls as a step of a transaction.
+//!
+//! It may wait for a thread while it holds locks, because a script that has a thread never waits for a lock.
 
-use crate::command::Found;
+mod calls;
+mod thread;
+
+use crate::cluster::slot_of;
+use crate::command::scripting::program::Catalog;
+use crate::command::scripting::rules::KILLED;
+use crate::command::{Found, Runs};
+use crate::coordinator::backend::libraries;
+use crate::coordinator::backend::reply::encode_error;
 use crate::coordinator::plan::transaction::Origin;
-use crate::coordinator::router::txn::{Halt, Mode, Txn};
+use crate::coordinator::router::txn::{Halt, Mode, Txn, When, slots_of};
 use crate::resp::{Args, Error};
 use crate::server::Client;
+use calls::Calls;
 use std::sync::Arc;
+use thread::{Event, Run};
 
-/// Runs a client's script within a transaction. Its reply, which may be an error, is known then.
+const COMPARE: &[u8] = b"*3\r\n$6\r\nLARDER\r\n$6\r\nDIGEST\r\n$1\r\n0\r\n";
+
+/// Runs a client's script as all that a transaction does. Its reply, which may be an error, is known then.
 pub(super) async fn run(
-    _: &mut Txn,
-    _: &Arc<Client>,
-    _: (Found, Args<'_>),
-    _: Mode<'_>,
+    txn: &mut Txn,
+    client: &Arc<Client>,
+    request: (Found, Args<'_>),
+    mode: Mode<'_>,
 ) -> Result<Origin, Halt> {
-    Err(Halt::Fail(Error::CROSS_SLOT))
+    txn.needs_room = false;
+    run_with(txn, (client, &mut Catalog::default()), request, mode).await
+}
+
+/// Runs a script among other commands. Sets [`Txn::needs_room`] if full memory would have stopped it at a node.
+pub(super) async fn run_with(
+    txn: &mut Txn,
+    (client, catalog): (&Arc<Client>, &mut Catalog<'_>),
+    request @ (found, args): (Found, Args<'_>),
+    mode: Mode<'_>,
+) -> Result<Origin, Halt> {
+    let (server, others_need_room) = (txn.router.server().clone(), txn.needs_room);
+    txn.lock(slots_of(found, args)).await?;
+    if found.row.run.runs == Some(Runs::Function) {
+        Box::pin(update_libraries(txn, request, mode)).await?;
+    }
+    let admitted = catalog.find(&server, request).and_then(|(program, keys)| {
+        Ok((Calls::new(txn, client, (found, program.flags()), mode)?, program, keys))
+    });
+    let (mut calls, program, keys) = match admitted {
+        Ok(admitted) => admitted,
+        Err(error) => return Ok(Origin::Known(encode_error(&error))),
+    };
+    let run = Run::new(&server, program, args);
+    let serving = async {
+        let mut thread = run.start(calls.user(), keys, mode.proto).await?;
+        loop {
+            match thread.next().await? {
+                Event::Call(call, proto) => {
+                    thread.answer(calls.execute(txn, call.args(), proto).await?);
+                }
+                Event::End(result) => return Ok::<_, Halt>(result),
+            }
+        }
+    };
+    let mut result = tokio::select! {
+        biased;
+        result = Box::pin(serving) => result?,
+        error = run.supervise() => return Err(Halt::Fail(error)),
+    };
+    if run.is_killed() {
+        let error = result.err().unwrap_or(KILLED);
+        if calls.has_written {
+            return Err(Halt::Fail(error));
+        }
+        result = Err(error);
+    }
+    calls.show();
+    txn.needs_room = others_need_room || calls.needs_room;
+    txn.repeats_if_full |= calls.needs_room;
+    Ok(Origin::Known(result.unwrap_or_else(|error| encode_error(&error))))
+}
+
+/// Adopts the libraries of a node, if they differ: one may just have been loaded through another coordinator.
+async fn update_libraries(
+    txn: &mut Txn,
+    (found, args): (Found, Args<'_>),
+    mode: Mode<'_>,
+) -> Result<(), Halt> {
+    let slot = found.row.keys.first(args).map_or(0, slot_of);
+    let node = txn.router.node_of(&txn.router.routes(), slot)?;
+    let (id, control) = (txn.id_of(node), txn.router.routes().control(node));
+    txn.send_part((id, found), COMPARE, mode, When::Now).await?;
+    let (replies, server) = (txn.replies().await?, txn.router.server());
+    if replies.iter().all(|reply| libraries::are_same(server, reply)) {
+        return Ok(());
+    }
+    let exchanging =
+        async { libraries::exchange_on(&mut control.connect_apart().await?, server).await };
+    control.connect_in_time(exchanging).await.map_err(|error| {
+        Halt::Fail(Error::from(format!(
+            "ERR cannot get the functions of node {}: {error:#}; nothing was executed",
+            control.addr
+        )))
+    })
 }

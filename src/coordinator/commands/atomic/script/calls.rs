@@ -1,0 +1,163 @@
+//! Executes the commands that a script calls, in its transaction.
+
+use crate::command::scripting::rules::{self, ARITY, NOT_ALLOWED, UNKNOWN};
+use crate::command::{Context, Found, Route, flag, lookup, with_wrong_arity};
+use crate::coordinator::backend::reply::encode_error;
+use crate::coordinator::commands::atomic::command;
+use crate::coordinator::link::class::Class;
+use crate::coordinator::plan::Planned;
+use crate::coordinator::plan::merge::merged;
+use crate::coordinator::plan::transaction::Origin;
+use crate::coordinator::router::txn::{Halt, Mode, Txn, When};
+use crate::resp::{Args, ArgsBuf, Error, Output, Proto, Reply};
+use crate::script::Flags;
+use crate::server::{Client, Server, Session};
+use crate::state::User;
+use crate::store::Keyspace;
+use bytes::Bytes;
+use std::sync::Arc;
+
+/// Monitors get the calls of a script before its end if they take more bytes.
+const UNSHOWN_MAX: usize = 1 << 20;
+
+/// The state of a script between its calls.
+pub(super) struct Calls<'a> {
+    server: Arc<Server>,
+    /// Stands in for the client's own.
+    session: Session,
+    mode: Mode<'a>,
+    flags: Flags,
+    read_only: bool,
+    pub(super) has_written: bool,
+    /// Full memory would have stopped it, at its start or at its first write.
+    pub(super) needs_room: bool,
+    /// For monitors, which should not see attempts that end halfway.
+    unshown: Vec<(u8, Found, ArgsBuf)>,
+    unshown_bytes: usize,
+}
+
+impl<'a> Calls<'a> {
+    /// Fails if the command may not run a script with these flags now.
+    pub(super) fn new(
+        txn: &Txn,
+        client: &Arc<Client>,
+        (found, flags): (Found, Flags),
+        mode: Mode<'a>,
+    ) -> Result<Self, Error> {
+        let (read_only, needs_room) =
+            (rules::check_start(found.row, flags)?, rules::needs_room(flags));
+        if needs_room && txn.is_full {
+            return Err(Error::OOM);
+        }
+        let server = txn.router.server().clone();
+        let mut session = Session::new(client.clone(), &server);
+        session.refresh_user(&server);
+        (session.in_exec, session.in_script) = (true, true);
+        Ok(Calls {
+            server,
+            session,
+            mode,
+            flags,
+            read_only,
+            has_written: false,
+            needs_room,
+            unshown: Vec::new(),
+            unshown_bytes: 0,
+        })
+    }
+
+    pub(super) fn user(&self) -> Arc<User> {
+        self.session.user.clone()
+    }
+
+    /// Returns the reply to a call, which may be an error.
+    pub(super) async fn execute(
+        &mut self,
+        txn: &mut Txn,
+        args: Args<'_>,
+        proto: Proto,
+    ) -> Result<Bytes, Halt> {
+        let found = match self.admit(args, txn.is_full) {
+            Ok(found) => found,
+            Err(error) => return Ok(encode_error(&error)),
+        };
+        self.mode.proto = proto;
+        let reply = match found.row.route {
+            Route::LocalAndNodes(_) => self.execute_everywhere(txn, found, args).await?,
+            _ => match command::submit(txn, (found, args), self.mode, When::Now).await? {
+                Origin::Known(reply) => reply,
+                _ => self.execute_here(found, args),
+            },
+        };
+        if !self.server.monitors.is_empty() {
+            let call = args.to_owned();
+            self.unshown_bytes += call.memory();
+            self.unshown.push((self.mode.db, found, call));
+            if self.unshown_bytes > UNSHOWN_MAX {
+                self.show();
+            }
+        }
+        Ok(reply)
+    }
+
+    fn admit(&mut self, args: Args<'_>, is_full: bool) -> Result<Found, Error> {
+        let found = lookup(args).map_err(|_| with_wrong_arity(args).map_or(UNKNOWN, |_| ARITY))?;
+        let row = found.row;
+        let call = (found.id, &row.spec, args);
+        rules::check_call((&*self.server, &self.session), call, self.read_only)?;
+        if row.run.runs.is_some() {
+            return Err(NOT_ALLOWED);
+        }
+        if row.has(flag::DENYOOM) && !self.has_written && !self.flags.has(Flags::ALLOW_OOM) {
+            if is_full {
+                return Err(Error::OOM);
+            }
+            self.needs_room = true;
+        }
+        self.has_written |= row.has(flag::WRITE);
+        Ok(found)
+    }
+
+    fn execute_here(&mut self, found: Found, args: Args<'_>) -> Bytes {
+        let mut output = Output::with_capacity(64);
+        let mut reply = Reply::new(&mut output, self.mode.proto);
+        let keyspace = &mut Keyspace::nowhere(self.mode.db, self.server.now_us() / 1000);
+        let (db_of_client, _) = self.session.client.mode();
+        self.session.set_db(self.mode.db);
+        let result = Context::new(&self.server, &mut self.session, keyspace)
+            .execute(found, args, &mut reply);
+        // SELECT applies only to the script.
+        self.mode.db = self.session.db();
+        self.session.set_db(db_of_client);
+        result.map_or_else(|error| encode_error(&error), |()| output.take())
+    }
+
+    /// Executes a command like INFO, to whose reply this server and the nodes contribute.
+    async fn execute_everywhere(
+        &mut self,
+        txn: &mut Txn,
+        found: Found,
+        args: Args<'_>,
+    ) -> Result<Bytes, Halt> {
+        let own = self.execute_here(found, args);
+        let (parts, mut join) = match txn.router.plan(Class::Fast, found, self.mode.db, args)? {
+            Planned::Parts(parts, join) if !own.starts_with(b"-") => (parts, join),
+            _ => return Ok(own),
+        };
+        join.set_own(own, None);
+        let parts: Vec<_> = parts.into_iter().map(|part| (txn.id_of(part.node), part)).collect();
+        for (node, mut part) in parts {
+            txn.send_part((node, found), part.request.as_bytes(), self.mode, When::Now).await?;
+        }
+        let replies: Vec<_> = txn.replies().await?.into_iter().map(Ok).collect();
+        Ok(merged(&join, self.mode.proto, &[], &replies))
+    }
+
+    /// Shows the calls so far to monitors.
+    pub(super) fn show(&mut self) {
+        self.unshown_bytes = 0;
+        for (db, found, call) in self.unshown.drain(..) {
+            self.server.show_from("lua", db, found.row, call.args());
+        }
+    }
+}

@@ -1,0 +1,166 @@
+//! Scripts and functions that run at a coordinator, because they use several nodes.
+
+use super::{exec, three_nodes};
+use crate::cluster::harness::Cluster;
+use crate::util::{Conn, Server, Value, ok, request, wait_for};
+use std::time::Duration;
+
+const LIMIT: Duration = Duration::from_secs(30);
+
+fn send(conn: &mut Conn, command: &str, script: &str, rest: &str) {
+    let words = [command, script].into_iter().chain(rest.split(' '));
+    conn.send_raw(&request(&words.map(str::as_bytes).collect::<Vec<_>>()));
+}
+
+fn eval(conn: &mut Conn, script: &str, rest: &str) -> Value {
+    send(conn, "EVAL", script, rest);
+    conn.read()
+}
+
+fn is_error(reply: &Value, start: &str) -> bool {
+    matches!(reply, Value::Error(text) if text.starts_with(start))
+}
+
+/// Returns an inline request that loads the function `f`.
+fn load(body: &str) -> String {
+    format!(
+        r##"FUNCTION LOAD REPLACE "#!lua name=l\nredis.register_function('f', function(keys) {body} end)""##
+    )
+}
+
+#[test]
+fn replies_and_effects_are_those_of_a_lone_node() {
+    let ((up, [a, b, c]), node) = (three_nodes(&[], 1), Server::node(&[]));
+    let rest = format!("2 {} {} {}", a[0], b[0], c[0]);
+    let mut conns = [up.conn3(), node.conn3()];
+    let mut compare = |command: &str, header: &str, body: &str| {
+        let script = format!("{header}\nlocal r,a,b,c = redis.call,KEYS[1],KEYS[2],ARGV[1] {body}");
+        let [across, alone] = conns.each_mut().map(|conn| {
+            send(conn, command, &script, &rest);
+            (conn.read(), conn.cmd("DBSIZE"))
+        });
+        assert_eq!(across, alone, "{command} {script}");
+    };
+    for body in [
+        "for i=1,100 do r('set','x:'..i,i) end return r('dbsize')",
+        "local n,at=0,'0' repeat local p=r('scan',at) at,n=p[1],n+#p[2] until at=='0' return n",
+        "return {r('del',unpack(r('keys','x:*'))),r('randomkey')}",
+        "r('rpush',a,'job') r('rpush',c,r('lpop',a)) return r('randomkey')",
+        "return {r('blpop',a,0),r('lrange',c,0,-1)}",
+        "r('set',a,1) r('set',b,2) r('incr',c)",
+        "return {r('mget',a,b),redis.pcall('nothing'),redis.pcall('get'),redis.pcall('multi')}",
+        "r('select',3) r('set',a,3) return {r('mget',a,b),redis.pcall('select',99)}",
+        "return {r('get',a),r('ping'),#r('time'),r('publish','news',1),r('wait',0,0)}",
+        "return {r('info'):match('redis_version:%S+'),r('info','keyspace'):match('db0:keys=%d+')}",
+        "r('flushdb') r('hset',b,'f','v') redis.setresp(3) return r('hgetall',b)",
+        "return (",
+    ] {
+        compare("EVAL", "", body);
+    }
+    for header in ["", "#!lua", "#!lua flags=no-writes", "#!lua flags=no-cluster", "#!lua x"] {
+        for command in ["EVAL", "EVAL_RO", "EVALSHA", "FCALL"] {
+            compare(command, header, "return {r('incr',a),r('incr',c)}");
+        }
+    }
+}
+
+#[test]
+fn users_memory_and_monitors_apply_to_calls() {
+    let (up, [a, b, _]) = three_nodes(&["--maxmemory-policy", "noeviction"], 1);
+    let (mut conn, mut user, mut monitor) = (up.conn(), up.conn(), up.conn());
+    let rest = format!("2 {} {}", a[0], b[0]);
+    assert_eq!(conn.cmd("ACL SETUSER u on >p ~k* +@all"), ok());
+    assert_eq!(user.cmd("AUTH u p"), ok());
+    assert!(is_error(&eval(&mut user, "redis.call('get','other')", &rest), "ERR ACL failure"));
+    assert_eq!(conn.cmd("ACL LOG").items()[0].field("context").unwrap().text(), "lua");
+    let write = "return redis.call('mset',KEYS[1],1,KEYS[2],1)";
+    assert_eq!(monitor.cmd("MONITOR"), ok());
+    assert_eq!(eval(&mut user, write, &rest), ok());
+    assert!(monitor.read().text().contains("\"EVAL\""));
+    assert!(monitor.read().text().contains("[0 lua] \"mset\""));
+
+    assert_eq!(conn.cmd("CONFIG SET maxmemory 3"), ok());
+    assert!(is_error(&eval(&mut conn, write, &rest), "OOM"));
+    let handles = "return redis.pcall('set',KEYS[1],2).err:sub(1,3)";
+    let handles = format!("return select(2, pcall(function() {handles} end))");
+    assert_eq!(eval(&mut conn, &handles, &rest).text(), "OOM");
+    let frees = format!("redis.call('del',KEYS[1]) {write}");
+    assert_eq!(eval(&mut conn, &frees, &rest), ok());
+    assert_eq!(eval(&mut conn, &format!("#!lua flags=allow-oom\n{write}"), &rest), ok());
+    assert!(is_error(&eval(&mut conn, &format!("#!lua\n{frees}"), &rest), "OOM"));
+    let reply = exec(&mut conn, &format!("EVAL \"{frees}\" {rest};SET {} 2", b[0]));
+    assert!(is_error(&reply, "EXECABORT"), "{reply:?}");
+}
+
+#[test]
+fn a_transaction_sees_what_it_has_loaded() {
+    let ((up, _), node) = (three_nodes(&[], 1), Server::node(&[]));
+    let by_digest = "EVALSHA e0e1f9fabfc9d4800c877a703b823ac0578ff8db 0";
+    let (one, two) = (load("return 1"), load("return 2"));
+    for commands in [
+        format!("{by_digest};SCRIPT LOAD 'return 1';{by_digest}"),
+        format!("{by_digest};SCRIPT FLUSH;{by_digest};EVAL 'return 1' 0;{by_digest}"),
+        format!("FCALL f 0;{one};FCALL f 0;{two};FCALL f 0"),
+        format!("FCALL f 0;FUNCTION DELETE l;FCALL f 0;{one};FUNCTION FLUSH;FCALL f 0"),
+    ] {
+        assert_eq!(
+            exec(&mut up.conn(), &commands),
+            exec(&mut node.conn(), &commands),
+            "{commands}"
+        );
+    }
+}
+
+#[test]
+fn fifty_clients_commit_once_each_and_cannot_catch_a_conflict() {
+    let (up, [a, b, c]) = three_nodes(&["--busy-reply-threshold", "0"], 50);
+    let script = "local function add() return redis.call('incr',ARGV[1]) end \
+        redis.call('incr',KEYS[1]) \
+        while not xpcall(coroutine.wrap(add), function() while true do end end) do end \
+        return {redis.call('incr',KEYS[2]), redis.call('get',ARGV[1]) - redis.call('incr','sum')}";
+    let mut conns: Vec<Conn> = (0..50).map(|_| up.conn()).collect();
+    for round in 1..=4 {
+        for (at, conn) in conns.iter_mut().enumerate() {
+            send(conn, "EVAL", script, &format!("2 {} {} {}", a[at], b[at], c[0]));
+        }
+        for conn in &mut conns {
+            assert_eq!(conn.read(), Value::Array(vec![Value::Int(round), Value::Int(0)]));
+        }
+    }
+    assert_eq!(up.conn().cmd("GET sum").text(), "200");
+    assert!(a.iter().all(|key| conns[0].cmd(&format!("GET {key}")).text() == "4"));
+}
+
+#[test]
+fn any_coordinator_loads_and_kills_them() {
+    let mut cluster = Cluster::start_with(2, 1);
+    let keys = cluster.owned_keys("key", 2);
+    let (a, rest) = (&keys[0][0], format!("2 {} {}", keys[0][0], keys[1][0]));
+    let second = &cluster.coordinators[1].server;
+    let (mut runner, mut near, mut far) = (second.conn(), second.conn(), cluster.conn());
+    for number in 1..4 {
+        assert_eq!(far.cmd(&load(&format!("return {number}"))).text(), "l");
+        assert_eq!(runner.cmd(&format!("FCALL f {rest}")), Value::Int(number));
+    }
+    for conn in [&mut near, &mut far] {
+        assert_eq!(conn.cmd("CONFIG SET busy-reply-threshold 100"), ok());
+    }
+    assert_eq!(far.cmd(&load("redis.call('del',keys[1]) while true do end")).text(), "l");
+    for is_near in [true, false] {
+        runner.send(&format!("FCALL f {rest}"));
+        wait_for("a slow function", LIMIT, || {
+            matches!(near.cmd("FUNCTION STATS").items()[1], Value::Array(_))
+        });
+        assert_eq!(near.cmd(&format!("GET {}", keys[0][1])).text(), keys[0][1]);
+        let killer = if is_near { &mut near } else { &mut far };
+        wait_for("a refusal", LIMIT, || is_error(&killer.cmd("SCRIPT KILL"), "BUSY"));
+        assert_eq!(killer.cmd("FUNCTION KILL"), ok());
+        assert!(is_error(&runner.read(), "ERR Script killed by user"));
+        wait_for("the key", LIMIT, || far.cmd(&format!("EXISTS {a}")) == Value::Int(1));
+        assert!(is_error(&far.cmd("FUNCTION KILL"), "NOTBUSY"));
+    }
+    runner.send(&format!("FCALL f {rest}"));
+    wait_for("a slow function", LIMIT, || is_error(&near.cmd("SCRIPT KILL"), "BUSY"));
+    assert!(cluster.coordinators[1].server.terminate().success());
+    wait_for("the key", LIMIT, || far.cmd(&format!("EXISTS {a}")) == Value::Int(1));
+}
