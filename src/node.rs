@@ -114,7 +114,7 @@ impl Node {
             return Ok(true);
         }
         if Self::is_script(found) && held.switch_to_script(db, now, route_key) {
-            if let Some(key) = args.get(3).filter(|_| route_key != 0) {
+            if let Some(key) = found.row.unwrapped(*args).get(3).filter(|_| route_key != 0) {
                 held.set_key(key, route_key);
             }
             return Ok(true);

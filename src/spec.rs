@@ -171,6 +171,8 @@ pub mod flag {
     pub(crate) const PART: u64 = 1 << 41;
     /// Turns the connection into an export. Needs [`BARRIER`].
     pub(crate) const EXPORTS: u64 = 1 << 47;
+    /// May write a key in the database that one of its arguments names.
+    pub(crate) const NAMES_DB: u64 = 1 << 49;
     /// May trim the stream that it adds to.
     pub(crate) const TRIMS: u64 = 1 << 32;
     /// Redis allows it while it loads its data. Only COMMAND uses this flag and the next two.
@@ -378,6 +380,21 @@ pub enum LinkClass {
 }
 
 impl Spec {
+    /// Returns whether it carries a client's request for a script from a coordinator to a node.
+    pub(crate) fn wraps_script(&self) -> bool {
+        self.group == Group::Scripting && self.has(flag::ADMIN | flag::OPTIONAL_KEYS)
+    }
+
+    /// Returns a request as its client has sent it.
+    pub(crate) fn unwrapped<'a>(&self, args: Args<'a>) -> Args<'a> {
+        // The last mandatory arguments are the command, the script and the number of keys.
+        if self.wraps_script() {
+            args.inner(usize::from(self.arity.unsigned_abs()) - 3)
+        } else {
+            args
+        }
+    }
+
     /// Returns the arguments by which clients of Redis Cluster find the node: the keys, or the shard channels.
     pub fn routing_keys(&self) -> Keys {
         if self.touches.is_empty() || !self.keys.is_none() {

@@ -49,6 +49,7 @@ pub use monitors::Monitors;
 pub use pause::Pause;
 pub(crate) use saves::{AtStop, SaveStatus, Saved};
 pub(crate) use session::DENIED;
+pub(crate) use session::order::Trial;
 pub use session::queue::Queue;
 pub use session::watching::Watching;
 pub use session::{ReplyMode, Session};
@@ -300,7 +301,7 @@ impl Server {
         if least >= 0 && us >= least as u64 {
             let most = self.config.number(Id::SlowlogMaxLen) as usize;
             let name = (client.addr.as_str(), client.name());
-            self.slowlog.note(most, (us, now_us()), spec(), args, name);
+            self.slowlog.note(most, (us, now_us()), spec(), spec().unwrapped(args), name);
         }
         if self.is_event(ns) {
             let fast = spec().has(flag::FAST);

@@ -15,6 +15,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 pub struct Fence {
     epoch: Epoch,
     slots: SlotSet,
+    has_all: bool,
     until_ms: AtomicU64,
 }
 
@@ -31,7 +32,13 @@ impl Fence {
     pub(super) fn new(epoch: Epoch, runs: impl Iterator<Item = Range<u16>>, rules: Rules) -> Self {
         let mut slots = if rules.table { SlotSet::default() } else { SlotSet::all() };
         runs.for_each(|run| slots.insert(run));
-        Fence { epoch, slots, until_ms: AtomicU64::new(if rules.lease { 0 } else { u64::MAX }) }
+        let until_ms = AtomicU64::new(if rules.lease { 0 } else { u64::MAX });
+        Fence { epoch, has_all: slots == SlotSet::all(), slots, until_ms }
+    }
+
+    /// Returns whether no other node has slots.
+    pub(crate) fn has_all(&self) -> bool {
+        self.has_all
     }
 
     /// Creates a fence for tests of servers.

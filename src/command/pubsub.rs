@@ -8,6 +8,7 @@ use crate::cluster::slot_of;
 use crate::glob::{Pattern, matches};
 use crate::resp::{Args, Error, Proto, Reply};
 use crate::state::{Publication, Publications, Server, Session, Topic};
+use crate::store::tentative;
 use std::ops::RangeInclusive;
 
 /// Confirms a subscription or its end; `name` is `None` if there was no subscription to end.
@@ -119,11 +120,25 @@ pub(super) fn sunsubscribe(
     Ok(())
 }
 
+/// Keeps a message for the end of its script, if that may still be undone. Returns whether it has replied.
+#[inline]
+fn hold_back(cx: &Context<'_, '_>, topic: Topic, args: Args<'_>, reply: &mut Reply<'_>) -> bool {
+    let is_held = tentative::is_on();
+    if is_held {
+        tentative::hold_message(topic == Topic::Shard, args.at(1), args.at(2));
+        reply.int(cx.server.channels.receivers(topic, args.at(1), matches) as i64);
+    }
+    is_held
+}
+
 pub(super) fn publish(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
+    if hold_back(cx, Topic::Channel, args, reply) {
+        return Ok(());
+    }
     let (channel, message) = (args.at(1), args.at(2));
     // On a cluster's node, scripts and transactions may use channels of other nodes. They cannot wait for these, so the
     // reply counts nobody. Their connection waits, before it sends that reply.
@@ -161,7 +176,9 @@ pub(super) fn spublish(
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    reply.int(cx.server.channels.publish_to_shard(&Publication::of(args)) as i64);
+    if !hold_back(cx, Topic::Shard, args, reply) {
+        reply.int(cx.server.channels.publish_to_shard(&Publication::of(args)) as i64);
+    }
     Ok(())
 }
 

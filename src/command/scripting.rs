@@ -1,5 +1,6 @@
 //! Scripts and functions: their commands, and the commands that they call.
 
+mod attempt;
 mod caller;
 mod engines;
 pub(super) mod functions;
@@ -7,5 +8,6 @@ pub(crate) mod libraries;
 pub(crate) mod program;
 pub(crate) mod rules;
 pub(super) mod scripts;
+pub(crate) mod trial;
 
 pub(crate) use functions::library;

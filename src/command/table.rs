@@ -7,7 +7,7 @@ use super::admin::{saving, server, slowlog, stop, voters};
 use super::index::Index;
 use super::pubsub;
 use super::row::{Burst, Check, Combine, Command, Follow, Growth, Handler, Run, Runs, Start, Wait};
-use super::scripting::{functions, libraries, scripts};
+use super::scripting::{functions, libraries, scripts, trial};
 use super::sentinel;
 use super::types::streams::{self, deleting, groups, info, read};
 use super::types::strings::{compare, lcs, numbers, set};
@@ -290,6 +290,16 @@ const fn as_user(summary: &'static str) -> Command {
     Command { spec, run: Run { handler, ..command.run }, ..command }
 }
 
+/// Returns LARDER TRY, which is executed like the script in it.
+const fn on_trial(summary: &'static str) -> Command {
+    const KEYS: Keys = Keys::new(&[KeyRange::Counted(6)]);
+    let command = as_user(summary);
+    let handler: Handler = |cx, args, reply| trial::run(cx, args, reply, &INDEX);
+    let syntax = "<FIRST | NEXT> user command script numkeys [key [key ...]] [arg [arg ...]]";
+    let spec = Spec { name: "try", arity: -7, keys: KEYS, syntax, ..command.spec };
+    Command { spec, run: Run { handler, ..command.run }, ..command }
+}
+
 /// Changes a command to identify its script by digest. `by_text` is the command that takes the text instead.
 const fn named(command: Command, by_text: &'static str) -> Command {
     Command { run: Run { runs: Some(Runs::Digest(by_text)), ..command.run }, ..command }
@@ -499,7 +509,7 @@ pub static COMMANDS: &[Command] = &[
     on(&[MERGE, GET], keyed(("pfmerge", -2, WRITE | DENYOOM, "2.8.9", "destkey [sourcekey [sourcekey ...]]", "Merges HyperLogLogs into another one."), Group::HyperLogLog, Keys::FIRST_AND_REST, hyperloglog::pfmerge)),
     local(("pfselftest", 1, ADMIN, "2.8.9", "", "Checks the estimates of HyperLogLogs."), Group::HyperLogLog, hyperloglog::pfselftest),
 
-    on(&[GET, PUT], apart(keys::check_copy, ZERO, growing(keyed(("copy", -3, WRITE | DENYOOM, "6.2.0", "source destination [DB destination-db] [REPLACE]", "Copies a value to another key."), Group::Generic, Keys::TWO, keys::copy), keys::copy_growth))),
+    on(&[GET, PUT], apart(keys::check_copy, ZERO, growing(keyed(("copy", -3, WRITE | NAMES_DB | DENYOOM, "6.2.0", "source destination [DB destination-db] [REPLACE]", "Copies a value to another key."), Group::Generic, Keys::TWO, keys::copy), keys::copy_growth))),
     on(&[REMOVE], split(("del", -2, WRITE | BY_KEY | AGG_SUM, "1.0.0", "key [key ...]", "Deletes keys."), Group::Generic, Keys::ALL, Merge::Sum, keys::del)),
     on(&[GET], keyed(("dump", 2, READONLY | VALUE | ANY_OUTPUT, "2.6.0", "key", "Returns a value in the format of Redis's snapshots, for RESTORE."), Group::Generic, Keys::ONE, dump::dump)),
     on(&[LOOK], split(("exists", -2, READ | BY_KEY | AGG_SUM, "1.0.0", "key [key ...]", "Counts how many of the keys exist."), Group::Generic, Keys::ALL, Merge::Sum, keys::exists)),
@@ -507,7 +517,7 @@ pub static COMMANDS: &[Command] = &[
     on(&[ALTER], keyed(("expireat", -3, WRITE | FAST, "1.2.0", "key unix-time-seconds [NX | XX | GT | LT]", "Sets the expiry time of a key, in seconds since 1970."), Group::Generic, Keys::ONE, expire::expireat)),
     on(&[GET], keyed(("expiretime", 2, READ, "7.0.0", "key", "Returns the expiry time of a key, in seconds since 1970."), Group::Generic, Keys::ONE, expire::expiretime)),
     walk(("keys", 2, READONLY | DANGEROUS | SLOW | TO_SHARDS | ANY_ORDER, "1.0.0", "pattern", "Lists all keys that match a pattern; SCAN does it in steps."), Group::Generic, Route::AllNodes(Merge::Concat), (keys::keys_walk, keys::keys)),
-    on(&[MODIFY], keyed(("move", 3, WRITE | FAST, "1.0.0", "key db", "Moves a key to another database."), Group::Generic, Keys::ONE, databases::move_key)),
+    on(&[MODIFY], keyed(("move", 3, WRITE | NAMES_DB | FAST, "1.0.0", "key db", "Moves a key to another database."), Group::Generic, Keys::ONE, databases::move_key)),
     container(("object", -2, 0, "2.2.3", "subcommand", "Describes the value of a key."), Group::Generic, introspect::help, &[
         on(&[LOOK], keyed(("encoding", 3, READONLY | ANY_OUTPUT, "2.2.3", "key", "Returns how a value is stored."), Group::Generic, Keys::SUBCOMMAND, keys::object_encoding)),
         on(&[LOOK], keyed(("freq", 3, READONLY | ANY_OUTPUT, "4.0.0", "key", "Returns how often a key is used, under an LFU policy."), Group::Generic, Keys::SUBCOMMAND, keys::object_freq)),
@@ -761,6 +771,7 @@ pub static COMMANDS: &[Command] = &[
         local(("settings", 2, ADMIN | DANGEROUS | OPERATES | NO_SCRIPT, "7.4.0", "", "Returns the parameters that the cluster stores for its members."), Group::Cluster, metadata::settings),
         local(("slots", 4, ADMIN | NO_MULTI | NO_SCRIPT, "7.4.0", "first last", "Sets the slots that a coordinator with a fixed list of nodes assigns to this node: its scripts may use no others here."), Group::Cluster, larder::slots),
         row(("stats", -2, ADMIN | OPERATES | NO_MULTI | NO_SCRIPT, "7.4.0", "[JSON | TEXT] [section [section ...]]", "Returns statistics of a server or cluster: traffic, hits, commands, prefixes, hot keys and more."), Group::Server, Keys::NONE, Route::LocalAndNodes(Merge::Report), Lock::None, larder::stats),
+        on(&[MODIFY], on_trial("Runs a script or function of a coordinator's client, and undoes it if it needs other nodes.")),
         local(("txn", -4, ADMIN | PART | NO_MULTI | NO_SCRIPT, "7.4.0", "id verb [argument [argument ...]]", "Executes a step of a coordinator's transaction across nodes."), Group::Server, transactions::take_part),
         local(("stop", -2, ADMIN | OPERATES | DANGEROUS | NO_MULTI | NO_SCRIPT, "7.4.0", "[FORCE | STATUS]", "Makes all nodes save their keys, and all members stop. Called off if keys would be lost, unless FORCE is given. STATUS returns the progress as JSON."), Group::Cluster, stop::stop),
         local(("table", 3, ADMIN | NO_SCRIPT, "7.4.0", "hash", "Announces the hash of a coordinator's slot table; a node refuses a second, different one."), Group::Cluster, larder::table),

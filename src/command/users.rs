@@ -303,8 +303,6 @@ pub(super) fn run_as(
     if found.row.run.runs.is_none() || request.is(0, "LARDER") {
         return Err(Error::new("ERR LARDER AS is for scripts and functions"));
     }
-    // The node expects the first key of a script at another position.
-    cx.keyspace.clear_key();
     let own = std::mem::replace(&mut cx.session.user, cx.server.users.carried(args.at(2))?);
     let result = (found.row.run.handler)(cx, request, reply);
     cx.session.user = own;

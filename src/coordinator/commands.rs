@@ -9,6 +9,7 @@ mod flushing;
 mod killing;
 mod leaving;
 mod lookups;
+mod order;
 mod peers;
 mod subscribing;
 mod tracking;
@@ -397,6 +398,13 @@ impl Service for Coordinator {
         &args: &Args<'_>,
         route_key: u64,
     ) -> Outcome {
+        // Scripts keep their order themselves.
+        if order::is_at_stake(call)
+            && found.row.run.runs.is_none()
+            && !self.keeps_order(call, std::iter::once((found, args)))
+        {
+            return Outcome::Wait;
+        }
         if call.session.caching.is_some() {
             return self.execute_tracked(call, found, args, route_key);
         }
@@ -404,6 +412,10 @@ impl Service for Coordinator {
     }
 
     fn execute_queue(&self, (): &mut (), call: &mut Call<'_>, queue: Queue) -> Outcome {
+        if order::is_at_stake(call) && !self.keeps_order(call, queued(&queue)) {
+            call.session.queue = Some(Box::new(queue));
+            return Outcome::Wait;
+        }
         let turns = queued(&queue).any(|(found, _)| found.row.route == Route::Track);
         if turns || call.session.caching.is_some() {
             return self.exec_tracked(call, queue, turns);

@@ -4,6 +4,7 @@
 pub(super) mod lane;
 mod planner;
 pub(super) mod publishing;
+pub(super) mod returned;
 mod routes;
 pub(super) mod scripts;
 pub(super) mod subscriptions;
@@ -29,6 +30,7 @@ use crate::resp::{Args, Error, Proto};
 use crate::server::{Client, Queue, Server};
 use crate::stats::Timestamp;
 use bytes::Bytes;
+use returned::Returned;
 use routes::Routes;
 use scripts::Lookups;
 use std::cell::{Ref, RefCell};
@@ -77,6 +79,8 @@ pub(crate) struct Router {
     shared: Weak<Router>,
     /// The scripts that are being looked up.
     pub(super) lookups: Lookups,
+    /// Shared by all routers of the worker.
+    pub(super) returned: Rc<Returned>,
 }
 
 impl Router {
@@ -99,6 +103,7 @@ impl Router {
             own: RefCell::default(),
             tracker: None,
             shared: Weak::new(),
+            returned: Rc::default(),
             lookups: Lookups::default(),
         })
     }
@@ -117,6 +122,7 @@ impl Router {
             own: RefCell::default(),
             tracker: Some(tracker.clone()),
             shared: Rc::downgrade(self),
+            returned: self.returned.clone(),
             lookups: Lookups::default(),
         });
         own.adopt(self.routes().shared_table());

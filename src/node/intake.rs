@@ -51,7 +51,9 @@ pub(super) fn admit(call: &mut Call<'_>, found: Found, args: Args<'_>) -> Result
     let Some((time, is_flushing)) = state.filter(|_| !call.session.is_import()) else {
         return Ok(());
     };
-    let (row, has_keys) = (found.row, !found.row.keys.is_none());
+    let args = found.row.unwrapped(args);
+    let row = if found.row.wraps_script() { lookup(args)?.row } else { found.row };
+    let has_keys = !row.keys.is_none();
     let is_guarded = has_keys || (row.lock.is_whole() && !is_flushing);
     if is_guarded && !row.has(flag::READONLY) && may_write(call.server, row, args) {
         return Err(CLOSED);

@@ -239,6 +239,9 @@ fn run(call: &mut Call<'_>, keyspace: &mut Keyspace<'_>, found: Found, args: &Ar
     blocking::finish(&mut cx);
     drop(replies);
     let Err(error) = result else { return Outcome::Done { failed: false } };
+    if std::mem::take(&mut call.session.repeats_script) {
+        return Outcome::Wait;
+    }
     // A handler that runs out of memory has changed nothing, so the request counts as refused. A script may have
     // changed something.
     let is_refused = error == Error::OOM && found.row.run.runs.is_none();

@@ -231,6 +231,11 @@ impl Ledger {
         self.is_in_use() && self.state.lock().locks.holders.has(slot)
     }
 
+    /// Returns whether any slot is locked. The caller must hold all shards.
+    pub(crate) fn is_any_locked(&self) -> bool {
+        self.is_in_use() && self.state.lock().locks.holders.find(&Slots::All, |_| true).is_some()
+    }
+
     /// Checks the slots of an ordinary request. Fails if one has been locked for too long.
     pub(crate) fn pass(
         &self,

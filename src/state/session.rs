@@ -1,5 +1,6 @@
 //! The session state of a connection.
 
+pub(super) mod order;
 pub(super) mod queue;
 pub(super) mod watching;
 
@@ -11,6 +12,7 @@ use crate::journal::Receiver;
 use crate::resp::{Args, Error, Proto};
 use crate::spec::{LinkClass, Spec, flag};
 use crate::stats::now_us;
+use order::{InFlight, Trial};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
@@ -83,6 +85,12 @@ pub struct Session {
     pub error_counted: bool,
     /// A script is running.
     pub in_script: bool,
+    /// It may use keys of any slots together.
+    pub(crate) mixes_slots: bool,
+    /// It was undone, and waits for locked slots.
+    pub(crate) repeats_script: bool,
+    pub(crate) trial: Trial,
+    pub(crate) in_flight: InFlight,
     /// SCRIPT DEBUG was refused, so the next script is, too.
     pub(crate) expects_debugger: bool,
     /// What REPLCONF has set for SYNC, as bits.
@@ -133,6 +141,10 @@ impl Session {
             in_exec: false,
             error_counted: false,
             in_script: false,
+            mixes_slots: false,
+            repeats_script: false,
+            trial: Trial::default(),
+            in_flight: InFlight::default(),
             expects_debugger: false,
             sync_options: 0,
             monitoring: false,

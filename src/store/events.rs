@@ -2,6 +2,7 @@
 //! the keys (CLIENT TRACKING).
 
 use super::hidden::Hidden;
+use super::tentative;
 use crate::slot::slot_of;
 use std::fmt;
 use std::ops::BitOr;
@@ -257,30 +258,33 @@ impl Events {
     /// Publishes an event of a key, if its class is enabled. The loss of a key is reported in any case.
     #[inline]
     pub(super) fn notify(&self, class: Classes, event: &str, db: u8, key: &[u8]) {
+        let is_loss = class == Classes::EXPIRED || class == Classes::EVICTED;
         if self.wants(class) {
-            self.publish(event, db, key);
+            self.publish(event, db, key, is_loss);
         }
-        if (class == Classes::EXPIRED || class == Classes::EVICTED)
-            && let Some(listener) = self.listener()
-        {
+        if is_loss && let Some(listener) = self.listener() {
             listener.lost(db, key);
         }
     }
 
     #[cold]
-    fn publish(&self, event: &str, db: u8, key: &[u8]) {
+    fn publish(&self, event: &str, db: u8, key: &[u8], is_loss: bool) {
         let Some(listener) = self.listener() else { return };
         // The node that owns the key publishes its events.
         if self.hidden.shown().is_some_and(|shown| !shown.has(slot_of(key))) {
             return;
         }
+        let publish = |channel: &[u8], text: &[u8]| match tentative::is_on() && !is_loss {
+            true => tentative::hold_message(false, channel, text),
+            false => listener.publish(channel, text),
+        };
         let wanted = Classes(self.wanted.load(Relaxed));
         if wanted.has(Classes::BY_KEY) {
             let channel = [format!("__keyspace@{db}__:").as_bytes(), key].concat();
-            listener.publish(&channel, event.as_bytes());
+            publish(&channel, event.as_bytes());
         }
         if wanted.has(Classes::BY_EVENT) {
-            listener.publish(format!("__keyevent@{db}__:{event}").as_bytes(), key);
+            publish(format!("__keyevent@{db}__:{event}").as_bytes(), key);
         }
     }
 }

@@ -10,11 +10,13 @@ mod scan;
 mod slots;
 mod stored;
 mod totals;
+mod undo;
 mod walk;
 
 pub use locks::LockSet;
 pub use scan::SlotCursor;
 pub(crate) use stored::Stored;
+pub(crate) use undo::UndoLog;
 pub use walk::{RandomKey, Visited, Visitor};
 
 use super::access::{Access, Expiry, View};

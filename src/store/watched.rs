@@ -16,6 +16,10 @@ impl Watch {
     pub fn is_touched(&self) -> bool {
         self.0.load(Relaxed)
     }
+
+    pub(super) fn touch(&self) {
+        self.0.store(true, Relaxed);
+    }
 }
 
 /// The watched keys of a shard.
@@ -73,13 +77,19 @@ impl Watched {
             if *of == tag
                 && let Some(watch) = watch.upgrade()
             {
-                watch.0.store(true, Relaxed);
+                watch.touch();
             }
             *of != tag
         });
         if watches.is_empty() {
             self.keys.remove(key);
         }
+    }
+
+    /// Returns the watches on a key.
+    pub(super) fn of(&self, tag: u8, key: &[u8]) -> impl Iterator<Item = Weak<Watch>> {
+        let watches = self.keys.get(key).into_iter().flatten();
+        watches.filter(move |(of, _)| *of == tag).map(|(_, watch)| watch.clone())
     }
 
     /// Updates the tags of databases; `new` maps old to new ones.

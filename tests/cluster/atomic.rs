@@ -3,8 +3,10 @@
 mod anomalies;
 mod exec;
 mod histories;
+mod order;
 mod scripts;
 mod tracking;
+mod undo;
 mod workload;
 
 use crate::util::{Conn, Server, Value};

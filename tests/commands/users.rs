@@ -61,6 +61,7 @@ fn bad_rules(cx: &mut Cx) {
     );
     cx.nil("ACL GETUSER u");
     assert!(matches!(cx.get("LARDER AS \"user u\" MSET a 0"), Value::Error(_)));
+    assert!(matches!(cx.get("LARDER TRY FIRST \"\" MSET a 0"), Value::Error(_)));
 }
 
 fn logins(cx: &mut Cx) {

@@ -93,8 +93,9 @@ fn no_command_gets_around_the_patterns() {
     };
     at_each_role(|server| {
         all_refused(server, "+@all ~1 &*", reaches_all, 25);
-        let wraps = |entry: &Entry| ["larder|as", "larder|apply"].contains(&entry.full_name);
-        all_refused(server, "+@all -del ~* &*", wraps, 2);
+        let wraps =
+            |entry: &Entry| ["larder|as", "larder|apply", "larder|try"].contains(&entry.full_name);
+        all_refused(server, "+@all -del ~* &*", wraps, 3);
         let is_own = |entry: &Entry| {
             entry.full_name.starts_with("larder|") || entry.spec.has(flag::PROTECTED)
         };

@@ -1,13 +1,15 @@
 //! Executes the commands that a script calls. The shards that they use stay locked until the script ends.
 
+use super::attempt::{Attempt, Obstacle, UNDONE};
 use crate::cluster::{Fence, SLOTS, slot_of};
 use crate::command::index::Index;
 use crate::command::room::make_room;
-use crate::command::row::Context;
+use crate::command::row::{Command, Context};
 use crate::config::Id;
 use crate::resp::{Args, Error, Output, Proto, Reply};
 use crate::script::{Details, Flags, Host};
 use crate::spec::{Spec, flag};
+use crate::state::{Atomicity, Trial};
 use crate::stats::{Timestamp, WorkerStats};
 use crate::store::PrefetchStage;
 use std::ops::RangeInclusive;
@@ -75,6 +77,9 @@ pub(crate) struct ScriptHost<'c, 'a, 's> {
     /// The slots that this node serves, behind a coordinator with a fixed list of nodes.
     slots: Option<RangeInclusive<u16>>,
     slot: Option<u16>,
+    /// Set while the script can be undone, and once it has to be.
+    attempt: Option<Attempt>,
+    obstacle: Option<Obstacle>,
 }
 
 impl<'c, 'a, 's> ScriptHost<'c, 'a, 's> {
@@ -94,11 +99,17 @@ impl<'c, 'a, 's> ScriptHost<'c, 'a, 's> {
         let read_only = spec.has(flag::READONLY);
         let fences = cx.server.member().and_then(|cluster| cluster.fences.as_ref());
         let fence = fences.map(|fences| fences.current());
+        // A coordinator leaves EXEC with scripts to a node that has all slots.
+        let mixes_slots = cx.session.trial == Trial::Running
+            || (cx.session.in_exec
+                && cx.session.is_internal()
+                && fence.as_deref().is_some_and(Fence::has_all)
+                && cx.server.atomicity() != Atomicity::Node);
         if !flags.has(Flags::UNDECLARED) {
             // A coordinator with a fixed list names the slots of this node: all, if there is no other.
             let is_one_of_many = |slots: &RangeInclusive<u16>| slots.len() < SLOTS;
             let is_cluster = fence.is_some() || cx.session.slots().is_some_and(is_one_of_many);
-            if flags.has(Flags::NO_CLUSTER) && is_cluster {
+            if flags.has(Flags::NO_CLUSTER) && is_cluster && !mixes_slots {
                 return Err(NO_CLUSTER);
             }
             if read_only && !flags.has(Flags::NO_WRITES) {
@@ -114,10 +125,11 @@ impl<'c, 'a, 's> ScriptHost<'c, 'a, 's> {
             // For a single request, only the bucket has been prefetched. The entry arrives while Lua starts.
             cx.keyspace.prefetch(hash, PrefetchStage::Entry);
         }
+        let attempt = fence.as_deref().and_then(|fence| Attempt::begin(cx, fence));
         cx.server.scripts.running.begin(function.is_some());
         let worker = cx.session.client.assignment.worker();
         let before = (cx.session.db(), std::mem::replace(&mut cx.session.in_exec, true));
-        cx.session.in_script = true;
+        (cx.session.in_script, cx.session.mixes_slots) = (true, mixes_slots);
         Ok(ScriptHost {
             defers_eviction: cx.keyspace.defer_eviction(),
             stats: worker.map(|worker| &**cx.server.stats.worker(worker)),
@@ -132,17 +144,30 @@ impl<'c, 'a, 's> ScriptHost<'c, 'a, 's> {
             is_due: false,
             is_attended: false,
             before,
-            slot: (fence.is_some() && keys > 0).then(|| slot_of(args.at(3))),
+            slot: (fence.is_some() && keys > 0 && !mixes_slots).then(|| slot_of(args.at(3))),
             slots: cx.session.slots().cloned(),
             fence,
+            attempt,
+            obstacle: None,
             index,
             cx,
         })
     }
 
     /// Restores the client's session. `is_counted` says whether the script ended with an error that is already counted.
-    pub(crate) fn end(self, is_counted: bool) {
-        self.cx.session.error_counted = is_counted;
+    ///
+    /// # Errors
+    ///
+    /// The script was undone, so its result must be discarded.
+    pub(crate) fn end(self, is_counted: bool) -> Result<(), Error> {
+        let mut ended = Ok(());
+        match (self.attempt, self.obstacle) {
+            (Some(attempt), Some(obstacle)) => ended = Err(attempt.undo(self.cx, obstacle)),
+            (Some(attempt), None) => attempt.confirm(self.cx),
+            (None, _) => {}
+        }
+        self.cx.session.error_counted = is_counted && ended.is_ok();
+        self.cx.session.mixes_slots = false;
         self.cx.keyspace.admits_all = false;
         if self.defers_eviction {
             self.cx.keyspace.resume_eviction();
@@ -160,6 +185,21 @@ impl<'c, 'a, 's> ScriptHost<'c, 'a, 's> {
         }
         self.cx.keyspace.db = db;
         self.cx.keyspace.clear_key();
+        ended
+    }
+
+    /// Saves what a command will change, or stops the script.
+    fn prepare(&mut self, row: &Command, args: Args<'_>) -> Result<(), Error> {
+        let (Some(attempt), Some(fence)) = (&mut self.attempt, &self.fence) else { return Ok(()) };
+        match attempt.prepare(self.cx, fence, (row, args)) {
+            Ok(true) => {}
+            Ok(false) => self.attempt.take().into_iter().for_each(|last| last.confirm(self.cx)),
+            Err(obstacle) => {
+                self.obstacle = Some(obstacle);
+                return Err(UNDONE);
+            }
+        }
+        Ok(())
     }
 
     /// Checks that this node serves the keys of a request, and that the script may access their slots.
@@ -194,9 +234,9 @@ impl<'c, 'a, 's> ScriptHost<'c, 'a, 's> {
             }
             return Err(if known.is_some() { ARITY } else { UNKNOWN });
         };
-        let admitted = self.admit(found.id, &found.row.spec, args);
+        let admitted = self.admit(found.id, found.row, args);
         if let Err(error) = admitted {
-            if let Some(stats) = &self.stats {
+            if let (Some(stats), None) = (&self.stats, &self.obstacle) {
                 stats.rejected(found.id);
             }
             return Err(error);
@@ -238,7 +278,7 @@ impl<'c, 'a, 's> ScriptHost<'c, 'a, 's> {
     }
 
     /// Checks whether the script may call a command now.
-    fn admit(&mut self, id: u16, spec: &Spec, args: Args<'_>) -> Result<(), Error> {
+    fn admit(&mut self, id: u16, spec: &Command, args: Args<'_>) -> Result<(), Error> {
         // These would change the environment that the script runs in.
         let never = flag::IMMEDIATE | flag::BARRIER | flag::SUBSCRIBED;
         let allows_all = || self.cx.server.scripts.allows_all.load(Relaxed);
@@ -257,6 +297,7 @@ impl<'c, 'a, 's> ScriptHost<'c, 'a, 's> {
             return Err(READ_ONLY);
         }
         self.lock(spec, args);
+        self.prepare(spec, args)?;
         if spec.has(flag::DENYOOM) {
             self.cx.keyspace.db = self.cx.session.db();
             self.cx.keyspace.admits_all |= self.has_written || self.flags.has(Flags::ALLOW_OOM);
@@ -269,20 +310,22 @@ impl<'c, 'a, 's> ScriptHost<'c, 'a, 's> {
             }
             self.has_written = true;
         }
-        self.check_slots(spec, args)
+        if self.cx.session.mixes_slots { Ok(()) } else { self.check_slots(spec, args) }
     }
 }
 
 impl Host for ScriptHost<'_, '_, '_> {
     fn call(&mut self, args: Args<'_>, proto: Proto, reply: &mut Output) -> bool {
         let mut reply = Reply::new(reply, proto);
-        if let Err(error) = self.execute(args, &mut reply) {
-            if let Some(stats) = &self.stats {
+        let result =
+            if self.obstacle.is_some() { Err(UNDONE) } else { self.execute(args, &mut reply) };
+        if let Err(error) = result {
+            if let (Some(stats), None) = (&self.stats, &self.obstacle) {
                 stats.error(error.code());
             }
             reply.error(&error);
         }
-        self.is_due
+        self.is_due || self.obstacle.is_some()
     }
 
     fn knows(&self, args: Args<'_>) -> bool {
@@ -296,6 +339,9 @@ impl Host for ScriptHost<'_, '_, '_> {
     }
 
     fn is_killed(&mut self) -> bool {
+        if self.obstacle.is_some() {
+            return true;
+        }
         let server = self.cx.server;
         let threshold = server.config.number(Id::BusyReplyThreshold);
         // The clock starts at the first check, so that short scripts need not read it.

@@ -116,7 +116,9 @@ pub(crate) fn eval(
         let call = Invocation { args, keys, proto: reply.proto };
         let start = reply.out.len();
         let result = engine.run(script, &call, &mut caller, reply);
-        caller.end(result.is_err() && engine.was_counted());
+        caller
+            .end(result.is_err() && engine.was_counted())
+            .inspect_err(|_| reply.out.truncate(start))?;
         if !cx.session.in_exec {
             hand_back(cx.session, reply, start);
         }

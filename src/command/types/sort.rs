@@ -272,7 +272,7 @@ pub(crate) fn sort_key(
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    if cx.server.member().is_some() {
+    if cx.server.member().is_some() && !cx.session.mixes_slots {
         check_slots(args)?;
     }
     let mut options = Options::parse(args)?;

@@ -8,6 +8,11 @@ use crate::stats::{Timestamp, WorkerStats};
 use std::cell::RefCell;
 use std::rc::Rc;
 
+/// Decides what becomes of a reply.
+pub(crate) trait Recipient {
+    fn receive(self: Box<Self>, reply: NodeReply, now: Timestamp);
+}
+
 /// The destination of a reply.
 pub(crate) enum Target {
     /// A client whose request was forwarded unchanged.
@@ -16,6 +21,8 @@ pub(crate) enum Target {
     Part { gather: Rc<RefCell<Gather>>, index: usize },
     /// A part of a transaction before its EXEC. Only errors matter: they say why EXEC is refused.
     Queued { gather: Rc<RefCell<Gather>>, index: usize },
+    /// A request that may not be over with this reply.
+    Other(Box<dyn Recipient>),
     /// None: the reply is dropped.
     Discard,
 }
@@ -35,7 +42,7 @@ impl Target {
         match self {
             Target::Client { replies, .. } => replies.borrow_mut().expect_large(),
             Target::Part { gather, .. } => gather.borrow().expect_large(),
-            Target::Queued { .. } | Target::Discard => {}
+            Target::Queued { .. } | Target::Other(_) | Target::Discard => {}
         }
     }
 }
@@ -64,6 +71,7 @@ pub(crate) fn finish(target: Target, reply: NodeReply, now: Timestamp, stats: &W
             _ => {}
         },
         Target::Part { gather, index } => gather.borrow_mut().fill(index, reply, now),
+        Target::Other(recipient) => recipient.receive(reply, now),
         Target::Discard => {}
     }
 }

@@ -16,6 +16,8 @@ pub(crate) struct SentScripts {
     pub(crate) libraries: u64,
     /// The numbers of the libraries that were sent one by one.
     single: HashSet<u64>,
+    /// The client of the last script that the node may return, and its count of scripts then.
+    pub(crate) last: Option<(u64, u32)>,
 }
 
 impl SentScripts {

@@ -8,7 +8,7 @@ use super::super::tags::Name;
 use super::super::tags::Tags;
 use super::super::tracked::Tracked;
 use super::super::watched::Watched;
-use super::super::{Budget, SHARDS};
+use super::super::{Budget, SHARDS, tentative};
 use super::{Parts, Shard};
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -51,13 +51,22 @@ impl Followers {
             self.journal.note(&parts.hasher, (hash, tags.db(tag), key), extent);
         }
         if !self.watched.is_empty() {
-            self.watched.touch(tag, key);
+            self.touch_watches(tag, key);
         }
         if self.tracked.may_have(hash as u32) {
             self.invalidate(parts, hash, key);
         }
         if parts.events.wants_each_change() {
             self.report(parts, tags, tag, key);
+        }
+    }
+
+    #[inline(never)]
+    fn touch_watches(&mut self, tag: u8, key: &[u8]) {
+        if tentative::is_on() {
+            self.watched.of(tag, key).for_each(tentative::hold_watch);
+        } else {
+            self.watched.touch(tag, key);
         }
     }
 
@@ -216,7 +225,7 @@ impl Shard {
     /// Runs a change by the server itself, not by a client.
     pub(super) fn as_server(&mut self, change: impl FnOnce(&mut Shard)) {
         let writer = std::mem::take(&mut self.followers.writer);
-        change(self);
+        tentative::exempt(|| change(self));
         self.followers.writer = writer;
     }
 }

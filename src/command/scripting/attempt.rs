@@ -1,0 +1,161 @@
+//! A script on a node of a cluster may meet what it has not declared. Until its end it can be undone: to wait for a slot
+//! that a transaction has locked, or to return to its coordinator if it needs other nodes.
+
+use crate::cluster::{Fence, slot_of};
+use crate::command::options::db;
+use crate::command::row::{Command, Context};
+use crate::glob::matches;
+use crate::resp::{Args, Error};
+use crate::spec::{Route, flag};
+use crate::state::ledger::{Passage, Slots};
+use crate::state::{Publication, Trial};
+use crate::store::UndoLog;
+use crate::store::tentative::{Message, Tentative};
+use std::collections::BTreeSet;
+
+/// Ends a script that is undone. No client sees it.
+pub(super) const UNDONE: Error = Error::new("ERR the script is undone");
+
+/// A script that has published more, in bytes, cannot go on tentatively.
+const HELD_BYTES_MAX: usize = 256 << 20;
+
+/// Why a script is undone.
+pub(super) enum Obstacle {
+    OtherNodes,
+    Locked(Slots),
+}
+
+/// A run of a script that can be undone.
+pub(super) struct Attempt {
+    log: UndoLog,
+    tentative: Tentative,
+    /// Its coordinator takes it back if it needs other nodes.
+    may_return: bool,
+    /// The slots that it has used while any were locked. It waits for all at once, or it might never get them.
+    used: BTreeSet<u16>,
+}
+
+impl Attempt {
+    /// Begins one, unless nothing can stop the script.
+    #[inline]
+    pub(super) fn begin(cx: &mut Context<'_, '_>, fence: &Fence) -> Option<Self> {
+        // EXEC holds all shards, and has waited for all slots.
+        if cx.session.in_exec {
+            return None;
+        }
+        let may_return = cx.session.trial == Trial::Running && !fence.has_all();
+        if !may_return && !cx.server.ledger.is_in_use() && excludes_transactions(cx) {
+            return None;
+        }
+        let (log, used) = Default::default();
+        Some(Attempt { log, tentative: Tentative::begin(), may_return, used })
+    }
+
+    /// Prepares for a command whose shards are locked. Returns false if it cannot be undone: then nothing can stop the
+    /// script any more, and the attempt must be [confirmed](Attempt::confirm).
+    pub(super) fn prepare(
+        &mut self,
+        cx: &mut Context<'_, '_>,
+        fence: &Fence,
+        (row, args): (&Command, Args<'_>),
+    ) -> Result<bool, Obstacle> {
+        if reaches_further(fence, row, args) || self.tentative.bytes() > HELD_BYTES_MAX {
+            if self.may_return {
+                return Err(Obstacle::OtherNodes);
+            }
+            return excludes_transactions(cx).then_some(false).ok_or(Obstacle::Locked(Slots::All));
+        }
+        if row.keys.is_one() {
+            self.use_key(cx, fence, (row, args), args.at(1))?;
+        } else {
+            for at in row.keys.positions(args) {
+                self.use_key(cx, fence, (row, args), args.at(at))?;
+            }
+        }
+        Ok(true)
+    }
+
+    fn use_key(
+        &mut self,
+        cx: &mut Context<'_, '_>,
+        fence: &Fence,
+        (row, args): (&Command, Args<'_>),
+        key: &[u8],
+    ) -> Result<(), Obstacle> {
+        let hashed = cx.keyspace.store().zip(cx.keyspace.hash(key));
+        let slot = hashed.map_or_else(|| slot_of(key), |(store, hash)| store.slot(hash, key));
+        if !fence.slots().has(slot) {
+            // Otherwise the command is refused.
+            return if self.may_return { Err(Obstacle::OtherNodes) } else { Ok(()) };
+        }
+        if cx.server.ledger.is_in_use() {
+            self.used.insert(slot);
+            if cx.server.ledger.is_locked(slot) {
+                return Err(Obstacle::Locked(Slots::These(std::mem::take(&mut self.used))));
+            }
+        }
+        if row.has(flag::NAMES_DB) {
+            for other in args.from(2).filter_map(|arg| db(arg).ok()) {
+                cx.keyspace.db = other;
+                self.log.save(cx.keyspace, key);
+            }
+        }
+        if row.flags & (flag::WRITE | flag::MAY_REPLICATE) != 0 {
+            cx.keyspace.db = cx.session.db();
+            self.log.save(cx.keyspace, key);
+        }
+        Ok(())
+    }
+
+    /// Lets the writes stand, and publishes what was held back.
+    pub(super) fn confirm(self, cx: &mut Context<'_, '_>) {
+        self.log.discard(cx.keyspace);
+        for Message { is_for_shard, channel, text } in self.tentative.confirm() {
+            let message = Publication::new(&channel, &text);
+            if is_for_shard {
+                cx.server.channels.publish_to_shard(&message);
+            } else {
+                cx.server.channels.publish(&message, matches);
+            }
+        }
+    }
+
+    /// Undoes the script, and notes in the session what becomes of its request. Returns the error that ends it.
+    #[cold]
+    pub(super) fn undo(self, cx: &mut Context<'_, '_>, obstacle: Obstacle) -> Error {
+        self.log.undo(cx.keyspace);
+        drop(self.tentative);
+        cx.ready.clear();
+        let Obstacle::Locked(slots) = obstacle else {
+            cx.session.trial = Trial::Returned;
+            return UNDONE;
+        };
+        match cx.server.ledger.pass(&cx.session.client, slots, &cx.server.config) {
+            Ok(Passage::Locked) => {}
+            Ok(Passage::Free | Passage::Turn) => cx.session.client.wake(),
+            Err(error) => return error,
+        }
+        cx.session.repeats_script = true;
+        UNDONE
+    }
+}
+
+/// Locks all shards, and returns whether no slot is locked. A transaction that comes later reads nothing before the
+/// script has ended.
+fn excludes_transactions(cx: &mut Context<'_, '_>) -> bool {
+    cx.keyspace.include_all();
+    !cx.server.ledger.is_any_locked()
+}
+
+/// Returns whether a command needs more than its keys and the channels of this node.
+#[inline]
+fn reaches_further(fence: &Fence, row: &Command, args: Args<'_>) -> bool {
+    if !row.keys.is_none() {
+        // The patterns of SORT may name keys of any slot.
+        row.lock.is_whole() && row.run.check_slots.is_some_and(|check| check(args).is_err())
+    } else if row.route == Route::Channel {
+        !fence.slots().has(slot_of(args.at(1)))
+    } else {
+        row.flags & (flag::READONLY | flag::WRITE | flag::PUBSUB) != 0
+    }
+}

@@ -1,0 +1,134 @@
+//! Tries a script at the node of its declared keys, and runs it in a transaction if the node returns it
+//! (`command/scripting/trial.rs`).
+//!
+//! Nothing may overtake a script that can still be returned. So only scripts that directly follow it on its link are
+//! sent meanwhile, which the node returns with it.
+
+use super::run_transaction;
+use crate::cluster::slot_of;
+use crate::command::scripting::trial::{NEEDS_OTHERS, SKIPPED};
+use crate::command::{Found, Runs, script_named};
+use crate::coordinator::Coordinator;
+use crate::coordinator::backend::reply::encode_error;
+use crate::coordinator::link::Link;
+use crate::coordinator::link::class::Class;
+use crate::coordinator::link::deliver::{Recipient, Target};
+use crate::coordinator::plan::gather::Caller;
+use crate::coordinator::plan::users::carried;
+use crate::coordinator::plan::{Envelope, Stop};
+use crate::coordinator::router::returned::Usage;
+use crate::coordinator::router::{Router, scripts};
+use crate::resp::{Args, ArgsBuf, Error, Output, put_bulk, put_header};
+use crate::server::{Call, Client, Outcome};
+use crate::stats::Timestamp;
+use bytes::Bytes;
+use std::rc::{Rc, Weak};
+use std::sync::Arc;
+
+/// A script that was sent to a node.
+struct Tried {
+    router: Rc<Router>,
+    link: Weak<Link>,
+    client: Arc<Client>,
+    caller: Caller,
+    request: (Found, ArgsBuf, u8),
+    usage: Usage,
+}
+
+impl Recipient for Tried {
+    fn receive(self: Box<Self>, reply: Result<Bytes, Error>, now: Timestamp) {
+        let Tried { router, link, client, caller, request, usage } = *self;
+        let reply = reply.unwrap_or_else(|error| encode_error(&error));
+        if reply == NEEDS_OTHERS {
+            router.returned.remember(usage);
+        } else if reply != SKIPPED {
+            router.returned.forget(usage);
+            return caller.answer(&reply, now);
+        }
+        let id = client.id;
+        if let Some(link) = link.upgrade() {
+            // Further scripts would be returned, too.
+            link.sent_scripts().last.take_if(|(sender, _)| *sender == id);
+        }
+        let run = run_transaction(router.clone(), client, caller, request);
+        router.returned.run_in_turn(id, Box::pin(run));
+    }
+}
+
+impl Coordinator {
+    /// Executes a script or function that may use the keys of all nodes.
+    pub(super) fn try_script(
+        &self,
+        call: &mut Call<'_>,
+        (found, runs): (Found, Runs),
+        args: Args<'_>,
+    ) -> Outcome {
+        let follows = call.replies.borrow().waiting() > 0;
+        if follows && !call.session.in_flight.are_scripts {
+            return Outcome::Wait;
+        }
+        let script = script_named(call.server, runs, args);
+        let is_unknown = script.is_none() && matches!(runs, Runs::Digest(_));
+        if is_unknown && self.learn(call, std::iter::once(args.at(1))) {
+            return Outcome::Wait;
+        }
+        let since = Self::first_try(call);
+        let node = match self.router.only_node(found, args) {
+            Ok(Some(node)) => node,
+            Ok(None) => return self.transact(call, found, args),
+            Err(Stop::Wait) => return self.try_later(call, since),
+            Err(Stop::Fail(error)) => return call.reject_request(error),
+        };
+        let name = match &script {
+            Some(script) => u16::from_le_bytes([script.digest[0], script.digest[1]]),
+            None => slot_of(args.at(1)),
+        };
+        let usage = (name, found.row.keys.first(args).map_or(0, slot_of));
+        if self.router.returned.is_expected(usage) {
+            if !follows {
+                self.router.returned.note_bypass(usage);
+            }
+            return self.transact(call, found, args);
+        }
+        let (routes, client) = (self.router.routes(), call.session.client.clone());
+        let link = routes.link(node, call.session.proto(), Class::Slow);
+        let in_flight = &mut call.session.in_flight;
+        if follows && link.sent_scripts().last != Some((client.id, in_flight.scripts)) {
+            return Outcome::Wait;
+        }
+        if !link.is_up() {
+            return call.reject_request(Error::CLUSTER_DOWN);
+        }
+        (in_flight.are_scripts, in_flight.scripts) = (true, in_flight.scripts.wrapping_add(1));
+        link.sent_scripts().last = Some((client.id, in_flight.scripts));
+        let db = call.session.db();
+        let tried = Box::new(Tried {
+            router: self.router.clone(),
+            link: Rc::downgrade(link),
+            client,
+            caller: Caller::reserve(call, found.id, 2 * args.buffer_len(), false),
+            request: (found, args.to_owned(), db),
+            usage,
+        });
+        let with_text = scripts::prepare(call.server, (link, true), (found, args), script);
+        let args = with_text.as_ref().map_or(args, ArgsBuf::args);
+        let rules = carried(call.session, found).unwrap_or_default();
+        let envelope = Envelope { is_quiet: call.session.is_quiet, ..Envelope::single(db) };
+        let target = Target::Other(tried);
+        link.send(envelope, call.started, target, |out| encode(out, follows, rules, args));
+        Outcome::Pending
+    }
+}
+
+fn encode(out: &mut Output, follows: bool, rules: &str, args: Args<'_>) {
+    let out = out.buffer();
+    put_header(out, b'*', 4 + args.len());
+    out.extend_from_slice(b"$6\r\nLARDER\r\n$3\r\nTRY\r\n");
+    out.extend_from_slice(if follows { b"$4\r\nNEXT\r\n" } else { b"$5\r\nFIRST\r\n" });
+    put_bulk(out, rules.as_bytes());
+    put_bulk(out, args.at(0));
+    match args.encoded_rest() {
+        Some(rest) => out.extend_from_slice(rest),
+        None => args.from(1).for_each(|arg| put_bulk(out, arg)),
+    }
+}

@@ -1,0 +1,72 @@
+//! The scripts that nodes have returned because they need other nodes.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::pin::Pin;
+use std::rc::Rc;
+
+/// Maximum number of scripts that a worker remembers.
+const REMEMBERED_MAX: usize = 4096;
+/// A script is tried at its node again after at most this many runs elsewhere.
+const BYPASSES_MAX: u8 = 63;
+
+/// A hash of a script's name, and the slot of its first key: a script may need other nodes for only some queues.
+pub(crate) type Usage = (u16, u16);
+
+type Run = Pin<Box<dyn Future<Output = ()>>>;
+
+/// How often a script bypasses its node. That doubles whenever it is returned again.
+#[derive(Default)]
+struct Bypasses {
+    left: u8,
+    next: u8,
+}
+
+#[derive(Default)]
+pub(crate) struct Returned {
+    remembered: RefCell<BTreeMap<Usage, Bypasses>>,
+    /// By client: those behind the one that runs.
+    queues: Rc<RefCell<HashMap<u64, VecDeque<Run>>>>,
+}
+
+impl Returned {
+    /// Returns whether a script will probably be returned.
+    pub(crate) fn is_expected(&self, usage: Usage) -> bool {
+        self.remembered.borrow().get(&usage).is_some_and(|bypasses| bypasses.left > 0)
+    }
+
+    pub(crate) fn note_bypass(&self, usage: Usage) {
+        if let Some(bypasses) = self.remembered.borrow_mut().get_mut(&usage) {
+            bypasses.left = bypasses.left.saturating_sub(1);
+        }
+    }
+
+    pub(crate) fn remember(&self, usage: Usage) {
+        let mut remembered = self.remembered.borrow_mut();
+        if remembered.len() >= REMEMBERED_MAX {
+            remembered.clear();
+        }
+        let Bypasses { left, next } = remembered.entry(usage).or_default();
+        (*left, *next) = (*next, BYPASSES_MAX.min(2 * *next + 1));
+    }
+
+    pub(crate) fn forget(&self, usage: Usage) {
+        self.remembered.borrow_mut().remove(&usage);
+    }
+
+    /// Runs a client's script after those that were returned before.
+    pub(crate) fn run_in_turn(&self, client: u64, run: Run) {
+        if let Some(queue) = self.queues.borrow_mut().get_mut(&client) {
+            return queue.push_back(run);
+        }
+        let queues = self.queues.clone();
+        queues.borrow_mut().insert(client, VecDeque::from([run]));
+        tokio::task::spawn_local(async move {
+            let next = || queues.borrow_mut().get_mut(&client)?.pop_front();
+            while let Some(run) = next() {
+                run.await;
+            }
+            queues.borrow_mut().remove(&client);
+        });
+    }
+}

@@ -1,0 +1,24 @@
+//! What keeps the requests of a connection in order when they concern several nodes.
+
+/// On a coordinator: a client's requests in flight. It means nothing while no reply is pending.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct InFlight {
+    /// They are scripts, which their node may return.
+    pub(crate) are_scripts: bool,
+    /// Counts the scripts that were sent.
+    pub(crate) scripts: u32,
+    /// Under `atomicity strict`: a slot of the last one, if all went to one node, and whether any writes.
+    pub(crate) slot: Option<u16>,
+    pub(crate) writes: bool,
+}
+
+/// On a node: the state of a connection's last script.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Trial {
+    /// There was none, or it was returned to its coordinator. So are those that follow it.
+    #[default]
+    Returned,
+    /// It runs, and its coordinator can take it back.
+    Running,
+    Executed,
+}
