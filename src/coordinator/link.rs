@@ -13,6 +13,7 @@
 
 mod carrier;
 pub(super) mod class;
+pub(super) mod delegation;
 pub(super) mod deliver;
 pub(super) mod parts;
 mod polling;

@@ -2,27 +2,34 @@
 //!
 //! The client that writes a key serves the requests that are blocked on it, before anybody else can lock the key. It
 //! locks their other keys, such as the target of BLMOVE, but cannot wait for them: if another worker holds one, the
-//! request is told to retry by itself.
+//! request is told to retry by itself. The same holds if a transaction across nodes has locked one. The written key needs
+//! no such check: a transaction that has locked its slot since the writer was admitted cannot have read it yet.
+
+mod delegated;
 
 use super::member::{LeaseGuard, Member};
 use super::{Node, locked};
+use crate::cluster::{now_ms, slot_of};
 use crate::command::{
     Actor, Context, Found, Group, Waits, all, entry_after, flag, group_name, settle,
 };
 use crate::resp::{Args, ArgsBuf, Error, Output, Proto, Reply, is_nothing};
-use crate::server::{Call, Outcome, Replies, Server, Session, sleep};
+use crate::server::{Call, Client, Outcome, Replies, Server, Session, sleep};
+use crate::state::ledger::Passage;
 use crate::state::{Awaited, BlockingRequest, Ended, Need, Position, Request, Waiter};
 use crate::stats::{Timestamp, WorkerStats};
 use crate::store::{Keyspace, Store};
 use std::borrow::Cow;
-use std::cell::RefCell;
+use std::cell::{OnceCell, RefCell};
 use std::collections::VecDeque;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// Initial room for a reply, in bytes.
 const REPLY_BYTES: usize = 256;
+/// Pause before a request retries whose last retry could not decide anything.
+const PAUSE: Duration = Duration::from_millis(5);
 
 /// Executes a request whose keys are locked. Returns `None` if there is nothing for it.
 fn attempt(
@@ -52,7 +59,7 @@ fn command_of(blocked: &Request) -> Found {
     &all()[usize::from(blocked.command)]
 }
 
-/// Adds a request to the queues of its keys, which must be locked. Returns its positions.
+/// Adds a request to the queues of its keys, which must be locked unless it retries afterwards. Returns its positions.
 fn enqueue(server: &Server, blocked: &Arc<Request>, db: u8) -> Box<[Position]> {
     let (found, request) = (command_of(blocked), &blocked.request);
     let need = match Some(request.args()).filter(|_| is_by_group(found)).and_then(group_name) {
@@ -76,7 +83,7 @@ fn retry(cx: &mut Context<'_, '_>, blocked: &Request, args: Args<'_>) -> Option<
         blocked.client.note_served();
         return Some(error_reply(&error, proto));
     }
-    let (_, is_quiet) = blocked.client.mode();
+    let is_quiet = blocked.client.mode().1 || blocked.ticket.is_quiet;
     let actor = Actor { db: cx.keyspace.db, is_quiet, writer: 0, reader: blocked.reader };
     let reply = match attempt(cx, actor, (found, args, proto)) {
         Err(error) if is_by_group(found) => error_reply(&error, proto),
@@ -101,10 +108,12 @@ fn competes(server: &Server, found: Found, args: Args<'_>) -> Option<BlockingReq
 /// notified of all elements. It must get nothing then, or it could overtake them forever.
 pub(super) fn is_behind_notified(cx: &mut Context<'_, '_>, found: Found, args: Args<'_>) -> bool {
     let Some(request) = competes(cx.server, found, args) else { return false };
-    if !request.is_first_attempt() || !cx.session.is_coordinator() {
+    if !request.is_marked() || !cx.session.is_coordinator() {
         return false;
     }
-    let (key, kind) = (request.key(0), found.row.group.kind());
+    let mut keys = request.numbers().map(|number| request.key(number));
+    let Some(key) = keys.find(|key| cx.keyspace.contains(key)) else { return false };
+    let kind = found.row.group.kind();
     let elements = cx.keyspace.elements(key, kind);
     elements > 0 && cx.server.waiters.is_promised(key, cx.keyspace.db, kind, elements)
 }
@@ -124,7 +133,7 @@ fn is_behind_retry(
     let first = (keyspace.elements(key, kind) == 1).then(|| server.waiters.next(key, None));
     let Some(Some((position, Waiter::Request(first, _)))) = first else { return false };
     let is_ahead = position.db() == keyspace.db && *position.need() == Need::Elements(kind);
-    let retries = needs_others(&first) && first.ticket.is_waiting() && !first.client.is_killed();
+    let retries = needs_others(&first) && first.ticket.is_waiting() && !is_abandoned(&first);
     // A request with further keys might have to take an element of those.
     is_ahead && retries && competes(server, found, args).is_some_and(|new| new.numbers().len() == 1)
 }
@@ -133,6 +142,24 @@ fn is_behind_retry(
 fn needs_others(blocked: &Request) -> bool {
     let request = &blocked.request;
     command_of(blocked).row.keys.positions(request.args()).count() > request.numbers().len()
+}
+
+/// Returns whether nobody would read the reply to a request.
+fn is_abandoned(blocked: &Request) -> bool {
+    blocked.client.is_killed() || blocked.client.has_left() || blocked.ticket.has_lapsed()
+}
+
+/// Returns whether the node has its lease, and the slot of a key.
+fn is_served_here(server: &Server, key: &[u8]) -> bool {
+    let fences = server.cluster_handle().and_then(|cluster| cluster.fences.as_ref());
+    fences.is_none_or(|fences| fences.current().check(slot_of(key), now_ms()).is_ok())
+}
+
+/// Locks a further key of a blocked request without waiting. Returns whether it may be used.
+fn try_use(server: &Server, keyspace: &mut Keyspace<'_>, key: &[u8]) -> bool {
+    keyspace.try_include(key)
+        && !server.ledger.is_locked(slot_of(key))
+        && is_served_here(server, key)
 }
 
 impl Node {
@@ -214,9 +241,12 @@ impl Node {
             blocked,
             positions,
             db,
-            replies: Rc::downgrade(call.replies),
+            stand_in: OnceCell::new(),
             is_internal: call.session.is_internal(),
-            place: call.replies.borrow_mut().reserve(held, false),
+            recipient: Recipient::Client(
+                Rc::downgrade(call.replies),
+                call.replies.borrow_mut().reserve(held, false),
+            ),
             ends_at: timeout.and_then(|timeout| Instant::now().checked_add(timeout)),
             first_ns: Timestamp::now().ns_since(call.started),
         };
@@ -228,8 +258,9 @@ impl Node {
 
 /// Returns what to execute for a blocked request after its key with this number was written, or `None` if that stream
 /// has nothing for it. Like a request that did not block, one for streams reads all that have something, except those
-/// that another worker has locked.
+/// that cannot be used now.
 fn reduce<'r>(
+    server: &Server,
     blocked: &'r Request,
     written: usize,
     need: &Need,
@@ -245,7 +276,8 @@ fn reduce<'r>(
             _ => entry_after(request.id(number)),
         };
         let key = request.key(number);
-        keyspace.try_include(key) && awaited.is_some_and(|one| one.clients(keyspace, key) > 0)
+        (number == written || try_use(server, keyspace, key))
+            && awaited.is_some_and(|one| one.clients(keyspace, key) > 0)
     };
     if !has_news(&written) {
         return None;
@@ -281,8 +313,9 @@ pub(super) fn serve(cx: &mut Context<'_, '_>) {
                 Need::Group(name) => Awaited::Group(name.clone()).clients(keyspace, &key),
             };
             let (waiter, number) = match waiter {
-                Waiter::Request(request, _) if request.client.is_killed() => {
+                Waiter::Request(request, _) if is_abandoned(&request) => {
                     // Its connection is about to close, so an element would be lost.
+                    request.ticket.leave();
                     last = Some(position);
                     continue;
                 }
@@ -301,16 +334,21 @@ pub(super) fn serve(cx: &mut Context<'_, '_>) {
                     continue;
                 }
             };
-            let Some(reduced) = reduce(&waiter, number, position.need(), keyspace) else {
+            let Some(reduced) = reduce(server, &waiter, number, position.need(), keyspace) else {
                 last = Some(position);
                 continue;
             };
             let (found, args) = (command_of(&waiter), reduced.args());
-            // On a node of a cluster, all keys of a blocked request are in one slot, so the fence has admitted them.
-            if !found.row.keys.positions(args).all(|at| keyspace.try_include(args.at(at))) {
-                // The requests behind it are served after its retry.
-                waiter.ticket.call();
-                break;
+            let is_delegated = waiter.ticket.lease.is_some();
+            let mut keys = found.row.keys.positions(args).map(|at| args.at(at));
+            if !is_served_here(server, &key)
+                || (is_delegated && server.waiters.is_behind_notices(&position, elements))
+                || !keys.all(|other| *other == *key || try_use(server, keyspace, other))
+            {
+                // The requests that compete with it are served after its retry.
+                let holds_up = waiter.ticket.defer() && found.row.has(flag::WRITE);
+                last = Some(if holds_up { position.behind_same_interest() } else { position });
+                continue;
             }
             let served = waiter.ticket.serve(|| retry(cx, &waiter, args));
             if served {
@@ -327,6 +365,14 @@ pub(super) fn serve(cx: &mut Context<'_, '_>) {
     cx.keyspace.db = db;
 }
 
+/// Who gets the reply to a blocked request.
+enum Recipient {
+    /// The replies of a connection, unless it is closed, and the place among them.
+    Client(Weak<RefCell<Replies>>, u64),
+    /// The coordinator that has delegated it under this id.
+    Coordinator(u64),
+}
+
 /// A blocked request.
 struct Waiting {
     store: Arc<Store>,
@@ -339,9 +385,9 @@ struct Waiting {
     db: u8,
     /// Whether the client is a coordinator of the cluster, which may use several slots together.
     is_internal: bool,
-    /// Can no longer be upgraded when the connection is closed.
-    replies: Weak<RefCell<Replies>>,
-    place: u64,
+    recipient: Recipient,
+    /// Waits for locked slots in its place.
+    stand_in: OnceCell<Arc<Client>>,
     ends_at: Option<Instant>,
     /// The duration of the first attempt.
     first_ns: u64,
@@ -349,12 +395,20 @@ struct Waiting {
 
 impl Waiting {
     async fn finish(&self) {
-        let Request { client, ticket, command, request, proto, .. } = &*self.blocked;
+        let Request { client, ticket, proto, .. } = &*self.blocked;
+        let mut pauses = false;
         let ended = loop {
-            match ticket.wait(self.ends_at, sleep).await {
-                Ended::TryAgain => self.try_again(),
-                ended => break ended,
+            tokio::select! {
+                biased;
+                ended = ticket.wait(self.ends_at, sleep) => {
+                    if !matches!(ended, Ended::TryAgain) {
+                        break ended;
+                    }
+                }
+                () = async { Box::pin(sleep(PAUSE)).await }, if pauses => {}
             }
+            self.try_again();
+            pauses = ticket.take_call();
         };
         let is_served = matches!(ended, Ended::Served(_));
         let mut output = Output::default();
@@ -363,19 +417,32 @@ impl Waiting {
             Ended::Served(served) => output = served,
             Ended::TimedOut | Ended::Unblocked { with_error: false } => reply.null_array(),
             Ended::Unblocked { with_error: true } => reply.error(&Error::UNBLOCKED),
-            Ended::Left => client.close_unanswered(),
-            Ended::TryAgain => {}
+            Ended::Left if ticket.lease.is_none() => client.close_unanswered(),
+            Ended::Left | Ended::TryAgain => {}
         }
         // Whoever serves a request removes it from the queue of that key.
         if !is_served || self.positions.len() > 1 {
             self.leave_queues();
         }
-        if !is_served && needs_others(&self.blocked) {
-            // It may have been told to retry without having done so. Requests behind it depend on this retry.
-            self.try_again();
+        self.end_turn();
+        if ticket.take_deferral() {
+            self.pass_on();
         }
-        client.wait_with(None);
-        let reply = output.front();
+        match &self.recipient {
+            Recipient::Client(replies, place) => {
+                client.wait_with(None);
+                self.count(output.front());
+                if let Some(replies) = replies.upgrade() {
+                    replies.borrow_mut().fill_from(*place, &mut output);
+                }
+            }
+            // Its first attempt was counted.
+            Recipient::Coordinator(id) => self.server.waiters.delegated.finish(*id, output.take()),
+        }
+    }
+
+    fn count(&self, reply: &[u8]) {
+        let Request { client, ticket, command, request, .. } = &*self.blocked;
         let error =
             reply.strip_prefix(b"-").and_then(|text| text.split(|&byte| byte == b' ').next());
         if let Some(code) = error {
@@ -387,8 +454,38 @@ impl Waiting {
         if self.server.may_be_slow(ns) {
             self.server.note_slow(ns, *command, request.args(), client);
         }
-        if let Some(replies) = self.replies.upgrade() {
-            replies.borrow_mut().fill_from(self.place, &mut output);
+    }
+
+    /// Leaves what was left to this request to the next one at each of its keys.
+    fn pass_on(&self) {
+        for (number, position) in self.positions.iter().enumerate() {
+            let (key, mut last) = (self.blocked.request.key(number), position.clone());
+            while let Some((position, Waiter::Request(next, _))) =
+                self.server.waiters.next(key, Some(&last))
+                && !next.ticket.defer()
+            {
+                last = position;
+            }
+        }
+    }
+
+    /// Returns whether no transaction has locked a slot of the request, whose shards must be locked. Otherwise it is called
+    /// when its turn has come.
+    fn is_in_turn(&self) -> bool {
+        let (ledger, Request { ticket, request, .. }) = (&self.server.ledger, &*self.blocked);
+        if !ledger.is_in_use() {
+            return true;
+        }
+        let stand_in = self.stand_in.get_or_init(|| Client::stand_in(&ticket.bell()));
+        let slots = locked::slots_of(command_of(&self.blocked), request.args());
+        let passage = ledger.pass(stand_in, slots, &self.server.config);
+        // Unlike other requests, it outlasts a transaction that takes too long.
+        passage.inspect_err(|_| ticket.call()).is_ok_and(|passage| passage != Passage::Locked)
+    }
+
+    fn end_turn(&self) {
+        if let Some(stand_in) = self.stand_in.get() {
+            self.server.ledger.end_turn(stand_in.id);
         }
     }
 
@@ -397,8 +494,8 @@ impl Waiting {
         self.positions.iter().for_each(|position| self.server.waiters.remove(position));
     }
 
-    /// Locks all keys of the request and retries it, if it is still blocked. Then serves the requests behind it. If the
-    /// node does not serve the keys any more, the reply is the error for that, such as MOVED.
+    /// Locks all keys of the request, and serves it and those that compete with it. If the node does not serve the keys any
+    /// more, the reply is the error for that, such as MOVED; a delegated request goes back to its coordinator.
     fn try_again(&self) {
         let Request { client, ticket, request, proto, .. } = &*self.blocked;
         let (found, args) = (command_of(&self.blocked), request.args());
@@ -411,26 +508,34 @@ impl Waiting {
         if let Some(member) = &self.member
             && let Err(error) = member.admit(&mut guard, &session, found, args)
         {
-            ticket.serve(|| Some(error_reply(&error, *proto)));
-            self.leave_queues();
-            // Requests behind it depend on this retry.
-            if needs_others(&self.blocked)
-                && let Some((_, Waiter::Request(next, _))) =
-                    self.server.waiters.next(request.key(0), None)
-            {
-                next.ticket.call();
+            match self.recipient {
+                Recipient::Client(..) => _ = ticket.serve(|| Some(error_reply(&error, *proto))),
+                Recipient::Coordinator(_) => ticket.leave(),
             }
+            self.leave_queues();
             return;
         }
         let keys = found.row.keys.positions(args).map(|at| args.at(at));
         let mut keyspace = self.store.lock_keys(self.db, now, keys);
-        let mut cx = Context::new(&self.server, &mut session, &mut keyspace);
-        if !client.is_killed() && ticket.serve(|| retry(&mut cx, &self.blocked, args)) {
-            // The next write must not leave its element to this request, which does not retry any more.
-            self.leave_queues();
+        if !self.is_in_turn() {
+            return;
         }
-        cx.signal_keys(found.row, args);
+        ticket.take_deferral();
+        let mut cx = Context::new(&self.server, &mut session, &mut keyspace);
+        if found.row.has(flag::WRITE) {
+            cx.ready.extend(request.numbers().map(|number| request.key(number).to_vec()));
+        } else if !is_abandoned(&self.blocked) {
+            // XREAD takes nothing from the others, who may be thousands.
+            let need = self.positions[0].need();
+            let news = |number| reduce(&self.server, &self.blocked, number, need, cx.keyspace);
+            let reduced = request.numbers().find_map(news);
+            if reduced.is_some_and(|one| ticket.serve(|| retry(&mut cx, &self.blocked, one.args())))
+            {
+                self.leave_queues();
+            }
+        }
         finish(&mut cx);
+        self.end_turn();
     }
 }
 

@@ -14,6 +14,8 @@
 //! | `END` | Aborts it, or forgets it after all have committed. |
 //! | `SEAL` | Leaves the outcome to the parties (`cluster/commit.rs`). |
 //!
+//! The verbs for blocked clients are in `node/blocking/delegated.rs`.
+//!
 //! Before the commit, commands change only drafts. So nothing is ever undone, and the journal, walks, subscribers and
 //! blocked clients need not know of transactions.
 
@@ -91,6 +93,9 @@ impl Node {
                 reply.bulk(&Party { node: cluster.id, run: ledger.run, link: client.id }.encode());
                 return Ok(());
             }
+            (b"BLOCK", 3..) | (b"CANCEL" | b"FORGET", 1) => {
+                return self.follow_delegation(call, id, args, reply);
+            }
             (b"END", 1) => ledger.end(id),
             (b"SEAL", 1) => ledger.seal(id),
             (b"COMMIT", 2) => {
@@ -117,6 +122,7 @@ impl Node {
                     return Ok(());
                 }
             }
+            (b"PROBE", 4) => return self.probe(call.now, args, reply),
             (b"QUEUE" | b"RUN", 4..) => return self.add(call, (id, &fence), args, reply),
             (b"TRACK", 2 | 3) => ledger.work(id, |work| {
                 work.tracker = number(args, 1)?;

@@ -84,6 +84,7 @@ impl Server {
                 self.tracking.invalidate_all(Tracking::number(client.id));
             }
         }
+        self.waiters.users_changed.notify_waiters();
         for channels in [&self.channels, &self.relayed] {
             channels.close_if(|client, topic, name| !may_listen(client, topic, name));
         }

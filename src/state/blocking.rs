@@ -1,6 +1,7 @@
 //! A request that blocks on keys.
 
 pub(super) mod awaited;
+mod delegated;
 pub(super) mod waiters;
 
 use crate::resp::{Args, ArgsBuf};
@@ -78,15 +79,28 @@ impl BlockingRequest {
 
     /// Returns a request for one key that is marked as the first attempt of a client. Not for [`Layout::Streams`].
     pub fn first_attempt(&self, number: usize) -> ArgsBuf {
-        let request = self.for_key(number);
-        let mut words: Vec<&[u8]> = request.args().from(0).collect();
-        words[self.layout.timeout_at(request.args())] = FIRST_ATTEMPT;
+        self.mark(self.for_key(number).args())
+    }
+
+    /// The same for all keys.
+    pub(crate) fn marked(&self) -> ArgsBuf {
+        self.mark(self.args())
+    }
+
+    fn mark(&self, args: Args<'_>) -> ArgsBuf {
+        let mut words: Vec<&[u8]> = args.from(0).collect();
+        words[self.layout.timeout_at(args)] = FIRST_ATTEMPT;
         ArgsBuf::build(&words)
     }
 
     /// Returns whether it was made by [`BlockingRequest::first_attempt`].
     pub fn is_first_attempt(&self) -> bool {
-        self.keys.len() == 1 && self.args().at(self.layout.timeout_at(self.args())) == FIRST_ATTEMPT
+        self.keys.len() == 1 && self.is_marked()
+    }
+
+    /// Returns whether it is a first attempt, with any number of keys.
+    pub(crate) fn is_marked(&self) -> bool {
+        self.args().at(self.layout.timeout_at(self.args())) == FIRST_ATTEMPT
     }
 
     /// Returns an equivalent request for some of the keys. One for streams has no BLOCK.

@@ -146,6 +146,15 @@ impl Client {
         Arc::new(Client::new(0, "inner".to_owned(), "inner".to_owned(), now, share))
     }
 
+    /// Creates a client without a connection, under whose id a task waits for locked slots.
+    pub(crate) fn stand_in(waker: &Waker) -> Arc<Self> {
+        static ID: AtomicU64 = AtomicU64::new(1 << 63);
+        let id = ID.fetch_add(1, Relaxed);
+        let client = Client::new(id, String::new(), String::new(), 0, Share::default());
+        client.set_waker(waker);
+        Arc::new(client)
+    }
+
     /// Returns its user, once it has a session.
     pub(crate) fn user(&self) -> Option<Arc<User>> {
         self.user.lock().clone()

@@ -125,6 +125,12 @@ impl LeaseGate {
     }
 }
 
+impl super::client::ticket::Lease for LeaseGate {
+    fn lasts(&self) -> bool {
+        self.is_valid()
+    }
+}
+
 /// A connection of a link.
 struct Link {
     generation: u64,

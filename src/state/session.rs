@@ -532,6 +532,7 @@ impl Session {
         }
         if let Some(gate) = &self.gate {
             server.coordinators.forget(gate);
+            server.waiters.delegated.close(self.client.id);
         }
         self.forget_routes(server);
     }

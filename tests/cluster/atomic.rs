@@ -1,6 +1,7 @@
 //! Transactions, scripts and commands with keys on several nodes.
 
 mod anomalies;
+mod blocked;
 mod exec;
 mod histories;
 mod order;

@@ -1,7 +1,7 @@
 //! Decides which requests need a transaction across nodes (`coordinator/router/txn.rs`), and executes them in one.
 
 mod across;
-mod command;
+pub(super) mod command;
 pub(super) mod queue;
 mod script;
 mod trial;

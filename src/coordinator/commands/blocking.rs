@@ -1,12 +1,17 @@
 //! Commands that block on keys, which may be on several nodes.
 //!
-//! The keys are tried in order, one node at a time, so that an element is taken from only one of them. If all are
+//! In a cluster, a request waits at its node if it has only one (`coordinator/commands/blocking/delegated.rs`). Otherwise
+//! each attempt is a transaction (`coordinator/commands/blocking/across.rs`), with notifications in between.
+//!
+//! With `atomicity node`, the keys are tried in order, one node at a time, so that only one gives an element. If all are
 //! empty, the nodes notify the coordinator when there may be an element (`coordinator/link/wakeups.rs`), and the keys are
 //! tried again. Each request is wrapped in a transaction, where the command does not block. Streams are read all at
 //! once (`coordinator/commands/blocking/streams.rs`).
 //!
 //! A node answers the first attempt with nothing while its elements are promised to clients that it has notified.
 
+mod across;
+mod delegated;
 mod streams;
 
 use crate::cluster::slot_of;
@@ -19,9 +24,10 @@ use crate::coordinator::plan::gather::Caller;
 use crate::coordinator::plan::merge::Join;
 use crate::coordinator::plan::{Part, Stop, one_slot};
 use crate::coordinator::router::Router;
+use crate::coordinator::router::txn::Mode;
 use crate::resp::{Args, EXEC, Error, MULTI, Output, Proto, Reply, encode, is_nothing};
 use crate::server::{Call, Client, Outcome, sleep};
-use crate::state::{Awaited, Ended};
+use crate::state::{Atomicity, Awaited, Ended};
 use crate::stats::Timestamp;
 use bytes::{Buf, Bytes, BytesMut};
 use std::borrow::Cow;
@@ -51,8 +57,17 @@ impl Coordinator {
             return Some(Outcome::Wait);
         }
         let Waits { timeout, request } = waits;
+        let is_atomic = call.server.atomicity() != Atomicity::Node;
+        // A transaction would overtake the client's earlier requests.
+        if is_atomic
+            && call.replies.borrow().waiting() > 0
+            && !matches!(self.router.only_node(found, args), Ok(Some(_)))
+        {
+            return Some(Outcome::Wait);
+        }
         // With several keys to wait for, each attempt has only one of them.
-        if request.numbers().len() == 1
+        if !is_atomic
+            && request.numbers().len() == 1
             && let Err(error) = one_slot(found, request.args())
         {
             return Some(call.reject_request(error));
@@ -75,6 +90,7 @@ impl Coordinator {
             router: self.router.clone(),
             found,
             class,
+            is_atomic,
             blocked: Rc::new(Blocked { request, db, awaited, ticket }),
             caller: Caller::reserve(call, found.id, held, false),
             client: call.session.client.clone(),
@@ -120,6 +136,8 @@ struct Waiting {
     found: Found,
     /// The class of the shared links that it uses.
     class: Class,
+    /// Whether `atomicity` was more than `node` when it arrived.
+    is_atomic: bool,
     blocked: Rc<Blocked>,
     caller: Caller,
     client: Arc<Client>,
@@ -153,6 +171,37 @@ impl Waiting {
         self.router.node_of(&self.router.routes(), slot_of(self.blocked.request.key(key)))
     }
 
+    /// Returns the node that executes a request as a whole, if there is one.
+    fn only_node(&self, args: Args<'_>) -> Option<usize> {
+        self.is_atomic.then(|| self.router.only_node(self.found, args))?.ok()?
+    }
+
+    fn mode(&self) -> Mode<'static> {
+        Mode { db: self.blocked.db, proto: self.caller.proto(), events: "" }
+    }
+
+    /// Counts the client as blocked. Only after its first attempt: whoever sees that it is blocked expects it to get what
+    /// is added later, and a client that has closed its side of the connection still gets what was there already.
+    fn block(&self) {
+        if !self.client.is_waiting() {
+            self.router.server().block(&self.client, &self.blocked.ticket);
+            // Its connection continues to read, to notice when the client disconnects.
+            self.client.wake();
+        }
+    }
+
+    /// Returns the reply if the wait has ended.
+    fn end(&self, ended: &Ended) -> Option<Bytes> {
+        match ended {
+            Ended::TryAgain => None,
+            Ended::Left => {
+                self.client.close_unanswered();
+                Some(Bytes::new())
+            }
+            ended => Some(nothing(self.caller.proto(), ended)),
+        }
+    }
+
     async fn reply(&mut self) -> Bytes {
         // Must be kept while the request waits. Empty at the first attempt, because most requests succeed at once and
         // need no notification.
@@ -162,28 +211,27 @@ impl Waiting {
             if let Some(reply) = Box::pin(self.attempt(&watched)).await {
                 return reply;
             }
-            if watched.is_empty() {
-                // Only now: whoever sees that the client is blocked expects it to get what is added later, and a client that
-                // has closed its side of the connection still gets what was there already.
-                self.router.server().block(&self.client, &self.blocked.ticket);
-                // Its connection continues to read, to notice when the client disconnects.
-                self.client.wake();
+            let link = self.delegate();
+            if let Some(link) = &link {
+                watched = self.blocked.request.numbers().map(|_| None).collect();
+                if let Some(reply) = Box::pin(self.wait_at(link)).await {
+                    return reply;
+                }
             }
-            watched = self.watch(watched);
-            // The slot of a key has no owner at the moment, or the last id of a stream is not known yet.
+            self.block();
+            if link.is_none() || self.delegate().is_none() {
+                watched = self.watch(watched);
+            }
+            // The slot of a key has no owner at the moment, its node has returned the request, or the last id of a stream
+            // is not known yet.
             let polls = watched.iter().any(Option::is_none);
             let ended = tokio::select! {
                 ended = self.blocked.ticket.wait(self.ends_at, sleep) => ended,
                 () = self.router.table_changed() => continue,
                 () = async { Box::pin(sleep(POLL)).await }, if polls => continue,
             };
-            match ended {
-                Ended::TryAgain => {}
-                Ended::Left => {
-                    self.client.close_unanswered();
-                    return Bytes::new();
-                }
-                ended => return nothing(self.caller.proto(), &ended),
+            if let Some(reply) = self.end(&ended) {
+                return reply;
             }
         }
     }
@@ -199,8 +247,17 @@ impl Waiting {
                 return Some(encode_error(&error));
             }
         }
-        let reply =
-            if self.is_of_streams() { self.read(watched).await } else { self.pop(watched).await };
+        let reply = match self.only_node(self.blocked.request.args()) {
+            _ if self.is_of_streams() => self.read(watched).await,
+            _ if self.is_over() => None,
+            Some(node) if watched.is_empty() => {
+                let request = self.blocked.request.marked();
+                Some(self.ask(node, None, request.args()).await.0)
+                    .filter(|reply| !is_nothing(reply))
+            }
+            _ if self.is_atomic => Box::pin(self.pop_across(watched)).await,
+            _ => self.pop(watched).await,
+        };
         self.tried = Timestamp::now();
         reply
     }

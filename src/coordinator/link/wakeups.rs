@@ -4,6 +4,7 @@
 //! A Larder node sends the notifications. A redis-server cannot, so it is asked at intervals (`coordinator/link/polling.rs`),
 //! once for all clients that wait for the same.
 
+use super::delegation::DelegationLink;
 use super::polling;
 use crate::command::entry_after;
 use crate::coordinator::backend::control::Control;
@@ -70,6 +71,8 @@ impl Waiter {
 pub(crate) struct Wakeups {
     /// Requests for a notification are tagged with their number.
     pub(crate) side: Side<Option<u64>, u64>,
+    /// For the clients that the node serves itself.
+    pub(crate) delegations: Rc<DelegationLink>,
     /// The blocked clients, by the number of their request.
     waiting: RefCell<BTreeMap<u64, Waiter>>,
     last: Cell<u64>,
@@ -141,6 +144,7 @@ impl Drop for Wakeup {
 impl Wakeups {
     pub(crate) fn new(control: Arc<Control>) -> Rc<Self> {
         Rc::new(Wakeups {
+            delegations: DelegationLink::new(control.clone()),
             side: Side::new(control),
             waiting: RefCell::default(),
             last: Cell::new(0),
@@ -152,6 +156,7 @@ impl Wakeups {
 
     /// Ends the connection when no client waits any more, because the node has left the table.
     pub(crate) fn retire(&self) {
+        self.delegations.retire();
         self.is_retired.set(true);
         self.side.wake();
     }

@@ -312,6 +312,14 @@ impl Txn {
         self.send_part((node, found), part.request.as_bytes(), mode, when).await
     }
 
+    /// Sends a verb to the node of a locked slot. Its reply comes from [`Txn::replies`].
+    pub(crate) fn ask(&self, slot: u16, words: &[&[u8]]) -> Result<(), Halt> {
+        let node = self.owner(slot)?;
+        let one = self.participants.iter().find(|one| one.line.party.node == node);
+        one.ok_or(Halt::Again)?.line.send(&self.inbox, words, b"", true);
+        Ok(())
+    }
+
     /// Waits for the nodes. Returns the replies to the commands that were sent with [`When::Now`] since the last call.
     pub(crate) async fn replies(&mut self) -> Result<Vec<Bytes>, Halt> {
         let unwrap = |reply: Bytes| reply.slice(reply.len().min(b"*1\r\n".len())..);

@@ -3,7 +3,7 @@
 use super::*;
 use crate::command::{entries, lookup};
 use crate::config::Config;
-use crate::server::{Client, Role};
+use crate::server::Role;
 use crate::store::Policy;
 
 /// Blocks a client on the keys of a request.
@@ -27,8 +27,8 @@ fn block(server: &Arc<Server>, words: &[&[u8]]) -> Waiting {
         blocked,
         db: 0,
         is_internal: false,
-        replies: Weak::new(),
-        place: 0,
+        recipient: Recipient::Client(Weak::new(), 0),
+        stand_in: OnceCell::new(),
         ends_at: None,
         first_ns: 0,
     }

@@ -4,6 +4,7 @@ mod queues;
 
 pub use queues::Position;
 
+use super::delegated::Delegated;
 use crate::collections::Kind;
 use crate::resp::Proto;
 use crate::state::{Awaited, BlockingRequest, Client, Ticket};
@@ -12,6 +13,7 @@ use queues::{Offer, Queues};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
+use tokio::sync::Notify;
 
 /// How long an element that was offered to a coordinator's client is not offered to others.
 const PATIENCE: Duration = Duration::from_millis(100);
@@ -99,6 +101,9 @@ pub struct Waiters {
     /// The number of keys in `queues`.
     keys: AtomicUsize,
     queues: Mutex<Queues>,
+    pub(crate) delegated: Delegated,
+    /// At a coordinator: notified when blocked clients may have lost a permission.
+    pub(crate) users_changed: Notify,
 }
 
 impl Waiters {
@@ -173,7 +178,8 @@ impl Waiters {
     }
 
     fn notify(&self, position: &Position, elements: usize, is_late: bool) {
-        let is_popped = matches!(position.need(), Need::Notice(Awaited::Elements(_)));
+        let is_popped =
+            matches!(position.need(), Need::Notice(Awaited::Elements(_) | Awaited::Group(_)));
         let notices = self.change(|queues| {
             let (notices, exists) = queues.take_notices(position, |offer, waiting| {
                 let count = offer.renew(elements, waiting, is_late);
@@ -200,6 +206,17 @@ impl Waiters {
         self.queues().by_key.get(key).is_some_and(|key| {
             key.find(db, &need).is_ok_and(|at| key.queues[at].offer.open >= elements)
         })
+    }
+
+    /// Returns whether all `elements` of a key are for clients of coordinators that were notified, or have waited longer
+    /// than the request at a position. The caller must hold the lock of the key's shard.
+    pub(crate) fn is_behind_notices(&self, position: &Position, elements: usize) -> bool {
+        let awaited = match position.need() {
+            Need::Elements(kind) => Awaited::Elements(*kind),
+            Need::Group(name) => Awaited::Group(name.clone()),
+            Need::Notice(_) => return false,
+        };
+        self.queues().ahead(position, &Need::Notice(awaited), elements) >= elements
     }
 
     /// Offers elements to other clients that were offered a while before `time` and are still there: a coordinator may

@@ -7,8 +7,8 @@ use crate::resp::Output;
 use crate::stats::Timestamp;
 use std::future::poll_fn;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
-use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::task::{Poll, Waker};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Poll, Wake, Waker};
 use std::time::{Duration, Instant};
 use tokio::time::Sleep;
 
@@ -48,9 +48,59 @@ pub struct Ticket {
     /// Wakes the task of the request.
     waker: Mutex<Option<Waker>>,
     spent_ns: AtomicU64,
+    /// Whether an element may have been left to it, so that the requests behind it depend on its retry.
+    is_deferred: AtomicBool,
+    /// Of a request that a coordinator has delegated: the lease of its link, and whether its client has NO-TOUCH on.
+    pub(crate) lease: Option<Arc<dyn Lease>>,
+    pub(crate) is_quiet: bool,
+}
+
+/// The time for which a coordinator waits for replies.
+pub(crate) trait Lease: Send + Sync + std::panic::RefUnwindSafe {
+    fn lasts(&self) -> bool;
+}
+
+/// Calls a ticket.
+struct Bell(Arc<Ticket>);
+
+impl Wake for Bell {
+    fn wake(self: Arc<Self>) {
+        self.0.call();
+    }
 }
 
 impl Ticket {
+    pub(crate) fn delegated(lease: Arc<impl Lease + 'static>, is_quiet: bool) -> Self {
+        Ticket { lease: Some(lease), is_quiet, ..Ticket::default() }
+    }
+
+    /// Returns whether its coordinator may have given the request up.
+    pub(crate) fn has_lapsed(&self) -> bool {
+        self.lease.as_ref().is_some_and(|lease| !lease.lasts())
+    }
+
+    /// Returns a waker that makes the request retry.
+    pub(crate) fn bell(self: &Arc<Self>) -> Waker {
+        Arc::new(Bell(self.clone())).into()
+    }
+
+    /// Leaves an element to the retry of the request. Returns false if it has ended.
+    pub(crate) fn defer(&self) -> bool {
+        self.is_deferred.store(true, Relaxed);
+        self.call();
+        self.is_waiting()
+    }
+
+    /// Returns whether it was deferred since the last time.
+    pub(crate) fn take_deferral(&self) -> bool {
+        self.is_deferred.swap(false, Relaxed)
+    }
+
+    /// Returns whether it was called since the last time.
+    pub(crate) fn take_call(&self) -> bool {
+        self.is_called.swap(false, Relaxed)
+    }
+
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -129,7 +179,7 @@ impl Ticket {
             *self.waker() = Some(cx.waker().clone());
             let mut state = self.state();
             if matches!(*state, State::Waiting) {
-                if self.is_called.swap(false, Relaxed) {
+                if self.take_call() {
                     return Poll::Ready(Ended::TryAgain);
                 }
                 if timer.as_mut().is_none_or(|timer| timer.as_mut().poll(cx).is_pending()) {

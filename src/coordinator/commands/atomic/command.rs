@@ -11,7 +11,7 @@ use crate::coordinator::router::txn::{Halt, Mode, Txn, When, slots_of};
 use crate::resp::{Args, Error};
 
 /// Adds a command to a transaction. Returns where its reply comes from: with [`When::Now`], not from the commit.
-pub(super) async fn submit(
+pub(in crate::coordinator::commands) async fn submit(
     txn: &mut Txn,
     request: (Found, Args<'_>),
     mode: Mode<'_>,

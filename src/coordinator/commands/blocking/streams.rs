@@ -7,7 +7,7 @@ use crate::coordinator::backend::reply::{encode_error, first_id, is_busy};
 use crate::coordinator::link::wakeups::{Blocked, Wakeup};
 use crate::coordinator::plan::merge::Join;
 use crate::coordinator::plan::{Part, Planned, Stop};
-use crate::resp::{ArgsBuf, is_nothing};
+use crate::resp::{Args, ArgsBuf, is_nothing};
 use crate::server::sleep;
 use bytes::Bytes;
 use std::rc::Rc;
@@ -34,13 +34,8 @@ impl Waiting {
         if streams.is_empty() {
             return None;
         }
-        let (db, request) = (self.blocked.db, self.blocked.request.for_keys(&streams));
-        let (parts, join) = match self.router.plan(self.class, self.found, db, request.args()) {
-            Ok(Planned::Parts(parts, join)) => (parts, join),
-            Err(Stop::Fail(error)) => return Some(encode_error(&error)),
-            _ => return None,
-        };
-        let reply = self.router.ask(&self.caller, self.class, parts, join).await;
+        let request = self.blocked.request.for_keys(&streams);
+        let reply = self.execute(request.args()).await?;
         if has_moved(&reply) {
             sleep(PAUSE).await;
             return None;
@@ -59,6 +54,20 @@ impl Waiting {
             !self.is_by_group() && notices.is_empty() && reply.starts_with(b"-WRONGTYPE");
         let is_ignored = !watched.is_empty() && (is_other || is_busy(&reply));
         (!is_ignored && !is_nothing(&reply)).then_some(reply)
+    }
+
+    /// Executes a request without BLOCK. Returns its reply, unless it cannot be executed now.
+    async fn execute(&self, args: Args<'_>) -> Option<Bytes> {
+        let (parts, join) = match self.only_node(args) {
+            Some(node) => (vec![Part::whole(node, self.blocked.db, args)], Join::Whole),
+            None if self.is_atomic => return Box::pin(self.transact(args)).await,
+            None => match self.router.plan(self.class, self.found, self.blocked.db, args) {
+                Ok(Planned::Parts(parts, join)) => (parts, join),
+                Err(Stop::Fail(error)) => return Some(encode_error(&error)),
+                _ => return None,
+            },
+        };
+        Some(self.router.ask(&self.caller, self.class, parts, join).await)
     }
 
     fn is_by_group(&self) -> bool {

@@ -150,6 +150,15 @@ impl Queues {
         })
     }
 
+    /// Counts the open offers for another need, and up to `most` of its waiters that go before a position.
+    pub(super) fn ahead(&self, position: &Position, need: &Need, most: usize) -> usize {
+        let Some(of_key) = self.by_key.get(position.key()) else { return 0 };
+        let Ok(at) = of_key.find(position.db(), need) else { return 0 };
+        let Queue { interest, offer, .. } = &of_key.queues[at];
+        let earlier = self.waiters.range((interest.queue, 0)..(interest.queue, position.order));
+        offer.open + earlier.take(most).count()
+    }
+
     /// Removes a waiter, if it is still there.
     pub(super) fn remove(&mut self, position: &Position) -> Option<Waiter> {
         let removed = self.waiters.remove(&(position.interest.queue, position.order))?;

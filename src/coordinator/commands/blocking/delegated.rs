@@ -1,0 +1,122 @@
+//! A request whose keys are on one node waits there, and is served by the write itself.
+
+use super::Waiting;
+use crate::cluster::slot_of;
+use crate::command::flag;
+use crate::coordinator::backend::reply::{elements, encode_error, first_line, text};
+use crate::coordinator::link::delegation::DelegationLink;
+use crate::coordinator::router::txn::{Txn, When};
+use crate::resp::{Args, ArgsBuf};
+use crate::server::sleep;
+use crate::stats::Timestamp;
+use bytes::Bytes;
+use std::rc::Rc;
+
+impl Waiting {
+    /// Returns the link to the node that may serve the request, if there is one.
+    pub(super) fn delegate(&self) -> Option<Rc<DelegationLink>> {
+        let request = &self.blocked.request;
+        self.only_node(request.args())?;
+        let is_settled = request.numbers().all(|key| self.blocked.awaited_at(key).is_some());
+        // A client that has lost its permission gets the error when it is notified.
+        let user = self.client.user();
+        let may = user.is_none_or(|user| user.check(self.found.id, request.args()).is_ok());
+        let wakeups = self.router.wakeups(slot_of(request.key(0)))?;
+        (is_settled && may && !self.is_over()).then(|| wakeups.delegations.clone())
+    }
+
+    /// Waits at a node. Returns the reply, or `None` if the request has to wait in another way.
+    pub(super) async fn wait_at(&mut self, link: &Rc<DelegationLink>) -> Option<Bytes> {
+        let (blocked, epoch) = (self.blocked.clone(), self.router.routes().table().epoch());
+        let mode = [blocked.db, self.caller.proto().version() as u8, self.caller.is_quiet.into()];
+        let delegation = link.add(epoch, mode, blocked.request.args());
+        delegation.accepted().await;
+        self.block();
+        let ended = loop {
+            let users_changed = self.router.server().waiters.users_changed.notified();
+            if !self.delegate().is_some_and(|current| Rc::ptr_eq(&current, link)) {
+                break None;
+            }
+            tokio::select! {
+                biased;
+                _ = delegation.outcome() => break None,
+                ended = blocked.ticket.wait(self.ends_at, sleep) => {
+                    if let Some(reply) = self.end(&ended) {
+                        break Some(reply);
+                    }
+                }
+                () = self.router.table_changed() => {}
+                () = users_changed => {}
+            }
+        };
+        link.cancel(&delegation);
+        let outcome = delegation.outcome().await;
+        // The time for which the client was blocked does not count as latency.
+        self.tried = Timestamp::now();
+        self.caller.started = self.tried;
+        match outcome {
+            Ok(Some(reply)) => Some(Box::pin(self.deliver(reply)).await),
+            Err(error) if self.found.row.has(flag::WRITE) => Some(encode_error(&error)),
+            _ => ended,
+        }
+    }
+
+    /// Returns the reply to a request that the node has served. If its client has left or lost its permission before the
+    /// node knew, the elements go back.
+    async fn deliver(&self, reply: Bytes) -> Bytes {
+        let (server, args) = (self.router.server(), self.blocked.request.args());
+        let refusal = match server.reauthorize(&self.client, self.found.id, args) {
+            _ if self.client.is_killed() || self.client.has_left() => Bytes::new(),
+            Err(error) => encode_error(&error),
+            Ok(()) => return reply,
+        };
+        let Some(request) = inverse(args, &reply) else {
+            // A moved element stays in its target, and a delivered entry stays pending.
+            return if self.is_of_streams() { refusal } else { reply };
+        };
+        let mut txn = Txn::new(&self.router, true);
+        txn.needs_room = false;
+        let attempt = async |txn: &mut Txn| {
+            txn.send(request.args(), self.mode(), When::AtCommit).await?;
+            txn.commit().await
+        };
+        if let Err(error) = txn.complete(attempt).await {
+            tracing::warn!(
+                code = error.code(),
+                "cannot put back what was popped for a client that has left"
+            );
+        }
+        refusal
+    }
+}
+
+/// Returns the strings and numbers of a reply, in order.
+fn leaves(reply: &[u8]) -> Option<Vec<&[u8]>> {
+    match *reply.first()? {
+        b'*' => {
+            let parts = elements(reply)?.into_iter().map(|at| leaves(&reply[at]));
+            Some(parts.collect::<Option<Vec<_>>>()?.concat())
+        }
+        b'$' => Some(vec![text(reply)?]),
+        b',' => Some(vec![first_line(&reply[1..])?.0]),
+        _ => None,
+    }
+}
+
+/// Returns the request that puts back what a pop has replied with.
+fn inverse(pop: Args<'_>, reply: &[u8]) -> Option<ArgsBuf> {
+    let leaves = leaves(reply)?;
+    let (&key, popped) = leaves.split_first()?;
+    // BLMPOP ends with its side, or with a count after that.
+    let side = pop.len() - if pop.at(pop.len() - 1).iter().any(u8::is_ascii_digit) { 3 } else { 1 };
+    let mut words: Vec<&[u8]> = match &pop.at(0).to_ascii_uppercase()[..] {
+        b"BLPOP" => vec![&b"LPUSH"[..], key],
+        b"BLMPOP" if pop.is(side, "LEFT") => vec![&b"LPUSH"[..], key],
+        b"BRPOP" | b"BLMPOP" => vec![&b"RPUSH"[..], key],
+        b"BZPOPMIN" | b"BZPOPMAX" | b"BZMPOP" => vec![&b"ZADD"[..], key, b"NX"],
+        _ => return None,
+    };
+    // This also puts each score before its member.
+    words.extend(popped.iter().rev().copied());
+    Some(ArgsBuf::build(&words))
+}

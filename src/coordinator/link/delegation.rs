@@ -1,0 +1,238 @@
+//! The link on which a worker delegates blocked requests to a node (`node/blocking/delegated.rs`), so that the write
+//! itself serves them. Only the node can tell whether one was served: after a broken connection, the next one asks.
+
+use crate::cluster::Epoch;
+use crate::config::Id;
+use crate::coordinator::backend::control::Control;
+use crate::coordinator::backend::handshake::{Opening, connect};
+use crate::coordinator::backend::reply::{MAY_HAVE_RUN, first_line, text};
+use crate::coordinator::backend::side::Side;
+use crate::coordinator::backend::socket::Socket;
+use crate::resp::{Args, Error, Proto, parse_int};
+use crate::server::descriptors::Purpose;
+use crate::server::sleep;
+use anyhow::{Context, Result};
+use bytes::Bytes;
+use std::cell::{Cell, OnceCell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tokio::sync::Notify;
+
+/// Pause before reconnecting, or repeating a request that the node has refused.
+const PAUSE: Duration = Duration::from_millis(20);
+
+const BLOCK: &str = "BLOCK";
+const CANCEL: &str = "CANCEL";
+const FORGET: &str = "FORGET";
+
+/// A verb, and the id of its request.
+type Step = (&'static str, u64);
+
+/// The reply, `None` if the request was not served, or an error if that is unknown.
+type Outcome = Result<Option<Bytes>, Error>;
+
+/// A delegated request.
+#[derive(Default)]
+pub(crate) struct Delegation {
+    id: u64,
+    is_accepted: Cell<bool>,
+    /// Since when its connection is broken.
+    cut_off: Cell<Option<Instant>>,
+    outcome: OnceCell<Outcome>,
+    changed: Notify,
+}
+
+impl Delegation {
+    /// Waits until the node has the request, or it has ended.
+    pub(crate) async fn accepted(&self) {
+        while !self.is_accepted.get() && self.outcome.get().is_none() {
+            self.changed.notified().await;
+        }
+    }
+
+    pub(crate) async fn outcome(&self) -> Outcome {
+        loop {
+            match self.outcome.get() {
+                Some(outcome) => return outcome.clone(),
+                None => self.changed.notified().await,
+            }
+        }
+    }
+}
+
+/// The link to a node. It connects on demand.
+pub(crate) struct DelegationLink {
+    side: Side<Step, Step>,
+    name: String,
+    open: RefCell<BTreeMap<u64, Rc<Delegation>>>,
+    /// Starts at random, since the ids of all coordinators meet at the node.
+    last_id: Cell<u64>,
+    epoch: Cell<Epoch>,
+    is_running: Cell<bool>,
+    is_retired: Cell<bool>,
+}
+
+impl DelegationLink {
+    pub(super) fn new(control: Arc<Control>) -> Rc<Self> {
+        let (open, epoch, is_running, is_retired) = Default::default();
+        let (side, last_id) = (Side::new(control), Cell::new(fastrand::u64(..1 << 62)));
+        let name = format!("blocked-{:x}", last_id.get());
+        Rc::new(DelegationLink { side, name, open, last_id, epoch, is_running, is_retired })
+    }
+
+    /// Ends the connection after the last outcome, because the node has left the table.
+    pub(super) fn retire(&self) {
+        self.is_retired.set(true);
+        self.side.wake();
+    }
+
+    /// Delegates a request. The mode is its database, its protocol version, and whether NO-TOUCH is on.
+    pub(crate) fn add(
+        self: &Rc<Self>,
+        epoch: Epoch,
+        mode: [u8; 3],
+        args: Args<'_>,
+    ) -> Rc<Delegation> {
+        let id = self.last_id.get() + 1;
+        self.last_id.set(id);
+        self.epoch.set(epoch);
+        let delegation = Rc::new(Delegation { id, ..Delegation::default() });
+        self.open.borrow_mut().insert(id, delegation.clone());
+        let mut words = vec![&mode[..]];
+        words.extend((0..args.len()).map(|at| args.at(at)));
+        self.send((BLOCK, id), &words);
+        if !self.is_running.replace(true) {
+            tokio::task::spawn_local(self.clone().run());
+        }
+        delegation
+    }
+
+    /// Asks the node to end a request. It may be served all the same.
+    pub(crate) fn cancel(&self, delegation: &Delegation) {
+        if delegation.outcome.get().is_none() {
+            self.send((CANCEL, delegation.id), &[]);
+        }
+    }
+
+    fn send(&self, (verb, id): Step, more: &[&[u8]]) {
+        let mut digits = itoa::Buffer::new();
+        let head = [&b"LARDER"[..], b"TXN", digits.format(id).as_bytes(), verb.as_bytes()];
+        self.side.send((verb, id), &[&head[..], more].concat());
+    }
+
+    fn finish(&self, id: u64, outcome: Outcome) {
+        if let Some(delegation) = self.open.borrow_mut().remove(&id) {
+            delegation.outcome.get_or_init(|| outcome);
+            delegation.changed.notify_one();
+            self.send((FORGET, id), &[]);
+        }
+    }
+
+    fn unknown(&self) -> Error {
+        let node = &self.side.control.addr;
+        Error::from(format!(
+            "ERR node {node} was lost while the client was blocked; {MAY_HAVE_RUN}"
+        ))
+    }
+
+    /// Keeps the node connected while requests are open.
+    async fn run(self: Rc<Self>) {
+        let control = &self.side.control;
+        while !self.open.borrow().is_empty() {
+            let connected = self.connect().await;
+            let was_connected = connected.is_ok();
+            let ended = match connected {
+                Ok((socket, term)) => tokio::select! {
+                    biased;
+                    ended = self.converse(socket) => ended,
+                    _ = control.given_up(term) => Ok(()),
+                },
+                Err(error) => Err(error),
+            };
+            tracing::debug!(node = control.addr, ?ended, "a link for blocked clients has ended");
+            self.recall(was_connected);
+            sleep(PAUSE).await;
+        }
+        self.is_running.set(false);
+    }
+
+    /// Has the next connection ask for the outcomes of all requests that may have reached the node.
+    fn recall(&self, was_connected: bool) {
+        let allowed_ms = self.side.control.server.config.number(Id::BackendTimeoutMs);
+        let open = self.open.borrow().clone();
+        for (id, delegation) in open {
+            match delegation.cut_off.get() {
+                None if was_connected => delegation.cut_off.set(Some(Instant::now())),
+                None => self.finish(id, Ok(None)),
+                Some(since) if since.elapsed() < Duration::from_millis(allowed_ms) => {}
+                Some(_) => self.finish(id, Err(self.unknown())),
+            }
+        }
+        self.side.clear();
+        self.open.borrow().values().for_each(|delegation| self.cancel(delegation));
+    }
+
+    /// Returns a connection, and the term of its lease. The node has closed the previous one by then.
+    async fn connect(&self) -> Result<(Socket, u64)> {
+        let control = &self.side.control;
+        let opening = Opening {
+            node: control.node(),
+            proto: Proto::Resp2,
+            settings: &control.settings,
+            coordinator: control.name(),
+            link: &self.name,
+            purpose: Purpose::Shared,
+            unconfirmed_max: control.unconfirmed_max(),
+            tracking: None,
+        };
+        let connecting = connect(&opening, control.up(), || self.epoch.get());
+        let (stream, backend) = control.connect_in_time(connecting).await?;
+        Ok((Socket::new(stream), backend.term))
+    }
+
+    async fn converse(&self, mut socket: Socket) -> Result<()> {
+        while !self.is_retired.get() || !self.open.borrow().is_empty() {
+            self.side.turn(&mut socket, |step| self.send(step, &[])).await?;
+            while let Some(reply) = socket.take()? {
+                if reply.len() > 1 << 20 {
+                    socket.shrink();
+                }
+                self.take(&reply.freeze()).context("an unexpected reply")?;
+            }
+        }
+        Ok(())
+    }
+
+    fn take(&self, reply: &Bytes) -> Option<()> {
+        let outcome = |string: &[u8]| {
+            text(string).map(|text| (!text.is_empty()).then(|| reply.slice_ref(text)))
+        };
+        if let Some(pushed) = reply.strip_prefix(b">2\r\n:") {
+            let (id, end) = first_line(pushed)?;
+            let (id, rest) = (parse_int(id)?.unsigned_abs(), pushed.get(end..)?);
+            match rest.starts_with(b"$") {
+                true => self.finish(id, Ok(outcome(rest)?)),
+                false => self.send((CANCEL, id), &[]),
+            }
+            return Some(());
+        }
+        let (verb, id) = self.side.answered()?;
+        let delegation = self.open.borrow().get(&id).cloned();
+        match (verb, *reply.first()?, delegation) {
+            (CANCEL, b':', Some(one)) if one.is_accepted.get() => {
+                self.finish(id, Err(self.unknown()))
+            }
+            (BLOCK, b'-', _) | (CANCEL, b':', _) => self.finish(id, Ok(None)),
+            (_, b'-', _) => self.side.repeat_later((verb, id), PAUSE),
+            (BLOCK, _, Some(one)) => {
+                one.is_accepted.set(true);
+                one.changed.notify_one();
+            }
+            (CANCEL, b'$', _) => self.finish(id, Ok(outcome(&reply[..])?)),
+            _ => {}
+        }
+        Some(())
+    }
+}

@@ -1,0 +1,123 @@
+//! The verbs of `LARDER TXN id` for blocked clients of coordinators. None of them waits, so one connection carries the
+//! requests of many clients (`coordinator/link/delegation.rs`).
+//!
+//! | verb | meaning |
+//! | --- | --- |
+//! | `BLOCK mode command...` | Blocks a request whose first attempt has found nothing, without a timeout. |
+//! | `CANCEL` | Ends it. Replies with its outcome, with `+OK` if that will be pushed, or with 0 if the id is unknown. |
+//! | `FORGET` | Confirms the outcome. |
+//! | `PROBE db type key` | Within a transaction: `ready`, `promised` to notified clients, `other` type, or `none`. |
+//!
+//! An outcome is the reply as a string, which is empty if the request was not served. It is pushed with the id; of a long
+//! one, only the length.
+
+use super::{Recipient, Waiting, enqueue};
+use crate::collections::Kind;
+use crate::command::{NO_PARTS, lookup};
+use crate::node::Node;
+use crate::resp::{Args, Error, Proto, Reply};
+use crate::server::Call;
+use crate::state::{Request, Ticket};
+use crate::store::{Busy, DATABASES};
+use std::cell::OnceCell;
+use std::sync::Arc;
+
+fn database(db: u8) -> Result<u8, Error> {
+    (usize::from(db) < DATABASES).then_some(db).ok_or(Error::DB_INDEX)
+}
+
+impl Node {
+    /// Executes BLOCK, CANCEL or FORGET.
+    pub(in crate::node) fn follow_delegation(
+        &self,
+        call: &mut Call<'_>,
+        id: u64,
+        args: Args<'_>,
+        reply: &mut Reply<'_>,
+    ) -> Result<(), Error> {
+        // Slots need not wait for this link: a request that the fence refuses goes back to its coordinator.
+        call.session.forget_routes(call.server);
+        let delegated = &self.server.waiters.delegated;
+        match args.at(0) {
+            b"BLOCK" => {
+                self.block_for(call, id, args)?;
+                reply.ok();
+            }
+            b"CANCEL" => match delegated.claim(id, &call.session.client) {
+                Some((_, Some(outcome))) => reply.bulk(&outcome),
+                Some((ticket, None)) => {
+                    ticket.leave();
+                    reply.ok();
+                }
+                None => reply.int(0),
+            },
+            _ => {
+                delegated.forget(id);
+                reply.ok();
+            }
+        }
+        Ok(())
+    }
+
+    fn block_for(&self, call: &Call<'_>, id: u64, args: Args<'_>) -> Result<(), Error> {
+        let (&[db, proto, is_quiet], found) = (args.at(1), lookup(args.inner(2))?) else {
+            return Err(Error::SYNTAX);
+        };
+        let (db, wait) = (database(db)?, found.row.run.wait.ok_or(Error::SYNTAX)?);
+        let blocked = Arc::new(Request {
+            client: call.session.client.clone(),
+            ticket: Arc::new(Ticket::delegated(
+                call.session.gate().ok_or(NO_PARTS)?,
+                is_quiet != 0,
+            )),
+            command: found.id,
+            request: wait(args.inner(2))?.ok_or(Error::SYNTAX)?.request,
+            proto: if proto == 3 { Proto::Resp3 } else { Proto::Resp2 },
+            reader: None,
+        });
+        self.server.waiters.delegated.add(id, blocked.client.clone(), blocked.ticket.clone());
+        // The retry finds what was written since the first attempt.
+        blocked.ticket.call();
+        let waiting = Waiting {
+            store: self.store.clone(),
+            server: self.server.clone(),
+            member: self.member.clone(),
+            stats: call.stats.clone(),
+            positions: enqueue(&self.server, &blocked, db),
+            blocked,
+            db,
+            is_internal: true,
+            recipient: Recipient::Coordinator(id),
+            stand_in: OnceCell::new(),
+            ends_at: None,
+            first_ns: 0,
+        };
+        tokio::task::spawn_local(async move { waiting.finish().await });
+        Ok(())
+    }
+
+    /// Executes PROBE.
+    pub(in crate::node) fn probe(
+        &self,
+        now: u64,
+        args: Args<'_>,
+        reply: &mut Reply<'_>,
+    ) -> Result<(), Error> {
+        let kind =
+            [Kind::List, Kind::Zset].into_iter().find(|kind| args.at(2) == kind.name().as_bytes());
+        let (&[db], Some(kind), key) = (args.at(1), kind, args.at(3)) else {
+            return Err(Error::SYNTAX);
+        };
+        let locked = self.store.request_keys(database(db)?, now, std::iter::once(key));
+        let mut keyspace = locked.map_err(|Busy| self.server.scripts.running.busy())?;
+        let (exists, elements) = (keyspace.contains(key), keyspace.elements(key, kind));
+        reply.array(1);
+        reply.simple(match elements {
+            0 if exists => "other",
+            0 => "none",
+            _ if self.server.waiters.is_promised(key, db, kind, elements) => "promised",
+            _ => "ready",
+        });
+        Ok(())
+    }
+}
