@@ -255,10 +255,10 @@ class Fleet:
         argv = [*under, self.larder, "coordinator", f"{HOST}:{port}", *nodes, *self.parameters(workers, memory=False), *flags]
         return self.run(name, argv, port)
 
-    def up(self):
+    def up(self, flags=()):
         """Starts `larder up`: a coordinator and three nodes in one process."""
         port = free_ports(4)
-        argv = [self.larder, "up", "--host", HOST, "--port", port, "--nodes", 3, *self.parameters()]
+        argv = [self.larder, "up", "--host", HOST, "--port", port, "--nodes", 3, *self.parameters(), *flags]
         return self.run("larder up", argv, port)
 
     def parameters(self, workers=None, memory=True):
