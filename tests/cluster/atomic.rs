@@ -2,9 +2,13 @@
 
 mod anomalies;
 mod blocked;
+mod changes;
+mod exec;
 mod exec;
 mod histories;
+mod histories;
 mod order;
+mod recovery;
 mod scripts;
 mod tracking;
 mod undo;

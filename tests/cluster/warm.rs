@@ -96,7 +96,7 @@ fn wait_ended(cluster: &mut Cluster) {
 
 /// Stops the cluster through its last coordinator.
 #[track_caller]
-fn stop(cluster: &mut Cluster) -> String {
+pub fn stop(cluster: &mut Cluster) -> String {
     let said = cluster_command(&["stop", &cluster.coordinators.last().unwrap().server.addr]);
     wait_ended(cluster);
     said
@@ -111,7 +111,7 @@ pub fn stop_fails(cluster: &Cluster, flags: &[&str], words: &[&str]) {
     assert!(words.iter().all(|word| said.contains(word)), "{said}");
 }
 
-fn restart(cluster: &mut Cluster) {
+pub fn restart(cluster: &mut Cluster) {
     cluster.coordinators.iter_mut().chain(&mut cluster.nodes).for_each(Member::restart);
     cluster.wait_settled(cluster.nodes.len());
 }

@@ -1,0 +1,275 @@
+//! Members fail at each step of a commit. The test is the coordinator, so it can stop between any two steps.
+
+use super::super::harness::{AGREE, Cluster, Member};
+use super::super::warm;
+use crate::util::{Conn, Value, ok, prove, wait_for};
+use larder::cluster::{Secret, slot_of};
+use larder::membership::ClusterKey;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
+
+const PATIENT_MS: u64 = 600_000;
+
+/// A coordinator with a link to each node. Dropping it is its death.
+struct Coordinator {
+    links: Vec<Conn>,
+    parties: Vec<u8>,
+    epoch: String,
+}
+
+fn unique() -> u64 {
+    static NEXT: AtomicU64 = AtomicU64::new(1);
+    NEXT.fetch_add(1, Relaxed)
+}
+
+impl Coordinator {
+    /// It never renews its lease.
+    fn new(cluster: &Cluster, lease_ms: u64) -> Self {
+        let secret = Secret::of(ClusterKey::read(&cluster.home.key()).unwrap().bytes());
+        let (name, mut parties) = (format!("{:040}", unique()), Vec::new());
+        let open = |node: &Member| {
+            let mut link = node.server.conn();
+            assert!(prove(&mut link, &name, &node.id, &secret));
+            let heard = link.cmd(&format!("LARDER ALIVE {name} 0 {lease_ms}")).int();
+            link.cmd(&format!("LARDER ALIVE {name} {heard} {lease_ms}"));
+            link.cmd(&format!("LARDER LINK {name} transactions 1"));
+            let reply = link.cmd("LARDER TXN 0 OPEN");
+            let Value::Bulk(party) = &reply else { panic!("{reply:?}") };
+            parties.extend_from_slice(party);
+            link
+        };
+        let links = cluster.nodes.iter().map(open).collect();
+        let epoch = cluster.authority().overview()["epoch"].to_string();
+        Coordinator { links, parties, epoch }
+    }
+
+    fn say(&mut self, node: usize, id: u64, words: &[&[u8]]) -> Value {
+        let id = id.to_string();
+        let head: [&[u8]; 3] = [b"LARDER", b"TXN", id.as_bytes()];
+        self.links[node].args(&[&head[..], words].concat())
+    }
+
+    fn begin(&mut self, node: usize, id: u64, slots: &[u8], command: &str) {
+        let epoch = self.epoch.clone();
+        assert_eq!(self.say(node, id, &[b"BEGIN", epoch.as_bytes(), slots]), ok());
+        let mut words: Vec<&[u8]> = vec![b"QUEUE", b"\0\x02\0", b""];
+        words.extend(command.split(' ').map(str::as_bytes));
+        assert_eq!(self.say(node, id, &words), ok());
+    }
+
+    fn prepare(&mut self, node: usize, id: u64) -> Value {
+        let (epoch, parties) = (self.epoch.clone(), self.parties.clone());
+        self.say(node, id, &[b"PREPARE", epoch.as_bytes(), &parties, b"1"])
+    }
+
+    fn commit(&mut self, node: usize, id: u64) -> Value {
+        self.say(node, id, &[b"COMMIT", b"1000"])
+    }
+
+    /// Appends `!` to a key of each node, but stops when this many have prepared and these have committed.
+    fn write(&mut self, keys: &[String], prepared: usize, committed: &[usize]) -> u64 {
+        let id = unique();
+        for (node, key) in keys.iter().enumerate() {
+            self.begin(
+                node,
+                id,
+                &slot_of(key.as_bytes()).to_le_bytes(),
+                &format!("APPEND {key} !"),
+            );
+        }
+        (0..prepared).for_each(|node| assert_eq!(self.prepare(node, id), ok()));
+        committed.iter().for_each(|&node| assert_eq!(self.commit(node, id).items().len(), 1));
+        id
+    }
+}
+
+/// Returns sets with a key of each node, all in different slots.
+fn key_sets<const N: usize>(cluster: &Cluster) -> [Vec<String>; N] {
+    let owned = cluster.owned_keys("t", N);
+    std::array::from_fn(|at| owned.iter().map(|keys| keys[at].clone()).collect())
+}
+
+/// Waits until keys are unlocked, and checks whether the transaction has changed them, once.
+#[track_caller]
+fn check(cluster: &Cluster, keys: &[String], is_committed: bool) {
+    let (mut conn, mut value) = (cluster.conn(), ok());
+    for key in keys {
+        wait_for("the key is unlocked", AGREE, || {
+            value = conn.cmd(&format!("GET {key}"));
+            !matches!(value, Value::Error(_))
+        });
+        assert_eq!(value.text(), format!("{key}{}", if is_committed { "!" } else { "" }));
+    }
+}
+
+fn is_error(reply: &Value, code: &str) -> bool {
+    matches!(reply, Value::Error(text) if text.starts_with(code))
+}
+
+#[test]
+fn a_coordinator_dies_or_freezes_at_each_step() {
+    let cluster = Cluster::start(3);
+    let steps: [(usize, &[usize]); 7] =
+        [(0, &[]), (1, &[]), (2, &[]), (3, &[]), (3, &[1]), (3, &[0, 2]), (3, &[0, 1, 2])];
+    for is_frozen in [false, true] {
+        let sets = key_sets::<7>(&cluster);
+        let mut frozen = Vec::new();
+        for (keys, (prepared, committed)) in sets.iter().zip(steps) {
+            let mut coordinator =
+                Coordinator::new(&cluster, if is_frozen { 2000 } else { PATIENT_MS });
+            coordinator.write(keys, prepared, committed);
+            frozen.extend(is_frozen.then_some(coordinator));
+        }
+        for (keys, (_, committed)) in sets.iter().zip(steps) {
+            check(&cluster, keys, !committed.is_empty());
+        }
+    }
+    // It loses one link, and comes too late on the others.
+    let [prepared, unprepared] = key_sets(&cluster);
+    let mut coordinator = Coordinator::new(&cluster, PATIENT_MS);
+    let ids = [coordinator.write(&prepared, 3, &[]), coordinator.write(&unprepared, 1, &[])];
+    coordinator.links[0].finish();
+    check(&cluster, &[prepared[0].clone(), unprepared[0].clone()], false);
+    assert!(is_error(&coordinator.commit(1, ids[0]), "ABORTED"));
+    assert!(is_error(&coordinator.prepare(1, ids[1]), "ABORTED"));
+    check(&cluster, &[prepared, unprepared].concat(), false);
+}
+
+/// The last node fails together with the coordinator. Returns its keys.
+fn lose_a_party(cluster: &mut Cluster, fail: impl FnOnce(&mut Member)) -> Vec<String> {
+    let steps: [(usize, &[usize]); 5] = [(2, &[]), (3, &[]), (3, &[2]), (3, &[0]), (3, &[0, 2])];
+    let sets = key_sets::<5>(cluster);
+    let mut coordinator = Coordinator::new(cluster, PATIENT_MS);
+    for (keys, (prepared, committed)) in sets.iter().zip(steps) {
+        coordinator.write(keys, prepared, committed);
+    }
+    fail(&mut cluster.nodes[2]);
+    drop(coordinator);
+    for (keys, (_, committed)) in sets.iter().zip(steps) {
+        check(cluster, &keys[..2], committed.contains(&0));
+    }
+    sets.iter().map(|keys| keys[2].clone()).collect()
+}
+
+#[test]
+fn a_node_restarts_or_dies_at_each_step() {
+    let mut cluster = Cluster::start(3);
+    lose_a_party(&mut cluster, |node| {
+        node.server.kill();
+        node.restart();
+    });
+    cluster.wait_settled(3);
+    lose_a_party(&mut cluster, |node| node.server.kill());
+}
+
+#[test]
+fn a_frozen_node_returns_without_its_parts() {
+    let mut cluster = Cluster::start(3);
+    let keys = lose_a_party(&mut cluster, |node| node.server.freeze());
+    cluster.nodes[2].server.thaw();
+    cluster.wait_settled(3);
+    assert_eq!(cluster.conn().cmd(&format!("EXISTS {}", keys.join(" "))).int(), 0);
+}
+
+#[test]
+fn keys_stay_locked_until_an_authority_answers() {
+    let cluster = Cluster::start(2);
+    let [committed, aborted] = key_sets(&cluster);
+    let mut coordinator = Coordinator::new(&cluster, PATIENT_MS);
+    coordinator.write(&committed, 2, &[0]);
+    coordinator.write(&aborted, 2, &[]);
+    cluster.authority().server.freeze();
+    drop(coordinator);
+    let reply = cluster.nodes[1].server.conn().cmd(&format!("GET {}", committed[1]));
+    // The node's own lease may end first.
+    assert!(is_error(&reply, "TRYAGAIN") || is_error(&reply, "CLUSTERDOWN"), "{reply:?}");
+    cluster.authority().server.thaw();
+    check(&cluster, &committed, true);
+    check(&cluster, &aborted, false);
+}
+
+/// Waits until a node refuses locks, because a table takes its slots.
+fn wait_taken(coordinator: &mut Coordinator, node: usize, key: &str) {
+    let (epoch, slot) = (coordinator.epoch.clone(), slot_of(key.as_bytes()).to_le_bytes());
+    wait_for("the slot is taken", AGREE, || {
+        let id = unique();
+        let reply = coordinator.say(node, id, &[b"BEGIN", epoch.as_bytes(), &slot]);
+        coordinator.say(node, id, &[b"END"]);
+        is_error(&reply, "ABORTED") || is_error(&reply, "CLUSTERDOWN")
+    });
+}
+
+#[test]
+fn a_leaving_node_waits_for_the_outcome() {
+    let mut cluster = Cluster::start(2);
+    let [here, there, aborted, open] = key_sets(&cluster);
+    let mut coordinator = Coordinator::new(&cluster, PATIENT_MS);
+    coordinator.write(&here, 2, &[1]);
+    coordinator.write(&there, 2, &[0]);
+    coordinator.write(&aborted, 2, &[]);
+    let id = coordinator.write(&open, 1, &[]);
+    cluster.nodes[1].server.signal("TERM");
+    wait_taken(&mut coordinator, 1, &open[1]);
+    assert!(is_error(&coordinator.prepare(1, id), "ABORTED"));
+    // Longer than a lease, after which the slots of a silent node would be taken.
+    std::thread::sleep(Duration::from_secs(2));
+    assert!(cluster.nodes[1].server.alive());
+    drop(coordinator);
+    assert!(
+        cluster.nodes[1].server.wait_exit(AGREE).success(),
+        "{}",
+        cluster.nodes[1].server.stderr()
+    );
+    check(&cluster, &[here, there].concat(), true);
+    check(&cluster, &[aborted, open].concat(), false);
+}
+
+#[test]
+fn final_snapshots_wait_for_a_prepared_flush() {
+    let mut cluster = warm::start(2, 0);
+    let [keys] = key_sets(&cluster);
+    let (mut coordinator, id) = (Coordinator::new(&cluster, PATIENT_MS), unique());
+    for node in 0..2 {
+        coordinator.begin(node, id, b"*", "FLUSHALL");
+        assert_eq!(coordinator.prepare(node, id), ok());
+    }
+    assert_eq!(coordinator.commit(0, id).items(), [ok()]);
+    let dies = std::thread::spawn(move || wait_taken(&mut coordinator, 1, &keys[1]));
+    warm::stop(&mut cluster);
+    dies.join().unwrap();
+    warm::restart(&mut cluster);
+    assert_eq!(cluster.conn().cmd("DBSIZE").int(), 0);
+}
+
+#[test]
+fn a_party_that_dies_while_slots_are_parked_blocks_nobody() {
+    let cluster = warm::start(2, 0);
+    let [keys] = key_sets(&cluster);
+    let mut coordinator = Coordinator::new(&cluster, PATIENT_MS);
+    coordinator.write(&keys, 2, &[]);
+    let mut stop = crate::util::larder(&["cluster", "stop", &cluster.authority().server.addr]);
+    let stop = std::thread::spawn(move || stop.output().unwrap());
+    wait_taken(&mut coordinator, 0, &keys[0]);
+    cluster.nodes[1].server.freeze();
+    drop(coordinator);
+    assert_eq!(stop.join().unwrap().status.code(), Some(1));
+    cluster.wait_settled(1);
+    check(&cluster, &keys[..1], false);
+}
+
+#[test]
+fn no_commit_brings_back_what_a_direct_flush_removes() {
+    let cluster = Cluster::start(1);
+    let [keys] = key_sets(&cluster);
+    let mut coordinator = Coordinator::new(&cluster, PATIENT_MS);
+    let id = coordinator.write(&keys, 0, &[]);
+    let read = coordinator.say(0, id, &[b"RUN", b"\0\x02\0", b"", b"EXISTS", keys[0].as_bytes()]);
+    assert_eq!(read.items(), [Value::Int(1)]);
+    let mut direct = cluster.nodes[0].server.conn();
+    direct.send("FLUSHDB");
+    assert_eq!(direct.try_read(Duration::from_millis(100)), None);
+    assert_eq!(coordinator.prepare(0, id), ok());
+    assert_eq!(coordinator.commit(0, id).items().len(), 1);
+    assert_eq!(direct.read(), ok());
+    assert_eq!(direct.cmd("DBSIZE").int(), 0);
+}
