@@ -11,6 +11,8 @@
 //! 4. *round*: an answer counts towards an abort only if its question named all parties that are now known as lost.
 //! 5. *remember*: a party remembers its commit until no other one is prepared.
 //! 6. *stay*: until then it hands none of the transaction's slots over, so the part of a lost party is really gone.
+//! 7. *current*: a party hears only those whose table is not newer than its own. So one that was removed learns that
+//!    before an outcome that counts on its loss, and hands nothing over.
 //!
 //! So the first survivor to commit after a complete round would have had to hear of it from another survivor. That is why
 //! no verdict needs to be stored.
@@ -18,6 +20,35 @@
 use super::table::{Epoch, NodeId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
+
+/// The rules as switches, so that the simulation can show what each prevents. The ledger and the driver apply the last two.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Rule {
+    Seal,
+    All,
+    Ignore,
+    Round,
+    Remember,
+    #[cfg(test)]
+    Stay,
+    #[cfg(test)]
+    Current,
+}
+
+#[cfg(not(test))]
+fn holds(_: Rule) -> bool {
+    true
+}
+
+#[cfg(test)]
+thread_local! {
+    static TAKEN_OUT: std::cell::Cell<Option<Rule>> = const { std::cell::Cell::new(None) };
+}
+
+#[cfg(test)]
+fn holds(rule: Rule) -> bool {
+    TAKEN_OUT.get() != Some(rule)
+}
 
 /// A node in a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -97,8 +128,9 @@ impl Commit {
 
     /// Takes the coordinator's commit. Returns false if it comes too late.
     pub(crate) fn commit(&mut self) -> bool {
-        self.is_committed |= !self.is_sealed;
-        !self.is_sealed
+        let is_in_time = !self.is_sealed || !holds(Rule::Seal);
+        self.is_committed |= is_in_time;
+        is_in_time
     }
 
     /// Goes on without the coordinator.
@@ -116,7 +148,7 @@ impl Commit {
 
     fn lose(&mut self, nodes: impl IntoIterator<Item = NodeId>) {
         for node in nodes {
-            if self.lost.insert(node) {
+            if self.lost.insert(node) && holds(Rule::Round) {
                 self.cleared.clear();
             }
         }
@@ -136,7 +168,9 @@ impl Commit {
 
     pub(crate) fn asked(&mut self, question: &Inquiry) -> Stage {
         self.seal();
-        self.lose(question.lost.iter().copied());
+        if holds(Rule::Ignore) {
+            self.lose(question.lost.iter().copied());
+        }
         if self.is_committed { Stage::Committed } else { Stage::Prepared }
     }
 
@@ -147,14 +181,20 @@ impl Commit {
             Some(Stage::Committed) if !self.is_committed => {
                 (self.is_committed, self.cleared) = (true, [asked.node].into());
             }
-            Some(Stage::Prepared) if self.is_committed => {}
-            Some(_) if *lost == self.lost => _ = self.cleared.insert(asked.node),
+            Some(Stage::Prepared) if self.is_committed && holds(Rule::Remember) => {}
+            Some(_) if *lost == self.lost || !holds(Rule::Round) => {
+                _ = self.cleared.insert(asked.node)
+            }
             _ => {}
         }
     }
 
     /// Returns whether it may be forgotten. Unless it is committed, that aborts it.
     pub(crate) fn is_settled(&self) -> bool {
-        self.is_sealed && self.awaited().next().is_none()
+        let is_hasty = !holds(Rule::All) && !self.is_committed && !self.cleared.is_empty();
+        self.is_sealed && (self.awaited().next().is_none() || is_hasty)
     }
 }
+
+#[cfg(test)]
+mod simulation;

@@ -221,3 +221,6 @@ impl Locks {
         Woken { clients, transactions }
     }
 }
+
+#[cfg(test)]
+mod simulation;
