@@ -52,6 +52,11 @@ groups:
         for: 1h
         annotations:
           summary: "{{ $value }} slots do not reach the nodes that should have them: see `larder cluster status`"
+      - alert: LarderTransactionInDoubt
+        expr: larder_transaction_parts_in_doubt > 0
+        for: 1m
+        annotations:
+          summary: "{{ $labels.instance }} keeps keys locked until it hears from another node: see `larder cluster status`"
       - alert: LarderHitRatioLow
         expr: |
           sum(rate(larder_keyspace_hits_total[10m]))

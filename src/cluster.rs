@@ -97,6 +97,7 @@
 
 mod authority;
 mod clock;
+pub(crate) mod colocation;
 pub(crate) mod commit;
 mod copies;
 mod fence;

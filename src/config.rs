@@ -18,7 +18,7 @@ pub(crate) use address::{
 };
 pub(crate) use misuse::Misuse;
 pub use param::{Access, BULK_BYTES_MAX, Effect, Id, Kind, Param, REQUEST_BYTES_MAX, Scope};
-pub(crate) use params::{ACL_PUBSUB_DEFAULT, ACLFILE, ACLLOG_MAX_LEN};
+pub(crate) use params::{ACL_PUBSUB_DEFAULT, ACLFILE, ACLLOG_MAX_LEN, ATOMICITY, COLOCATE};
 pub use params::{DEBUG_LOCAL, DEBUG_YES, PARAMS};
 pub(crate) use params::{SAVE, SHUTDOWN_ON_SIGINT, SHUTDOWN_ON_SIGTERM, SNAPSHOT_DIR, Setting};
 pub use secret::read_secret;
@@ -279,6 +279,19 @@ impl Config {
     pub fn password_matches(&self, password: &[u8]) -> Option<bool> {
         let ([plain, marked], given) = ((*lock(&self.password))?, digest(password));
         Some((given.ct_eq(&plain) | given.ct_eq(&marked)).into())
+    }
+}
+
+impl Param {
+    /// Returns whether all members must have the same value, so that only the metadata of a cluster sets it.
+    pub(crate) fn is_uniform(&self) -> bool {
+        ATOMICITY.is(self) || COLOCATE.is(self)
+    }
+
+    /// Returns a value as CONFIG GET would show it.
+    pub(crate) fn normalize(&self, text: &str) -> Result<String, String> {
+        let config = Config::default();
+        config.set(self, text).map(|()| config.get(self))
     }
 }
 

@@ -13,7 +13,7 @@ use crate::config::Id;
 use crate::coordinator::Settings;
 use crate::net::Stream;
 use crate::net::tls::TlsStream;
-use crate::report::{Form, NodeReport, Report};
+use crate::report::{Form, FullReport, NodeReport, Report, Transactions};
 use crate::resp::ArgsBuf;
 use crate::server::descriptors::Purpose;
 use crate::server::{
@@ -241,7 +241,7 @@ impl Source {
     async fn metrics(&self, format: Format) -> Response<Full<Bytes>> {
         // If the data of the keys or of the nodes is unavailable, that of the server itself is still useful.
         let (report, has_keys) = match self.report(&EXPORTED).await {
-            Ok(report) => (report, self.server.role == Role::Node),
+            Ok(full) => (full.report, self.server.role == Role::Node),
             Err(error) => {
                 tracing::warn!("the metrics are incomplete: {error:#}");
                 (Report::without_keys(&self.server), false)
@@ -249,7 +249,9 @@ impl Source {
         };
         let warnings = self.warnings(&report.nodes);
         let saves = self.server.saves.directory().map(|_| self.server.saves.status());
-        let figures = Figures { report, has_keys, saves, table: self.table_state(), warnings };
+        let transactions = Transactions::of(&self.server);
+        let figures =
+            Figures { report, transactions, has_keys, saves, table: self.table_state(), warnings };
         match families::encode(figures, format) {
             Ok(metrics) => respond(StatusCode::OK, format.content_type(), metrics),
             Err(error) => text(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()),
@@ -263,7 +265,7 @@ impl Source {
         let mut problem = service.filter(|service| !service.serving).map(|service| service.problem);
         let mut nodes = Vec::new();
         if problem.is_none() && self.server.role != Role::Node {
-            nodes = self.report(&["nodes"]).await?.nodes;
+            nodes = self.report(&["nodes"]).await?.report.nodes;
             problem = nodes.iter().all(|node| !node.up).then(|| "no node is up".to_owned());
         }
         let mut lines: Vec<String> = problem.iter().cloned().collect();
@@ -321,7 +323,7 @@ impl Source {
 
     /// Returns the report of a node, or of a coordinator's whole cluster. For the latter, `sections` selects parts of
     /// it; an empty list selects all.
-    async fn report(&self, sections: &[&str]) -> Result<Report> {
+    async fn report(&self, sections: &[&str]) -> Result<FullReport> {
         if self.server.role == Role::Node {
             return timeout(REPORT_MAX, self.own_report()).await.map_err(|_| {
                 anyhow!("no report in {REPORT_MAX:?}: does a long script keep the keys locked?")
@@ -335,17 +337,17 @@ impl Source {
     }
 
     /// Returns the report of a node. It is made on another thread, as it waits for locked keys.
-    async fn own_report(&self) -> Result<Report> {
+    async fn own_report(&self) -> Result<FullReport> {
         let permit = self.answers.clone().acquire_owned().await?;
         let server = self.server.clone();
         let report = spawn_blocking(move || {
             let _permit = permit;
-            Report::of(&server, &Form::JSON)
+            FullReport::of(&server, &Form::JSON)
         });
         Ok(report.await?)
     }
 
-    async fn ask(&self, sections: &[&str]) -> Result<Report> {
+    async fn ask(&self, sections: &[&str]) -> Result<FullReport> {
         let _permit = self.answers.acquire().await?;
         let mut stream = crate::net::Accepted::Unix(self.loopback.connect()?).register()?;
         let mut request = BytesMut::new();

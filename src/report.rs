@@ -5,9 +5,11 @@
 
 mod merge;
 mod render;
+mod transactions;
 
 pub use merge::NodeAnswer;
 pub use render::Form;
+pub(crate) use transactions::{Candidate, FullReport, Transactions};
 
 use crate::stats::Snapshot;
 use crate::store::usage::OTHER;
@@ -30,6 +32,7 @@ pub const SECTIONS: &[(&str, &str)] = &[
     ("hot-keys", "the keys that are used most"),
     ("big-keys", "the keys that take most memory"),
     ("nodes", "the nodes of a coordinator"),
+    ("transactions", "transactions across nodes, and the prefixes that are worth a rule"),
 ];
 
 /// Number of prefixes reported: those with most memory, and as many of the most used.

@@ -1,8 +1,10 @@
 //! Hash slots, as in Redis Cluster: each key belongs to one of them, and each slot to one node.
 
 mod crc;
+mod rules;
 mod set;
 
+pub(crate) use rules::{PREFIX_BYTES_MAX, Prefixes, Rules};
 pub use set::SlotSet;
 
 use crc::crc16;
@@ -12,8 +14,13 @@ use memchr::memchr;
 pub const SLOTS: usize = 16_384;
 
 /// Returns the slot of a key: the CRC16 of the key, or of the part between the first `{` and the next `}` if that is
-/// not empty. So keys with the same tag share a slot.
+/// not empty. So keys with the same tag share a slot. In a member of a cluster, a prefix of `colocate` counts as the tag.
 pub fn slot_of(key: &[u8]) -> u16 {
+    if Rules::generation() > 0
+        && let Some(slot) = rules::slot_of(key)
+    {
+        return slot;
+    }
     crc16(tag(key).unwrap_or(key)) % SLOTS as u16
 }
 

@@ -9,6 +9,7 @@ mod signals;
 mod snapshots;
 mod systemd;
 mod tls;
+mod uniform;
 mod warm;
 
 pub(crate) use addresses::{has_address_flags, is_given};
@@ -72,7 +73,7 @@ pub(crate) fn text(matches: &ArgMatches, name: &str) -> String {
 fn configure(matches: &ArgMatches) -> Result<Config> {
     let config = Config::default();
     config.set_number(Id::Loglevel, logging::number_of(&text(matches, "log-level")));
-    for param in PARAMS.iter().filter(|param| param.is_flag()) {
+    for param in PARAMS.iter().filter(|param| param.is_flag() && !param.is_uniform()) {
         let given = matches.try_get_one::<String>(param.name).ok().flatten();
         if let Some(value) = given {
             config
@@ -248,6 +249,9 @@ fn start_node(
         }
         part.attach(&server);
     }
+    if number.is_none() {
+        uniform::read(&server, matches)?;
+    }
     tls::announce(&server, addr);
     warn_if_open(&server, addr);
     snapshots::open(&server, number)?;
@@ -326,6 +330,7 @@ fn start_coordinator(
     if let Some(part) = &part {
         part.attach(&server);
     }
+    uniform::read(&server, matches)?;
     let table = Arc::new(table);
     let settings = Arc::new(Settings::List {
         password,

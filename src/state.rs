@@ -10,6 +10,7 @@ mod channels;
 mod claims;
 mod client;
 mod clients;
+pub(crate) mod colocation;
 mod denials;
 mod intake;
 mod leases;
@@ -132,6 +133,8 @@ pub struct Server {
     pub waiters: Arc<Waiters>,
     /// Its parts of transactions across nodes.
     pub(crate) ledger: ledger::Ledger,
+    /// Those that it has coordinated.
+    pub(crate) transactions: crate::stats::TransactionStats,
     /// Its snapshots.
     pub(crate) saves: saves::Saves,
     /// The known scripts.
@@ -200,6 +203,7 @@ impl Server {
             clients: Clients::default(),
             users: user::Users::new(commands),
             denials: Default::default(),
+            transactions: Default::default(),
             metadata: metadata::MetadataHandle::default(),
             logins: Logins::default(),
             monitors: Monitors::default(),

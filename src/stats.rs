@@ -12,6 +12,7 @@ pub(crate) mod progress;
 mod slowlog;
 mod sparkline;
 mod timestamp;
+mod transactions;
 
 pub use crate::deprecated::stats::*;
 pub use counter::add;
@@ -21,6 +22,7 @@ pub use slowlog::SlowLog;
 pub(crate) use slowlog::redacted;
 pub(crate) use timestamp::now_us;
 pub use timestamp::{Timestamp, WallClock};
+pub(crate) use transactions::{CommonPrefix, TransactionStats};
 
 use crate::spec::{Entry, Group, Lock, Spec};
 use crate::store::usage::{ByPrefix, OTHER};

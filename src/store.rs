@@ -36,6 +36,7 @@ mod pool;
 mod reaper;
 mod recency;
 mod reclaim;
+mod search;
 mod shard;
 mod slots;
 mod stamp;

@@ -2,8 +2,9 @@
 
 use super::values::Unit;
 use super::variables;
+use crate::cluster::colocation;
 use crate::config::{Id, Kind, PARAMS, Param, ROWS, Scope};
-use clap::Arg;
+use clap::{Arg, ArgAction};
 
 /// Parameters under one heading, in the order in which they are shown.
 struct Group {
@@ -93,6 +94,11 @@ pub(super) fn params(scopes: &[Scope]) -> Vec<Arg> {
         let arg = flag(row.param.name, default_of(&row.param), row.param.help);
         args.push(
             arg.value_name(row.value_name)
+                .action(if row.param.name == colocation::NAME {
+                    ArgAction::Append
+                } else {
+                    ArgAction::Set
+                })
                 .help_heading(row.heading)
                 .hide_short_help(!row.is_common),
         );

@@ -38,7 +38,7 @@ pub fn status(options: &Options, as_json: bool) -> Result<ExitCode> {
     let done = Connection::open(options).and_then(|mut connection| {
         let body = ask(&mut connection, &["LARDER", "CLUSTER"])?;
         let not_understood = "this version of larder does not understand its reply";
-        let Description { overview, warnings, .. } =
+        let Description { overview, warnings, atomicity, colocate, .. } =
             serde_json::from_str(&body).context(not_understood)?;
         let rescue = overview.status.as_ref().and_then(Status::rescue);
         is_well =
@@ -47,6 +47,14 @@ pub fn status(options: &Options, as_json: bool) -> Result<ExitCode> {
             writeln!(io::stdout(), "{}", json::pretty(&serde_json::from_str(&body)?))?;
         } else {
             show(&mut connection, &overview, &warnings)?;
+            // The defaults go without saying.
+            for (name, value, default) in
+                [("atomicity", atomicity, "transactions"), ("colocate", colocate, "")]
+            {
+                if !value.is_empty() && value != default {
+                    writeln!(io::stdout(), "{name}: {}", paint::harmless(&value))?;
+                }
+            }
         }
         Ok(true)
     });

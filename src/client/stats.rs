@@ -8,6 +8,7 @@ mod live;
 mod screen;
 mod source;
 mod tables;
+mod transactions;
 mod view;
 mod watch;
 
@@ -82,14 +83,20 @@ fn once(mut connection: Connection, view: &Selection) -> Result<()> {
     let terminal = Terminal::of_stdout();
     let lines = view::whole(&answer.report, view.by, terminal.width);
     out.write_all(paint::text(lines, terminal).as_bytes())?;
+    if view.by.is_none() {
+        out.write_all(transactions::text(&answer, terminal).as_bytes())?;
+    }
     Ok(())
 }
 
 /// Returns the overview, for the prompt.
 pub(super) fn show(connection: &mut Connection, out: &mut dyn Write) -> Result<()> {
-    let report = source::ask(connection)?.report;
+    let answer = source::ask(connection)?;
     let terminal = Terminal::of_stdout();
-    out.write_all(paint::text(view::whole(&report, None, terminal.width), terminal).as_bytes())?;
+    out.write_all(
+        paint::text(view::whole(&answer.report, None, terminal.width), terminal).as_bytes(),
+    )?;
+    out.write_all(transactions::text(&answer, terminal).as_bytes())?;
     out.flush()?;
     Ok(())
 }

@@ -22,9 +22,12 @@ pub(crate) fn upgrade(options: &Options) -> Result<ExitCode> {
             asked => asked?,
         };
         let text = ask(&mut connection, &["LARDER", "CLUSTER"])?;
-        let Description { feature_level, .. } = serde_json::from_str(&text)
+        let Description { feature_level, atomicity, .. } = serde_json::from_str(&text)
             .context("this version of larder does not understand its reply")?;
         print_line(&format!("Done: the cluster has feature level {feature_level}."));
+        if matches!(atomicity.as_str(), "transactions" | "strict") {
+            print_line("Transactions and scripts are atomic across nodes; CONFIG SET atomicity node turns that off.");
+        }
         Ok(true)
     }))
 }

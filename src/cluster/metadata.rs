@@ -8,6 +8,7 @@
 //! Step 3 binds a member that is cut off only if it stops serving when its grant expires. It does so once the metadata
 //! is [leased](Stamp::is_leased), and before its first grant. So the edit that makes it leased has to be confirmed.
 
+use super::colocation::{self, Proposal};
 use crate::acl;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,6 +30,9 @@ pub(crate) struct Stamp {
     pub(crate) level: u16,
     /// Members serve clients only while they hold a grant. This is never unset.
     pub(crate) is_leased: bool,
+    /// Random if the cluster began with settings, which is no edit.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) seed: Option<u32>,
 }
 
 impl Stamp {
@@ -36,6 +40,9 @@ impl Stamp {
     pub(crate) fn supersedes(&self, other: &Stamp) -> bool {
         if self.is_leased != other.is_leased {
             return self.is_leased;
+        }
+        if self.version == 0 && other.version == 0 {
+            return self.seed.is_some() && other.seed.is_none();
         }
         (self.lineage == other.lineage || other.version == 0) && self.version > other.version
     }
@@ -51,13 +58,15 @@ pub(crate) struct Metadata {
     pub(crate) settings: BTreeMap<String, Setting>,
     /// The last edits of the latest senders. They repeat an edit until it is answered, also to the next leader.
     pub(crate) receipts: Vec<Receipt>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) proposal: Option<Proposal>,
 }
 
 /// The value of a parameter.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Setting {
     pub(crate) value: String,
-    /// When it was set. Setting the same value again overrides what was set at single nodes since.
+    /// When it was set; 0 if by a flag. Setting the same value again overrides what was set at single nodes since.
     pub(crate) version: u64,
 }
 
@@ -86,6 +95,10 @@ pub(crate) enum Edit {
     /// Names and values of parameters.
     Set(Vec<(String, String)>),
     Unset(Vec<String>),
+    /// The name and value of a coordinator's flag. It does not replace what CONFIG SET has stored.
+    Flag(String, String),
+    /// A step of the authority towards other rules of `colocate`.
+    Propose(Option<Proposal>),
     /// Raises the feature level.
     Upgrade(u16),
     /// The copy of a member, for an authority that has lost edits with its directory.
@@ -105,6 +118,11 @@ pub(crate) struct Patch {
 }
 
 impl Metadata {
+    /// Returns the value of `colocate`.
+    pub(crate) fn rules(&self) -> &str {
+        self.settings.get(colocation::NAME).map_or("", |setting| setting.value.as_str())
+    }
+
     /// Returns the users as the text of an ACL file.
     pub(crate) fn users_text(&self) -> String {
         self.users.iter().flatten().flat_map(|line| [line.as_str(), "\n"]).collect()

@@ -266,6 +266,11 @@ pub(crate) struct Description {
     pub(crate) warnings: Vec<Warning>,
     #[serde(default)]
     pub(crate) feature_level: u16,
+    /// The settings in force; empty from an earlier release.
+    #[serde(default)]
+    pub(crate) atomicity: String,
+    #[serde(default)]
+    pub(crate) colocate: String,
     /// How many keys the running nodes have lost in moves, as far as their releases count that.
     #[serde(default)]
     pub(crate) lost_keys: Vec<(NodeId, u64)>,

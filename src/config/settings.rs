@@ -4,6 +4,7 @@
 use super::param::{Access, Effect, Kind, Param, Scope};
 use super::value::{save_rules, shutdown_options};
 use crate::dump::rdb_writer::FieldTtls;
+use crate::slot::Prefixes;
 
 /// A parameter, and how the help shows its flag.
 pub(crate) struct Row {
@@ -44,7 +45,9 @@ pub(crate) const ROWS: &[Row] = &[
     row("Memory", ("save", "RULES"), (Kind::Form(save_rules), ""), (Scope::Node, Access::RunTime),
         "When to save a snapshot: pairs of seconds and changes, such as \"3600 1 60 10000\"\nNeeds --snapshot-dir. A node outside a cluster that starts with rules loads its latest snapshot after a crash, which brings back values that were overwritten since."),
     row("Cluster", ("atomicity", "LEVEL"), (Kind::Choice(&["node", "transactions", "strict"]), "transactions"), (Scope::Shared, Access::RunTime),
-        "What is atomic across nodes: node, transactions or strict\nWith transactions: EXEC, scripts, and commands with several keys except MGET, MSET, DEL, UNLINK, EXISTS and TOUCH. With strict also those, and pipelined writes keep their order. With node nothing, as in a fixed list."),
+        "What is atomic across nodes: node, transactions or strict\nWith transactions: EXEC, scripts, and commands with several keys except MGET, MSET, DEL, UNLINK, EXISTS and TOUCH. With strict also those, and pipelined writes keep their order. With node nothing, as in a fixed list. At a coordinator, it holds for the whole cluster."),
+    row("Cluster", ("colocate", "PREFIX"), (Kind::Form(Prefixes::normalize), ""), (Scope::Shared, Access::RunTime),
+        "Keep the keys and channels with this prefix on one node, such as bull:\nRepeat it, or separate up to 64 prefixes by spaces. At a coordinator, it holds for the whole cluster. A prefix can be added or removed only while no key has it."),
     row("Cluster", ("resume-timeout", "SECONDS"), (Kind::Number { min: 0, max: 31_536_000 }, "60"), (Scope::Coordinator, Access::RunTime),
         "How many seconds a cluster that was stopped waits for missing nodes\nIt serves nothing meanwhile, and then goes on without their keys. The time starts anew with each node that returns, and stands still while one loads. The authority's value counts."),
     row("Cluster", ("sentinel-master-name", "NAMES"), (Kind::Text, "mymaster"), (Scope::Coordinator, Access::RunTime),

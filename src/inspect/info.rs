@@ -391,6 +391,16 @@ fn larder_section(server: &Server, out: &mut String) -> Written {
         writeln!(out, "larder_cluster_serving:{}\r", u8::from(service.serves_all()))?;
         writeln!(out, "larder_cluster_problem:{}\r", service.problem)?;
     }
+    writeln!(out, "atomicity:{}\r", server.atomicity().name())?;
+    let (transactions, (locked, in_doubt)) = (&server.transactions, server.ledger.census());
+    if server.store.is_none() {
+        writeln!(out, "transactions_committed:{}\r", transactions.committed.load(Relaxed))?;
+        writeln!(out, "transactions_failed:{}\r", transactions.failed.load(Relaxed))?;
+        writeln!(out, "transaction_conflicts:{}\r", transactions.conflicts.load(Relaxed))?;
+    } else if server.cluster_handle().is_some() {
+        writeln!(out, "transaction_parts_locked:{locked}\r")?;
+        writeln!(out, "transaction_parts_in_doubt:{in_doubt}\r")?;
+    }
     writeln!(out, "workers:{}\r\nworkers_in_use:{}\r", server.workers, server.workers_in_use())?;
     writeln!(out, "connections_moved:{}\r", server.moved_connections())?;
     writeln!(out, "delayed_polls:{}\r", server.stats.delayed_polls())?;

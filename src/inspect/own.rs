@@ -1,7 +1,10 @@
 //! Builds a server's own report.
 
-use crate::config::Id;
-use crate::report::{Cache, CommandReport, Form, Latency, Report, ReportingServer, Traffic};
+use crate::config::{COLOCATE, Id};
+use crate::report::{
+    Cache, Candidate, CommandReport, Form, FullReport, Latency, Report, ReportingServer, Traffic,
+    Transactions,
+};
 use crate::state::Server;
 use crate::stats::process;
 use std::sync::atomic::Ordering::Relaxed;
@@ -64,6 +67,34 @@ impl Report {
             errors: server.stats.errors(),
             ..Report::default()
         }
+    }
+}
+
+impl FullReport {
+    /// See [`Report::of`].
+    pub(crate) fn of(server: &Server, form: &Form) -> Self {
+        FullReport { report: Report::of(server, form), transactions: Transactions::of(server) }
+    }
+}
+
+impl Transactions {
+    /// Returns the section of a member of a cluster.
+    pub(crate) fn of(server: &Server) -> Option<Self> {
+        server.cluster_handle()?;
+        let (stats, colocate) = (&server.transactions, server.config.text_of(COLOCATE));
+        let (parts_locked, parts_in_doubt) = server.ledger.census();
+        let candidate = |(prefix, transactions)| Candidate { prefix, transactions };
+        Some(Transactions {
+            atomicity: server.atomicity().name().to_owned(),
+            worth_a_rule: stats.worth_a_rule(&colocate).into_iter().map(candidate).collect(),
+            colocate,
+            committed: stats.committed.load(Relaxed),
+            failed: stats.failed.load(Relaxed),
+            conflicts: stats.conflicts.load(Relaxed),
+            parts_locked,
+            parts_in_doubt,
+            parts: Vec::new(),
+        })
     }
 }
 

@@ -3,6 +3,7 @@
 //! A message is a map. One of its fields depends on the kind of message, and one names the sender's cluster. Most
 //! values are maps, too. So older releases can skip fields and kinds that newer ones add (`cluster/versions.rs`).
 
+use crate::cluster::colocation::Vote;
 use crate::cluster::commit::Inquiry;
 use crate::cluster::metadata::{Edit, EditId, Edited, Metadata, Stamp};
 use crate::cluster::stop::{self, Readiness};
@@ -39,6 +40,8 @@ pub(super) struct Holding {
     pub(super) stamp: Stamp,
     /// It has a directory for snapshots, which the setting `save` needs.
     pub(super) can_save: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) vote: Option<Vote>,
 }
 
 /// What a grant says about metadata.

@@ -7,7 +7,7 @@
 
 use super::histogram::Histogram;
 use crate::cluster::Warning;
-use crate::report::{Ages, PrefixReport, Report, TypeReport};
+use crate::report::{Ages, PrefixReport, Report, Transactions, TypeReport};
 use crate::state::SaveStatus;
 use crate::stats::process;
 use crate::store::usage::OTHER;
@@ -70,6 +70,8 @@ pub(super) struct Figures {
     /// Set by coordinators of a cluster.
     pub(super) table: Option<TableState>,
     pub(super) warnings: Vec<Warning>,
+    /// Set by members of a cluster.
+    pub(super) transactions: Option<Transactions>,
 }
 
 /// Writes a report as metrics.
@@ -99,6 +101,7 @@ impl Collector for Figures {
             out.extremes(report)?;
         }
         self.saves.iter().try_for_each(|saves| out.saves(saves))?;
+        self.transactions.iter().try_for_each(|all| out.transactions(&report.server.role, all))?;
         let of_node = self.has_keys.then_some(report.cache.lost_in_moves);
         if let Some(keys) = of_node.or(self.table.map(|table| table.lost_keys)) {
             let help =
@@ -174,6 +177,23 @@ impl Families<'_> {
     /// Writes a family with one sample.
     fn one(&mut self, about: About, metric: impl EncodeMetric) -> Result {
         self.each(about, std::iter::once((Vec::new(), metric)))
+    }
+
+    fn transactions(&mut self, role: &str, all: &Transactions) -> Result {
+        if role == "node" {
+            let help = "Parts of transactions across nodes that hold locks";
+            self.one(("larder_transaction_parts_locked", None, help), gauge(all.parts_locked))?;
+            let help = "Those that have lost their coordinator, and wait for other nodes";
+            return self
+                .one(("larder_transaction_parts_in_doubt", None, help), gauge(all.parts_in_doubt));
+        }
+        let outcomes = [("committed", all.committed), ("failed", all.failed)].into_iter();
+        self.each(
+            ("larder_transactions", None, "Transactions across nodes"),
+            outcomes.map(|(outcome, count)| (vec![("outcome", outcome)], counter(count))),
+        )?;
+        let help = "Attempts that met the locks of another transaction, and were repeated";
+        self.one(("larder_transaction_conflicts", None, help), counter(all.conflicts))
     }
 
     fn saves(&mut self, status: &SaveStatus) -> Result {
@@ -438,6 +458,7 @@ mod tests {
         let has_keys = role == Role::Node;
         encode(
             Figures {
+                transactions: None,
                 report: report(role),
                 has_keys,
                 saves: None,
@@ -514,6 +535,7 @@ mod tests {
     #[test]
     fn a_node_whose_keys_are_locked_exports_the_rest() {
         let figures = Figures {
+            transactions: None,
             saves: None,
             report: report(Role::Node),
             has_keys: false,

@@ -62,7 +62,8 @@ impl Form {
 
     /// Returns the sections that a coordinator requests from its nodes for a report in this form; empty for all.
     pub fn of_nodes(&self) -> Vec<&'static str> {
-        if self.sections.is_empty() {
+        // Nodes of an earlier release refuse the name of this section.
+        if self.wants(&["transactions"]) {
             return Vec::new();
         }
         let wanted = |name: &&str| self.sections.contains(name) && !NOT_OF_NODES.contains(name);
@@ -72,6 +73,11 @@ impl Form {
 
     /// Writes a report in this form.
     pub fn write(&self, report: &Report, reply: &mut Reply<'_>) {
+        self.write_sections(report, reply);
+    }
+
+    /// Does the same for a report with further sections.
+    pub(crate) fn write_sections(&self, report: &impl serde::Serialize, reply: &mut Reply<'_>) {
         let mut all = match serde_json::to_value(report) {
             Ok(Value::Object(all)) => all,
             // A report can always be represented in JSON.
@@ -158,6 +164,8 @@ fn section(name: &str, value: &Value, out: &mut String) {
             for (field, value) in fields {
                 match value {
                     Value::Array(items) => {
+                        // This section has several lists.
+                        let name = if name == "transactions" { field.as_str() } else { name };
                         for (number, item) in items.iter().enumerate() {
                             line(&format!("{name}_{number}"), &pairs(item));
                         }

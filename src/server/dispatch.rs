@@ -242,7 +242,7 @@ fn check_and_dispatch<'a, S: Service>(
     done
 }
 
-/// Does the same while the cluster may have other users than this server knows.
+/// Does the same while the cluster may have other users, or rules of `colocate`, than this server knows.
 #[cold]
 pub(super) fn dispatch_in_doubt<'a, S: Service>(
     service: &'a S,
@@ -252,18 +252,27 @@ pub(super) fn dispatch_in_doubt<'a, S: Service>(
     found: Found,
     route_key: u64,
 ) -> Outcome {
+    match metadata::is_halted(call.server, call.session, found, call.pending.is_some()) {
+        Ok(false) => {}
+        Ok(true) => return Outcome::Wait,
+        Err(error) => return reject_in_doubt(call, found, args, error),
+    }
     // A request that is under way was admitted before.
-    if call.pending.is_none() {
+    if call.pending.is_none() && metadata::is_in_doubt(call.server, call.session) {
         if metadata::postpone(call.server, call.session, found, args) {
             return Outcome::Wait;
         }
         if let Some(error) = metadata::refusal(call.server, call.session, found) {
-            call.stats.rejected(found.id);
-            let muted = call.session.reply_mode != ReplyMode::On;
-            return mute(call, muted, |call| reject(call, args, error));
+            return reject_in_doubt(call, found, args, error);
         }
     }
     check_and_dispatch(service, held, call, args, found, route_key)
+}
+
+fn reject_in_doubt(call: &mut Call<'_>, found: Found, args: Args<'_>, error: Error) -> Outcome {
+    call.stats.rejected(found.id);
+    let muted = call.session.reply_mode != ReplyMode::On;
+    mute(call, muted, |call| reject(call, args, error))
 }
 
 /// Logs in a client that no longer has to do so itself: since it connected, the password was removed or protected mode

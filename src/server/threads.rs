@@ -90,6 +90,9 @@ where
             moderation::start();
             runtime.block_on(async move {
                 let handle = handles[index].clone();
+                if server.cluster_handle().is_some() {
+                    crate::state::colocation::enrol(&server);
+                }
                 let worker = Worker::new(server, index, handles.clone(), make(index));
                 tokio::task::spawn_local(worker.coalescer.clone().wake_overdue());
                 if let Some(listeners) = listeners {

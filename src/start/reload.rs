@@ -48,6 +48,7 @@ fn apply(file: &File, saved: &mut Saved, loaded: &Loaded, servers: &[&Server]) -
         }
         let can_change = |param: &&Param| {
             matches!(param.access, Access::RunTime | Access::Config)
+                && !param.is_uniform()
                 && !matches!(param.effect, Effect::Refused(_))
                 && !value.is_some_and(|value| main.config.lacks_snapshot_dir(param, value))
         };

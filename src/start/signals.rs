@@ -2,7 +2,7 @@
 
 use super::reload::{Reread, reload};
 use super::systemd::Systemd;
-use super::{member, snapshots, warm};
+use super::{member, snapshots, uniform, warm};
 use crate::cluster::stop::Phase;
 use crate::config::{SHUTDOWN_ON_SIGINT, SHUTDOWN_ON_SIGTERM};
 use crate::logging::say;
@@ -10,6 +10,7 @@ use crate::server::{Running, Server};
 use anyhow::{Context, Result};
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::pin::pin;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
@@ -133,7 +134,7 @@ impl Signals {
 
 /// Reports that a server is ready. `up` waits until all its nodes have their slots. A single member does not wait for
 /// that, because other members may not have been started yet.
-async fn announce_ready(role: &str, main: &Server, others: &[Running]) {
+async fn announce_ready(role: &str, main: &Arc<Server>, others: &[Running]) {
     let mut ready = "Ready.";
     if role == "up" {
         let nodes =
@@ -141,6 +142,10 @@ async fn announce_ready(role: &str, main: &Server, others: &[Running]) {
         tokio::select! {
             () = member::formed(main, nodes) => warm::functions_known(main, others).await,
             () = warm::watch_loads(main, others) => {}
+        }
+        let flags = tokio::spawn(uniform::submit(main.clone()));
+        if main.metadata.level() > 0 {
+            drop(flags.await);
         }
         // Without -h, redis-cli connects to 127.0.0.1.
         let ip = main.addr().map_or(Ipv4Addr::LOCALHOST.into(), |addr| addr.ip());
@@ -152,6 +157,7 @@ async fn announce_ready(role: &str, main: &Server, others: &[Running]) {
         let tls = if has_tls { " --tls --cacert FILE [--cert FILE --key FILE]" } else { "" };
         say(&format!("Connect with: redis-cli {host}-p {}{tls}", main.port()));
     } else if main.cluster_handle().is_some() {
+        tokio::spawn(uniform::submit(main.clone()));
         ready = "Ready for connections; slots are served as the cluster assigns them.";
     }
     say(&format!("{ready} Stop with Ctrl-C, SIGTERM or SHUTDOWN."));

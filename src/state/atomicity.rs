@@ -1,9 +1,7 @@
 //! What is atomic across nodes.
 
 use super::Server;
-use crate::config::Setting;
-
-const ATOMICITY: Setting = Setting::named("atomicity");
+use crate::config::{ATOMICITY, Param};
 
 /// The values of `atomicity`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -16,7 +14,26 @@ pub(crate) enum Atomicity {
     Strict,
 }
 
+impl Atomicity {
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Atomicity::Node => "node",
+            Atomicity::Transactions => "transactions",
+            Atomicity::Strict => "strict",
+        }
+    }
+}
+
 impl Server {
+    /// Returns the value of a parameter for CONFIG GET.
+    pub(crate) fn value_in_force(&self, param: &Param) -> String {
+        if ATOMICITY.is(param) {
+            self.atomicity().name().to_owned()
+        } else {
+            self.config.get(param)
+        }
+    }
+
     /// Returns the level in force. Outside a cluster, and until its feature level is raised, nodes have no locks.
     #[inline]
     pub(crate) fn atomicity(&self) -> Atomicity {

@@ -2,6 +2,7 @@
 //!
 //! A request asks for locks while it holds the shards of its keys, so no shard may be locked within the ledger.
 
+mod census;
 mod locks;
 mod work;
 

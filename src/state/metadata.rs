@@ -38,6 +38,8 @@ pub(crate) struct MetadataHandle {
     pub(crate) has_own_maxmemory: AtomicBool,
     /// The cluster ends with this process: `up` without a directory. Only CONFIG REWRITE can keep its metadata.
     pub(crate) is_transient: AtomicBool,
+    /// The names and values of a coordinator's flags for the whole cluster.
+    pub(crate) flags: Mutex<Vec<(String, String)>>,
     edits: Mutex<VecDeque<Submitted>>,
     pub(crate) submitted: Notify,
 }

@@ -31,7 +31,7 @@ pub struct User {
     pub(crate) limits: Option<String>,
     pub(crate) name: Vec<u8>,
     pub(super) rules: Rules,
-    pub(super) permissions: Permissions,
+    pub(crate) permissions: Permissions,
     commands: &'static [Entry],
 }
 

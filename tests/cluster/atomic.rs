@@ -3,6 +3,7 @@
 mod anomalies;
 mod blocked;
 mod changes;
+mod colocation;
 mod exec;
 mod exec;
 mod histories;
@@ -10,6 +11,7 @@ mod histories;
 mod order;
 mod recovery;
 mod scripts;
+mod settings;
 mod tracking;
 mod undo;
 mod workload;

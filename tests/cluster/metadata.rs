@@ -22,7 +22,7 @@ fn ask(server: &Server, requests: &[&str]) -> Option<Value> {
 
 /// Does the same until the server hears the authority: leases lapse on a busy machine.
 #[track_caller]
-fn served(server: &Server, requests: &[&str]) -> Value {
+pub(super) fn served(server: &Server, requests: &[&str]) -> Value {
     let mut reply = None;
     wait_for(&format!("{requests:?} is served"), AGREE, || {
         let is_final =
@@ -34,21 +34,21 @@ fn served(server: &Server, requests: &[&str]) -> Value {
 }
 
 #[track_caller]
-fn done(server: &Server, requests: &[&str]) {
+pub(super) fn done(server: &Server, requests: &[&str]) {
     assert_eq!(served(server, requests), ok(), "{requests:?}");
 }
 
 #[track_caller]
-fn refused(server: &Server, requests: &[&str], words: &str) {
+pub(super) fn refused(server: &Server, requests: &[&str], words: &str) {
     let reply = served(server, requests);
     assert!(is_error(&reply, words), "{requests:?}: {reply:?}");
 }
 
-fn is_error(reply: &Value, words: &str) -> bool {
+pub(super) fn is_error(reply: &Value, words: &str) -> bool {
     matches!(reply, Value::Error(_)) && reply.text().contains(words)
 }
 
 #[track_caller]
-fn parameter(server: &Server, name: &str) -> String {
+pub(super) fn parameter(server: &Server, name: &str) -> String {
     served(server, &[&format!("CONFIG GET {name}")]).items()[1].text()
 }

@@ -27,7 +27,7 @@ fn stats(cx: &mut Cx) {
     cx.error(
         "LARDER STATS JSON nosuch",
         "ERR unknown section 'nosuch' (there are: server, cluster, traffic, cache, commands, latency, errors, prefixes, types, ages, \
-         curve, hot-keys, big-keys, nodes)",
+         curve, hot-keys, big-keys, nodes, transactions)",
     );
     cx.int("DEL user:1", 1);
 }

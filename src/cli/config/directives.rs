@@ -152,7 +152,7 @@ impl Meaning {
         };
         let adds_up = matches!(
             name.as_str(),
-            "save" | "client-output-buffer-limit" | "rename-command" | "join"
+            "save" | "client-output-buffer-limit" | "rename-command" | "join" | "colocate"
         ) || name == "nodes" && role == "coordinator";
         let all = self.content.values.entry(name.clone()).or_default();
         if adds_up && !value.is_empty() && !all.is_empty() {

@@ -38,7 +38,7 @@ pub(crate) fn get(
     reply.map(found.len());
     for (_, (name, param)) in found {
         reply.bulk(name.as_bytes());
-        reply.bulk(cx.server.config.get(param).as_bytes());
+        reply.bulk(cx.server.value_in_force(param).as_bytes());
     }
     Ok(())
 }
@@ -97,7 +97,18 @@ pub(crate) fn set(
 }
 
 /// Sets parameters of this server, and makes them take effect.
-pub(crate) fn reconfigure(server: &Server, changes: Vec<(&Param, &str)>) -> Result<(), Error> {
+pub(crate) fn reconfigure(server: &Server, mut changes: Vec<(&Param, &str)>) -> Result<(), Error> {
+    for (param, value) in changes.extract_if(.., |(param, _)| param.is_uniform()) {
+        let reason = match server.cluster_handle() {
+            _ if param.normalize(value) == Ok(server.value_in_force(param)) => continue,
+            None => "it needs a cluster, not a fixed list or a node on its own",
+            Some(_) if server.metadata.level() == 0 => {
+                "raise the feature level first, by `larder cluster upgrade`"
+            }
+            Some(_) => "it holds for the whole cluster: set it at a coordinator, outside MULTI",
+        };
+        return Err(failed(param.name, reason));
+    }
     apply(server, changes, true)
 }
 
@@ -193,6 +204,7 @@ pub(crate) fn resetstat(
 ) -> Result<(), Error> {
     cx.keyspace.reset_stats();
     cx.server.stats.reset();
+    cx.server.transactions.reset();
     cx.server.denials.lock().reset_counts();
     cx.server.clients.memory.reset();
     cx.server.scripts.reset_evicted();

@@ -6,7 +6,7 @@ use crate::command::connection::WRONGPASS;
 use crate::command::options::{db, int};
 use crate::command::row::Context;
 use crate::command::types::streams::stream_id;
-use crate::report::{Form, Report};
+use crate::report::{Form, FullReport};
 use crate::resp::{Args, Error, Reply};
 use crate::state::{Awaited, Need, Notice, PROCESS_SECRET, Role, Server, User, Waiter};
 use std::sync::Arc;
@@ -24,12 +24,17 @@ pub(crate) fn stats(
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
     let form = Form::parse(args, 2)?;
-    let report = Report::of(cx.server, &form);
+    let mut report = FullReport::of(cx.server, &form);
+    if let Some(transactions) = &mut report.transactions {
+        transactions
+            .worth_a_rule
+            .retain(|it| cx.session.user.permissions.have_key(it.prefix.as_bytes()));
+    }
     match cx.server.role {
-        Role::Node => form.write(&report, reply),
+        Role::Node => form.write_sections(&report, reply),
         // A coordinator merges the reports of its nodes, which are JSON, with its own before it applies the requested
         // format.
-        Role::Coordinator => Form::JSON.write(&report, reply),
+        Role::Coordinator => Form::JSON.write_sections(&report, reply),
     }
     Ok(())
 }
@@ -322,6 +327,8 @@ pub(crate) fn cluster(
         (Overview::of(cluster), cluster.lost_keys(), cluster.is_draining());
     let text = serde_json::to_string(&Description {
         feature_level,
+        atomicity: cx.server.atomicity().name().to_owned(),
+        colocate: cx.server.metadata.current().rules().to_owned(),
         overview,
         warnings,
         lost_keys,

@@ -48,7 +48,10 @@ fn edit_of(server: &Server, changes: &[(&Param, &str)]) -> Option<Edit> {
             && value.is_empty()
             && !server.metadata.current().settings.contains_key(param.name)
     };
-    let values = stored.clone().map(|(param, value)| (param.name.to_owned(), (*value).to_owned()));
+    let values = stored.clone().map(|(param, value)| {
+        let normal = param.is_uniform().then(|| param.normalize(value).ok()).flatten();
+        (param.name.to_owned(), normal.unwrap_or_else(|| (*value).to_owned()))
+    });
     (!stored.clone().all(ends_saving)).then(|| Edit::Set(values.collect()))
 }
 

@@ -12,7 +12,7 @@ use crate::command::{Combine, Merge};
 use crate::coordinator::backend::libraries::Change;
 use crate::coordinator::backend::reply::{NodeReply, encode_error, is_busy, text};
 use crate::dump;
-use crate::report::{Form, NodeAnswer, Report};
+use crate::report::{Form, FullReport, NodeAnswer, Report};
 use crate::resp::{Args, ArgsBuf, Error, Output, Proto, Reply};
 use bytes::{Bytes, BytesMut};
 
@@ -234,7 +234,8 @@ fn report(
     proto: Proto,
     out: &mut BytesMut,
 ) -> Option<()> {
-    let read = |reply: &[u8]| serde_json::from_slice::<Report>(text(reply)?).ok();
+    let read = |reply: &[u8]| serde_json::from_slice::<FullReport>(text(reply)?).ok();
+    let FullReport { report: own, mut transactions } = read(own)?;
     let answer = |addr: &String| {
         let index = addrs.iter().position(|asked| asked == addr)?;
         replies.get(index)?.as_ref().ok()
@@ -244,12 +245,19 @@ fn report(
         let unknown = |reply: &Bytes| reply.starts_with(b"-ERR unknown");
         let up = answer
             .is_some_and(|reply| reply.first() != Some(&b'-') || unknown(reply) || is_busy(reply));
-        let report = answer.and_then(|reply| read(reply));
+        let full = answer.and_then(|reply| read(reply));
+        if let Some(sum) = &mut transactions
+            && let Some(FullReport { transactions: Some(its), .. }) = &full
+        {
+            sum.add_node(addr, its);
+        }
+        let report = full.map(|full| full.report);
         NodeAnswer { addr: addr.clone(), up, down_s: *down_s, problem: problem.clone(), report }
     };
     let nodes = all.iter().map(node).collect();
     let mut output = Output::default();
-    form.write(&Report::of_cluster(read(own)?, nodes), &mut Reply::new(&mut output, proto));
+    let full = FullReport { report: Report::of_cluster(own, nodes), transactions };
+    form.write_sections(&full, &mut Reply::new(&mut output, proto));
     out.extend_from_slice(&output.take());
     Some(())
 }

@@ -17,10 +17,14 @@ use crate::coordinator::link::parts::{Inbox, Line};
 use crate::coordinator::plan::{Part, Stop};
 use crate::resp::{Args, Error, Proto};
 use crate::server::sleep;
+use crate::slot::Rules;
+use crate::state::colocation;
 use crate::state::ledger::{ABORTED, CONFLICT, Slots};
+use crate::stats::CommonPrefix;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 /// After this many conflicts, a transaction locks whole nodes.
@@ -109,6 +113,9 @@ pub(crate) struct Txn {
     conflicts: u32,
     /// How long it has waited for tables.
     waited: Duration,
+    /// The generation of the rules by which this attempt computes slots.
+    rules: u64,
+    prefix: CommonPrefix,
 }
 
 impl Txn {
@@ -128,6 +135,8 @@ impl Txn {
             wanted: Slots::NONE,
             conflicts: 0,
             waited: Duration::ZERO,
+            rules: Rules::generation(),
+            prefix: router.server().transactions.sample(),
         }
     }
 
@@ -137,6 +146,7 @@ impl Txn {
         mut attempt: impl AsyncFnMut(&mut Txn) -> Result<T, Halt>,
     ) -> Result<T, Error> {
         loop {
+            self.rules = Rules::generation();
             let attempted = async {
                 if self.conflicts > 0 {
                     self.lock_in_order().await?;
@@ -148,18 +158,33 @@ impl Txn {
                 Err(halt) => halt,
             };
             self.end(b"END");
-            match halt {
-                Halt::Fail(error)
-                    if error == Error::OOM && self.repeats_if_full && !self.is_full =>
-                {
-                    self.is_full = true;
-                }
-                Halt::Fail(error) => return Err(error),
-                Halt::Conflict => self.conflicts += 1,
-                Halt::Again => self.await_table().await?,
-                Halt::Unlinked(node) => self.identify_link(node).await?,
+            if let Err(error) = self.recover(halt).await {
+                self.router.server().transactions.failed.fetch_add(1, Relaxed);
+                return Err(error);
             }
         }
+    }
+
+    /// Prepares for another attempt, if one can help.
+    async fn recover(&mut self, halt: Halt) -> Result<(), Error> {
+        match halt {
+            Halt::Fail(error) if error == Error::OOM && self.repeats_if_full && !self.is_full => {
+                self.is_full = true;
+            }
+            Halt::Fail(error) => return Err(error),
+            Halt::Conflict => {
+                self.conflicts += 1;
+                self.router.server().transactions.conflicts.fetch_add(1, Relaxed);
+            }
+            Halt::Again => self.await_table().await?,
+            Halt::Unlinked(node) => self.identify_link(node).await?,
+        }
+        Ok(())
+    }
+
+    /// Notes the keys of a command for the statistics.
+    pub(crate) fn note_keys(&mut self, found: Found, args: Args<'_>) {
+        self.prefix.add(found.row.keys.positions(args).map(|at| args.at(at)));
     }
 
     async fn await_table(&mut self) -> Result<(), Error> {
@@ -306,6 +331,7 @@ impl Txn {
         when: When,
     ) -> Result<(usize, usize), Halt> {
         let found = lookup(args)?;
+        self.note_keys(found, args);
         let node = self.owner(found.row.keys.first(args).map_or(0, slot_of))?;
         self.lock(slots_of(found, args)).await?;
         let mut part = Part::whole(0, mode.db, args);
@@ -328,6 +354,11 @@ impl Txn {
 
     /// Waits until it holds all its locks, and the nodes have promised to commit its writes.
     pub(crate) async fn prepare(&mut self) -> Result<(), Halt> {
+        let has_other_rules =
+            self.rules != Rules::generation() || colocation::halted_ms().is_some();
+        if has_other_rules && !self.is_prepared {
+            return Err(Halt::Again);
+        }
         if self.writes && !std::mem::replace(&mut self.is_prepared, true) {
             let parties = self.participants.iter().flat_map(|one| one.line.party.encode());
             let parties: Vec<u8> = parties.collect();
@@ -349,6 +380,12 @@ impl Txn {
         self.tell_all(&[b"COMMIT", bytes_max.to_string().as_bytes()], true);
         self.is_committing = true;
         let replies = self.inbox.replies().await;
+        if replies.is_ok() {
+            let server = self.router.server();
+            server
+                .transactions
+                .note_commit(&self.prefix, || server.config.text(Id::StatsSeparator));
+        }
         let is_open = replies.is_err() && self.writes;
         self.end(if is_open { b"SEAL" } else { b"END" });
         if is_open {

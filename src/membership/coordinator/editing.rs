@@ -4,6 +4,7 @@
 use super::Driver;
 use crate::cluster::metadata::{Edit, EditId, Edited, LEVEL, Metadata};
 use crate::cluster::{Grant, Heartbeat, NodeId, TICK_MS, now_ms};
+use crate::membership::metadata::ballot::{self, Step};
 use crate::membership::metadata::edits::edited;
 use crate::membership::metadata::replica::{EDIT_MS, Taken};
 use crate::membership::metadata::roll::Spread;
@@ -23,7 +24,12 @@ pub(super) struct Editor {
     /// Edits with their senders and times of arrival.
     queue: VecDeque<(NodeId, EditId, Edit, u64)>,
     current: Option<Current>,
+    /// The last edit that members have voted against, with the error. A repetition must not succeed.
+    outvoted: Option<(EditId, String)>,
 }
+
+/// See [`edited`].
+type Made = Result<Option<Metadata>, String>;
 
 /// The edit that is being made.
 struct Current {
@@ -107,8 +113,8 @@ impl<N: Connections> Driver<N> {
         }
         (level < LEVEL && self.blockers().is_empty()).then(|| {
             format!(
-                "all members support feature level {LEVEL}, which users and stored settings need: raise it by `larder \
-                 cluster upgrade`. Earlier releases are refused from then on"
+                "all members support feature level {LEVEL}, which users, stored settings and transactions across nodes \
+                 need: raise it by `larder cluster upgrade`. Earlier releases are refused from then on"
             )
         })
     }
@@ -187,6 +193,10 @@ impl<N: Connections> Driver<N> {
         let (editor, leader) = (&mut decides.editor, decides.leader);
         // Their senders have given up.
         editor.queue.retain(|(.., at_ms)| now < at_ms + EDIT_MS);
+        if editor.queue.is_empty() && editor.current.is_none() && editor.metadata.proposal.is_some()
+        {
+            editor.queue.push_back((self.cluster.id, EditId::default(), Edit::Propose(None), now));
+        }
         let is_restore = matches!(editor.queue.front()?.2, Edit::Restore(_));
         let can_store =
             (decides.is_alone || leader.is_some()) && decides.authority.refused().is_none();
@@ -194,16 +204,8 @@ impl<N: Connections> Driver<N> {
         if editor.current.is_some() || !can_store || is_early || self.promotion.is_some() {
             return None;
         }
-        let (member, id, edit, _) = editor.queue.pop_front()?;
+        let (member, id, next) = self.take_edit(now)?;
         let current = &self.decides.as_ref()?.editor.metadata;
-        let is_made = current
-            .receipts
-            .iter()
-            .any(|it| it.id.sender == id.sender && it.id.number >= id.number);
-        let next = match is_made {
-            true => Ok(None),
-            false => edited(current, (id, edit), &self.roll, &self.blockers()),
-        };
         let next = match next {
             Ok(next) => next,
             Err(error) => {
@@ -214,7 +216,7 @@ impl<N: Connections> Driver<N> {
         if is_restore && next.is_some() {
             tracing::warn!(%member, "--data-dir lacks users or settings that a member has: restoring them from its copy");
         }
-        let is_strict = next.as_ref().unwrap_or(current).stamp.is_leased;
+        let is_strict = next.as_ref().unwrap_or(current).users.is_some();
         match (&next, leader.zip(self.group.as_ref())) {
             (None, _) => {}
             (Some(next), Some((leader, group))) => {
@@ -232,6 +234,44 @@ impl<N: Connections> Driver<N> {
         Some(())
     }
 
+    /// Takes the first edit of the queue, or a step that must precede it. Returns `None` while members vote.
+    fn take_edit(&mut self, now: u64) -> Option<(NodeId, EditId, Made)> {
+        let blockers = self.blockers();
+        let editor = &mut self.decides.as_mut()?.editor;
+        let ((member, id, edit, _), current) = (editor.queue.front()?.clone(), &editor.metadata);
+        let is_made = current
+            .receipts
+            .iter()
+            .any(|it| it.id.sender == id.sender && it.id.number >= id.number);
+        let mut next = match &editor.outvoted {
+            Some((its, error)) if *its == id => Err(error.clone()),
+            _ if is_made => Ok(None),
+            _ => edited(current, (id, edit), &self.roll, &blockers),
+        };
+        if id != EditId::default()
+            && let Ok(Some(wanted)) = &next
+        {
+            let age_ms = now.saturating_sub(editor.since_ms);
+            match ballot::step((current, age_ms), wanted.rules(), &self.roll, self.follower.table())
+            {
+                Step::Make => {}
+                Step::Wait => return None,
+                Step::Propose(proposal) => {
+                    let own = EditId::default();
+                    let next =
+                        edited(current, (own, Edit::Propose(proposal)), &self.roll, &blockers);
+                    return Some((self.cluster.id, own, next));
+                }
+                Step::Refuse(error) => {
+                    editor.outvoted = Some((id, error.clone()));
+                    next = Err(error);
+                }
+            }
+        }
+        editor.queue.pop_front();
+        Some((member, id, next))
+    }
+
     /// Handles the result of storing the current edit.
     pub(super) fn edit_stored(&mut self, outcome: Result<(), String>) {
         let Some(decides) = &mut self.decides else { return };
@@ -239,6 +279,10 @@ impl<N: Connections> Driver<N> {
         let Some(mut current) = editor.current.take() else { return };
         if let Err(error) = outcome {
             let text = format!("ERR the authority cannot store the change: {error}");
+            if current.id == EditId::default() {
+                // The authority's own steps are repeated, but not at once.
+                editor.from_ms = editor.from_ms.max(now_ms() + TICK_MS);
+            }
             return self.answer_edit(current.member, current.id, Err(text));
         }
         if let Some(next) = current.next.take() {

@@ -62,6 +62,15 @@ pub(crate) fn edited(
                 next.settings.insert(name, Setting { value, version });
             }
         }
+        Edit::Flag(name, _) if current.settings.get(&name).is_some_and(|it| it.version > 0) => {
+            return Err(format!(
+                "ERR CONFIG SET has stored another value, until LARDER UNSET {name}"
+            ));
+        }
+        Edit::Flag(name, value) => {
+            next.settings.insert(name, Setting { value, version: 0 });
+        }
+        Edit::Propose(proposal) => next.proposal = proposal,
         Edit::Unset(names) => {
             removed = names.iter().filter_map(|name| next.settings.remove(name)).count() as u64;
         }
@@ -70,6 +79,13 @@ pub(crate) fn edited(
         next.stamp.lineage = fastrand::u64(1..);
     }
     next.stamp.version = version;
+    if next.rules() != current.rules() {
+        // A coordinator that was cut off for too long to be asked must not subscribe by the old rules.
+        (next.proposal, next.stamp.is_leased) = (None, true);
+    }
+    if id == EditId::default() {
+        return Ok(Some(next));
+    }
     next.receipts.retain(|receipt| receipt.id.sender != id.sender);
     next.receipts.insert(0, Receipt { id, removed });
     next.receipts.truncate(RECEIPTS_MAX);

@@ -1,7 +1,7 @@
 //! A member's side: applies the metadata that grants bring, keeps a copy, and sends the edits of its clients.
 
 use crate::acl::{Change, DEFAULT, parse_line};
-use crate::cluster::metadata::{Edit, EditId, Edited, LEVEL, Metadata, Stamp};
+use crate::cluster::metadata::{Edit, EditId, Edited, LEVEL, Metadata, Setting, Stamp};
 use crate::cluster::{Grant, LEASE_MS, Table};
 use crate::command::{adopt_setting, is_own_parameter};
 use crate::config::{ACLFILE, Id, PARAMS, Param, SNAPSHOT_DIR};
@@ -11,7 +11,7 @@ use crate::membership::settings::{Kind, Settings};
 use crate::membership::tasks::spawn_blocking;
 use crate::membership::wire::{Holding, Offer};
 use crate::server::{Role, Server};
-use crate::state::Submitted;
+use crate::state::{Submitted, colocation};
 use anyhow::{Context, Result, anyhow};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -83,6 +83,10 @@ impl Replica {
         let mut metadata = data.map(DataDir::metadata).transpose()?.unwrap_or_default();
         if settings.kind == Kind::Authority && table.epoch == 0 && metadata.stamp.level == 0 {
             metadata.stamp.level = LEVEL;
+            for (name, value) in server.metadata.flags.lock().iter().cloned() {
+                metadata.settings.insert(name, Setting { value, version: 0 });
+                metadata.stamp.seed = Some(fastrand::u32(..));
+            }
             data.map(|data| data.write_metadata(&metadata)).transpose()?;
         }
         server.metadata.is_transient.store(settings.is_new_cluster && data.is_none(), Relaxed);
@@ -95,7 +99,9 @@ impl Replica {
     /// Returns what heartbeats say.
     pub(crate) fn holding(&self) -> Holding {
         let can_save = !self.server.config.text_of(SNAPSHOT_DIR).is_empty();
-        Holding { supports: LEVEL, stamp: self.server.metadata.current().stamp, can_save }
+        let current = self.server.metadata.current();
+        let vote = current.proposal.as_ref().and_then(colocation::vote);
+        Holding { supports: LEVEL, stamp: current.stamp, can_save, vote }
     }
 
     /// Handles the metadata of a grant, before anything else of it.
@@ -132,6 +138,16 @@ impl Replica {
             }
         }
         let shared = &self.server.metadata;
+        if (is_new || !shared.was_granted())
+            && let Err(error) = colocation::follow(&shared.current())
+        {
+            tracing::error!(
+                error,
+                "stopping, as the cluster's rules of colocate cannot be applied"
+            );
+            self.server.fail();
+            return Taken::Refused;
+        }
         if !self.is_compared && shared.current().users.is_some() {
             (self.is_compared, self.is_seeded) = (true, true);
             self.compare_users();

@@ -1,8 +1,9 @@
 //! Which metadata each process has, according to its heartbeats. Every coordinator keeps this, as it may be the next
 //! leader.
 
+use crate::cluster::colocation::Vote;
 use crate::cluster::metadata::{LEVEL, Stamp};
-use crate::cluster::{FORGET_MS, Heartbeat, LEASE_MS, MARGIN_MS, NodeId, Role};
+use crate::cluster::{FORGET_MS, Heartbeat, LEASE_MS, MARGIN_MS, NodeId, Role, Table};
 use crate::membership::wire::Holding;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -80,6 +81,26 @@ impl Roll {
             }
         }
         spread
+    }
+
+    /// Returns the addresses of all that may serve or have keys, with their votes on the proposal in some metadata.
+    pub(crate) fn votes(&self, stamp: Stamp, table: &Table) -> Vec<(String, Option<Vote>)> {
+        let (mut votes, mut asked) = (Vec::new(), BTreeSet::new());
+        for (&(id, _), one) in &self.0 {
+            let has_keys = one.role == Role::Node && table.member(id).is_some();
+            // A node outside the table gets no slots without the newest metadata.
+            let is_idle = one.role == Role::Node && !has_keys && one.holding.stamp != stamp;
+            if one.may_serve() && !is_idle && one.holding.supports >= stamp.level {
+                votes.push((
+                    one.address.clone(),
+                    one.holding.vote.filter(|_| one.holding.stamp == stamp),
+                ));
+                asked.insert(id);
+            }
+        }
+        let absent = table.members.values().filter(|node| !asked.contains(&node.id));
+        votes.extend(absent.map(|node| (node.address.clone(), None)));
+        votes
     }
 
     /// Returns the addresses of processes that do not support a feature level, and may be running.

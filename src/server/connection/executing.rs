@@ -91,7 +91,8 @@ impl<S: Service> Connection<S> {
         let began = progress.end;
         let is_seen = !server.monitors.is_empty() || self.session.client.is_tracking();
         let mut is_held = server.pause.is_known();
-        let is_in_doubt = metadata::is_in_doubt(server, &self.session);
+        let is_in_doubt = metadata::is_in_doubt(server, &self.session)
+            || crate::state::colocation::halted_ms().is_some();
         let mut is_exact = server.wants_exact_times();
         let mut requests = batch.iter().enumerate();
         while let Some((number, request)) = requests.next() {
@@ -132,7 +133,7 @@ impl<S: Service> Connection<S> {
                 pending: &mut self.pending,
             };
             let outcome = match request.found {
-                Some(found) if is_in_doubt && !call.session.is_internal() => dispatch_in_doubt(
+                Some(found) if is_in_doubt => dispatch_in_doubt(
                     &worker.service,
                     held,
                     &mut call,

@@ -29,6 +29,7 @@ async fn send(
     when: When,
 ) -> Result<Origin, Halt> {
     let epoch = txn.router.routes().table().epoch();
+    txn.note_keys(found, args);
     txn.lock(slots_of(found, args)).await?;
     if epoch != txn.router.routes().table().epoch() {
         return Err(Halt::Again);

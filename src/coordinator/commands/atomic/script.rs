@@ -40,6 +40,7 @@ pub(super) async fn run_with(
     mode: Mode<'_>,
 ) -> Result<Origin, Halt> {
     let (server, others_need_room) = (txn.router.server().clone(), txn.needs_room);
+    txn.note_keys(found, args);
     txn.lock(slots_of(found, args)).await?;
     if found.row.run.runs == Some(Runs::Function) {
         Box::pin(update_libraries(txn, request, mode)).await?;

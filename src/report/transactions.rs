@@ -1,0 +1,54 @@
+//! The section about transactions across nodes, which only members of a cluster have.
+
+use super::Report;
+use serde::{Deserialize, Serialize};
+
+/// A report with the sections for which the public type has no field.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct FullReport {
+    #[serde(flatten)]
+    pub(crate) report: Report,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) transactions: Option<Transactions>,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Transactions {
+    /// The settings in force.
+    pub(crate) atomicity: String,
+    pub(crate) colocate: String,
+    /// Counted by each coordinator for its own clients.
+    pub(crate) committed: u64,
+    pub(crate) failed: u64,
+    pub(crate) conflicts: u64,
+    /// Of a node, or of all nodes of a coordinator.
+    pub(crate) parts_locked: u64,
+    pub(crate) parts_in_doubt: u64,
+    pub(crate) worth_a_rule: Vec<Candidate>,
+    pub(crate) parts: Vec<Parts>,
+}
+
+/// A prefix of all keys of many transactions.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Candidate {
+    pub(crate) prefix: String,
+    pub(crate) transactions: u64,
+}
+
+/// The parts of transactions at a node.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Parts {
+    pub(crate) node: String,
+    pub(crate) locked: u64,
+    pub(crate) in_doubt: u64,
+}
+
+impl Transactions {
+    pub(crate) fn add_node(&mut self, addr: &str, its: &Transactions) {
+        let (locked, in_doubt) = (its.parts_locked, its.parts_in_doubt);
+        self.parts_locked = self.parts_locked.saturating_add(locked);
+        self.parts_in_doubt = self.parts_in_doubt.saturating_add(in_doubt);
+        self.parts.push(Parts { node: addr.to_owned(), locked, in_doubt });
+    }
+}

@@ -1,0 +1,56 @@
+//! The flags for parameters that all members must agree on. They take effect through the metadata of the cluster.
+
+use crate::cluster::metadata::Edit;
+use crate::config::{Misuse, PARAMS};
+use crate::server::{Role, Server};
+use anyhow::{Result, bail};
+use clap::ArgMatches;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::sleep;
+
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// Other members may be starting, too.
+const ATTEMPTS_MAX: u32 = 5;
+
+/// Reads the flags for a server that does not listen yet.
+pub(super) fn read(server: &Server, matches: &ArgMatches) -> Result<()> {
+    for param in PARAMS.iter().filter(|param| param.is_uniform()) {
+        let name = param.name;
+        let Some(given) = matches.get_many::<String>(name) else { continue };
+        let value = param.normalize(&given.cloned().collect::<Vec<_>>().join(" "));
+        let value = value.map_err(|reason| Misuse(format!("--{name}: {reason}")))?;
+        if server.role == Role::Node {
+            tracing::warn!("a node ignores --{name}: give it to a coordinator of its cluster");
+        } else if server.cluster_handle().is_some() {
+            server.metadata.flags.lock().push((name.to_owned(), value));
+        } else if value != server.value_in_force(param) {
+            bail!(Misuse(format!(
+                "--{name} {value} needs a cluster: in a fixed list, only hash tags keep keys together"
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// Asks an existing cluster to adopt the flags, once it can.
+pub(super) async fn submit(server: Arc<Server>) {
+    let Some(cluster) = server.cluster_handle() else { return };
+    let (metadata, flags) = (&server.metadata, server.metadata.flags.lock().clone());
+    for (name, value) in flags {
+        while !metadata.was_granted() || metadata.level() == 0 || cluster.view().table.is_parked() {
+            sleep(CHECK_INTERVAL).await;
+        }
+        if metadata.current().settings.get(&name).is_some_and(|stored| stored.value == value) {
+            continue;
+        }
+        for attempt in 1..=ATTEMPTS_MAX {
+            let edit = Edit::Flag(name.clone(), value.clone());
+            let Ok(Err(error)) = metadata.submit(edit).await else { break };
+            if attempt == ATTEMPTS_MAX || error.starts_with("ERR") {
+                tracing::warn!(error, "--{name} has no effect: the cluster keeps its value");
+                break;
+            }
+        }
+    }
+}

@@ -1,0 +1,20 @@
+//! What a ledger holds at the moment.
+
+use super::{Ledger, Part};
+use std::collections::HashSet;
+
+impl Ledger {
+    /// Returns the transactions that may still write here.
+    pub(crate) fn unapplied(&self) -> HashSet<u64> {
+        self.state.lock().select(|part| !part.is_applied).into_iter().collect()
+    }
+
+    /// Returns how many parts hold locks, and how many of those have lost their coordinator.
+    pub(crate) fn census(&self) -> (u64, u64) {
+        let state = self.state.lock();
+        let holds = |part: &&Part| part.locked_ms.is_some() && !part.is_applied;
+        let locked = state.parts.values().filter(holds);
+        let in_doubt = locked.clone().filter(|part| part.sealed_ms.is_some()).count();
+        (locked.count() as u64, in_doubt as u64)
+    }
+}
