@@ -183,7 +183,7 @@ const OWN: &[Param] = &[
     run_time(Id::PipelineMax, "pipeline-max", Kind::Number { min: 1, max: 1_000_000 }, "1024", Scope::Coordinator,
         "Requests of one client that may be in flight at nodes\nFurther requests of that client stay unread meanwhile."),
     run_time(Id::GatherMax, "gather-max", Kind::Size { min: 1 << 10, max: 1 << 30 }, "64mb", Scope::Coordinator,
-        "Largest size of the values that one command gathers from several nodes\nFor SINTER, SUNION, SDIFF, ZINTER, ZUNION, ZDIFF and similar commands, and PFCOUNT: the coordinator fetches the values and computes the reply. A command that needs more gets an error. Keys in one slot (with a {tag}) need no gathering."),
+        "Largest size of the values that one command gathers from several nodes\nFor SINTER, ZUNIONSTORE, BITOP, PFCOUNT, SORT and similar commands: the coordinator fetches the values and computes the result. A command that needs more gets an error. Keys in one slot (with a {tag}) need no gathering."),
     run_time(Id::ForgetNodeAfter, "forget-node-after", Kind::Number { min: 0, max: 31_536_000 }, "900", Scope::Coordinator,
         "How many seconds to show a lost node as down\nIts slots move to other nodes in any case. It is forgotten earlier when it comes back, when another node takes its address, or when it was shut down. The authority's value counts for the whole cluster."),
     run_time(Id::DrainTimeout, "drain-timeout", Kind::Number { min: 0, max: 86_400 }, "0", Scope::Node,

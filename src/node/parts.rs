@@ -136,7 +136,7 @@ impl Node {
                 let parties = args.at(2).chunks(Party::BYTES).map(Party::decode);
                 let mut others: Vec<_> = parties.collect::<Option<_>>().ok_or(Error::SYNTAX)?;
                 others.retain(|party| party.node != cluster.id);
-                ledger.work(id, |work| match args.is(3, "1") {
+                ledger.work(id, |work| match args.is(3, "1") || apply::receives_value(work) {
                     true => apply::make_room(server, &self.store, work, call.now),
                     false => Ok(()),
                 })?;

@@ -4,6 +4,7 @@ mod anomalies;
 mod blocked;
 mod changes;
 mod colocation;
+mod commands;
 mod exec;
 mod exec;
 mod histories;

@@ -3,7 +3,7 @@
 use super::{Cx, Role, Value, bulk, cases};
 use crate::util::introduce;
 
-cases!(run_private: stats, stats_settings, epoch, links, imports, parts_of_transactions, of_members, copies_of_keys; node: keys_that_are_awaited);
+cases!(run_private: stats, stats_settings, epoch, links, imports, parts_of_transactions, parcels, of_members, copies_of_keys; node: keys_that_are_awaited);
 
 fn stats(cx: &mut Cx) {
     cx.ok("SET user:1 value");
@@ -30,6 +30,25 @@ fn stats(cx: &mut Cx) {
          curve, hot-keys, big-keys, nodes, transactions)",
     );
     cx.int("DEL user:1", 1);
+}
+
+fn parcels(cx: &mut Cx) {
+    cx.nil("LARDER FETCH a 1000 VALUE");
+    cx.int("RPUSH a x y", 2);
+    for (what, want) in
+        [("9 RIGHT", bulk("y")), ("9 STRING", Value::Null), ("1 VALUE", Value::Null)]
+    {
+        let got = cx.get(&format!("LARDER FETCH a {what}"));
+        cx.check(got.items()[0].text() == "list" && got.items()[2] == want, what, &got);
+    }
+    let fetched = cx.get("LARDER FETCH a 1000 VALUE");
+    let Value::Bulk(parcel) = &fetched.items()[2] else { panic!("no parcel") };
+    let parcel: String = parcel.iter().map(|byte| format!("\\x{byte:02x}")).collect();
+    cx.ok(&format!("LARDER PUT b \"{parcel}\""));
+    cx.errors("ERR Bad data format", &["LARDER PUT b x", &format!("LARDER PUT b \"{parcel}9\"")]);
+    cx.error("LARDER FETCH a 9 FIELD", "ERR syntax error");
+    cx.int("LLEN b", 2);
+    cx.int("DEL a b", 2);
 }
 
 /// `cluster::atomic` tests it between members.

@@ -103,6 +103,8 @@ pub(crate) struct Txn {
     /// After such a refusal it is repeated with `is_full`, so that a script gets the error and can handle it.
     pub(crate) repeats_if_full: bool,
     pub(crate) is_full: bool,
+    /// The current command comes from a script.
+    pub(crate) in_script: bool,
     inbox: Rc<Inbox>,
     participants: Vec<Participant>,
     writes: bool,
@@ -127,6 +129,7 @@ impl Txn {
             needs_room: true,
             repeats_if_full: false,
             is_full: false,
+            in_script: false,
             inbox: Inbox::new(),
             participants: Vec::new(),
             writes: false,

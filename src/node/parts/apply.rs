@@ -53,6 +53,11 @@ fn lock<'a>(store: &'a Store, work: &Work, now: u64) -> Keyspace<'a> {
     store.lock_keys(0, now, keys.chain(work.originals.keys().map(|(_, key)| &key[..])))
 }
 
+/// Returns whether a whole value comes from another node. That needs room even for RENAME, which on one node does not.
+pub(super) fn receives_value(work: &Work) -> bool {
+    work.steps.iter().filter_map(request).any(|(found, _)| found.full_name == "larder|put")
+}
+
 /// Admits the writes of a part, or refuses all of them.
 pub(super) fn make_room(
     server: &Server,

@@ -58,7 +58,10 @@ pub(super) async fn run_with(
         loop {
             match thread.next().await? {
                 Event::Call(call, proto) => {
-                    thread.answer(calls.execute(txn, call.args(), proto).await?);
+                    txn.in_script = true;
+                    let reply = calls.execute(txn, call.args(), proto).await;
+                    txn.in_script = false;
+                    thread.answer(reply?);
                 }
                 Event::End(result) => return Ok::<_, Halt>(result),
             }

@@ -57,7 +57,7 @@ pub(super) async fn sort(
     let stores = found.row.keys.positions(args).count() > 1;
     // The order of a set must not show in what is stored, or in a script.
     let needs_order = is_unsorted
-        && stores
+        && (stores || nodes.txn.in_script)
         && nodes.fetch_one((key, "TYPE", None), 0).await?.is_some_and(|key| key.is(Kind::Set));
     // Even on the same node, drafts are visible only to commands that name their keys.
     let has_patterns = by.iter().chain(&get).any(|pattern| pattern.contains(&b'*'));
