@@ -85,7 +85,7 @@ fn a_wait_that_ends_takes_no_element() {
         conn.cmd(&format!("DEL {a}"));
     }
     let (mut blocked, _) = block(&up, &format!("BLPOP {a} 0"));
-    assert_eq!(conn.cmd("ACL SETUSER default -blpop").text(), "OK");
+    assert_eq!(conn.cmd("ACL SETUSER default nopass -blpop").text(), "OK");
     conn.cmd(&list.0);
     assert!(flat(&blocked.read()).starts_with("NOPERM"));
     assert_eq!(flat(&conn.cmd(&list.1)), "x y z");
