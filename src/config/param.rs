@@ -193,6 +193,12 @@ impl Param {
         matches!(self.scope, Scope::Node | Scope::Shared)
     }
 
+    /// Returns whether CONFIG GET at a coordinator shows the value of the nodes. Most scripts run there.
+    pub(crate) fn is_read_from_nodes(&self) -> bool {
+        let of_scripts = [Id::BusyReplyThreshold as usize, Id::ScriptMemoryMax as usize];
+        self.scope == Scope::Node || of_scripts.contains(&self.index)
+    }
+
     /// Returns whether its value must not be logged.
     pub fn is_secret(&self) -> bool {
         matches!(self.kind, Kind::Secret) || SECRETS.contains(&self.name)

@@ -15,7 +15,7 @@ pub(super) use walk::cursor;
 
 use crate::cluster::{SlotTable, slot_of};
 use crate::command::{Apart, Found, GlobPattern, KeyRange, Merge, Route, flag, slowlog_wanted};
-use crate::config::{self, PARAMS, Param, Scope};
+use crate::config::{self, PARAMS, Param};
 use crate::report::Form;
 use crate::resp::{Args, ArgsBuf, Error, Output, encode};
 use bytes::Bytes;
@@ -349,7 +349,7 @@ pub(super) fn local_and_nodes(
             Planned::Parts(parts.collect(), Join::Report { own: Bytes::new(), form, addrs, all })
         }
         Merge::ConfigGet => {
-            let of_nodes = PARAMS.iter().filter(|param| param.scope == Scope::Node);
+            let of_nodes = PARAMS.iter().filter(|param| param.is_read_from_nodes());
             let names: Vec<&str> = of_nodes.flat_map(Param::names).chain(["nodes-down"]).collect();
             let (mut is_asked, mut shows_down) = (false, false);
             for pattern in args.from(2) {

@@ -32,7 +32,7 @@ const IN_DOUBT: Error = Error::new(
 );
 const TOO_LONG: Error = Error::new(
     "BUSY a script or transaction across nodes has locked these keys for longer than busy-reply-threshold. SCRIPT KILL \
-     at its coordinator ends a script.",
+     or FUNCTION KILL ends a script.",
 );
 
 /// A link with more sealed transactions is closed, which seals all.

@@ -53,14 +53,17 @@ fn without_addresses(reply: &[u8]) -> Vec<u8> {
 }
 
 fn replay(server: &Server, in_exec: bool) {
-    let (before, cases) = read_file();
+    let (mut before, cases) = read_file();
+    if in_exec {
+        // The random numbers must be seeded where the script runs.
+        before = [vec!["MULTI".to_owned()], before, vec!["EXEC".to_owned()]].concat();
+    }
     let (mut count, mut differences) = (0, String::new());
     for (at, mut conn) in [server.conn(), server.conn3()].into_iter().enumerate() {
         for Case { script, replies } in &cases {
             let Some(want) = &replies[at] else { continue };
-            for line in &before {
-                conn.cmd(line);
-            }
+            conn.send_raw(format!("{}\r\n", before.join("\r\n")).as_bytes());
+            before.iter().for_each(|_| drop(conn.read()));
             let eval: &[&[u8]] = &[b"EVAL", script.as_bytes(), b"1", b"{t}k"];
             let got = without_addresses(&if in_exec {
                 conn.cmd("MULTI");

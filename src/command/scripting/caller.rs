@@ -1,13 +1,14 @@
 //! Executes the commands that a script calls. The shards that they use stay locked until the script ends.
 
 use super::attempt::{Attempt, Obstacle, UNDONE};
+use super::rules::{self, ARITY, KILLED, UNKNOWN};
 use crate::cluster::{Fence, SLOTS, slot_of};
 use crate::command::index::Index;
 use crate::command::room::make_room;
 use crate::command::row::{Command, Context};
 use crate::config::Id;
 use crate::resp::{Args, Error, Output, Proto, Reply};
-use crate::script::{Details, Flags, Host};
+use crate::script::{Flags, Host};
 use crate::spec::{Spec, flag};
 use crate::state::{Atomicity, Trial};
 use crate::stats::{Timestamp, WorkerStats};
@@ -15,16 +16,8 @@ use crate::store::PrefetchStage;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-const ARITY: Error = Error::new("ERR Wrong number of args calling Redis command from script");
-const UNKNOWN: Error = Error::new("ERR Unknown Redis command called from script");
-pub(crate) const NOT_ALLOWED: Error =
-    Error::new("ERR This Redis command is not allowed from script");
-const KILLED: Error = Error::new("ERR Script killed by user with SCRIPT KILL...");
-const READ_ONLY: Error = Error::new("ERR Write commands are not allowed from read-only scripts.");
-const WRITES: Error =
-    Error::new("ERR Can not execute a script with write flag using *_ro command.");
 const NO_CLUSTER: Error =
     Error::new("ERR Can not run script on cluster, 'no-cluster' flag is set.");
 const NOT_LOCAL: Error =
@@ -35,12 +28,6 @@ const SEVERAL_SLOTS: Error =
 /// Milliseconds after which the attendant replies to coordinators while a script runs, and again each time. Otherwise,
 /// they would consider the node down.
 const LINKS_MS: u64 = 50;
-
-/// Returns what a script gets for a command that its user may not run.
-#[cold]
-fn acl_failure(error: Error) -> Error {
-    Error::from(format!("ERR ACL failure in script:{}", &error.text()[error.code().len()..]))
-}
 
 /// Shows a request that runs a script to monitors, before the commands that the script calls.
 pub(crate) fn show_first(cx: &Context<'_, '_>, spec: &Spec, args: Args<'_>) {
@@ -96,7 +83,6 @@ impl<'c, 'a, 's> ScriptHost<'c, 'a, 's> {
         function: Option<&'c str>,
         flags: Flags,
     ) -> Result<Self, Error> {
-        let read_only = spec.has(flag::READONLY);
         let fences = cx.server.member().and_then(|cluster| cluster.fences.as_ref());
         let fence = fences.map(|fences| fences.current());
         // A coordinator leaves EXEC with scripts to a node that has all slots.
@@ -105,20 +91,17 @@ impl<'c, 'a, 's> ScriptHost<'c, 'a, 's> {
                 && cx.session.is_internal()
                 && fence.as_deref().is_some_and(Fence::has_all)
                 && cx.server.atomicity() != Atomicity::Node);
-        if !flags.has(Flags::UNDECLARED) {
+        if flags.has(Flags::NO_CLUSTER) {
             // A coordinator with a fixed list names the slots of this node: all, if there is no other.
             let is_one_of_many = |slots: &RangeInclusive<u16>| slots.len() < SLOTS;
             let is_cluster = fence.is_some() || cx.session.slots().is_some_and(is_one_of_many);
-            if flags.has(Flags::NO_CLUSTER) && is_cluster && !mixes_slots {
+            if is_cluster && !mixes_slots {
                 return Err(NO_CLUSTER);
             }
-            if read_only && !flags.has(Flags::NO_WRITES) {
-                return Err(WRITES);
-            }
-            let ignores_memory = flags.has(Flags::ALLOW_OOM) || flags.has(Flags::NO_WRITES);
-            if !ignores_memory && cx.keyspace.make_room(0).is_err() {
-                return Err(Error::OOM);
-            }
+        }
+        let read_only = rules::check_start(spec, flags)?;
+        if rules::needs_room(flags) && cx.keyspace.make_room(0).is_err() {
+            return Err(Error::OOM);
         }
         let first = if keys > 0 { Some(args.at(3)) } else { None };
         if let Some(hash) = first.and_then(|key| cx.keyspace.hash(key)) {
@@ -133,7 +116,7 @@ impl<'c, 'a, 's> ScriptHost<'c, 'a, 's> {
         Ok(ScriptHost {
             defers_eviction: cx.keyspace.defer_eviction(),
             stats: worker.map(|worker| &**cx.server.stats.worker(worker)),
-            read_only: read_only || flags.has(Flags::NO_WRITES),
+            read_only,
             flags,
             has_written: false,
             request: args,
@@ -279,23 +262,11 @@ impl<'c, 'a, 's> ScriptHost<'c, 'a, 's> {
 
     /// Checks whether the script may call a command now.
     fn admit(&mut self, id: u16, spec: &Command, args: Args<'_>) -> Result<(), Error> {
-        // These would change the environment that the script runs in.
-        let never = flag::IMMEDIATE | flag::BARRIER | flag::SUBSCRIBED;
-        let allows_all = || self.cx.server.scripts.allows_all.load(Relaxed);
-        // Other commands that are refused in transactions lock shards themselves, but the script may already hold these
-        // locks.
-        let is_denied = spec.has(flag::NO_SCRIPT) && (spec.flags & never != 0 || !allows_all());
-        if is_denied || spec.has(flag::NO_MULTI) {
-            return Err(NOT_ALLOWED);
-        }
-        let session = &*self.cx.session;
-        self.cx
-            .server
-            .authorize((&session.user, &session.client), (id, args), "lua")
-            .map_err(acl_failure)?;
-        if self.read_only && spec.flags & (flag::WRITE | flag::MAY_REPLICATE) != 0 {
-            return Err(READ_ONLY);
-        }
+        rules::check_call(
+            (self.cx.server, &*self.cx.session),
+            (id, &spec.spec, args),
+            self.read_only,
+        )?;
         self.lock(spec, args);
         self.prepare(spec, args)?;
         if spec.has(flag::DENYOOM) {
@@ -352,12 +323,7 @@ impl Host for ScriptHost<'_, '_, '_> {
         let ms = elapsed.as_millis() as u64;
         let is_busy = threshold > 0 && ms >= threshold;
         if is_busy && !std::mem::replace(&mut self.is_slow, true) {
-            let command = self.request.from(0).map(<[u8]>::to_vec).collect();
-            let name = self.function.unwrap_or_default().to_owned();
-            let kill = if name.is_empty() { "SCRIPT KILL" } else { "FUNCTION KILL" };
-            tracing::warn!(ms, name, "slow script detected; {kill} ends it");
-            let begun = Instant::now().checked_sub(elapsed);
-            server.scripts.running.describe(Details { name, command, begun });
+            server.scripts.running.report(self.request, self.function, elapsed);
         }
         if (is_busy || ms >= LINKS_MS)
             && let Some(attendant) = server.attendant.get()

@@ -1,6 +1,6 @@
 //! The Lua states of a worker: one for scripts and one for functions, as in Redis.
 
-use super::caller::NOT_ALLOWED;
+use super::rules::NOT_ALLOWED;
 use crate::config::Id;
 use crate::resp::Error;
 use crate::script::{Engine, Libraries};

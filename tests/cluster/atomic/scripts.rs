@@ -53,6 +53,7 @@ fn replies_and_effects_are_those_of_a_lone_node() {
         "return {r('get',a),r('ping'),#r('time'),r('publish','news',1),r('wait',0,0)}",
         "return {r('info'):match('redis_version:%S+'),r('info','keyspace'):match('db0:keys=%d+')}",
         "r('flushdb') r('hset',b,'f','v') redis.setresp(3) return r('hgetall',b)",
+        "r('sadd','s','z','a','m','b') return r('sort','s','by','nosort')",
         "return (",
     ] {
         compare("EVAL", "", body);
@@ -142,9 +143,11 @@ fn any_coordinator_loads_and_kills_them() {
         assert_eq!(far.cmd(&load(&format!("return {number}"))).text(), "l");
         assert_eq!(runner.cmd(&format!("FCALL f {rest}")), Value::Int(number));
     }
-    for conn in [&mut near, &mut far] {
-        assert_eq!(conn.cmd("CONFIG SET busy-reply-threshold 100"), ok());
-    }
+    assert_eq!(far.cmd("CONFIG SET busy-reply-threshold 100 script-memory-max 2mb"), ok());
+    assert_eq!(far.cmd("CONFIG SET backend-timeout-ms 10000"), ok());
+    wait_for("the limit", LIMIT, || {
+        is_error(&eval(&mut runner, "return #string.rep('x',3e6)", &rest), "ERR Error running")
+    });
     assert_eq!(far.cmd(&load("redis.call('del',keys[1]) while true do end")).text(), "l");
     for is_near in [true, false] {
         runner.send(&format!("FCALL f {rest}"));
@@ -163,4 +166,19 @@ fn any_coordinator_loads_and_kills_them() {
     wait_for("a slow function", LIMIT, || is_error(&near.cmd("SCRIPT KILL"), "BUSY"));
     assert!(cluster.coordinators[1].server.terminate().success());
     wait_for("the key", LIMIT, || far.cmd(&format!("EXISTS {a}")) == Value::Int(1));
+}
+
+#[test]
+fn a_script_that_loses_a_node_leaves_no_write_and_no_lock() {
+    let mut cluster = Cluster::start(2);
+    let keys = cluster.owned_keys("key", 1);
+    let (a, b, mut runner, mut other) = (&keys[0][0], &keys[1][0], cluster.conn(), cluster.conn());
+    assert_eq!(other.cmd("CONFIG SET busy-reply-threshold 100"), ok());
+    let script = "while redis.pcall('get',KEYS[2]) do redis.call('set',KEYS[1],'changed') end";
+    send(&mut runner, "EVAL", script, &format!("2 {a} {b}"));
+    wait_for("a slow script", LIMIT, || is_error(&other.cmd("FUNCTION STATS"), "BUSY"));
+    cluster.nodes[1].server.kill();
+    // It fails, or runs again once the lost slots are empty.
+    runner.read();
+    wait_for("the old value", LIMIT, || other.cmd(&format!("GET {a}")).text() == *a);
 }

@@ -2,7 +2,7 @@
 
 use crate::cluster::NODES_MAX;
 use crate::command::Merge;
-use crate::config::{self, Scope};
+use crate::config;
 use crate::coordinator::backend::reply::{NodeReply, elements, first_line, header, int, map, text};
 use crate::resp::{Output, Proto, Reply, parse_int, put_bulk};
 use bytes::{Bytes, BytesMut};
@@ -318,7 +318,7 @@ pub(super) fn config_get(
         for pair in elements(reply)?.chunks_exact(2) {
             let (name, value) = (text(&reply[pair[0].clone()])?, text(&reply[pair[1].clone()])?);
             let param = config::find(name);
-            if of_nodes != param.is_some_and(|param| param.scope == Scope::Node) {
+            if of_nodes != param.is_some_and(|param| param.is_read_from_nodes()) {
                 continue;
             }
             match pairs.iter_mut().find(|(known, _)| known == name) {
