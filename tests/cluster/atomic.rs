@@ -6,8 +6,6 @@ mod changes;
 mod colocation;
 mod commands;
 mod exec;
-mod exec;
-mod histories;
 mod histories;
 mod order;
 mod recovery;
