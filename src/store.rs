@@ -67,7 +67,7 @@ pub(crate) use horizon::Hold;
 pub(crate) use journal::{Change, Recorder};
 pub use key_sample::KeySample;
 pub use keyspace::{Keyspace, LockSet, RandomKey, SlotCursor, Visited, Visitor};
-pub(crate) use keyspace::{Stored, UndoLog};
+pub(crate) use keyspace::{Patch, Stored, UndoLog};
 pub(crate) use large::allocated;
 pub use partition::{DATABASES, SHARDS};
 pub use policy::Policy;

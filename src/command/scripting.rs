@@ -5,6 +5,7 @@ mod caller;
 mod engines;
 pub(super) mod functions;
 pub(crate) mod libraries;
+mod patches;
 pub(crate) mod program;
 pub(crate) mod rules;
 pub(super) mod scripts;

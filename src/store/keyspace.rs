@@ -5,6 +5,7 @@ mod journal;
 mod locks;
 mod moves;
 mod objects;
+mod patch;
 mod room;
 mod scan;
 mod slots;
@@ -14,6 +15,7 @@ mod undo;
 mod walk;
 
 pub use locks::LockSet;
+pub(crate) use patch::Patch;
 pub use scan::SlotCursor;
 pub(crate) use stored::Stored;
 pub(crate) use undo::UndoLog;

@@ -1,6 +1,7 @@
 //! A script on a node of a cluster may meet what it has not declared. Until its end it can be undone: to wait for a slot
 //! that a transaction has locked, or to return to its coordinator if it needs other nodes.
 
+use super::patches;
 use crate::cluster::{Fence, slot_of};
 use crate::command::options::db;
 use crate::command::row::{Command, Context};
@@ -66,22 +67,16 @@ impl Attempt {
             return excludes_transactions(cx).then_some(false).ok_or(Obstacle::Locked(Slots::All));
         }
         if row.keys.is_one() {
-            self.use_key(cx, fence, (row, args), args.at(1))?;
+            self.use_key(cx, fence, args.at(1))?;
         } else {
             for at in row.keys.positions(args) {
-                self.use_key(cx, fence, (row, args), args.at(at))?;
+                self.use_key(cx, fence, args.at(at))?;
             }
         }
         Ok(true)
     }
 
-    fn use_key(
-        &mut self,
-        cx: &mut Context<'_, '_>,
-        fence: &Fence,
-        (row, args): (&Command, Args<'_>),
-        key: &[u8],
-    ) -> Result<(), Obstacle> {
+    fn use_key(&mut self, cx: &Context<'_, '_>, fence: &Fence, key: &[u8]) -> Result<(), Obstacle> {
         let hashed = cx.keyspace.store().zip(cx.keyspace.hash(key));
         let slot = hashed.map_or_else(|| slot_of(key), |(store, hash)| store.slot(hash, key));
         if !fence.slots().has(slot) {
@@ -94,17 +89,31 @@ impl Attempt {
                 return Err(Obstacle::Locked(Slots::These(std::mem::take(&mut self.used))));
             }
         }
-        if row.has(flag::NAMES_DB) {
-            for other in args.from(2).filter_map(|arg| db(arg).ok()) {
-                cx.keyspace.db = other;
-                self.log.save(cx.keyspace, key);
-            }
-        }
-        if row.flags & (flag::WRITE | flag::MAY_REPLICATE) != 0 {
-            cx.keyspace.db = cx.session.db();
-            self.log.save(cx.keyspace, key);
-        }
         Ok(())
+    }
+
+    /// Saves what a command may change. Room for it must have been made, which may evict its key.
+    pub(super) fn save(&mut self, cx: &mut Context<'_, '_>, row: &Command, args: Args<'_>) {
+        if row.flags & (flag::WRITE | flag::MAY_REPLICATE) == 0 {
+            return;
+        }
+        let mut save = |key: &[u8]| {
+            if row.has(flag::NAMES_DB) {
+                for other in args.from(2).filter_map(|arg| db(arg).ok()) {
+                    cx.keyspace.db = other;
+                    self.log.save(cx.keyspace, key, |_, _| None);
+                }
+            }
+            cx.keyspace.db = cx.session.db();
+            self.log.save(cx.keyspace, key, |view, save| {
+                patches::save((row.name, args), (key, view), save)
+            });
+        };
+        if row.keys.is_one() {
+            save(args.at(1));
+        } else {
+            row.keys.positions(args).for_each(|at| save(args.at(at)));
+        }
     }
 
     /// Lets the writes stand, and publishes what was held back.

@@ -171,7 +171,7 @@ impl<'c, 'a, 's> ScriptHost<'c, 'a, 's> {
         ended
     }
 
-    /// Saves what a command will change, or stops the script.
+    /// Stops the script if a command cannot be executed here, or not now.
     fn prepare(&mut self, row: &Command, args: Args<'_>) -> Result<(), Error> {
         let (Some(attempt), Some(fence)) = (&mut self.attempt, &self.fence) else { return Ok(()) };
         match attempt.prepare(self.cx, fence, (row, args)) {
@@ -223,6 +223,9 @@ impl<'c, 'a, 's> ScriptHost<'c, 'a, 's> {
                 stats.rejected(found.id);
             }
             return Err(error);
+        }
+        if let Some(attempt) = &mut self.attempt {
+            attempt.save(self.cx, found.row, args);
         }
         let start = Timestamp::now();
         self.started.get_or_insert(start);

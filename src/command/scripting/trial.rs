@@ -17,7 +17,7 @@ const MISUSED: Error = Error::new(
     "ERR LARDER TRY is for the scripts and functions that a cluster's coordinator sends",
 );
 
-pub(crate) fn run(
+pub(in crate::command) fn run(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,

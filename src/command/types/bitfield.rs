@@ -184,6 +184,12 @@ pub(crate) fn bitfield_growth(
     Step::end(&steps).map_or(0, |end| padding(server, keyspace, key(args), (end, 0)))
 }
 
+/// Returns the bytes that a valid request uses.
+pub(crate) fn ranges(args: Args<'_>) -> Option<impl Iterator<Item = std::ops::Range<usize>>> {
+    let steps = Step::parse_all(args, u32::MAX.into()).ok()?;
+    Some(steps.into_iter().map(|step| step.field.start / 8..step.field.end()))
+}
+
 pub(crate) fn bitfield(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,

@@ -3,7 +3,7 @@
 use super::Keyspace;
 use crate::collections::{Kind, Object};
 use crate::store::content::{Content, Input, Taken};
-use crate::store::{Access, Form, Value};
+use crate::store::{Access, Form, Value, View};
 use bytes::Bytes;
 
 /// A value with its deadline. A large one shares its memory with its clones.
@@ -21,6 +21,14 @@ enum Owned {
 }
 
 impl Stored {
+    pub(super) fn of(view: View<'_>) -> Self {
+        let value = match view.value {
+            Value::Str(string) => Owned::Str(string.to_bytes(), view.form),
+            Value::Collection(collection) => Owned::Object(collection.to_object()),
+        };
+        Stored { value, expires_at: view.expires_at.unwrap_or(0) }
+    }
+
     pub(crate) fn kind(&self) -> Kind {
         match &self.value {
             Owned::Str(..) => Kind::String,
@@ -39,12 +47,7 @@ impl Stored {
 impl Keyspace<'_> {
     /// Returns a clone of a key's value. Counts as nothing.
     pub(crate) fn freeze(&mut self, key: &[u8]) -> Option<Stored> {
-        let view = self.view(key, Access::Measure)?;
-        let value = match view.value {
-            Value::Str(string) => Owned::Str(string.to_bytes(), view.form),
-            Value::Collection(collection) => Owned::Object(collection.to_object()),
-        };
-        Some(Stored { value, expires_at: view.expires_at.unwrap_or(0) })
+        self.view(key, Access::Measure).map(Stored::of)
     }
 
     /// Removes a key, and returns its value.

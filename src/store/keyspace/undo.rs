@@ -1,19 +1,25 @@
 //! The values that keys had before a script wrote them.
 
-use super::{Keyspace, Stored};
+use super::{Keyspace, Patch, Stored};
 use crate::store::reaper::Free;
+use crate::store::{Access, View};
 use smallvec::SmallVec;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// So many keys are searched without an index.
 const SEARCHED_MAX: usize = 16;
 /// A value that has lost this many bytes is freed by the reaper.
 const REAPED_BYTES_MIN: usize = 64 * 1024;
+/// Smaller values are saved whole, and so are all once patches take too much memory.
+const PATCHED_BYTES_MIN: usize = 2048;
+const PATCH_BYTES_MAX: usize = 1 << 20;
+
+type Name = SmallVec<[u8; 48]>;
 
 struct Original {
     hash: u64,
     db: u8,
-    key: SmallVec<[u8; 48]>,
+    key: Name,
     value: Option<Stored>,
 }
 
@@ -23,6 +29,9 @@ pub(crate) struct UndoLog {
     originals: Vec<Original>,
     /// The positions of the later ones. If hashes collide, a key is saved again, which does no harm.
     index: BTreeMap<(u64, u8), usize>,
+    /// With their databases and keys. They are older than an original of the same key.
+    patches: Vec<(u8, Name, Patch)>,
+    patch_bytes: usize,
 }
 
 impl Free for Option<Stored> {
@@ -37,21 +46,38 @@ impl Free for Option<Stored> {
 }
 
 impl UndoLog {
-    /// Saves a key of the current database, unless it is saved.
-    pub(crate) fn save(&mut self, keyspace: &mut Keyspace<'_>, key: &[u8]) {
+    /// Saves a key of the current database, unless it is saved whole. Of a large value, the parts that `patches` names
+    /// suffice, unless it returns `None`.
+    pub(crate) fn save(
+        &mut self,
+        keyspace: &mut Keyspace<'_>,
+        key: &[u8],
+        patches: impl FnOnce(&View<'_>, &mut dyn FnMut(Patch)) -> Option<()>,
+    ) {
         let (_, hash, db, _) = keyspace.prepare(key);
+        let indexed = self.index.get(&(hash, db)).map(|&at| &self.originals[at]);
         let is_it = |known: &Original| (known.hash, known.db) == (hash, db) && *known.key == *key;
-        if self.originals.iter().take(SEARCHED_MAX).any(is_it) {
+        if self.originals.iter().take(SEARCHED_MAX).chain(indexed).any(is_it) {
             return;
         }
-        if self.originals.len() >= SEARCHED_MAX {
-            let at = *self.index.entry((hash, db)).or_insert(self.originals.len());
-            if self.originals.get(at).is_some_and(is_it) {
+        let view = keyspace.view(key, Access::Measure);
+        if let Some(view) = &view
+            && view.charged >= PATCHED_BYTES_MIN
+            && self.patch_bytes < PATCH_BYTES_MAX
+        {
+            let mut save = |patch: Patch| {
+                self.patch_bytes += size_of::<Patch>() + key.len() + patch.heap_bytes();
+                self.patches.push((db, Name::from_slice(key), patch));
+            };
+            if patches(view, &mut save).is_some() {
                 return;
             }
         }
-        let value = keyspace.freeze(key);
-        self.originals.push(Original { hash, db, key: SmallVec::from_slice(key), value });
+        if self.originals.len() >= SEARCHED_MAX {
+            self.index.insert((hash, db), self.originals.len());
+        }
+        let value = view.map(Stored::of);
+        self.originals.push(Original { hash, db, key: Name::from_slice(key), value });
     }
 
     /// Restores the saved keys.
@@ -63,8 +89,23 @@ impl UndoLog {
                 Some(value) => keyspace.put_back(&key, value),
                 None => _ = keyspace.remove(&key),
             }
-            keyspace.close_changes();
         }
+        keyspace.admits_all = true;
+        let mut patched = BTreeSet::new();
+        for (db, key, patch) in self.patches.into_iter().rev() {
+            keyspace.db = db;
+            if keyspace.contains(&key) && patch.restore(keyspace, &key).is_err() {
+                // Memory is short. A cache may lose a key, but not keep a wrong value.
+                keyspace.remove(&key);
+            }
+            patched.insert((db, key));
+        }
+        // The journal gets each value once, not for each patch.
+        for (db, key) in patched {
+            let (store, hash, _, now) = keyspace.prepare(&key);
+            keyspace.shard(hash).explain((db, &key[..]), None, now, &store.budget);
+        }
+        keyspace.close_changes();
         keyspace.db = selected;
     }
 

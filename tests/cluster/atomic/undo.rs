@@ -165,3 +165,35 @@ fn scripts_wait_for_locked_slots_that_they_have_not_declared() {
     let totals = [runs, shared].map(|key| up.conn().cmd(&format!("INCRBY {key} 0")).int());
     assert_eq!(totals, [count, count + 100]);
 }
+
+#[test]
+fn random_writes_to_large_values_are_undone_exactly() {
+    let ((up, keys), lone) = (three_nodes(&[], 1), Server::node(&[]));
+    let (near, far) = (&keys[0][0], &keys[1][0]);
+    let (mut conns, mut random) = ([up.conn(), lone.conn()], fastrand::Rng::with_seed(1));
+    let mut compare = |text: &str| {
+        let text = text.replace('@', &format!("{{{near}}}"));
+        let [ours, expected] = conns.each_mut().map(|conn| eval(conn, &text, near, &[far]));
+        assert_eq!(ours.items(), expected.items(), "{text}");
+    };
+    let fill = calls("RPUSH @l ?; RPUSH @m ?; HSET @h ? ?; ZADD @z ? ?; SADD @s ?; APPEND @b ?");
+    compare(&format!("for i = 1, 1500 do {} end return {{}}", fill.replace("'?'", "i")));
+    let writes = "LPUSH @l ? ?; RPUSH @l ?; LPOP @l; RPOP @m; LPOP @m 2; RPOPLPUSH @l @m; RPOPLPUSH @l @l;
+        RPOPLPUSH @l @h; LMOVE @m @l LEFT RIGHT; LMOVE @l @m RIGHT RIGHT; HSET @h ? ? ? ?; HSET @h ? ? ?; HDEL @h ? ?;
+        HSETNX @h ? ?; HINCRBY @h ? ?; ZADD @z ? ? ? ?; ZADD @z CH ? ?; ZADD @z XX INCR ? ?; ZINCRBY @z ? ?; ZREM @z ? ?;
+        ZPOPMIN @z; ZPOPMAX @z 3; ZPOPMAX @z 0; ZREMRANGEBYSCORE @z 90 (140; ZREMRANGEBYRANK @z 5 6; SADD @s ? ?;
+        SREM @s ? ?; APPEND @b ?; SETBIT @b ? 1; SETBIT @b ?0 0; SETRANGE @b ?0 ?; BITFIELD @b INCRBY u9 #? 5;
+        EXPIRE @z 9000 NX; PERSIST @z";
+    let writes: Vec<&str> = writes.split(';').collect();
+    let reads =
+        "GET @b; LRANGE @l 0 -1; LRANGE @m 0 -1; ZRANGE @z 0 -1 WITHSCORES; SORT @s; HLEN @h";
+    let replies = |commands: &str| calls(commands).replace(".call", ".pcall").replace(' ', ",");
+    for _ in 0..60 {
+        let mut some = [(); 8].map(|()| writes[random.usize(..writes.len())]).join(";");
+        while some.contains('?') {
+            some = some.replacen('?', &random.u16(1..2500).to_string(), 1);
+        }
+        compare(&format!("return {{{} redis.call('INCR', ARGV[1])}}", replies(&some)));
+    }
+    compare(&format!("return {{{}}}", replies(reads)));
+}
