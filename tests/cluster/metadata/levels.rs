@@ -19,7 +19,10 @@ fn upgrade(cluster: &Cluster) {
     done(&coordinator.server, &["CONFIG SET slowlog-max-len 7"]);
     assert_eq!(parameter(&cluster.nodes[0].server, "slowlog-max-len"), "7");
     assert!(served(&coordinator.server, &["LARDER SETTINGS"]).items().is_empty());
+    assert_eq!(parameter(&coordinator.server, "atomicity"), "node");
+    refused(&coordinator.server, &["CONFIG SET atomicity strict"], "larder cluster upgrade");
     assert!(cluster_command(&["upgrade", &coordinator.server.addr]).contains("feature level 1"));
+    assert_eq!(parameter(&coordinator.server, "atomicity"), "transactions");
     wait_for("the advice is gone", AGREE, || !is_advised());
     done(&coordinator.server, &["ACL SETUSER app on nopass"]);
     done(&cluster.nodes[0].server, &["AUTH app any"]);
