@@ -303,13 +303,13 @@ pub(super) fn serve(cx: &mut Context<'_, '_>) {
     // The following changes are made for other clients.
     cx.keyspace.set_writer(0);
     while let Some(key) = ready.pop_front() {
-        let mut last = None;
+        let (mut last, mut notices) = (None, Vec::new());
         while let Some((position, waiter)) = server.waiters.next(&key, last.as_ref()) {
             let keyspace = &mut *cx.keyspace;
             keyspace.db = position.db();
             let elements = match position.need() {
                 Need::Elements(kind) => keyspace.elements(&key, *kind),
-                Need::Notice(awaited) => awaited.clients(keyspace, &key),
+                Need::Notice(_) => 0,
                 Need::Group(name) => Awaited::Group(name.clone()).clients(keyspace, &key),
             };
             let (waiter, number) = match waiter {
@@ -328,7 +328,7 @@ pub(super) fn serve(cx: &mut Context<'_, '_>) {
                 Waiter::Request(request, number) if elements > 0 => (request, number as usize),
                 _ => {
                     if matches!(position.need(), Need::Notice(_)) {
-                        server.waiters.offer(&position, elements);
+                        notices.push(position.clone());
                     }
                     last = Some(position.behind_same_interest());
                     continue;
@@ -360,6 +360,13 @@ pub(super) fn serve(cx: &mut Context<'_, '_>) {
                 ready.extend(others.filter(|other| **other != *key).map(<[u8]>::to_vec));
             }
             last = Some(position);
+        }
+        // Coordinators are notified of what the requests have left.
+        for position in notices {
+            if let Need::Notice(awaited) = position.need() {
+                cx.keyspace.db = position.db();
+                server.waiters.offer(&position, awaited.clients(cx.keyspace, &key));
+            }
         }
     }
     cx.keyspace.db = db;

@@ -123,6 +123,23 @@ fn keys_may_be_on_several_nodes() {
 }
 
 #[test]
+fn a_consumer_of_several_nodes_does_not_overtake_others() {
+    let (up, [a, b, _]) = three_nodes(&[], 2);
+    let (a, beside, b, mut conn) = (&a[0], &a[1], &b[0], up.conn());
+    for key in [a, beside, b] {
+        conn.cmd(&format!("XGROUP CREATE {key} g $ MKSTREAM"));
+    }
+    let read = "XREADGROUP GROUP g c BLOCK 0 STREAMS";
+    let first = block(&up, &format!("{read} {a} >")).0;
+    let second = block(&up, &format!("{read} {a} {beside} {b} > > >")).0;
+    wait_for_keys(&up.nodes[0], 2);
+    for (mut client, id) in [(first, "1-0"), (second, "2-0")] {
+        conn.cmd(&format!("XADD {a} {id} f v"));
+        assert_eq!(flat(&client.read()), format!("{a} {id} f v"));
+    }
+}
+
+#[test]
 fn a_locked_target_is_used_only_after_the_transaction() {
     let (up, [keys, far, _]) = three_nodes(&[], 2);
     let (a, b, far, mut conn) = (&keys[0], &keys[1], &far[0], up.conn());
