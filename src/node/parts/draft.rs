@@ -27,6 +27,11 @@ pub(super) fn check_size(work: &Work, bytes_max: usize) -> Result<(), Error> {
     )))
 }
 
+/// Returns whether the commit has to execute a command: a write, a message, or PFCOUNT, which stores its result.
+fn has_effect(found: Found) -> bool {
+    found.row.flags & (flag::WRITE | flag::MAY_REPLICATE) != 0
+}
+
 /// Drafts the steps of a part.
 pub(super) struct Drafter<'a, 'c> {
     pub(super) call: &'a mut Call<'c>,
@@ -81,7 +86,7 @@ impl<'a> Drafter<'a, '_> {
             let mut keyspace = self.lock(request)?;
             self.execute(&mut keyspace, request, (step, step.db))
         };
-        if !row.has(flag::WRITE) && row.route != Route::Channel {
+        if !has_effect(found) {
             self.work.bytes -= args.payload_len() + size_of::<Step>();
             step.request = None;
         } else if row.name == "spop" {
@@ -125,7 +130,7 @@ impl<'a> Drafter<'a, '_> {
         request: (Found, Args<'_>),
         place: (&Step, u8),
     ) -> Output {
-        let stats = Some(&**self.call.stats).filter(|_| !request.0.row.has(flag::WRITE));
+        let stats = Some(&**self.call.stats).filter(|_| !has_effect(request.0));
         let mut cx = Context::new(self.call.server, self.call.session, keyspace);
         execute(&mut cx, request, place, stats)
     }
@@ -137,7 +142,7 @@ impl<'a> Drafter<'a, '_> {
         let dbs = if is_open { 0..DATABASES as u8 } else { step.db..step.db + 1 };
         let of_db = |db| found.row.keys.positions(args).map(move |at| (db, args.at(at)));
         let keys: BTreeSet<(u8, &[u8])> = dbs.flat_map(of_db).collect();
-        let (mut keyspace, mut is_stored) = (self.lock(request)?, !found.row.has(flag::WRITE));
+        let (mut keyspace, mut is_stored) = (self.lock(request)?, !has_effect(found));
         for &(db, key) in &keys {
             is_stored &= self.keep_original(&mut keyspace, db, key);
         }

@@ -140,3 +140,12 @@ fn strict_batches_and_flushes_are_atomic() {
         }
     });
 }
+
+#[test]
+fn a_drafted_pfcount_stores_its_result() {
+    let (up, keys) = three_nodes(&[], 1);
+    let ([a, b, c], mut conn) = (keys.each_ref().map(|keys| &keys[0]), up.conn());
+    exec(&mut conn, &format!("PFADD {a} x; PFCOUNT {a}; PFCOUNT {a} {b}"));
+    exec(&mut conn, &format!("PFADD {c} x; PFCOUNT {c}"));
+    assert_eq!(conn.cmd(&format!("GET {a}")), conn.cmd(&format!("GET {c}")));
+}
