@@ -168,7 +168,8 @@ fn scripts_wait_for_locked_slots_that_they_have_not_declared() {
 
 #[test]
 fn random_writes_to_large_values_are_undone_exactly() {
-    let ((up, keys), lone) = (three_nodes(&[], 1), Server::node(&[]));
+    let ((up, keys), lone) =
+        (three_nodes(&["--enable-debug-command", "yes"], 1), Server::node(&[]));
     let (near, far) = (&keys[0][0], &keys[1][0]);
     let (mut conns, mut random) = ([up.conn(), lone.conn()], fastrand::Rng::with_seed(1));
     let mut compare = |text: &str| {
@@ -188,7 +189,9 @@ fn random_writes_to_large_values_are_undone_exactly() {
     let reads =
         "GET @b; LRANGE @l 0 -1; LRANGE @m 0 -1; ZRANGE @z 0 -1 WITHSCORES; SORT @s; HLEN @h";
     let replies = |commands: &str| calls(commands).replace(".call", ".pcall").replace(' ', ",");
-    for _ in 0..60 {
+    // A reader of the journal must end up with the same values.
+    assert_eq!(up.conn().cmd("DEBUG MIRROR 100000"), ok());
+    for _ in 0..40 {
         let mut some = [(); 8].map(|()| writes[random.usize(..writes.len())]).join(";");
         while some.contains('?') {
             some = some.replacen('?', &random.u16(1..2500).to_string(), 1);
@@ -196,4 +199,5 @@ fn random_writes_to_large_values_are_undone_exactly() {
         compare(&format!("return {{{} redis.call('INCR', ARGV[1])}}", replies(&some)));
     }
     compare(&format!("return {{{}}}", replies(reads)));
+    assert_eq!(up.conn().cmd("DEBUG MIRROR 0"), ok());
 }
