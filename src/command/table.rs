@@ -614,7 +614,7 @@ pub static COMMANDS: &[Command] = &[
         local(("quicklist-packed-threshold", 3, ADMIN | PROTECTED | NO_SCRIPT, "7.0.0", "size", "Accepted without effect: lists have a layout of their own."), Group::Server, debug::accept),
         local(("reload", -2, ADMIN | PROTECTED | NO_SCRIPT, "2.6.0", "[NOSAVE] [NOFLUSH] [MERGE]", "Accepted without effect: snapshots are only loaded at the start."), Group::Server, debug::accept),
         whole(("set-active-expire", 3, ADMIN | PROTECTED | NO_SCRIPT, "2.6.0", "0 | 1", "Turns off the freeing of expired keys that nobody reads."), Group::Server, Route::AllNodes(Merge::AllOk), debug::set_active_expire),
-        row(("set-disable-deny-scripts", 3, ADMIN | PROTECTED | NO_SCRIPT, "7.0.0", "0 | 1", "Lets scripts call commands that are refused otherwise."), Group::Server, Keys::NONE, Route::AllNodes(Merge::AllOk), Lock::None, debug::set_disable_deny_scripts),
+        row(("set-disable-deny-scripts", 3, ADMIN | PROTECTED | NO_SCRIPT, "7.0.0", "0 | 1", "Lets scripts call commands that are refused otherwise."), Group::Server, Keys::NONE, Route::LocalAndNodes(Merge::AllOk), Lock::None, debug::set_disable_deny_scripts),
         whole(("sleep", 3, ADMIN | PROTECTED | SLOW | NO_SCRIPT, "1.0.0", "seconds", "Blocks the server for a while."), Group::Server, Route::AllNodes(Merge::AllOk), debug::sleep),
     ]),
     whole(("flushall", -1, WRITE | FLUSH | DANGEROUS | SLOW | TO_SHARDS | ALL_OK, "1.0.0", "[ASYNC | SYNC]", "Deletes all keys."), Group::Server, Route::AllNodes(Merge::AllOk), server::flushall),
