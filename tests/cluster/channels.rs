@@ -184,6 +184,8 @@ fn subscribers_of_a_fixed_list_learn_that_a_message_of_a_script_is_lost() {
 #[test]
 fn subscribers_of_a_cluster_learn_that_a_message_of_a_script_is_lost() {
     let cluster = Cluster::start_with(2, 1);
+    // Otherwise the message is part of a transaction, and no node passes it on.
+    assert_eq!(cluster.conn().cmd("CONFIG SET atomicity node").text(), "OK");
     lose_a_message([0, 1].map(|at| &cluster.coordinators[at].server), &cluster.nodes[0].server);
 }
 
