@@ -17,9 +17,9 @@ pub const SLOTS: usize = 16_384;
 /// not empty. So keys with the same tag share a slot. In a member of a cluster, a prefix of `colocate` counts as the tag.
 pub fn slot_of(key: &[u8]) -> u16 {
     if Rules::generation() > 0
-        && let Some(slot) = rules::slot_of(key)
+        && let Some(crc) = rules::crc_of(key)
     {
-        return slot;
+        return crc % SLOTS as u16;
     }
     crc16(tag(key).unwrap_or(key)) % SLOTS as u16
 }

@@ -1,7 +1,6 @@
 //! The rules of `colocate`: prefixes that count as hash tags. They hold for the whole process, whose servers belong to
 //! one cluster.
 
-use super::SLOTS;
 use super::crc::crc16;
 use parking_lot::Mutex;
 use std::cell::RefCell;
@@ -12,7 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 const RULES_MAX: usize = 64;
 pub(crate) const PREFIX_BYTES_MAX: usize = 128;
 
-/// Prefixes in order, with their slots. None begins with another.
+/// Prefixes in order, with their checksums. None begins with another.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Prefixes(Vec<(String, u16)>);
 
@@ -38,7 +37,7 @@ impl Prefixes {
         } else if words.windows(2).any(|pair| pair[1].starts_with(pair[0])) {
             "one prefix begins with another: keep only one of the two"
         } else {
-            let rule = |word: &str| (word.to_owned(), crc16(word.as_bytes()) % SLOTS as u16);
+            let rule = |word: &str| (word.to_owned(), crc16(word.as_bytes()));
             return Ok(Prefixes(words.into_iter().map(rule).collect()));
         };
         Err(mistake.to_owned())
@@ -50,10 +49,10 @@ impl Prefixes {
         Ok(words.join(" "))
     }
 
-    fn slot_of(&self, name: &[u8]) -> Option<u16> {
+    fn crc_of(&self, name: &[u8]) -> Option<u16> {
         let after = self.0.partition_point(|(prefix, _)| prefix.as_bytes() <= name);
-        let (prefix, slot) = self.0[..after].last()?;
-        name.starts_with(prefix.as_bytes()).then_some(*slot)
+        let (prefix, crc) = self.0[..after].last()?;
+        name.starts_with(prefix.as_bytes()).then_some(*crc)
     }
 }
 
@@ -91,28 +90,28 @@ impl Rules {
 
     /// Returns whether the next rules may give a name another slot.
     pub(crate) fn affect(&self, name: &[u8]) -> bool {
-        self.next.as_ref().is_some_and(|next| next.slot_of(name) != self.current.slot_of(name))
+        self.next.as_ref().is_some_and(|next| next.crc_of(name) != self.current.crc_of(name))
     }
 
-    fn slot_of(&self, name: &[u8]) -> Option<u16> {
+    fn crc_of(&self, name: &[u8]) -> Option<u16> {
         if self.affect(name) {
             self.is_touched.store(true, SeqCst);
         }
-        self.current.slot_of(name)
+        self.current.crc_of(name)
     }
 }
 
-/// Returns the slot that a rule gives to a name.
+/// Returns the checksum of the prefix that a name has.
 #[cold]
 #[inline(never)]
-pub(super) fn slot_of(name: &[u8]) -> Option<u16> {
+pub(super) fn crc_of(name: &[u8]) -> Option<u16> {
     let cached = CACHED.try_with(|cached| {
         let (mut cached, generation) = (cached.borrow_mut(), GENERATION.load(SeqCst));
         if cached.0 != generation {
             *cached = (generation, INSTALLED.lock().clone());
         }
-        cached.1.as_ref()?.slot_of(name)
+        cached.1.as_ref()?.crc_of(name)
     });
     // A thread that ends may have dropped its cache.
-    cached.unwrap_or_else(|_| INSTALLED.lock().as_ref()?.slot_of(name))
+    cached.unwrap_or_else(|_| INSTALLED.lock().as_ref()?.crc_of(name))
 }
