@@ -33,6 +33,8 @@ pub(super) fn is_in_doubt(server: &Server, session: &Session) -> bool {
 fn is_diagnostic(server: &Server, found: Found) -> bool {
     match found.full_name {
         "ping" | "info" | "select" | "discard" | "larder|cluster" => true,
+        // If it were refused, and the doubt ended, the commands after it would be executed one by one.
+        "multi" => true,
         "client|id" | "client|setname" | "client|setinfo" | "command" | "command|docs" => true,
         "cluster|info" | "cluster|myid" | "cluster|nodes" | "cluster|shards" | "cluster|slots" => {
             true

@@ -78,6 +78,8 @@ fn only_users_make_a_coordinator_need_the_authority() {
     let mut conn = log_in(follower);
     cut_off();
     wait_for("it refuses", AGREE, || is_error(&conn.cmd("ECHO served"), "CLUSTERDOWN"));
+    assert_eq!(conn.cmd("MULTI").text(), "OK", "later commands must not run outside it");
+    assert!(is_error(&conn.cmd("EXEC"), "EXECABORT"));
     assert_eq!(conn.cmd("PING").text(), "PONG");
     authority.thaw();
     wait_for("the connection works again", AGREE, || conn.cmd("ECHO served").text() == "served");
