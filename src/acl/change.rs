@@ -80,6 +80,12 @@ impl Change {
         Ok((users.into_values().flat_map(|line| [line, "\n"]).collect(), deleted))
     }
 
+    /// Returns whether it is a valid ACL DELUSER of this user.
+    pub(crate) fn deletes(&self, user: &[u8]) -> bool {
+        let Change::Delete(names) = self else { return false };
+        names.iter().any(|name| name == user) && !names.iter().any(|name| name == DEFAULT)
+    }
+
     /// Writes the reply, once it is applied.
     pub(crate) fn reply(&self, deleted: u64, reply: &mut Reply<'_>) {
         match self {

@@ -380,7 +380,7 @@ fn check_and_execute<'a, S: Service>(
             Ok(Some(edit)) => {
                 metadata::submit(
                     call.server,
-                    (&call.session.client, call.replies),
+                    (&mut *call.session, call.replies),
                     call.stats,
                     (found, edit),
                 );

@@ -7,7 +7,7 @@ use crate::cluster::metadata::Edit;
 use crate::cluster::{LEASE_MS, MARGIN_MS, now_ms};
 use crate::command::{self, Found, Group, NOT_UPGRADED, Route, flag};
 use crate::resp::{Args, Error, Output, Reply};
-use crate::state::{Client, IN_DOUBT, Role, Server, Session, colocation};
+use crate::state::{IN_DOUBT, Role, Server, Session, colocation};
 use crate::stats::WorkerStats;
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -129,10 +129,14 @@ pub(super) fn edit_of(
 /// Submits an edit, and replies when it holds on all members.
 pub(super) fn submit(
     server: &Server,
-    (client, replies): (&Arc<Client>, &Rc<RefCell<Replies>>),
+    (session, replies): (&mut Session, &Rc<RefCell<Replies>>),
     stats: &Arc<WorkerStats>,
     (found, edit): (Found, Edit),
 ) {
+    if matches!(&edit, Edit::Users(change) if change.deletes(&session.user.name)) {
+        session.resign(server);
+    }
+    let client = &session.client;
     let result = server.metadata.submit(edit.clone());
     client.note_command(found.id);
     client.connection_state.note_work(true);

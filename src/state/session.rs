@@ -320,6 +320,12 @@ impl Session {
         }
     }
 
+    /// Gives up its user, and closes after the replies that it owes. Deleting the user would close it at once.
+    pub(crate) fn resign(&mut self, server: &Server) {
+        self.user = self.client.update_user(&server.users, Some(&server.users.anonymous));
+        self.closing = true;
+    }
+
     /// Logs in a user.
     pub(crate) fn log_in(&mut self, server: &Server, user: &Arc<User>) {
         self.set_user(server, user);

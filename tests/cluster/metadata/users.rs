@@ -136,3 +136,14 @@ fn up_takes_its_first_users_from_a_file_and_keeps_changes_over_a_stop() {
     done(&up, &["ACL LOAD"]);
     refused(&up, &[APP], "WRONGPASS");
 }
+
+#[test]
+fn a_client_that_deletes_its_user_gets_the_reply_and_no_other() {
+    let up = Server::up(&["--nodes", "1"]);
+    done(&up, &[DEFINE_APP]);
+    let mut conn = log_in(&up);
+    assert!(is_error(&conn.cmd("ACL DELUSER app default"), "ERR"));
+    conn.send_raw(b"ACL DELUSER app\r\nECHO admitted\r\n");
+    assert_eq!(conn.read().int(), 1);
+    assert!(conn.closed());
+}
