@@ -286,7 +286,10 @@ impl Coordinator {
             self.adapt_links_later(call);
             return self.router.own(client);
         }
-        tracker.note_request();
+        // Each node's report of a flush wakes a waiting EXEC. That is no new request.
+        if !writes || call.pending.is_none() {
+            tracker.note_request();
+        }
         Some(own)
     }
 

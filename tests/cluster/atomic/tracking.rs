@@ -92,3 +92,13 @@ fn every_value_is_followed_by_its_invalidation() {
     drop(stop);
     writing.join().unwrap();
 }
+
+#[test]
+fn a_flush_in_a_transaction_is_reported_once() {
+    let (up, _) = three_nodes(&[], 1);
+    let mut conn = up.conn3();
+    invalidated(&mut conn, "CLIENT TRACKING ON;GET a");
+    assert_eq!(exec(&mut conn, "FLUSHDB").items(), [ok()]);
+    assert!(matches!(conn.read(), Value::Push(message) if message[1] == Value::Null));
+    assert_eq!(conn.cmd("ECHO next").text(), "next");
+}
