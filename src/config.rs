@@ -92,6 +92,12 @@ impl Config {
         self.numbers[setting.0].load(Relaxed)
     }
 
+    /// Returns how many standbys must be in sync for a write.
+    #[inline(always)]
+    pub(crate) fn min_replicas_to_write(&self) -> u64 {
+        self.number_of(const { Setting::named("min-replicas-to-write") })
+    }
+
     /// Applies the parameters of a store.
     pub fn apply_to(&self, store: &Store) {
         let budget = &store.budget;

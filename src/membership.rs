@@ -24,6 +24,7 @@
 //! for [`LINKS_MS`]), so that no more requests for them arrive; publishes the new fence, after which none is in flight;
 //! informs the authority; and removes their keys. So moves cause no refused requests.
 
+mod clocks;
 mod coordinator;
 mod departure;
 mod disk;
@@ -40,6 +41,7 @@ mod service;
 mod settings;
 #[cfg(test)]
 mod simulation;
+mod standby;
 mod steps;
 mod tasks;
 mod transfer;

@@ -86,6 +86,11 @@ impl BorrowedSocket {
         SockRef::from(&self.0).set_tcp_user_timeout(Some(limit))
     }
 
+    /// Ends the connection. Its task still has to close the socket.
+    pub(crate) fn shut_down(&self) -> io::Result<()> {
+        Ok(shutdown(self.0, Shutdown::Both)?)
+    }
+
     /// Reads available bytes without removing them.
     pub(crate) fn peek(&self, buffer: &mut [u8]) -> io::Result<usize> {
         match &self.1 {

@@ -22,6 +22,7 @@ mod pending;
 mod replicas;
 mod replies;
 mod saving;
+mod standby;
 mod threads;
 mod timers;
 mod tls;

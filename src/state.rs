@@ -20,6 +20,7 @@ mod memory;
 mod metadata;
 mod monitors;
 mod pause;
+pub(crate) mod replication;
 mod saves;
 mod session;
 mod tracking;
@@ -135,6 +136,8 @@ pub struct Server {
     pub(crate) ledger: ledger::Ledger,
     /// Those that it has coordinated.
     pub(crate) transactions: crate::stats::TransactionStats,
+    /// The stream to its standby, or from its owner.
+    pub(crate) replication: replication::Replication,
     /// Its snapshots.
     pub(crate) saves: saves::Saves,
     /// The known scripts.
@@ -197,6 +200,7 @@ impl Server {
             config,
             intake: intake::Intake::new(store.clone()),
             ledger: ledger::Ledger::new(store.clone()),
+            replication: replication::Replication::new(store.clone()),
             startup_bytes: store.as_ref().map_or(0, |store| store.budget.used() as u64),
             store,
             commands,

@@ -146,6 +146,12 @@ impl Replay {
         Replay { index, receiver: store.map(|store| Receiver::new(store, 0)), session }
     }
 
+    /// Adds milliseconds to the sender's times.
+    pub(crate) fn shifted(self, shift_ms: i64) -> Self {
+        let receiver = self.receiver.map(|old| Receiver::new(old.store().clone(), shift_ms));
+        Replay { receiver, ..self }
+    }
+
     /// Executes a command that adds to the key in its first argument.
     pub(crate) fn execute(
         &mut self,

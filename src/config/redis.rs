@@ -157,7 +157,6 @@ pub(super) const WITHOUT_EFFECT: &[Param] = &[
     kept("max-new-tls-connections-per-cycle", number(1, 1000), "1", "handshakes have a thread of their own"),
     kept("maxmemory-eviction-tenacity", number(0, 100), "10", EVICTION),
     alias("min-slaves-max-lag", kept("min-replicas-max-lag", number(0, INT), "10", REPLICAS)),
-    alias("min-slaves-to-write", refused("min-replicas-to-write", number(0, INT), "0", NO_REPLICAS)),
     kept("no-appendfsync-on-rewrite", Kind::Bool, "no", AOF),
     kept("oom-score-adj", Kind::Choice(&["no", "yes", "relative", "absolute"]), "no", SYSTEM),
     kept("oom-score-adj-values", Kind::Form(oom_score_values), "0 200 800", SYSTEM),

@@ -32,6 +32,10 @@ const fn common(row: Row) -> Row {
     Row { is_common: true, ..row }
 }
 
+const fn alias(old: &'static str, row: Row) -> Row {
+    Row { param: Param { alias: old, ..row.param }, ..row }
+}
+
 #[rustfmt::skip]
 pub(crate) const ROWS: &[Row] = &[
     row("Security", ("aclfile", "FILE"), (Kind::Text, ""), (Scope::Server, Access::Start),
@@ -48,6 +52,8 @@ pub(crate) const ROWS: &[Row] = &[
         "What is atomic across nodes: node, transactions or strict\nWith transactions: EXEC, scripts, and commands with several keys except MGET, MSET, DEL, UNLINK, EXISTS and TOUCH. With strict also those, and pipelined writes keep their order. With node nothing, as in a fixed list. At a coordinator, it holds for the whole cluster."),
     row("Cluster", ("colocate", "PREFIX"), (Kind::Form(Prefixes::normalize), ""), (Scope::Shared, Access::RunTime),
         "Keep the keys and channels with this prefix on one node, such as bull:\nRepeat it, or separate up to 64 prefixes by spaces. At a coordinator, it holds for the whole cluster. A prefix can be added or removed only while no key has it."),
+    alias("min-slaves-to-write", row("Cluster", ("min-replicas-to-write", "N"), (Kind::Number { min: 0, max: i32::MAX as i64 }, "0"), (Scope::Node, Access::RunTime),
+        "With 1, a node refuses writes while it has no standby in sync\nA node has at most one standby, so a higher number refuses all writes.")),
     row("Cluster", ("resume-timeout", "SECONDS"), (Kind::Number { min: 0, max: 31_536_000 }, "60"), (Scope::Coordinator, Access::RunTime),
         "How many seconds a cluster that was stopped waits for missing nodes\nIt serves nothing meanwhile, and then goes on without their keys. The time starts anew with each node that returns, and stands still while one loads. The authority's value counts."),
     row("Cluster", ("sentinel-master-name", "NAMES"), (Kind::Text, "mymaster"), (Scope::Coordinator, Access::RunTime),

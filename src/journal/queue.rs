@@ -1,10 +1,12 @@
 //! The records that wait for a reader. Writers append them, and are slowed down if too many wait.
 
 use super::record::{self, Edit, Key, Metadata, Record};
+use super::rounds::Rounds;
 use crate::dump::{Decoded, append_part};
 use crate::store::{Change, Recorder, Value, View};
 use parking_lot::Mutex;
 use std::collections::{HashMap, VecDeque};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The size of a block, in bytes.
@@ -125,6 +127,7 @@ pub(super) struct State {
     pub(super) brake: Duration,
     /// Each key is recorded as removed, which tells only its name.
     pub(super) has_names_only: bool,
+    pub(super) rounds: Option<Arc<Rounds>>,
     pub(super) has_ended: bool,
     pub(super) has_overflowed: bool,
 }
@@ -132,6 +135,9 @@ pub(super) struct State {
 impl State {
     /// Returns where records go, unless there will be no more.
     fn open(&mut self) -> Option<&mut Round> {
+        if let Some(rounds) = &self.rounds {
+            rounds.mark();
+        }
         if !self.has_ended && self.round.bytes > BYTES_MAX {
             (self.round, self.has_ended, self.has_overflowed) = (Round::default(), true, true);
         }

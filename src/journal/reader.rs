@@ -1,7 +1,8 @@
 //! Reads the journal of a store.
 
-use super::queue::{BLOCK_BYTES, BYTES_MAX, Item, Queue};
+use super::queue::{BLOCK_BYTES, BYTES_MAX, Item, Queue, Round};
 use super::record::{self, Record};
+use super::rounds::Rounds;
 use crate::dump::Parts;
 use crate::slot::SlotSet;
 use crate::stats::now_us;
@@ -124,10 +125,28 @@ impl Reader {
         if is_time || !self.feed.is_filling() {
             self.feed.settle(now);
         }
-        let mut round = self.queue.0.lock().round.take();
-        if is_time {
+        let round = self.queue.0.lock().round.take();
+        self.add(round, now);
+    }
+
+    /// Marks the open one of these rounds with each record.
+    pub(crate) fn mark_changes(&self, rounds: Arc<Rounds>) {
+        self.queue.0.lock().rounds = Some(rounds);
+    }
+
+    /// Begins to read a round that ends between two requests. `run` is called at that moment.
+    pub(crate) fn cut<T>(&mut self, run: impl FnOnce() -> T) -> T {
+        let now = now_us() / 1000;
+        let take = || (run(), self.queue.0.lock().round.take());
+        let (result, round) = self.feed.between_requests(now, take);
+        self.add(round, now);
+        result
+    }
+
+    fn add(&mut self, mut round: Round, now: u64) {
+        if now.abs_diff(self.time) >= TIME_EVERY_MS {
             self.time = now;
-            round.push(&Record::Time(now.saturating_sub(STALE_MS)));
+            round.push(&Record::Time(self.feed.expired_until(now).saturating_sub(STALE_MS)));
         }
         self.changed_bytes = round.changed_bytes;
         self.replaced |= round.replaced;

@@ -7,7 +7,7 @@
 
 mod brake;
 pub(super) mod copier;
-mod pace;
+pub(super) mod pace;
 pub(super) mod removal;
 mod room;
 mod target;

@@ -101,6 +101,7 @@ impl Node {
             (b"COMMIT", 2) => {
                 let bytes_max = number(args, 1)? as usize;
                 let due = ledger.commit(id)?;
+                let writes = due.work.writes > 0;
                 apply::apply(
                     (server, &self.store, call.stats),
                     call.session,
@@ -108,6 +109,10 @@ impl Node {
                     bytes_max,
                     reply,
                 );
+                if writes {
+                    // The standby was lost after the promise to commit, so this must not count as confirmed.
+                    server.check_writable()?;
+                }
                 // The slots may have another owner, so what was read may be stale.
                 return if cluster.has_lease() { Ok(()) } else { Err(NO_LEASE) };
             }
@@ -167,6 +172,9 @@ impl Node {
         let mut keys = row.keys.positions(command).map(|at| command.at(at));
         if !keys.all(|key| fence.slots().has(slot_of(key))) {
             return Err(ABORTED);
+        }
+        if row.has(flag::WRITE) {
+            server.check_writable()?;
         }
         let is_importing = server.intake.is_on();
         if is_importing {

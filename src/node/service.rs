@@ -113,6 +113,11 @@ impl Service for Node {
         {
             return call.reject_request(error.aborting_exec());
         }
+        if let Err(error) = call.server.check_writable()
+            && queued(&queue).any(|(found, _)| found.row.has(flag::WRITE))
+        {
+            return call.reject_request(error.aborting_exec());
+        }
         held.release();
         transaction::execute((&self.server, &self.store), call, queue)
     }
@@ -130,6 +135,9 @@ impl Service for Node {
             && !call.session.is_internal()
         {
             member.check(&mut held.guard, call.session, std::iter::once((found, args)))?;
+        }
+        if found.row.has(flag::WRITE) && !call.session.is_coordinator() {
+            call.server.check_writable()?;
         }
         if !found.row.has(flag::DENYOOM) {
             return Ok(());
@@ -194,6 +202,12 @@ impl Node {
             }
         }
         let (server, now) = (call.server, call.now);
+        if found.row.has(flag::WRITE)
+            && let Err(error) = server.check_writable()
+            && !call.session.is_import()
+        {
+            return call.reject_request(error);
+        }
         call.session.client.note_command(found.id);
         if let Some(start) = found.row.run.walk {
             keyspace.release();

@@ -124,7 +124,10 @@ impl Attend for Attendant {
         for client in server.clients.all() {
             let is_left = client.assignment.worker().is_some_and(is_blocked);
             let is_asked = is_busy || client.connection_state.is_coordinator();
-            if is_left && is_asked && client.id != running.id {
+            let state = &client.connection_state;
+            if is_busy && state.is_coordinator() && state.is_holding() && client.id != running.id {
+                cut_off(&client, is_left);
+            } else if is_left && is_asked && client.id != running.id {
                 // If the connection is closed, it will notice by itself.
                 reply_for(server, &client, is_busy).ok();
             }
@@ -151,6 +154,19 @@ impl Attend for Attendant {
             let moving = Moving { stream, session, rest, recent };
             give(server, &self.handles, Arrival::Moved(Box::new(moving)));
         }
+    }
+}
+
+/// Closes a link whose replies wait for the standby, and so for the end of the script. On a new one, its coordinator
+/// learns that the node is busy, and can kill the script.
+fn cut_off(client: &Client, is_worker_blocked: bool) {
+    client.kill();
+    if is_worker_blocked
+        && let Some(_socket) = client.connection_state.try_lock_socket()
+        && let Some(socket) = BorrowedSocket::new(client.descriptor())
+    {
+        // It fails if the connection is closed already.
+        socket.shut_down().ok();
     }
 }
 

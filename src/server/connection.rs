@@ -3,6 +3,7 @@
 
 mod batch;
 mod executing;
+mod holding;
 mod moving;
 mod pause;
 mod reading;
@@ -19,6 +20,7 @@ use crate::config::Id;
 use crate::net::Stream;
 use crate::resp::Decoder;
 use crate::stats::{Timestamp, WorkerStats};
+use holding::Holds;
 use pause::Pause;
 use reading::{Source, Stall};
 use std::any::Any;
@@ -50,6 +52,15 @@ enum Gate {
     UntilAnswered,
 }
 
+/// When a connection is closed. Few need this.
+#[derive(Default)]
+struct Ending {
+    /// Everything is sent; the connection is closed after this delay at the latest.
+    linger: Option<Pin<Box<Sleep>>>,
+    /// When the idle `timeout` was last skipped because a reply was pending, in Unix milliseconds.
+    spared_ms: u64,
+}
+
 /// A connection. Its task just fits into 640 bytes (see `benchmarks/run --only conversations blocked`).
 pub(super) struct Connection<S> {
     worker: Rc<Worker<S>>,
@@ -69,9 +80,11 @@ pub(super) struct Connection<S> {
     stall: Option<Box<Stall>>,
     /// Data after the request that closed the connection is being read and dropped.
     discards: bool,
-    /// Everything is sent; the connection is closed after this delay at the latest.
-    linger: Option<Pin<Box<Sleep>>>,
-    /// Some ready replies could not be written yet.
+    ending: Option<Box<Ending>>,
+    /// Its output that waits for the node's standby, and what further output may reveal.
+    holds: Option<Box<Holds>>,
+    exposure: u8,
+    /// The socket has not accepted all replies that may be sent.
     owed: bool,
     /// No input and no output is pending: the connection only has to read.
     quiet: bool,
@@ -91,8 +104,6 @@ pub(super) struct Connection<S> {
     pending: Option<Box<dyn Any>>,
     /// The worker that it moves to.
     moves_to: Option<u16>,
-    /// When the idle `timeout` was last skipped because a reply was pending, in Unix milliseconds.
-    spared_ms: u64,
     /// When it last executed requests.
     executed_at: Timestamp,
 }
@@ -132,7 +143,9 @@ impl<S: Service> Connection<S> {
             input_ended: false,
             stall: None,
             discards: false,
-            linger: None,
+            ending: None,
+            holds: None,
+            exposure: 0,
             owed: false,
             interrupted: false,
             deferred_since: None,
@@ -143,7 +156,6 @@ impl<S: Service> Connection<S> {
             paused: None,
             pending: None,
             moves_to: None,
-            spared_ms: 0,
             executed_at: Timestamp::START,
         }
     }
@@ -184,7 +196,7 @@ impl<S: Service> Connection<S> {
                         self.session.client.note_active();
                     }
                     let more = executed || (self.gate == Gate::UntilRoom && self.has_room());
-                    if flushed && more && !self.input.is_empty() {
+                    if !self.owed && more && !self.input.is_empty() {
                         // There may be more complete requests that were waiting for room.
                         continue;
                     }
@@ -196,12 +208,12 @@ impl<S: Service> Connection<S> {
                     if is_over && (left || !self.lingers(cx)) {
                         return Poll::Ready(Ok(()));
                     }
-                    let is_due = flushed && !answered && !is_blocked;
+                    let is_due = !(self.owed || is_blocked || (answered && flushed));
                     if is_due && self.session.client.assignment.is_signalled() {
-                        // It moves once the nodes have replied or timed out.
+                        // It moves once the nodes, or the standby, have replied or timed out.
                         return Poll::Pending;
                     }
-                    let Some(next) = self.source(cx, flushed) else { return Poll::Pending };
+                    let Some(next) = self.source(cx, !self.owed) else { return Poll::Pending };
                     source = next;
                 }
             }

@@ -2,6 +2,7 @@
 
 use super::export::{Job, Source};
 use super::input::Usage;
+use super::standby::Inflow;
 use super::{DENIED, Queue, Replies, ReplyMode, Server, Session, metadata, replicas, saving};
 use crate::command::{self, Command, Found, Route, find, flag, with_node};
 use crate::config::{BULK_BYTES_MAX, DEBUG_LOCAL, DEBUG_YES, Id};
@@ -166,7 +167,13 @@ impl Call<'_> {
     /// further requests, and starts the job when it has sent its replies.
     #[cold]
     pub(crate) fn export(&mut self, args: Args<'_>, nodes: Option<Box<dyn Source>>) -> Outcome {
-        match Job::new(self.server, self.session, args, nodes) {
+        let job = Job::new(self.server, self.session, args, nodes);
+        self.leave_for(job)
+    }
+
+    /// Makes the connection leave its worker for a job.
+    fn leave_for(&mut self, job: Result<impl Any, Error>) -> Outcome {
+        match job {
             Ok(job) => {
                 *self.pending = Some(Box::new(job));
                 self.session.closing = true;
@@ -410,6 +417,10 @@ fn check_and_execute<'a, S: Service>(
         }
         None if found.row.has(flag::EXPORTS) && call.server.store.is_some() => {
             call.export(args, None)
+        }
+        None if found.row.has(flag::INFLOW) && call.session.is_internal() => {
+            let inflow = Inflow::accept(call.server, args);
+            call.leave_for(inflow)
         }
         None => service.execute(held, call, found, &args, route_key),
     };

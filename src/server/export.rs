@@ -7,7 +7,7 @@
 pub(crate) mod feed;
 mod file;
 mod keys;
-mod outlet;
+pub(super) mod outlet;
 
 pub(crate) use file::{Census, File, Key, PATIENCE, RETRY_PAUSE, Sink, Source};
 

@@ -37,6 +37,11 @@ pub(crate) fn halted_ms() -> Option<u64> {
     Some(OWN_HALTED_MS.get()).filter(|&since| since > 0)
 }
 
+/// Returns whether the process waits for the decision, for a thread that is no worker.
+pub(crate) fn is_halted() -> bool {
+    HALTED_MS.load(SeqCst) > 0
+}
+
 /// Tells all workers whether to halt. Returns whether each has ended its batch within some time.
 fn reach_workers(most_ms: u64) -> bool {
     let (sender, all) = sync_channel::<()>(0);

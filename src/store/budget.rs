@@ -3,7 +3,9 @@
 use super::horizon::Horizon;
 use super::policy::Policy;
 use super::stamp::Decay;
-use std::sync::atomic::{AtomicU8, AtomicU32, AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{
+    AtomicBool, AtomicU8, AtomicU32, AtomicU64, AtomicUsize, Ordering::Relaxed,
+};
 
 /// Tolerated fragmentation of the allocator (mostly by large values): this fraction of the limit, but at least
 /// `HOLES_MIN`. Resident memory is promised not to exceed the limit by more than 5 % and 16 MB, apart from what is still
@@ -31,6 +33,7 @@ pub struct Budget {
     decay_minutes: AtomicU32,
     /// In milliseconds since 1970.
     paused_until: AtomicU64,
+    keeps_all: AtomicBool,
     /// How far keys expire in the background.
     pub(crate) horizon: Horizon,
 }
@@ -49,6 +52,7 @@ impl Budget {
             log_factor: AtomicU32::new(10),
             decay_minutes: AtomicU32::new(1),
             paused_until: AtomicU64::new(0),
+            keeps_all: AtomicBool::new(false),
             horizon: Horizon::new(),
         };
         budget.configure(limit, policy);
@@ -101,6 +105,15 @@ impl Budget {
     #[inline]
     pub fn is_paused(&self, now: u64) -> bool {
         now < self.paused_until.load(Relaxed)
+    }
+
+    /// Sets whether no key is evicted, refused or expired in the background. A standby leaves that to its owner.
+    pub(crate) fn keep_all(&self, keeps_all: bool) {
+        self.keeps_all.store(keeps_all, Relaxed);
+    }
+
+    pub(super) fn keeps_all(&self) -> bool {
+        self.keeps_all.load(Relaxed)
     }
 
     pub(super) fn samples(&self) -> usize {
@@ -162,7 +175,9 @@ impl Budget {
             limit => {
                 let allowed = limit - self.held_back.load(Relaxed).min(limit / HELD_BACK_PART);
                 let freed_soon = (self.garbage() as u64).min(limit / GARBAGE_PART);
-                ((self.used() + need) as u64).saturating_sub(allowed.saturating_add(freed_soon))
+                let excess = ((self.used() + need) as u64)
+                    .saturating_sub(allowed.saturating_add(freed_soon));
+                if excess > 0 && self.keeps_all() { 0 } else { excess }
             }
         }
     }

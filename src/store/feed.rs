@@ -110,10 +110,16 @@ impl Feed {
     }
 
     /// Runs a closure at a moment when no command, transaction or script is half done, and all changes are reported.
-    pub(crate) fn between_requests(&self, now: u64, run: impl FnOnce()) {
+    pub(crate) fn between_requests<T>(&self, now: u64, run: impl FnOnce() -> T) -> T {
         let mut keyspace = self.store.lock_all(0, now);
         keyspace.close_changes();
-        run();
+        run()
+    }
+
+    /// Returns the time up to which deadlines are final. Imports and transactions execute commands at earlier times.
+    pub(crate) fn expired_until(&self, now: u64) -> u64 {
+        let budget = &self.store.budget;
+        if budget.is_paused(now) { 0 } else { budget.horizon.limit(now) }
     }
 }
 

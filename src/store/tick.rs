@@ -19,7 +19,8 @@ impl Store {
             let mut shard = self.lock(index);
             shard.follow(&self.budget);
             if expire && !is_paused {
-                more |= shard.expire_due(now, EXPIRED_PER_TICK, &self.budget);
+                more |= !self.budget.keeps_all()
+                    && shard.expire_due(now, EXPIRED_PER_TICK, &self.budget);
                 more |= shard.maintain_collections(now, EXPIRED_PER_TICK, &self.budget);
             }
             more |= shard.clean_up(&self.budget);

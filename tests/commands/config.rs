@@ -249,7 +249,7 @@ fn what_is_not_there_is_not_promised() {
             ("appendonly", "yes", "this cache keeps nothing on disk but snapshots"),
             ("save", "3600 1", "this cache keeps nothing on disk without --snapshot-dir"),
             ("replicaof", "127.0.0.1 6379", "can't set immutable config"),
-            ("min-slaves-to-write", "1", "replication is not supported"),
+            ("masteruser", "app", "replication is not supported"),
             ("masterauth", "secret", "replication is not supported"),
             ("tls-port", "6380", "a change of tls-port needs a restart"),
             ("dir", "/etc", "can't set protected config"),

@@ -188,6 +188,7 @@ fn copies_of_keys(cx: &mut Cx) {
             "LARDER JOURNAL 1 0 x",
             "LARDER KEYS 0 x",
             "LARDER LOST 1",
+            "LARDER STREAM 1 1 0",
             "LARDER RENEW 0",
         ],
     );

@@ -16,12 +16,13 @@ use std::sync::Arc;
 
 /// If a sender is silent for this long, its copies expire as usual, and it must begin again.
 const SILENCE_MAX_MS: u64 = 60_000;
+pub(crate) const NO_MEMBER: Error = Error::new("ERR this is for nodes of the same cluster");
 const NOT_COPIED: Error = Error::new("ERR these slots are not copied by this connection");
 
 /// Returns this node's interface to its cluster, if the client has proved that it is a member.
 fn member<'a>(cx: &'a Context<'_, '_>) -> Result<&'a Arc<ClusterHandle>, Error> {
     let cluster = cx.server.member().filter(|_| cx.session.is_internal());
-    cluster.ok_or(Error::new("ERR this is for nodes of the same cluster"))
+    cluster.ok_or(NO_MEMBER)
 }
 
 /// Parses runs of slots, each given by its first and its last slot.

@@ -100,6 +100,9 @@ impl<'c, 'a, 's> ScriptHost<'c, 'a, 's> {
             }
         }
         let read_only = rules::check_start(spec, flags)?;
+        if !read_only && !flags.has(Flags::UNDECLARED) {
+            cx.server.check_writable()?;
+        }
         if rules::needs_room(flags) && cx.keyspace.make_room(0).is_err() {
             return Err(Error::OOM);
         }
@@ -272,6 +275,9 @@ impl<'c, 'a, 's> ScriptHost<'c, 'a, 's> {
         )?;
         self.lock(spec, args);
         self.prepare(spec, args)?;
+        if spec.has(flag::WRITE) && !self.has_written {
+            self.cx.server.check_writable()?;
+        }
         if spec.has(flag::DENYOOM) {
             self.cx.keyspace.db = self.cx.session.db();
             self.cx.keyspace.admits_all |= self.has_written || self.flags.has(Flags::ALLOW_OOM);

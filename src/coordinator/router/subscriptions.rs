@@ -85,6 +85,10 @@ pub(crate) async fn follow(router: Rc<Router>, server: Arc<Server>) {
                 lines.iter().for_each(|line| line.confirm(subscription, &asked));
             }
         }
+        // A takeover must not undo the script that has published them.
+        if !news.messages.is_empty() && !server.replication.settled().await {
+            continue;
+        }
         for (number, message) in news.messages.into_iter().enumerate() {
             publish(&router, message);
             if (number + 1) % PUBLISHED_PER_TURN == 0 {

@@ -7,6 +7,7 @@ use crate::config::Id;
 use crate::coordinator::Socket;
 use crate::dump::encode_whole;
 use crate::journal::{self, Key, Records, frozen, shifted};
+use crate::membership::clocks::measure_shift;
 use crate::net::Stream;
 use crate::resp::encode as encode_request;
 use crate::server::Server;
@@ -28,10 +29,6 @@ const BATCH_KEYS: usize = 500;
 const BATCH_KEPT: usize = 4 * BATCH_BYTES;
 /// Records are collected until they have this many bytes. A worker of the next owner applies them in about 0.1 ms.
 const RECORDS_BYTES: usize = 8 << 10;
-/// Deadlines are shifted if the clocks certainly differ by this much.
-const SHIFT_MIN_MS: i64 = 1000;
-/// How often the next owner is asked for its time.
-const TIME_SAMPLES: usize = 5;
 /// Maximum number of batches in flight.
 const BATCHES_IN_FLIGHT: usize = 4;
 /// Timeout for the replies to a batch, ...
@@ -117,17 +114,8 @@ impl Target {
 
     /// Measures how the clocks differ, and finds out whether the next owner reads the journal.
     pub(crate) async fn negotiate(&mut self) -> Result<()> {
-        // The offset is within these bounds, however long a reply was delayed.
-        let (mut least, mut most) = (i64::MIN, i64::MAX);
-        for _ in 0..TIME_SAMPLES {
-            let before = now_ms() as i64;
-            let reply = self.ask(&["TIME"], REPLY_MAX).await?;
-            let theirs = time_ms(&reply).with_context(|| format!("it replied {reply}"))?;
-            (least, most) = (least.max(theirs - now_ms() as i64), most.min(theirs - before));
-        }
-        if least >= SHIFT_MIN_MS || most <= -SHIFT_MIN_MS {
-            self.shift_ms = least.midpoint(most);
-        }
+        self.settle().await?;
+        self.shift_ms = timeout(REPLY_MAX, measure_shift(&mut self.socket)).await??;
         let (version, shift) = (journal::VERSION.to_string(), self.shift_ms.to_string());
         let reply = self.ask(&["LARDER", "JOURNAL", &version, &shift, ""], REPLY_MAX).await?;
         self.needs_values = reply.starts_with("-ERR unknown");
@@ -358,12 +346,6 @@ fn free_memory(info: &str) -> Option<u64> {
     let used: u64 = field("used_memory")?.parse().ok()?;
     let is_bounded = limit > 0 && field("maxmemory_policy") == Some("noeviction");
     is_bounded.then(|| limit.saturating_sub(used))
-}
-
-/// Parses the reply to TIME.
-fn time_ms(reply: &str) -> Option<i64> {
-    let number = |line: usize| reply.lines().nth(line)?.parse::<u32>().ok().map(i64::from);
-    Some(number(2)? * 1000 + number(4)? / 1000)
 }
 
 /// Returns the keys that records replace or remove.

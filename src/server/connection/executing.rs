@@ -64,7 +64,11 @@ impl<S: Service> Connection<S> {
             self.session.close_unread();
             return false;
         }
+        let was_protected = worker.server.replication.is_protected();
         let executed = self.execute_each(&worker, &mut held, batch, progress);
+        if progress.last.is_some() {
+            self.note_exposure(batch, was_protected);
+        }
         if progress.untimed > 0 {
             self.read_clock(&worker, batch, progress, false);
         }

@@ -10,7 +10,9 @@ use crate::config::Id;
 use crate::server::dispatch::Service;
 use crate::server::export::Job;
 use crate::server::handle::{Arrival, Moving};
+use crate::server::standby::Inflow;
 use crate::state::TOO_MANY_CLIENTS;
+use std::any::Any;
 use std::io::IoSlice;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -76,9 +78,13 @@ impl<S: Service> Connection<S> {
         if idle_ms <= server.config.number(Id::Timeout) * 1000 {
             return;
         }
-        if self.replies.borrow().waiting() > 0 || self.is_blocked() {
-            self.spared_ms = now;
-        } else if self.spared_ms > now.saturating_sub(idle_ms) {
+        if self.replies.borrow().waiting() > 0
+            || self.is_blocked()
+            || client.connection_state.is_holding()
+        {
+            self.ending.get_or_insert_default().spared_ms = now;
+        } else if self.ending.as_ref().is_some_and(|it| it.spared_ms > now.saturating_sub(idle_ms))
+        {
             client.note_active();
         } else {
             client.kill();
@@ -112,14 +118,18 @@ impl<S: Service> Serving<S> {
         Serving { connection: Some(connection), began: false, load }
     }
 
-    /// Hands the connection over to the thread of an export.
+    /// Hands the connection over to the thread of an export, or of an owner's stream.
     #[cold]
-    fn export(&mut self, job: Job) {
+    fn leave_for(&mut self, job: Box<dyn Any>) {
         let Some(Connection { worker, stream, session, .. }) = self.connection.take() else {
             return;
         };
         session.client.forget_descriptor();
-        job.start(worker.server.clone(), stream, session);
+        if let Some(inflow) = job.downcast_ref::<Inflow>() {
+            inflow.start(worker.server.clone(), stream, session);
+        } else if let Ok(job) = job.downcast::<Job>() {
+            job.start(worker.server.clone(), stream, session);
+        }
     }
 
     /// Hands the connection over to another worker; keeps it if that refuses.
@@ -183,10 +193,10 @@ impl<S: Service> Future for Serving<S> {
         } else if let Some(next) = connection.moves_to {
             this.depart(next.into());
         } else if let Some(pending) = connection.pending.take()
-            && let Ok(job) = pending.downcast()
+            && (pending.is::<Job>() || pending.is::<Inflow>())
             && !connection.session.client.is_killed()
         {
-            this.export(*job);
+            this.leave_for(pending);
         }
         Poll::Ready(())
     }

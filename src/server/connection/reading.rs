@@ -90,7 +90,7 @@ impl<S: Service> Connection<S> {
         self.session.client.leave();
     }
 
-    /// Returns where to read from next. `flushed` says whether all ready replies are written. Returns `None` if another
+    /// Returns where to read from next. `flushed` says whether all that may be sent is written. Returns `None` if another
     /// event must happen first, which will wake the connection.
     #[inline]
     pub(super) fn source(&mut self, cx: &mut Context<'_>, flushed: bool) -> Option<Source> {
@@ -128,7 +128,7 @@ impl<S: Service> Connection<S> {
         if self.input_ended || !(self.discards || self.input.ahead() > 0) {
             return false;
         }
-        let timer = self.linger.get_or_insert_with(|| {
+        let timer = self.ending.get_or_insert_default().linger.get_or_insert_with(|| {
             // If that fails the connection is gone, which reading will detect.
             self.stream.shutdown_write().ok();
             Box::pin(sleep(LINGER))

@@ -2,6 +2,7 @@
 
 use super::Connection;
 use super::batch::Request;
+use super::holding::Waiting;
 use super::moving::Serving;
 use super::pause::Throttled;
 use crate::server::coalesce::Coalescer;
@@ -31,6 +32,8 @@ pub(in crate::server) struct Worker<S> {
     pub(super) batch: RefCell<Vec<Request>>,
     /// Throttled connections without a login.
     pub(super) throttled: Throttled,
+    /// Connections whose output waits for the standby.
+    pub(super) waiting: Waiting,
 }
 
 impl<S: Service> Worker<S> {
@@ -51,6 +54,7 @@ impl<S: Service> Worker<S> {
             coalescer: Rc::default(),
             batch: RefCell::default(),
             throttled: Throttled::default(),
+            waiting: Waiting::default(),
         })
     }
 

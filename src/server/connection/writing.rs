@@ -1,5 +1,6 @@
 //! Writes the replies of a connection.
 
+use super::holding::exposure;
 use super::{Connection, Gate};
 use crate::config::Id;
 use crate::resp::Output;
@@ -7,7 +8,8 @@ use crate::server::dispatch::Service;
 use crate::server::{metadata, moderation};
 use crate::state::ReplyMode;
 use crate::stats::{Timestamp, add};
-use std::io;
+use smallvec::SmallVec;
+use std::io::{self, IoSlice};
 use std::num::NonZeroU16;
 use std::task::{Context, Poll};
 
@@ -40,13 +42,14 @@ impl<S: Service> Connection<S> {
                 return Ok(false);
             }
         }
-        let flushed = self.try_write(cx).or_else(|error| self.discard_replies(error))?;
+        let held = self.hold(bytes, cx.waker())?;
+        let flushed = self.try_write(cx, held).or_else(|error| self.discard_replies(error))?;
         if self.owed || !flushed {
             let bytes = if flushed { 0 } else { self.replies.borrow().bytes() };
             self.note_owed(bytes);
             self.owed = !flushed;
         }
-        Ok(flushed)
+        Ok(flushed && (held == 0 || self.holds.is_none()))
     }
 
     /// Handles a failed write. A client may send requests and close the connection without reading: as in Redis, those in
@@ -61,6 +64,7 @@ impl<S: Service> Connection<S> {
             return Err(error);
         }
         self.replies.borrow_mut().ready = Output::default();
+        self.holds = None;
         self.input.drop_ahead();
         self.input_ended = true;
         Ok(true)
@@ -119,6 +123,7 @@ impl<S: Service> Connection<S> {
             // An invalidation must follow the values that EXEC has read.
             return;
         }
+        self.exposure |= exposure::PUSHED;
         // In Redis the output of MONITOR counts as replies, whereas messages do not.
         if self.session.reply_mode == ReplyMode::Off && self.session.is_monitoring() {
             client.take_pushed(&mut Output::default());
@@ -131,19 +136,26 @@ impl<S: Service> Connection<S> {
         // Otherwise they stay with the client until more replies have arrived, which wakes the connection.
     }
 
+    /// Writes the ready replies, except for the last `held` bytes.
     #[inline]
-    fn try_write(&mut self, cx: &mut Context<'_>) -> io::Result<bool> {
+    fn try_write(&mut self, cx: &mut Context<'_>, held: usize) -> io::Result<bool> {
         let mut replies = self.replies.borrow_mut();
-        let mut left = WRITTEN_PER_TURN;
-        while !replies.ready.is_empty() {
+        let mut left = WRITTEN_PER_TURN.min(replies.ready.len() - held);
+        while replies.ready.len() > held {
             let written = replies.ready.write_to(|slices| {
                 if left == 0 {
                     return Err(io::ErrorKind::WouldBlock.into());
                 }
-                let written = self.stream.try_write(slices)?;
+                let written = match held {
+                    0 => self.stream.try_write(slices)?,
+                    _ => self.stream.try_write(&front(slices, left))?,
+                };
                 left = left.saturating_sub(written);
                 Ok(written)
             })?;
+            if let Some(holds) = &mut self.holds {
+                holds.released -= written;
+            }
             if written > 0 {
                 self.stall = None;
                 if self.owed {
@@ -152,7 +164,7 @@ impl<S: Service> Connection<S> {
                 }
             }
             add(&self.stats.net_out, written as u64);
-            if !replies.ready.is_empty() {
+            if replies.ready.len() > held {
                 if left == 0 {
                     let yielded = std::pin::pin!(tokio::task::yield_now()).poll(cx);
                     debug_assert!(yielded.is_pending());
@@ -166,4 +178,15 @@ impl<S: Service> Connection<S> {
         }
         self.stream.is_sent(cx)
     }
+}
+
+/// Returns the first bytes of some slices.
+#[inline(never)]
+fn front<'a>(slices: &'a [IoSlice<'_>], mut bytes: usize) -> SmallVec<[IoSlice<'a>; 4]> {
+    let parts = slices.iter().map_while(|slice| {
+        let len = slice.len().min(bytes);
+        bytes -= len;
+        (len > 0).then(|| IoSlice::new(&slice[..len]))
+    });
+    parts.collect()
 }

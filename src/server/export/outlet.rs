@@ -1,6 +1,7 @@
 //! The blocking socket of an export. No wait outlasts CLIENT KILL or the server.
 
 use crate::net::Accepted;
+use crate::state::replication::Verdict;
 use crate::state::{Client, Server};
 use anyhow::{Context, Result, ensure};
 use rustix::net::{RecvFlags, recv};
@@ -10,9 +11,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// How often a wait is interrupted, and a sign of life is sent.
-pub(super) const TICK: Duration = Duration::from_millis(100);
+pub(in crate::server) const TICK: Duration = Duration::from_millis(100);
 /// How long a client may read nothing, as with Redis's default `repl-timeout`.
 const STALL_MAX: Duration = Duration::from_secs(60);
+
+/// Pause between two checks whether the standby has what is to be sent.
+const STANDBY_PAUSE: Duration = Duration::from_micros(200);
 
 /// Called repeatedly during a wait, which its error ends.
 pub(super) type Check<'a> = &'a mut dyn FnMut() -> Result<()>;
@@ -41,7 +45,21 @@ impl Outlet {
         self.flushed_at.elapsed() >= TICK
     }
 
+    /// Waits until no takeover can undo what has been read.
+    fn await_standby(&self) -> Result<()> {
+        let Some(outflow) = self.server.replication.awaited() else { return Ok(()) };
+        let round = outflow.rounds.changed();
+        while outflow.verdict(round).is_none() {
+            outflow.wanted.notify_one();
+            self.check_open()?;
+            std::thread::sleep(STANDBY_PAUSE);
+        }
+        ensure!(outflow.verdict(round) != Some(Verdict::Lost), "the standby may have taken over");
+        Ok(())
+    }
+
     pub(super) fn flush(&mut self, check: Check<'_>) -> Result<()> {
+        self.await_standby()?;
         let mut since = Instant::now();
         loop {
             // TLS may still hold the last bytes.
@@ -94,7 +112,7 @@ impl Outlet {
 }
 
 /// Makes the calls on a socket block, each for a limited time.
-pub(super) fn blocking(accepted: Accepted, limit: Duration) -> io::Result<Blocking> {
+pub(in crate::server) fn blocking(accepted: Accepted, limit: Duration) -> io::Result<Blocking> {
     let socket = match &accepted {
         Accepted::Tcp(stream) => SockRef::from(stream),
         Accepted::Unix(stream) => SockRef::from(stream),
@@ -106,7 +124,7 @@ pub(super) fn blocking(accepted: Accepted, limit: Duration) -> io::Result<Blocki
     Ok(Blocking(accepted))
 }
 
-pub(super) struct Blocking(Accepted);
+pub(in crate::server) struct Blocking(Accepted);
 
 impl Blocking {
     /// Reads available bytes without removing them. Does not wait.
@@ -140,6 +158,6 @@ impl Write for Blocking {
     }
 }
 
-pub(super) fn is_pause(error: &io::Error) -> bool {
+pub(in crate::server) fn is_pause(error: &io::Error) -> bool {
     matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted)
 }

@@ -12,6 +12,7 @@ pub(crate) struct ConnectionState {
     surplus: AtomicBool,
     at_work: AtomicBool,
     reserved: AtomicBool,
+    holding: AtomicBool,
     socket: Mutex<()>,
     has_begun: AtomicBool,
     begun: Mutex<Vec<u8>>,
@@ -84,6 +85,15 @@ impl ConnectionState {
     /// Sets whether its connection is in a turn or about to begin one, or has a command that runs in steps.
     pub(crate) fn note_work(&self, at_work: bool) {
         self.at_work.store(at_work, Relaxed);
+    }
+
+    /// Sets whether some of its output waits for the standby.
+    pub(crate) fn note_holding(&self, holding: bool) {
+        self.holding.store(holding, Relaxed);
+    }
+
+    pub(crate) fn is_holding(&self) -> bool {
+        self.holding.load(Relaxed)
     }
 
     /// Sets whether only its connection may reply: it is executing requests, or the client has turned replies off.

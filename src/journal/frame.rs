@@ -1,0 +1,40 @@
+//! The stream from an owner to its standby. A frame is a byte for its kind, its length in 8 bytes, and its content.
+//! Numbers are little-endian. The standby replies with single bytes.
+
+use super::record::Damaged;
+
+/// A block of records.
+pub(crate) const RECORDS: u8 = b'R';
+/// State beside the keys: a byte for its kind, and its content.
+pub(crate) const NOTE: u8 = b'N';
+/// Ends a round, with the owner's time in 8 bytes. Keys may still be missing.
+pub(crate) const PARTIAL: u8 = b'P';
+/// The same, but the standby now has all that the owner had at a moment between two requests.
+pub(crate) const COMPLETE: u8 = b'C';
+
+/// The standby has applied a round.
+pub(crate) const APPLIED: u8 = b'+';
+/// It is still receiving or applying one.
+pub(crate) const WORKING: u8 = b'.';
+/// It gives up. The reason follows.
+pub(crate) const FAILED: u8 = b'-';
+
+pub(crate) const HEAD_BYTES: usize = 9;
+
+/// Appends a frame with the content that `write` appends, unless that is empty.
+pub(crate) fn append<T>(out: &mut Vec<u8>, kind: u8, write: impl FnOnce(&mut Vec<u8>) -> T) -> T {
+    let start = out.len();
+    out.extend([kind; HEAD_BYTES]);
+    let result = write(out);
+    match (out.len() - start - HEAD_BYTES) as u64 {
+        0 => out.truncate(start),
+        len => out[start + 1..start + HEAD_BYTES].copy_from_slice(&len.to_le_bytes()),
+    }
+    result
+}
+
+/// Returns the kind and the length of a frame.
+pub(crate) fn parse_head([kind, len @ ..]: [u8; HEAD_BYTES]) -> Result<(u8, u64), Damaged> {
+    let is_known = [RECORDS, NOTE, PARTIAL, COMPLETE].contains(&kind);
+    is_known.then_some((kind, u64::from_le_bytes(len))).ok_or(Damaged)
+}

@@ -1,0 +1,211 @@
+//! Sends the journal of the whole store to this node's standby, on a thread of its own.
+//!
+//! One round is in flight at a time, so rounds grow with the load, and their cost is shared by more writes. When the
+//! walk has ended, output begins to wait for the standby. The next round has all that was answered without waiting:
+//! with it, the standby is in sync.
+
+mod line;
+
+use super::transfer::pace::Pace;
+use crate::cluster::Member;
+use crate::journal::{Reader, frame};
+use crate::slot::SlotSet;
+use crate::state::Server;
+use crate::state::replication::{Outflow, Phase, Verdict};
+use crate::stats::now_us;
+use anyhow::{Context, Result};
+use line::Line;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tokio::runtime::Builder;
+use tokio::sync::oneshot;
+use tokio::time::sleep;
+
+/// Frames are written when they have this many bytes.
+const WRITE_BYTES: usize = 128 << 10;
+/// Maximum number of steps of the walk in a round.
+const STEPS_MAX: usize = 16;
+/// How long output waits for a stalled stream while the node has no lease. An election takes less.
+const LAPSE_MAX: Duration = Duration::from_secs(3);
+const LAPSE_CHECK: Duration = Duration::from_millis(100);
+/// How long output counts as lost after its stream: it may stem from earlier requests.
+const AFTERMATH: Duration = Duration::from_secs(1);
+
+/// What the authority must learn. Each is reported at most once.
+#[derive(Debug)]
+pub(super) enum Report {
+    InSync,
+    /// The stream has failed, for this reason. Output waits until it is revoked.
+    Stalled(String),
+}
+
+/// A stream. If it is dropped, the output that waits for it is never sent.
+pub(super) struct Sender {
+    server: Arc<Server>,
+    outflow: Arc<Outflow>,
+    verdict: Verdict,
+    _running: oneshot::Sender<()>,
+}
+
+impl Sender {
+    /// Begins a stream to a standby.
+    pub(super) fn start(
+        server: &Arc<Server>,
+        stream: u64,
+        to: Member,
+        report: impl Fn(Report) + Send + 'static,
+    ) -> Self {
+        let outflow = server.replication.begin_sending(stream);
+        let (running, ended) = oneshot::channel();
+        let report = parking_lot::Mutex::new(report);
+        let report = Box::new(move |news: Report| (*report.lock())(news));
+        let task = Arc::new(Task { server: server.clone(), outflow: outflow.clone(), to, report });
+        let own = task.clone();
+        let run = move || match Builder::new_current_thread().enable_all().build() {
+            Ok(runtime) => runtime.block_on(own.run(ended)),
+            Err(error) => own.stall(&error.into()),
+        };
+        if let Err(error) = std::thread::Builder::new().name("stream".to_owned()).spawn(run) {
+            task.stall(&error.into());
+        }
+        Sender { server: server.clone(), outflow, verdict: Verdict::Lost, _running: running }
+    }
+
+    /// Releases the output: a table has revoked the stream, and left the slots with this node.
+    pub(super) fn revoke(mut self) {
+        self.verdict = Verdict::Revoked;
+    }
+
+    /// Releases the output after a switchover: the node has served no key since the stream was flushed.
+    pub(super) fn finish(mut self) {
+        self.verdict = Verdict::Acknowledged;
+    }
+}
+
+impl Drop for Sender {
+    fn drop(&mut self) {
+        self.server.replication.end_sending(&self.outflow, self.verdict);
+    }
+}
+
+struct Task {
+    server: Arc<Server>,
+    outflow: Arc<Outflow>,
+    to: Member,
+    report: Box<dyn Fn(Report) + Send + Sync>,
+}
+
+impl Task {
+    async fn run(&self, ended: oneshot::Receiver<()>) {
+        let mut journal = None;
+        let work = async {
+            let Err(error) = self.send(&mut journal).await;
+            self.stall(&error);
+            journal = None;
+            self.watch_lease().await;
+        };
+        tokio::select! {
+            biased;
+            _ = ended => {}
+            () = work => {}
+        }
+        self.outflow.rounds.mark();
+        drop(journal);
+        sleep(AFTERMATH).await;
+        if !self.server.is_stopping() {
+            self.server.replication.end_holding(&self.outflow);
+        }
+    }
+
+    fn stall(&self, error: &anyhow::Error) {
+        // Changes are no longer recorded, so all output must wait.
+        self.outflow.rounds.mark();
+        self.server.replication.enter(self.outflow.number, Phase::Stalled);
+        (self.report)(Report::Stalled(format!("{error:#}")));
+    }
+
+    /// Keeps clients from waiting for ever at a node that is cut off. Never ends.
+    async fn watch_lease(&self) {
+        let mut lapse = Duration::ZERO;
+        loop {
+            sleep(LAPSE_CHECK).await;
+            let has_lease = self.server.member().is_some_and(|cluster| cluster.has_lease());
+            lapse = if has_lease { Duration::ZERO } else { lapse + LAPSE_CHECK };
+            if lapse >= LAPSE_MAX {
+                self.outflow.give_up();
+            }
+        }
+    }
+
+    /// Sends rounds until that fails. The caller keeps the reader, so that no change goes unnoticed meanwhile.
+    async fn send(&self, journal: &mut Option<Reader>) -> Result<Infallible> {
+        let (server, replication) = (&*self.server, &self.server.replication);
+        let store = server.store.clone().context("this server has no keys")?;
+        let line = &mut Line::open(server, &self.outflow, &self.to).await?;
+        let journal = journal.insert(Reader::new(store, SlotSet::all()));
+        journal.mark_changes(self.outflow.rounds.clone());
+        replication.enter(self.outflow.number, Phase::Filling);
+        replication.kinds().values().for_each(|kind| kind.note_all(server));
+        let out = &mut Vec::new();
+        self.fill(journal, line, out).await?;
+        replication.begin_holding(&self.outflow);
+        self.send_round(journal, line, out, frame::COMPLETE).await?;
+        replication.enter(self.outflow.number, Phase::InSync);
+        (self.report)(Report::InSync);
+        loop {
+            line.rest().await;
+            self.send_round(journal, line, out, frame::COMPLETE).await?;
+        }
+    }
+
+    async fn fill(
+        &self,
+        journal: &mut Reader,
+        line: &mut Line<'_>,
+        out: &mut Vec<u8>,
+    ) -> Result<()> {
+        let (mut pace, mut has_more) = (Pace::new(Instant::now()), true);
+        while has_more {
+            let mut pauses = false;
+            for _ in 0..STEPS_MAX {
+                has_more = journal.fill(now_us() / 1000);
+                pauses = pace.is_pause_due(&self.server.stats, Instant::now());
+                if pauses || !has_more {
+                    break;
+                }
+            }
+            self.send_round(journal, line, out, frame::PARTIAL).await?;
+            if pauses {
+                pace.pause().await;
+            }
+        }
+        // Nobody should wait for what has piled up behind a large value.
+        self.send_round(journal, line, out, frame::PARTIAL).await
+    }
+
+    /// Sends what has changed, and waits until it is applied.
+    async fn send_round(
+        &self,
+        journal: &mut Reader,
+        line: &mut Line<'_>,
+        out: &mut Vec<u8>,
+        end: u8,
+    ) -> Result<()> {
+        let (round, notes) = journal.cut(|| self.outflow.cut())?;
+        while frame::append(out, frame::RECORDS, |out| journal.read(out))? {
+            if out.len() >= WRITE_BYTES {
+                line.send(out, false).await?;
+                out.clear();
+            }
+        }
+        out.extend(notes);
+        frame::append(out, end, |out| out.extend((now_us() / 1000).to_le_bytes()));
+        line.send(out, true).await?;
+        self.outflow.acknowledge(round);
+        self.server.replication.count_applied(self.outflow.number, journal.visited());
+        out.clear();
+        out.shrink_to(4 * WRITE_BYTES);
+        Ok(())
+    }
+}

@@ -1,0 +1,145 @@
+//! The connection of an owner to its standby, which fails if the standby makes no progress.
+
+use crate::cluster;
+use crate::coordinator::{Member, Socket, connect_member};
+use crate::journal::{self, frame};
+use crate::membership::clocks::measure_shift;
+use crate::net::Stream;
+use crate::resp::encode;
+use crate::state::Server;
+use crate::state::replication::Outflow;
+use anyhow::{Context, Result, bail, ensure};
+use bytes::BytesMut;
+use std::future::poll_fn;
+use std::io::{ErrorKind, IoSlice};
+use std::task::{self, Poll};
+use std::time::{Duration, Instant};
+use tokio::time::{Interval, MissedTickBehavior, interval, sleep, timeout};
+
+/// Silence is counted in ticks, so a pause of this thread or process counts as only one.
+const TICK: Duration = Duration::from_millis(50);
+/// How long the standby may be silent while output waits for it, while none does, and until it is filled.
+const STALL: Duration = Duration::from_millis(250);
+const IDLE_STALL: Duration = Duration::from_secs(1);
+const FILL_STALL: Duration = Duration::from_secs(5);
+/// Pause between attempts to begin. The standby may get its table later than the owner.
+const RETRY: Duration = Duration::from_millis(20);
+
+pub(super) struct Line<'a> {
+    server: &'a Server,
+    outflow: &'a Outflow,
+    stream: Stream,
+    input: Vec<u8>,
+    ticks: Interval,
+    silence: Duration,
+    /// The standby has not applied the last round yet.
+    is_due: bool,
+}
+
+impl<'a> Line<'a> {
+    pub(super) async fn open(
+        server: &'a Server,
+        outflow: &'a Outflow,
+        to: &cluster::Member,
+    ) -> Result<Self> {
+        let start = Instant::now();
+        let stream = loop {
+            let attempt = timeout(FILL_STALL, connect(server, outflow.number, to));
+            match attempt.await.context("it does not answer")? {
+                Err(_) if start.elapsed() < FILL_STALL => sleep(RETRY + start.elapsed() / 4).await,
+                connected => break connected?,
+            }
+        };
+        let (input, mut ticks) = (Vec::with_capacity(1024), interval(TICK));
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        Ok(Line { server, outflow, stream, input, ticks, silence: Duration::ZERO, is_due: false })
+    }
+
+    /// Waits until a round is wanted, or it is time to check that the standby is alive.
+    pub(super) async fn rest(&mut self) {
+        let mut ticks = 0;
+        while ticks < 2 && !self.outflow.is_behind() {
+            tokio::select! {
+                biased;
+                () = self.outflow.wanted.notified() => {}
+                _ = self.ticks.tick() => ticks += 1,
+            }
+        }
+    }
+
+    /// Sends frames. If they end a round, waits until it is applied.
+    pub(super) async fn send(&mut self, mut frames: &[u8], ends_round: bool) -> Result<()> {
+        self.server.replication.count_bytes(self.outflow.number, frames.len());
+        self.is_due = ends_round;
+        poll_fn(|cx| -> Poll<Result<()>> {
+            let written = self.write(cx, &mut frames);
+            // The standby's own reason says more than a failed write.
+            self.read(cx)?;
+            if written? && !self.is_due {
+                return Poll::Ready(Ok(()));
+            }
+            self.count_silence(cx)?;
+            Poll::Pending
+        })
+        .await
+    }
+
+    /// Returns whether all is written.
+    fn write(&mut self, cx: &mut task::Context<'_>, bytes: &mut &[u8]) -> Result<bool> {
+        while !bytes.is_empty() && self.stream.poll_write_ready(cx)?.is_ready() {
+            let rest = *bytes;
+            match self.stream.try_write(&[IoSlice::new(rest)]) {
+                Err(error) if error.kind() == ErrorKind::WouldBlock => {}
+                written => (*bytes, self.silence) = (&rest[written?..], Duration::ZERO),
+            }
+        }
+        Ok(bytes.is_empty() && self.stream.is_sent(cx)?)
+    }
+
+    fn read(&mut self, cx: &mut task::Context<'_>) -> Result<()> {
+        let input = &mut self.input;
+        while let Poll::Ready(read) = self.stream.poll_read(cx, |stream| stream.try_read(input)) {
+            ensure!(read? > 0, "it closed the connection");
+            for (at, &byte) in input.iter().enumerate() {
+                match byte {
+                    frame::WORKING => {}
+                    frame::APPLIED if self.is_due => self.is_due = false,
+                    _ => bail!("{}", String::from_utf8_lossy(&input[at + 1..])),
+                }
+            }
+            input.clear();
+            self.silence = Duration::ZERO;
+        }
+        Ok(())
+    }
+
+    fn count_silence(&mut self, cx: &mut task::Context<'_>) -> Result<()> {
+        while self.ticks.poll_tick(cx).is_ready() {
+            let patience = match self.server.replication.is_holding() {
+                true if self.outflow.is_behind() => STALL,
+                true => IDLE_STALL,
+                false => FILL_STALL,
+            };
+            ensure!(self.silence < patience, "it made no progress for {patience:?}");
+            self.silence += TICK;
+        }
+        Ok(())
+    }
+}
+
+async fn connect(server: &Server, number: u64, to: &cluster::Member) -> Result<Stream> {
+    let cluster = server.member().context("this node is in no cluster")?;
+    let member = Member { addr: &to.address, id: to.id, secret: &cluster.secret, own: cluster.id };
+    let mut stream = connect_member(member).await?;
+    let mut socket = Socket::new(&mut stream);
+    let shift = measure_shift(&mut socket).await?.to_string();
+    let (number, version) = (number.to_string(), journal::VERSION.to_string());
+    let mut request = BytesMut::new();
+    let words: [&str; 5] = ["LARDER", "STREAM", &number, &version, &shift];
+    encode(&mut request, words.into_iter().map(str::as_bytes));
+    socket.send(&request).await?;
+    let reply = socket.replies(1).await?.swap_remove(0);
+    ensure!(reply.starts_with(b"+OK"), "it replied {}", String::from_utf8_lossy(&reply).trim_end());
+    drop(socket);
+    Ok(stream)
+}

@@ -1,0 +1,208 @@
+//! Holds the output of a node until its standby has all that the output may reveal. Requests are executed meanwhile.
+//!
+//! Output is tagged with a round of the journal before its first write. It stays among the ready replies, so it counts as
+//! memory of its client, and the connection neither moves nor lets the attendant reply.
+
+use super::Connection;
+use super::batch::Request;
+use crate::command::{Found, Lock, Route, flag};
+use crate::server::dispatch::Service;
+use crate::state::replication::{Outflow, Verdict};
+use std::cell::RefCell;
+use std::collections::VecDeque;
+use std::io;
+use std::rc::{Rc, Weak};
+use std::sync::Arc;
+use std::task::Waker;
+
+/// What untagged output may reveal, as bits. Without any, it only waits for earlier output.
+pub(super) mod exposure {
+    /// Changes that are in the journal.
+    pub(crate) const READS: u8 = 1;
+    /// Changes of a request that another worker is still executing.
+    pub(crate) const PUSHED: u8 = 2;
+    /// Writes that `min-replicas-to-write` has admitted.
+    pub(crate) const WRITES: u8 = 4;
+    /// They are blocked, and may never happen.
+    pub(crate) const BLOCKED: u8 = 8;
+}
+
+/// Output that waits for a round.
+struct Hold {
+    round: u64,
+    bytes: usize,
+    needs_standby: bool,
+}
+
+/// The tagged output of a connection.
+pub(super) struct Holds {
+    outflow: Arc<Outflow>,
+    /// The bytes before the first hold, which may be written.
+    pub(super) released: usize,
+    queue: VecDeque<Hold>,
+}
+
+impl Holds {
+    /// Releases the output whose rounds are decided. Fails if some must never be sent.
+    fn release(&mut self) -> io::Result<()> {
+        while let Some(hold) = self.queue.front() {
+            match self.outflow.verdict(hold.round) {
+                None => break,
+                Some(Verdict::Lost) => return Err(unconfirmed()),
+                Some(Verdict::Revoked) if hold.needs_standby => return Err(unconfirmed()),
+                Some(_) => self.released += hold.bytes,
+            }
+            self.queue.pop_front();
+        }
+        Ok(())
+    }
+
+    fn held(&self) -> usize {
+        self.queue.iter().map(|hold| hold.bytes).sum()
+    }
+}
+
+fn unconfirmed() -> io::Error {
+    io::Error::other("the standby has not confirmed what the replies reveal")
+}
+
+/// The connections of a worker that wait for a round.
+struct Group {
+    outflow: Arc<Outflow>,
+    round: u64,
+    wakers: RefCell<Vec<Waker>>,
+}
+
+/// The latest group of a worker. One task waits for it, since each wake by another thread is a system call. That task
+/// also asks for the round, after the connections that are ready now have added to it.
+#[derive(Default)]
+pub(super) struct Waiting(RefCell<Weak<Group>>);
+
+impl Waiting {
+    fn add(&self, outflow: &Arc<Outflow>, round: u64, waker: &Waker) {
+        let latest = self.0.borrow().upgrade();
+        match latest.filter(|group| group.round == round && Arc::ptr_eq(&group.outflow, outflow)) {
+            Some(group) => group.wakers.borrow_mut().push(waker.clone()),
+            None => {
+                let wakers = RefCell::new(vec![waker.clone()]);
+                let group = Rc::new(Group { outflow: outflow.clone(), round, wakers });
+                self.0.replace(Rc::downgrade(&group));
+                tokio::task::spawn_local(async move {
+                    group.outflow.wait(round).await;
+                    group.wakers.take().into_iter().for_each(Waker::wake);
+                });
+            }
+        }
+    }
+}
+
+fn may_write(found: Found) -> bool {
+    let row = found.row;
+    row.flags & (flag::WRITE | flag::PART) != 0
+        || row.route == Route::Transaction
+        || (row.run.runs.is_some() && !row.has(flag::READONLY))
+}
+
+/// Returns whether a reply may depend on keys or functions. Logins, heartbeats and diagnostics do not.
+#[inline]
+fn may_reveal(found: Found) -> bool {
+    let row = found.row;
+    row.flags & (flag::READONLY | flag::READS_ALL | flag::REPLICAS) != 0
+        || may_write(found)
+        || !row.keys.is_none()
+        || (row.lock != Lock::None && row.flags & (flag::LOADING | flag::ALLOW_BUSY) == 0)
+        || matches!(found.full_name, "function|list" | "function|dump")
+}
+
+impl<S: Service> Connection<S> {
+    /// Records what the replies to a batch may reveal, of which not all requests were refused.
+    #[inline(always)]
+    pub(super) fn note_exposure(&mut self, batch: &[Request], was_protected: bool) {
+        let server = &self.worker.server;
+        if !was_protected && !server.replication.is_holding() {
+            // Holding may begin before the replies are ready.
+            self.exposure |= exposure::READS;
+            return;
+        }
+        let commands = || batch.iter().filter_map(|request| request.found);
+        if commands().any(may_reveal) || self.session.is_import() {
+            self.exposure |= exposure::READS;
+        }
+        if server.config.min_replicas_to_write() > 0
+            && (was_protected || server.replication.is_protected())
+            && commands().any(may_write)
+        {
+            self.exposure |=
+                exposure::WRITES | if self.is_blocked() { exposure::BLOCKED } else { 0 };
+        }
+    }
+
+    /// Returns how many of the `ready` bytes, at their end, must not be written yet. The connection is woken for them.
+    ///
+    /// # Errors
+    /// They must never be.
+    #[inline(always)]
+    pub(super) fn hold(&mut self, ready: usize, waker: &Waker) -> io::Result<usize> {
+        let exposed = self.exposure;
+        if self.replies.borrow().waiting() == 0 {
+            self.exposure = 0;
+        }
+        let is_free = match &mut self.holds {
+            _ if exposed > exposure::READS => false,
+            None => !self.worker.server.replication.is_holding(),
+            Some(holds) => {
+                let outflow = &holds.outflow;
+                let is_free = holds.queue.is_empty() && !outflow.is_behind() && !outflow.is_over();
+                if is_free {
+                    holds.released = ready;
+                }
+                is_free
+            }
+        };
+        if is_free { Ok(0) } else { self.tag(ready, exposed, waker) }
+    }
+
+    #[inline(never)]
+    fn tag(&mut self, ready: usize, exposed: u8, waker: &Waker) -> io::Result<usize> {
+        let (client, mut released) = (&self.session.client, 0);
+        if let Some(mut holds) = self.holds.take_if(|holds| holds.outflow.is_over()) {
+            holds.release()?;
+            released = holds.released;
+            client.connection_state.note_holding(false);
+        }
+        if self.holds.is_none() {
+            let new = |outflow| Box::new(Holds { outflow, released, queue: VecDeque::new() });
+            self.holds = self.worker.server.replication.awaited().map(new);
+        }
+        let Some(holds) = &mut self.holds else {
+            let has_written = exposed & (exposure::WRITES | exposure::BLOCKED) == exposure::WRITES;
+            return if has_written { Err(unconfirmed()) } else { Ok(0) };
+        };
+        // The replies of a client that was killed may have been dropped.
+        let untagged = ready.checked_sub(holds.released + holds.held());
+        let bytes = untagged.filter(|_| !client.is_killed()).ok_or_else(unconfirmed)?;
+        if bytes > 0 {
+            let round = match exposed {
+                0 => 0,
+                _ if exposed & exposure::PUSHED != 0 => holds.outflow.rounds.mark(),
+                _ => holds.outflow.rounds.changed(),
+            };
+            let needs_standby = exposed & exposure::WRITES != 0;
+            match holds.queue.back_mut().filter(|last| last.round >= round) {
+                Some(last) => {
+                    last.bytes += bytes;
+                    last.needs_standby |= needs_standby;
+                }
+                None => {
+                    holds.queue.push_back(Hold { round, bytes, needs_standby });
+                    if holds.outflow.verdict(round).is_none() {
+                        self.worker.waiting.add(&holds.outflow, round, waker);
+                    }
+                }
+            }
+        }
+        holds.release()?;
+        client.connection_state.note_holding(!holds.queue.is_empty());
+        Ok(ready - holds.released)
+    }
+}

@@ -1,0 +1,195 @@
+//! Receives the stream of an owner. Its connection leaves the worker for a thread of its own.
+//!
+//! Once the store is complete, a round is applied only when all of it has arrived. So whenever the stream ends, the store
+//! has a state that the owner had between two requests.
+
+mod inlet;
+
+use crate::command::Replay;
+use crate::journal::{self, Damaged, frame, shifted};
+use crate::net::{Accepted, Stream};
+use crate::resp::{Args, Error, parse_int};
+use crate::state::replication::{Copied, Noted, Phase};
+use crate::state::{Server, Session, colocation};
+use crate::stats::now_us;
+use crate::store::Store;
+use anyhow::{Context, Result, ensure};
+use inlet::{Inlet, Pulse};
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The store may exceed `maxmemory` by this fraction of it, but at least by `HEADROOM_MIN` bytes: the owner evicts by its
+/// own usage, which differs.
+const HEADROOM_PART: u64 = 8;
+const HEADROOM_MIN: u64 = 16 << 20;
+/// An incomplete round may take this many bytes beyond the room in the store.
+const ROUND_BYTES: u64 = 256 << 20;
+/// Greater differences between the clocks are made up for by shifting deadlines.
+const CLOCK_LAG_MAX_MS: u64 = 1000;
+
+const NO_ROOM: &str = "the standby's memory is too small for the keys: raise its maxmemory";
+
+/// A stream that has been accepted.
+#[derive(Clone, Copy)]
+pub(super) struct Inflow {
+    number: u64,
+    shift_ms: i64,
+}
+
+impl Inflow {
+    /// Accepts `LARDER STREAM number version shift`.
+    pub(super) fn accept(server: &Server, args: Args<'_>) -> Result<Self, Error> {
+        let int = |at| parse_int(args.at(at)).ok_or(Error::NOT_INTEGER);
+        let number = str::from_utf8(args.at(2)).ok().and_then(|text| text.parse().ok());
+        let inflow = Inflow { number: number.ok_or(Error::NOT_INTEGER)?, shift_ms: int(4)? };
+        if !(1..=i64::from(journal::VERSION)).contains(&int(3)?) {
+            return Err(Error::new(
+                "ERR unknown version of the journal: upgrade the standby first",
+            ));
+        }
+        let is_accepted = server.replication.accept(inflow.number, inflow.shift_ms);
+        is_accepted.then_some(inflow).ok_or(Error::new("TRYAGAIN This stream is not expected"))
+    }
+
+    /// Takes over a connection whose replies are all sent. It is no client any more.
+    pub(super) fn start(self, server: Arc<Server>, stream: Stream, session: Session) {
+        session.end(&server);
+        let started = stream.unregister().and_then(|socket| {
+            std::thread::Builder::new().name("standby".to_owned()).spawn(move || {
+                let Err(error) = self.run(&server, socket);
+                if server.replication.is_receiving(self.number) && !server.is_stopping() {
+                    tracing::warn!(stream = self.number, "the owner's stream has ended: {error:#}");
+                }
+                server.replication.enter(self.number, Phase::Stalled);
+            })
+        });
+        if let Err(error) = started {
+            tracing::warn!(%error, "cannot receive the owner's stream");
+        }
+    }
+
+    fn run(self, server: &Server, socket: Accepted) -> Result<Infallible> {
+        let store = server.store.as_ref().context("this server has no keys")?;
+        inlet::serve(server, self.number, socket, |inlet, pulse| {
+            let replay = Replay::new(server).shifted(self.shift_ms);
+            let kinds = server.replication.kinds();
+            Standby { inflow: self, server, store, pulse, replay, kinds, bytes_max: 0 }
+                .follow(inlet)
+        })
+    }
+}
+
+struct Standby<'a> {
+    inflow: Inflow,
+    server: &'a Server,
+    store: &'a Store,
+    pulse: &'a Pulse,
+    replay: Replay,
+    kinds: BTreeMap<u8, Arc<dyn Noted>>,
+    /// How much memory the store may use.
+    bytes_max: u64,
+}
+
+impl Standby<'_> {
+    fn follow(&mut self, inlet: &mut Inlet<'_>) -> Result<Infallible> {
+        let (server, Inflow { number, shift_ms }) = (self.server, self.inflow);
+        self.change(|standby, _| {
+            standby.store.budget.keep_all(true);
+            standby.store.lock_all(0, now_us() / 1000).try_flush(None);
+            standby.kinds.values().for_each(|kind| kind.reset(server));
+            Ok(())
+        })?;
+        inlet.send(b"+OK\r\n")?;
+        let (mut round, mut bytes, mut is_filled) = (Vec::new(), 0_u64, false);
+        loop {
+            let (kind, len) = inlet.head()?;
+            bytes = bytes.saturating_add(len);
+            ensure!(bytes.saturating_sub(ROUND_BYTES) <= self.room().unwrap_or(0), NO_ROOM);
+            let content = inlet.content(len)?;
+            let mut clock_lag = None;
+            if matches!(kind, frame::PARTIAL | frame::COMPLETE) {
+                let time = u64::from_le_bytes(content.try_into().map_err(|_| Damaged)?);
+                let lag_ms = shifted(time, shift_ms).saturating_sub(now_us() / 1000);
+                clock_lag = Some(Duration::from_millis(lag_ms.min(CLOCK_LAG_MAX_MS)));
+            } else {
+                round.push((kind, content));
+                if is_filled {
+                    continue;
+                }
+            }
+            self.await_rules();
+            self.change(|standby, copied| {
+                round.drain(..).try_for_each(|(kind, content)| standby.apply(kind, &content))?;
+                copied.complete = (kind == frame::COMPLETE).then_some(number);
+                copied.clock_lag = clock_lag.unwrap_or_default();
+                standby.check_room()
+            })?;
+            bytes = 0;
+            if kind == frame::COMPLETE && !std::mem::replace(&mut is_filled, true) {
+                server.replication.enter(number, Phase::InSync);
+            }
+            if clock_lag.is_some() {
+                inlet.send(&[frame::APPLIED])?;
+                server.replication.count_applied(number, 0);
+            }
+        }
+    }
+
+    /// Waits during a change of `colocate`: the owner may have got the new rules first.
+    fn await_rules(&self) {
+        if colocation::is_halted() {
+            self.pulse.work();
+            while colocation::is_halted()
+                && self.server.replication.is_receiving(self.inflow.number)
+            {
+                std::thread::sleep(Duration::from_millis(1));
+            }
+            self.pulse.rest();
+        }
+    }
+
+    /// Changes the store, unless the stream is closed. The store counts as incomplete until `change` says otherwise.
+    fn change(&mut self, change: impl FnOnce(&mut Self, &mut Copied) -> Result<()>) -> Result<()> {
+        let (server, number) = (self.server, self.inflow.number);
+        let mut copied = server.replication.copied.blocking_lock();
+        ensure!(server.replication.is_receiving(number), inlet::CLOSED);
+        copied.complete = None;
+        let changed = change(self, &mut copied);
+        self.pulse.rest();
+        if !server.replication.is_receiving(number) {
+            self.store.budget.keep_all(false);
+            anyhow::bail!(inlet::CLOSED);
+        }
+        changed
+    }
+
+    fn apply(&mut self, kind: u8, content: &[u8]) -> Result<()> {
+        self.pulse.work();
+        if kind == frame::RECORDS {
+            ensure!(self.replay.apply(self.server, content)? == 0, NO_ROOM);
+            return Ok(());
+        }
+        let (kind, note) = content.split_first().ok_or(Damaged)?;
+        Ok(self.kinds.get(kind).ok_or(Damaged)?.apply(self.server, note)?)
+    }
+
+    /// Returns by how many bytes the store may grow, unless it is too large already.
+    fn room(&mut self) -> Option<u64> {
+        let (limit, used) = (self.store.budget.limit(), self.store.budget.used() as u64);
+        let headroom = (limit / HEADROOM_PART).max(HEADROOM_MIN);
+        self.bytes_max = match limit {
+            0 => u64::MAX,
+            // After the limit was lowered, the owner needs a while to evict.
+            _ => self.bytes_max.min(used + headroom).max(limit.saturating_add(headroom)),
+        };
+        self.bytes_max.checked_sub(used)
+    }
+
+    fn check_room(&mut self) -> Result<()> {
+        // What was flushed or removed may not be freed yet.
+        while self.room().is_none() && self.store.tick(now_us() / 1000, true) {}
+        self.room().map(drop).context(NO_ROOM)
+    }
+}

@@ -1,0 +1,329 @@
+//! The stream between an owner and its standby, as the rest of a node sees it. `membership/standby.rs` sends it,
+//! `server/standby.rs` receives it, and `server/connection/holding.rs` makes output wait for it.
+
+mod outflow;
+mod status;
+
+pub(crate) use outflow::{Outflow, Verdict};
+pub(crate) use status::{Phase, Status};
+
+use super::Server;
+use crate::cluster::now_ms;
+use crate::journal::Damaged;
+use crate::resp::Error;
+use crate::store::Store;
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::time::Duration;
+
+const NO_REPLICAS: Error = Error::new("NOREPLICAS Not enough good replicas to write.");
+const READ_ONLY: Error = Error::new("READONLY You can't write against a read only replica.");
+
+/// The kinds of state that a stream carries beside the keys, with their numbers in it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Kind {
+    Held = 0,
+    Ledger = 1,
+    Waits = 2,
+    Libraries = 3,
+    Tickets = 4,
+}
+
+/// State of one [`Kind`]. No shard is locked during these calls.
+pub(crate) trait Noted: Send + Sync + 'static {
+    /// Notes all of it for a new stream, under the lock that orders its notes. Single notes may precede that.
+    fn note_all(&self, server: &Server);
+
+    /// Forgets it, at a standby whose stream begins.
+    fn reset(&self, server: &Server);
+
+    /// Applies a note at the standby, after the keys of its round.
+    fn apply(&self, server: &Server, note: &[u8]) -> Result<(), Damaged>;
+}
+
+/// What the store of a standby has. It is locked while a stream changes the store.
+#[derive(Default)]
+pub(crate) struct Copied {
+    /// The stream of which it has a complete state.
+    pub(crate) complete: Option<u64>,
+    /// How far its clock is behind the owner's.
+    pub(crate) clock_lag: Duration,
+}
+
+#[derive(Default)]
+struct State {
+    status: Status,
+    heard_ms: u64,
+    shift_ms: i64,
+    is_recorded: bool,
+    outflow: Option<Arc<Outflow>>,
+    /// The stream that output waits for.
+    awaited: Option<Arc<Outflow>>,
+}
+
+impl State {
+    fn begin(&mut self, stream: u64, is_standby: bool) {
+        self.end();
+        let (phase, streams) = (Phase::Connecting, self.status.streams + 1);
+        self.status = Status { phase, is_standby, stream, streams, ..self.status };
+        self.heard_ms = now_ms();
+    }
+
+    fn end(&mut self) {
+        let Status { streams, stalls, .. } = self.status;
+        self.status = Status { streams, stalls, ..Status::default() };
+        self.is_recorded = false;
+    }
+
+    fn has(&self, stream: u64) -> bool {
+        self.status.stream == stream && self.status.phase != Phase::None
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct Replication {
+    store: Option<Arc<Store>>,
+    state: Mutex<State>,
+    /// What requests need to know of the state.
+    is_sending: AtomicBool,
+    is_holding: AtomicBool,
+    is_protected: AtomicBool,
+    is_standby: AtomicBool,
+    kinds: Mutex<BTreeMap<u8, Arc<dyn Noted>>>,
+    pub(crate) copied: Arc<tokio::sync::Mutex<Copied>>,
+}
+
+impl Replication {
+    pub(super) fn new(store: Option<Arc<Store>>) -> Self {
+        Replication { store, ..Replication::default() }
+    }
+
+    fn change<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
+        let mut state = self.state.lock();
+        let result = change(&mut state);
+        let Status { phase, is_standby, .. } = state.status;
+        let is_sending = !is_standby && matches!(phase, Phase::Filling | Phase::InSync);
+        self.is_sending.store(is_sending, SeqCst);
+        self.is_holding.store(state.awaited.is_some(), SeqCst);
+        self.is_protected.store(is_sending && phase == Phase::InSync && state.is_recorded, SeqCst);
+        self.is_standby.store(is_standby, SeqCst);
+        result
+    }
+
+    pub(crate) fn status(&self) -> Status {
+        let state = self.state.lock();
+        let has_peer = state.status.phase != Phase::None;
+        let lag_ms = if has_peer { now_ms().saturating_sub(state.heard_ms) } else { 0 };
+        Status { lag_ms, ..state.status }
+    }
+
+    /// Sets the phase of a stream, unless it has ended.
+    pub(crate) fn enter(&self, stream: u64, phase: Phase) {
+        self.change(|state| {
+            if state.has(stream) {
+                state.status.phase = phase;
+                state.status.stalls += u64::from(phase == Phase::Stalled);
+            }
+        });
+    }
+
+    /// Counts bytes of a stream.
+    pub(crate) fn count_bytes(&self, stream: u64, bytes: usize) {
+        let mut state = self.state.lock();
+        if state.has(stream) {
+            state.status.offset += bytes as u64;
+        }
+    }
+
+    /// Records that the standby has applied all of them.
+    pub(crate) fn count_applied(&self, stream: u64, keys_filled: u64) {
+        let mut state = self.state.lock();
+        if state.has(stream) {
+            state.status =
+                Status { acknowledged: state.status.offset, keys_filled, ..state.status };
+            state.heard_ms = now_ms();
+        }
+    }
+
+    pub(crate) fn register(&self, kind: Kind, noted: impl Noted) {
+        self.kinds.lock().insert(kind as u8, Arc::new(noted));
+    }
+
+    /// Returns the registered kinds, by number.
+    pub(crate) fn kinds(&self) -> BTreeMap<u8, Arc<dyn Noted>> {
+        self.kinds.lock().clone()
+    }
+}
+
+/// The owner's side.
+impl Replication {
+    /// Returns whether notes go anywhere.
+    #[inline]
+    pub(crate) fn is_sending(&self) -> bool {
+        self.is_sending.load(SeqCst)
+    }
+
+    /// Returns whether output waits for a standby.
+    #[inline(always)]
+    pub(crate) fn is_holding(&self) -> bool {
+        self.is_holding.load(SeqCst)
+    }
+
+    /// Returns whether a standby is in sync, and would take over.
+    #[inline(always)]
+    pub(crate) fn is_protected(&self) -> bool {
+        self.is_protected.load(SeqCst)
+    }
+
+    /// Sets whether the table records the stream as in sync.
+    pub(crate) fn set_recorded(&self, is_recorded: bool) {
+        self.change(|state| state.is_recorded = is_recorded);
+    }
+
+    /// Adds state to the stream. All that is noted and changed while a shard stays locked is in the same round.
+    pub(crate) fn note(&self, kind: Kind, bytes: &[u8]) {
+        let outflow = self.is_sending().then(|| self.state.lock().outflow.clone());
+        if let Some(outflow) = outflow.flatten() {
+            outflow.note(kind as u8, bytes);
+        }
+    }
+
+    /// Returns the stream that output waits for.
+    pub(crate) fn awaited(&self) -> Option<Arc<Outflow>> {
+        self.is_holding().then(|| self.state.lock().awaited.clone()).flatten()
+    }
+
+    /// Waits for the verdict on all that was changed or noted before the call, or by requests that are running.
+    fn verdict(&self) -> impl Future<Output = Verdict> + Send + use<> {
+        let awaited = self.awaited().map(|outflow| (outflow.rounds.mark(), outflow));
+        async move {
+            match awaited {
+                Some((round, outflow)) => outflow.wait(round).await,
+                None => Verdict::Revoked,
+            }
+        }
+    }
+
+    /// Waits until a filled standby has all that happened before the call. Returns false if none will.
+    pub(crate) fn flush(&self) -> impl Future<Output = bool> + Send + use<> {
+        let verdict = self.verdict();
+        async move { verdict.await == Verdict::Acknowledged }
+    }
+
+    /// Waits until no takeover can undo what happened before the call. Returns false if one may have.
+    pub(crate) fn settled(&self) -> impl Future<Output = bool> + Send + use<> {
+        let verdict = self.verdict();
+        async move { verdict.await != Verdict::Lost }
+    }
+
+    pub(crate) fn begin_sending(&self, stream: u64) -> Arc<Outflow> {
+        self.change(|state| {
+            state.begin(stream, false);
+            state.outflow.insert(Arc::new(Outflow::new(stream))).clone()
+        })
+    }
+
+    /// Makes output wait for a stream.
+    pub(crate) fn begin_holding(&self, outflow: &Arc<Outflow>) {
+        self.change(|state| {
+            if !outflow.is_over() {
+                state.awaited = Some(outflow.clone());
+            }
+        });
+    }
+
+    /// Ends a stream. If its rounds are lost, so is all further output, until [`Replication::end_holding`].
+    pub(crate) fn end_sending(&self, outflow: &Arc<Outflow>, verdict: Verdict) {
+        self.change(|state| {
+            outflow.end(verdict);
+            let was_current = state.outflow.take_if(|own| Arc::ptr_eq(own, outflow)).is_some();
+            if was_current && !state.status.is_standby {
+                state.end();
+            }
+        });
+        if verdict != Verdict::Lost {
+            self.end_holding(outflow);
+        }
+    }
+
+    pub(crate) fn end_holding(&self, outflow: &Arc<Outflow>) {
+        self.change(|state| state.awaited.take_if(|own| Arc::ptr_eq(own, outflow)));
+    }
+}
+
+/// The standby's side.
+impl Replication {
+    /// Ends any earlier stream, and admits this one.
+    pub(crate) fn expect(&self, stream: u64) {
+        self.change(|state| {
+            if !state.has(stream) {
+                state.begin(stream, true);
+            }
+        });
+    }
+
+    /// Returns whether a stream may begin. It may only once: its second beginning would empty a store that a table may
+    /// record as in sync.
+    pub(crate) fn accept(&self, stream: u64, shift: i64) -> bool {
+        self.change(|State { status, shift_ms, .. }| {
+            let is_expected =
+                status.is_standby && (status.stream, status.phase) == (stream, Phase::Connecting);
+            if is_expected {
+                (status.phase, *shift_ms) = (Phase::Filling, shift);
+            }
+            is_expected
+        })
+    }
+
+    /// Returns what is added to the owner's times.
+    pub(crate) fn shift_ms(&self) -> i64 {
+        self.state.lock().shift_ms
+    }
+
+    pub(crate) fn is_receiving(&self, stream: u64) -> bool {
+        self.state.lock().has(stream)
+    }
+
+    /// Ends the stream. The result is ready when it changes nothing any more, and tells whether the store is complete.
+    pub(crate) fn close(&self) -> impl Future<Output = bool> + Send + use<> {
+        let stream = self.change(|state| {
+            let stream = state.status.is_standby.then_some(state.status.stream);
+            stream.inspect(|_| state.end())
+        });
+        let (copied, store) = (self.copied.clone(), self.store.clone());
+        let release = move || store.iter().for_each(|store| store.budget.keep_all(false));
+        // Otherwise, the receiver does so after its round.
+        if let Ok(_idle) = copied.try_lock() {
+            release();
+        }
+        async move {
+            let copied = copied.lock().await;
+            let is_complete = stream.is_some() && copied.complete == stream;
+            if is_complete {
+                release();
+                if !copied.clock_lag.is_zero() {
+                    // What a client has seen expire at the owner must not come back.
+                    tokio::time::sleep(copied.clock_lag).await;
+                }
+            }
+            is_complete
+        }
+    }
+}
+
+impl Server {
+    /// Checks that this node is no standby, and has those that `min-replicas-to-write` asks for.
+    #[inline(always)]
+    pub(crate) fn check_writable(&self) -> Result<(), Error> {
+        if self.replication.is_standby.load(SeqCst) {
+            return Err(READ_ONLY);
+        }
+        match self.config.min_replicas_to_write() {
+            0 => Ok(()),
+            1 if self.replication.is_protected() => Ok(()),
+            _ => Err(NO_REPLICAS),
+        }
+    }
+}

@@ -1,0 +1,128 @@
+//! A stream at its owner: which rounds the standby has, and what becomes of output that waits for the others.
+
+use crate::journal::{Overflow, Rounds, frame};
+use parking_lot::Mutex;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
+use tokio::sync::Notify;
+
+/// The stream fails if a note finds more bytes of others waiting.
+const NOTES_BYTES_MAX: usize = 256 << 20;
+
+/// What has become of a round.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Verdict {
+    /// The standby has it.
+    Acknowledged,
+    /// The standby may lack it, but will not take over.
+    Revoked,
+    /// The standby may take over without it, so nobody must learn of it.
+    Lost,
+}
+
+pub(crate) struct Outflow {
+    pub(crate) number: u64,
+    pub(crate) rounds: Arc<Rounds>,
+    /// Wakes the sender.
+    pub(crate) wanted: Notify,
+    /// The frames of the open round's notes.
+    notes: Mutex<Result<Vec<u8>, Overflow>>,
+    /// The last round with each verdict.
+    acknowledged: AtomicU64,
+    lost: AtomicU64,
+    is_over: AtomicBool,
+    decided: Notify,
+}
+
+impl Outflow {
+    pub(super) fn new(number: u64) -> Self {
+        Outflow {
+            number,
+            rounds: Arc::default(),
+            wanted: Notify::new(),
+            notes: Mutex::new(Ok(Vec::new())),
+            acknowledged: AtomicU64::new(0),
+            lost: AtomicU64::new(0),
+            is_over: AtomicBool::new(false),
+            decided: Notify::new(),
+        }
+    }
+
+    pub(super) fn note(&self, kind: u8, bytes: &[u8]) {
+        let mut notes = self.notes.lock();
+        match &mut *notes {
+            Ok(out) if out.len() <= NOTES_BYTES_MAX => frame::append(out, frame::NOTE, |out| {
+                out.push(kind);
+                out.extend_from_slice(bytes);
+            }),
+            full => *full = Err(Overflow),
+        }
+        self.rounds.mark();
+    }
+
+    /// Ends the open round, while all shards are locked. Returns its number and its notes.
+    pub(crate) fn cut(&self) -> Result<(u64, Vec<u8>), Overflow> {
+        let mut notes = self.notes.lock();
+        let taken = notes.as_mut().map(std::mem::take).map_err(|_| Overflow)?;
+        Ok((self.rounds.close(), taken))
+    }
+
+    /// Returns whether the standby lacks changes.
+    #[inline]
+    pub(crate) fn is_behind(&self) -> bool {
+        self.rounds.changed() > self.acknowledged.load(SeqCst)
+    }
+
+    #[inline]
+    pub(crate) fn is_over(&self) -> bool {
+        self.is_over.load(SeqCst)
+    }
+
+    pub(crate) fn verdict(&self, round: u64) -> Option<Verdict> {
+        // It is written last, so it must be read first.
+        let is_over = self.is_over();
+        if round <= self.acknowledged.load(SeqCst) {
+            Some(Verdict::Acknowledged)
+        } else if round <= self.lost.load(SeqCst) {
+            Some(Verdict::Lost)
+        } else {
+            is_over.then_some(Verdict::Revoked)
+        }
+    }
+
+    /// Has a round with changes sent, and waits for its verdict.
+    pub(crate) async fn wait(&self, round: u64) -> Verdict {
+        self.wanted.notify_one();
+        loop {
+            let decided = self.decided.notified();
+            match self.verdict(round) {
+                Some(verdict) => return verdict,
+                None => decided.await,
+            }
+        }
+    }
+
+    pub(crate) fn acknowledge(&self, round: u64) {
+        self.acknowledged.fetch_max(round, SeqCst);
+        self.decided.notify_waiters();
+    }
+
+    /// Gives up what waits for a stalled stream now. Later output waits again.
+    pub(crate) fn give_up(&self) {
+        let round = self.rounds.close();
+        self.rounds.mark();
+        self.lost.fetch_max(round, SeqCst);
+        self.decided.notify_waiters();
+    }
+
+    /// Decides all remaining rounds.
+    pub(super) fn end(&self, verdict: Verdict) {
+        match verdict {
+            Verdict::Acknowledged => self.acknowledged.store(u64::MAX, SeqCst),
+            Verdict::Lost => self.lost.store(u64::MAX, SeqCst),
+            Verdict::Revoked => {}
+        }
+        self.is_over.store(true, SeqCst);
+        self.decided.notify_waiters();
+    }
+}
