@@ -86,6 +86,31 @@
 //!
 //! Without *settle*, no read is stale as long as moved slots start empty, but acknowledged writes are lost.
 //!
+//! # Why a takeover loses no write
+//!
+//! A table may give a member a standby, to which it sends a numbered stream of its changes (`cluster/pairs.rs`). The
+//! authority prefers standbys on other hosts and in other zones (`authority/matching.rs`). A standby takes over by
+//! getting its owner's number in the table. The slots keep their `since`, and the stream carries the owner's held epochs
+//! and tickets, so the rules above apply to both processes as to one node. The simulator removes each of these, too:
+//!
+//! 1. *hold*, *reads*: once the standby is filled, replies wait until it has all earlier changes, also replies to reads.
+//! 2. *sync*, *number*: only a standby that a table records as in sync takes over. The owner reports that for one
+//!    stream, which is filled only once.
+//! 3. *revoke*: the owner stops waiting only when a table has revoked the stream. A standby never asks for that: it
+//!    cannot tell a broken stream from a dead owner.
+//! 4. *reborn*, *outlast*: a stream names both incarnations. A restarted owner gets no lease and counts as lost. As
+//!    always, the last lease has to end first.
+//! 5. *discard*, *depose*: an owner that finds itself replaced sends no held reply, and hands no keys over.
+//! 6. *halt*: a switchover takes two tables. The second follows when the owner has confirmed the first, under which it
+//!    serves nothing.
+//! 7. *receipt*, *told*: a next owner confirms a handover, and any owner a table that changes its slots, once its standby
+//!    knows of it. Slots are taken only from an owner that has confirmed them.
+//! 8. *back*, *inherit*: an owner keeps the keys of a handover that was not confirmed, and gets the slots back. So does
+//!    a standby that takes over during one. No slot between two owners is assigned before it has reported.
+//!
+//! The table remembers the roles that a takeover has swapped, so both nodes may return with their old flags. Parking
+//! revokes all streams.
+//!
 //! # Why a pause loses no keys
 //!
 //! Any process may pause: stopped, swapped out, or on a machine that sleeps. Leases expire in real time regardless, so
@@ -95,6 +120,7 @@
 //! (rule *pause*). The simulator pauses every member, and reports a failure if a node loses its slots without any other
 //! fault.
 
+mod annex;
 mod authority;
 mod clock;
 pub(crate) mod colocation;
@@ -108,8 +134,10 @@ mod imports;
 mod lease;
 mod leavers;
 mod links;
+mod member;
 mod message;
 pub(crate) mod metadata;
+pub(crate) mod pairs;
 mod parked;
 mod placement;
 mod ports;

@@ -9,7 +9,9 @@ mod file;
 mod grants;
 mod group;
 mod joins;
+mod matching;
 mod moves;
+mod pairing;
 mod parking;
 mod pause;
 mod peer;
@@ -17,6 +19,7 @@ mod plan;
 mod status;
 mod stop;
 mod succession;
+mod takeovers;
 #[cfg(test)]
 mod tests;
 mod ticks;
@@ -26,12 +29,13 @@ pub use group::{Decider, GroupAuthority};
 pub use peer::Peer;
 
 use super::message::{Grant, Heartbeat, Role};
+use super::pairs::Report;
 use super::ports::Ports;
 use super::rules::{
     FORGET_MS, PEERS_MAX, REST_MS, RETRY_MAX_MS, RETRY_MIN_MS, RETURN_MS, Rules, SILENT_MS,
     STEP_MS, TICK_MS,
 };
-use super::table::{ClusterId, Epoch, Member, NodeId};
+use super::table::{ClusterId, Epoch, Member, NodeId, Table};
 use super::transfers::Transfers;
 use crate::slot::SlotSet;
 use moves::Moves;
@@ -63,6 +67,8 @@ pub struct Authority<T> {
     peers: BTreeMap<NodeId, Peer>,
     /// The table being decided: the slots that owners have to give up for it, and the lost members that it removes.
     proposal: Option<(Vec<Release>, Vec<NodeId>)>,
+    /// The nodes whose streams it changes.
+    concerned: Vec<NodeId>,
     releases: Vec<Release>,
     /// The planned next owners of slots that still have an owner.
     moves: Moves,
@@ -93,6 +99,7 @@ pub struct Authority<T> {
     refused: Option<(NodeId, Epoch)>,
     /// Whether nodes that want to join can be reached. `None`: not checked.
     ports: Option<Ports>,
+    pairing: pairing::Pairing,
     parking: parking::Parking,
     stop: Option<stop::Stop>,
     actions: Vec<Action>,
@@ -143,7 +150,8 @@ impl<T: TableAuthority> Authority<T> {
             peer.heard_ms = now_ms;
             (member.id, peer)
         };
-        let peers = decider.table().members.values().map(peer).collect();
+        let standbys = decider.table().streams().map(|(_, stream)| &stream.standby);
+        let peers = decider.table().members.values().chain(standbys).map(peer).collect();
         let moves = Moves::begun(decider.table());
         let mut authority = Authority {
             first: decider.table().epoch,
@@ -152,6 +160,7 @@ impl<T: TableAuthority> Authority<T> {
             step_slots,
             peers,
             proposal: None,
+            concerned: Vec::new(),
             releases: Vec::new(),
             moves,
             waiting: Waiting::new(),
@@ -170,6 +179,7 @@ impl<T: TableAuthority> Authority<T> {
             refused: None,
             ports: None,
             parking: parking::Parking::default(),
+            pairing: pairing::Pairing::default(),
             stop: None,
             actions: Vec::new(),
         };
@@ -280,6 +290,16 @@ impl<T: TableAuthority> Authority<T> {
 
     /// Handles a heartbeat.
     pub fn heartbeat(&mut self, now_ms: u64, heartbeat: Heartbeat) -> Vec<Action> {
+        self.heartbeat_with(now_ms, heartbeat, Report::default())
+    }
+
+    /// Handles a heartbeat, and the report that came with it.
+    pub(crate) fn heartbeat_with(
+        &mut self,
+        now_ms: u64,
+        heartbeat: Heartbeat,
+        report: Report,
+    ) -> Vec<Action> {
         self.catch_up(now_ms);
         let newest = heartbeat.epoch.max(heartbeat.seen);
         let known = [heartbeat.epoch, heartbeat.seen].map(|epoch| self.decider.knows(epoch));
@@ -296,9 +316,16 @@ impl<T: TableAuthority> Authority<T> {
         if has_copied {
             self.copied_ms.get_or_insert(now_ms);
         }
-        let check_ms = was_down || has_copied || heartbeat.leaving || !self.releases.is_empty();
+        let has_pairs = self.decider.table().has_pairs();
+        let is_news = |peer: &Peer| {
+            peer.heartbeat.epoch != heartbeat.epoch || peer.report.as_ref() != Some(&report)
+        };
+        let is_news = has_pairs && self.peers.get(&id).is_some_and(is_news);
+        let check_ms =
+            was_down || is_news || has_copied || heartbeat.leaving || !self.releases.is_empty();
         if self.refused.is_none() && self.record_heartbeat(now_ms, heartbeat) {
             self.waiting.insert(id, number);
+            self.peers.entry(id).and_modify(|peer| peer.report = Some(report));
         }
         self.run(now_ms, check_ms)
     }
@@ -355,6 +382,7 @@ impl<T: TableAuthority> Authority<T> {
             match self.decider.watch() {
                 Some(Decision::Decided) => {
                     self.retry_pause_ms = RETRY_MIN_MS;
+                    self.follow_takeovers(now_ms);
                     self.decided();
                     check_ms = true;
                 }
@@ -380,6 +408,7 @@ impl<T: TableAuthority> Authority<T> {
         let Some(peer) = self.peers.get(&release.from) else { return true };
         let is_empty = peer.was_heard() && peer.heartbeat.epoch == 0;
         let has_no_keys = !self.rules.wait || is_empty || self.is_lost(release.from, now_ms);
+        let has_no_keys = has_no_keys && !self.has_heir(release.from, now_ms);
         peer.heartbeat.epoch >= release.epoch || self.is_ended(release.from, now_ms) && has_no_keys
     }
 
@@ -388,7 +417,11 @@ impl<T: TableAuthority> Authority<T> {
         // Leases of the previous leader may still hold.
         let is_new = now_ms < self.begin_ms;
         let is_early = now_ms < self.retry_ms.max(self.lease_from_ms);
-        if self.proposal.is_some() || is_early || !self.knows_members(now_ms) {
+        if self.proposal.is_some()
+            || is_early
+            || self.plan_streams(now_ms)
+            || !self.knows_members(now_ms)
+        {
             return;
         }
         let mut releases = std::mem::take(&mut self.releases);
@@ -399,7 +432,12 @@ impl<T: TableAuthority> Authority<T> {
         }
         let table = self.decider.table();
         let members = table.members.values().map(|member| member.id);
-        let lost: Vec<NodeId> = members.filter(|&id| !is_new && self.is_lost(id, now_ms)).collect();
+        let is_lost = |&id: &NodeId| self.is_lost(id, now_ms) && !self.has_heir(id, now_ms);
+        let lost: Vec<NodeId> = members.filter(|id| !is_new && is_lost(id)).collect();
+        let awaited = self.awaited(&lost);
+        if self.give_back(now_ms, &awaited, &lost) {
+            return;
+        }
         let leaving = self.leaving(now_ms);
         self.plan_moves(now_ms, &leaving);
         let table = self.decider.table();
@@ -407,12 +445,21 @@ impl<T: TableAuthority> Authority<T> {
             let peer = self.peers.get(&from).filter(|_| self.rules.copies);
             let to = self.moves.next_owner(slot).and_then(|id| self.peers.get(&id));
             let can_receive = to.is_none_or(|to| to.can_receive(now_ms));
-            peer.is_none_or(|peer| can_receive && self.moves.is_copied(slot, peer, now_ms))
+            // Its standby must know that it has held the slot. And a switchover goes first.
+            let has_served = |peer: &Peer| {
+                let slot = table.served(table.slots.get(slot));
+                slot.owner.is_some() && peer.heartbeat.epoch >= slot.since
+            };
+            peer.is_none_or(|peer| {
+                can_receive
+                    && (!table.has_pairs() || has_served(peer))
+                    && self.moves.is_copied(slot, peer, now_ms)
+            })
         };
         // Clients wait in each step, so members that finish copying at about the same time lose their slots together.
         let is_joint = self.copied_ms.is_none_or(|since| now_ms >= since + STEP_MS)
             || !self.moves.is_copying(table, is_copied);
-        let may_step = !is_new && is_joint && now_ms >= self.step_ms && self.releases.is_empty();
+        let may_step = !is_new && is_joint && now_ms >= self.step_ms && awaited.is_empty();
         let may_step = may_step && (leaving.is_empty() || !self.expects_node(now_ms));
         let situation = Situation {
             table,
@@ -420,13 +467,15 @@ impl<T: TableAuthority> Authority<T> {
             lost: &lost,
             leaving: &leaving,
             joining: if is_new { Vec::new() } else { self.joining(now_ms, &leaving) },
-            releases: &self.releases,
+            releases: &awaited,
             step: if may_step { self.step_slots } else { 0 },
             moves: &self.moves,
             is_copied: &is_copied,
         };
-        let (expected, Some(Plan { mut table, releases, gives })) = (table.epoch, plan(situation))
-        else {
+        let Some(Plan { mut table, releases, gives }) = plan(situation) else {
+            if !is_new && let Some(next) = self.paired(now_ms) {
+                self.propose_table(next, Vec::new(), Vec::new());
+            }
             return;
         };
         if !releases.is_empty() {
@@ -435,7 +484,12 @@ impl<T: TableAuthority> Authority<T> {
             self.step_ms = self.step_ms.max(now_ms + REST_MS);
         }
         self.record_losses(&lost, &mut table);
-        if self.decider.propose(expected, table).is_ok() {
+        self.propose_table(table, releases, lost);
+    }
+
+    fn propose_table(&mut self, next: Table, releases: Vec<Release>, lost: Vec<NodeId>) {
+        self.concerned = takeovers::concerned(self.decider.table(), &next);
+        if self.decider.propose(self.decider.table().epoch, next).is_ok() {
             self.proposal = Some((releases, lost));
         }
     }
@@ -462,12 +516,14 @@ impl<T: TableAuthority> Authority<T> {
         let table = self.decider.table();
         let changed = table.slots.iter().filter(|(_, slot)| slot.since == table.epoch);
         let owners = changed.filter_map(|(_, slot)| Some(table.members.get(&slot.owner?)?.id));
-        let concerned: Vec<NodeId> =
-            owners.chain(releases.iter().map(|release| release.from)).collect();
+        let mut concerned = std::mem::take(&mut self.concerned);
+        concerned.extend(owners.chain(releases.iter().map(|release| release.from)));
+        // All nodes redirect clients, and some may be copying keys to the former owner.
+        let is_takeover = table.pairs().any(|(_, _, pair)| pair.since == table.epoch);
         self.releases.extend(releases);
         self.news_to(|peer| {
             let Heartbeat { id, role, leaving, .. } = peer.heartbeat;
-            role == Role::Coordinator || leaving || concerned.contains(&id)
+            role == Role::Coordinator || leaving || is_takeover || concerned.contains(&id)
         });
     }
 

@@ -17,7 +17,8 @@ pub enum Route {
     /// To this member of the table. The link first announces the epoch of the table ([`Table::epoch`]), unless it was
     /// the last one that it announced.
     To(u16),
-    /// Nowhere yet: the slot is between two owners, for some milliseconds. Try again after the next change.
+    /// Nowhere yet: the slot is between two owners, for some milliseconds, or a standby is about to take over. Try again
+    /// after the next change.
     Wait,
     /// Nowhere: `CLUSTERDOWN`.
     Down,
@@ -103,15 +104,17 @@ impl Follower {
 
     /// Returns where to send a request for a slot.
     pub fn route(&self, slot: u16) -> Route {
-        let Some(number) = self.table.slots.get(slot).owner else {
+        let slot = self.table.served(self.table.slots.get(slot));
+        let Some(number) = slot.owner else {
             let is_down = self.table.members.is_empty() || self.table.is_parked();
             return if is_down { Route::Down } else { Route::Wait };
         };
         match self.table.members.get(&number) {
             Some(member) if !self.is_down(member.id) => {
-                let is_ready = self.is_ready(member.id, self.table.slots.get(slot).since);
+                let is_ready = self.is_ready(member.id, slot.since);
                 if is_ready { Route::To(number) } else { Route::Wait }
             }
+            Some(member) if self.table.is_protected(member.id) => Route::Wait,
             _ => Route::Down,
         }
     }

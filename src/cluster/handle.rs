@@ -18,10 +18,10 @@ use super::voters::{VoterOrder, outage};
 use super::warnings::{Profile, Warning};
 use crate::report::ClusterReport;
 use parking_lot::Mutex;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{Notify, mpsc, watch};
 
 /// Maximum number of orders in the queue to the membership.
 const ORDERS_MAX: usize = 64;
@@ -88,6 +88,9 @@ pub struct ClusterHandle {
     /// What the authority advises about the feature level.
     pub(crate) level_advice: Mutex<Option<String>>,
     orders: mpsc::Sender<Order>,
+    /// The owners that are to swap roles with their standbys.
+    failovers: Mutex<BTreeSet<NodeId>>,
+    has_failovers: Notify,
     links: Links,
     /// The nodes to which a coordinator's links cannot connect, each with its client address, and why.
     failures: Mutex<BTreeMap<(NodeId, String), Arc<str>>>,
@@ -125,6 +128,8 @@ impl ClusterHandle {
             stop: stop::Handle::default(),
             orders,
             level_advice: Mutex::default(),
+            failovers: Mutex::default(),
+            has_failovers: Notify::new(),
             links: Links::default(),
             failures: Mutex::default(),
             profiles: Mutex::default(),
@@ -202,6 +207,22 @@ impl ClusterHandle {
             missing => format!(
                 "{text}. Start {missing}: after --resume-timeout, it goes on without their keys"
             ),
+        }
+    }
+
+    /// Orders an owner to swap roles with its standby. The table shows the result.
+    pub(crate) fn failover(&self, owner: NodeId) {
+        self.failovers.lock().insert(owner);
+        self.has_failovers.notify_one();
+    }
+
+    /// Waits for the next such order. Cancelling this call loses nothing.
+    pub(crate) async fn next_failover(&self) -> NodeId {
+        loop {
+            if let Some(owner) = self.failovers.lock().pop_first() {
+                return owner;
+            }
+            self.has_failovers.notified().await;
         }
     }
 

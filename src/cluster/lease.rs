@@ -5,8 +5,11 @@
 //! ([`Action::Settle`], [`Lease::settled`]), it publishes another fence with all of its slots. Only then do its
 //! heartbeats name the new table, which tells the authority that the node has given up the slots that this table took.
 
+mod pairing;
+
 use super::fence::Fence;
 use super::message::{Copied, Grant, Heartbeat, Move, Role};
+use super::pairs::Report;
 use super::rules::{HEARTBEAT_GAP_MS, HEARTBEAT_MS, LEASE_MS, Rules};
 use super::runs::Runs;
 use super::table::{Epoch, NodeId, Slot, Table};
@@ -70,6 +73,9 @@ pub struct Lease {
     leaving: bool,
     moves: Vec<Move>,
     copied: Copied,
+    report: Report,
+    /// The stream from whose owner the node has to take over. Until it has, tables have no effect.
+    promotion: Option<u64>,
 }
 
 impl Lease {
@@ -95,6 +101,8 @@ impl Lease {
             leaving: false,
             moves: Vec::new(),
             copied: Copied::default(),
+            report: Report::default(),
+            promotion: None,
         }
     }
 
@@ -121,6 +129,9 @@ impl Lease {
         self.beat += 1;
         self.sent_ms = now_ms;
         self.next_ms = now_ms + HEARTBEAT_MS;
+        let Identity { id, ref address, .. } = self.identity;
+        // This keeps even an authority that knows no standbys from giving it slots.
+        let is_standby = self.table.is_standby(id, address, self.report.is_standby);
         vec![Action::Send(Heartbeat {
             id: self.identity.id,
             incarnation: self.identity.incarnation,
@@ -131,7 +142,7 @@ impl Lease {
             sent_ms: now_ms,
             epoch: self.settled,
             seen: self.seen,
-            sweeping: self.sweeping,
+            sweeping: self.sweeping || is_standby,
             leaving: self.leaving,
             lease_ms: self.fence.until_ms().saturating_sub(now_ms),
             copied: self.rules.copies.then(|| Box::new(self.copied.clone())),
@@ -148,7 +159,9 @@ impl Lease {
     /// Returns the slots for which the node must refuse copies: its own ones, and all until it has a table. An earlier
     /// process may have served any of them, while their last owner still repeats its handover with a valid ticket.
     pub fn closed_to_imports(&self) -> Vec<Range<u16>> {
-        let all = (self.table.epoch == 0).then_some(0..SLOTS as u16);
+        let is_standby =
+            self.promotion.is_some() || self.table.stream_to(self.identity.id).is_some();
+        let all = (self.table.epoch == 0 || is_standby).then_some(0..SLOTS as u16);
         self.slots_of(&self.table).into_iter().map(|(run, _)| run).chain(all).collect()
     }
 
@@ -216,7 +229,7 @@ impl Lease {
             }
         }
         self.fence.extend(until_ms);
-        if grant.moves != self.moves {
+        if grant.moves != self.moves && self.promotion.is_none() {
             self.moves.clone_from(&grant.moves);
             let mut moves = grant.moves.clone();
             moves.retain(|to_move| usize::from(to_move.slots.end) <= SLOTS);
@@ -250,7 +263,12 @@ impl Lease {
 
     /// Switches to a newer table.
     fn adopt(&mut self, table: Table, until_ms: u64, actions: &mut Vec<Action>) {
+        let duty = self.duty();
         let last = std::mem::replace(&mut self.table, table);
+        self.follow_pairs(&last, &duty);
+        if self.promotion.is_some() {
+            return;
+        }
         let before = Arc::clone(&self.fence);
         self.publish(until_ms, actions);
         let taken = self.taken(&last);
@@ -258,7 +276,9 @@ impl Lease {
             actions.push(Action::HandOver(taken));
         }
         let gained = self.gained();
-        let is_same = gained.is_empty() && !before.has_more_than(&self.fence);
+        let is_interrupted =
+            self.table.pair_of(self.identity.id).is_some_and(|pair| pair.since > self.settled);
+        let is_same = gained.is_empty() && !is_interrupted && !before.has_more_than(&self.fence);
         // Without the rule, the node confirms that it has given up slots while requests for them are in flight.
         if !self.rules.settle && gained.is_empty() || is_same && before.epoch() == self.settled {
             self.settled = self.table.epoch;
@@ -272,16 +292,23 @@ impl Lease {
 
     /// Publishes a new fence without slots whose keys may be outdated.
     fn publish(&mut self, until_ms: u64, actions: &mut Vec<Action>) {
+        let is_halted = self.sent().is_some_and(|stream| stream.is_switching);
+        let held = if is_halted { Vec::new() } else { self.valid() };
+        let fence = Arc::new(Fence::new(self.table.epoch, held.into_iter(), self.rules));
+        fence.extend(until_ms);
+        self.fence = Arc::clone(&fence);
+        actions.push(Action::Publish(fence));
+    }
+
+    /// Returns the node's slots that nobody else has owned since it wrote their keys.
+    fn valid(&self) -> Vec<Range<u16>> {
         let mut held = Vec::new();
         for (run, since) in self.owned() {
             held.extend(
                 self.held.within(run).filter(|&(_, last)| last == since).map(|(run, _)| run),
             );
         }
-        let fence = Arc::new(Fence::new(self.table.epoch, held.into_iter(), self.rules));
-        fence.extend(until_ms);
-        self.fence = Arc::clone(&fence);
-        actions.push(Action::Publish(fence));
+        held
     }
 
     /// Returns the node's slots, each with the epoch since which it owns them.

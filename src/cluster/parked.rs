@@ -43,6 +43,8 @@ impl Table {
         for (run, slot) in self.slots.iter() {
             next.take(run, slot.owner.map(|number| number | PARKED));
         }
+        // The owners return as new processes, with their keys.
+        self.pairs().for_each(|(number, ..)| next.set_stream(number, None));
         next
     }
 

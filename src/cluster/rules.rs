@@ -79,6 +79,22 @@ pub(super) struct Rules {
     pub(super) copies: bool,
     /// After a pause, an authority gives members time to send heartbeats, as after a start.
     pub(super) pause: bool,
+    /// Only a standby that a table records as in sync takes over.
+    pub(super) sync: bool,
+    /// A report that a standby has caught up counts only for the stream that it names.
+    pub(super) number: bool,
+    /// A standby takes over from a restarted owner only once the lease of the last process has certainly expired.
+    pub(super) outlast: bool,
+    /// A restarted owner counts as lost.
+    pub(super) reborn: bool,
+    /// An owner that was replaced forgets under which epochs it held its slots.
+    pub(super) depose: bool,
+    /// In a switchover, the standby takes over once the owner has confirmed that it serves nothing.
+    pub(super) halt: bool,
+    /// Slots whose handover has failed return to their last owner.
+    pub(super) back: bool,
+    /// Slots between two owners wait until a promoted standby has said whether it has their keys.
+    pub(super) inherit: bool,
 }
 
 impl Rules {
@@ -97,6 +113,14 @@ impl Rules {
         refuse: true,
         copies: true,
         pause: true,
+        sync: true,
+        number: true,
+        outlast: true,
+        reborn: true,
+        depose: true,
+        halt: true,
+        back: true,
+        inherit: true,
     };
 }
 

@@ -2,6 +2,7 @@
 //! wire.
 
 use super::SLOTS;
+use super::annex::Annex;
 use serde::{Deserialize, Serialize};
 use std::ops::Range;
 
@@ -18,12 +19,14 @@ const END: u16 = SLOTS as u16;
 pub struct Runs<T> {
     /// The first slot and the value of each run, in order, starting with slot 0.
     runs: Vec<(u16, T)>,
+    /// Only the slots of a table have one. The table serializes it, but cannot have a private field of its own.
+    pub(super) annex: Option<Box<Annex>>,
 }
 
 impl<T: Copy + PartialEq> Runs<T> {
     /// Assigns the same value to all slots.
     pub fn new(value: T) -> Self {
-        Runs { runs: vec![(0, value)] }
+        Runs { runs: vec![(0, value)], annex: None }
     }
 
     /// Returns the value of a slot.
@@ -86,7 +89,7 @@ impl<T: Copy + PartialEq> TryFrom<Vec<(u16, T)>> for Runs<T> {
         let ends = runs.last().is_some_and(|&(first, _)| first < END);
         let continues = |pair: &[(u16, T)]| pair[0].0 < pair[1].0 && pair[0].1 != pair[1].1;
         if starts && ends && runs.windows(2).all(continues) {
-            Ok(Runs { runs })
+            Ok(Runs { runs, annex: None })
         } else {
             Err("these are not runs of all slots, in order")
         }

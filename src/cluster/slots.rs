@@ -151,13 +151,33 @@ impl SlotTable {
             number,
             is_down: is_down(member.id),
         };
+        let mut slots = table.slots.clone();
+        if table.has_pairs() {
+            table.slots.iter().for_each(|(run, slot)| slots.set(run, table.served(slot)));
+        }
         SlotTable {
             epoch: table.epoch,
-            slots: table.slots.clone(),
+            slots,
             nodes: members.iter().map(node).collect(),
             addresses: members.iter().map(|(_, member)| member.address.clone()).collect(),
             owners,
         }
+    }
+
+    /// Returns whether any node has or had a standby.
+    pub(crate) fn has_pairs(&self) -> bool {
+        self.slots.annex.as_ref().is_some_and(|annex| !annex.pairs.is_empty())
+    }
+
+    /// Returns whether the node at a position has a standby in sync.
+    pub(crate) fn is_protected(&self, index: usize) -> bool {
+        self.slots.stream(self.nodes[index].number).is_some_and(|stream| stream.is_in_sync)
+    }
+
+    /// Returns the same for the owner of a slot, even if that is down.
+    pub(crate) fn is_slot_protected(&self, slot: u16) -> bool {
+        let stream = self.slots.get(slot).owner.and_then(|number| self.slots.stream(number));
+        stream.is_some_and(|stream| stream.is_in_sync)
     }
 
     /// Returns whether a slot has left the owner that it had in an `older` table, even if it is back.

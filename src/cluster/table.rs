@@ -4,72 +4,14 @@
 //! epoch are the slots with a later one ([`Table::update_since`]), and an owner that finds an unknown epoch has lost
 //! the slot in between, even if it did not notice.
 
+use super::annex::Annex;
+pub use super::member::{Epoch, Member, NodeId};
 use super::runs::Runs;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Range;
 use std::str::FromStr;
-
-/// The number of a table, greater than all before. 0 is the empty table with which every member starts.
-pub type Epoch = u64;
-
-/// The permanent identifier of a process in the cluster: 160 bits, written as 40 hexadecimal digits as in Redis
-/// Cluster.
-#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(try_from = "String", into = "String")]
-pub struct NodeId(pub [u8; 20]);
-
-impl NodeId {
-    /// Returns whether a user means this member, which has this address, by a name: its address or the beginning of its
-    /// id.
-    pub fn is_meant(self, address: &str, name: &str) -> bool {
-        let is_id = || self.to_string().starts_with(&name.to_ascii_lowercase());
-        !name.is_empty() && (address.eq_ignore_ascii_case(name) || is_id())
-    }
-}
-
-impl fmt::Display for NodeId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
-    }
-}
-
-impl fmt::Debug for NodeId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(self, f)
-    }
-}
-
-impl FromStr for NodeId {
-    type Err = &'static str;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        const WRONG: &str = "a node's id is 40 hexadecimal digits";
-        if text.len() != 40 || !text.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-            return Err(WRONG);
-        }
-        let mut id = [0; 20];
-        for (byte, at) in id.iter_mut().zip((0..40).step_by(2)) {
-            *byte = u8::from_str_radix(&text[at..at + 2], 16).map_err(|_| WRONG)?;
-        }
-        Ok(NodeId(id))
-    }
-}
-
-impl TryFrom<String> for NodeId {
-    type Error = &'static str;
-
-    fn try_from(text: String) -> Result<Self, Self::Error> {
-        text.parse()
-    }
-}
-
-impl From<NodeId> for String {
-    fn from(id: NodeId) -> Self {
-        id.to_string()
-    }
-}
 
 /// The permanent identifier of a cluster: a random number, chosen with its first slot table. Members of other clusters
 /// are refused, even if they have the same key.
@@ -107,27 +49,6 @@ impl From<ClusterId> for String {
     }
 }
 
-/// A node that can own slots.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Member {
-    /// Its identifier.
-    pub id: NodeId,
-    /// Where it listens for RESP, as `host:port`.
-    pub address: String,
-    /// Bytes of memory. Its share of the slots is proportional to this.
-    pub capacity: u64,
-}
-
-impl Member {
-    /// Returns the host of its address, for IPv6 without brackets, and the port, as clients of Redis Cluster expect
-    /// them.
-    pub fn host_and_port(&self) -> (&str, u16) {
-        let (host, port) = self.address.rsplit_once(':').unwrap_or((&self.address, "0"));
-        let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
-        (bare.unwrap_or(host), port.parse().unwrap_or(0))
-    }
-}
-
 /// A node that a table has removed because it had failed, and not at its own request.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Loss {
@@ -160,9 +81,9 @@ pub struct Slot {
 
 /// Which member owns which slot.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(from = "TableFields", into = "TableFields")]
 pub struct Table {
     /// The cluster. `None` in the empty table, and in clusters that an earlier release has founded.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster: Option<ClusterId>,
     /// Its epoch.
     pub epoch: Epoch,
@@ -172,8 +93,36 @@ pub struct Table {
     pub slots: Runs<Slot>,
     /// The losses in the latest table that had any. It is for the log: the leader that proposes a table may never learn
     /// that it was committed, and others cannot tell a lost node from one that has left.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub losses: Vec<Loss>,
+}
+
+/// The serialized form of a table.
+#[derive(Serialize, Deserialize)]
+struct TableFields {
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    cluster: Option<ClusterId>,
+    epoch: Epoch,
+    members: BTreeMap<u16, Member>,
+    slots: Runs<Slot>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    losses: Vec<Loss>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    standbys: Option<Box<Annex>>,
+}
+
+impl From<Table> for TableFields {
+    fn from(Table { cluster, epoch, members, mut slots, losses }: Table) -> Self {
+        let standbys = slots.annex.take();
+        TableFields { cluster, epoch, members, slots, losses, standbys }
+    }
+}
+
+impl From<TableFields> for Table {
+    fn from(fields: TableFields) -> Self {
+        let TableFields { cluster, epoch, members, mut slots, losses, standbys } = fields;
+        slots.annex = standbys;
+        Table { cluster, epoch, members, slots, losses }
+    }
 }
 
 impl Default for Table {
@@ -194,6 +143,8 @@ pub struct Update {
     slots: Vec<(Range<u16>, Slot)>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     losses: Vec<Loss>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    standbys: Option<Box<Annex>>,
 }
 
 impl Update {
@@ -277,7 +228,7 @@ impl Table {
         let slots = self.slots.iter().filter(|(_, slot)| slot.since > base).collect();
         let Table { cluster, epoch, .. } = *self;
         let (members, losses) = (self.members.clone(), self.losses.clone());
-        Update { cluster, base, epoch, members, slots, losses }
+        Update { cluster, base, epoch, members, slots, losses, standbys: self.slots.annex.clone() }
     }
 
     /// Returns the table that results from applying an update to this one.
@@ -292,6 +243,7 @@ impl Table {
         // An earlier release leaves the cluster out.
         (table.cluster, table.epoch) = (update.cluster.or(self.cluster), update.epoch);
         (table.members, table.losses) = (update.members.clone(), update.losses.clone());
+        table.slots.annex.clone_from(&update.standbys);
         for (run, slot) in &update.slots {
             if run.end > super::SLOTS as u16 {
                 return Err("the update names slots that do not exist");

@@ -1,6 +1,7 @@
 //! What an operator should put right although requests may be served. Status, health page and metrics show the same
 //! warnings, and none of them changes an exit code or an HTTP status.
 
+use super::pairs::Report;
 use super::transfers::Transfers;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -26,6 +27,8 @@ pub(crate) struct Profile {
     pub(crate) ahead_ms: Option<i64>,
     #[serde(default)]
     pub(crate) transfers: Transfers,
+    #[serde(default)]
+    pub(crate) pairing: Report,
 }
 
 /// A warning.

@@ -178,6 +178,7 @@ impl<N: Connections> Driver<N> {
             () = self.server.metadata.submitted.notified() => {}
             Some(order) = self.orders.recv() => self.execute_order(order),
             order = self.cluster.stop.next_order() => self.order_stop(order),
+            owner = self.cluster.next_failover() => self.network.ask(owner, Request::Failover),
             Ok(()) = self.ports.changed() => {
                 self.decides.iter_mut().for_each(|decides| decides.next_ms = 0);
                 self.tick();
@@ -222,6 +223,7 @@ impl<N: Connections> Driver<N> {
             decides.journal.check_coordinators(now, self.cluster.id, decides.authority.peers());
             let timeout_s = self.server.config.number_of(RESUME_TIMEOUT);
             decides.authority.set_resume_timeout(timeout_s * 1000);
+            decides.authority.allow_standbys(decides.editor.metadata.stamp.level > 0);
             let actions = decides.authority.tick(now);
             self.act(actions);
         }
@@ -317,7 +319,9 @@ impl<N: Connections> Driver<N> {
                     self.act(actions);
                 }
                 if self.follower.closed(now_ms(), id) {
-                    if !self.follower.table().is_parked() {
+                    if self.follower.table().is_protected(id) {
+                        tracing::warn!(node = %id, "the connection of a node is closed: requests for its keys wait for its standby");
+                    } else if !self.follower.table().is_parked() {
                         tracing::warn!(node = %id, "the connection of a node is closed: requests for its keys fail");
                     }
                     self.publish();
@@ -378,7 +382,9 @@ impl<N: Connections> Driver<N> {
             self.network.answer(unanswered, Answer::Noted);
         }
         decides.authority.set_transfers(id, transfers);
-        let actions = decides.authority.heartbeat(now_ms(), heartbeat);
+        let report = self.network.profile(id).map(|profile| profile.pairing.clone());
+        let actions =
+            decides.authority.heartbeat_with(now_ms(), heartbeat, report.unwrap_or_default());
         if is_new {
             // `larder up` is not ready before its nodes have joined.
             decides.check_ports(now, &self.cluster);

@@ -111,9 +111,40 @@ impl Journal {
         self.table.epoch != table.epoch
     }
 
+    /// Logs what the next table changes about standbys.
+    fn note_pairs(&mut self, table: &Table) {
+        let epoch = table.epoch;
+        for (&number, member) in &table.members {
+            let node = &member.address;
+            if let Some(takeover) =
+                table.takeovers(number).last().filter(|it| it.epoch > self.table.epoch)
+            {
+                // Nobody has joined or left, and no slot has moved.
+                let from = self.table.members.insert(number, member.clone()).map(|it| it.address);
+                tracing::info!(
+                    node,
+                    from,
+                    planned = takeover.is_planned,
+                    epoch,
+                    "a standby has taken over"
+                );
+                continue;
+            }
+            let (stream, event) = match (self.table.stream(number), table.stream(number)) {
+                (last, Some(next)) if last == Some(next) || next.is_switching => continue,
+                (_, Some(next)) if next.is_in_sync => (next, "a standby is in sync"),
+                (_, Some(next)) => (next, "a node gets a standby"),
+                (Some(last), None) => (last, "a node goes on without its standby"),
+                (None, None) => continue,
+            };
+            tracing::info!(node, standby = stream.standby.address, epoch, "{event}");
+        }
+    }
+
     /// Logs the changes that the next table makes, except for lost nodes.
     pub(super) fn note(&mut self, table: Table) {
         let epoch = table.epoch;
+        self.note_pairs(&table);
         for Member { id, address, capacity } in table.members.values() {
             if self.table.number(*id).is_none() {
                 tracing::info!(node = %id, address, capacity, epoch, "a node joins the cluster");

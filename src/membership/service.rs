@@ -89,8 +89,8 @@ pub(super) fn profile(server: &Server, store: &Store, transfers: Transfers) -> P
         has_password: server.has_password(),
         is_protected: is_loopback || server.config.is_on(Id::ProtectedMode),
         clock_ms: Some(server.now_us() / 1000),
-        ahead_ms: None,
         transfers,
+        ..Profile::default()
     }
 }
 

@@ -67,6 +67,8 @@ pub(super) enum Request {
     Rival(bool, u64),
     /// From a coordinator: give your slots to others, and stop.
     Leave,
+    /// From a coordinator, on behalf of an operator: swap roles with your standby.
+    Failover,
     /// From a coordinator, on behalf of an operator: retry failed copies of keys to the next owners of their slots.
     /// `true`: if that fails again, give the slots up without them.
     Rebalance(bool),
@@ -105,6 +107,8 @@ struct RequestFields {
     #[serde(skip_serializing_if = "Option::is_none")]
     leave: Option<Leave>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    failover: Option<Failover>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     rebalance: Option<Rebalance>,
     #[serde(skip_serializing_if = "Option::is_none")]
     group: Option<Frame>,
@@ -140,6 +144,9 @@ struct Rival {
 
 #[derive(Serialize, Deserialize)]
 struct Leave {}
+
+#[derive(Serialize, Deserialize)]
+struct Failover {}
 
 #[derive(Serialize, Deserialize)]
 struct Rebalance {
@@ -179,6 +186,7 @@ impl From<SentRequest> for RequestFields {
                 fields.rival = Some(Rival { has_table, since_ms });
             }
             Request::Leave => fields.leave = Some(Leave {}),
+            Request::Failover => fields.failover = Some(Failover {}),
             Request::Rebalance(force) => fields.rebalance = Some(Rebalance { force }),
             Request::Group(frame) => fields.group = Some(frame),
             Request::Voters(order) => fields.voters = Some(order),
@@ -203,6 +211,7 @@ impl From<RequestFields> for SentRequest {
                 Request::Rival(has_table, since_ms)
             }
             RequestFields { leave: Some(Leave {}), .. } => Request::Leave,
+            RequestFields { failover: Some(Failover {}), .. } => Request::Failover,
             RequestFields { rebalance: Some(Rebalance { force }), .. } => Request::Rebalance(force),
             RequestFields { group: Some(frame), .. } => Request::Group(frame),
             RequestFields { voters: Some(order), .. } => Request::Voters(order),

@@ -43,11 +43,12 @@ impl<T: TableAuthority> Authority<T> {
             && self.waiting_nodes(now_ms).any(|peer| now_ms < peer.changed_ms + DEBOUNCE_MAX_MS)
     }
 
-    fn waiting_nodes(&self, now_ms: u64) -> impl Iterator<Item = &Peer> {
+    pub(super) fn waiting_nodes(&self, now_ms: u64) -> impl Iterator<Item = &Peer> {
         let table = self.decider.table();
         self.peers.values().filter(move |peer| {
             let is_node = peer.heartbeat.role == Role::Node && !peer.heartbeat.leaving;
-            let is_new = is_node && table.number(peer.heartbeat.id).is_none();
+            let is_new =
+                is_node && table.number(peer.heartbeat.id).is_none() && !self.is_standby(peer);
             is_new && !peer.is_down(now_ms) && self.closed_port(peer).is_none()
         })
     }
@@ -59,6 +60,7 @@ impl<T: TableAuthority> Authority<T> {
             |peer: &Peer| peer.heartbeat.role == Role::Node || peer.heartbeat.epoch >= table.epoch;
         self.wants_to_leave(id)
             && table.number(id).is_none()
+            && table.stream_to(id).is_none()
             && self.proposal.is_none()
             && self.peers.values().all(|peer| peer.is_down(now_ms) || knows(peer))
     }

@@ -43,6 +43,9 @@ impl<T: TableAuthority> Authority<T> {
 
     /// Answers a heartbeat, unless its sender has sent a newer one.
     fn grant(&mut self, now_ms: u64, id: NodeId, number: (u64, u64)) {
+        if self.is_restarted(id) {
+            return;
+        }
         let may_go = self.has_left(id, now_ms) || self.is_last_node(id, now_ms);
         let table = self.decider.table();
         let Some(peer) = self.peers.get_mut(&id) else { return };

@@ -20,7 +20,7 @@ impl<T: TableAuthority> Authority<T> {
             let is_here = !peer.is_down(now_ms) && self.pause.is_back(peer);
             let is_node = role == Role::Node && incarnation > 0 && is_here;
             let is_able = !leaving && (known.is_some() || !sweeping && self.can_connect(peer));
-            is_node && is_able && known != Some(&peer.member())
+            is_node && is_able && known != Some(&self.entry(peer)) && !self.is_standby(peer)
         };
         let joining: Vec<&Peer> = self.peers.values().filter(differs).collect();
         let first = joining.iter().map(|peer| peer.changed_ms).min().unwrap_or(0);
@@ -40,7 +40,7 @@ impl<T: TableAuthority> Authority<T> {
         let room = NODES_MAX.saturating_sub(table.members.len());
         let is_known = |peer: &&Peer| table.number(peer.heartbeat.id).is_some();
         let (changed, new): (Vec<&Peer>, Vec<&Peer>) = joining.into_iter().partition(is_known);
-        changed.into_iter().chain(new.into_iter().take(room)).map(Peer::member).collect()
+        changed.into_iter().chain(new.into_iter().take(room)).map(|peer| self.entry(peer)).collect()
     }
 }
 
@@ -53,9 +53,9 @@ impl<T: TableAuthority> Authority<T> {
         let is_node = |peer: &&Peer| peer.heartbeat.role == Role::Node && peer.was_heard();
         for peer in self.peers.values().filter(is_node) {
             match next.number(peer.heartbeat.id) {
-                Some(number) => drop(next.members.insert(number, peer.member())),
+                Some(number) => drop(next.members.insert(number, self.entry(peer))),
                 None if peer.heartbeat.leaving || peer.is_down(now_ms) => {}
-                None if self.closed_port(peer).is_some() => {}
+                None if self.closed_port(peer).is_some() || self.is_standby(peer) => {}
                 None if next.members.len() >= NODES_MAX => {}
                 None => drop(next.admit(peer.member())),
             }
@@ -74,7 +74,8 @@ impl<T: TableAuthority> Authority<T> {
     /// Returns the nodes that want to join, and their client addresses. The caller finds out whether coordinators can
     /// connect to them.
     pub fn newcomers(&self, now_ms: u64) -> Vec<(NodeId, String)> {
-        let members = self.decider.table().members.values();
+        let table = self.decider.table();
+        let members = table.members.values().chain(table.streams().map(|(_, it)| &it.standby));
         let members: BTreeSet<NodeId> = members.map(|member| member.id).collect();
         let is_new = |peer: &&Peer| {
             let Heartbeat { id, role, leaving, .. } = peer.heartbeat;
@@ -98,7 +99,7 @@ impl<T: TableAuthority> Authority<T> {
         }
     }
 
-    fn can_connect(&self, peer: &Peer) -> bool {
+    pub(super) fn can_connect(&self, peer: &Peer) -> bool {
         let Heartbeat { id, ref address, .. } = peer.heartbeat;
         self.ports.as_ref().is_none_or(|ports| *ports.get(id, address) == Port::Open)
     }

@@ -79,6 +79,14 @@ impl Moves {
         }
     }
 
+    /// Replaces a next owner by the standby that has taken over from it.
+    pub(super) fn redirect(&mut self, from: NodeId, heir: NodeId) {
+        for runs in [&mut self.to, &mut self.pinned] {
+            let planned: Vec<_> = runs.iter().filter(|&(_, to)| to == Some(from)).collect();
+            planned.into_iter().for_each(|(run, _)| runs.set(run, Some(heir)));
+        }
+    }
+
     /// Returns those of some slots that have this next owner, or none.
     pub(super) fn not_planned_elsewhere(&self, slots: &SlotSet, to: NodeId) -> SlotSet {
         let mut rest = slots.clone();

@@ -1,8 +1,7 @@
 //! Determines when the slots are parked, and when they are given back. No other table is decided in between.
 
-use super::super::message::Role;
 use super::super::rules::STALL_MS;
-use super::super::table::{Member, NodeId, Table};
+use super::super::table::{Member, NodeId};
 use super::{Authority, Moves, Peer, Release, TableAuthority};
 use std::collections::BTreeSet;
 
@@ -40,7 +39,7 @@ impl<T: TableAuthority> Authority<T> {
         }
         let table = self.decider.table();
         // Handovers and departures end first. Copies for other moves are given up, and made again later.
-        let is_whole = table.slots.iter().all(|(_, slot)| slot.owner.is_some());
+        let is_whole = table.slots.iter().all(|(_, slot)| table.served(slot).owner.is_some());
         let peers = || table.members.values().map(|member| self.up(member.id, now_ms));
         if !is_whole || !peers().all(|peer| peer.is_some_and(|peer| !peer.heartbeat.leaving)) {
             return table.members.is_empty();
@@ -75,8 +74,9 @@ impl<T: TableAuthority> Authority<T> {
                 None => missing.push(id),
             }
         }
-        let up = self.peers.keys().filter_map(|&id| Some(&self.up(id, now_ms)?.heartbeat));
-        let up: Vec<NodeId> = up.filter(|it| it.role == Role::Node).map(|it| it.id).collect();
+        let up = self.peers.keys().filter_map(|&id| self.up(id, now_ms));
+        let up = up.filter(|peer| peer.is_node() && !self.is_standby(peer));
+        let up: Vec<NodeId> = up.map(|peer| peer.heartbeat.id).collect();
         let parking = &mut self.parking;
         let gap_ms = now_ms.saturating_sub(std::mem::replace(&mut parking.checked_ms, now_ms));
         if up.iter().any(|id| !parking.seen.contains(id)) {
@@ -101,7 +101,7 @@ impl<T: TableAuthority> Authority<T> {
             Some(Release { slots, from: table.members.get(&slot.owner?)?.id, epoch })
         });
         let (next, releases) = (table.parked(epoch), releases.collect());
-        self.propose_table(next, releases);
+        self.propose_table(next, releases, Vec::new());
     }
 
     /// Missing nodes get their slots, too. The next table removes them like any lost node.
@@ -109,15 +109,9 @@ impl<T: TableAuthority> Authority<T> {
         let mut next = self.decider.table().resumed(self.decider.next_epoch());
         for member in next.members.values_mut() {
             if let Some(peer) = self.peers.get(&member.id) {
-                *member = peer.member();
+                *member = self.entry(peer);
             }
         }
-        self.propose_table(next, Vec::new());
-    }
-
-    fn propose_table(&mut self, next: Table, releases: Vec<Release>) {
-        if self.decider.propose(self.decider.table().epoch, next).is_ok() {
-            self.proposal = Some((releases, Vec::new()));
-        }
+        self.propose_table(next, Vec::new(), Vec::new());
     }
 }

@@ -1,6 +1,7 @@
 //! The authority's knowledge of a process that sends heartbeats.
 
-use super::super::message::Heartbeat;
+use super::super::message::{Heartbeat, Role};
+use super::super::pairs::{Report, Stream};
 use super::super::rules::{HEARTBEAT_MS, SILENT_MS};
 use super::super::table::Member;
 use super::super::transfers::Transfers;
@@ -33,6 +34,11 @@ pub struct Peer {
     /// Its last grant has allowed it to stop.
     pub(super) may_go: bool,
     pub(super) transfers: Transfers,
+    /// What came with its last heartbeat. `None` until this authority has received one itself.
+    pub(super) report: Option<Report>,
+    /// How many streams to it have failed in a row before they were in sync, and when the next may begin.
+    pub(super) failed_fills: u32,
+    pub(super) fill_from_ms: u64,
 }
 
 impl Peer {
@@ -51,6 +57,9 @@ impl Peer {
             leaving_ms: heard_ms,
             may_go: false,
             transfers: Transfers::default(),
+            report: None,
+            failed_fills: 0,
+            fill_from_ms: 0,
         }
     }
 
@@ -58,6 +67,9 @@ impl Peer {
     pub(super) fn record_heartbeat(&mut self, now_ms: u64, heartbeat: Heartbeat) {
         if !self.heartbeat.leaving {
             self.leaving_ms = now_ms;
+        }
+        if heartbeat.incarnation != self.heartbeat.incarnation {
+            (self.failed_fills, self.fill_from_ms) = (0, 0);
         }
         self.heartbeat = heartbeat;
         self.heard_ms = now_ms;
@@ -101,6 +113,24 @@ impl Peer {
         let member = member.filter(|_| self.heartbeat.epoch == 0);
         let last = (self.heartbeat.incarnation, &*self.heartbeat.address);
         !heartbeat.replaces(last, member, is_over)
+    }
+
+    pub(super) fn is_node(&self) -> bool {
+        self.heartbeat.role == Role::Node
+    }
+
+    /// Returns whether it is known to be another process than that of this incarnation.
+    pub(super) fn is_not(&self, incarnation: u64) -> bool {
+        self.report.is_some() && self.heartbeat.incarnation != incarnation
+    }
+
+    pub(super) fn has_standby_flag(&self) -> Option<bool> {
+        self.report.as_ref().map(|report| report.is_standby)
+    }
+
+    /// Returns whether it asks for a switchover to the standby of this stream.
+    pub(super) fn yields(&self, stream: &Stream) -> bool {
+        self.report.as_ref().is_some_and(|report| report.yields == Some(stream.number))
     }
 
     /// Returns its entry for the table.

@@ -58,7 +58,7 @@ pub(super) fn plan(situation: Situation<'_>) -> Option<Plan> {
     let mut next = Table { epoch, ..table.clone() };
     for number in lost.iter().filter_map(|&id| table.number(id)) {
         table.owned_by(number).for_each(|(run, _)| next.set_owner(run, None));
-        next.members.remove(&number);
+        next.dismiss(number);
     }
     for &id in leaving {
         let Some(number) = next.number(id) else { continue };
@@ -66,7 +66,7 @@ pub(super) fn plan(situation: Situation<'_>) -> Option<Plan> {
         let mut slots = table.slots.iter().map(|(_, slot)| slot);
         let has_slots = slots.any(|slot| [slot.owner, slot.next].contains(&Some(number)));
         if !has_slots && releases.iter().all(|release| release.from != id) {
-            next.members.remove(&number);
+            next.dismiss(number);
         }
     }
     for member in joining {
@@ -112,7 +112,7 @@ pub(super) fn plan(situation: Situation<'_>) -> Option<Plan> {
 }
 
 /// Returns the slots without an owner that nobody has to give up first.
-fn free(table: &Table, releases: &[Release]) -> Vec<Range<u16>> {
+pub(super) fn free(table: &Table, releases: &[Release]) -> Vec<Range<u16>> {
     let mut free = table.slots.clone();
     for release in releases {
         // Any owner will do to exclude the slots.

@@ -20,7 +20,11 @@ impl<T: TableAuthority> Authority<T> {
                 role: heartbeat.role,
                 address: heartbeat.address.clone(),
                 is_authority: heartbeat.id == own,
-                state: state(peer, now_ms, number.is_some()),
+                state: state(
+                    peer,
+                    now_ms,
+                    number.is_some() || self.is_standby(peer) && self.closed_port(peer).is_none(),
+                ),
                 epoch: heartbeat.epoch,
                 capacity: heartbeat.capacity,
                 slots: share.copied().unwrap_or(0),

@@ -13,6 +13,7 @@ mod departures;
 mod handover;
 mod parking;
 mod pauses;
+mod standbys;
 mod succession;
 
 /// The share of a node that joins two others.

@@ -1,0 +1,61 @@
+//! The part of a table that concerns standbys. `cluster/pairs.rs` reads and changes it.
+
+use super::member::{Epoch, Member, NodeId};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// It is empty, and neither stored nor sent, in a cluster that has never had a standby.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct Annex {
+    /// By the number of the member.
+    pub(super) pairs: BTreeMap<u16, Pair>,
+    /// The oldest is first.
+    pub(super) roles: Vec<KeptRole>,
+}
+
+/// A member that has or had a standby.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct Pair {
+    pub(super) stream: Option<Stream>,
+    /// The epoch of the last takeover, or in which a switchover began or was called off, and the one before.
+    pub(super) since: Epoch,
+    pub(super) after: Epoch,
+    /// The latest ones, in order.
+    pub(super) takeovers: Vec<Takeover>,
+    /// What the member offered when it took over. Until that changes, it keeps the share of the former owner.
+    pub(super) offered: Option<u64>,
+}
+
+/// The changes that an owner sends to its standby.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Stream {
+    /// The epoch of the table that began it.
+    pub(crate) number: u64,
+    pub(crate) standby: Member,
+    /// The standby has every write that was acknowledged or read.
+    pub(crate) is_in_sync: bool,
+    /// The owner has to stop serving, so that the standby can take over.
+    pub(crate) is_switching: bool,
+    /// The stream between the same processes that a switchover has ended.
+    pub(crate) reverses: Option<u64>,
+    pub(super) owner_incarnation: u64,
+    pub(super) standby_incarnation: u64,
+}
+
+/// A standby has taken the place of its owner.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Takeover {
+    pub(crate) from: NodeId,
+    pub(crate) epoch: Epoch,
+    pub(crate) stream: u64,
+    pub(crate) is_planned: bool,
+}
+
+/// The role that a takeover has given to a node, whatever its flags. Without a data directory, the node returns with
+/// another id, so its address identifies it, too.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(super) struct KeptRole {
+    pub(super) id: NodeId,
+    pub(super) address: String,
+    pub(super) is_standby: bool,
+}

@@ -1,0 +1,140 @@
+//! Chooses a standby for each owner: a pure function of where they run.
+
+/// The costs of a choice. Each outweighs those before it.
+const SAME_ZONE: u32 = 1;
+const SAME_HOST: u32 = 3;
+const UNFIT: u32 = 9;
+const NO_STANDBY: u32 = 27;
+/// A standby may lack one part in so many of its owner's memory: the defaults on equal machines differ slightly.
+const TOLERANCE: u64 = 32;
+
+/// An owner or a standby.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(super) struct Site {
+    pub(super) host: String,
+    pub(super) zone: String,
+    pub(super) capacity: u64,
+    /// Streams to it keep failing.
+    pub(super) is_failing: bool,
+}
+
+/// The nodes to pair.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(super) struct Market {
+    pub(super) owners: Vec<Site>,
+    pub(super) standbys: Vec<Site>,
+    /// The index of each owner's standby.
+    pub(super) current: Vec<Option<usize>>,
+}
+
+impl Market {
+    /// Returns the standby that each owner should have. A pair is broken up only for a better result.
+    pub(super) fn matched(&self) -> Vec<Option<usize>> {
+        let mut chosen = self.current.clone();
+        for may_take in [false, true] {
+            while (0..chosen.len()).filter(|&at| self.improve(&mut chosen, at, may_take)).count()
+                > 0
+            {}
+        }
+        chosen
+    }
+
+    /// Gives an owner a better standby: an idle one, or that of another owner if both together gain by it.
+    fn improve(&self, chosen: &mut [Option<usize>], owner: usize, may_take: bool) -> bool {
+        let (own, cost) = (chosen[owner], self.cost(owner, chosen[owner]));
+        if cost == 0 {
+            return false;
+        }
+        let mut idle: Vec<Option<usize>> = (0..self.standbys.len()).map(Some).collect();
+        chosen.iter().flatten().for_each(|&taken| idle[taken] = None);
+        idle.retain(Option::is_some);
+        let best = |owner: usize| {
+            let size = |standby: Option<usize>| standby.map(|at| self.standbys[at].capacity);
+            let free = [own, None].into_iter().chain(idle.iter().copied());
+            free.min_by_key(|&standby| (self.cost(owner, standby), size(standby))).flatten()
+        };
+        if self.cost(owner, best(owner)) < cost {
+            chosen[owner] = best(owner);
+            return true;
+        }
+        let gain = |other: usize| {
+            let gain = cost.checked_sub(self.cost(owner, chosen[other])).filter(|&it| it > 0)?;
+            let gain = (gain + self.cost(other, chosen[other]))
+                .checked_sub(self.cost(other, best(other)))?;
+            (gain > 0).then_some((gain, other))
+        };
+        let Some((_, other)) = (0..chosen.len()).filter(|_| may_take).filter_map(gain).max() else {
+            return false;
+        };
+        (chosen[owner], chosen[other]) = (chosen[other], best(other));
+        true
+    }
+
+    fn cost(&self, owner: usize, standby: Option<usize>) -> u32 {
+        let is_current = self.current[owner] == standby;
+        let Some(standby) = standby.map(|at| &self.standbys[at]) else { return NO_STANDBY };
+        let owner = &self.owners[owner];
+        let is_small = standby.capacity < owner.capacity - owner.capacity / TOLERANCE;
+        // CONFIG SET does not reach both at the same time.
+        if is_small && !is_current {
+            return u32::MAX;
+        }
+        SAME_ZONE * u32::from(!owner.zone.is_empty() && owner.zone == standby.zone)
+            + SAME_HOST * u32::from(owner.host == standby.host)
+            + UNFIT * u32::from(is_small || standby.is_failing)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn site(host: usize, zone: &str, capacity: u64) -> Site {
+        Site { host: host.to_string(), zone: zone.to_owned(), capacity, is_failing: false }
+    }
+
+    #[test]
+    fn no_pair_shares_a_machine_whatever_the_roles_and_the_order() {
+        let mut rng = fastrand::Rng::with_seed(1);
+        for machines in (2..6).cycle().take(2000) {
+            let mut hosts: Vec<usize> = (0..machines).chain(0..machines).collect();
+            rng.shuffle(&mut hosts);
+            let mut nodes: Vec<_> =
+                hosts.into_iter().zip([true, false].into_iter().cycle()).collect();
+            rng.shuffle(&mut nodes);
+            let mut market = Market::default();
+            for (host, is_owner) in nodes {
+                let sites = if is_owner { &mut market.owners } else { &mut market.standbys };
+                sites.push(site(host, "", 100));
+                market.current.resize(market.owners.len(), None);
+                market.current = market.matched();
+            }
+            for (owner, standby) in market.owners.iter().zip(&market.current) {
+                assert_ne!(owner.host, market.standbys[standby.unwrap()].host, "{market:?}");
+            }
+            assert_eq!(market.matched(), market.current);
+        }
+    }
+
+    #[test]
+    fn another_zone_is_preferred_and_an_equal_standby_is_not() {
+        let standbys = vec![site(1, "a", 100), site(2, "a", 200)];
+        let mut market =
+            Market { owners: vec![site(0, "a", 100)], standbys, current: vec![Some(1)] };
+        assert_eq!(market.matched(), [Some(1)]);
+        market.standbys.push(site(3, "b", 100));
+        assert_eq!(market.matched(), [Some(2)]);
+        market.standbys[2].is_failing = true;
+        assert_eq!(market.matched(), [Some(1)]);
+    }
+
+    #[test]
+    fn a_large_standby_goes_to_the_owner_that_needs_it() {
+        let owners = vec![site(0, "", 100), site(1, "", 200)];
+        let standbys = vec![site(2, "", 200), site(3, "", 50)];
+        let mut market = Market { owners, standbys, current: vec![Some(0), None] };
+        assert_eq!(market.matched(), [Some(0), None]);
+        market.standbys[1].capacity = 99;
+        assert_eq!(market.matched(), [Some(1), Some(0)]);
+    }
+}

@@ -1,0 +1,133 @@
+//! A node's part in a pair, as the owner or as the standby.
+
+use super::super::pairs::{Duty, Heritage, Report, Stream};
+use super::super::runs::Runs;
+use super::super::table::{Epoch, Member, Table};
+use super::{Action, Lease};
+use crate::slot::SlotSet;
+use std::ops::Range;
+
+impl Lease {
+    /// Sets what the node's flags say.
+    pub(crate) fn offer(&mut self, is_standby: bool, zone: String) {
+        (self.report.is_standby, self.report.zone) = (is_standby, zone);
+    }
+
+    /// Returns what to send with a heartbeat.
+    pub(crate) fn report(&self) -> Report {
+        self.report.clone()
+    }
+
+    /// Returns what the newest table asks of the node.
+    pub(crate) fn duty(&self) -> Duty {
+        let received = self.table.stream_to(self.identity.id);
+        let received =
+            received.filter(|(_, it)| it.standby_incarnation == self.identity.incarnation);
+        if let Some(stream) = self.promotion {
+            Duty::Promote { stream }
+        } else if let Some(stream) = self.sent() {
+            Duty::Send { stream: stream.number, to: stream.standby.clone() }
+        } else if let Some((owner, stream)) = received {
+            // A change of its memory must not look like another duty, which would begin by removing all keys.
+            Duty::Receive { stream: stream.number, from: Member { capacity: 0, ..owner.clone() } }
+        } else if self.table.number(self.identity.id).is_some() {
+            Duty::Serve
+        } else {
+            Duty::Idle
+        }
+    }
+
+    /// Reports that output is held for a stream, and that the standby has everything from before.
+    pub(crate) fn caught_up(&mut self, now_ms: u64, stream: u64) -> Vec<Action> {
+        let is_same = self.report.caught_up.replace(stream) == Some(stream);
+        if is_same { Vec::new() } else { self.heartbeat_soon(now_ms) }
+    }
+
+    /// Asks for a stream to be revoked. Output stays held until the duty changes.
+    pub(crate) fn stalled(&mut self, now_ms: u64, stream: u64) -> Vec<Action> {
+        let is_same = self.report.stalled.replace(stream) == Some(stream);
+        if is_same { Vec::new() } else { self.heartbeat_soon(now_ms) }
+    }
+
+    /// Asks to swap roles with the standby, if that is in sync.
+    pub(crate) fn switch_over(&mut self, now_ms: u64) -> Vec<Action> {
+        // A coordinator may have seen it in sync before this node has.
+        let stream = self.sent().map(|stream| stream.number);
+        self.report.yields = stream.filter(|_| self.report.caught_up == stream);
+        if self.is_switching() { self.heartbeat_soon(now_ms) } else { Vec::new() }
+    }
+
+    /// Returns whether a switchover was asked for, and is neither done nor called off.
+    pub(crate) fn is_switching(&self) -> bool {
+        self.sent().is_some_and(|stream| self.report.yields == Some(stream.number))
+    }
+
+    /// Returns the node's slots whose keys are valid. During a switchover, the fence lacks them.
+    pub(crate) fn retained(&self) -> SlotSet {
+        let mut slots = SlotSet::default();
+        self.valid().into_iter().for_each(|run| slots.insert(run));
+        slots
+    }
+
+    /// Returns the state for the standby. It changes in [`Lease::settled`] and [`Lease::handed_over`].
+    pub(crate) fn heritage(&self) -> Heritage {
+        Heritage { held: self.held.clone(), kept: self.report.kept.clone() }
+    }
+
+    /// Reports the end of [`Action::HandOver`]. The node has given itself tickets for the `failed` slots, and asks for
+    /// them back. The keys of the others may be removed from now on.
+    pub(crate) fn handed_over(&mut self, taken: &[(Range<u16>, Epoch)], failed: &SlotSet) {
+        for (run, epoch) in taken {
+            self.held.set(run.clone(), 0);
+            let mut slots = SlotSet::default();
+            slots.insert(run.clone());
+            self.report.kept.extend(slots.and(failed).runs().into_iter().map(|run| (run, *epoch)));
+        }
+    }
+
+    /// Goes on where the owner was at the end of the stream.
+    pub(crate) fn promote(&mut self, now_ms: u64, heritage: Heritage) -> Vec<Action> {
+        let mut actions = Vec::new();
+        if self.promotion.take().is_none() {
+            return actions;
+        }
+        (self.held, self.report.kept) = (heritage.held, heritage.kept);
+        self.publish(self.fence.until_ms(), &mut actions);
+        let mut taken = Vec::new();
+        for (run, slot) in self.table.slots.iter().filter(|(_, slot)| slot.owner.is_none()) {
+            let own = self.held.within(run).filter(|&(_, held)| held > 0 && held == slot.after);
+            taken.extend(own.map(|(run, _)| (run, slot.since)));
+        }
+        if !taken.is_empty() {
+            actions.push(Action::HandOver(taken));
+        }
+        actions.push(Action::Settle(self.table.epoch, self.gained()));
+        actions.extend(self.tick(now_ms));
+        actions
+    }
+
+    /// Returns the stream that this process has to send.
+    pub(super) fn sent(&self) -> Option<&Stream> {
+        let stream = self.table.stream_from(self.identity.id)?;
+        (stream.owner_incarnation == self.identity.incarnation).then_some(stream)
+    }
+
+    /// Notices that a new table has promoted or replaced this node, which had another duty under the `last` one.
+    pub(super) fn follow_pairs(&mut self, last: &Table, duty: &Duty) {
+        let (id, table) = (self.identity.id, &self.table);
+        self.report.kept.retain(|(run, epoch)| {
+            table.slots.within(run.clone()).any(|(_, slot)| slot.since == *epoch)
+        });
+        match *duty {
+            Duty::Receive { stream, .. } | Duty::Promote { stream } => {
+                let takeover = table.number(id).and_then(|number| table.takeovers(number).last());
+                self.promotion = takeover.map(|it| it.stream).filter(|&number| number == stream);
+            }
+            // Its standby may have changed the keys, under the same `since`.
+            Duty::Send { .. } if self.rules.depose && table.number(id) != last.number(id) => {
+                (self.held, self.report.kept) = (Runs::new(0), Vec::new());
+            }
+            _ => {}
+        }
+    }
+}
