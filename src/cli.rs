@@ -82,6 +82,9 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode> {
                 let wait = !matches.get_flag("no-wait");
                 leave::leave(&login, &text(matches, "node"), wait, matches.get_flag("force"))
             }
+            Some(("failover", matches)) => {
+                client::failover::failover(&login_options(matches)?, &text(matches, "node"))
+            }
             Some(("rebalance", matches)) => {
                 let login = login_options(matches)?;
                 let nodes = matches.get_one::<u16>("nodes").copied().map(usize::from);

@@ -5,6 +5,7 @@ mod complete;
 mod connection;
 mod execute;
 pub(crate) mod export;
+pub(crate) mod failover;
 mod format;
 mod help;
 mod human;

@@ -21,6 +21,7 @@ pub use param::{Access, BULK_BYTES_MAX, Effect, Id, Kind, Param, REQUEST_BYTES_M
 pub(crate) use params::{ACL_PUBSUB_DEFAULT, ACLFILE, ACLLOG_MAX_LEN, ATOMICITY, COLOCATE};
 pub use params::{DEBUG_LOCAL, DEBUG_YES, PARAMS};
 pub(crate) use params::{SAVE, SHUTDOWN_ON_SIGINT, SHUTDOWN_ON_SIGTERM, SNAPSHOT_DIR, Setting};
+pub(crate) use params::{STANDBY, ZONE};
 pub use secret::read_secret;
 pub(crate) use secret::{BOM, SavedPassword, decode_text, read_text};
 pub(crate) use settings::ROWS;

@@ -7,6 +7,7 @@ mod memory;
 mod reload;
 mod signals;
 mod snapshots;
+mod standbys;
 mod systemd;
 mod tls;
 mod uniform;
@@ -83,6 +84,10 @@ fn configure(matches: &ArgMatches) -> Result<Config> {
     }
     file::configure(&config)?;
     snapshots::check(&config)?;
+    standbys::check(
+        &config,
+        matches.try_get_one::<u16>("nodes-count").is_ok_and(|it| it.is_some()),
+    )?;
     config.set_usable_memory(process::usable_memory());
     if matches.try_get_one::<String>("maxmemory-clients").ok().flatten().is_none() {
         config.set_number(Id::MaxmemoryClients, memory::default_for_clients(matches));
@@ -206,6 +211,10 @@ fn start_node(
         }
     };
     config.set_number(Id::Maxmemory, limit);
+    let is_standby = up.is_some_and(UpMember::is_standby);
+    if let Some(param) = crate::config::find(b"standby").filter(|_| is_standby) {
+        config.set(param, "yes").map_err(|reason| anyhow!(reason))?;
+    }
     if number.is_some() {
         // In `up`, only the coordinator listens on the Unix socket.
         config.set(&PARAMS[Id::Unixsocket as usize], "").map_err(|reason| anyhow!(reason))?;
@@ -224,7 +233,8 @@ fn start_node(
         0 => "no memory limit".to_owned(),
         limit => format!("maxmemory {}{why}", format_size(limit)),
     };
-    say(&format!("node {addr}  {memory}, policy {policy_name}, workers {workers}"));
+    let name = if is_standby { "standby" } else { "node" };
+    say(&format!("{name} {addr}  {memory}, policy {policy_name}, workers {workers}"));
     let part = if number.is_some() && up.is_none() {
         None
     } else {
@@ -235,7 +245,11 @@ fn start_node(
     let count = matches.try_get_one::<u16>("nodes-count").ok().flatten().copied().unwrap_or(1);
     // One warning is enough for all nodes of `up`.
     if number.is_none_or(|number| number == 1) {
-        memory::warn(limit, count.into(), store.budget.used() as u64);
+        memory::warn(
+            limit,
+            (count * (1 + standbys::replicas(matches))).into(),
+            store.budget.used() as u64,
+        );
     }
     config.apply_to(&store);
     let server =
@@ -254,7 +268,7 @@ fn start_node(
     }
     tls::announce(&server, addr);
     warn_if_open(&server, addr);
-    snapshots::open(&server, number)?;
+    snapshots::open(&server, number, up.map(UpMember::directory))?;
     file::remove_commands();
     let (controls, shared) = (Arc::<Controls>::default(), server.clone());
     let make = move |worker| Node::new(store.clone(), &controls, &shared, worker);
@@ -386,9 +400,17 @@ fn start_coordinator_alone(matches: &ArgMatches) -> Result<Running> {
 fn start_up(matches: &ArgMatches) -> Result<(Running, Vec<Running>)> {
     let port: u16 = matches.get_one("port").copied().unwrap_or(6379);
     let count: u16 = matches.get_one("nodes-count").copied().unwrap_or(3);
-    if u32::from(port) + u32::from(count) > u32::from(u16::MAX) {
+    let standbys = count * standbys::replicas(matches);
+    if standbys > 0 && matches.get_flag("fixed") {
+        bail!(Misuse(
+            "--replicas needs a cluster: a fixed list has no standbys, so remove --fixed"
+                .to_owned()
+        ));
+    }
+    let all = count + standbys;
+    if u32::from(port) + u32::from(all) > u32::from(u16::MAX) {
         bail!(Misuse(format!(
-            "--port {port}: the {count} nodes need the ports that follow it, and there are not enough"
+            "--port {port}: the {all} nodes need the ports that follow it, and there are not enough"
         )));
     }
     say(&format!(
@@ -399,7 +421,7 @@ fn start_up(matches: &ArgMatches) -> Result<(Running, Vec<Running>)> {
     let main = addresses::with_port(matches, port)?;
     let start_nodes = |up: Option<&UpMember>| -> Result<(Vec<Running>, Vec<String>)> {
         let (mut nodes, mut addrs) = (Vec::new(), Vec::new());
-        for number in 1..=count {
+        for number in 1..=all {
             let port = if port == 0 { 0 } else { port + number };
             let up = up.map(|up| UpMember { number, ..up.clone() });
             let (running, addr) = start_node(
@@ -427,7 +449,7 @@ fn start_up(matches: &ArgMatches) -> Result<(Running, Vec<Running>)> {
             }
         }
     } else {
-        warm::check_nodes(&text(matches, "snapshot-dir"), count)?;
+        warm::check_nodes(&text(matches, "snapshot-dir"), count, standbys)?;
         let file = text(matches, "cluster-key-file");
         let key = if file.is_empty() { ClusterKey::generate() } else { ClusterKey::read(&file) }?;
         let nodes = usize::from(count);

@@ -438,7 +438,19 @@ impl Server {
     pub fn leave(&self) -> bool {
         let cluster =
             self.cluster_handle().filter(|_| self.role == Role::Node && !self.is_stopping());
-        cluster.is_some_and(|cluster| cluster.order(Order::Leave(cluster.id)))
+        cluster.is_some_and(|cluster| {
+            cluster.is_ending.store(true, std::sync::atomic::Ordering::Relaxed);
+            cluster.order(Order::Leave(cluster.id))
+        })
+    }
+
+    /// Sends the tickets of imported slots to the standby, if they have changed or the stream is new.
+    pub(crate) fn note_tickets(&self, is_new: bool) {
+        let Some(cluster) = self.member().filter(|_| self.replication.is_sending()) else { return };
+        cluster.imports.tell_tickets(is_new, |tickets| {
+            let note = serde_json::to_vec(tickets).unwrap_or_default();
+            self.replication.note(replication::Kind::Tickets, &note);
+        });
     }
 
     /// Begins to save the nodes of `up`, after which all its servers stop. Returns false if this is not its coordinator,

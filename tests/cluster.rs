@@ -51,6 +51,7 @@ mod screens;
 mod scripts;
 mod sentinel;
 mod silent_connections;
+mod standbys;
 mod status;
 mod tickets;
 mod unreachable_authority;

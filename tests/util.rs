@@ -38,6 +38,8 @@ pub struct Server {
     pub port: u16,
     /// Addresses from the `node` lines (several for `up`).
     pub nodes: Vec<String>,
+    /// Addresses from the `standby` lines of `up`.
+    pub standbys: Vec<String>,
     /// The lines that it printed until it was ready.
     pub stdout: Vec<String>,
     child: Child,
@@ -95,14 +97,16 @@ impl Server {
                 Some((words.next()?.to_owned(), words.next()?.to_owned()))
             })
             .filter(|(role, addr)| {
-                matches!(role.as_str(), "node" | "coordinator") && addr.contains(':')
+                matches!(role.as_str(), "node" | "standby" | "coordinator") && addr.contains(':')
             })
             .collect();
-        server.nodes = listening
-            .iter()
-            .filter(|(role, _)| role == "node")
-            .map(|(_, addr)| addr.clone())
-            .collect();
+        [server.nodes, server.standbys] = ["node", "standby"].map(|name| {
+            listening
+                .iter()
+                .filter(|(role, _)| role == name)
+                .map(|(_, addr)| addr.clone())
+                .collect()
+        });
         let main = listening
             .iter()
             .find(|(role, _)| role == "coordinator")
@@ -189,6 +193,7 @@ impl Server {
             host: String::new(),
             port: 0,
             nodes: Vec::new(),
+            standbys: Vec::new(),
             stdout: Vec::new(),
             child,
             watchdog,

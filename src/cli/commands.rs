@@ -56,11 +56,20 @@ fn up() -> Command {
                 .value_name("COUNT")
                 .default_value("3")
                 .value_parser(value_parser!(u16).range(1..=64)),
+            flag("replicas", Some("0"), "Standbys for each node: 0 or 1\nThey use the ports after those of the nodes, and as much memory.")
+                .value_name("COUNT")
+                .default_value("0")
+                .allow_negative_numbers(true)
+                .value_parser(values::replicas),
             flag("fixed", None, "Use a fixed list of nodes instead of a cluster")
                 .action(ArgAction::SetTrue)
                 .conflicts_with_all(["cluster-key-file", "join", "cluster-addr", "data-dir"]),
         ])
-        .args(server_flags(&[Scope::Server, Scope::Shared, Scope::Node, Scope::Coordinator]));
+        .args(server_flags(&[Scope::Server, Scope::Shared, Scope::Node, Scope::Coordinator]))
+        .mut_args(|arg| match arg.get_long() {
+            Some("standby" | "cluster-announce") => arg.hide_short_help(true),
+            _ => arg,
+        });
     server_help(
         up,
         "Example:\n  larder up --nodes 5 --maxmemory 1gb\n\nConnect any Redis client to the coordinator: redis-cli -p \
@@ -217,7 +226,25 @@ fn cluster() -> Command {
         )
         .subcommand_required(true)
         .arg_required_else_help(true)
-        .subcommands([keygen, status, leave, rebalance, stop, upgrade, voters()])
+        .subcommands([keygen, status, leave, failover(), rebalance, stop, upgrade, voters()])
+}
+
+fn failover() -> Command {
+    Command::new("failover")
+        .about("Make a node and its standby change roles")
+        .after_help(
+            "Example:\n  larder cluster failover 10.0.0.1:5000 10.0.0.3:6379\n\nThe standby must be in sync. Requests \
+             wait for a moment, and none fails. The former owner then becomes the standby.\n\nExit code:\n  0  the \
+             standby has taken over\n  1  it has not; the output says why\n  2  the command line is wrong",
+        )
+        .arg(
+            Arg::new("node")
+                .value_name("NODE")
+                .required(true)
+                .help("Address of the owner, or the beginning of its id in `status`"),
+        )
+        .arg(server())
+        .args(login())
 }
 
 /// Returns `larder cluster voters` with its subcommands.

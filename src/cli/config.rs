@@ -56,8 +56,10 @@ pub(super) fn name_file(larder: &Command, mut line: Vec<OsString>) -> Vec<OsStri
             }
             break;
         };
-        let is_switch =
-            |arg: &Arg| arg.get_long() == Some(long) && !arg.get_action().takes_values();
+        let is_switch = |arg: &Arg| {
+            arg.get_long() == Some(long)
+                && (!arg.get_action().takes_values() || arg.is_require_equals_set())
+        };
         at += if long.contains('=') || role.get_arguments().any(is_switch) { 1 } else { 2 };
     }
     line
@@ -126,7 +128,7 @@ fn check(larder: &Command, matches: &ArgMatches) -> Result<()> {
 /// Returns the only role that has a directive.
 fn role_of(directive: &Directive) -> Option<&'static str> {
     match directive.name.as_str() {
-        "fixed" => Some("up"),
+        "fixed" | "replicas" => Some("up"),
         "nodes" if !directive.words.concat().contains(&b':') => Some("up"),
         "nodes" | "authority" | "node-password-file" => Some("coordinator"),
         _ => None,

@@ -91,7 +91,10 @@ pub(super) fn params(scopes: &[Scope]) -> Vec<Arg> {
         }
     }
     for row in ROWS.iter().filter(|row| row.param.is_flag() && scopes.contains(&row.param.scope)) {
-        let arg = flag(row.param.name, default_of(&row.param), row.param.help);
+        let mut arg = flag(row.param.name, default_of(&row.param), row.param.help);
+        if row.param.name == "standby" {
+            arg = arg.num_args(0..=1).require_equals(true).default_missing_value("yes");
+        }
         args.push(
             arg.value_name(row.value_name)
                 .action(if row.param.name == colocation::NAME {

@@ -54,6 +54,12 @@ impl Unit {
     }
 }
 
+/// Parses `--replicas`.
+pub(super) fn replicas(text: &str) -> Result<u16, String> {
+    let count = text.trim().parse().ok().filter(|&count: &u16| count <= 1);
+    count.ok_or_else(|| "a node has at most one standby, so give 0 or 1".to_owned())
+}
+
 /// Parses a time with units: `30s`, `1.5h`, `1m30s`.
 pub(super) fn parse_time(text: &str) -> Option<Duration> {
     let (mut rest, mut sum) = (text, Duration::ZERO);

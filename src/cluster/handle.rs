@@ -87,6 +87,8 @@ pub struct ClusterHandle {
     pub(crate) stop: stop::Handle,
     /// What the authority advises about the feature level.
     pub(crate) level_advice: Mutex<Option<String>>,
+    /// The process of this node is to end, so its standby may take its place.
+    pub(crate) is_ending: AtomicBool,
     orders: mpsc::Sender<Order>,
     /// The owners that are to swap roles with their standbys.
     failovers: Mutex<BTreeSet<NodeId>>,
@@ -133,6 +135,7 @@ impl ClusterHandle {
             links: Links::default(),
             failures: Mutex::default(),
             profiles: Mutex::default(),
+            is_ending: AtomicBool::new(false),
             is_draining: AtomicBool::new(false),
             lost_keys: AtomicU64::new(0),
         };

@@ -75,6 +75,8 @@ struct State {
     lost: u64,
     /// For each complete slot, the epoch in which its owner lost it; 0 for all others.
     complete: Runs<Epoch>,
+    /// What the standby knows of them.
+    told: Option<Runs<Epoch>>,
 }
 
 impl Default for Imports {
@@ -92,6 +94,7 @@ impl Default for Imports {
             members,
             replaced,
             lost: 0,
+            told: None,
             complete,
         }))
     }
@@ -326,6 +329,15 @@ impl Imports {
             state.forget(&gone);
         }
         gone
+    }
+
+    /// Calls `tell` with the tickets, if they have changed since the last call, or `again`. They cannot change meanwhile.
+    pub(crate) fn tell_tickets(&self, again: bool, tell: impl FnOnce(&Runs<Epoch>)) {
+        let mut state = self.state();
+        if again || state.told.as_ref() != Some(&state.complete) {
+            tell(&state.complete);
+            state.told = Some(state.complete.clone());
+        }
     }
 
     /// Returns whether slots were handed over that this node does not serve yet. Only it has their keys.

@@ -277,4 +277,7 @@ pub(crate) struct Description {
     /// Whether the server is a node that is leaving.
     #[serde(default)]
     pub(crate) is_draining: bool,
+    /// The addresses of each owner and its standby, if that is in sync, and the standby's id.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) in_sync: Vec<(String, String, NodeId)>,
 }

@@ -1,7 +1,7 @@
 //! The table of commands: one row each.
 
 use super::admin::intake;
-use super::admin::{config, debug, import, larder, mirror};
+use super::admin::{config, debug, failover, import, larder, mirror};
 use super::admin::{latency, leaving, metadata};
 use super::admin::{saving, server, slowlog, stop, voters};
 use super::index::Index;
@@ -747,6 +747,7 @@ pub static COMMANDS: &[Command] = &[
         on(&[GET], keyed(("dump", 4, ADMIN | READONLY | VALUE, "7.4.0", "key bytes", "Like DUMP, but refuses a value that takes more bytes of memory than this."), Group::Generic, Keys::SUBCOMMAND, dump::dump_limited)),
         local(("epoch", 3, ADMIN | FAST | NO_SCRIPT | ALLOW_BUSY, "7.4.0", "epoch", "Announces the epoch of the slot table by which a coordinator routes the requests that follow."), Group::Cluster, larder::epoch),
         local(("export", -2, ADMIN | READS_ALL | NO_MULTI | NO_SCRIPT | BARRIER | EXPORTS, "7.4.0", "[REFUSE | REDIS | VALKEY | DROP] [FEED]", "Sends all keys as an RDB file, in parts and with the progress, for `larder export`. Then closes the connection."), Group::Cluster, export::refuse),
+        local(("failover", 3, ADMIN | OPERATES | NO_MULTI | NO_SCRIPT, "7.4.0", "node", "Asks a node, given by its address or an id prefix, to change roles with its standby. Returns the id of the standby."), Group::Cluster, failover::failover),
         local(("flushed", 2, ADMIN | NO_MULTI | NO_SCRIPT, "7.4.0", "", "Returns a bit set of the databases that were flushed or swapped after this connection copied keys to them."), Group::Cluster, import::flushed),
         local(("forgo", 4, ADMIN | NO_MULTI | NO_SCRIPT | LOCKING, "7.4.0", "number key", "Cancels an AWAIT."), Group::Cluster, larder::forgo_key),
         help(Group::Cluster),

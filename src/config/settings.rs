@@ -2,7 +2,7 @@
 //! parameter its flag, variable, help, CONFIG and documentation. Code reads it through a `Setting`.
 
 use super::param::{Access, Effect, Kind, Param, Scope};
-use super::value::{save_rules, shutdown_options};
+use super::value::{save_rules, shutdown_options, zone};
 use crate::dump::rdb_writer::FieldTtls;
 use crate::slot::Prefixes;
 
@@ -54,6 +54,10 @@ pub(crate) const ROWS: &[Row] = &[
         "Keep the keys and channels with this prefix on one node, such as bull:\nRepeat it, or separate up to 64 prefixes by spaces. At a coordinator, it holds for the whole cluster. A prefix can be added or removed only while no key has it."),
     alias("min-slaves-to-write", row("Cluster", ("min-replicas-to-write", "N"), (Kind::Number { min: 0, max: i32::MAX as i64 }, "0"), (Scope::Node, Access::RunTime),
         "With 1, a node refuses writes while it has no standby in sync\nA node has at most one standby, so a higher number refuses all writes.")),
+    common(row("Cluster", ("standby", "yes|no"), (Kind::Bool, "no"), (Scope::Node, Access::Start),
+        "Mirror another node, and take over if it fails\nNeeds --join, and as much --maxmemory as that node. The cluster chooses the node, and remembers when the two have changed roles.")),
+    row("Cluster", ("zone", "NAME"), (Kind::Form(zone), ""), (Scope::Node, Access::Start),
+        "Name for the nodes that may fail together, such as eu-west-1a\nA node gets its standby from another zone if there is one, and otherwise from another host. Needs --join."),
     row("Cluster", ("resume-timeout", "SECONDS"), (Kind::Number { min: 0, max: 31_536_000 }, "60"), (Scope::Coordinator, Access::RunTime),
         "How many seconds a cluster that was stopped waits for missing nodes\nIt serves nothing meanwhile, and then goes on without their keys. The time starts anew with each node that returns, and stands still while one loads. The authority's value counts."),
     row("Cluster", ("sentinel-master-name", "NAMES"), (Kind::Text, "mymaster"), (Scope::Coordinator, Access::RunTime),

@@ -207,6 +207,14 @@ pub(super) fn oom_score_values(text: &str) -> Result<String, String> {
     Ok(words.join(" "))
 }
 
+/// Checks `zone`, which every heartbeat carries.
+pub(super) fn zone(text: &str) -> Result<String, String> {
+    if text.len() > 128 || text.chars().any(|one| one.is_whitespace() || one.is_control()) {
+        return Err("expected a name of up to 128 bytes, without spaces".to_owned());
+    }
+    Ok(text.to_owned())
+}
+
 /// Checks `shutdown-on-sigterm` and `-sigint`: options of SHUTDOWN.
 pub(super) fn shutdown_options(text: &str) -> Result<String, String> {
     const OPTIONS: [&str; 5] = ["default", "save", "nosave", "now", "force"];

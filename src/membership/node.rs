@@ -1,7 +1,10 @@
 //! The driver of a node: executes the actions of its [`Lease`], with the workers and the store of the server.
 
+mod bequest;
 mod cluster_stop;
+mod pairing;
 mod recovery;
+mod switchover;
 
 use super::departure::{Departure, Time, outcome};
 use super::disk::DataDir;
@@ -16,21 +19,24 @@ use super::service::{
 use super::steps::{Step, prolong};
 use super::transfer::copier::Copier;
 use super::transfer::removal::remove_keys;
+use super::transfer::{self, among};
 use super::wire::{Answer, Origin, Request};
 use crate::cluster::metadata::EditId;
 use crate::cluster::{
     ClusterHandle, Epoch, Fence, Grant, Identity, LEASE_MS, Lease, Monitor, NodeAction, NodeId,
     Order, SlotSet, Transfers, capacity, now_ms,
 };
-use crate::config::Id;
+use crate::config::{Id, STANDBY, ZONE};
 use crate::net::reachable;
 use crate::server::Server;
 use crate::store::Store;
+use pairing::Pairing;
 use recovery::Recovery;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
+use switchover::Switchover;
 use tokio::sync::mpsc::Receiver;
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::sleep;
@@ -72,6 +78,8 @@ pub(super) struct Driver {
     /// Slots that are added to `dirty` when the next fence is published. Until then, running requests may write to
     /// them.
     closing: SlotSet,
+    /// Own slots with valid keys that the published fence lacks, during a switchover or a promotion.
+    resting: SlotSet,
     sweep: Option<JoinHandle<SlotSet>>,
     /// Slots cannot be served here, or copied to this node, before the current sweep has ended.
     is_sweep_urgent: Arc<AtomicBool>,
@@ -79,6 +87,10 @@ pub(super) struct Driver {
     hidden: SlotSet,
     /// Set while the node is leaving.
     departure: Option<Departure>,
+    pairing: Pairing,
+    switchover: Option<Switchover>,
+    /// When it began to switch over in order to stop. `drain-timeout` counts from then.
+    ending_ms: Option<u64>,
     parking: Parking,
     recovery: Recovery,
     /// It was told to stop while its parked keys were not saved.
@@ -102,8 +114,14 @@ impl Driver {
     ) -> Option<Self> {
         let (store, published) = (server.store.clone()?, cluster.fences.as_ref()?.current());
         let copier = Copier::new(server.clone(), cluster.clone(), store.clone());
-        let lease = Lease::new(identity, capacity(server.config.number(Id::Maxmemory)), now_ms());
+        let mut lease =
+            Lease::new(identity, capacity(server.config.number(Id::Maxmemory)), now_ms());
+        lease.offer(server.config.number_of(STANDBY) != 0, server.config.text_of(ZONE));
         Some(Driver {
+            pairing: Pairing::new(&server),
+            switchover: None,
+            ending_ms: None,
+            resting: SlotSet::default(),
             network,
             lease,
             server,
@@ -172,6 +190,14 @@ impl Driver {
                     self.dirty.add(&std::mem::take(&mut self.closing));
                 }
                 () = self.copier.changed() => {}
+                change = self.pairing.changed() => {
+                    let actions = self.take_change(change);
+                    self.act(actions);
+                }
+                _ = cluster.next_failover() => {
+                    let actions = self.lease.switch_over(now_ms());
+                    self.act(actions);
+                }
                 () = self.parking.changed() => {
                     let actions = self.lease.news(now_ms(), 0);
                     self.act(actions);
@@ -198,6 +224,7 @@ impl Driver {
                         Vec::new()
                     }
                     Request::Leave => self.leave(),
+                    Request::Failover => self.lease.switch_over(now),
                     Request::Inquiries(epoch, inquiries) => self.take_inquiries(epoch, inquiries),
                     Request::Rebalance(force) => {
                         self.copier.retry(now, force);
@@ -250,16 +277,22 @@ impl Driver {
         self.authority = Some((from, origin.group, origin.term));
         self.monitor.granted(now, from, &origin.address);
         let was_member = self.lease.table().member(self.cluster.id).is_some();
+        let epoch = self.lease.table().epoch;
         let mut actions = self.lease.grant(now, grant);
         if is_new {
             actions.extend(self.lease.news(now, 0));
         }
         let is_draining = self.departure.as_ref().is_some_and(|it| !it.is_finished());
-        if is_draining && was_member && self.lease.table().member(self.cluster.id).is_none() {
+        if is_draining
+            && was_member
+            && self.lease.table().member(self.cluster.id).is_none()
+            && self.lease.table().successor(self.cluster.id, epoch).is_none()
+        {
             // It has slots left if it was silent for so long that it counted as lost.
             self.copier.abandon(self.remaining_slots());
             self.steps.retain(|step| !matches!(step, Step::HandOver(_)));
         }
+        self.follow_duty();
         self.network.belong(self.lease.table().cluster);
         prolong(now, &self.published, &self.steps, self.lease.fence());
         actions
@@ -269,6 +302,7 @@ impl Driver {
         let now = now_ms();
         let actions = match order {
             Order::Linked(epoch) => self.lease.linked(now, epoch),
+            Order::Leave(_) if self.cluster.is_ending.load(Relaxed) => self.end(now),
             Order::Leave(id) if id == self.cluster.id => self.leave(),
             // An import only has to wake this loop. The other orders are for coordinators.
             Order::Leave(_) | Order::Import | Order::Rebalance(_) | Order::Voters(_) => Vec::new(),
@@ -290,7 +324,8 @@ impl Driver {
         }
         if self.departure.is_none() {
             let drain_s = self.server.config.number(Id::DrainTimeout);
-            let departure = Departure::new(now, drain_s, self.copier.lost().keys.total());
+            let since = self.ending_ms.filter(|_| drain_s > 0).unwrap_or(now);
+            let departure = Departure::new(since, drain_s, self.copier.lost().keys.total());
             tracing::info!(
                 at_most_s = (drain_s > 0).then_some(drain_s),
                 "leaving the cluster: other nodes get its slots and keys first, if there are any"
@@ -392,8 +427,9 @@ impl Driver {
                     }
                     // CONFIG SET may just have changed it.
                     heartbeat.capacity = capacity(self.server.config.number(Id::Maxmemory));
-                    self.network.profile =
-                        Some(profile(&self.server, &self.store, self.transfers.clone()));
+                    let mut profile = profile(&self.server, &self.store, self.transfers.clone());
+                    profile.pairing = self.lease.report();
+                    self.network.profile = Some(profile);
                     self.network.set_holding(self.replica.holding());
                     self.network.ask_coordinators(&Request::Heartbeat(heartbeat));
                 }
@@ -407,9 +443,11 @@ impl Driver {
                 NodeAction::Copy(moves) => self.steps.push_back(Step::Copy(moves)),
                 NodeAction::HandOver(taken) => {
                     self.parking.note_taken(self.lease.table());
-                    self.steps.push_back(Step::HandOver(taken));
+                    self.steps.extend([Step::Replicate, Step::HandOver(taken)]);
                 }
-                NodeAction::Settle(epoch, runs) => self.steps.push_back(Step::Settle(epoch, runs)),
+                NodeAction::Settle(epoch, runs) => {
+                    self.steps.extend([Step::Replicate, Step::Settle(epoch, runs)]);
+                }
                 // It began to leave just as its slots were parked.
                 NodeAction::Left if self.lease.table().is_parked() => {}
                 NodeAction::Left => self.finish_departure(now_ms()),
@@ -429,9 +467,11 @@ impl Driver {
         let now = now_ms();
         // Other nodes could not take over slots while this process was paused, so that time does not count.
         let gap = now.saturating_sub(std::mem::replace(&mut self.last_ms, now));
+        self.advance_switchover(now);
         self.check_departure(now, gap);
         self.advance_parking();
-        if self.parking.is_loading() {
+        self.advance_pairing();
+        if self.parking.is_loading() || self.pairing.is_closing() {
             return self.hide();
         }
         while let Some(step) = self.steps.front() {
@@ -453,7 +493,10 @@ impl Driver {
                     if self.recovery.delays_fence {
                         break;
                     }
-                    self.dirty.add(&self.published.slots().without(fence.slots()));
+                    self.resting.add(self.published.slots());
+                    let unserved = self.resting.without(fence.slots());
+                    self.resting = unserved.and(&self.lease.retained());
+                    self.dirty.add(&unserved.without(&self.resting));
                     // The keys must be hidden before other nodes can own the slots.
                     self.hide();
                     // From now on, other nodes change the keys of these slots. Clients that track them here must forget
@@ -471,6 +514,8 @@ impl Driver {
                     }));
                     break;
                 }
+                Step::Replicate if self.pairing.replicate(&self.server) => break,
+                Step::Replicate => {}
                 // The keys have been counted as lost.
                 Step::Copy(_) | Step::HandOver(_)
                     if self.departure.as_ref().is_some_and(Departure::is_finished) => {}
@@ -489,6 +534,8 @@ impl Driver {
                         break;
                     }
                 }
+                // What it has is not known to be dirty yet.
+                Step::Settle(_, runs) if !runs.is_empty() && self.pairing.is_mirror() => break,
                 Step::Settle(epoch, runs) => {
                     for (run, taken) in runs {
                         self.closing.add(&self.cluster.imports.close(run.clone(), *taken));
@@ -505,6 +552,8 @@ impl Driver {
                     }
                     let actions = self.lease.settled(now, *epoch);
                     if !actions.is_empty() {
+                        // The standby needs the held epochs before it loses the tickets.
+                        self.bequeath();
                         runs.iter().for_each(|(run, _)| self.cluster.imports.settle(run.clone()));
                     }
                     self.steps.pop_front();
@@ -512,10 +561,13 @@ impl Driver {
                     continue;
                 }
             }
-            self.steps.pop_front();
+            if let Some(Step::HandOver(taken)) = self.steps.pop_front() {
+                self.end_handover(&taken);
+            }
         }
         self.copier.advance(now);
         self.check_imports();
+        self.bequeath();
         let before = std::mem::replace(&mut self.transfers, self.copier.report(now));
         let mut actions = self.lease.set_copied(now, self.copier.copied());
         if before != self.transfers && actions.is_empty() {
@@ -529,6 +581,24 @@ impl Driver {
         self.act(actions);
         let actions = self.lease.set_sweeping(now, !self.dirty.is_empty());
         self.act(actions);
+        self.begin_sweep();
+    }
+
+    /// Keeps the keys of slots that could not be handed over, if the authority will give them back.
+    fn end_handover(&mut self, taken: &transfer::Taken) {
+        let kept = self.copier.take_kept();
+        for (run, epoch) in among(taken, &kept) {
+            let mut slots = SlotSet::default();
+            slots.insert(run);
+            self.cluster.imports.keep(&slots, epoch);
+        }
+        self.dirty = self.dirty.without(&kept);
+        self.lease.handed_over(taken, &kept);
+        self.bequeath();
+    }
+
+    /// Begins to remove the keys of dirty slots that nothing needs any more.
+    fn begin_sweep(&mut self) {
         let mut slots = self.dirty.clone();
         for step in &self.steps {
             if let Step::HandOver(taken) = step {
@@ -537,7 +607,7 @@ impl Driver {
         }
         // Requests under the older fence still need the keys, and so does a count of lost ones.
         let is_needed = self.publishing.is_some() || self.copier.lost().pending > 0;
-        if self.sweep.is_none() && !is_needed && !slots.is_empty() {
+        if self.sweep.is_none() && !is_needed && !self.pairing.is_mirror() && !slots.is_empty() {
             let (store, server) = (self.store.clone(), self.server.clone());
             let is_urgent = self.is_sweep_urgent.clone();
             self.sweep =
@@ -557,7 +627,8 @@ impl Driver {
     /// Hides keys of slots that the node does not own from commands about all keys: what remains of slots that it has
     /// lost, and the copies for slots that it will own.
     fn hide(&mut self) {
-        let mut hidden = self.cluster.imports.slots();
+        let mut hidden =
+            if self.pairing.is_mirror() { SlotSet::all() } else { self.cluster.imports.slots() };
         hidden.add(&self.dirty);
         hidden.add(&self.closing);
         if hidden == self.hidden {
@@ -581,7 +652,7 @@ impl Driver {
                 self.steps.push_back(Step::Publish(self.last.clone()));
             }
         }
-        let mut taken = self.dirty.clone();
+        let mut taken = if self.pairing.is_mirror() { SlotSet::all() } else { self.dirty.clone() };
         for slots in [&self.closing, self.last.slots(), self.published.slots()] {
             taken.add(slots);
         }

@@ -13,6 +13,8 @@ pub(super) enum Step {
     Publish(Arc<Fence>),
     /// Copy the keys of these slots from now on, and of no others.
     Copy(Vec<Move>),
+    /// Wait until the standby has all changes so far, or a table has revoked its stream.
+    Replicate,
     /// Send the last changes of slots that were taken to their next owners.
     HandOver(Taken),
     /// Report to the lease that this table is in effect, once these slots have no keys except those copied by their

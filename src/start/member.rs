@@ -1,6 +1,7 @@
 //! Makes a server a member of a cluster, according to its flags or as part of `up`.
 
-use crate::cluster::{ClusterHandle, NodeId, Order, Owner, SLOTS, Secret};
+use super::standbys::{NODE_DIR, STANDBY_DIR, has_its_place};
+use crate::cluster::{ClusterHandle, Order, Owner, SLOTS, Secret};
 use crate::config::{Config, Id, Misuse, SNAPSHOT_DIR, check_address, split_addresses};
 use crate::logging::say;
 use crate::membership::{ClusterKey, DataDir, Kind, Member, Settings};
@@ -30,8 +31,22 @@ pub(super) struct UpMember {
     pub(super) join: Option<SocketAddr>,
     /// The number of the node, counted from 1; 0 for the coordinator.
     pub(super) number: u16,
-    /// The number of nodes.
+    /// The number of nodes. Those with higher numbers are standbys.
     pub(super) nodes: usize,
+}
+
+impl UpMember {
+    pub(super) fn is_standby(&self) -> bool {
+        usize::from(self.number) > self.nodes
+    }
+
+    /// Returns the name of the node's subdirectory.
+    pub(super) fn directory(&self) -> String {
+        match self.is_standby() {
+            true => format!("{STANDBY_DIR}{}", usize::from(self.number) - self.nodes),
+            false => format!("{NODE_DIR}{}", self.number),
+        }
+    }
 }
 
 /// The membership of a server before it starts.
@@ -168,9 +183,7 @@ fn data_dir(config: &Config, up: Option<&UpMember>) -> Result<Option<DataDir>> {
     }
     match up {
         _ if path.is_empty() => Ok(None),
-        Some(UpMember { number: number @ 1.., .. }) => {
-            DataDir::open(&format!("{path}/node-{number}")).map(Some)
-        }
+        Some(up) if up.number > 0 => DataDir::open(&format!("{path}/{}", up.directory())).map(Some),
         _ => DataDir::open(&path).map(Some),
     }
 }
@@ -213,19 +226,20 @@ fn announced(config: &Config, addr: SocketAddr, up: Option<&UpMember>) -> Result
     Ok(addr.to_string())
 }
 
-/// Waits until all nodes of `up` are in the slot table, all slots are served, and none is about to move. What clients
+/// Waits until all nodes of `up` are owners or in sync, all slots are served, and none is about to move. What clients
 /// store from then on is kept.
-pub(super) async fn formed(coordinator: &Server, nodes: Vec<NodeId>) {
+pub(super) async fn formed(coordinator: &Server, nodes: &[Running]) {
     let Some(cluster) = coordinator.cluster_handle() else { return };
     let mut view = cluster.view.subscribe();
     let mut next = Instant::now() + STILL_WAITING;
-    while !has_formed(cluster, &nodes) {
+    while !has_formed(cluster, nodes) {
         match timeout_at(next, view.changed()).await {
             Ok(Ok(())) => {}
             Ok(Err(_)) => return,
             Err(_) => {
                 let table = cluster.view().table.clone();
-                let joined = nodes.iter().filter(|&&id| table.number(id).is_some()).count();
+                let joined =
+                    nodes.iter().filter(|node| has_its_place(&table, &node.server)).count();
                 tracing::warn!(
                     joined,
                     nodes = nodes.len(),
@@ -237,7 +251,7 @@ pub(super) async fn formed(coordinator: &Server, nodes: Vec<NodeId>) {
     }
 }
 
-fn has_formed(cluster: &ClusterHandle, nodes: &[NodeId]) -> bool {
+fn has_formed(cluster: &ClusterHandle, nodes: &[Running]) -> bool {
     let view = cluster.view();
     let is_quiet = view.status.as_ref().is_some_and(|status| {
         status.joining == 0 && status.releasing == 0 && status.unowned == 0 && status.planned == 0
@@ -245,6 +259,6 @@ fn has_formed(cluster: &ClusterHandle, nodes: &[NodeId]) -> bool {
     let routes = cluster.routes.borrow().clone();
     let is_served = |slot| matches!(routes.owner(slot), Owner::Node(_));
     is_quiet
-        && nodes.iter().all(|&id| view.table.number(id).is_some())
+        && nodes.iter().all(|node| has_its_place(&view.table, &node.server))
         && (0..SLOTS as u16).all(is_served)
 }

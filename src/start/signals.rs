@@ -137,10 +137,8 @@ impl Signals {
 async fn announce_ready(role: &str, main: &Arc<Server>, others: &[Running]) {
     let mut ready = "Ready.";
     if role == "up" {
-        let nodes =
-            others.iter().filter_map(|node| Some(node.server.cluster_handle()?.id)).collect();
         tokio::select! {
-            () = member::formed(main, nodes) => warm::functions_known(main, others).await,
+            () = member::formed(main, others) => warm::functions_known(main, others).await,
             () = warm::watch_loads(main, others) => {}
         }
         let flags = tokio::spawn(uniform::submit(main.clone()));

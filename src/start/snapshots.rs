@@ -1,6 +1,7 @@
 //! `--snapshot-dir` at the start and at the stop. Nodes outside a cluster load and save here; members need the
 //! authority for that.
 
+use super::standbys::{NODE_DIR, STANDBY_DIR};
 use crate::cluster::SlotTable;
 use crate::config::{Config, Misuse, PARAMS, SNAPSHOT_DIR, Setting};
 use crate::server::{Running, Server};
@@ -13,7 +14,6 @@ use std::sync::Arc;
 
 /// The directories of `up --fixed` are named by slots, since the order of its nodes depends on their ports.
 const SLOTS: &str = "slots-";
-const NODE: &str = "node-";
 
 fn directory(config: &Config) -> Option<PathBuf> {
     Some(config.text_of(SNAPSHOT_DIR)).filter(|path| !path.is_empty()).map(PathBuf::from)
@@ -34,9 +34,13 @@ fn check_layout(root: &Path, own: Option<&str>) -> Result<()> {
     for entry in
         root.read_dir().into_iter().flatten().flatten().filter(|entry| entry.path().is_dir())
     {
-        for (prefix, command) in [(NODE, "up"), (SLOTS, "up --fixed")] {
+        for (prefix, layout, command) in [
+            (NODE_DIR, NODE_DIR, "up"),
+            (STANDBY_DIR, NODE_DIR, "up --replicas 1"),
+            (SLOTS, SLOTS, "up --fixed"),
+        ] {
             if entry.file_name().to_string_lossy().starts_with(prefix) {
-                places.push((entry.path(), Some(prefix), command));
+                places.push((entry.path(), Some(layout), command));
             }
         }
     }
@@ -51,13 +55,12 @@ fn check_layout(root: &Path, own: Option<&str>) -> Result<()> {
     Ok(())
 }
 
-/// Prepares a node that does not listen yet. `number` is its number in `up`.
-pub(super) fn open(server: &Arc<Server>, number: Option<u16>) -> Result<()> {
+/// Prepares a node that does not listen yet. `number` is its number in `up`, and `inner` its subdirectory there.
+pub(super) fn open(server: &Arc<Server>, number: Option<u16>, inner: Option<String>) -> Result<()> {
     let Some(path) = directory(&server.config) else { return Ok(()) };
-    check_layout(&path, number.map(|_| if server.member().is_some() { NODE } else { SLOTS }))?;
+    check_layout(&path, number.map(|_| if server.member().is_some() { NODE_DIR } else { SLOTS }))?;
     match (server.member(), number) {
-        (Some(_), Some(number)) => snapshot::open(server, &path.join(format!("{NODE}{number}"))),
-        (Some(_), None) => snapshot::open(server, &path),
+        (Some(_), _) => snapshot::open(server, &inner.map_or(path.clone(), |it| path.join(it))),
         (None, Some(_)) => {
             // Until `restore_fixed`.
             server.begin_pause(u64::MAX, true, 0);

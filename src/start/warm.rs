@@ -1,5 +1,6 @@
 //! The warm restart of `up`. Its shutdown is a stop of the whole cluster.
 
+use super::standbys::{NODE_DIR, STANDBY_DIR};
 use crate::config::Misuse;
 use crate::server::{Running, Server};
 use crate::snapshot;
@@ -13,17 +14,15 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(10);
 const FUNCTIONS: Duration = Duration::from_secs(5);
 
 /// Refuses to start fewer nodes than have saved keys in `--snapshot-dir`.
-pub(super) fn check_nodes(directory: &str, count: u16) -> Result<()> {
-    let mut needed = count;
-    for entry in Path::new(directory).read_dir().into_iter().flatten().flatten() {
-        let name = entry.file_name();
-        let number = name.to_str().and_then(|name| name.strip_prefix("node-")?.parse().ok());
-        if let Some(number) = number.filter(|&number| number > needed)
-            && snapshot::inspect_final(&entry.path())?.is_some()
-        {
-            needed = number;
-        }
+pub(super) fn check_nodes(directory: &str, count: u16, standbys: u16) -> Result<()> {
+    let needed = last_saved(directory, STANDBY_DIR, standbys)?;
+    if needed > standbys {
+        bail!(Misuse(format!(
+            "the keys in {directory}/{STANDBY_DIR}{needed} would be lost, as that standby has taken over from a node: \
+             start with --replicas 1 and as many --nodes as before, or move the directory away"
+        )));
     }
+    let needed = last_saved(directory, NODE_DIR, count)?;
     if needed > count {
         bail!(Misuse(format!(
             "--nodes {count} would lose the keys in {directory}/node-{needed}: start with --nodes {needed}, and remove \
@@ -31,6 +30,20 @@ pub(super) fn check_nodes(directory: &str, count: u16) -> Result<()> {
         )));
     }
     Ok(())
+}
+
+/// Returns the highest number of a subdirectory with a final snapshot, or `last` if that is higher.
+fn last_saved(directory: &str, prefix: &str, mut last: u16) -> Result<u16> {
+    for entry in Path::new(directory).read_dir().into_iter().flatten().flatten() {
+        let name = entry.file_name();
+        let number = name.to_str().and_then(|name| name.strip_prefix(prefix)?.parse().ok());
+        if let Some(number) = number.filter(|&number| number > last)
+            && snapshot::inspect_final(&entry.path())?.is_some()
+        {
+            last = number;
+        }
+    }
+    Ok(last)
 }
 
 /// Makes the coordinator's shutdown save these nodes, if they have directories.

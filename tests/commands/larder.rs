@@ -276,6 +276,7 @@ fn of_members(cx: &mut Cx) {
     let no_member = "ERR this server is not a cluster member";
     cx.error("LARDER CLUSTER", no_member);
     cx.error("LARDER LEAVE 00", no_member);
+    cx.error("LARDER FAILOVER 00", no_member);
     cx.error("LARDER REBALANCE", no_member);
     cx.error("LARDER STOP STATUS", no_member);
     cx.error("LARDER SETTINGS", no_member);

@@ -77,6 +77,7 @@ fn every_key_and_channel_needs_a_pattern() {
 fn no_command_gets_around_the_patterns() {
     let harmless = [
         "cluster",
+        "failover",
         "help",
         "leave",
         "rebalance",

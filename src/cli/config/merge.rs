@@ -124,6 +124,17 @@ impl Merger<'_> {
         {
             self.refuse("bind", "other members need an address: add `cluster-announce HOST:PORT`")?;
         }
+        let is_standby = content.value("standby") == "yes";
+        if role == "up" && is_standby {
+            self.refuse("standby", "it is for `larder node`: write `replicas 1`")?;
+        } else if role == "node" && !self.has("join") {
+            for name in is_standby.then_some("standby").into_iter().chain(["zone"]) {
+                self.refuse(name, "it is for nodes of a cluster: add `join HOST:PORT`")?;
+            }
+        }
+        if self.has("fixed") && content.value("replicas") == "1" {
+            self.refuse("replicas", "a fixed list has no standbys: remove one of them")?;
+        }
         let has_tls = self.get("tls-port").is_some_and(|port| port.trim() != "0");
         if content.value("port").parse() == Ok(0_u16) && !has_tls {
             if role == "up" || self.has("cluster-key-file") {

@@ -186,6 +186,8 @@ pub(crate) fn end(
             Error::from(format!("OUTDATED {} {}", outdated.missing, outdated.flushed))
         }
     })?;
+    // The reply waits for the standby, so the last owner keeps its keys until that has the ticket.
+    cx.server.note_tickets(false);
     reply.ok();
     Ok(())
 }

@@ -127,7 +127,7 @@ pub(crate) fn remove_node(
 }
 
 /// Returns why no slot can move, if so.
-fn obstacle(cluster: &ClusterHandle, view: &View) -> Option<String> {
+pub(super) fn obstacle(cluster: &ClusterHandle, view: &View) -> Option<String> {
     let service = cluster.service_report();
     if !service.serving || !service.authority_heard {
         return Some(service.problem);
@@ -179,7 +179,7 @@ fn without_room(caches: &Caches, leaving: &BTreeSet<NodeId>) -> Option<Full> {
 }
 
 /// Finds a node by its address or an id prefix.
-fn find_node(view: &View, wanted: &str) -> Result<NodeId, Error> {
+pub(super) fn find_node(view: &View, wanted: &str) -> Result<NodeId, Error> {
     let status = || view.status.iter().flat_map(|status| &status.members);
     if let Some(other) = status().find(|member| {
         member.role != crate::cluster::Role::Node && member.id.is_meant(&member.address, wanted)
@@ -196,7 +196,9 @@ fn find_node(view: &View, wanted: &str) -> Result<NodeId, Error> {
     let is_down = |id: &NodeId| {
         view.down.contains(id) || status().any(|member| member.id == *id && member.is_down_node())
     };
-    let of_table = view.table.members.values().map(|member| (member.id, &member.address));
+    let standbys = view.table.streams().map(|(_, stream)| &stream.standby);
+    let of_table =
+        view.table.members.values().chain(standbys).map(|member| (member.id, &member.address));
     let of_status = status().map(|member| (member.id, &member.address));
     let found: BTreeSet<NodeId> = of_table
         .chain(of_status)

@@ -137,6 +137,8 @@ pub(crate) struct Copier {
     is_urgent: bool,
     /// For the transfers: slots stay if there is no memory for their keys.
     must_fit: Arc<AtomicBool>,
+    /// In a cluster with standbys, slots come back if their handover fails. These are those of the current one.
+    kept: Option<SlotSet>,
     /// The number of reports for heartbeats.
     reports: u64,
     lost: Arc<Mutex<Lost>>,
@@ -161,6 +163,7 @@ impl Copier {
             largest: Arc::default(),
             is_urgent: false,
             must_fit: Arc::default(),
+            kept: None,
             reports: 0,
             lost: Arc::default(),
             news: Arc::default(),
@@ -545,6 +548,7 @@ impl Copier {
 
     /// Directs taken slots to the next owners that the table names. The plan may have changed since the last grant.
     pub(crate) fn follow_table(&mut self, taken: &Taken, table: &Table) {
+        self.kept = table.has_pairs().then(SlotSet::default);
         for (run, slot) in taken.iter().flat_map(|(run, _)| table.slots.within(run.clone())) {
             let Some(next) = slot.next.and_then(|number| table.members.get(&number)) else {
                 continue;
@@ -581,7 +585,9 @@ impl Copier {
                     rest = rest.without(&running.slots);
                 }
             }
-            self.copy_late(taken, &rest);
+            if self.kept.is_none() {
+                self.copy_late(taken, &rest);
+            }
         }
         self.note_steps(now_ms);
         let by_ms = *self.hand_over_by_ms.get_or_insert(now_ms + HAND_OVER_MS);
@@ -613,16 +619,39 @@ impl Copier {
                 && !running.slots.is_empty()
                 && running.slots.and(&cold).is_empty()
         });
+        let kept = self.keep(&cold);
+        let cold = cold.without(&kept);
         let mut unwanted = cold.clone();
         for destination in self.destinations.values_mut() {
             unwanted = unwanted.without(&destination.slots);
             destination.slots = destination.slots.without(&slots);
         }
-        self.drain.iter_mut().for_each(|drain| drain.moved += slots.len());
+        self.drain.iter_mut().for_each(|drain| drain.moved += slots.len() - kept.len());
         if !cold.is_empty() {
             Uncopied { slots: cold, partial, unwanted }.count(&self.store, &self.lost, &self.news);
         }
         false
+    }
+
+    /// Returns those of the slots without a complete copy that will come back, and remembers them.
+    fn keep(&mut self, cold: &SlotSet) -> SlotSet {
+        if self.kept.is_none() || self.is_urgent {
+            return SlotSet::default();
+        }
+        let given_up = self.destinations.values().filter(|to| self.gives_up(to));
+        let kept = given_up.fold(cold.clone(), |rest, to| rest.without(&to.slots));
+        if !kept.is_empty() {
+            tracing::warn!(
+                ranges = kept.ranges(),
+                "slots could not be handed over: they stay here"
+            );
+        }
+        self.kept.insert(kept).clone()
+    }
+
+    /// Returns the slots of the last handover that will come back.
+    pub(crate) fn take_kept(&mut self) -> SlotSet {
+        self.kept.take().unwrap_or_default()
     }
 
     /// Copies the keys of slots that a table has taken, but that no transfer can hand over: theirs has failed after it

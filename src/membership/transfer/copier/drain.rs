@@ -69,6 +69,7 @@ impl Copier {
     pub(crate) fn abandon(&mut self, slots: SlotSet) {
         self.transfers.clear();
         self.destinations.clear();
+        self.hand_over_by_ms = None;
         if !slots.is_empty() {
             Uncopied { slots, ..Uncopied::default() }.count(&self.store, &self.lost, &self.news);
         }

@@ -1,0 +1,70 @@
+//! `larder cluster failover`: makes a node and its standby change roles, and waits for that.
+
+use super::Options;
+use super::connection::Connection;
+use super::members::announced;
+use super::overview::{ask, description};
+use super::paint::harmless;
+use crate::cluster::{Description, NodeId};
+use crate::logging::print_line;
+use anyhow::{Result, anyhow, bail};
+use std::process::ExitCode;
+use std::time::{Duration, Instant};
+
+const CHECK_INTERVAL: Duration = Duration::from_millis(20);
+/// When to say what it may be waiting for.
+const SLOW: Duration = Duration::from_secs(2);
+const WAIT_MAX: Duration = Duration::from_secs(60);
+
+/// Lets the standby of a node, given by id or address, take over.
+///
+/// # Errors
+///
+/// The server cannot be reached or refuses, or the standby has not taken over.
+pub(crate) fn failover(options: &Options, node: &str) -> Result<ExitCode> {
+    super::exit_code(Connection::open(options).and_then(|mut connection| {
+        let node = announced(&description(&mut connection)?.overview, node)?;
+        let standby = match ask(&mut connection, &["LARDER", "FAILOVER", &node]) {
+            Err(error) if error.to_string().contains("unknown subcommand") => {
+                bail!("{} runs an earlier release, which has no standbys", connection.addr())
+            }
+            asked => asked?.parse().map_err(|reason: &str| anyhow!("unexpected reply: {reason}"))?,
+        };
+        print_line("The node hands its slots to its standby.");
+        let address = watch(&mut connection, standby)?;
+        print_line(&format!(
+            "Done: {} has taken over. `larder cluster status` shows when the former owner is in sync as its standby.",
+            harmless(&address)
+        ));
+        Ok(true)
+    }))
+}
+
+/// Waits until a standby serves as an owner. Returns its address.
+fn watch(connection: &mut Connection, id: NodeId) -> Result<String> {
+    let (asked, mut is_told, mut promoted) = (Instant::now(), false, None);
+    loop {
+        let Description { overview, in_sync, .. } = description(connection)?;
+        if let Some((node, _)) = overview.nodes.iter().find(|(node, _)| node.id == id) {
+            let epoch = *promoted.get_or_insert(overview.epoch);
+            // A node does not know which tables others have confirmed.
+            let has_confirmed = overview.status.as_ref().is_none_or(|status| {
+                status.members.iter().any(|member| member.id == id && member.epoch >= epoch)
+            });
+            if has_confirmed {
+                return Ok(node.address.clone());
+            }
+        } else if !in_sync.iter().any(|pair| pair.2 == id) {
+            bail!(
+                "the standby has failed or left meanwhile; `larder cluster status` shows who has the slots"
+            );
+        }
+        if asked.elapsed() >= WAIT_MAX {
+            bail!("the standby has not taken over yet, but still may; see `larder cluster status`");
+        }
+        if asked.elapsed() >= SLOW && !std::mem::replace(&mut is_told, true) {
+            print_line("Still waiting: scripts, transactions and handovers of slots end first.");
+        }
+        std::thread::sleep(CHECK_INTERVAL);
+    }
+}

@@ -1,0 +1,80 @@
+//! What a standby must know besides the keys, to tell which of them are valid: the owner's held epochs, and the tickets
+//! of slots that were handed to it.
+
+use crate::cluster::pairs::Heritage;
+use crate::cluster::{Epoch, Runs};
+use crate::journal::Damaged;
+use crate::server::Server;
+use crate::state::replication::{Kind, Noted};
+use parking_lot::Mutex;
+use std::sync::Arc;
+
+/// The heritage that was last sent or received.
+#[derive(Clone, Default)]
+struct Held(Arc<Mutex<Heritage>>);
+
+/// The tickets that were last received.
+#[derive(Clone, Default)]
+struct Tickets(Arc<Mutex<Option<Runs<Epoch>>>>);
+
+#[derive(Default)]
+pub(super) struct Bequest {
+    held: Held,
+    tickets: Tickets,
+}
+
+impl Bequest {
+    pub(super) fn register(server: &Server) -> Self {
+        let bequest = Bequest::default();
+        server.replication.register(Kind::Held, bequest.held.clone());
+        server.replication.register(Kind::Tickets, bequest.tickets.clone());
+        bequest
+    }
+
+    /// Puts what has changed into the stream.
+    pub(super) fn note(&self, server: &Server, heritage: Heritage) {
+        server.note_tickets(false);
+        let is_new = *self.held.0.lock() != heritage;
+        if is_new {
+            *self.held.0.lock() = heritage;
+            self.held.note_all(server);
+        }
+    }
+
+    /// Removes what was received, and returns it.
+    pub(super) fn take(&self) -> (Heritage, Runs<Epoch>) {
+        let tickets = self.tickets.0.lock().take().unwrap_or_else(|| Runs::new(0));
+        (std::mem::take(&mut *self.held.0.lock()), tickets)
+    }
+}
+
+impl Noted for Held {
+    fn note_all(&self, server: &Server) {
+        let heritage = self.0.lock();
+        server.replication.note(Kind::Held, &serde_json::to_vec(&*heritage).unwrap_or_default());
+    }
+
+    fn reset(&self, _: &Server) {
+        *self.0.lock() = Heritage::default();
+    }
+
+    fn apply(&self, _: &Server, note: &[u8]) -> Result<(), Damaged> {
+        *self.0.lock() = serde_json::from_slice(note).map_err(|_| Damaged)?;
+        Ok(())
+    }
+}
+
+impl Noted for Tickets {
+    fn note_all(&self, server: &Server) {
+        server.note_tickets(true);
+    }
+
+    fn reset(&self, _: &Server) {
+        *self.0.lock() = None;
+    }
+
+    fn apply(&self, _: &Server, note: &[u8]) -> Result<(), Damaged> {
+        *self.0.lock() = Some(serde_json::from_slice(note).map_err(|_| Damaged)?);
+        Ok(())
+    }
+}

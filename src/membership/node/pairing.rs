@@ -1,0 +1,243 @@
+//! Carries out the [`Duty`] of a node in a pair: starts and ends streams, and turns a standby into an owner and back.
+
+use super::bequest::Bequest;
+use super::{Driver, ended};
+use crate::cluster::pairs::Duty;
+use crate::cluster::{NodeAction, SLOTS, SlotSet, now_ms};
+use crate::membership::standby::{Report, Sender};
+use crate::membership::steps::Step;
+use crate::server::Server;
+use std::sync::atomic::Ordering::Relaxed;
+use tokio::sync::mpsc::{Receiver, channel};
+use tokio::task::JoinHandle;
+
+/// Who writes to the store.
+#[derive(Clone, Copy, PartialEq)]
+enum Writer {
+    /// This node.
+    Own,
+    /// It was deposed, but requests may still be in flight.
+    Deposed,
+    /// The stream with this number.
+    Stream(u64),
+    /// That stream, until it is closed.
+    Closing(u64),
+}
+
+/// A stream to the standby.
+struct Sending {
+    stream: u64,
+    sender: Sender,
+    reports: Receiver<Report>,
+}
+
+/// What [`Pairing::changed`] has waited for.
+pub(super) enum Change {
+    Reported(u64, Report),
+    /// The incoming stream is closed; true if the store has its whole state.
+    Closed(bool),
+    /// [`Step::Replicate`] has ended; false if the stream was abandoned.
+    Replicated(bool),
+}
+
+/// A node's part in a pair.
+pub(super) struct Pairing {
+    duty: Duty,
+    writer: Writer,
+    sending: Option<Sending>,
+    closing: Option<JoinHandle<bool>>,
+    replicating: Option<JoinHandle<bool>>,
+    bequest: Bequest,
+}
+
+impl Pairing {
+    pub(super) fn new(server: &Server) -> Self {
+        Pairing {
+            duty: Duty::Idle,
+            writer: Writer::Own,
+            sending: None,
+            closing: None,
+            replicating: None,
+            bequest: Bequest::register(server),
+        }
+    }
+
+    /// Returns whether the keys in the store are, or will be, those of another node. Then all are hidden, and none is
+    /// swept or imported.
+    pub(super) fn is_mirror(&self) -> bool {
+        self.writer != Writer::Own
+    }
+
+    /// While this holds, the node takes no step.
+    pub(super) fn is_closing(&self) -> bool {
+        self.closing.is_some()
+    }
+
+    /// Begins [`Step::Replicate`]. Returns whether it has to wait.
+    pub(super) fn replicate(&mut self, server: &Server) -> bool {
+        if self.sending.is_some() && self.replicating.is_none() {
+            self.replicating = Some(tokio::spawn(server.replication.settled()));
+        }
+        self.replicating.is_some()
+    }
+
+    /// Waits for the next change. Cancelling this call loses nothing.
+    pub(super) async fn changed(&mut self) -> Change {
+        let Pairing { sending, closing, replicating, .. } = self;
+        let reported = async {
+            let sending = sending.as_mut()?;
+            Some(Change::Reported(sending.stream, sending.reports.recv().await?))
+        };
+        tokio::select! {
+            Some(change) = reported => change,
+            is_whole = ended(closing) => Change::Closed(is_whole == Some(true)),
+            is_done = ended(replicating) => Change::Replicated(is_done == Some(true)),
+        }
+    }
+}
+
+impl Driver {
+    /// Ends what the newest table has ended. Called before its actions are queued.
+    pub(super) fn follow_duty(&mut self) {
+        let duty = self.lease.duty();
+        let before = std::mem::replace(&mut self.pairing.duty, duty.clone());
+        let is_owner = matches!(duty, Duty::Serve | Duty::Send { .. });
+        let is_current = |of: u64| matches!(duty, Duty::Send { stream, .. } if stream == of);
+        if let Some(sending) = self.pairing.sending.take_if(|it| !is_current(it.stream)) {
+            // The step begins again, without this stream.
+            if let Some(task) = self.pairing.replicating.take() {
+                task.abort();
+            }
+            if is_owner {
+                tracing::info!(stream = sending.stream, "the stream to the standby has ended");
+                sending.sender.revoke();
+            } else if self.has_switched_over(sending.stream) {
+                sending.sender.finish();
+            }
+        }
+        self.server.replication.set_recorded(self.lease.table().is_protected(self.cluster.id));
+        let is_deposed =
+            matches!((&before, &duty), (_, Duty::Receive { .. }) | (Duty::Send { .. }, Duty::Idle));
+        match self.pairing.writer {
+            Writer::Own if is_deposed => self.depose(),
+            Writer::Stream(of) if !matches!(duty, Duty::Receive { .. }) => {
+                self.pairing.closing = Some(tokio::spawn(self.server.replication.close()));
+                self.pairing.writer = Writer::Closing(of);
+            }
+            _ => {}
+        }
+    }
+
+    /// Returns whether a stream has ended with a switchover, so that the standby had all of it.
+    fn has_switched_over(&self, stream: u64) -> bool {
+        let table = self.lease.table();
+        let mut takeovers = table.members.keys().flat_map(|&number| table.takeovers(number));
+        takeovers.any(|it| it.from == self.cluster.id && it.stream == stream && it.is_planned)
+    }
+
+    /// Ends all that would pass this node's state on: its standby may have taken over, and has not seen all of it.
+    fn depose(&mut self) {
+        self.pairing.writer = Writer::Deposed;
+        // Only the fence that is being published cannot be called back.
+        self.steps.truncate(usize::from(self.publishing.is_some()));
+        self.steps.push_back(Step::Publish(self.lease.fence().clone()));
+        self.copier.abandon(SlotSet::default());
+        self.cluster.imports.close(0..SLOTS as u16, 0);
+        self.is_sweep_urgent.store(self.sweep.is_some(), Relaxed);
+    }
+
+    /// Begins what the duty calls for, once the store is free for it.
+    pub(super) fn advance_pairing(&mut self) {
+        if self.pairing.writer == Writer::Deposed {
+            let is_open = self.publishing.is_some() || !self.published.slots().is_empty();
+            if is_open || self.sweep.is_some() || self.copier.lost().pending > 0 {
+                return;
+            }
+            self.forget_state();
+        }
+        match (self.pairing.writer, self.pairing.duty.clone()) {
+            (Writer::Closing(_), _) => {}
+            (writer, Duty::Receive { stream, from }) if writer != Writer::Stream(stream) => {
+                tracing::info!(owner = from.address, stream, "this node is a standby");
+                (self.pairing.writer, self.dirty) = (Writer::Stream(stream), SlotSet::default());
+                self.hide();
+                self.server.replication.expect(stream);
+            }
+            (Writer::Own, Duty::Promote { .. }) => self.promote(false),
+            (Writer::Own, Duty::Send { stream, to }) if self.pairing.sending.is_none() => {
+                tracing::info!(standby = to.address, stream, "filling the standby");
+                self.bequeath();
+                // A stream has two reports at most.
+                let (report, reports) = channel(2);
+                let report = move |one: Report| drop(report.try_send(one));
+                let sender = Sender::start(&self.server, stream, to, report);
+                self.pairing.sending = Some(Sending { stream, sender, reports });
+            }
+            _ => {}
+        }
+    }
+
+    /// Declares void all that the node has, as a former owner or as a standby.
+    fn forget_state(&mut self) {
+        self.pairing.writer = Writer::Own;
+        (self.dirty, self.resting) = (SlotSet::all(), SlotSet::default());
+        self.pairing.bequest.take();
+    }
+
+    /// Takes the owner's place. `is_whole` says whether the store has its state.
+    fn promote(&mut self, is_whole: bool) {
+        if !is_whole {
+            tracing::error!(
+                "this standby has to take over, but has no complete copy: its slots start empty"
+            );
+            self.forget_state();
+        }
+        self.pairing.writer = Writer::Own;
+        let (heritage, tickets) = self.pairing.bequest.take();
+        self.cluster.imports.restore(tickets);
+        let actions = self.lease.promote(now_ms(), heritage);
+        self.resting = self.lease.retained();
+        // The stream may have ended between the held epochs and the end of their tickets.
+        self.resting.runs().into_iter().for_each(|run| self.cluster.imports.settle(run));
+        self.dirty = SlotSet::all().without(&self.resting).without(&self.cluster.imports.slots());
+        tracing::info!(slots = self.resting.len(), "this standby takes over");
+        self.follow_duty();
+        self.act(actions);
+    }
+
+    /// Tells the standby which keys are valid, if that has changed.
+    pub(super) fn bequeath(&self) {
+        if matches!(self.pairing.duty, Duty::Send { .. }) && !self.pairing.is_mirror() {
+            self.pairing.bequest.note(&self.server, self.lease.heritage());
+        }
+    }
+
+    pub(super) fn take_change(&mut self, change: Change) -> Vec<NodeAction> {
+        match change {
+            Change::Reported(stream, Report::InSync) => {
+                tracing::info!(stream, "the standby is in sync");
+                return self.lease.caught_up(now_ms(), stream);
+            }
+            Change::Reported(stream, Report::Stalled(reason)) => {
+                tracing::warn!(stream, reason, "the standby is dropped");
+                return self.lease.stalled(now_ms(), stream);
+            }
+            Change::Closed(is_whole) => {
+                self.pairing.closing = None;
+                match self.pairing.duty {
+                    Duty::Promote { stream } => {
+                        self.promote(is_whole && self.pairing.writer == Writer::Closing(stream));
+                    }
+                    _ => self.forget_state(),
+                }
+            }
+            Change::Replicated(is_done) => {
+                self.pairing.replicating = None;
+                if is_done && matches!(self.steps.front(), Some(Step::Replicate)) {
+                    self.steps.pop_front();
+                }
+            }
+        }
+        Vec::new()
+    }
+}

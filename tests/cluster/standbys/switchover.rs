@@ -1,0 +1,60 @@
+//! Planned changes of roles.
+
+use super::counters::Counters;
+use super::{logs, standby_of, start};
+use crate::cluster::harness::{Cluster, cluster_command, shares};
+use crate::util::{larder, ok};
+
+/// Starts pairs whose coordinator does not take a busy machine for a failure.
+pub fn patient(nodes: usize) -> Cluster {
+    let cluster = start(nodes);
+    assert_eq!(cluster.conn().cmd("CONFIG SET backend-timeout-ms 8000"), ok());
+    cluster
+}
+
+/// Makes the standby of a node take over, and returns it.
+#[track_caller]
+pub fn switch(cluster: &Cluster, owner: usize) -> usize {
+    let standby = standby_of(cluster, owner);
+    let [from, to] = [owner, standby].map(|node| &cluster.nodes[node].server.addr);
+    let output = cluster_command(&["failover", from, &cluster.authority().server.addr]);
+    assert!(output.contains(&format!("Done: {to}")), "{output}");
+    standby
+}
+
+#[test]
+fn roles_change_without_an_error() {
+    let mut cluster = patient(2);
+    cluster.store_small_keys(1000);
+    let counters = Counters::start(cluster.conn());
+    let standby = switch(&cluster, 0);
+    counters.wait_served();
+    assert_eq!(switch(&cluster, standby), 0);
+    // Its new standby may not be in sync yet.
+    assert!(cluster.nodes[0].server.terminate().success(), "{}", logs(&cluster));
+    let shares = shares(&cluster.authority().overview());
+    assert!(shares.contains(&(cluster.nodes[standby].id.clone(), 8192)), "{}", logs(&cluster));
+    cluster.nodes[0].restart();
+    assert_eq!(standby_of(&cluster, standby), 0);
+    assert!(cluster.nodes[0].server.terminate().success());
+    assert_eq!(counters.stop(), [], "{}", logs(&cluster));
+    cluster.assert_small_keys(1000);
+}
+
+#[test]
+fn a_refusal_says_why() {
+    let mut cluster = start(1);
+    let coordinator = cluster.authority().server.addr.clone();
+    let [owner, standby] = [0, 1].map(|node| cluster.nodes[node].server.addr.clone());
+    let refused = |node: &str, at: &str, reason: &str| {
+        let output = larder(&["cluster", "failover", node, at]).output().unwrap();
+        assert!(String::from_utf8_lossy(&output.stderr).contains(reason), "{output:?}");
+        assert_eq!(output.status.code(), Some(1));
+    };
+    refused(&standby, &coordinator, &format!("name its owner, {owner}"));
+    refused(&coordinator, &coordinator, "a coordinator");
+    refused("xyz", &coordinator, "no node of the cluster matches");
+    refused(&owner, &standby, "ask a coordinator");
+    assert!(cluster.nodes[1].server.terminate().success());
+    refused(&owner, &coordinator, "has no standby");
+}
