@@ -169,6 +169,24 @@ impl SlotTable {
         self.slots.annex.as_ref().is_some_and(|annex| !annex.pairs.is_empty())
     }
 
+    /// Returns whether the node at a position is being replaced by its standby, or has replaced another but does not
+    /// serve yet.
+    pub(crate) fn is_in_takeover(&self, index: usize) -> bool {
+        if !self.has_pairs() {
+            return false;
+        }
+        let Node { number, is_down, .. } = self.nodes[index];
+        let mut own = self.slots.iter().filter(|(_, slot)| slot.owner == Some(number)).peekable();
+        self.slots.stream(number).is_some_and(|it| it.is_switching || it.is_in_sync && is_down)
+            || own.peek().is_some()
+                && own.all(|(run, _)| self.owner(run.start) == Owner::Unassigned)
+    }
+
+    /// Returns the position of the node with this number, which a standby takes over.
+    pub(crate) fn position(&self, number: u16) -> Option<usize> {
+        self.nodes.binary_search_by_key(&number, |node| node.number).ok()
+    }
+
     /// Returns whether the node at a position has a standby in sync.
     pub(crate) fn is_protected(&self, index: usize) -> bool {
         self.slots.stream(self.nodes[index].number).is_some_and(|stream| stream.is_in_sync)

@@ -145,7 +145,7 @@ impl Coordinator {
             Err(Stop::Fail(error)) => return call.reject_request(error),
         };
         let link = routes.link(node, call.session.proto(), class);
-        if !link.is_up() {
+        if !link.accepts() {
             return call.reject_request(Error::CLUSTER_DOWN);
         }
         if class == Class::Slow && carried(call.session, found).is_some() && !routes.is_larder(node)
@@ -226,6 +226,15 @@ impl Coordinator {
         // The queue of the router knows no users.
         if found.row.keys.first(args).is_none() || carried(call.session, found).is_some() {
             return self.try_later(call, since);
+        }
+        if self.router.has_pairs() {
+            // In the queue, it would hold the slots of other nodes for as long as a takeover lasts.
+            if !Self::has_one_key(found) {
+                return self.try_later(call, since);
+            }
+            if self.router.is_waiting_full() {
+                return call.reject_request(Error::CLUSTER_DOWN);
+            }
         }
         let short = found.row.is_reply_short(args);
         let (args, db) = (args.to_owned(), call.session.db());

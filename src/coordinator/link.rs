@@ -15,6 +15,7 @@ mod carrier;
 pub(super) mod class;
 pub(super) mod delegation;
 pub(super) mod deliver;
+pub(super) mod holding;
 pub(super) mod parts;
 mod polling;
 mod queue;
@@ -35,10 +36,11 @@ use crate::resp::{Error, Output, Proto};
 use crate::server::descriptors::Purpose;
 use crate::server::sleep;
 use crate::stats::{Timestamp, WorkerStats};
-use anyhow::anyhow;
+use anyhow::{anyhow, ensure};
 use carrier::{Ended, Wire, serve};
 use class::Class;
 use deliver::{Target, finish};
+use holding::Holding;
 use queue::{Expected, InFlight};
 use sent_scripts::SentScripts;
 use std::cell::{Cell, RefCell, RefMut};
@@ -65,7 +67,7 @@ enum State {
     /// An attempt to connect is in progress, and requests wait for it.
     Connecting,
     Up,
-    /// Requests fail immediately, while attempts to connect continue.
+    /// Requests fail immediately, unless they are held for a takeover, while attempts to connect continue.
     Down,
     /// No more requests are sent: the link ends after the last reply.
     Retired,
@@ -93,6 +95,7 @@ pub(super) struct Link {
     connecting: Cell<Option<UnsentGuard>>,
     /// Whether the node is down according to the table.
     is_known_down: Cell<bool>,
+    holding: Holding,
     is_larder: Cell<bool>,
     /// The node's number of databases. Unlimited for Larder nodes, and until it is known.
     databases: Cell<u8>,
@@ -131,6 +134,7 @@ impl Link {
             unsent,
             connecting: Cell::new(None),
             is_known_down: Cell::new(false),
+            holding: Holding::default(),
             is_larder: Cell::new(true),
             databases: Cell::new(u8::MAX),
             out_of_range: RefCell::new(Error::DB_INDEX),
@@ -160,9 +164,7 @@ impl Link {
 
     /// Returns whether requests wait for its connection. They would fail if it were retired now.
     pub(super) fn has_unsent(&self) -> bool {
-        let is_request = |one: &InFlight<Target>| matches!(one.expected, Expected::Reply(_));
-        let queue = self.wire.queue.borrow();
-        self.state.get() == State::Connecting && queue.in_flight.iter().any(is_request)
+        matches!(self.state.get(), State::Connecting | State::Down) && self.has_requests()
     }
 
     /// Adopts another table, which says whether the node is down. Announces it immediately even if there is nothing
@@ -173,7 +175,7 @@ impl Link {
             self.news.notify_one();
         }
         self.epoch.set(epoch);
-        // Otherwise, nothing is queued, and a new connection starts with an announcement.
+        // Otherwise, a new connection starts with an announcement.
         if matches!(self.state.get(), State::Connecting | State::Up) {
             self.wire.queue.borrow_mut().announce(epoch);
         }
@@ -247,7 +249,10 @@ impl Link {
     ) {
         self.ensure_started();
         if !self.is_up() {
-            return finish(target, Err(Error::CLUSTER_DOWN), since, &self.wire.stats);
+            if !self.is_holding() {
+                return finish(target, Err(Error::CLUSTER_DOWN), since, &self.wire.stats);
+            }
+            self.wire.queue.borrow_mut().announce(self.epoch.get());
         }
         if let Some(error) = self.missing_database(envelope.highest_db) {
             return finish(target, Err(error), since, &self.wire.stats);
@@ -311,7 +316,10 @@ impl Link {
             tracking: self.wire.tracker.as_ref().map(|tracker| tracker.request()),
         };
         let epoch = || self.wire.queue.borrow_mut().begin(self.epoch.get());
-        self.control.connect_in_time(connect(&opening, self.control.up(), epoch)).await
+        let connected =
+            self.control.connect_in_time(connect(&opening, self.control.up(), epoch)).await?;
+        ensure!(!self.is_too_early(), "is in a takeover");
+        Ok(connected)
     }
 
     /// Ends the connection when the node goes down.
@@ -330,7 +338,10 @@ impl Link {
         self.out_of_range.replace(refusal.clone());
         let refused = self.wire.queue.borrow_mut().take_out_of_range(count);
         self.finish_with(refused, refusal);
-        // While the link was down, nothing was queued, not even announcements.
+        self.holding.end();
+        // What the client reads now comes after the last invalidation of everything.
+        self.wire.tracker.iter().filter(|_| self.has_requests()).for_each(|one| one.note_request());
+        // While the link was down, it announced nothing by itself.
         self.wire.queue.borrow_mut().announce(self.epoch.get());
         self.enter(State::Up);
     }
@@ -464,7 +475,7 @@ impl Link {
                             return self.fail(true, &reason);
                         }
                         Ended::GivenUp(reason) => {
-                            self.fail(true, &reason);
+                            self.fail(!self.hold(), &reason);
                             anyhow!("{reason}")
                         }
                         // The node may be up: unsent requests wait for the next connection.
@@ -475,7 +486,7 @@ impl Link {
                             continue;
                         }
                         Ended::Lost(reason) => {
-                            self.lose(true, reason.clone());
+                            self.lose(!self.hold(), reason.clone());
                             anyhow!(reason)
                         }
                     }
@@ -523,17 +534,23 @@ impl Link {
         }
     }
 
-    /// Fails all in-flight requests, and new ones until the link is up again.
-    fn go_down(&self, reason: &str, complained: &mut bool) {
+    /// Fails all in-flight requests, and new ones until the link is up again, except those that it holds.
+    fn go_down(self: &Rc<Self>, reason: &str, complained: &mut bool) {
         if !self.is_retired() {
             self.enter(State::Down);
         }
-        self.fail(true, reason);
+        let holds = self.hold();
+        self.fail(!holds, reason);
         // While the whole cluster stops or starts, its status names the missing nodes.
         let is_expected =
             self.control.server.cluster_handle().is_some_and(|it| it.routes.borrow().is_parked());
         if !is_expected && !std::mem::replace(complained, true) && self.speaks() {
-            tracing::warn!(node = self.addr(), reason, "node is down: requests for its keys fail");
+            let fate = if holds { "wait for a takeover" } else { "fail" };
+            tracing::warn!(
+                node = self.addr(),
+                reason,
+                "node is down: requests for its keys {fate}"
+            );
         }
     }
 }

@@ -1,5 +1,5 @@
 //! Routes the requests of a worker by the current table: sends them to nodes, or holds them while one of their slots is
-//! moving, and routes these again when the table changes.
+//! moving or being taken over, and routes these again when the table changes.
 
 pub(super) mod lane;
 mod planner;
@@ -17,6 +17,7 @@ use super::backend::settings::Settings;
 use super::link::Link;
 use super::link::class::Class;
 use super::link::deliver::Target;
+use super::link::holding::TAKEOVER_MAX;
 use super::link::tracker::Tracker;
 use super::link::unsent::Unsent;
 use super::link::wakeups::Wakeups;
@@ -27,7 +28,7 @@ use crate::cluster::{Owner, SlotTable};
 use crate::command::{Found, Runs, queued, script_named};
 use crate::config::Id;
 use crate::resp::{Args, Error, Proto};
-use crate::server::{Client, Queue, Server};
+use crate::server::{Client, Queue, Server, sleep};
 use crate::stats::Timestamp;
 use bytes::Bytes;
 use returned::Returned;
@@ -40,6 +41,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Notify, oneshot, watch};
 use waiting::{Request, Waiting};
+
+/// Interval at which waiting requests are routed again if there are standbys: no table says that a link is back.
+const RETRY: Duration = Duration::from_millis(50);
 
 /// Selects the links for the parts of a request.
 #[derive(Clone, Copy)]
@@ -177,11 +181,36 @@ impl Router {
         links.routes.borrow_mut().retire();
     }
 
+    /// Returns whether the cluster has or had standbys.
+    pub(super) fn has_pairs(&self) -> bool {
+        self.routes().table().has_pairs()
+    }
+
+    /// Returns how long a request may wait for a slot. A takeover also holds up moves.
+    pub(super) fn wait_max(&self) -> Duration {
+        let allowed = Duration::from_millis(self.server.config.number(Id::BackendTimeoutMs));
+        if self.has_pairs() { allowed.max(TAKEOVER_MAX) } else { allowed }
+    }
+
+    /// Waits until the waiting requests must be routed again, even without another table.
+    async fn waiting_is_due(&self) {
+        self.waiting
+            .overdue(|| if self.has_pairs() { Duration::ZERO } else { self.wait_max() })
+            .await;
+        if self.has_pairs() {
+            sleep(RETRY).await;
+        }
+    }
+
+    /// Returns whether the waiting requests take all the memory of clients. Theirs may have disconnected.
+    pub(super) fn is_waiting_full(&self) -> bool {
+        (1..self.waiting.bytes() as u64).contains(&self.server.config.clients_limit())
+    }
+
     /// Fails requests that have waited too long for a slot.
     pub(super) async fn expire_waiting(&self) {
-        let allowed = || Duration::from_millis(self.server.config.number(Id::BackendTimeoutMs));
         loop {
-            self.waiting.overdue(allowed).await;
+            self.waiting_is_due().await;
             self.route_waiting();
         }
     }
@@ -189,7 +218,6 @@ impl Router {
     /// Adopts each published table, and fails requests that have waited too long.
     pub(super) async fn follow(self: Rc<Self>, mut tables: watch::Receiver<Arc<SlotTable>>) {
         loop {
-            let allowed = || Duration::from_millis(self.server.config.number(Id::BackendTimeoutMs));
             tokio::select! {
                 changed = tables.changed() => {
                     if changed.is_err() {
@@ -198,11 +226,11 @@ impl Router {
                     let table = tables.borrow_and_update().clone();
                     if self.unsent.has_any() && table.has_unassigned() {
                         self.hold_moving(&table);
-                        self.unsent.sent(allowed()).await;
+                        self.unsent.sent(self.wait_max()).await;
                     }
                     self.adopt(table);
                 }
-                () = self.waiting.overdue(allowed) => self.route_waiting(),
+                () = self.waiting_is_due() => self.route_waiting(),
             }
         }
     }
@@ -253,6 +281,7 @@ impl Router {
             return Err(Stop::Wait);
         }
         match routes.table().owner(slot) {
+            Owner::Node(position) if routes.awaits_takeover(position) => Err(Stop::Wait),
             Owner::Node(position) => Ok(position),
             Owner::Unassigned => Err(Stop::Wait),
             Owner::Nobody => Err(Stop::Fail(Error::CLUSTER_DOWN)),
@@ -271,8 +300,7 @@ impl Router {
 
     /// Returns whether a request has waited too long for a slot.
     pub(super) fn is_overdue(&self, since: Timestamp, now: Timestamp) -> bool {
-        let allowed_ms = self.server.config.number(Id::BackendTimeoutMs);
-        now.ns_since(since) / 1_000_000 >= allowed_ms
+        Duration::from_nanos(now.ns_since(since)) >= self.wait_max()
     }
 
     /// Sends the parts of a plan to their nodes. The sink gets the result after the last reply.

@@ -21,7 +21,7 @@ impl Coordinator {
             let routes = self.router.routes();
             let is_pattern = args.is(0, "psubscribe");
             let needs_all = is_pattern || args.from(1).any(is_of_events);
-            if needs_all && routes.table().is_awaited() {
+            if needs_all && (routes.table().is_awaited() || routes.awaits_any_takeover()) {
                 return self.try_later(call, since);
             }
             if needs_all && !routes.are_all_up(Class::Fast) {

@@ -3,7 +3,7 @@
 use crate::cluster::slot_of;
 use crate::command::Found;
 use crate::coordinator::Coordinator;
-use crate::coordinator::backend::reply::{NodeReply, encode_error, text};
+use crate::coordinator::backend::reply::{MAY_HAVE_RUN, NodeReply, encode_error, text};
 use crate::coordinator::plan::gather::{Caller, Held, Sink};
 use crate::coordinator::plan::transaction::Transaction;
 use crate::coordinator::plan::{Part, Stop};
@@ -31,6 +31,11 @@ pub(super) fn has_changed(reply: &NodeReply) -> bool {
     let info = text(reply).unwrap_or_default();
     let flags = info.split(|&byte| byte == b' ').find_map(|field| field.strip_prefix(b"flags="));
     is_changed(reply) || flags.is_some_and(|flags| flags.contains(&b'd'))
+}
+
+/// Returns whether an error says that a lane has no connection.
+fn is_loss(error: &Error) -> bool {
+    *error == Error::CLUSTER_DOWN || error.text().ends_with(MAY_HAVE_RUN)
 }
 
 impl Lanes {
@@ -95,17 +100,20 @@ impl Coordinator {
             let mut request = BytesMut::new();
             ArgsBuf::build(&words).args().encode_into(&mut request);
             let lane = lanes.lanes.iter().find(|lane| lane.node == node);
-            asked.extend(lane.map(|lane| lane.ask(proto, db, &request, 1)));
+            let is_protected = routes.table().is_protected(node);
+            asked.extend(lane.map(|lane| (lane.ask(proto, db, &request, 1), is_protected)));
         }
         drop(routes);
         let caller = Caller::reserve(call, found.id, args.payload_len(), true);
         let unsent = self.router.unsent.guard();
         tokio::task::spawn_local(async move {
             let mut reply = Bytes::from_static(b"+OK\r\n");
-            for receiver in asked {
+            for (receiver, is_protected) in asked {
                 match answer(receiver).await {
                     Ok(answer) if answer.starts_with(b"-") => reply = answer,
                     Ok(_) => {}
+                    // The keys count as changed, as they would after the takeover.
+                    Err(error) if is_protected && is_loss(&error) => {}
                     Err(error) => reply = encode_error(&error),
                 }
             }

@@ -38,6 +38,8 @@ type Outcome = Result<Option<Bytes>, Error>;
 pub(crate) struct Delegation {
     id: u64,
     is_accepted: Cell<bool>,
+    /// The node does not know its id.
+    is_unknown: Cell<bool>,
     /// Since when its connection is broken.
     cut_off: Cell<Option<Instant>>,
     outcome: OnceCell<Outcome>,
@@ -45,6 +47,11 @@ pub(crate) struct Delegation {
 }
 
 impl Delegation {
+    /// Returns whether it has ended without the word of the process that got it.
+    pub(crate) fn is_in_doubt(&self) -> bool {
+        self.is_unknown.get() || matches!(self.outcome.get(), Some(Err(_)))
+    }
+
     /// Waits until the node has the request, or it has ended.
     pub(crate) async fn accepted(&self) {
         while !self.is_accepted.get() && self.outcome.get().is_none() {
@@ -97,12 +104,24 @@ impl DelegationLink {
     ) -> Rc<Delegation> {
         let id = self.last_id.get() + 1;
         self.last_id.set(id);
-        self.epoch.set(epoch);
-        let delegation = Rc::new(Delegation { id, ..Delegation::default() });
-        self.open.borrow_mut().insert(id, delegation.clone());
         let mut words = vec![&mode[..]];
         words.extend((0..args.len()).map(|at| args.at(at)));
         self.send((BLOCK, id), &words);
+        self.follow(epoch, Delegation { id, ..Delegation::default() })
+    }
+
+    /// Asks for the outcome of a request that was delegated to the node, or to the one that it has taken over from.
+    pub(crate) fn inquire(self: &Rc<Self>, epoch: Epoch, earlier: &Delegation) -> Rc<Delegation> {
+        let (id, is_accepted) = (earlier.id, earlier.is_accepted.clone());
+        self.send((CANCEL, id), &[]);
+        let cut_off = Cell::new(Some(Instant::now()));
+        self.follow(epoch, Delegation { id, is_accepted, cut_off, ..Delegation::default() })
+    }
+
+    fn follow(self: &Rc<Self>, epoch: Epoch, delegation: Delegation) -> Rc<Delegation> {
+        let delegation = Rc::new(delegation);
+        self.epoch.set(epoch);
+        self.open.borrow_mut().insert(delegation.id, delegation.clone());
         if !self.is_running.replace(true) {
             tokio::task::spawn_local(self.clone().run());
         }
@@ -221,10 +240,11 @@ impl DelegationLink {
         let (verb, id) = self.side.answered()?;
         let delegation = self.open.borrow().get(&id).cloned();
         match (verb, *reply.first()?, delegation) {
-            (CANCEL, b':', Some(one)) if one.is_accepted.get() => {
-                self.finish(id, Err(self.unknown()))
+            (CANCEL, b':', Some(one)) => {
+                one.is_unknown.set(true);
+                self.finish(id, if one.is_accepted.get() { Err(self.unknown()) } else { Ok(None) });
             }
-            (BLOCK, b'-', _) | (CANCEL, b':', _) => self.finish(id, Ok(None)),
+            (BLOCK, b'-', _) => self.finish(id, Ok(None)),
             (_, b'-', _) => self.side.repeat_later((verb, id), PAUSE),
             (BLOCK, _, Some(one)) => {
                 one.is_accepted.set(true);

@@ -33,6 +33,9 @@ impl Router {
         if all && self.waiting.has_any() || (any || needs_all) && table.is_awaited() {
             return Err(Stop::Wait);
         }
+        if needs_all && routes.awaits_any_takeover() {
+            return Err(Stop::Wait);
+        }
         // No node shows the keys of a slot that is between two owners.
         if all && plan::reads_all_keys(found) && table.has_unassigned() {
             return Err(Stop::Wait);

@@ -35,6 +35,8 @@ struct Links {
     lane_pool: Rc<LanePool>,
     /// Carries transactions across nodes.
     parts: Rc<PartsLink>,
+    /// What the table says.
+    is_in_takeover: bool,
 }
 
 impl Links {
@@ -93,6 +95,8 @@ impl Routes {
         let mut links: HashMap<_, _> =
             links.map(|(index, links)| (key(&old, index), links)).collect();
         for index in 0..self.table.nodes().len() {
+            let former =
+                old.position(self.table.node(index).number).map(|former| key(&old, former));
             let key = key(&self.table, index);
             let new = || {
                 let control = control(key.0, key.1);
@@ -106,11 +110,26 @@ impl Routes {
                 });
                 let wakeups = Wakeups::new(control.clone());
                 let parts = PartsLink::new(control.clone());
-                Links { fast, slow, large, wakeups, lane_pool: Rc::default(), parts }
+                Links {
+                    fast,
+                    slow,
+                    large,
+                    wakeups,
+                    lane_pool: Rc::default(),
+                    parts,
+                    is_in_takeover: false,
+                }
             };
-            let links = links.remove(&key).unwrap_or_else(new);
+            let kept = links.remove(&key);
+            let former = former.filter(|_| kept.is_none()).and_then(|former| links.get(&former));
+            let mut links = kept.unwrap_or_else(new);
+            links.is_in_takeover = self.table.is_in_takeover(index);
             for link in links.all() {
                 link.adopt(self.table.epoch(), self.table.node(index).is_down);
+                link.follow_pair(self.table.is_protected(index), links.is_in_takeover);
+            }
+            for (link, former) in links.all().zip(former.into_iter().flat_map(Links::all)) {
+                link.inherit(former);
             }
             // This link also shows whether the node is up; the others connect on demand.
             match tracker {
@@ -157,7 +176,21 @@ impl Routes {
     /// Returns whether the next table takes a slot from its owner.
     #[inline]
     pub(crate) fn is_about_to_move(&self, slot: u16) -> bool {
-        self.next.as_ref().is_some_and(|next| next.has_moved(slot, &self.table))
+        self.next.as_ref().is_some_and(|next| {
+            next.has_moved(slot, &self.table)
+                || next.has_pairs() && next.owner(slot) == Owner::Unassigned
+        })
+    }
+
+    /// Returns whether requests for a node wait until its standby serves, or it does so again.
+    #[inline]
+    pub(crate) fn awaits_takeover(&self, node: usize) -> bool {
+        self.table.has_pairs()
+            && (self.links[node].is_in_takeover || self.links[node].fast[0].is_holding())
+    }
+
+    pub(crate) fn awaits_any_takeover(&self) -> bool {
+        (0..self.links.len()).any(|node| self.awaits_takeover(node))
     }
 
     /// Returns the control link to a node.
@@ -179,6 +212,7 @@ impl Routes {
     pub(crate) fn parts_link(&self, id: NodeId) -> Result<Rc<PartsLink>, Stop> {
         let node = (0..self.links.len()).find(|&node| self.table.node(node).id == Some(id));
         match node.ok_or(Stop::Wait)? {
+            node if self.awaits_takeover(node) => Err(Stop::Wait),
             node if self.is_up(node) => Ok(self.links[node].parts.clone()),
             _ => Err(Stop::Fail(Error::CLUSTER_DOWN)),
         }
@@ -201,7 +235,8 @@ impl Routes {
     /// Returns whether a node serves requests of a class.
     pub(crate) fn serves(&self, node: usize, class: Class) -> bool {
         self.is_up(node)
-            && (class == Class::Fast || self.links[node].of(class).iter().all(|link| link.is_up()))
+            && (class == Class::Fast
+                || self.links[node].of(class).iter().all(|link| link.accepts()))
     }
 
     /// Returns whether a node runs Larder. Assumed until it is known.

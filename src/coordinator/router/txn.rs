@@ -150,6 +150,7 @@ impl Txn {
     ) -> Result<T, Error> {
         loop {
             self.rules = Rules::generation();
+            let began = self.router.has_pairs().then(Instant::now);
             let attempted = async {
                 if self.conflicts > 0 {
                     self.lock_in_order().await?;
@@ -161,6 +162,10 @@ impl Txn {
                 Err(halt) => halt,
             };
             self.end(b"END");
+            // An attempt to connect may take much longer than the pause after it.
+            if let (Some(began), Halt::Fail(_)) = (began, &halt) {
+                self.waited += began.elapsed();
+            }
             if let Err(error) = self.recover(halt).await {
                 self.router.server().transactions.failed.fetch_add(1, Relaxed);
                 return Err(error);
@@ -174,15 +179,25 @@ impl Txn {
             Halt::Fail(error) if error == Error::OOM && self.repeats_if_full && !self.is_full => {
                 self.is_full = true;
             }
-            Halt::Fail(error) => return Err(error),
+            Halt::Fail(error) => self.outlast(error).await?,
             Halt::Conflict => {
                 self.conflicts += 1;
                 self.router.server().transactions.conflicts.fetch_add(1, Relaxed);
             }
             Halt::Again => self.await_table().await?,
-            Halt::Unlinked(node) => self.identify_link(node).await?,
+            Halt::Unlinked(node) => {
+                if let Err(error) = self.identify_link(node).await {
+                    self.outlast(error).await?;
+                }
+            }
         }
         Ok(())
+    }
+
+    /// Pauses if a takeover may end this error, and fails with it otherwise.
+    async fn outlast(&mut self, error: Error) -> Result<(), Error> {
+        let may_end = self.router.has_pairs() && !self.router.routes().table().is_parked();
+        if may_end && error.code() == "CLUSTERDOWN" { self.await_table().await } else { Err(error) }
     }
 
     /// Notes the keys of a command for the statistics.
@@ -191,8 +206,7 @@ impl Txn {
     }
 
     async fn await_table(&mut self) -> Result<(), Error> {
-        let allowed_ms = self.router.server().config.number(Id::BackendTimeoutMs);
-        if self.waited >= Duration::from_millis(allowed_ms) {
+        if self.waited >= self.router.wait_max() {
             return Err(Error::CLUSTER_DOWN);
         }
         let since = Instant::now();

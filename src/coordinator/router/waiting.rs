@@ -39,6 +39,7 @@ struct Queue {
     requests: VecDeque<(Caller, Request)>,
     /// The slots that they hold.
     held: HashSet<u16>,
+    bytes: usize,
 }
 
 /// The waiting requests of a worker.
@@ -63,12 +64,18 @@ impl Waiting {
         !self.queue.borrow().requests.is_empty()
     }
 
+    /// Returns the memory of the requests.
+    pub(crate) fn bytes(&self) -> usize {
+        self.queue.borrow().bytes
+    }
+
     /// Appends a request.
     pub(crate) fn push(&self, caller: Caller, request: Request) {
         let queue = &mut *self.queue.borrow_mut();
         if queue.requests.is_empty() {
             self.some.notify_one();
         }
+        queue.bytes += request.args.memory() + size_of::<(Caller, Request)>();
         queue.held.extend(request.slots());
         queue.requests.push_back((caller, request));
     }

@@ -96,7 +96,7 @@ impl Coordinator {
         if follows && link.sent_scripts().last != Some((client.id, in_flight.scripts)) {
             return Outcome::Wait;
         }
-        if !link.is_up() {
+        if !link.accepts() {
             return call.reject_request(Error::CLUSTER_DOWN);
         }
         (in_flight.are_scripts, in_flight.scripts) = (true, in_flight.scripts.wrapping_add(1));

@@ -4,7 +4,8 @@ use super::Waiting;
 use crate::cluster::slot_of;
 use crate::command::flag;
 use crate::coordinator::backend::reply::{elements, encode_error, first_line, text};
-use crate::coordinator::link::delegation::DelegationLink;
+use crate::coordinator::link::delegation::{Delegation, DelegationLink};
+use crate::coordinator::link::wakeups::POLL;
 use crate::coordinator::router::txn::{Txn, When};
 use crate::resp::{Args, ArgsBuf};
 use crate::server::sleep;
@@ -29,6 +30,7 @@ impl Waiting {
     pub(super) async fn wait_at(&mut self, link: &Rc<DelegationLink>) -> Option<Bytes> {
         let (blocked, epoch) = (self.blocked.clone(), self.router.routes().table().epoch());
         let mode = [blocked.db, self.caller.proto().version() as u8, self.caller.is_quiet.into()];
+        let member = self.router.routes().table().node(self.node(0).ok()?).number;
         let delegation = link.add(epoch, mode, blocked.request.args());
         delegation.accepted().await;
         self.block();
@@ -50,7 +52,10 @@ impl Waiting {
             }
         };
         link.cancel(&delegation);
-        let outcome = delegation.outcome().await;
+        let mut outcome = delegation.outcome().await;
+        if delegation.is_in_doubt() && self.found.row.has(flag::WRITE) && self.router.has_pairs() {
+            outcome = Box::pin(self.ask_successor(member, link, delegation)).await.outcome().await;
+        }
         // The time for which the client was blocked does not count as latency.
         self.tried = Timestamp::now();
         self.caller.started = self.tried;
@@ -59,6 +64,32 @@ impl Waiting {
             Err(error) if self.found.row.has(flag::WRITE) => Some(encode_error(&error)),
             _ => ended,
         }
+    }
+
+    /// Asks the standby of the member with this number what became of a request, once it has taken over.
+    async fn ask_successor(
+        &self,
+        member: u16,
+        former: &Rc<DelegationLink>,
+        mut delegation: Rc<Delegation>,
+    ) -> Rc<Delegation> {
+        let since = Timestamp::now();
+        while !self.router.is_overdue(since, Timestamp::now()) {
+            let table = self.router.routes().shared_table();
+            let Some(node) = table.position(member) else { break };
+            if !self.router.routes().awaits_takeover(node) {
+                let link = self.router.routes().wakeups(node).delegations.clone();
+                delegation = link.inquire(table.epoch(), &delegation);
+                drop(delegation.outcome().await);
+                // The table may not show yet that the node has failed.
+                let may_follow = Rc::ptr_eq(&link, former) && table.is_protected(node);
+                if !delegation.is_in_doubt() || !may_follow {
+                    break;
+                }
+            }
+            sleep(POLL).await;
+        }
+        delegation
     }
 
     /// Returns the reply to a request that the node has served. If its client has left or lost its permission before the
