@@ -3,6 +3,7 @@
 
 mod blocking;
 mod following;
+pub(crate) mod inheritance;
 mod intake;
 mod locked;
 mod member;

@@ -12,6 +12,7 @@ mod client;
 mod clients;
 pub(crate) mod colocation;
 mod denials;
+pub(crate) mod fields;
 mod intake;
 mod leases;
 pub(crate) mod ledger;

@@ -16,12 +16,19 @@
 //!
 //! So the first survivor to commit after a complete round would have had to hear of it from another survivor. That is why
 //! no verdict needs to be stored.
+//!
+//! A standby that takes over is the same party, without a coordinator:
+//!
+//! 8. *confirm* and *answer*: a party does either only when its standby has the state that it reports.
+//! 9. *inherit*: that state includes the parties which it ignores.
+//! 10. *succeed*: a party with a successor is not lost. Questions go to the successor.
+//! 11. *deny*: a process reports a party as lost only if no other one has taken over from it, or still may.
 
 use super::table::{Epoch, NodeId};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-/// The rules as switches, so that the simulation can show what each prevents. The ledger and the driver apply the last two.
+/// The rules as switches, so that the simulation can show what each prevents. The ledger and the driver apply some of them.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Rule {
     Seal,
@@ -29,6 +36,13 @@ enum Rule {
     Ignore,
     Round,
     Remember,
+    Inherit,
+    Succeed,
+    Deny,
+    #[cfg(test)]
+    Confirm,
+    #[cfg(test)]
+    Answer,
     #[cfg(test)]
     Stay,
     #[cfg(test)]
@@ -93,13 +107,22 @@ pub(crate) struct Inquiry {
     pub(crate) transaction: u64,
     pub(crate) asker: NodeId,
     pub(crate) asked: Party,
+    /// A table that has the party, and the node that has its state by the asker's table.
+    pub(crate) epoch: Epoch,
+    pub(crate) holder: NodeId,
     pub(crate) lost: BTreeSet<NodeId>,
     pub(crate) answer: Option<Stage>,
 }
 
 impl Inquiry {
     pub(crate) fn recipient(&self) -> NodeId {
-        if self.answer.is_some() { self.asker } else { self.asked.node }
+        if self.answer.is_some() { self.asker } else { self.holder }
+    }
+
+    /// Returns whether its recipient, if it lacks the party's state, may say that this is lost. `holder` has the state by
+    /// the recipient's table.
+    pub(crate) fn may_deny(&self, holder: Option<NodeId>, awaits_takeover: bool) -> bool {
+        holder.is_none_or(|holder| holder == self.holder && !awaits_takeover) || !holds(Rule::Deny)
     }
 }
 
@@ -109,6 +132,8 @@ pub(crate) struct Commit {
     /// A table that no party has joined after.
     epoch: Epoch,
     others: Vec<Party>,
+    /// The nodes that have their state now.
+    holders: BTreeMap<NodeId, NodeId>,
     lost: BTreeSet<NodeId>,
     /// The others that need not be asked again.
     cleared: BTreeSet<NodeId>,
@@ -118,8 +143,38 @@ pub(crate) struct Commit {
 
 impl Commit {
     pub(crate) fn prepare(epoch: Epoch, others: Vec<Party>) -> Self {
-        let (lost, cleared) = Default::default();
-        Commit { epoch, others, lost, cleared, is_sealed: false, is_committed: false }
+        let (holders, lost, cleared) = Default::default();
+        Commit { epoch, others, holders, lost, cleared, is_sealed: false, is_committed: false }
+    }
+
+    /// Encodes what a standby must know.
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let mut bytes = self.epoch.to_le_bytes().to_vec();
+        bytes.push(self.is_committed.into());
+        bytes.extend((self.others.len() as u32).to_le_bytes());
+        bytes.extend(self.others.iter().flat_map(Party::encode));
+        bytes.extend(self.lost.iter().filter(|_| holds(Rule::Inherit)).flat_map(|node| node.0));
+        bytes
+    }
+
+    /// Returns the state with which the standby would go on.
+    pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
+        let (epoch, rest) = bytes.split_first_chunk()?;
+        let (&is_committed, rest) = rest.split_first()?;
+        let (count, rest) = rest.split_first_chunk()?;
+        let (others, lost) =
+            rest.split_at_checked(u32::from_le_bytes(*count) as usize * Party::BYTES)?;
+        let others = others.chunks(Party::BYTES).map(Party::decode).collect::<Option<_>>()?;
+        Some(Commit {
+            lost: lost.as_chunks().0.iter().copied().map(NodeId).collect(),
+            is_sealed: true,
+            is_committed: is_committed != 0,
+            ..Commit::prepare(Epoch::from_le_bytes(*epoch), others)
+        })
+    }
+
+    pub(crate) fn has_others(&self) -> bool {
+        !self.others.is_empty()
     }
 
     pub(crate) fn is_committed(&self) -> bool {
@@ -138,11 +193,20 @@ impl Commit {
         self.is_sealed = true;
     }
 
-    /// Takes the members of a table.
-    pub(crate) fn follow(&mut self, epoch: Epoch, is_member: impl Fn(NodeId) -> bool) {
-        if epoch >= self.epoch {
-            let gone = self.others.iter().map(|party| party.node).filter(|&node| !is_member(node));
-            self.lose(gone.collect::<Vec<_>>());
+    /// Takes a table. `successor` returns the member that has the state which a node had under an earlier one.
+    pub(crate) fn follow(
+        &mut self,
+        epoch: Epoch,
+        successor: impl Fn(NodeId, Epoch) -> Option<NodeId>,
+    ) {
+        if epoch < self.epoch {
+            return;
+        }
+        for node in self.others.iter().map(|party| party.node).collect::<Vec<_>>() {
+            match successor(node, self.epoch).filter(|&next| next == node || holds(Rule::Succeed)) {
+                Some(holder) => _ = self.holders.insert(node, holder),
+                None => self.lose([node]),
+            }
         }
     }
 
@@ -161,8 +225,15 @@ impl Commit {
 
     /// Returns the questions that have no sufficient answer yet.
     pub(crate) fn questions(&self, transaction: u64, asker: NodeId) -> Vec<Inquiry> {
-        let ask =
-            |&asked| Inquiry { transaction, asker, asked, lost: self.lost.clone(), answer: None };
+        let ask = |&asked: &Party| Inquiry {
+            transaction,
+            asker,
+            asked,
+            epoch: self.epoch,
+            holder: self.holders.get(&asked.node).copied().unwrap_or(asked.node),
+            lost: self.lost.clone(),
+            answer: None,
+        };
         self.awaited().filter(|_| self.is_sealed).map(ask).collect()
     }
 

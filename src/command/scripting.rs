@@ -5,6 +5,7 @@ mod caller;
 mod engines;
 pub(super) mod functions;
 pub(crate) mod libraries;
+pub(crate) mod notes;
 mod patches;
 pub(crate) mod program;
 pub(crate) mod rules;

@@ -28,6 +28,7 @@ use crate::cluster::{
 };
 use crate::config::{Id, STANDBY, ZONE};
 use crate::net::reachable;
+use crate::node::inheritance;
 use crate::server::Server;
 use crate::store::Store;
 use pairing::Pairing;
@@ -113,6 +114,7 @@ impl Driver {
         replica: Replica,
     ) -> Option<Self> {
         let (store, published) = (server.store.clone()?, cluster.fences.as_ref()?.current());
+        inheritance::register(&server);
         let copier = Copier::new(server.clone(), cluster.clone(), store.clone());
         let mut lease =
             Lease::new(identity, capacity(server.config.number(Id::Maxmemory)), now_ms());
@@ -205,6 +207,7 @@ impl Driver {
                 swept = ended(&mut self.sweep), if self.sweep.is_some() => self.swept(swept),
                 () = server.metadata.submitted.notified() => {}
                 () = server.ledger.in_doubt.notified(), if self.recovery.may_ask(now) => self.ask_parties(),
+                Some(answers) = self.recovery.held.join_next() => self.send_inquiries(answers.unwrap_or_default()),
                 () = server.stopped() => {}
             }
         }

@@ -85,7 +85,7 @@ fn retry(cx: &mut Context<'_, '_>, blocked: &Request, args: Args<'_>) -> Option<
     }
     let is_quiet = blocked.client.mode().1 || blocked.ticket.is_quiet;
     let actor = Actor { db: cx.keyspace.db, is_quiet, writer: 0, reader: blocked.reader };
-    let reply = match attempt(cx, actor, (found, args, proto)) {
+    let mut reply = match attempt(cx, actor, (found, args, proto)) {
         Err(error) if is_by_group(found) => error_reply(&error, proto),
         Err(error) => {
             let key = found.row.keys.first(args)?;
@@ -95,6 +95,11 @@ fn retry(cx: &mut Context<'_, '_>, blocked: &Request, args: Args<'_>) -> Option<
         Ok(reply) => reply?,
     };
     blocked.client.note_served();
+    if blocked.ticket.lease.is_some() && found.row.has(flag::WRITE) {
+        let outcome = reply.take();
+        reply.extend_shared(&outcome);
+        cx.server.waiters.delegated.note(&cx.server.replication, blocked.ticket.id, outcome);
+    }
     Some(reply)
 }
 

@@ -87,10 +87,10 @@ impl Node {
         match (args.at(0), args.len()) {
             (b"OPEN", 1) => {
                 let client = &call.session.client;
-                ledger.open(client.clone(), call.session.gate().ok_or(NO_PARTS)?);
+                let run = ledger.open(client.clone(), call.session.gate().ok_or(NO_PARTS)?);
                 // Its requests name their tables themselves.
                 call.session.forget_routes(server);
-                reply.bulk(&Party { node: cluster.id, run: ledger.run, link: client.id }.encode());
+                reply.bulk(&Party { node: cluster.id, run, link: client.id }.encode());
                 return Ok(());
             }
             (b"BLOCK", 3..) | (b"CANCEL" | b"FORGET", 1) => {

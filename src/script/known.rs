@@ -199,6 +199,13 @@ impl Scripts {
         self.known().get(digest).is_some()
     }
 
+    /// Returns all scripts, and whether each was loaded explicitly.
+    pub(crate) fn all(&self) -> Vec<(Arc<Script>, bool)> {
+        let known = self.known();
+        let loaded = known.loaded.values().map(|script| (script.clone(), true));
+        loaded.chain(known.evaluated.values().map(|script| (script.clone(), false))).collect()
+    }
+
     /// Adds a script that can be compiled.
     pub fn add(&self, script: &Arc<Script>, is_loaded: bool) {
         let mut known = self.known();

@@ -107,7 +107,7 @@ pub(super) async fn maintain_store(server: Arc<Server>) {
         let active = server.active_expire.load(Relaxed) && !store.budget.is_paused(now);
         let more = server.timed(Event::ExpireCycle, || store.tick(now, active));
         server.tracking.send_invalidations();
-        server.waiters.delegated.sweep(now);
+        server.waiters.delegated.sweep(&server.replication, now);
         if !server.waiters.is_empty() {
             server.waiters.offer_again(&store, now, Instant::now());
         }

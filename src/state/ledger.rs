@@ -4,6 +4,7 @@
 
 mod census;
 mod locks;
+mod standby;
 mod work;
 
 pub(crate) use locks::Slots;
@@ -18,6 +19,7 @@ use crate::resp::Error;
 use crate::store::{Hold, Store};
 use locks::{Locks, Woken};
 use parking_lot::Mutex;
+use standby::{News, Notes};
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -128,10 +130,18 @@ struct State {
     is_fence_delayed: bool,
     /// The parts that have just ended, to be freed outside the lock.
     ended: Vec<(u64, Part)>,
+    /// The runs that it answers for: its own, then those of the owners that it has taken over from.
+    runs: Vec<u64>,
+    /// Set once it has a standby.
+    notes: Option<Notes>,
+    /// At a standby: the parts and runs of its owner.
+    inherited: HashMap<u64, Part>,
+    inherited_runs: Vec<u64>,
 }
 
 impl State {
     fn end(&mut self, id: u64) {
+        self.note(id, News::Ended);
         let Some(part) = self.parts.remove(&id) else { return };
         self.locks.unlock(id, &part.slots);
         if part.locked_ms.is_none() {
@@ -176,8 +186,6 @@ fn covers(fence: &Fence, slots: &Slots, epoch: Epoch) -> bool {
 
 /// The transactions across nodes in which a node takes part.
 pub(crate) struct Ledger {
-    /// Random for each start.
-    pub(crate) run: u64,
     store: Option<Arc<Store>>,
     is_in_use: AtomicBool,
     state: Mutex<State>,
@@ -189,8 +197,9 @@ pub(crate) struct Ledger {
 
 impl Ledger {
     pub(super) fn new(store: Option<Arc<Store>>) -> Self {
-        let (is_in_use, state, begun, in_doubt) = Default::default();
-        Ledger { run: fastrand::u64(..), store, is_in_use, state, begun, in_doubt }
+        let (is_in_use, begun, in_doubt) = Default::default();
+        let state = Mutex::new(State { runs: vec![fastrand::u64(..)], ..State::default() });
+        Ledger { store, is_in_use, state, begun, in_doubt }
     }
 
     /// Changes the state, and lets those go on whose slots are free then.
@@ -273,11 +282,13 @@ impl Ledger {
         self.state.lock().parts.values().any(|part| part.slots == Slots::All && part.is_applying())
     }
 
-    /// Registers a coordinator's connection.
-    pub(crate) fn open(&self, client: Arc<Client>, gate: Arc<LeaseGate>) {
+    /// Registers a coordinator's connection. Returns the node's run.
+    pub(crate) fn open(&self, client: Arc<Client>, gate: Arc<LeaseGate>) -> u64 {
         let link = Link { client, gate, sealed: HashSet::new() };
-        self.state.lock().links.entry(link.client.id).or_insert(link);
+        let mut state = self.state.lock();
+        state.links.entry(link.client.id).or_insert(link);
         self.begun.notify_one();
+        state.runs[0]
     }
 
     /// Locks slots for a transaction. Returns false if it waits for them.
@@ -341,7 +352,9 @@ impl Ledger {
     }
 
     pub(crate) fn prepare(&self, id: u64, commit: Commit) -> Result<(), Error> {
-        self.state.lock().parts.get_mut(&id).ok_or(ABORTED)?.commit.get_or_insert(commit);
+        let mut state = self.state.lock();
+        state.parts.get_mut(&id).ok_or(ABORTED)?.commit.get_or_insert(commit);
+        state.note(id, News::Prepared);
         Ok(())
     }
 
@@ -354,13 +367,14 @@ impl Ledger {
         is_in_time.then(|| part.take_due(id)).flatten().ok_or(ABORTED)
     }
 
-    /// Unlocks the slots of a committed part.
+    /// Unlocks the slots of a committed part. The shards of its keys must still be held.
     pub(crate) fn applied(&self, id: u64) {
         self.hold_expiry(id, None);
         self.change(|state| {
             if let Some(part) = state.parts.get_mut(&id) {
                 part.is_applied = true;
                 state.locks.unlock(id, &part.slots);
+                state.note(id, News::Changed);
             }
         });
     }
@@ -436,14 +450,14 @@ impl Ledger {
         let mut questions = Vec::new();
         for (&id, part) in &mut self.state.lock().parts {
             if let Some(commit) = &mut part.commit {
-                commit.follow(table.epoch, |node| table.member(node).is_some());
+                commit.follow(table.epoch, |node, epoch| Some(table.successor(node, epoch)?.id));
                 questions.append(&mut commit.questions(id, own));
             }
         }
         questions
     }
 
-    /// Takes an answer, or answers a question.
+    /// Takes an answer, or answers a question. The answer must wait for the standby.
     pub(crate) fn inquire(&self, inquiry: Inquiry) -> Option<Inquiry> {
         let id = inquiry.transaction;
         let stage = self.change(|state| {
@@ -451,7 +465,7 @@ impl Ledger {
                 state.parts.get_mut(&id)?.commit.as_mut()?.answered(&inquiry);
                 return None;
             }
-            if inquiry.asked.run != self.run {
+            if !state.runs.contains(&inquiry.asked.run) {
                 return Some(Stage::Lost);
             }
             if let Some(link) = state.links.get_mut(&inquiry.asked.link) {
@@ -459,7 +473,9 @@ impl Ledger {
             }
             state.seal(id);
             let commit = state.parts.get_mut(&id).and_then(|part| part.commit.as_mut());
-            Some(commit.map_or(Stage::Absent, |commit| commit.asked(&inquiry)))
+            let stage = commit.map_or(Stage::Absent, |commit| commit.asked(&inquiry));
+            state.note(id, News::Changed);
+            Some(stage)
         })?;
         Some(Inquiry { answer: Some(stage), ..inquiry })
     }

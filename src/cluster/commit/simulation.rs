@@ -1,8 +1,8 @@
 //! Random histories of one transaction, with the real [`Commit`] in a model of the ledger and the driver.
 //!
 //! Inquiries are lost, delayed and duplicated. Links break. Nodes freeze, die, restart, hand their keys over, and are
-//! removed from the table, even while they run, and admitted again. `LARDER_COMMIT_COUNT` sets the number of histories,
-//! and `LARDER_TEST_SEED` the first seed.
+//! removed from the table, even while they run, and admitted again. Standbys lag, are lost, and take over.
+//! `LARDER_COMMIT_COUNT` sets the number of histories, and `LARDER_TEST_SEED` the first seed.
 
 use super::{Commit, Epoch, Inquiry, NodeId, Party, Rule, Stage, TAKEN_OUT, holds};
 use fastrand::Rng;
@@ -31,9 +31,27 @@ struct Node {
     is_frozen: bool,
     is_dead: bool,
     has_restarted: bool,
+    standby: Option<Standby>,
+    /// How often a standby has taken over.
+    generation: u8,
+}
+
+/// What a standby in sync has received.
+#[derive(Default)]
+struct Standby {
+    commit: Option<Vec<u8>>,
+    is_applied: bool,
 }
 
 impl Node {
+    /// Lets the standby catch up.
+    fn replicate(&mut self) {
+        if let Some(standby) = self.standby.as_mut().filter(|_| !self.has_restarted) {
+            let commit = self.commit.as_ref().map(Commit::encode);
+            *standby = Standby { commit, is_applied: self.is_applied };
+        }
+    }
+
     fn execute(&mut self, others: Vec<Party>) {
         let verb = self.link.pop_front();
         match verb {
@@ -45,6 +63,9 @@ impl Node {
             }
             Some(Verb::End) => self.commit = None,
             _ => {}
+        }
+        if verb.is_some() && self.confirmed == verb && holds(Rule::Confirm) {
+            self.replicate();
         }
     }
 
@@ -63,9 +84,15 @@ impl Node {
             self.commit.as_mut()?.answered(&inquiry);
             return None;
         }
+        if self.has_restarted && !inquiry.may_deny(Some(inquiry.holder), self.standby.is_some()) {
+            return None;
+        }
         self.seal();
         let unknown = if self.has_restarted { Stage::Lost } else { Stage::Absent };
         let stage = self.commit.as_mut().map_or(unknown, |commit| commit.asked(&inquiry));
+        if holds(Rule::Answer) {
+            self.replicate();
+        }
         Some(Inquiry { answer: Some(stage), ..inquiry })
     }
 
@@ -74,6 +101,7 @@ impl Node {
         let has_keys = !self.has_restarted && self.removed.is_none_or(|epoch| self.epoch < epoch);
         if has_keys && (self.commit.is_none() || !holds(Rule::Stay)) {
             self.refuses_to_prepare = true;
+            self.replicate();
             self.handed_over.get_or_insert(self.is_applied);
         }
     }
@@ -85,8 +113,14 @@ impl Node {
     }
 }
 
+fn process(at: usize, generation: u8) -> NodeId {
+    let mut id = [generation; 20];
+    id[0] = at as u8;
+    NodeId(id)
+}
+
 fn party(at: usize) -> Party {
-    Party { node: NodeId([at as u8; 20]), run: 0, link: 0 }
+    Party { node: process(at, 0), run: 0, link: 0 }
 }
 
 fn index(node: NodeId) -> usize {
@@ -96,8 +130,8 @@ fn index(node: NodeId) -> usize {
 struct World {
     random: Rng,
     nodes: Vec<Node>,
-    /// By epoch: which nodes are members.
-    tables: Vec<Vec<bool>>,
+    /// By epoch: the members that stand for the parties.
+    tables: Vec<Vec<Option<NodeId>>>,
     /// With the epochs of their senders.
     inquiries: Vec<(usize, Inquiry)>,
     /// What the coordinator has sent last.
@@ -128,16 +162,24 @@ impl World {
     }
 
     fn ask(&mut self, at: usize) {
-        let Node { commit: Some(commit), epoch, .. } = &mut self.nodes[at] else { return };
-        commit.follow(*epoch as Epoch, |node| self.tables[*epoch][index(node)]);
-        let questions = commit.questions(1, party(at).node);
+        let Node { commit: Some(commit), epoch, generation, .. } = &mut self.nodes[at] else {
+            return;
+        };
+        commit.follow(*epoch as Epoch, |node, _| self.tables[*epoch][index(node)]);
+        let questions = commit.questions(1, process(at, *generation));
         self.inquiries.extend(questions.into_iter().map(|question| (*epoch, question)));
         self.nodes[at].review();
     }
 
     fn deliver(&mut self, (epoch, inquiry): (usize, Inquiry)) {
-        let node = &mut self.nodes[index(inquiry.recipient())];
-        if node.is_frozen {
+        let at = index(inquiry.recipient());
+        let (node, newest) = (&mut self.nodes[at], self.tables.len() - 1);
+        if inquiry.recipient() != process(at, node.generation) {
+            // A former owner, which has forgotten the party.
+            if inquiry.answer.is_none() && inquiry.may_deny(self.tables[newest][at], false) {
+                self.inquiries.push((newest, Inquiry { answer: Some(Stage::Lost), ..inquiry }));
+            }
+        } else if node.is_frozen {
             self.inquiries.push((epoch, inquiry));
         } else if !node.is_dead && (epoch <= node.epoch || !holds(Rule::Current)) {
             self.inquiries.extend(node.inquire(inquiry).map(|answer| (node.epoch, answer)));
@@ -147,16 +189,41 @@ impl World {
 
     fn set_member(&mut self, at: usize, is_member: bool) {
         let mut table = self.tables[self.tables.len() - 1].clone();
-        if std::mem::replace(&mut table[at], is_member) != is_member {
+        let member = is_member.then(|| process(at, self.nodes[at].generation));
+        if std::mem::replace(&mut table[at], member) != member {
+            self.nodes[at].standby = None;
             self.nodes[at].removed.get_or_insert(self.tables.len());
             self.tables.push(table);
         }
     }
 
+    fn take_over(&mut self, at: usize) {
+        let node = &mut self.nodes[at];
+        let Some(standby) = node.standby.take() else { return };
+        *node = Node {
+            commit: standby.commit.as_deref().map(|bytes| Commit::decode(bytes).unwrap()),
+            is_applied: standby.is_applied,
+            standby: self.random.bool().then_some(standby),
+            confirmed: node.confirmed,
+            handed_over: node.handed_over,
+            refuses_to_prepare: true,
+            epoch: self.tables.len(),
+            generation: node.generation + 1,
+            ..Node::default()
+        };
+        node.review();
+        let mut table = self.tables[self.tables.len() - 1].clone();
+        table[at] = Some(process(at, node.generation));
+        self.tables.push(table);
+    }
+
     fn step(&mut self) {
         let at = self.random.usize(..self.nodes.len());
         let node = &mut self.nodes[at];
-        match self.random.u8(..200) {
+        match self.random.u8(..if node.standby.is_some() { 215 } else { 200 }) {
+            200..210 => self.take_over(at),
+            210..214 => node.replicate(),
+            214 => node.standby = None,
             0..110 if !self.inquiries.is_empty() => {
                 // Mostly a recent one, so that others become very late.
                 let oldest = if self.random.u8(..4) == 0 { 0 } else { self.inquiries.len() - 1 };
@@ -188,7 +255,12 @@ impl World {
     /// The coordinator is gone, and nothing else fails any more.
     fn heal(&mut self) {
         let all = 0..self.nodes.len();
-        all.clone().for_each(|at| self.set_member(at, !self.nodes[at].is_dead));
+        for at in all.clone() {
+            if self.nodes[at].has_restarted {
+                self.take_over(at);
+            }
+            self.set_member(at, !self.nodes[at].is_dead);
+        }
         for node in &mut self.nodes {
             (node.is_frozen, node.epoch) = (false, self.tables.len() - 1);
             node.seal();
@@ -206,7 +278,9 @@ impl World {
 fn history(seed: u64) -> Result<bool, &'static str> {
     let mut random = Rng::with_seed(seed);
     let count = random.usize(2..=4);
-    let (nodes, tables) = ((0..count).map(|_| Node::default()).collect(), vec![vec![true; count]]);
+    let node = |_| Node { standby: random.bool().then(Standby::default), ..Node::default() };
+    let nodes = (0..count).map(node).collect();
+    let tables = vec![(0..count).map(|at| Some(party(at).node)).collect()];
     let mut world = World { random, nodes, tables, inquiries: Vec::new(), sent: Verb::Prepare };
     world.send(Verb::Prepare);
     (0..world.random.usize(..3 * count)).for_each(|at| world.coordinate(at % count));
@@ -238,7 +312,9 @@ fn survivors_agree_and_keep_no_lock() {
 #[test]
 fn every_rule_is_needed() {
     use Rule::*;
-    for rule in [Seal, All, Ignore, Round, Remember, Stay, Current] {
+    for rule in
+        [Seal, All, Ignore, Round, Remember, Stay, Current, Confirm, Answer, Succeed, Deny, Inherit]
+    {
         TAKEN_OUT.set(Some(rule));
         let seed = (0..3_000_000).find(|&seed| history(seed) == Err(PARTIAL));
         TAKEN_OUT.set(None);

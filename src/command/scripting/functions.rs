@@ -2,6 +2,7 @@
 
 use super::caller::{ScriptHost, show_first};
 use super::engines::{keep_known, with_functions};
+use super::notes::note_libraries;
 use super::scripts::{check_keys, is_flush, with_node};
 use crate::command::index::Index;
 use crate::command::pubsub::hand_back;
@@ -98,7 +99,7 @@ fn add<'a>(
         // Those that were loaded before the error would stay compiled.
         drop_unknown(server);
     }
-    added
+    added.inspect(|()| note_libraries(server))
 }
 
 /// Checks that a subcommand has at most `most` arguments.
@@ -147,6 +148,7 @@ pub(crate) fn delete(
     if !cx.server.scripts.libraries.remove(args.at(2)) {
         return Err(Error::new("ERR Library not found"));
     }
+    note_libraries(cx.server);
     reply.ok();
     Ok(())
 }
@@ -162,6 +164,7 @@ pub(crate) fn flush(
         return Err(Error::new("ERR FUNCTION FLUSH only supports SYNC|ASYNC option"));
     }
     cx.server.scripts.libraries.flush();
+    note_libraries(cx.server);
     reply.ok();
     Ok(())
 }

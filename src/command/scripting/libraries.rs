@@ -2,6 +2,7 @@
 //! they differ, both sides adopt the newer versions.
 
 use super::functions::library;
+use super::notes::note_libraries;
 use crate::command::admin::larder::{check_coordinator, number};
 use crate::command::row::Context;
 use crate::resp::{Args, ArgsBuf, Error, Reply};
@@ -21,6 +22,7 @@ fn time(arg: &[u8]) -> Result<u64, Error> {
 /// Applies the notices of another server.
 pub(crate) fn follow(server: &Server, notices: Vec<Notice>) {
     let libraries = &server.scripts.libraries;
+    let changes = libraries.changes();
     for notice in libraries.news(notices) {
         match notice.code.as_ref().map(|code| library(server, code)).transpose() {
             Ok(library) => libraries.follow(&notice, library),
@@ -29,6 +31,9 @@ pub(crate) fn follow(server: &Server, notices: Vec<Notice>) {
                 tracing::warn!(name, %error, "a function library cannot be loaded here");
             }
         }
+    }
+    if libraries.changes() != changes {
+        note_libraries(server);
     }
 }
 

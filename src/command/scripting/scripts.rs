@@ -2,6 +2,7 @@
 
 use super::caller::{ScriptHost, show_first};
 use super::engines::with_scripts;
+use super::notes::{note_script, note_script_flush};
 use crate::command::index::Index;
 use crate::command::pubsub::hand_back;
 use crate::command::row::{Command, Context, Runs};
@@ -26,11 +27,17 @@ pub(super) fn script_of(
 ) -> Result<Arc<Script>, Error> {
     let digest = digest(text);
     match server.scripts.get(&digest, is_loaded) {
-        Some(script) => Ok(script),
+        Some(script) => {
+            if is_loaded {
+                note_script(server, &script, true);
+            }
+            Ok(script)
+        }
         None => {
             let script = Arc::new(Script::new(digest, text)?);
             engine.compile(&script)?;
             server.scripts.add(&script, is_loaded);
+            note_script(server, &script, is_loaded);
             Ok(script)
         }
     }
@@ -202,6 +209,7 @@ pub(crate) fn flush(
         return Err(Error::new("ERR SCRIPT FLUSH only support SYNC|ASYNC option"));
     }
     cx.server.scripts.flush();
+    note_script_flush(cx.server);
     reply.ok();
     Ok(())
 }

@@ -6,6 +6,7 @@ use crate::cluster::pairs::Duty;
 use crate::cluster::{NodeAction, SLOTS, SlotSet, now_ms};
 use crate::membership::standby::{Report, Sender};
 use crate::membership::steps::Step;
+use crate::node::inheritance;
 use crate::server::Server;
 use std::sync::atomic::Ordering::Relaxed;
 use tokio::sync::mpsc::{Receiver, channel};
@@ -102,6 +103,11 @@ impl Driver {
         let duty = self.lease.duty();
         let before = std::mem::replace(&mut self.pairing.duty, duty.clone());
         let is_owner = matches!(duty, Duty::Serve | Duty::Send { .. });
+        let is_deposed =
+            matches!((&before, &duty), (_, Duty::Receive { .. }) | (Duty::Send { .. }, Duty::Idle));
+        if is_deposed && self.pairing.writer == Writer::Own {
+            inheritance::abdicate(&self.server);
+        }
         let is_current = |of: u64| matches!(duty, Duty::Send { stream, .. } if stream == of);
         if let Some(sending) = self.pairing.sending.take_if(|it| !is_current(it.stream)) {
             // The step begins again, without this stream.
@@ -116,8 +122,6 @@ impl Driver {
             }
         }
         self.server.replication.set_recorded(self.lease.table().is_protected(self.cluster.id));
-        let is_deposed =
-            matches!((&before, &duty), (_, Duty::Receive { .. }) | (Duty::Send { .. }, Duty::Idle));
         match self.pairing.writer {
             Writer::Own if is_deposed => self.depose(),
             Writer::Stream(of) if !matches!(duty, Duty::Receive { .. }) => {
@@ -182,6 +186,7 @@ impl Driver {
         self.pairing.writer = Writer::Own;
         (self.dirty, self.resting) = (SlotSet::all(), SlotSet::default());
         self.pairing.bequest.take();
+        inheritance::abdicate(&self.server);
     }
 
     /// Takes the owner's place. `is_whole` says whether the store has its state.
@@ -193,6 +198,7 @@ impl Driver {
             self.forget_state();
         }
         self.pairing.writer = Writer::Own;
+        inheritance::take_over(&self.server);
         let (heritage, tickets) = self.pairing.bequest.take();
         self.cluster.imports.restore(tickets);
         let actions = self.lease.promote(now_ms(), heritage);

@@ -2,16 +2,20 @@
 //! member that every node with a lease reaches.
 
 use super::Driver;
-use crate::cluster::commit::Inquiry;
+use crate::cluster::commit::{Inquiry, Stage};
+use crate::cluster::pairs::Duty;
 use crate::cluster::{Epoch, NodeAction, Table, now_ms};
 use crate::membership::network::connections::Connections;
 use crate::membership::transfer::Taken;
 use crate::membership::wire::Request;
+use tokio::task::JoinSet;
 
 /// Interval at which open questions are repeated.
 const ASK_MS: u64 = 100;
 /// The most questions in a message.
 const QUESTIONS_MAX: usize = 2000;
+/// The most messages that wait for the standby. Further questions will be repeated.
+const HELD_MAX: usize = 64;
 /// Interval at which a fence that waits for transactions is tried again.
 const RETRY_MS: u64 = 5;
 
@@ -23,6 +27,8 @@ pub(super) struct Recovery {
     heard: Epoch,
     /// The next fence waits for prepared transactions.
     pub(super) delays_fence: bool,
+    /// Answers that wait for the standby.
+    pub(super) held: JoinSet<Vec<Inquiry>>,
 }
 
 impl Recovery {
@@ -66,12 +72,32 @@ impl Driver {
             return self.lease.linked(now_ms(), epoch);
         }
         self.recovery.heard = self.recovery.heard.max(epoch);
-        let answers = all.into_iter().filter_map(|one| self.server.ledger.inquire(one)).collect();
-        self.send_inquiries(answers);
+        let answers = all.into_iter().filter_map(|one| self.server.ledger.inquire(one));
+        let answers: Vec<_> =
+            answers.filter(|one| one.answer != Some(Stage::Lost) || self.may_deny(one)).collect();
+        if !matches!(self.lease.duty(), Duty::Send { .. }) {
+            self.send_inquiries(answers);
+        } else if !answers.is_empty() && self.recovery.held.len() < HELD_MAX {
+            let settled = self.server.replication.settled();
+            self.recovery.held.spawn(async { if settled.await { answers } else { Vec::new() } });
+        }
         Vec::new()
     }
 
-    fn send_inquiries(&mut self, inquiries: Vec<Inquiry>) {
+    /// Returns whether no other process can have the state of a party that this one does not know.
+    fn may_deny(&self, inquiry: &Inquiry) -> bool {
+        let table = self.lease.table();
+        let awaits_takeover = match self.lease.duty() {
+            Duty::Promote { .. } => true,
+            Duty::Send { .. } => false,
+            // The standby of its last run.
+            _ => table.is_protected(self.cluster.id),
+        };
+        let holder = table.successor(inquiry.asked.node, inquiry.epoch);
+        inquiry.may_deny(holder.map(|member| member.id), awaits_takeover)
+    }
+
+    pub(super) fn send_inquiries(&mut self, inquiries: Vec<Inquiry>) {
         if let Some((authority, ..)) = self.authority.filter(|_| !inquiries.is_empty()) {
             self.network.ask(authority, Request::Inquiries(self.lease.table().epoch, inquiries));
         }

@@ -13,12 +13,13 @@
 
 use super::{Recipient, Waiting, enqueue};
 use crate::collections::Kind;
-use crate::command::{NO_PARTS, lookup};
+use crate::command::{NO_PARTS, flag, lookup};
 use crate::node::Node;
 use crate::resp::{Args, Error, Proto, Reply};
 use crate::server::Call;
 use crate::state::{Request, Ticket};
 use crate::store::{Busy, DATABASES};
+use bytes::Bytes;
 use std::cell::OnceCell;
 use std::sync::Arc;
 
@@ -52,7 +53,7 @@ impl Node {
                 None => reply.int(0),
             },
             _ => {
-                delegated.forget(id);
+                delegated.forget(&self.server.replication, id);
                 reply.ok();
             }
         }
@@ -67,6 +68,7 @@ impl Node {
         let blocked = Arc::new(Request {
             client: call.session.client.clone(),
             ticket: Arc::new(Ticket::delegated(
+                id,
                 call.session.gate().ok_or(NO_PARTS)?,
                 is_quiet != 0,
             )),
@@ -76,6 +78,9 @@ impl Node {
             reader: None,
         });
         self.server.waiters.delegated.add(id, blocked.client.clone(), blocked.ticket.clone());
+        if found.row.has(flag::WRITE) {
+            self.server.waiters.delegated.note(&self.server.replication, id, Bytes::new());
+        }
         // The retry finds what was written since the first attempt.
         blocked.ticket.call();
         let waiting = Waiting {

@@ -69,6 +69,18 @@ pub(super) fn make_room(
     Ok(transaction::make_room(server, requests, &mut lock(store, work, now))?)
 }
 
+/// Returns the keys that a former standby writes without their evicted originals. They stay evicted, rather than get a
+/// fragment of their value.
+fn fragments(work: &Work) -> Vec<(u8, Vec<u8>)> {
+    let mut fragments = Vec::new();
+    for step in work.steps.iter().take_while(|_| !work.missing.is_empty()) {
+        let Some((found, args)) = request(step) else { continue };
+        let keys = found.row.keys.positions(args).map(|at| (step.db, args.at(at).to_vec()));
+        fragments.extend(keys.filter(|key| work.missing.contains(key)));
+    }
+    fragments
+}
+
 /// Applies a part and unlocks its slots. Replies with the array of the queued commands' replies.
 pub(super) fn apply(
     (server, store, stats): (&Server, &Store, &WorkerStats),
@@ -87,6 +99,7 @@ pub(super) fn apply(
             keyspace.put_back(&key, original);
         }
     }
+    let fragments = fragments(&work);
     // A flush tells nodes that copy keys here by which table it was routed.
     let announced = server.member().filter(|_| keyspace.holds_all());
     announced.inspect(|cluster| cluster.announce(client.id, epoch));
@@ -110,6 +123,10 @@ pub(super) fn apply(
             Some(mut output) if has_room => reply.append(&mut output),
             _ => reply.error(&TOO_LARGE),
         }
+    }
+    for (db, key) in fragments {
+        cx.keyspace.db = db;
+        cx.keyspace.remove(&key);
     }
     reads.for_each(|(_, key)| cx.keyspace.add_reader(key, reader));
     announced.inspect(|cluster| cluster.forget(client.id));

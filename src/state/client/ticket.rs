@@ -50,7 +50,8 @@ pub struct Ticket {
     spent_ns: AtomicU64,
     /// Whether an element may have been left to it, so that the requests behind it depend on its retry.
     is_deferred: AtomicBool,
-    /// Of a request that a coordinator has delegated: the lease of its link, and whether its client has NO-TOUCH on.
+    /// Of a request that a coordinator has delegated: its id, the lease of its link, and whether its client has NO-TOUCH on.
+    pub(crate) id: u64,
     pub(crate) lease: Option<Arc<dyn Lease>>,
     pub(crate) is_quiet: bool,
 }
@@ -70,8 +71,8 @@ impl Wake for Bell {
 }
 
 impl Ticket {
-    pub(crate) fn delegated(lease: Arc<impl Lease + 'static>, is_quiet: bool) -> Self {
-        Ticket { lease: Some(lease), is_quiet, ..Ticket::default() }
+    pub(crate) fn delegated(id: u64, lease: Arc<impl Lease + 'static>, is_quiet: bool) -> Self {
+        Ticket { id, lease: Some(lease), is_quiet, ..Ticket::default() }
     }
 
     /// Returns whether its coordinator may have given the request up.

@@ -108,7 +108,7 @@ impl Holders {
         self.find(slots, |_| true).is_none()
     }
 
-    fn add(&mut self, id: u64, slots: &Slots) {
+    pub(super) fn add(&mut self, id: u64, slots: &Slots) {
         match slots {
             Slots::All => {
                 self.by_slot.clear();

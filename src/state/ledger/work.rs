@@ -43,6 +43,8 @@ pub(crate) struct Work {
     pub(crate) layers: BTreeMap<u8, Layer>,
     /// The keys of the store that drafts depend on, in case they are evicted.
     pub(crate) originals: HashMap<(u8, Vec<u8>), Stored>,
+    /// Those of which a standby knows only the names: the owner has evicted them, or not sent them yet.
+    pub(crate) missing: BTreeSet<(u8, Vec<u8>)>,
     /// The time of all its commands, once one has been executed.
     pub(crate) now: Option<u64>,
     /// The tracking link of its client, or 0.
