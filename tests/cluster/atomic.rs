@@ -1,14 +1,14 @@
 //! Transactions, scripts and commands with keys on several nodes.
 
 mod anomalies;
-mod blocked;
+pub mod blocked;
 mod changes;
 mod colocation;
 mod commands;
 mod exec;
 mod histories;
 mod order;
-mod recovery;
+pub mod recovery;
 mod scripts;
 mod settings;
 mod tracking;

@@ -6,6 +6,8 @@ mod moves;
 mod operating;
 mod returns;
 mod switchover;
+mod transactions;
+mod waiting;
 
 use super::harness::{AGREE, Cluster, overview};
 use crate::util::Conn;

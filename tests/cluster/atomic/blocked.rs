@@ -8,7 +8,7 @@ use std::time::Duration;
 const LONG: Duration = Duration::from_secs(30);
 
 /// Returns a new client that is blocked on a request, and its id.
-fn block(server: &Server, request: &str) -> (Conn, i64) {
+pub fn block(server: &Server, request: &str) -> (Conn, i64) {
     let (mut conn, mut other) = (server.conn(), server.conn());
     let id = conn.cmd("CLIENT ID").int();
     conn.send(request);
@@ -18,7 +18,7 @@ fn block(server: &Server, request: &str) -> (Conn, i64) {
 }
 
 /// Returns the strings of a reply, separated by spaces.
-fn flat(reply: &Value) -> String {
+pub fn flat(reply: &Value) -> String {
     match reply {
         Value::Array(items) => items.iter().map(flat).collect::<Vec<_>>().join(" "),
         Value::Bulk(_) => reply.text(),

@@ -8,10 +8,10 @@ use larder::membership::ClusterKey;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-const PATIENT_MS: u64 = 600_000;
+pub const PATIENT_MS: u64 = 600_000;
 
 /// A coordinator with a link to each node. Dropping it is its death.
-struct Coordinator {
+pub struct Coordinator {
     links: Vec<Conn>,
     parties: Vec<u8>,
     epoch: String,
@@ -24,7 +24,7 @@ fn unique() -> u64 {
 
 impl Coordinator {
     /// It never renews its lease.
-    fn new(cluster: &Cluster, lease_ms: u64) -> Self {
+    pub fn new(cluster: &Cluster, lease_ms: u64) -> Self {
         let secret = Secret::of(ClusterKey::read(&cluster.home.key()).unwrap().bytes());
         let (name, mut parties) = (format!("{:040}", unique()), Vec::new());
         let open = |node: &Member| {
@@ -43,7 +43,7 @@ impl Coordinator {
         Coordinator { links, parties, epoch }
     }
 
-    fn say(&mut self, node: usize, id: u64, words: &[&[u8]]) -> Value {
+    pub fn say(&mut self, node: usize, id: u64, words: &[&[u8]]) -> Value {
         let id = id.to_string();
         let head: [&[u8]; 3] = [b"LARDER", b"TXN", id.as_bytes()];
         self.links[node].args(&[&head[..], words].concat())
@@ -57,17 +57,17 @@ impl Coordinator {
         assert_eq!(self.say(node, id, &words), ok());
     }
 
-    fn prepare(&mut self, node: usize, id: u64) -> Value {
+    pub fn prepare(&mut self, node: usize, id: u64) -> Value {
         let (epoch, parties) = (self.epoch.clone(), self.parties.clone());
         self.say(node, id, &[b"PREPARE", epoch.as_bytes(), &parties, b"1"])
     }
 
-    fn commit(&mut self, node: usize, id: u64) -> Value {
+    pub fn commit(&mut self, node: usize, id: u64) -> Value {
         self.say(node, id, &[b"COMMIT", b"1000"])
     }
 
     /// Appends `!` to a key of each node, but stops when this many have prepared and these have committed.
-    fn write(&mut self, keys: &[String], prepared: usize, committed: &[usize]) -> u64 {
+    pub fn write(&mut self, keys: &[String], prepared: usize, committed: &[usize]) -> u64 {
         let id = unique();
         for (node, key) in keys.iter().enumerate() {
             self.begin(
@@ -84,14 +84,14 @@ impl Coordinator {
 }
 
 /// Returns sets with a key of each node, all in different slots.
-fn key_sets<const N: usize>(cluster: &Cluster) -> [Vec<String>; N] {
+pub fn key_sets<const N: usize>(cluster: &Cluster) -> [Vec<String>; N] {
     let owned = cluster.owned_keys("t", N);
     std::array::from_fn(|at| owned.iter().map(|keys| keys[at].clone()).collect())
 }
 
 /// Waits until keys are unlocked, and checks whether the transaction has changed them, once.
 #[track_caller]
-fn check(cluster: &Cluster, keys: &[String], is_committed: bool) {
+pub fn check(cluster: &Cluster, keys: &[String], is_committed: bool) {
     let (mut conn, mut value) = (cluster.conn(), ok());
     for key in keys {
         wait_for("the key is unlocked", AGREE, || {
