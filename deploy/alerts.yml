@@ -22,6 +22,16 @@ groups:
         for: 1m
         annotations:
           summary: "a voter is down, and the cluster may stop with the next one: see `larder cluster status`"
+      - alert: LarderNoStandby
+        expr: max(larder_warning{kind="no_standby"}) == 1
+        for: 5m
+        annotations:
+          summary: "slots have no standby in sync, so their keys die with their node: see `larder cluster status`"
+      - alert: LarderStandbyInSameZone
+        expr: max(larder_warning{kind="same_zone"}) == 1
+        for: 10m
+        annotations:
+          summary: "a node and its standby share a host or zone: see `larder cluster status`"
       - alert: LarderPoliciesDiffer
         expr: max(larder_warning{kind="mixed_policies"}) == 1
         for: 10m

@@ -1,4 +1,5 @@
-# Three coordinators and three nodes on one machine. docs/deploy.md says how to make the image and the secrets.
+# Three coordinators, three nodes and their standbys on one machine: any one container may fail.
+# docs/deploy.md says how to make the image and the secrets.
 name: larder
 
 x-member: &member
@@ -53,6 +54,18 @@ services:
     <<: *node
     command: node 0.0.0.0:6379 --cluster-announce node-3:6379 --snapshot-dir /data/snapshots
     volumes: ["node-3:/data"]
+  standby-1:
+    <<: *node
+    command: node 0.0.0.0:6379 --cluster-announce standby-1:6379 --snapshot-dir /data/snapshots --standby
+    volumes: ["standby-1:/data"]
+  standby-2:
+    <<: *node
+    command: node 0.0.0.0:6379 --cluster-announce standby-2:6379 --snapshot-dir /data/snapshots --standby
+    volumes: ["standby-2:/data"]
+  standby-3:
+    <<: *node
+    command: node 0.0.0.0:6379 --cluster-announce standby-3:6379 --snapshot-dir /data/snapshots --standby
+    volumes: ["standby-3:/data"]
 
 volumes:
   coordinator-1:
@@ -61,6 +74,9 @@ volumes:
   node-1:
   node-2:
   node-3:
+  standby-1:
+  standby-2:
+  standby-3:
 
 secrets:
   larder.key:

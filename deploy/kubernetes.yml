@@ -1,4 +1,5 @@
-# Three coordinators and three nodes. docs/deploy.md says how to make the image and the Secret "larder".
+# Three coordinators, three nodes and their standbys: of three machines, any one may fail.
+# docs/deploy.md says how to make the image and the Secret "larder".
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -174,6 +175,94 @@ spec:
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: NAMESPACE
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
+            # A node gets a standby on another machine.
+            - name: LARDER_ZONE
+              valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
+            - name: LARDER_CLUSTER_ANNOUNCE
+              value: $(POD).larder-members.$(NAMESPACE).svc:6379
+          ports:
+            - {name: redis, containerPort: 6379}
+            - {name: members, containerPort: 16379}
+            - {name: metrics, containerPort: 9121}
+          readinessProbe:
+            httpGet: {path: /healthz, port: 9121}
+            periodSeconds: 2
+            timeoutSeconds: 8
+          # Not /healthz: a member that waits for others must not be restarted.
+          livenessProbe:
+            httpGet: {path: /, port: 9121}
+            timeoutSeconds: 8
+            failureThreshold: 6
+          # The limit sets the default maxmemory, too.
+          resources:
+            requests: {cpu: 500m, memory: 2Gi}
+            limits: {memory: 2Gi}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          volumeMounts:
+            - {name: data, mountPath: /data}
+            - {name: secrets, mountPath: /etc/larder, readOnly: true}
+      volumes:
+        - name: secrets
+          secret: {secretName: larder, defaultMode: 0440}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources:
+          requests: {storage: 8Gi}
+---
+# The same as the nodes, but for --standby: a takeover swaps their roles.
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: larder-standby
+spec:
+  replicas: 3
+  serviceName: larder-members
+  # None is ready without the others.
+  podManagementPolicy: Parallel
+  minReadySeconds: 10
+  selector:
+    matchLabels: {app: larder, role: standby}
+  template:
+    metadata:
+      labels: {app: larder, role: standby}
+    spec:
+      # A node hands its keys to the others first.
+      terminationGracePeriodSeconds: 3600
+      # Their variables would begin like those of Larder.
+      enableServiceLinks: false
+      automountServiceAccountToken: false
+      securityContext:
+        runAsNonRoot: true
+        fsGroup: 10001
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: {type: RuntimeDefault}
+      topologySpreadConstraints:
+        - maxSkew: 1
+          topologyKey: kubernetes.io/hostname
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: {app: larder, role: standby}
+      containers:
+        - name: larder
+          image: larder
+          imagePullPolicy: IfNotPresent
+          args: [node, "0.0.0.0:6379", --snapshot-dir, /data/snapshots, --standby]
+          envFrom:
+            - configMapRef: {name: larder}
+          env:
+            - name: POD
+              valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            - name: NAMESPACE
+              valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
+            # A node gets a standby on another machine.
+            - name: LARDER_ZONE
+              valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
             - name: LARDER_CLUSTER_ANNOUNCE
               value: $(POD).larder-members.$(NAMESPACE).svc:6379
           ports:
@@ -218,4 +307,6 @@ metadata:
 spec:
   maxUnavailable: 1
   selector:
-    matchLabels: {app: larder, role: node}
+    matchLabels: {app: larder}
+    matchExpressions:
+      - {key: role, operator: In, values: [node, standby]}

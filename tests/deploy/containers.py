@@ -104,6 +104,7 @@ def pod(name, spec, objects):
     (container,) = spec["template"]["spec"]["containers"]
     assert objects["Service", spec["serviceName"]]["spec"]["publishNotReadyAddresses"]
     variables, fields = {}, {"metadata.name": name, "metadata.namespace": "cache"}
+    fields["spec.nodeName"] = f"machine-{name[-1]}"
     for source in container["envFrom"]:
         variables |= objects["ConfigMap", source["configMapRef"]["name"]]["data"]
     for one in container["env"]:
@@ -146,11 +147,17 @@ def check_cluster(title, members, restarts_always):
         voters = second.operate("voters")
         assert len(re.findall(r"(leader|voter) +up", voters)) == 3, voters
 
+    def three_pairs():
+        status = json.loads(second.operate("status", "--json"))
+        assert [pair["state"] for pair in status["standbys"]["pairs"]] == ["in-sync"] * 3, status
+        assert not status["warnings"], status
+
     def settle():
         for member in members:
             member.wait_healthy()
         eventually(three_voters)
         eventually(lambda: second.operate("rebalance", "--nodes", "3"))
+        eventually(three_pairs)
 
     def restart(member):
         member.wait_ended()
@@ -179,6 +186,16 @@ def check_cluster(title, members, restarts_always):
         member.create()
     settle()
     first.check_keys()
+
+    print(f"{title}: a node crashes, with all members in its zone")
+    crashed = members[2::3] if "LARDER_ZONE" in members[-1].variables else [members[3]]
+    for member in crashed:
+        member.process.kill()
+        member.process.wait()
+    first.check_keys()
+    for member in crashed:
+        member.create()
+    settle()
 
     print(f"{title}: the founder crashes")
     first.process.kill()

@@ -89,16 +89,26 @@ def cluster_from_files():
     assert [unit.process.wait(60) for unit in units] == [0, 0]
     units = [Unit("node"), Unit("coordinator")]
     eventually(lambda: expect("again", "get", "greeting"))
-    for unit in units:
-        unit.stop()
+    of_standby = (ETC / "standby.conf").read_text()
+    append(ETC / "standby.conf", "join 127.0.0.1:16379\n")
+    standby = Unit("standby")
+    eventually(lambda: expect("1", "wait", "1", "100"))
+    units[0].stop()
+    expect("again", "get", "greeting")
+    standby.stop()
+    units[1].stop()
+    # The next cluster must not remember the takeover.
+    run("sh", "-c", "rm -r /var/lib/larder/*")
+    (ETC / "standby.conf").write_text(of_standby)
     (ETC / "node.conf").write_text(stock)
 
 
 def cluster_from_variables(prefix, folder):
-    for role in "node", "coordinator":
+    for role in "node", "standby", "coordinator":
         shutil.copy(f"{prefix}/share/doc/larder/deploy/{role}.env", ETC)
-    units = [Unit("node", folder), Unit("coordinator", folder)]
+    units = [Unit("standby", folder), Unit("node", folder), Unit("coordinator", folder)]
     eventually(lambda: expect("OK", "-h", "10.0.0.3", "-a", "secret", "set", "greeting", "hello"))
+    eventually(lambda: expect("1", "-h", "10.0.0.3", "-a", "secret", "wait", "1", "100"))
     for unit in units:
         unit.stop()
 
@@ -123,7 +133,7 @@ def main():
     assert (ETC / "node.conf").exists() and any(Path("/var/lib/larder/coordinator").iterdir())
     run("dpkg", "--purge", "larder")
     assert not Path("/var/lib/larder").exists() and not Path("/usr/bin/larder").exists()
-    assert {file.name for file in ETC.iterdir()} == {"larder.key", "client.pass", "node.env", "coordinator.env"}
+    assert {file.name for file in ETC.iterdir()} == {"larder.key", "client.pass", "node.env", "standby.env", "coordinator.env"}
 
     run("tar", "-xf", tarball, "-C", "/usr/local", "--strip-components=1", "--no-overwrite-dir")
     cluster_from_variables("/usr/local", "/usr/local/share/doc/larder/deploy")
