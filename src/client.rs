@@ -23,6 +23,7 @@ mod quote;
 pub mod rebalance;
 mod reply;
 mod socket;
+mod standbys;
 mod state;
 pub mod stats;
 pub(crate) mod stop;

@@ -4,3 +4,4 @@ pub mod doctor;
 pub mod info;
 mod keys;
 mod own;
+pub(crate) mod replication;

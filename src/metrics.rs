@@ -11,6 +11,7 @@ mod histogram;
 use crate::cluster::{Status, Warning};
 use crate::config::Id;
 use crate::coordinator::Settings;
+use crate::inspect::replication::Pairing;
 use crate::net::Stream;
 use crate::net::tls::TlsStream;
 use crate::report::{Form, FullReport, NodeReport, Report, Transactions};
@@ -69,8 +70,8 @@ const INDEX: &str = "Larder: metrics of this server
 /metrics          for Prometheus
 /stats.json       the same and more, as LARDER STATS JSON answers; a coordinator's has the whole cluster
 /healthz          200 when it serves, else 503 and why: no node of a coordinator is up, or a member of a cluster holds no
-                  lease or does not hear the authority. It also lists, one per line, what is wrong although it serves:
-                  for example, a voter is down, the slot table cannot be written, or a node lacks a password
+                  lease or does not hear the authority, or a standby is not in sync with its owner. It also lists, one
+                  per line, what is wrong although it serves: for example, a voter is down, or a node lacks a password
 /dashboard.json   a dashboard for Grafana: import it
 ";
 const DASHBOARD: &str = include_str!("metrics/dashboard.json");
@@ -250,8 +251,21 @@ impl Source {
         let warnings = self.warnings(&report.nodes);
         let saves = self.server.saves.directory().map(|_| self.server.saves.status());
         let transactions = Transactions::of(&self.server);
-        let figures =
-            Figures { report, transactions, has_keys, saves, table: self.table_state(), warnings };
+        let cluster = self.server.cluster_handle().filter(|_| self.server.role != Role::Node);
+        let standbys = cluster.and_then(|cluster| cluster.standbys());
+        let streams = Some(self.server.replication.status())
+            .filter(|own| own.streams > 0)
+            .map(|own| (own.streams, own.stalls));
+        let figures = Figures {
+            report,
+            transactions,
+            standbys,
+            streams,
+            has_keys,
+            saves,
+            table: self.table_state(),
+            warnings,
+        };
         match families::encode(figures, format) {
             Ok(metrics) => respond(StatusCode::OK, format.content_type(), metrics),
             Err(error) => text(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()),
@@ -267,6 +281,11 @@ impl Source {
         if problem.is_none() && self.server.role != Role::Node {
             nodes = self.report(&["nodes"]).await?.report.nodes;
             problem = nodes.iter().all(|node| !node.up).then(|| "no node is up".to_owned());
+        }
+        let own = Pairing::of(&self.server);
+        // A rolling update must not go on to its owner.
+        if let Some(owner) = own.partner.as_ref().filter(|_| own.is_standby && !own.is_in_sync) {
+            problem.get_or_insert(format!("this standby is not in sync with {}", owner.address));
         }
         let mut lines: Vec<String> = problem.iter().cloned().collect();
         let warnings = self.warnings(&nodes).into_iter().map(|warning| warning.text);

@@ -5,10 +5,12 @@
 
 mod merge;
 mod render;
+mod standbys;
 mod transactions;
 
 pub use merge::NodeAnswer;
 pub use render::Form;
+pub(crate) use standbys::{Pair, Standbys};
 pub(crate) use transactions::{Candidate, FullReport, Transactions};
 
 use crate::stats::Snapshot;
@@ -33,6 +35,7 @@ pub const SECTIONS: &[(&str, &str)] = &[
     ("big-keys", "the keys that take most memory"),
     ("nodes", "the nodes of a coordinator"),
     ("transactions", "transactions across nodes, and the prefixes that are worth a rule"),
+    ("standbys", "the standby of each node, and the slots that have none in sync"),
 ];
 
 /// Number of prefixes reported: those with most memory, and as many of the most used.

@@ -8,13 +8,14 @@ use super::human;
 use super::overview::{ask, node_reports, short, wide_terminal};
 use super::paint::{self, Line, Style};
 use super::rebalance;
+use super::standbys;
 use super::stats::json;
 use super::table::{Kind, Table};
 use super::voters;
 use crate::cluster::{
     Description, Member, MemberState, MemberStatus, Overview, Role, Status, Warning,
 };
-use crate::report::NodeReport;
+use crate::report::{NodeReport, Standbys};
 use anyhow::{Context, Result};
 use std::io::{self, Write};
 use std::process::ExitCode;
@@ -38,7 +39,7 @@ pub fn status(options: &Options, as_json: bool) -> Result<ExitCode> {
     let done = Connection::open(options).and_then(|mut connection| {
         let body = ask(&mut connection, &["LARDER", "CLUSTER"])?;
         let not_understood = "this version of larder does not understand its reply";
-        let Description { overview, warnings, atomicity, colocate, .. } =
+        let Description { overview, warnings, atomicity, colocate, standbys, .. } =
             serde_json::from_str(&body).context(not_understood)?;
         let rescue = overview.status.as_ref().and_then(Status::rescue);
         is_well =
@@ -46,7 +47,7 @@ pub fn status(options: &Options, as_json: bool) -> Result<ExitCode> {
         if as_json {
             writeln!(io::stdout(), "{}", json::pretty(&serde_json::from_str(&body)?))?;
         } else {
-            show(&mut connection, &overview, &warnings)?;
+            show(&mut connection, &overview, &warnings, standbys.as_ref())?;
             // The defaults go without saying.
             for (name, value, default) in
                 [("atomicity", atomicity, "transactions"), ("colocate", colocate, "")]
@@ -62,11 +63,18 @@ pub fn status(options: &Options, as_json: bool) -> Result<ExitCode> {
     Ok(if is_well { code } else { ExitCode::from(NOT_SERVING) })
 }
 
-fn show(connection: &mut Connection, overview: &Overview, warnings: &[Warning]) -> Result<()> {
+fn show(
+    connection: &mut Connection,
+    overview: &Overview,
+    warnings: &[Warning],
+    standbys: Option<&Standbys>,
+) -> Result<()> {
     // The page is useful without the statistics, too.
     let nodes = node_reports(connection);
     let terminal = wide_terminal();
-    let page = paint::text(lines(overview, warnings, &nodes, terminal.width), terminal);
+    let mut lines = lines(overview, warnings, &nodes, standbys, terminal.width);
+    lines.extend(standbys.into_iter().flat_map(|all| standbys::lines(all, terminal.width)));
+    let page = paint::text(lines, terminal);
     io::stdout().write_all(page.as_bytes())?;
     Ok(())
 }
@@ -76,6 +84,7 @@ fn lines(
     overview: &Overview,
     warnings: &[Warning],
     nodes: &[NodeReport],
+    standbys: Option<&Standbys>,
     width: usize,
 ) -> Vec<Line> {
     let mut lines = Vec::new();
@@ -156,7 +165,7 @@ fn lines(
         lines.extend(paint::wrap(Style::Bad, &text, width));
     }
     lines.push(Line::default());
-    lines.extend(members(status, nodes).lines(width));
+    lines.extend(members(status, nodes, standbys).lines(width));
     lines
 }
 
@@ -235,7 +244,7 @@ fn changes(overview: &Overview, status: &Status, nodes: &[NodeReport], width: us
 }
 
 /// Returns a row for each member.
-fn members(status: &Status, nodes: &[NodeReport]) -> Table {
+fn members(status: &Status, nodes: &[NodeReport], standbys: Option<&Standbys>) -> Table {
     let mut members: Vec<&MemberStatus> = status.members.iter().collect();
     members.sort_by_key(|member| {
         (member.role == Role::Node, &member.address, member.heard_ms.unwrap_or(u64::MAX))
@@ -271,7 +280,9 @@ fn members(status: &Status, nodes: &[NodeReport]) -> Table {
             style,
             [
                 short(member.id),
-                (if is_node {
+                (if member.slots == 0 && standbys.is_some_and(|all| all.has(&member.address)) {
+                    "standby"
+                } else if is_node {
                     "node"
                 } else if member.is_authority {
                     "authority"
@@ -402,7 +413,7 @@ mod tests {
     fn a_node_that_knows_no_others_shows_no_table() {
         let own =
             ClusterHandle::new(NodeId([9; 20]), "h:1".to_owned(), Secret::of(b"key"), Some(1));
-        let page = lines(&Overview::of(&own.0), &[], &[], 80);
+        let page = lines(&Overview::of(&own.0), &[], &[], None, 80);
         let page: Vec<String> = page.iter().map(|line| line.paint(false)).collect();
         assert!(page.iter().any(|line| line.starts_with("A node knows only")), "{page:?}");
         assert!(!page.windows(2).any(|pair| pair == ["", ""]), "{page:?}");

@@ -44,7 +44,8 @@ pub(crate) fn failover(options: &Options, node: &str) -> Result<ExitCode> {
 fn watch(connection: &mut Connection, id: NodeId) -> Result<String> {
     let (asked, mut is_told, mut promoted) = (Instant::now(), false, None);
     loop {
-        let Description { overview, in_sync, .. } = description(connection)?;
+        let Description { overview, standbys, .. } = description(connection)?;
+        let mut pairs = standbys.iter().flat_map(|all| &all.pairs);
         if let Some((node, _)) = overview.nodes.iter().find(|(node, _)| node.id == id) {
             let epoch = *promoted.get_or_insert(overview.epoch);
             // A node does not know which tables others have confirmed.
@@ -54,7 +55,7 @@ fn watch(connection: &mut Connection, id: NodeId) -> Result<String> {
             if has_confirmed {
                 return Ok(node.address.clone());
             }
-        } else if !in_sync.iter().any(|pair| pair.2 == id) {
+        } else if !pairs.any(|pair| pair.standby_id == id.to_string() && pair.state != "filling") {
             bail!(
                 "the standby has failed or left meanwhile; `larder cluster status` shows who has the slots"
             );

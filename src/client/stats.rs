@@ -19,10 +19,13 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Result;
+use serde::Deserialize;
 
 use super::Options;
 use super::connection::Connection;
 use super::paint::{self, Terminal};
+use super::standbys;
+use crate::report::Standbys;
 
 /// The requested view of the statistics.
 #[derive(Debug, Clone, Default)]
@@ -84,9 +87,16 @@ fn once(mut connection: Connection, view: &Selection) -> Result<()> {
     let lines = view::whole(&answer.report, view.by, terminal.width);
     out.write_all(paint::text(lines, terminal).as_bytes())?;
     if view.by.is_none() {
-        out.write_all(transactions::text(&answer, terminal).as_bytes())?;
+        out.write_all(of_cluster(&answer, terminal).as_bytes())?;
     }
     Ok(())
+}
+
+/// Returns the end of the overview, which only members of a cluster have.
+fn of_cluster(answer: &source::Answer, terminal: Terminal) -> String {
+    let all = Standbys::deserialize(&answer.json["standbys"]);
+    let standbys = all.map(|all| paint::text(standbys::lines(&all, terminal.width), terminal));
+    standbys.unwrap_or_default() + &transactions::text(answer, terminal)
 }
 
 /// Returns the overview, for the prompt.
@@ -96,7 +106,7 @@ pub(super) fn show(connection: &mut Connection, out: &mut dyn Write) -> Result<(
     out.write_all(
         paint::text(view::whole(&answer.report, None, terminal.width), terminal).as_bytes(),
     )?;
-    out.write_all(transactions::text(&answer, terminal).as_bytes())?;
+    out.write_all(of_cluster(&answer, terminal).as_bytes())?;
     out.flush()?;
     Ok(())
 }

@@ -6,8 +6,10 @@ use super::follower::Route;
 use super::imports::Imports;
 use super::leavers::Leavers;
 use super::links::Links;
+use super::outages::Outages;
 use super::ports::{Port, Ports};
 use super::proof::Secret;
+use super::protection;
 use super::service::{Service, Unreachable};
 use super::slots::SlotTable;
 use super::status::{MemberState, MemberStatus, Overview, Status, View};
@@ -16,7 +18,7 @@ use super::table::{Epoch, NodeId, Table};
 use super::versions::{MEMBER_PROTOCOL, NegotiatedVersions};
 use super::voters::{VoterOrder, outage};
 use super::warnings::{Profile, Warning};
-use crate::report::ClusterReport;
+use crate::report::{ClusterReport, Standbys};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -89,6 +91,7 @@ pub struct ClusterHandle {
     pub(crate) level_advice: Mutex<Option<String>>,
     /// The process of this node is to end, so its standby may take its place.
     pub(crate) is_ending: AtomicBool,
+    pub(crate) outages: Outages,
     orders: mpsc::Sender<Order>,
     /// The owners that are to swap roles with their standbys.
     failovers: Mutex<BTreeSet<NodeId>>,
@@ -132,6 +135,7 @@ impl ClusterHandle {
             level_advice: Mutex::default(),
             failovers: Mutex::default(),
             has_failovers: Notify::new(),
+            outages: Outages::default(),
             links: Links::default(),
             failures: Mutex::default(),
             profiles: Mutex::default(),
@@ -151,7 +155,10 @@ impl ClusterHandle {
     /// may differ from the announced one.
     pub fn adopt(&self, table: &Table, own: Option<String>) {
         let view = View { table: table.clone(), at_ms: now_ms(), ..View::default() };
-        self.view.send_replace(Arc::new(view));
+        let before = self.view.send_replace(Arc::new(view));
+        if !table.has_slots(self.id) {
+            self.outages.note(&before.table, self.id);
+        }
         let mut known = Table { epoch: 0, ..table.clone() };
         let here = known.members.values_mut().find(|member| member.id == self.id);
         if let Some((member, own)) = here.zip(own) {
@@ -256,6 +263,11 @@ impl ClusterHandle {
         nodes.map(|(&id, node)| (id, node.transfers.lost.total())).chain(own).collect()
     }
 
+    /// Returns the standbys, if the cluster uses any.
+    pub(crate) fn standbys(&self) -> Option<Standbys> {
+        protection::standbys(&self.view(), &self.profiles.lock())
+    }
+
     /// Returns the warnings of this member. `has_password` says whether it asks its own clients for one.
     pub(crate) fn warnings(&self, has_password: bool) -> Vec<Warning> {
         let mistake = |text: &str| Warning::new(Warning::WRONG_JOIN, text.to_owned());
@@ -268,6 +280,7 @@ impl ClusterHandle {
         let down = status.rescue().or_else(|| outage(&status.group.as_ref()?.voters));
         warnings.extend(down.map(|text| Warning::new(Warning::VOTER_DOWN, text)));
         let profiles = self.profiles.lock();
+        warnings.extend(protection::warnings(&view, &profiles));
         let up = status.members.iter().filter(|member| member.state != MemberState::Down);
         let nodes = up.filter_map(|node| Some((node.address.as_str(), profiles.get(&node.id)?)));
         warnings.extend(Warning::of_policies(nodes.clone().map(|(at, node)| (at, &*node.policy))));

@@ -7,7 +7,7 @@ use super::table::{ClusterId, Epoch, Member, NodeId, Table};
 use super::versions::{Incompatible, Versions};
 use super::voters::GroupStatus;
 use super::warnings::Warning;
-use crate::report::ClusterReport;
+use crate::report::{ClusterReport, Standbys};
 use serde::{Deserialize, Serialize};
 
 /// The state of a member.
@@ -277,7 +277,6 @@ pub(crate) struct Description {
     /// Whether the server is a node that is leaving.
     #[serde(default)]
     pub(crate) is_draining: bool,
-    /// The addresses of each owner and its standby, if that is in sync, and the standby's id.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) in_sync: Vec<(String, String, NodeId)>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) standbys: Option<Standbys>,
 }

@@ -3,6 +3,7 @@
 
 use super::pairs::Report;
 use super::transfers::Transfers;
+use crate::report::Standbys;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -47,13 +48,17 @@ impl Warning {
     const OPEN_NODE: &str = "open_node";
     const CLOCK_SKEW: &str = "clock_skew";
     pub(super) const FEATURE_LEVEL: &str = "feature_level";
-    pub(crate) const KINDS: [&str; 6] = [
+    const NO_STANDBY: &str = "no_standby";
+    const SAME_ZONE: &str = "same_zone";
+    pub(crate) const KINDS: [&str; 8] = [
         Self::VOTER_DOWN,
         Self::WRONG_JOIN,
         Self::MIXED_POLICIES,
         Self::OPEN_NODE,
         Self::CLOCK_SKEW,
         Self::FEATURE_LEVEL,
+        Self::NO_STANDBY,
+        Self::SAME_ZONE,
     ];
 
     pub(super) fn new(kind: &str, text: String) -> Self {
@@ -87,6 +92,31 @@ impl Warning {
              the clocks, for example by NTP"
         );
         Some(Warning::new(Self::CLOCK_SKEW, text))
+    }
+
+    /// Warns of owners without a standby in sync.
+    pub(super) fn of_unprotected(all: &Standbys) -> Option<Self> {
+        let slots = Some(all.unprotected_slots).filter(|&slots| slots > 0)?;
+        let alone = all.pairs.iter().filter(|pair| pair.slots > 0 && !pair.is_in_sync());
+        let advice = if alone.clone().all(|pair| pair.state == "filling") {
+            "wait until the keys are copied, or see the owner's log"
+        } else if all.spare.is_empty() {
+            "start the node that is down, or another one with --standby"
+        } else {
+            "a standby needs feature level 1, the maxmemory of its owner, and a port that the owner can reach"
+        };
+        let owners = list(alone.map(|pair| pair.owner.as_str()).collect());
+        let text = format!("the {slots} slots at {owners} have no standby in sync: {advice}");
+        Some(Warning::new(Self::NO_STANDBY, text))
+    }
+
+    /// Warns of owners whose standby is in their own zone.
+    pub(super) fn of_zones(owners: Vec<&str>) -> Option<Self> {
+        let owners = list(Some(owners).filter(|owners| !owners.is_empty())?);
+        let text = format!(
+            "owner and standby share a host or zone at {owners}, so one failure can take both: start a standby elsewhere"
+        );
+        Some(Warning::new(Self::SAME_ZONE, text))
     }
 
     /// Warns of nodes without a password behind a coordinator that has one. `is_protected` is as in [`Profile`].

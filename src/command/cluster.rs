@@ -6,6 +6,7 @@ mod describe;
 use super::{Context, introspect};
 use crate::cluster::{Contact, SLOTS, slot_of};
 use crate::config::Id;
+use crate::inspect::replication::Pairing;
 use crate::resp::{Args, Error, Reply};
 use describe::Topology;
 use std::net::SocketAddr;
@@ -27,7 +28,7 @@ pub(crate) fn slot_is_moving(slot: u16) -> Error {
 fn topology(cx: &Context<'_, '_>) -> Result<Topology, Error> {
     check_enabled(cx)?;
     if let Some(cluster) = cx.server.member() {
-        return Ok(Topology::of(cluster));
+        return Ok(Topology::of(cluster, &Pairing::of(cx.server)));
     }
     let announced = cx.server.config.text(Id::ClusterAnnounce);
     let laddr = &cx.session.client.laddr;
@@ -40,7 +41,18 @@ fn topology(cx: &Context<'_, '_>) -> Result<Topology, Error> {
     Ok(Topology::alone(&cx.server.run_id, address))
 }
 
-/// ASKING, READONLY and READWRITE have no effect.
+/// READONLY and READWRITE.
+pub(super) fn set_readonly(
+    cx: &mut Context<'_, '_>,
+    args: Args<'_>,
+    reply: &mut Reply<'_>,
+) -> Result<(), Error> {
+    accept(cx, args, reply)?;
+    cx.session.reads_replicas = args.is(0, "READONLY");
+    Ok(())
+}
+
+/// ASKING has no effect.
 pub(super) fn accept(
     cx: &mut Context<'_, '_>,
     _: Args<'_>,
@@ -139,6 +151,15 @@ pub(super) fn myid(
     Ok(())
 }
 
+pub(super) fn myshardid(
+    cx: &mut Context<'_, '_>,
+    _: Args<'_>,
+    reply: &mut Reply<'_>,
+) -> Result<(), Error> {
+    reply.bulk(topology(cx)?.shard_id().as_bytes());
+    Ok(())
+}
+
 pub(super) fn keyslot(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
@@ -165,7 +186,11 @@ pub(super) fn replicas(
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
     check_node(cx, args.at(2))?;
-    reply.array(0);
+    let lines = topology(cx)?.replicas(args.at(2))?;
+    reply.array(lines.len());
+    for line in &lines {
+        reply.bulk(line.trim_end().as_bytes());
+    }
     Ok(())
 }
 

@@ -5,6 +5,7 @@ use super::options::{db, has_one_db, int};
 use super::{Context, PredictedSession};
 use crate::acl::DEFAULT;
 use crate::cluster::INTERNAL_USER;
+use crate::inspect::replication::is_standby;
 use crate::resp::{Args, Error, Proto, REDIS_VERSION, Reply};
 use crate::state::{DENIED, Server};
 
@@ -233,7 +234,8 @@ pub(super) fn hello(
     reply.int(proto.version());
     reply.bulk(b"id");
     reply.int(cx.session.client.id as i64);
-    for (field, value) in [("mode", cx.server.mode()), ("role", "master")] {
+    let role = if is_standby(cx.server) { "replica" } else { "master" };
+    for (field, value) in [("mode", cx.server.mode()), ("role", role)] {
         reply.bulk(field.as_bytes());
         reply.bulk(value.as_bytes());
     }

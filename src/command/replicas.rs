@@ -1,28 +1,35 @@
-//! WAIT and WAITAOF. There are no replicas, so a client that asks for any waits until its timeout, as with a redis-server
-//! that has none (`server/replicas.rs`). The handlers do not block, as transactions and scripts require.
+//! ROLE, WAIT and WAITAOF. A client waits in `server/replicas.rs`. The handler is for transactions and scripts, which
+//! cannot wait, and whose writes no standby has yet.
 
 use super::Context;
 use super::options::{int, timeout_ms};
+use crate::cluster::now_ms;
+use crate::inspect::replication::{Pairing, is_standby};
 use crate::resp::{Args, Error, Reply};
+use crate::state::Server;
 use std::time::Duration;
 
-/// A request of either command.
+/// A request of WAIT or WAITAOF.
 pub(crate) struct ReplicaWait {
-    /// Whether it asks for at least one replica.
-    pub(crate) blocks: bool,
+    pub(crate) replicas: i64,
     pub(crate) timeout: Option<Duration>,
-    /// Its reply, which is the same in both protocols.
-    pub(crate) reply: &'static [u8],
+    /// It is WAITAOF.
+    pub(crate) is_for_disks: bool,
 }
 
 impl ReplicaWait {
-    /// Parses `WAIT numreplicas timeout` or `WAITAOF numlocal numreplicas timeout`. `now` is in milliseconds since 1970.
-    pub(crate) fn parse(args: Args<'_>, now: u64) -> Result<Self, Error> {
+    /// Parses `WAIT numreplicas timeout` or `WAITAOF numlocal numreplicas timeout`.
+    pub(crate) fn parse(server: &Server, args: Args<'_>) -> Result<Self, Error> {
+        let (now, is_for_disks) = (server.now_us() / 1000, args.len() > 3);
+        if is_standby(server) {
+            let name = if is_for_disks { "WAITAOF" } else { "WAIT" };
+            return Err(Error::from(format!("ERR {name} cannot be used with replica instances.")));
+        }
         let timeout =
             |arg| timeout_ms(arg, now).map(|ms| (ms > 0).then(|| Duration::from_millis(ms)));
-        if args.len() == 3 {
-            let blocks = int(args.at(1))? > 0;
-            return Ok(ReplicaWait { blocks, timeout: timeout(args.at(2))?, reply: b":0\r\n" });
+        if !is_for_disks {
+            let replicas = int(args.at(1))?;
+            return Ok(ReplicaWait { replicas, timeout: timeout(args.at(2))?, is_for_disks });
         }
         let local = int(args.at(1))?;
         if !(0..=1).contains(&local) {
@@ -38,7 +45,15 @@ impl ReplicaWait {
                 "ERR WAITAOF cannot be used when numlocal is set but appendonly is disabled.";
             return Err(Error::new(text));
         }
-        Ok(ReplicaWait { blocks: replicas > 0, timeout, reply: b"*2\r\n:0\r\n:0\r\n" })
+        Ok(ReplicaWait { replicas, timeout, is_for_disks })
+    }
+
+    pub(crate) fn answer(&self, replicas: i64, reply: &mut Reply<'_>) {
+        if self.is_for_disks {
+            reply.array(2);
+            reply.int(0);
+        }
+        reply.int(replicas);
     }
 }
 
@@ -47,6 +62,61 @@ pub(super) fn wait(
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    reply.out.extend(ReplicaWait::parse(args, cx.server.now_us() / 1000)?.reply);
+    ReplicaWait::parse(cx.server, args)?.answer(0, reply);
+    Ok(())
+}
+
+/// `LARDER PROTECTED epoch`: counts the slots that this node serves with a standby in sync. Those that it got after that
+/// table are left out, since their former owner may have counted them.
+pub(super) fn protected(
+    cx: &mut Context<'_, '_>,
+    args: Args<'_>,
+    reply: &mut Reply<'_>,
+) -> Result<(), Error> {
+    let epoch = u64::try_from(int(args.at(2))?).map_err(|_| Error::NOT_INTEGER)?;
+    let cluster = cx.server.member().filter(|_| cx.server.replication.is_protected());
+    let slots = cluster.and_then(|cluster| {
+        let (fence, view) = (cluster.fences.as_ref()?.current(), cluster.view());
+        let number = view.table.number(cluster.id)?;
+        let known = view.table.owned_by(number).filter(|(_, slot)| slot.since <= epoch);
+        let served = known.filter(|(run, _)| fence.slots().has(run.start));
+        let count: usize = served.map(|(run, _)| run.len()).sum();
+        fence.holds(now_ms()).then_some(count)
+    });
+    reply.int(slots.unwrap_or(0) as i64);
+    Ok(())
+}
+
+pub(super) fn role(
+    cx: &mut Context<'_, '_>,
+    _: Args<'_>,
+    reply: &mut Reply<'_>,
+) -> Result<(), Error> {
+    let own = Pairing::of(cx.server);
+    let (host, port) = own.host_and_port();
+    if own.is_standby {
+        let (state, offset) = match own.is_in_sync {
+            true => ("connected", own.stream.offset as i64),
+            false if own.is_filling() => ("sync", -1),
+            false => ("connect", -1),
+        };
+        reply.array(5);
+        reply.bulk(b"slave");
+        reply.bulk(host.as_bytes());
+        reply.int(port.into());
+        reply.bulk(state.as_bytes());
+        reply.int(offset);
+        return Ok(());
+    }
+    reply.array(3);
+    reply.bulk(b"master");
+    reply.int(own.stream.offset as i64);
+    reply.array(own.is_in_sync.into());
+    if own.is_in_sync {
+        reply.array(3);
+        reply.bulk(host.as_bytes());
+        reply.bulk(port.to_string().as_bytes());
+        reply.bulk(own.stream.acknowledged.to_string().as_bytes());
+    }
     Ok(())
 }

@@ -541,7 +541,7 @@ pub static COMMANDS: &[Command] = &[
     on(&[GET], keyed(("ttl", 2, READ | ANY_OUTPUT, "1.0.0", "key", "Returns the remaining TTL of a key, in seconds."), Group::Generic, Keys::ONE, expire::ttl)),
     on(&[LOOK], keyed(("type", 2, READ, "1.0.0", "key", "Returns the type of a value."), Group::Generic, Keys::ONE, keys::key_type)),
     on(&[REMOVE], split(("unlink", -2, WRITE | FAST | BY_KEY | AGG_SUM, "4.0.0", "key [key ...]", "Deletes keys; their memory is freed in the background."), Group::Generic, Keys::ALL, Merge::Sum, keys::del)),
-    local(("wait", 3, CONNECTION | BLOCKING | REPLICAS | TO_SHARDS | AGG_MIN, "3.0.0", "numreplicas timeout", "Waits for replicas, of which there are none, and returns 0."), Group::Generic, replicas::wait),
+    local(("wait", 3, CONNECTION | BLOCKING | REPLICAS | TO_SHARDS | AGG_MIN, "3.0.0", "numreplicas timeout", "Waits until a standby has the earlier writes of this connection. Returns 1 if so, otherwise 0."), Group::Generic, replicas::wait),
     local(("waitaof", 4, CONNECTION | BLOCKING | REPLICAS | TO_SHARDS | AGG_MIN, "7.2.0", "numlocal numreplicas timeout", "Returns how many copies of the data are on disk, here and at replicas: none."), Group::Generic, replicas::wait),
 
     local(("auth", -2, SESSION | NO_AUTH | NO_SCRIPT | ALLOW_BUSY | ANYTIME, "1.0.0", "[username] password", "Authenticates the connection."), Group::Connection, connection::auth),
@@ -645,7 +645,7 @@ pub static COMMANDS: &[Command] = &[
     local(("psync", -3, ADMIN | READS_ALL | NO_ASYNC_LOADING | NO_MULTI | NO_SCRIPT, "2.8.0", "replicationid offset", "Refuses a replica, since changes are not sent."), Group::Server, export::refuse),
     local(("replconf", -1, ADMIN | NO_SCRIPT | ALLOW_BUSY | ANYTIME, "3.0.0", "[option value [option value ...]]", "Sets options for SYNC."), Group::Server, export::replconf),
     of_clients(("monitor", -1, ADMIN | READS_ALL | NO_SCRIPT | ANYTIME, "1.0.0", "[CLUSTER]", "Streams the commands of all clients of this server as they are executed; with CLUSTER those of all coordinators' clients."), Group::Server, Merge::Own, connection::monitor),
-    local(("role", 1, FAST | ACL_ADMIN | NO_SCRIPT | ANYTIME, "2.8.12", "", "Returns the replication role: a master without replicas."), Group::Server, server::role),
+    local(("role", 1, FAST | ACL_ADMIN | NO_SCRIPT | ANYTIME, "2.8.12", "", "Returns the replication role: a master with its standby, or a standby with its owner."), Group::Server, replicas::role),
     row(("save", 1, ADMIN | NO_ASYNC_LOADING | DANGEROUS | NO_MULTI | NO_SCRIPT | BARRIER | SAVES, "1.0.0", "", "Saves a snapshot and waits for it, while other clients are served."), Group::Server, Keys::NONE, Route::AllNodes(Merge::AllOk), Lock::None, saving::save),
     row(("bgsave", -1, ADMIN | NO_ASYNC_LOADING | DANGEROUS | NO_SCRIPT, "1.0.0", "[SCHEDULE]", "Saves a snapshot in the background."), Group::Server, Keys::NONE, Route::AllNodes(Merge::AllOk), Lock::None, saving::bgsave),
     row(("lastsave", 1, FAST | ACL_ADMIN | DANGEROUS | ANYTIME | ANY_OUTPUT, "1.0.0", "", "Returns the Unix time of the latest snapshot, or else of the start."), Group::Server, Keys::NONE, Route::AllNodes(Merge::AllOk), Lock::None, saving::lastsave),
@@ -728,9 +728,9 @@ pub static COMMANDS: &[Command] = &[
         local(("keyslot", 3, ANYTIME, "3.0.0", "key", "Returns the slot of a key."), Group::Cluster, cluster::keyslot),
         local(("links", 2, ANYTIME | ANY_OUTPUT, "7.0.0", "", "Lists the connections to other members."), Group::Cluster, cluster::links),
         local(("myid", 2, ANYTIME, "3.0.0", "", "Returns the id of this node."), Group::Cluster, cluster::myid),
-        local(("myshardid", 2, ANYTIME | ANY_OUTPUT, "7.2.0", "", "Returns the id of this node's shard: that of the node, since there are no replicas."), Group::Cluster, cluster::myid),
+        local(("myshardid", 2, ANYTIME | ANY_OUTPUT, "7.2.0", "", "Returns the id of this node's shard, which an owner and its standby share."), Group::Cluster, cluster::myshardid),
         local(("nodes", 2, ANYTIME | ANY_OUTPUT, "3.0.0", "", "Lists the nodes and their slots, one line each."), Group::Cluster, cluster::nodes),
-        local(("replicas", 3, ADMIN | ANYTIME | ANY_OUTPUT, "5.0.0", "node-id", "Returns an empty list: there are no replicas."), Group::Cluster, cluster::replicas),
+        local(("replicas", 3, ADMIN | ANYTIME | ANY_OUTPUT, "5.0.0", "node-id", "Describes the standby of a node."), Group::Cluster, cluster::replicas),
         local(("shards", 2, ANYTIME | ANY_OUTPUT, "7.0.0", "", "Lists the nodes and their slots."), Group::Cluster, cluster::shards),
         local(("slots", 2, ANYTIME | ANY_OUTPUT, "3.0.0", "", "Lists the ranges of slots and their nodes."), Group::Cluster, cluster::slots),
     ]),
@@ -764,6 +764,7 @@ pub static COMMANDS: &[Command] = &[
         on(&[PUT], keyed(("piece", -6, ADMIN | MAY_REPLICATE | NO_MULTI | NO_SCRIPT, "7.4.0", "key number bytes <MORE | PART | LAST deadline idle-seconds>", "Takes a piece of a large value during an import, and stores the value after the last one."), Group::Generic, Keys::SUBCOMMAND, intake::piece)),
         on(&[GET], keyed(("fetch", -5, ADMIN | READONLY | VALUE | NO_SCRIPT, "7.4.0", "key bytes <KEY | VALUE | TYPE | STRING | LEFT | RIGHT | FIELD field | MEMBER member>", "Returns what a coordinator needs of a key for a command across nodes, unless it takes more bytes than this."), Group::Generic, Keys::SUBCOMMAND, parcel::fetch)),
         on(&[PUT], growing(keyed(("put", 4, ADMIN | WRITE | DENYOOM | NO_SCRIPT, "7.4.0", "key parcel", "Sets a key to a value that FETCH has returned, with its TTL."), Group::Generic, Keys::SUBCOMMAND, parcel::put), parcel::put_growth)),
+        local(("protected", 3, ADMIN | NO_MULTI | NO_SCRIPT, "7.4.0", "epoch", "Counts the slots of that table which this node serves with a standby in sync. Coordinators send it for WAIT."), Group::Cluster, replicas::protected),
         local(("prove", 3, ADMIN | SESSION | NO_AUTH | NO_MULTI | NO_SCRIPT, "7.4.0", "proof", "Completes the mutual authentication: takes the coordinator's proof and returns the node's."), Group::Cluster, larder::prove),
         local(("rebalance", -2, ADMIN | OPERATES | NO_SCRIPT, "7.4.0", "[FORCE]", "Makes nodes retry at once to copy keys that could not be copied to the next owners of their slots. With FORCE, slots move without keys that still cannot be copied."), Group::Cluster, larder::rebalance),
         walk(("renew", 3, ADMIN | NO_MULTI | NO_SCRIPT, "7.4.0", "database", "Removes the keys that this connection has copied to a database, before it copies them again."), Group::Cluster, Route::Local, (import::renew_walk, import::renew)),
@@ -782,8 +783,8 @@ pub static COMMANDS: &[Command] = &[
         local(("upgrade", 2, ADMIN | DANGEROUS | OPERATES | EDITS | NO_MULTI | NO_SCRIPT, "7.4.0", "", "Raises the feature level of the cluster to that of this release. Earlier releases are then refused."), Group::Cluster, metadata::no_member),
         local(("voters", 4, ADMIN | OPERATES | NO_SCRIPT, "7.4.0", "<ADD | REMOVE | PROMOTE> coordinator", "Changes the coordinators that decide on the slot table, or their leader. ADD accepts two, separated by a comma, to make five voters."), Group::Cluster, voters::change),
     ]),
-    local(("readonly", 1, SESSION | ANYTIME, "3.0.0", "", "Accepted without effect on a cluster's nodes: there are no replicas."), Group::Cluster, cluster::accept),
-    local(("readwrite", 1, SESSION | ANYTIME, "3.0.0", "", "Accepted without effect on a cluster's nodes."), Group::Cluster, cluster::accept),
+    local(("readonly", 1, SESSION | ANYTIME, "3.0.0", "", "Makes a standby pass the reads of this connection on to its owner."), Group::Cluster, cluster::set_readonly),
+    local(("readwrite", 1, SESSION | ANYTIME, "3.0.0", "", "Undoes READONLY."), Group::Cluster, cluster::set_readonly),
 ];
 
 /// The index of [`COMMANDS`].

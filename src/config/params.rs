@@ -171,7 +171,7 @@ const OWN: &[Param] = &[
     start(Id::NodeAuth, "node-auth", Kind::Choice(&["any", "proof"]), "any", Scope::Coordinator,
         "How to log in to nodes of a fixed list: any or proof\n`any` sends the password to nodes that cannot prove that they know it, such as redis-servers, unless a node at that address has proved it before. `proof` never sends the password."),
     run_time(Id::BackendTimeoutMs, "backend-timeout-ms", Kind::Number { min: 1, max: 3_600_000 }, "1000", Scope::Coordinator,
-        "Silence after which a node counts as down\nIn milliseconds, 50 at least. Requests in flight to that node then fail. A slow command does not count as silence. Requests for a slot that is being moved wait at most this long, too, and so do those that reach a coordinator before it knows the slot table."),
+        "Silence after which a node counts as down\nIn milliseconds, 50 at least. Requests in flight to that node then fail. A slow command does not count as silence. Requests for a slot that is being moved wait at most this long, too, and so do those that reach a coordinator before it knows the slot table. In a cluster with standbys, they may wait for 6 s."),
     run_time(Id::ConnectTimeoutMs, "connect-timeout-ms", Kind::Number { min: 1, max: 3_600_000 }, "500", Scope::Coordinator,
         "Longest time to connect to a node, handshake included"),
     run_time(Id::ProtoMaxBulkLen, "proto-max-bulk-len", Kind::Size { min: 1 << 20, max: BULK_BYTES_MAX }, "512mb", Scope::Shared,

@@ -11,6 +11,7 @@ mod leaving;
 mod lookups;
 mod order;
 mod peers;
+mod replicas;
 mod subscribing;
 mod tracking;
 mod watching;
@@ -94,7 +95,7 @@ impl Coordinator {
     }
 
     /// Forwards a request whose keys or channel are in one slot, and its reply, without changes.
-    fn forward(
+    pub(crate) fn forward(
         &self,
         call: &mut Call<'_>,
         found: Found,
@@ -357,6 +358,9 @@ impl Coordinator {
             Route::Local if found.row.has(flag::EXPORTS) => {
                 let nodes = Nodes::new(self.router.server().clone(), self.router.settings.clone());
                 call.export(args, Some(Box::new(nodes)))
+            }
+            Route::Local if found.row.has(flag::REPLICAS) => {
+                self.wait_for_standbys(call, found, args)
             }
             // EXEC gets here only without MULTI.
             Route::Local | Route::Transaction => {

@@ -49,7 +49,7 @@ pub fn render(server: &Server, keyspace: &Keyspace<'_>, sections: &[&str]) -> St
             "memory" => memory_section(server, keyspace, &mut body),
             "persistence" => persistence_section(server, keyspace, &mut body),
             "stats" => stats_section(server, keyspace, &mut body),
-            "replication" => replication_section(&server.run_id, &mut body),
+            "replication" => super::replication::section(server, &mut body),
             "cpu" => cpu_section(&mut body),
             "modules" => Ok(()),
             "commandstats" => commandstats_section(server, &mut body),
@@ -76,14 +76,12 @@ pub fn render(server: &Server, keyspace: &Keyspace<'_>, sections: &[&str]) -> St
     out
 }
 
-/// Constant fields, as there is no fork, no append-only file and no replication.
+/// Constant fields, as there is no fork and no append-only file.
 const NO_FORK_OR_AOF: &str = "current_cow_peak:0\r\ncurrent_cow_size_age:0\r\ncurrent_fork_perc:0.00\r\n\
     rdb_last_load_keys_expired:0\r\naof_rewrites_consecutive_failures:0\r\nrdb_last_cow_size:0\r\naof_enabled:0\r\n\
     aof_rewrite_in_progress:0\r\naof_rewrite_scheduled:0\r\naof_last_rewrite_time_sec:-1\r\n\
     aof_current_rewrite_time_sec:-1\r\naof_last_bgrewrite_status:ok\r\naof_rewrites:0\r\n\
     aof_last_write_status:ok\r\naof_last_cow_size:0\r\nmodule_fork_in_progress:0\r\nmodule_fork_last_cow_size:0\r\n";
-const NO_REPLICATION: &str = "master_replid2:0000000000000000000000000000000000000000\r\nsecond_repl_offset:-1\r\nrepl_backlog_active:0\r\nrepl_backlog_size:0\r\n\
-    repl_backlog_first_byte_offset:0\r\nrepl_backlog_histlen:0\r\n";
 
 type Written = std::fmt::Result;
 
@@ -294,7 +292,7 @@ fn stats_section(server: &Server, keyspace: &Keyspace<'_>, out: &mut String) -> 
         ("pubsubshard_channels", channels(Topic::Shard)),
         ("latest_fork_usec", 0),
         ("total_forks", 0),
-        ("sync_full", 0),
+        ("sync_full", server.replication.status().streams),
         ("sync_partial_ok", 0),
         ("sync_partial_err", 0),
         ("slave_expires_tracked_keys", 0),
@@ -317,13 +315,6 @@ fn stats_section(server: &Server, keyspace: &Keyspace<'_>, out: &mut String) -> 
         writeln!(out, "{name}:{value}\r")?;
     }
     server.denials.lock().counts().try_for_each(|(name, count)| writeln!(out, "{name}:{count}\r"))
-}
-
-fn replication_section(run_id: &str, out: &mut String) -> Written {
-    writeln!(out, "role:master\r\nconnected_slaves:0\r\nmaster_failover_state:no-failover\r")?;
-    writeln!(out, "master_replid:{run_id}\r\nmaster_repl_offset:0\r")?;
-    out.push_str(NO_REPLICATION);
-    Ok(())
 }
 
 fn cpu_section(out: &mut String) -> Written {

@@ -73,7 +73,11 @@ impl Report {
 impl FullReport {
     /// See [`Report::of`].
     pub(crate) fn of(server: &Server, form: &Form) -> Self {
-        FullReport { report: Report::of(server, form), transactions: Transactions::of(server) }
+        FullReport {
+            report: Report::of(server, form),
+            transactions: Transactions::of(server),
+            standbys: server.cluster_handle().and_then(|cluster| cluster.standbys()),
+        }
     }
 }
 

@@ -509,6 +509,7 @@ impl<N: Connections> Driver<N> {
             at_ms: now_ms(),
         });
         self.cluster.set_profiles(self.network.profiles());
+        self.cluster.outages.compare(&self.cluster.view(), &view);
         self.cluster.view.send_replace(view.clone());
         if let Some(status) = &view.status {
             self.cluster.leavers.lock().forget(status);

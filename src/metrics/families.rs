@@ -7,7 +7,7 @@
 
 use super::histogram::Histogram;
 use crate::cluster::Warning;
-use crate::report::{Ages, PrefixReport, Report, Transactions, TypeReport};
+use crate::report::{Ages, PrefixReport, Report, Standbys, Transactions, TypeReport};
 use crate::state::SaveStatus;
 use crate::stats::process;
 use crate::store::usage::OTHER;
@@ -72,6 +72,10 @@ pub(super) struct Figures {
     pub(super) warnings: Vec<Warning>,
     /// Set by members of a cluster.
     pub(super) transactions: Option<Transactions>,
+    /// Set by coordinators of a cluster with standbys.
+    pub(super) standbys: Option<Standbys>,
+    /// Of a node that was ever in a pair: the streams that have begun, and those that have stalled.
+    pub(super) streams: Option<(u64, u64)>,
 }
 
 /// Writes a report as metrics.
@@ -102,6 +106,13 @@ impl Collector for Figures {
         }
         self.saves.iter().try_for_each(|saves| out.saves(saves))?;
         self.transactions.iter().try_for_each(|all| out.transactions(&report.server.role, all))?;
+        self.standbys.iter().try_for_each(|all| out.standbys(all))?;
+        if let Some((begun, stalled)) = self.streams {
+            let help = "Streams between an owner and its standby that this node has begun";
+            out.one(("larder_standby_streams", None, help), counter(begun))?;
+            let help = "Those that broke, or whose standby was too slow";
+            out.one(("larder_standby_stalls", None, help), counter(stalled))?;
+        }
         let of_node = self.has_keys.then_some(report.cache.lost_in_moves);
         if let Some(keys) = of_node.or(self.table.map(|table| table.lost_keys)) {
             let help =
@@ -194,6 +205,18 @@ impl Families<'_> {
         )?;
         let help = "Attempts that met the locks of another transaction, and were repeated";
         self.one(("larder_transaction_conflicts", None, help), counter(all.conflicts))
+    }
+
+    fn standbys(&mut self, all: &Standbys) -> Result {
+        let help = "Slots whose owner has no standby in sync";
+        self.one(("larder_cluster_unprotected_slots", None, help), gauge(all.unprotected_slots))?;
+        let help = "Standbys that have no owner";
+        self.one(("larder_cluster_spare_standbys", None, help), gauge(all.spare.len() as u64))?;
+        let pairs = all.pairs.iter();
+        self.each(
+            ("larder_standby_in_sync", None, "Whether an owner has a standby in sync"),
+            pairs.map(|it| (vec![("node", it.owner.as_str())], gauge(it.is_in_sync().into()))),
+        )
     }
 
     fn saves(&mut self, status: &SaveStatus) -> Result {
@@ -410,7 +433,7 @@ impl Families<'_> {
 mod tests {
     use super::*;
     use crate::report::{
-        ClusterReport, CommandReport, Curve, CurvePoint, Latency, NodeReport, Prefixes,
+        ClusterReport, CommandReport, Curve, CurvePoint, Latency, NodeReport, Pair, Prefixes,
     };
     use crate::server::Role;
     use crate::stats::Snapshot;
@@ -459,6 +482,8 @@ mod tests {
         encode(
             Figures {
                 transactions: None,
+                standbys: Some(Standbys { pairs: vec![Pair::default()], ..Standbys::default() }),
+                streams: Some((1, 0)),
                 report: report(role),
                 has_keys,
                 saves: None,
@@ -537,6 +562,8 @@ mod tests {
         let figures = Figures {
             transactions: None,
             saves: None,
+            standbys: None,
+            streams: None,
             report: report(Role::Node),
             has_keys: false,
             table: None,

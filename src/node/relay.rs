@@ -1,9 +1,11 @@
 //! Messages between the nodes of a cluster. Each channel belongs to the node of its slot, but as in Redis Cluster,
 //! clients may publish and subscribe at any node. For these clients, a node acts as a coordinator does for its own: see
 //! `coordinator/router/subscriptions.rs`. It connects to the other nodes only when that is needed for the first time.
+//!
+//! A standby passes on reads in the same way.
 
 use crate::cluster::{ClusterHandle, slot_of};
-use crate::command::{Found, Route, flag};
+use crate::command::{Found, Lock, Route, flag};
 use crate::coordinator::{Controls, Coordinator};
 use crate::resp::{Args, Error};
 use crate::server::{Call, Outcome, Server};
@@ -54,6 +56,24 @@ impl Relay {
     fn coordinator(&self) -> &Coordinator {
         let Relay { cluster, controls, server, worker, .. } = self;
         self.coordinator.get_or_init(|| Coordinator::of_cluster(cluster, controls, server, *worker))
+    }
+
+    /// Passes a read on to the owner, if this node is the standby of its slot. Its own copy may be ahead of what the
+    /// owner has confirmed, or revoked, and some clients that read from replicas answer MOVED by asking the replica again.
+    #[cold]
+    pub(super) fn read(
+        &self,
+        call: &mut Call<'_>,
+        found: Found,
+        args: Args<'_>,
+    ) -> Option<Outcome> {
+        let (row, view) = (found.row, self.cluster.view());
+        let slot = slot_of(row.keys.first(args)?);
+        let blocks = row.run.wait.is_some() && (1..args.len()).any(|at| args.is(at, "BLOCK"));
+        let is_plain = row.has(flag::READONLY) && row.run.runs.is_none() && row.lock != Lock::All;
+        let is_own = view.table.stream_to(self.cluster.id)?.0.id == view.table.owner(slot)?.id;
+        (is_plain && is_own && !blocks && call.session.caching.is_none())
+            .then(|| self.coordinator().forward(call, found, args, slot.into()))
     }
 
     /// Executes a request that concerns other nodes, too. Returns `None` for others.

@@ -159,6 +159,15 @@ impl Service for Node {
 
 impl Node {
     #[cold]
+    fn wait_for_standby(&self, call: &Call<'_>, request: (Found, Args<'_>)) -> Option<Outcome> {
+        let server = self.server.clone();
+        call.wait_for_replicas(request, move || {
+            let server = server.clone();
+            async move { server.replication.is_protected() && server.replication.flush().await }
+        })
+    }
+
+    #[cold]
     #[inline(never)]
     fn execute_during_import<'a>(
         &'a self,
@@ -189,6 +198,11 @@ impl Node {
                     keyspace.release();
                     return self.take_part(call, *args);
                 }
+                if found.row.has(flag::REPLICAS)
+                    && let Some(outcome) = self.wait_for_standby(call, (found, *args))
+                {
+                    return outcome;
+                }
                 if found.row.group == Group::Pubsub
                     && let Some(relay) = &self.relay
                     && let Some(outcome) = relay.execute(call, found, *args)
@@ -198,6 +212,13 @@ impl Node {
                 member.admit(guard, call.session, found, *args)
             };
             if let Err(error) = admitted {
+                if call.session.reads_replicas
+                    && error.code() == "MOVED"
+                    && let Some(relay) = &self.relay
+                    && let Some(outcome) = relay.read(call, found, *args)
+                {
+                    return outcome;
+                }
                 return call.reject_request(error);
             }
         }

@@ -10,7 +10,7 @@ use std::fmt::Write;
 const NODE_LINES: [&str; 5] = ["server", "cluster", "traffic", "cache", "latency"];
 
 /// Sections that a coordinator does not request from its nodes.
-const NOT_OF_NODES: [&str; 3] = ["commands", "errors", "nodes"];
+const NOT_OF_NODES: [&str; 4] = ["commands", "errors", "nodes", "standbys"];
 
 /// The requested format and sections of a report.
 #[derive(Clone, Debug, PartialEq)]
@@ -164,8 +164,12 @@ fn section(name: &str, value: &Value, out: &mut String) {
             for (field, value) in fields {
                 match value {
                     Value::Array(items) => {
-                        // This section has several lists.
-                        let name = if name == "transactions" { field.as_str() } else { name };
+                        // These sections have several lists.
+                        let name = if matches!(name, "transactions" | "standbys") {
+                            field.as_str()
+                        } else {
+                            name
+                        };
                         for (number, item) in items.iter().enumerate() {
                             line(&format!("{name}_{number}"), &pairs(item));
                         }
@@ -186,6 +190,9 @@ fn section(name: &str, value: &Value, out: &mut String) {
 
 /// Returns `name=value,name=value`. The names of nested values are joined.
 fn pairs(value: &Value) -> String {
+    if value.is_string() {
+        return scalar(value);
+    }
     let mut out = String::new();
     add_pairs("", value, &mut out);
     out

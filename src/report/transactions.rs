@@ -1,6 +1,7 @@
 //! The section about transactions across nodes, which only members of a cluster have.
 
 use super::Report;
+use super::standbys::Standbys;
 use serde::{Deserialize, Serialize};
 
 /// A report with the sections for which the public type has no field.
@@ -10,6 +11,8 @@ pub(crate) struct FullReport {
     pub(crate) report: Report,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) transactions: Option<Transactions>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) standbys: Option<Standbys>,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]

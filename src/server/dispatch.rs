@@ -183,6 +183,21 @@ impl Call<'_> {
         }
     }
 
+    /// Starts WAIT or WAITAOF: see [`replicas::wait`]. Returns `None` if the handler has the reply.
+    #[cold]
+    pub(crate) fn wait_for_replicas<F: Future<Output = bool> + 'static>(
+        &self,
+        request: (Found, Args<'_>),
+        is_copied: impl Fn() -> F + 'static,
+    ) -> Option<Outcome> {
+        if self.replies.borrow().waiting() > 0 {
+            return Some(Outcome::Wait);
+        }
+        let client = (&self.session.client, self.replies);
+        replicas::wait(self.server, client, self.stats, request, is_copied)
+            .then_some(Outcome::UnderWay)
+    }
+
     /// Replies with an error.
     pub fn refuse(&mut self, error: Error) -> Outcome {
         self.answer(|_, _| Err(error))
@@ -366,15 +381,12 @@ fn check_and_execute<'a, S: Service>(
         let admitted = service.admit(held, call, found, args);
         return enqueue(call, found, args, admitted);
     }
+    // In a cluster, the service knows the standbys.
     if found.row.has(flag::REPLICAS)
-        && replicas::wait(
-            call.server,
-            (&call.session.client, call.replies),
-            call.stats,
-            (found, args),
-        )
+        && call.server.cluster_handle().is_none()
+        && let Some(outcome) = call.wait_for_replicas((found, args), || std::future::ready(false))
     {
-        return Outcome::UnderWay;
+        return outcome;
     }
     if found.row.flags & (flag::EDITS | flag::CHANGES_USERS) != 0
         && call.server.cluster_handle().is_some()

@@ -39,6 +39,10 @@ pub struct Client {
     /// The server's address.
     pub laddr: Box<str>,
     created_ms: u64,
+    /// When WAIT last accounted for its writes, in Unix milliseconds.
+    pub(crate) waited_ms: AtomicU64,
+    /// If they may be lost: the place of the reply after that.
+    pub(crate) repeated_wait: AtomicU64,
     waker: Mutex<Option<Waker>>,
     killed: AtomicBool,
     left: AtomicBool,
@@ -102,6 +106,8 @@ impl Client {
             addr,
             laddr: laddr.into(),
             created_ms: now,
+            waited_ms: AtomicU64::new(now),
+            repeated_wait: AtomicU64::new(u64::MAX),
             waker: Mutex::default(),
             killed: AtomicBool::new(false),
             left: AtomicBool::new(false),

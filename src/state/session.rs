@@ -93,6 +93,8 @@ pub struct Session {
     pub(crate) in_flight: InFlight,
     /// SCRIPT DEBUG was refused, so the next script is, too.
     pub(crate) expects_debugger: bool,
+    /// It has sent READONLY.
+    pub(crate) reads_replicas: bool,
     /// What REPLCONF has set for SYNC, as bits.
     pub(crate) sync_options: u8,
     monitoring: bool,
@@ -147,6 +149,7 @@ impl Session {
             in_flight: InFlight::default(),
             expects_debugger: false,
             sync_options: 0,
+            reads_replicas: false,
             monitoring: false,
             relays: None,
             subscriptions: None,
@@ -173,7 +176,7 @@ impl Session {
         (self.queue, self.watching) = (None, None);
         self.reply_mode = ReplyMode::On;
         (self.is_quiet, self.expects_debugger) = (false, false);
-        self.sync_options = 0;
+        (self.sync_options, self.reads_replicas) = (0, false);
         self.client.note_quiet(false);
         self.client.set_no_evict(false);
         self.stop_monitoring(server);

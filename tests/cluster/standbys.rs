@@ -2,8 +2,10 @@
 
 mod counters;
 mod flags;
+mod monitoring;
 mod moves;
 mod operating;
+mod replies;
 mod returns;
 mod switchover;
 mod transactions;
@@ -33,8 +35,13 @@ pub fn add_standby(cluster: &mut Cluster, extra: &[&str]) -> usize {
 /// Returns the addresses of each owner and its standby, if a member knows that to be in sync.
 pub fn in_sync(conn: &mut Conn) -> Vec<(String, String)> {
     let overview = overview(conn);
-    let pairs = overview["in_sync"].as_array().into_iter().flatten();
-    pairs.map(|pair| [0_usize, 1].map(|at| pair[at].as_str().unwrap().to_owned()).into()).collect()
+    let pairs = overview["standbys"]["pairs"].as_array().into_iter().flatten();
+    let pairs = pairs.filter(|pair| {
+        pair["state"] != "none" && pair["state"] != "filling" && pair["state"] != "down"
+    });
+    pairs
+        .map(|pair| ["owner", "standby"].map(|at| pair[at].as_str().unwrap().to_owned()).into())
+        .collect()
 }
 
 /// Returns the same from the authority, as indexes in `cluster.nodes`.

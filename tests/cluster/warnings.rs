@@ -167,6 +167,8 @@ fn each_kind_raises_its_alert() {
         ("open_node", "LarderNodeWithoutPassword"),
         ("wrong_join", "LarderCannotJoin"),
         ("clock_skew", "LarderClocksDiffer"),
+        ("no_standby", "LarderNoStandby"),
+        ("same_zone", "LarderStandbyInSameZone"),
     ];
     let file = tempfile::NamedTempFile::new().unwrap();
     let text = serde_json::json!({"rule_files": [rules], "tests": tests.map(case)});

@@ -27,7 +27,7 @@ fn stats(cx: &mut Cx) {
     cx.error(
         "LARDER STATS JSON nosuch",
         "ERR unknown section 'nosuch' (there are: server, cluster, traffic, cache, commands, latency, errors, prefixes, types, ages, \
-         curve, hot-keys, big-keys, nodes, transactions)",
+         curve, hot-keys, big-keys, nodes, transactions, standbys)",
     );
     cx.int("DEL user:1", 1);
 }
@@ -170,6 +170,9 @@ fn epoch(cx: &mut Cx) {
         "ERR LARDER EPOCH is for coordinators that joined the cluster of this node",
         &["LARDER EPOCH 1", "LARDER EPOCH x"],
     );
+    cx.int("LARDER PROTECTED 1", 0);
+    cx.error("LARDER PROTECTED -1", "ERR value is not an integer or out of range");
+    cx.arity("larder|protected", &["LARDER PROTECTED"]);
     cx.arity("larder|epoch", &["LARDER EPOCH"]);
     cx.error(
         "AUTH larder-coordinator x",

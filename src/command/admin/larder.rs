@@ -324,11 +324,7 @@ pub(crate) fn cluster(
     let feature_level = cx.server.metadata.level();
     let warnings = cluster.warnings(cx.server.has_password());
     // Before the overview, so that a standby that takes over is in one of them.
-    let view = cluster.view();
-    let in_sync = view.table.streams().filter(|(_, stream)| stream.is_in_sync);
-    let in_sync = in_sync
-        .map(|(owner, it)| (owner.address.clone(), it.standby.address.clone(), it.standby.id))
-        .collect();
+    let standbys = cluster.standbys();
     let (overview, lost_keys, is_draining) =
         (Overview::of(cluster), cluster.lost_keys(), cluster.is_draining());
     let text = serde_json::to_string(&Description {
@@ -339,7 +335,7 @@ pub(crate) fn cluster(
         warnings,
         lost_keys,
         is_draining,
-        in_sync,
+        standbys,
     });
     reply.bulk(text.map_err(|_| Error::new("ERR the overview cannot be written"))?.as_bytes());
     Ok(())

@@ -187,18 +187,6 @@ pub(crate) fn module_list(
     Ok(())
 }
 
-pub(crate) fn role(
-    _: &mut Context<'_, '_>,
-    _: Args<'_>,
-    reply: &mut Reply<'_>,
-) -> Result<(), Error> {
-    reply.array(3);
-    reply.bulk(b"master");
-    reply.int(0);
-    reply.array(0);
-    Ok(())
-}
-
 pub(crate) fn time(
     cx: &mut Context<'_, '_>,
     _: Args<'_>,

@@ -1,7 +1,8 @@
 //! Describes the cluster in the formats of Redis Cluster: CLUSTER INFO, NODES, SLOTS and SHARDS.
 
 use crate::cluster::{ClusterHandle, Epoch, Member, NodeId, SLOTS, Table, View, now_ms};
-use crate::resp::Reply;
+use crate::inspect::replication::Pairing;
+use crate::resp::{Error, Reply};
 use std::sync::Arc;
 
 /// In Redis, the offset of the cluster bus port. Nothing listens on it here.
@@ -24,9 +25,33 @@ struct Node {
     /// The epoch in which its slots last changed.
     epoch: Epoch,
     is_down: bool,
+    duty: Duty,
+    /// Its position in its stream. A node knows only those of its own pair.
+    offset: u64,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Duty {
+    Owner,
+    /// The standby of this owner.
+    Filling(NodeId),
+    InSync(NodeId),
+    Spare,
 }
 
 impl Node {
+    fn new(member: Member, epoch: Epoch, duty: Duty) -> Self {
+        Node { member, runs: Vec::new(), epoch, is_down: false, duty, offset: 0 }
+    }
+
+    /// Returns the owner of a standby.
+    fn owner(&self) -> Option<NodeId> {
+        match self.duty {
+            Duty::Filling(owner) | Duty::InSync(owner) => Some(owner),
+            Duty::Owner | Duty::Spare => None,
+        }
+    }
+
     fn slots(&self) -> usize {
         self.runs.iter().map(|&(first, last)| usize::from(last - first) + 1).sum()
     }
@@ -34,13 +59,13 @@ impl Node {
 
 impl Topology {
     /// Returns the current view of a node.
-    pub(super) fn of(cluster: &ClusterHandle) -> Self {
+    pub(super) fn of(cluster: &ClusterHandle, own: &Pairing) -> Self {
         let view = cluster.view();
         let table = &view.table;
         let mut nodes: Vec<Node> = table
             .members
             .iter()
-            .map(|(&number, member)| {
+            .flat_map(|(&number, member)| {
                 let (mut runs, mut epoch): (Vec<(u16, u16)>, _) = (Vec::new(), None);
                 for (run, slot) in table.owned_by(number) {
                     epoch = epoch.max(Some(slot.since));
@@ -51,14 +76,34 @@ impl Topology {
                     }
                 }
                 let is_down = view.down.contains(&member.id);
-                Node { member: member.clone(), runs, epoch: epoch.unwrap_or(table.epoch), is_down }
+                let taken_over = table.takeovers(number).last().map(|takeover| takeover.epoch);
+                let epoch = epoch.max(taken_over).unwrap_or(table.epoch);
+                let standby = table.stream(number).map(|stream| {
+                    let duty = if stream.is_in_sync {
+                        Duty::InSync(member.id)
+                    } else {
+                        Duty::Filling(member.id)
+                    };
+                    Node::new(stream.standby.clone(), epoch, duty)
+                });
+                let owner = Node { runs, is_down, ..Node::new(member.clone(), epoch, Duty::Owner) };
+                std::iter::once(owner).chain(standby)
             })
             .collect();
         // A node always lists itself. Otherwise, clients could not tell which node they are connected to.
         if nodes.iter().all(|node| node.member.id != cluster.id) {
             let (id, address) = (cluster.id, cluster.address.clone());
             let member = Member { id, address, capacity: 0 };
-            nodes.push(Node { member, runs: vec![], epoch: 0, is_down: false });
+            nodes.push(Node::new(
+                member,
+                0,
+                if own.is_standby { Duty::Spare } else { Duty::Owner },
+            ));
+        }
+        let pair = [Some(cluster.id), own.partner.as_ref().map(|partner| partner.id)];
+        for node in nodes.iter_mut().filter(|node| pair.contains(&Some(node.member.id))) {
+            let is_own_standby = node.owner() == Some(cluster.id);
+            node.offset = if is_own_standby { own.stream.acknowledged } else { own.stream.offset };
         }
         let fence = cluster.fences.as_ref().map(|fences| fences.current());
         let serves = fence.is_some_and(|fence| fence.holds(now_ms()));
@@ -69,7 +114,7 @@ impl Topology {
     pub(super) fn alone(run_id: &str, address: String) -> Self {
         let id = run_id.parse().unwrap_or(NodeId([0; 20]));
         let member = Member { id, address, capacity: 0 };
-        let node = Node { member, runs: vec![(0, SLOTS as u16 - 1)], epoch: 1, is_down: false };
+        let node = Node { runs: vec![(0, SLOTS as u16 - 1)], ..Node::new(member, 1, Duty::Owner) };
         let table = Table { epoch: 1, ..Table::default() };
         let view = Arc::new(View { table, ..View::default() });
         Topology { view, myself: id, serves: true, nodes: vec![node] }
@@ -80,10 +125,33 @@ impl Topology {
         self.myself
     }
 
+    /// Returns the id of this node's shard. That of a pair comes from the member number, which a takeover keeps.
+    pub(super) fn shard_id(&self) -> String {
+        let table = &self.view.table;
+        let owner = table.stream_to(self.myself).map_or(self.myself, |(owner, _)| owner.id);
+        let number = table.number(owner).filter(|_| table.has_pairs());
+        number.map_or_else(|| owner.to_string(), |number| format!("{:040x}", u32::from(number) + 1))
+    }
+
+    fn standby_of(&self, owner: &Node) -> Option<&Node> {
+        self.nodes.iter().find(|node| node.owner() == Some(owner.member.id))
+    }
+
+    /// Returns the lines of CLUSTER REPLICAS.
+    pub(super) fn replicas(&self, id: &[u8]) -> Result<Vec<String>, Error> {
+        let owner = self.find(id).filter(|node| node.duty == Duty::Owner);
+        let owner = owner.ok_or(Error::new("ERR The specified node is not a master"))?;
+        Ok(self.standby_of(owner).map(|node| self.line(node)).into_iter().collect())
+    }
+
     /// Returns whether a node has this id.
     pub(super) fn has(&self, id: &[u8]) -> bool {
+        self.find(id).is_some()
+    }
+
+    fn find(&self, id: &[u8]) -> Option<&Node> {
         let id = std::str::from_utf8(id).ok().and_then(|id| id.parse::<NodeId>().ok());
-        self.nodes.iter().any(|node| Some(node.member.id) == id)
+        self.nodes.iter().find(|node| Some(node.member.id) == id)
     }
 
     /// Returns the text of CLUSTER INFO.
@@ -131,7 +199,9 @@ impl Topology {
             })
             .collect();
         let (id, epoch) = (node.member.id, node.epoch);
-        format!("{id} {host}:{port}@{bus} {myself}master{fail} - 0 0 {epoch} {link}{runs}\n")
+        let role = if node.duty == Duty::Owner { "master" } else { "slave" };
+        let owner = node.owner().map_or_else(|| "-".to_owned(), |owner| owner.to_string());
+        format!("{id} {host}:{port}@{bus} {myself}{role}{fail} {owner} 0 0 {epoch} {link}{runs}\n")
     }
 
     /// Writes the reply to CLUSTER SLOTS.
@@ -143,23 +213,27 @@ impl Topology {
         runs.sort_unstable_by_key(|&(first, ..)| first);
         reply.array(runs.len());
         for (first, last, node) in runs {
-            let (host, port) = node.member.host_and_port();
-            reply.array(3);
+            let standby = self.standby_of(node).filter(|it| matches!(it.duty, Duty::InSync(_)));
+            reply.array(3 + usize::from(standby.is_some()));
             reply.int(first.into());
             reply.int(last.into());
-            reply.array(4);
-            reply.bulk(host.as_bytes());
-            reply.int(port.into());
-            reply.bulk(node.member.id.to_string().as_bytes());
-            // No additional metadata.
-            reply.map(0);
+            for node in std::iter::once(node).chain(standby) {
+                let (host, port) = node.member.host_and_port();
+                reply.array(4);
+                reply.bulk(host.as_bytes());
+                reply.int(port.into());
+                reply.bulk(node.member.id.to_string().as_bytes());
+                // No additional metadata.
+                reply.map(0);
+            }
         }
     }
 
     /// Writes the reply to CLUSTER SHARDS. `has_tls` tells whether a port is for TLS.
     pub(super) fn shards(&self, has_tls: impl Fn(u16) -> bool, reply: &mut Reply<'_>) {
-        reply.array(self.nodes.len());
-        for node in &self.nodes {
+        let owners = self.nodes.iter().filter(|node| node.duty == Duty::Owner);
+        reply.array(owners.clone().count());
+        for node in owners {
             reply.map(2);
             reply.bulk(b"slots");
             reply.array(2 * node.runs.len());
@@ -168,14 +242,18 @@ impl Topology {
                 reply.int(last.into());
             }
             reply.bulk(b"nodes");
-            reply.array(1);
-            self.shard_node(node, has_tls(node.member.host_and_port().1), reply);
+            let standby = self.standby_of(node);
+            reply.array(1 + usize::from(standby.is_some()));
+            for node in std::iter::once(node).chain(standby) {
+                self.shard_node(node, has_tls(node.member.host_and_port().1), reply);
+            }
         }
     }
 
     fn shard_node(&self, node: &Node, has_tls: bool, reply: &mut Reply<'_>) {
         let (host, port) = node.member.host_and_port();
         let is_online = !node.is_down && (self.serves || node.member.id != self.myself);
+        let role = if node.duty == Duty::Owner { "master" } else { "replica" };
         reply.map(7 + usize::from(has_tls));
         reply.bulk(b"id");
         reply.bulk(node.member.id.to_string().as_bytes());
@@ -185,13 +263,18 @@ impl Topology {
             reply.bulk(b"tls-port");
             reply.int(port.into());
         }
-        for (name, value) in [("ip", host), ("endpoint", host), ("role", "master")] {
+        for (name, value) in [("ip", host), ("endpoint", host), ("role", role)] {
             reply.bulk(name.as_bytes());
             reply.bulk(value.as_bytes());
         }
         reply.bulk(b"replication-offset");
-        reply.int(0);
+        reply.int(node.offset as i64);
         reply.bulk(b"health");
-        reply.bulk(if is_online { b"online" } else { b"fail" });
+        let health = match node.duty {
+            _ if !is_online => "fail",
+            Duty::Filling(_) => "loading",
+            _ => "online",
+        };
+        reply.bulk(health.as_bytes());
     }
 }

@@ -336,6 +336,12 @@ impl Control {
         let (mut promise, mut pause) = (None, RETRY_MIN);
         while !self.end() {
             let Err(error) = self.run_connection(&mut promise).await else { continue };
+            if self.is_up()
+                && self.server.store.is_none()
+                && let (Some(id), Some(cluster)) = (self.id, self.server.cluster_handle())
+            {
+                cluster.outages.note(&cluster.view().table, id);
+            }
             let is_over = promise.is_none_or(|until| until <= Instant::now());
             if is_over || is_refused(&error) {
                 if promise.take().is_some() {

@@ -142,7 +142,7 @@ impl Coordinator {
     }
 
     /// Sends a request to the selected nodes that are up, on a client's own links. Returns the pending replies.
-    fn ask_nodes(
+    pub(super) fn ask_nodes(
         &self,
         own: &Rc<Router>,
         choice: LinkChoice,

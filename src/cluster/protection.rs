@@ -1,0 +1,79 @@
+//! Which slots have a standby in sync. For display only.
+
+use super::message::Role;
+use super::status::{MemberState, MemberStatus, View};
+use super::table::{Member, NodeId};
+use super::warnings::{Profile, Warning};
+use crate::report::{Pair, Standbys};
+use crate::slot::SlotSet;
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+type Profiles = BTreeMap<NodeId, Profile>;
+
+/// Returns `None` for a cluster that does not use standbys.
+pub(super) fn standbys(view: &View, profiles: &Profiles) -> Option<Standbys> {
+    let table = &view.table;
+    let members = || view.status.iter().flat_map(|status| &status.members);
+    let is_spare = |node: &&MemberStatus| {
+        let has_flag = profiles.get(&node.id).is_some_and(|node| node.pairing.is_standby);
+        node.role == Role::Node
+            && node.state != MemberState::Down
+            && table.is_standby(node.id, &node.address, has_flag)
+            && table.stream_to(node.id).is_none()
+    };
+    let spare: Vec<String> = members().filter(is_spare).map(|node| node.address.clone()).collect();
+    if spare.is_empty() && !table.has_pairs() {
+        return None;
+    }
+    let is_down = |id| members().any(|node| node.id == id && node.is_down_node());
+    let (mut pairs, mut unprotected, shares) = (Vec::new(), SlotSet::default(), table.shares());
+    for (&number, owner) in &table.members {
+        let stream = table.stream(number);
+        let state = match stream {
+            None => "none",
+            Some(stream) if is_down(stream.standby.id) => "down",
+            Some(stream) if !stream.is_in_sync => "filling",
+            Some(_) if is_down(owner.id) => "taking-over",
+            Some(stream) if stream.is_switching => "switching",
+            Some(_) => "in-sync",
+        };
+        let pair = Pair {
+            owner: owner.address.clone(),
+            slots: shares.get(&number).copied().unwrap_or(0),
+            standby: stream.map(|stream| stream.standby.address.clone()).unwrap_or_default(),
+            standby_id: stream.map(|stream| stream.standby.id.to_string()).unwrap_or_default(),
+            state: state.to_owned(),
+        };
+        if !pair.is_in_sync() {
+            table.owned_by(number).for_each(|(run, _)| unprotected.insert(run));
+        }
+        pairs.push(pair);
+    }
+    pairs.sort_by(|one, other| one.owner.cmp(&other.owner));
+    Some(Standbys {
+        unprotected_slots: unprotected.len() as u64,
+        unprotected_ranges: unprotected.ranges().replace(',', " "),
+        pairs,
+        spare,
+    })
+}
+
+pub(super) fn warnings(view: &View, profiles: &Profiles) -> Vec<Warning> {
+    let Some(standbys) = standbys(view, profiles) else { return Vec::new() };
+    let zone = |node: &Member| {
+        let (zone, host) = (&profiles.get(&node.id)?.pairing.zone, node.host_and_port().0);
+        let is_local = host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());
+        let host = if is_local { "localhost" } else { host };
+        Some(if zone.is_empty() { host.to_owned() } else { zone.clone() })
+    };
+    let table = &view.table;
+    let nodes = || table.members.values().chain(table.streams().map(|(_, stream)| &stream.standby));
+    // A cluster that is all in one zone is meant to be.
+    let is_spread = nodes().filter_map(zone).min() != nodes().filter_map(zone).max();
+    let together = table.streams().filter(|&(owner, stream)| {
+        is_spread && zone(owner).is_some() && zone(owner) == zone(&stream.standby)
+    });
+    let together = together.map(|(owner, _)| owner.address.as_str()).collect();
+    Warning::of_unprotected(&standbys).into_iter().chain(Warning::of_zones(together)).collect()
+}

@@ -1,0 +1,102 @@
+//! A node's part in its pair, in the terms of Redis: for ROLE, HELLO and INFO.
+
+use crate::cluster::Member;
+use crate::config::STANDBY;
+use crate::state::Server;
+use crate::state::replication::{Phase, Status};
+use std::fmt::{Result, Write};
+
+/// Constant fields, as a stream is never resumed.
+const NO_BACKLOG: &str = "master_replid2:0000000000000000000000000000000000000000\r\nsecond_repl_offset:-1\r\n\
+    repl_backlog_active:0\r\nrepl_backlog_size:0\r\nrepl_backlog_first_byte_offset:0\r\nrepl_backlog_histlen:0\r\n";
+
+/// Returns whether a server is a standby, with or without an owner.
+pub(crate) fn is_standby(server: &Server) -> bool {
+    server.member().is_some_and(|cluster| {
+        let has_flag = server.config.number_of(STANDBY) != 0;
+        cluster.view().table.is_standby(cluster.id, &cluster.address, has_flag)
+    })
+}
+
+pub(crate) struct Pairing {
+    pub(crate) is_standby: bool,
+    /// Its owner, or its standby.
+    pub(crate) partner: Option<Member>,
+    /// The table says so, and the stream works.
+    pub(crate) is_in_sync: bool,
+    pub(crate) stream: Status,
+    is_switching: bool,
+}
+
+impl Pairing {
+    pub(crate) fn of(server: &Server) -> Self {
+        let (is_standby, status) = (is_standby(server), server.replication.status());
+        let view = server.member().map(|cluster| (cluster.id, cluster.view()));
+        let pair = view.as_ref().and_then(|(id, view)| match is_standby {
+            true => view.table.stream_to(*id),
+            false => view.table.stream_from(*id).map(|stream| (&stream.standby, stream)),
+        });
+        Pairing {
+            is_standby,
+            partner: pair.map(|(partner, _)| partner.clone()),
+            is_in_sync: status.phase == Phase::InSync
+                && pair.is_some_and(|(_, it)| it.is_in_sync && it.number == status.stream),
+            is_switching: pair.is_some_and(|(_, stream)| stream.is_switching),
+            stream: status,
+        }
+    }
+
+    /// Returns the address of the partner. Redis has `?` for an unknown host.
+    pub(crate) fn host_and_port(&self) -> (&str, u16) {
+        self.partner.as_ref().map_or(("?", 0), Member::host_and_port)
+    }
+
+    pub(crate) fn is_filling(&self) -> bool {
+        !self.is_in_sync && matches!(self.stream.phase, Phase::Filling | Phase::InSync)
+    }
+}
+
+/// Writes the section of INFO.
+pub(super) fn section(server: &Server, out: &mut String) -> Result {
+    let own = Pairing::of(server);
+    let ((host, port), offset) = (own.host_and_port(), own.stream.offset);
+    let (lag, is_connected) = (own.stream.lag_ms / 1000, own.is_in_sync || own.is_filling());
+    if own.is_standby {
+        writeln!(out, "role:slave\r\nmaster_host:{host}\r\nmaster_port:{port}\r")?;
+        writeln!(out, "master_link_status:{}\r", if own.is_in_sync { "up" } else { "down" })?;
+        let heard = if is_connected { lag as i64 } else { -1 };
+        writeln!(out, "master_last_io_seconds_ago:{heard}\r")?;
+        writeln!(out, "master_sync_in_progress:{}\r", u8::from(own.is_filling()))?;
+        writeln!(out, "slave_read_repl_offset:{offset}\r\nslave_repl_offset:{offset}\r")?;
+        writeln!(out, "slave_priority:100\r\nslave_read_only:1\r\nreplica_announced:1\r")?;
+    } else {
+        writeln!(out, "role:master\r")?;
+    }
+    let is_sending = !own.is_standby && own.partner.is_some() && is_connected;
+    writeln!(out, "connected_slaves:{}\r", u8::from(is_sending))?;
+    if server.store.is_some() && server.config.min_replicas_to_write() > 0 {
+        writeln!(out, "min_slaves_good_slaves:{}\r", u8::from(is_sending && own.is_in_sync))?;
+    }
+    if is_sending {
+        let state = if own.is_in_sync { "online" } else { "send_bulk" };
+        let offset = own.stream.acknowledged;
+        writeln!(out, "slave0:ip={host},port={port},state={state},offset={offset},lag={lag}\r")?;
+    }
+    let failover = if own.is_switching { "failover-in-progress" } else { "no-failover" };
+    writeln!(out, "master_failover_state:{failover}\r")?;
+    // Offsets count within a stream.
+    match own.partner {
+        Some(_) => writeln!(out, "master_replid:{:040x}\r", own.stream.stream)?,
+        None => writeln!(out, "master_replid:{}\r", server.run_id)?,
+    }
+    writeln!(out, "master_repl_offset:{offset}\r")?;
+    out.push_str(NO_BACKLOG);
+    if own.is_filling() {
+        writeln!(out, "standby_keys_filled:{}\r", own.stream.keys_filled)?;
+    }
+    if let Some(all) = server.cluster_handle().and_then(|cluster| cluster.standbys()) {
+        writeln!(out, "standbys_in_sync:{}\r", all.in_sync())?;
+        writeln!(out, "unprotected_slots:{}\r", all.unprotected_slots)?;
+    }
+    Ok(())
+}
