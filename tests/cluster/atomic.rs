@@ -13,7 +13,7 @@ mod scripts;
 mod settings;
 mod tracking;
 mod undo;
-mod workload;
+pub mod workload;
 
 use crate::util::{Conn, Server, Value};
 

@@ -1,11 +1,12 @@
-//! Commands of every kind while nodes join and leave: no request fails, and each reply is the one that a single server
-//! would give. So are the contents at the end.
+//! Commands of every kind while nodes join, leave or switch over: no request fails, and each reply is the one that a
+//! single server would give. So are the contents at the end.
 //!
 //! `LARDER_HISTORY_SECONDS=600 tests/run cluster::kinds` has nodes join and leave for ten minutes.
 
 use super::harness::{AGREE, Cluster};
 use super::load::from_environment;
 use super::moving::LEAVE;
+use super::standbys::{self, wait_in_sync};
 use crate::util::{Conn, Value, ok, wait_for};
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
@@ -235,8 +236,40 @@ impl Drop for Stop<'_> {
 
 #[test]
 fn commands_of_every_kind_come_through_moves() {
-    let seconds = from_environment("LARDER_HISTORY_SECONDS", 0);
+    let join = |cluster: &mut Cluster| {
+        cluster.add_node();
+        cluster.wait_settled(3);
+    };
+    let leave = |cluster: &mut Cluster| {
+        let mut node = cluster.nodes.remove(0);
+        node.server.signal("TERM");
+        assert!(node.server.wait_exit(LEAVE).success(), "{}", node.server.stderr());
+        cluster.wait_settled(2);
+    };
+    check(Cluster::start_with(2, 1), [join, leave]);
+}
+
+#[test]
+fn commands_of_every_kind_come_through_switchovers() {
+    fn restart(cluster: &mut Cluster, pair: usize) {
+        let (owner, _) = wait_in_sync(cluster, 2)[pair];
+        let node = &mut cluster.nodes[owner];
+        node.server.signal("TERM");
+        assert!(node.server.wait_exit(LEAVE).success(), "{}", node.server.stderr());
+        node.restart();
+        cluster.wait_settled(2);
+    }
     let mut cluster = Cluster::start_with(2, 1);
+    assert_eq!(cluster.conn().cmd("CONFIG SET backend-timeout-ms 8000"), ok());
+    for _ in 0..2 {
+        standbys::add_standby(&mut cluster, &[]);
+    }
+    check(cluster, [|cluster| restart(cluster, 0), |cluster| restart(cluster, 1)]);
+}
+
+/// Runs the clients while these changes alternate.
+fn check(mut cluster: Cluster, changes: [fn(&mut Cluster); 2]) {
+    let seconds = from_environment("LARDER_HISTORY_SECONDS", 0);
     let addresses: Vec<String> =
         cluster.coordinators.iter().map(|one| one.server.addr.clone()).collect();
     let (stop, quiet, received) =
@@ -256,8 +289,7 @@ fn commands_of_every_kind_come_through_moves() {
         let subscriber = &addresses[1];
         scope.spawn(move || subscribe(subscriber, received, stop));
 
-        let mut look = |cluster: &Cluster| {
-            cluster.wait_settled(cluster.nodes.len());
+        let mut look = || {
             let before = received.load(Relaxed);
             wait_for("messages arrive again", AGREE, || received.load(Relaxed) > before);
             cache.listen();
@@ -265,12 +297,10 @@ fn commands_of_every_kind_come_through_moves() {
         };
         let end = Instant::now() + Duration::from_secs(seconds);
         loop {
-            cluster.add_node();
-            look(&cluster);
-            let mut node = cluster.nodes.remove(0);
-            node.server.signal("TERM");
-            assert!(node.server.wait_exit(LEAVE).success(), "{}", node.server.stderr());
-            look(&cluster);
+            for change in changes {
+                change(&mut cluster);
+                look();
+            }
             if Instant::now() >= end {
                 break;
             }

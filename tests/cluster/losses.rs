@@ -84,14 +84,14 @@ impl Losses {
     }
 
     /// Returns the time, the member and the text of the lines with these words.
-    fn lines(&self, words: &str) -> impl Iterator<Item = (Time, &str, &str)> {
+    pub fn lines(&self, words: &str) -> impl Iterator<Item = (Time, &str, &str)> {
         let lines = self.logged.iter().filter(move |(_, line)| line.contains(words));
         lines.map(|(at, line)| (*at, line.split(' ').next().unwrap(), line.as_str()))
     }
 
     /// Returns the first line about each node that was given up, with that node. Every coordinator logs it, with the same
     /// epoch; one that was frozen or cut off does so late, and no longer knows exactly which slots it had.
-    fn given_up(&self) -> impl Iterator<Item = (Time, &str, &str)> {
+    pub fn given_up(&self) -> impl Iterator<Item = (Time, &str, &str)> {
         let mut known = HashSet::new();
         let lines = self.lines(LOST).map(|(at, _, line)| (at, field(line, "address"), line));
         lines.filter(move |(.., line)| known.insert((field(line, "node"), field(line, "epoch"))))

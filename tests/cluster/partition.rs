@@ -34,7 +34,7 @@ impl Drop for Side {
 
 impl Side {
     /// Returns `None` if namespaces are not permitted.
-    fn new(host: &'static str) -> Option<Side> {
+    pub fn new(host: &'static str) -> Option<Side> {
         let mut holder = Command::new("unshare");
         // The process ends when its input is closed, that is, with the test.
         holder.args(["--net", "sh", "-c", "echo ready; read -r _"]);
@@ -44,6 +44,11 @@ impl Side {
         let is_ready = std::io::Read::read_exact(holder.stdout.as_mut()?, &mut word).is_ok();
         let side = Side { holder, host };
         is_ready.then_some(side)
+    }
+
+    /// Returns the process that holds the namespace.
+    pub fn pid(&self) -> u32 {
+        self.holder.id()
     }
 
     /// Returns the command `larder args...`, run on this side.
@@ -85,6 +90,18 @@ impl Side {
 
     /// Starts a member that listens on this side.
     pub fn member(&self, home: &Home, role: &str, number: usize, join: Option<&str>) -> Server {
+        self.member_with(home, role, number, join, &[])
+    }
+
+    /// The same with further flags.
+    pub fn member_with(
+        &self,
+        home: &Home,
+        role: &str,
+        number: usize,
+        join: Option<&str>,
+        flags: &[&str],
+    ) -> Server {
         let (resp, control) = (format!("{}:{}", self.host, 7000 + number), self.control(number));
         let (key, data) = (home.key(), home.path(&format!("{role}-{number}")));
         let mut args = vec![role, &resp, "--cluster-addr", &control, "--cluster-key-file", &key];
@@ -95,6 +112,7 @@ impl Side {
         if let Some(join) = join {
             args.extend(["--join", join]);
         }
+        args.extend(flags);
         Server::spawn_command(self.larder(&args))
     }
 

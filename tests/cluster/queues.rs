@@ -19,7 +19,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 /// Number of queues. Each node has some of them.
-const QUEUES: usize = 16;
+pub const QUEUES: usize = 16;
 /// How long a consumer waits for an element, in seconds.
 const WAIT: &str = "0.4";
 /// Timeout for a reply.
@@ -311,12 +311,13 @@ fn each_element_is_delivered_once_with_a_fixed_list() {
     });
 }
 
-/// Runs clients during rounds of faults, and checks what they have seen. Each round returns the queues that it may have
-/// destroyed. Times count from `began`.
-fn check(coordinators: Vec<String>, began: Instant, mut round: impl FnMut(fastrand::Rng) -> Death) {
-    let seed = from_environment("LARDER_HISTORY_SEED", 1);
-    let seconds = from_environment("LARDER_HISTORY_SECONDS", 15);
-    println!("LARDER_HISTORY_SEED={seed} LARDER_HISTORY_SECONDS={seconds}");
+/// Runs clients during faults, and returns what they have seen.
+pub fn record(
+    coordinators: &[String],
+    began: Instant,
+    seed: u64,
+    faults: impl FnOnce() -> Vec<Death>,
+) -> Queues {
     let (stop, elements) = (Stop::default(), Arc::default());
     let works: [fn(&mut Client); 3] = [Client::produce, Client::consume, Client::consume_safely];
     let clients: Vec<_> = [0, 0, 0, 1, 1, 1, 1, 2, 2, 2]
@@ -324,7 +325,7 @@ fn check(coordinators: Vec<String>, began: Instant, mut round: impl FnMut(fastra
         .enumerate()
         .map(|(number, work)| {
             let mut client = Client {
-                coordinators: coordinators.clone(),
+                coordinators: coordinators.to_vec(),
                 conn: None,
                 random: fastrand::Rng::with_seed(seed ^ (number as u64 + 1) << 32),
                 elements: Arc::clone(&elements),
@@ -340,16 +341,29 @@ fn check(coordinators: Vec<String>, began: Instant, mut round: impl FnMut(fastra
             })
         })
         .collect();
-    let (mut random, mut deaths) = (fastrand::Rng::with_seed(seed), Vec::new());
-    while began.elapsed() < Duration::from_secs(seconds) {
-        deaths.push(round(random.fork()));
-    }
+    let deaths = faults();
     drop(stop);
     let mut seen = Queues::default();
     clients.into_iter().for_each(|client| seen.add(client.join().unwrap()));
     seen.left = left(&coordinators[0], |queue| format!("queue:{queue}"));
     seen.moved = left(&coordinators[0], |queue| format!("{{queue:{queue}}}:moved"));
     seen.deaths = deaths;
+    seen
+}
+
+/// Runs clients during rounds of faults, and checks what they have seen. Each round returns the queues that it may have
+/// destroyed. Times count from `began`.
+fn check(coordinators: Vec<String>, began: Instant, mut round: impl FnMut(fastrand::Rng) -> Death) {
+    let seed = from_environment("LARDER_HISTORY_SEED", 1);
+    let seconds = from_environment("LARDER_HISTORY_SECONDS", 15);
+    println!("LARDER_HISTORY_SEED={seed} LARDER_HISTORY_SECONDS={seconds}");
+    let seen = record(&coordinators, began, seed, || {
+        let (mut random, mut deaths) = (fastrand::Rng::with_seed(seed), Vec::new());
+        while began.elapsed() < Duration::from_secs(seconds) {
+            deaths.push(round(random.fork()));
+        }
+        deaths
+    });
 
     let given = seen.pops.iter().filter(|pop| pop.given.is_some()).count();
     let open = seen.pops.iter().filter(|pop| pop.fate == Fate::Unknown).count();

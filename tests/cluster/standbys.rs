@@ -1,7 +1,10 @@
 //! Nodes with standbys.
 
 mod counters;
+mod faults;
 mod flags;
+mod histories;
+mod machines;
 mod monitoring;
 mod moves;
 mod operating;

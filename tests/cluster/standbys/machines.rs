@@ -1,0 +1,193 @@
+//! A cluster on three machines, each a network namespace with a voter, and at first with a node and a standby.
+
+use super::in_sync;
+use crate::cluster::atomic::workload::PROGRESS;
+use crate::cluster::group::voters_in;
+use crate::cluster::harness::{Home, is_settled, overview};
+use crate::cluster::history::now;
+use crate::cluster::load::List;
+use crate::cluster::losses::Losses;
+use crate::cluster::partition::{NOBODY, Side, enter};
+use crate::util::{Conn, Server};
+use std::time::{Duration, Instant};
+
+pub const HOSTS: [&str; 3] = ["10.77.0.1", "10.77.0.2", "10.77.0.3"];
+
+/// A member, and what is needed to restart it.
+pub struct Process {
+    pub server: Server,
+    pub machine: usize,
+    number: usize,
+    flags: &'static [&'static str],
+}
+
+pub struct Machines {
+    /// The coordinator of each machine, followed by the nodes.
+    pub all: Vec<Process>,
+    /// The addresses of the nodes on each machine.
+    pub nodes: [List; 3],
+    pub sides: [Side; 3],
+    home: Home,
+    started: usize,
+    /// The address and the log of each process that has ended.
+    ended: Vec<(String, String)>,
+    /// The routing rules that drop packets, with their machines.
+    rules: Vec<(usize, String)>,
+}
+
+#[track_caller]
+fn ip(side: &Side, line: &str) {
+    assert!(side.ip(&line.split(' ').collect::<Vec<&str>>()), "ip {line}");
+}
+
+/// Returns machines with a wire between any two. Packets that are routed by table 9 are lost.
+fn network() -> [Side; 3] {
+    let sides = HOSTS.map(|host| Side::new(host).expect("namespaces are permitted"));
+    for (at, side) in sides.iter().enumerate() {
+        let next = &sides[(at + 1) % 3];
+        ip(side, &format!("link add name next type veth peer name previous netns {}", next.pid()));
+        for (from, wire, to) in [(side, "next", next), (next, "previous", side)] {
+            ip(from, &format!("addr add {} peer {} dev {wire}", from.host, to.host));
+            ip(from, &format!("link set dev {wire} up"));
+        }
+        ip(side, "link set lo up");
+        ip(side, &format!("neigh add 10.77.0.99 lladdr {NOBODY} dev next nud permanent"));
+        ip(side, "route add default via 10.77.0.99 dev next onlink table 9");
+    }
+    sides
+}
+
+fn role(number: usize) -> &'static str {
+    if number < HOSTS.len() { "coordinator" } else { "node" }
+}
+
+impl Machines {
+    /// Starts the members, and moves this thread to the first machine.
+    pub fn start() -> Machines {
+        let mut machines = Machines {
+            all: Vec::new(),
+            nodes: Default::default(),
+            sides: network(),
+            home: Home::new(),
+            started: 0,
+            ended: Vec::new(),
+            rules: Vec::new(),
+        };
+        enter(&machines.sides[0].door());
+        (0..6).for_each(|_| machines.add(&[]));
+        (0..3).for_each(|_| machines.add(&["--standby"]));
+        machines
+    }
+
+    fn spawn(&self, machine: usize, number: usize, flags: &[&str]) -> Server {
+        let others = (0..3).filter(|&at| at != number).map(|at| self.sides[at].control(at));
+        let join = others.collect::<Vec<String>>().join(",");
+        let join = (number > 0).then_some(join.as_str());
+        self.sides[machine].member_with(&self.home, role(number), number, join, flags)
+    }
+
+    /// Starts a member on the machine that has the fewest.
+    pub fn add(&mut self, flags: &'static [&'static str]) {
+        let machine = (0..3).min_by_key(|&machine| self.on(machine).len()).unwrap();
+        let (server, number) = (self.spawn(machine, self.started, flags), self.started);
+        if role(number) == "node" {
+            self.nodes[machine].lock().unwrap().push(server.addr.clone());
+        }
+        self.all.push(Process { server, machine, number, flags });
+        self.started += 1;
+    }
+
+    /// Returns the members on a machine, as indexes in `all`.
+    pub fn on(&self, machine: usize) -> Vec<usize> {
+        (0..self.all.len()).filter(|&at| self.all[at].machine == machine).collect()
+    }
+
+    fn reap(&mut self, at: usize) {
+        let server = &mut self.all[at].server;
+        server.wait_exit(PROGRESS);
+        self.ended.push((server.addr.clone(), server.last_words()));
+    }
+
+    /// Waits until a member has ended, and starts it with its old command line.
+    pub fn restart(&mut self, at: usize, keeps_directory: bool) {
+        self.reap(at);
+        let Process { machine, number, flags, .. } = self.all[at];
+        if !keeps_directory {
+            std::fs::remove_dir_all(self.home.path(&format!("{}-{number}", role(number)))).unwrap();
+        }
+        self.all[at].server = self.spawn(machine, number, flags);
+    }
+
+    /// Waits until a node has ended, and forgets it.
+    pub fn remove(&mut self, at: usize) {
+        self.reap(at);
+        let Process { server, machine, .. } = self.all.remove(at);
+        self.nodes[machine].lock().unwrap().retain(|addr| *addr != server.addr);
+    }
+
+    /// Drops the packets that leave a machine and match a selector of `ip rule`.
+    pub fn drop_packets(&mut self, machine: usize, selector: String) {
+        ip(&self.sides[machine], &format!("rule add {selector} table 9"));
+        self.rules.push((machine, selector));
+    }
+
+    pub fn heal(&mut self) {
+        while let Some((machine, selector)) = self.rules.pop() {
+            ip(&self.sides[machine], &format!("rule del {selector} table 9"));
+        }
+    }
+
+    /// Connects to the coordinator of a machine from that machine, which no partition prevents.
+    pub fn conn(&self, machine: usize) -> Conn {
+        enter(&self.sides[machine].door());
+        let conn = self.all[machine].server.conn();
+        enter(&self.sides[0].door());
+        conn
+    }
+
+    /// Waits until no slot moves, and all members agree that each owner has a standby in sync on another machine.
+    /// Returns these pairs, and the leader.
+    pub fn wait_protected(&self) -> (Vec<(usize, usize)>, usize) {
+        let (count, deadline) = ((self.all.len() - HOSTS.len()) / 2, Instant::now() + PROGRESS);
+        let index = |addr: &str| self.all.iter().position(|one| one.server.addr == addr);
+        let look = || {
+            let mut conn = self.conn(0);
+            let (state, named) = (overview(&mut conn), in_sync(&mut conn));
+            let voters = voters_in(&state);
+            let leader = index(&voters.iter().find(|voter| voter.1)?.0)?;
+            let pairs: Vec<(usize, usize)> = (named.iter())
+                .filter_map(|(owner, standby)| index(owner).zip(index(standby)))
+                .filter(|&(owner, standby)| self.all[owner].machine != self.all[standby].machine)
+                .collect();
+            let agrees = |one: &Process| {
+                Conn::try_tcp(&one.server.addr).is_some_and(|mut conn| in_sync(&mut conn) == named)
+            };
+            let is_whole = voters.len() == 3 && pairs.len() == count && is_settled(&state, count);
+            (is_whole && self.all.iter().all(agrees)).then_some((pairs, leader))
+        };
+        loop {
+            if let Some(found) = look() {
+                return found;
+            }
+            assert!(Instant::now() < deadline, "not in sync: {}", overview(&mut self.conn(0)));
+            std::thread::sleep(Duration::from_millis(50));
+        }
+    }
+
+    /// Returns what all members have logged so far.
+    pub fn logs(&self) -> Losses {
+        let mut logs = Losses::default();
+        self.ended.iter().for_each(|(addr, log)| logs.read_log(addr, log));
+        self.all.iter().for_each(|one| logs.read_log(&one.server.addr, &one.server.stderr()));
+        logs
+    }
+}
+
+impl Drop for Machines {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            println!("the logs until {} us:", now() / 1000);
+            self.logs().lines("").for_each(|(at, _, line)| println!("{} {line}", at / 1000));
+        }
+    }
+}
