@@ -1,9 +1,11 @@
 //! Nodes with standbys.
 
+mod contents;
 mod counters;
 mod faults;
 mod flags;
 mod histories;
+mod holding;
 mod machines;
 mod monitoring;
 mod moves;
