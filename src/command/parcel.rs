@@ -7,6 +7,7 @@ use super::admin::larder::number;
 use super::row::Context;
 use crate::collections::{Collection, Kind};
 use crate::dump::{Assembly, Decoded, Limits, append_part};
+use crate::journal::shifted;
 use crate::resp::{Args, Error, Reply};
 use crate::state::Server;
 use crate::store::{Access, Expiry, Form, Keyspace, Value, View};
@@ -15,7 +16,12 @@ use bytes::{Buf, BufMut, Bytes};
 const DAMAGED: Error = Error::new("ERR Bad data format");
 const FORMS: [Form; 4] = [Form::Natural, Form::Raw, Form::Embedded, Form::Single];
 
+/// Clocks that differ by more do not count as the same, as when slots move.
+const SKEW_MS: u64 = 1000;
+
 struct Header {
+    /// The sender's time; 0 in a scratch store.
+    sent_at: u64,
     /// 0 if it does not expire.
     expires_at: u64,
     memory: usize,
@@ -23,8 +29,9 @@ struct Header {
     frequency: Option<u8>,
 }
 
-fn pack(view: &View<'_>, frequency: Option<u8>) -> Bytes {
+fn pack(view: &View<'_>, frequency: Option<u8>, now: u64) -> Bytes {
     let mut parcel = Vec::new();
+    parcel.put_u64(now);
     parcel.put_u64(view.expires_at.unwrap_or(0));
     parcel.put_u32(u32::try_from(view.charged).unwrap_or(u32::MAX));
     parcel.put_u8(FORMS.iter().position(|&form| form == view.form).unwrap_or(0) as u8);
@@ -35,6 +42,7 @@ fn pack(view: &View<'_>, frequency: Option<u8>) -> Bytes {
 
 fn unpack(mut parcel: &[u8]) -> Option<(Header, &[u8])> {
     let header = Header {
+        sent_at: u64::try_from(parcel.try_get_i64().ok()?).ok()?,
         expires_at: u64::try_from(parcel.try_get_i64().ok()?).ok()?,
         memory: parcel.try_get_u32().ok()? as usize,
         form: *FORMS.get(usize::from(parcel.try_get_u8().ok()?))?,
@@ -80,7 +88,7 @@ pub(super) fn fetch(
     let fits = |bytes: usize| bytes as u64 <= bytes_max;
     let (bytes, content) = if matches!(&what[..], b"VALUE" | b"KEY") {
         let frequency = view.frequency.filter(|_| what == b"KEY");
-        (view.charged, fits(view.charged).then(|| pack(&view, frequency)))
+        (view.charged, fits(view.charged).then(|| pack(&view, frequency, now)))
     } else {
         let found = element(view.value, &what, args.get(5).unwrap_or_default(), now);
         (found.as_ref().map_or(0, Bytes::len), found.filter(|found| fits(found.len())))
@@ -105,9 +113,13 @@ pub(super) fn put(
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
     let (key, (header, part)) = (args.at(2), unpack(args.at(3)).ok_or(DAMAGED)?);
-    let mut assembly = Assembly::new(Limits { bytes: u32::MAX as usize, ..Limits::default() }, 0);
+    let is_skewed = cx.now().min(header.sent_at) > 0 && cx.now().abs_diff(header.sent_at) > SKEW_MS;
+    let shift_ms = if is_skewed { cx.now() as i64 - header.sent_at as i64 } else { 0 };
+    let mut assembly =
+        Assembly::new(Limits { bytes: u32::MAX as usize, ..Limits::default() }, shift_ms);
     assembly.add(part).map_err(|_| DAMAGED)?;
-    let (value, expires_at) = (assembly.finish().map_err(|_| DAMAGED)?, header.expires_at);
+    let value = assembly.finish().map_err(|_| DAMAGED)?;
+    let expires_at = if header.expires_at == 0 { 0 } else { shifted(header.expires_at, shift_ms) };
     cx.keyspace.make_room(key.len() + value.bytes())?;
     match value {
         _ if (1..=cx.now()).contains(&expires_at) => _ = cx.keyspace.remove(key),

@@ -9,6 +9,7 @@
 //! | `QUEUE mode events command...` | Adds a command. The mode has three bytes: database, protocol and NO-TOUCH. |
 //! | `RUN mode events command...` | The same, but replies with its result at once, in an array. |
 //! | `TRACK client [key]` | Attributes the following writes to a tracking link, and a read of the key. |
+//! | `TIME time elapsed` | Sets the time of all its commands, before the first is executed. |
 //! | `PREPARE epoch parties room` | Promises to commit. With `room` 1, it is refused if memory is full. |
 //! | `COMMIT bytes` | Executes the commands and unlocks. Replies with those of `QUEUE`, up to this size. |
 //! | `END` | Aborts it, or forgets it after all have committed. |
@@ -96,6 +97,7 @@ impl Node {
             (b"BLOCK", 3..) | (b"CANCEL" | b"FORGET", 1) => {
                 return self.follow_delegation(call, id, args, reply);
             }
+            (b"TIME", 3) => ledger.set_time(id, (number(args, 1)?, number(args, 2)?), call.now),
             (b"END", 1) => ledger.end(id),
             (b"SEAL", 1) => ledger.seal(id),
             (b"COMMIT", 2) => {
@@ -122,7 +124,11 @@ impl Node {
                 let (epoch, slots) = (number(args, 1)?, Slots::decode(args.at(2)));
                 let claim =
                     Claim { slots, epoch, begins: verb != b"LOCK", waits: verb == b"AWAIT" };
-                if !ledger.lock((id, &call.session.client), claim, (&fence, &server.config))? {
+                if !ledger.lock(
+                    (id, &call.session.client),
+                    claim,
+                    (&fence, &server.config, call.now),
+                )? {
                     reply.simple("WAIT");
                     return Ok(());
                 }
@@ -193,8 +199,8 @@ impl Node {
                 is_queued,
                 reply: None,
             });
-            if work.now.is_none() && (is_importing || !is_queued) {
-                work.now = Some(call.now);
+            if is_importing || (work.now.is_none() && !is_queued) {
+                work.now = Some(call.now.min(work.now.unwrap_or(u64::MAX)));
                 server.ledger.hold_expiry(id, work.now);
             }
             let bytes_max = server.config.number(Id::ClientQueryBufferLimit) as usize;

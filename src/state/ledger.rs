@@ -37,6 +37,8 @@ const TOO_LONG: Error = Error::new(
      or FUNCTION KILL ends a script.",
 );
 
+/// How long a request of a coordinator is assumed to take at most to arrive.
+const TRANSIT_MS: u64 = 10;
 /// A link with more sealed transactions is closed, which seals all.
 const SEALED_MAX: usize = 100_000;
 
@@ -296,7 +298,7 @@ impl Ledger {
         &self,
         (id, client): (u64, &Arc<Client>),
         Claim { slots, epoch, begins, waits }: Claim,
-        (fence, config): (&Fence, &Config),
+        (fence, config, time): (&Fence, &Config, u64),
     ) -> Result<bool, Error> {
         self.change(|state| {
             let mut fences = state.upcoming.as_deref().into_iter().chain([fence]);
@@ -328,9 +330,28 @@ impl Ledger {
             });
             part.slots.add(&slots);
             part.epoch = epoch;
+            if begins {
+                self.hold_expiry(id, Some(time));
+            }
             self.begun.notify_one();
             Ok(is_locked)
         })
+    }
+
+    /// Sets the time of a part's commands to what its coordinator's clock showed `elapsed_ms` ago, so that keys expire on
+    /// all nodes together. If that clock is wrong, the nearest time that is plausible here counts.
+    pub(crate) fn set_time(&self, id: u64, (time, elapsed_ms): (u64, u64), now: u64) {
+        let mut state = self.state.lock();
+        if let Some(Part { work: Some(work), locked_ms: Some(since), .. }) =
+            state.parts.get_mut(&id)
+        {
+            let (latest, locked) =
+                (now.saturating_sub(elapsed_ms), now.saturating_sub(now_ms() - *since + 1));
+            work.now.get_or_insert(
+                time.clamp(locked.min(latest.saturating_sub(TRANSIT_MS)), latest + 1),
+            );
+            self.hold_expiry(id, work.now);
+        }
     }
 
     /// Lends the work of a part that is not prepared. Fails unless the part has had its locks all along.

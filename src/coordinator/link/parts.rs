@@ -40,12 +40,17 @@ impl Inbox {
         Rc::new(Inbox { id, missing, replies, refusal, changed })
     }
 
-    /// Waits for all replies, or the first refusal. Returns those that were to be kept, in the order of the requests.
-    pub(crate) async fn replies(&self) -> Result<Vec<Bytes>, Error> {
+    /// Waits for all replies, or the first refusal.
+    pub(crate) async fn answered(&self) -> Result<(), Error> {
         while self.missing.get() > 0 && self.refusal.borrow().is_none() {
             self.changed.notified().await;
         }
-        self.refusal.borrow().clone().map_or_else(|| Ok(self.replies.take()), Err)
+        self.refusal.borrow().clone().map_or(Ok(()), Err)
+    }
+
+    /// Does the same, and returns the replies that were to be kept, in the order of the requests.
+    pub(crate) async fn replies(&self) -> Result<Vec<Bytes>, Error> {
+        self.answered().await.map(|()| self.replies.take())
     }
 
     fn fill(&self, place: Option<usize>, reply: Result<Bytes, Error>) {

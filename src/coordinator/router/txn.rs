@@ -110,6 +110,9 @@ pub(crate) struct Txn {
     writes: bool,
     is_prepared: bool,
     is_committing: bool,
+    /// The time of its commands, once one is executed, and how many participants know it.
+    time: Option<(u64, Instant)>,
+    timed: usize,
     /// The slots that its attempts have needed.
     wanted: Slots,
     conflicts: u32,
@@ -135,6 +138,8 @@ impl Txn {
             writes: false,
             is_prepared: false,
             is_committing: false,
+            time: None,
+            timed: 0,
             wanted: Slots::NONE,
             conflicts: 0,
             waited: Duration::ZERO,
@@ -226,10 +231,27 @@ impl Txn {
             self.inbox = Inbox::new();
         }
         (self.writes, self.is_prepared, self.is_committing) = (false, false, false);
+        (self.time, self.timed) = (None, 0);
     }
 
     fn tell_all(&self, words: &[&[u8]], keeps: bool) {
         self.participants.iter().for_each(|one| one.line.send(&self.inbox, words, b"", keeps));
+    }
+
+    /// Tells new participants the time of its commands. That is chosen when it has its first locks, since keys may expire
+    /// until then.
+    async fn share_time(&mut self) -> Result<(), Halt> {
+        if self.time.is_none() {
+            self.inbox.answered().await?;
+        }
+        let now = || (self.router.server().now_us() / 1000, Instant::now());
+        let (time, since) = *self.time.get_or_insert_with(now);
+        for one in &self.participants[self.timed..] {
+            let (time, elapsed) = (time.to_string(), since.elapsed().as_millis().to_string());
+            one.line.send(&self.inbox, &[b"TIME", time.as_bytes(), elapsed.as_bytes()], b"", false);
+        }
+        self.timed = self.participants.len();
+        Ok(())
     }
 
     /// Returns the id of a node of the current table.
@@ -326,6 +348,9 @@ impl Txn {
         if found.row.has(flag::WRITE) {
             self.track(node, None)?;
         }
+        if when == When::Now {
+            self.share_time().await?;
+        }
         let verb: &[u8] = if when == When::Now { b"RUN" } else { b"QUEUE" };
         let bytes = [mode.db, mode.proto.version() as u8, self.is_quiet.into()];
         let one = &mut self.participants[index];
@@ -390,6 +415,7 @@ impl Txn {
     /// read counts only if this succeeds.
     pub(crate) async fn commit(&mut self) -> Result<Vec<Bytes>, Halt> {
         self.prepare().await?;
+        self.share_time().await?;
         let bytes_max = match self.router.server().config.clients_limit() {
             0 => REPEATED_BYTES_MAX as u64,
             limit => limit.clamp(REPLY_MAX_MIN, REPEATED_BYTES_MAX as u64),

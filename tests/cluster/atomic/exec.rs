@@ -149,3 +149,21 @@ fn a_drafted_pfcount_stores_its_result() {
     exec(&mut conn, &format!("PFADD {c} x; PFCOUNT {c}"));
     assert_eq!(conn.cmd(&format!("GET {a}")), conn.cmd(&format!("GET {c}")));
 }
+
+#[test]
+fn keys_expire_on_all_nodes_together() {
+    let (up, keys) = three_nodes(&[], 1);
+    let ([a, b, _], mut conn) = (keys.each_ref().map(|keys| &keys[0]), up.conn());
+    for _ in 0..50 {
+        exec(&mut conn, &format!("SET {a} 1 PX 5; SET {b} 1 PX 5"));
+        loop {
+            match sum(&exec(&mut conn, &format!("GET {a}; GET {b}"))) {
+                0 => break,
+                left => assert_eq!(left, 2),
+            }
+        }
+    }
+    let script = "redis.call('SET', KEYS[1], 1, 'PX', 1) for i = 1, 3e6 do end \
+                  redis.call('RENAME', KEYS[1], KEYS[2]) return redis.call('PERSIST', KEYS[2])";
+    assert_eq!(conn.args(&["EVAL", script, "2", a, b].map(str::as_bytes)).int(), 1);
+}
