@@ -74,6 +74,8 @@ pub struct Lease {
     moves: Vec<Move>,
     copied: Copied,
     report: Report,
+    /// The last stream that has stalled, and since when.
+    stall: Option<(u64, u64)>,
     /// The stream from whose owner the node has to take over. Until it has, tables have no effect.
     promotion: Option<u64>,
 }
@@ -102,6 +104,7 @@ impl Lease {
             moves: Vec::new(),
             copied: Copied::default(),
             report: Report::default(),
+            stall: None,
             promotion: None,
         }
     }
@@ -238,6 +241,7 @@ impl Lease {
         if grant.left {
             actions.push(Action::Left);
         }
+        actions.extend(self.report_stall(now_ms, grant.sent_ms));
         actions
     }
 
@@ -420,6 +424,17 @@ mod tests {
         // The lease counts from when the heartbeat was sent, not from when the answer arrived.
         assert_eq!(lease.fence().check(99, 5 + LEASE_MS - 1), Ok(()));
         assert_eq!(lease.fence().check(99, 5 + LEASE_MS), Err(Refusal::NoLease));
+    }
+
+    #[test]
+    fn reports_a_stall_only_while_it_hears_the_authority() {
+        let (mut lease, first) = (lease(), table(&Table::default(), 3, 0..100, true));
+        lease.stalled(100, 7);
+        lease.grant(110, &grant(90, &first));
+        assert_eq!(lease.report().stalled, None);
+        let actions = lease.grant(120, &grant(100, &first));
+        assert!(matches!(actions.last(), Some(Action::Send(_))));
+        assert_eq!(lease.report().stalled, Some(7));
     }
 
     #[test]

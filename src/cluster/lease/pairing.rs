@@ -45,6 +45,19 @@ impl Lease {
 
     /// Asks for a stream to be revoked. Output stays held until the duty changes.
     pub(crate) fn stalled(&mut self, now_ms: u64, stream: u64) -> Vec<Action> {
+        if self.stall.is_some_and(|(known, _)| known == stream) {
+            return Vec::new();
+        }
+        self.stall = Some((stream, now_ms));
+        self.heartbeat_soon(now_ms)
+    }
+
+    /// Reports a stall once a heartbeat that was sent after it is answered. An owner that can send but not receive would
+    /// otherwise have the standby dropped that is about to replace it.
+    pub(super) fn report_stall(&mut self, now_ms: u64, sent_ms: u64) -> Vec<Action> {
+        let Some((stream, _)) = self.stall.filter(|&(_, since_ms)| sent_ms >= since_ms) else {
+            return Vec::new();
+        };
         let is_same = self.report.stalled.replace(stream) == Some(stream);
         if is_same { Vec::new() } else { self.heartbeat_soon(now_ms) }
     }
