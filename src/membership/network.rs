@@ -468,6 +468,10 @@ impl Network {
         let id = node_id(&peer_id);
         let contact = self.contacts.get_mut(&id)?;
         let before = contact.kind.replace(kind);
+        if before.is_none() {
+            // It could not be asked anything so far.
+            contact.heard = Instant::now();
+        }
         contact.protocol = transport::common_version(&info.protocols);
         if cfg!(feature = "next-protocol") {
             // Tests that this release ignores unknown requests of the next one.
