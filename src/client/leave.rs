@@ -67,16 +67,21 @@ impl Departure {
 /// The server cannot be reached or refuses, the keys do not fit, or the node does not stop.
 pub fn leave(options: &Options, node: &str, wait: bool, force: bool) -> Result<ExitCode> {
     super::exit_code(Connection::open(options).and_then(|mut connection| {
-        let Description { overview: before, lost_keys, .. } = description(&mut connection)?;
+        let Description { overview: before, lost_keys, standbys, .. } = description(&mut connection)?;
         let node = &*announced(&before, node)?;
-        let id = find(&before, node);
+        let mut pairs = standbys.iter().flat_map(|all| &all.pairs);
+        // A node knows standbys only from its table.
+        let id = find(&before, node).or_else(|| pairs.find(|it| it.standby == node).map(|it| it.standby_id.clone()));
         let nodes = node_reports(&mut connection);
         let mut request = vec!["LARDER", "LEAVE", node];
         request.extend(force.then_some("FORCE"));
         ask(&mut connection, &request)?;
         let is_any_joining = before.status.as_ref().is_some_and(|status| status.joining > 0);
-        let is_last = before.nodes.len() == 1 && !is_any_joining;
-        print_line(if is_last {
+        let is_standby = standbys.is_some() && !before.nodes.iter().any(|(it, _)| it.id.is_meant(&it.address, node));
+        let is_last = before.nodes.len() == 1 && !is_any_joining && !is_standby;
+        print_line(if is_standby {
+            "The node owns no slots, and stops."
+        } else if is_last {
             "The last node stops, and its keys are gone."
         } else {
             "The node hands its slots to other nodes, then it stops."
@@ -122,19 +127,29 @@ fn watch(connection: &mut Connection, id: &str, is_asked: bool, force: bool) -> 
     let mut departure = Departure::default();
     let (mut lost_before, mut was_leaving, mut gone_since) = (None, false, None);
     let (asked, mut printed) = (Instant::now(), BTreeSet::new());
+    let mut heir = None;
     loop {
         // A new connection could reach the next process at this address.
         if is_asked && !connection.still_open() {
             return Ok(departure);
         }
-        let Description { overview, lost_keys, is_draining, .. } = match description(connection) {
-            Ok(description) => description,
-            Err(_) if is_asked => return Ok(departure),
-            Err(error) => return Err(error),
-        };
+        let Description { overview, lost_keys, is_draining, standbys, .. } =
+            match description(connection) {
+                Ok(description) => description,
+                Err(_) if is_asked => return Ok(departure),
+                Err(error) => return Err(error),
+            };
+        if overview.nodes.iter().any(|(node, _)| Some(node.id.to_string()) == heir) {
+            bail!(
+                "the standby of the node has taken over its remaining slots and keys: to move them, make that leave"
+            );
+        }
+        let node = overview.nodes.iter().find(|(node, _)| node.id.to_string() == id);
+        let mut pairs = standbys.iter().flat_map(|all| &all.pairs);
+        let pair = node.and_then(|(node, _)| pairs.find(|pair| pair.owner == node.address));
+        heir = pair.map(|pair| pair.standby_id.clone()).or(heir);
         departure.lost_keys = departure.lost_keys.max(lost_by(&lost_keys, id).unwrap_or(0));
-        let slots = overview.nodes.iter().find(|(node, _)| node.id.to_string() == id);
-        let slots = slots.map_or(0, |(_, slots)| *slots);
+        let slots = node.map_or(0, |(_, slots)| *slots);
         let status = overview.status.as_ref();
         let member = status
             .and_then(|status| status.members.iter().find(|member| member.id.to_string() == id));

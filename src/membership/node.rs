@@ -374,6 +374,10 @@ impl Driver {
         let time = departure.time_left(now, has_lease, has_slots);
         self.copier.set_urgent(time != Time::Enough);
         if time == Time::Over && !self.server.is_stopping() {
+            if has_slots && self.server.replication.is_protected() {
+                tracing::warn!("stopping with slots: the standby takes over as after a failure");
+                return self.server.stop();
+            }
             if has_slots {
                 tracing::warn!(
                     has_lease,

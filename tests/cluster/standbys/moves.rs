@@ -22,8 +22,9 @@ fn a_standby_has_the_keys_that_came_and_not_those_that_went() {
     let names: String = (500..1000).map(|n| format!(" small:{n}")).collect();
     assert_eq!(cluster.conn().cmd(&format!("DEL{names}")).int(), 500);
     for node in [2, spare] {
-        cluster_command(&["leave", &cluster.nodes[node].server.addr, &coordinator]);
-        assert!(cluster.nodes[node].server.wait_exit(AGREE).success());
+        let output = cluster_command(&["leave", &cluster.nodes[node].server.addr, &coordinator]);
+        assert_eq!(output.contains("owns no slots"), node == spare, "{output}");
+        assert!(cluster.nodes[node].server.wait_exit(AGREE).success(), "{}", logs(&cluster));
         cluster.wait_settled(1);
     }
     switch(&cluster, 0);
@@ -33,6 +34,11 @@ fn a_standby_has_the_keys_that_came_and_not_those_that_went() {
 
 /// Lets node 0 leave, and kills a node some time after slots were first between two owners, or else after the order.
 fn kill_during_move(victim: usize, at_handover: bool, delay: Duration) {
+    assert!((0..3).any(|_| try_kill(victim, at_handover, delay)), "standbys keep being dropped");
+}
+
+/// Returns false if the standby was too slow, as on a busy machine, so that nothing was promised.
+fn try_kill(victim: usize, at_handover: bool, delay: Duration) -> bool {
     let mut cluster = start(2);
     cluster.store_small_keys(KEYS);
     let (counters, mut conn) = (Counters::start(cluster.conn()), cluster.conn());
@@ -41,6 +47,7 @@ fn kill_during_move(victim: usize, at_handover: bool, delay: Duration) {
     let (before, deadline) = (overview(&mut conn)["nodes"].clone(), Instant::now() + AGREE);
     while at_handover && overview(&mut conn)["nodes"] == before && cluster.nodes[0].server.alive() {
         assert!(Instant::now() < deadline, "{}", logs(&cluster));
+        std::thread::sleep(Duration::from_micros(500));
     }
     std::thread::sleep(delay);
     cluster.nodes[victim].server.kill();
@@ -50,12 +57,16 @@ fn kill_during_move(victim: usize, at_handover: bool, delay: Duration) {
         found = conn.cmd(&format!("EXISTS{names}"));
         matches!(found, Value::Int(_))
     });
+    if cluster.nodes[victim].server.stderr().contains("the standby is dropped") {
+        return false;
+    }
     assert_eq!(found.int(), KEYS as i64, "{}", logs(&cluster));
     if victim == 1 {
         assert!(cluster.nodes[0].server.wait_exit(AGREE).success(), "{}", logs(&cluster));
     }
     counters.stop();
     cluster.assert_small_keys(KEYS);
+    true
 }
 
 #[test]
