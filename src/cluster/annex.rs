@@ -36,8 +36,6 @@ pub(crate) struct Stream {
     pub(crate) is_in_sync: bool,
     /// The owner has to stop serving, so that the standby can take over.
     pub(crate) is_switching: bool,
-    /// The stream between the same processes that a switchover has ended.
-    pub(crate) reverses: Option<u64>,
     pub(super) owner_incarnation: u64,
     pub(super) standby_incarnation: u64,
 }

@@ -181,11 +181,6 @@ impl Imports {
         slots.runs().into_iter().for_each(|run| state.complete.set(run, epoch));
     }
 
-    /// Returns the epoch in which the last owner lost each complete slot; 0 for the others.
-    pub(crate) fn tickets(&self) -> Runs<Epoch> {
-        self.state().complete.clone()
-    }
-
     /// Replaces the tickets, as a standby does with those of its owner.
     pub(crate) fn restore(&self, tickets: Runs<Epoch>) {
         self.state().complete = tickets;

@@ -5,7 +5,7 @@
 //! values. Network, clocks and disk fail in every way that real ones do. A history depends only on its seed:
 //! `LARDER_SIMULATION_SEED=7 cargo test --lib no_read_is_stale` runs a single one. `LARDER_SIMULATION_COUNT` sets the
 //! number of histories, and the minimum number for each removed rule (`every_rule_is_needed` prints the figures with
-//! `--nocapture`).
+//! `--nocapture`). `no_write_is_lost` does the same with standbys.
 //!
 //! The simulator does not deliver a request twice (nothing sends one twice), let clocks differ by more than
 //! [`super::MARGIN_MS`] allows for, or restore an old epoch file while no reachable member knows a newer one. There is
@@ -19,8 +19,11 @@ mod liveness;
 mod loss;
 mod node;
 mod safety;
+mod stream;
+mod takeovers;
 mod world;
 
+use super::pairs::Report;
 use super::{Epoch, Grant, Heartbeat};
 use serde::{Deserialize, Serialize};
 
@@ -28,7 +31,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 enum Message {
     /// To coordinators.
-    Heartbeat(Heartbeat),
+    Heartbeat(Heartbeat, Box<Report>),
     /// From the authority.
     Grant(Grant),
     /// From the authority: a heartbeat will be answered with a new table or another change.

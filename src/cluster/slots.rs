@@ -192,12 +192,6 @@ impl SlotTable {
         self.slots.stream(self.nodes[index].number).is_some_and(|stream| stream.is_in_sync)
     }
 
-    /// Returns the same for the owner of a slot, even if that is down.
-    pub(crate) fn is_slot_protected(&self, slot: u16) -> bool {
-        let stream = self.slots.get(slot).owner.and_then(|number| self.slots.stream(number));
-        stream.is_some_and(|stream| stream.is_in_sync)
-    }
-
     /// Returns whether a slot has left the owner that it had in an `older` table, even if it is back.
     pub fn has_moved(&self, slot: u16, older: &SlotTable) -> bool {
         self.slots.get(slot).since != older.slots.get(slot).since

@@ -167,7 +167,6 @@ pub(super) fn new_stream(epoch: Epoch, owner: &Peer, standby: &Peer) -> Stream {
         standby: standby.member(),
         is_in_sync: false,
         is_switching: false,
-        reverses: None,
         owner_incarnation: owner.heartbeat.incarnation,
         standby_incarnation: standby.heartbeat.incarnation,
     }

@@ -97,7 +97,7 @@ impl<T: TableAuthority> Authority<T> {
         next.promote(number, standby.member(), is_planned);
         if let Some(former) = self.peers.get(&owner.id).filter(|_| is_planned) {
             let reverse = new_stream(next.epoch, standby, former);
-            next.set_stream(number, Some(Stream { reverses: Some(stream.number), ..reverse }));
+            next.set_stream(number, Some(reverse));
         }
         for (node, is_standby) in [(owner, true), (&stream.standby, false)] {
             let flag = self.peers.get(&node.id).and_then(Peer::has_standby_flag);

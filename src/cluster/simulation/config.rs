@@ -26,6 +26,7 @@ pub(super) struct Config {
     pub(super) disk_us: u64,
     /// Whether requests may stall within a node.
     pub(super) stalls: bool,
+    pub(super) pairs: Pairs,
     pub(super) rules: Rules,
     /// Rule of the node's server: check the lease again before a reply.
     pub(super) recheck: bool,
@@ -33,4 +34,33 @@ pub(super) struct Config {
     pub(super) ticket: bool,
     /// Rule of the authority's driver: a table is on disk before it takes effect.
     pub(super) durable: bool,
+}
+
+/// The standbys of a world, and the rules that the drivers of nodes apply for them.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Pairs {
+    pub(super) standbys: usize,
+    /// Maximum time until a round is sent, and until a standby is filled.
+    pub(super) lag_us: u64,
+    pub(super) fill_us: u64,
+    pub(super) hold: bool,
+    pub(super) reads: bool,
+    pub(super) revoke: bool,
+    pub(super) discard: bool,
+    pub(super) receipt: bool,
+    pub(super) told: bool,
+}
+
+impl Pairs {
+    pub(super) const NONE: Pairs = Pairs {
+        standbys: 0,
+        lag_us: 0,
+        fill_us: 0,
+        hold: true,
+        reads: true,
+        revoke: true,
+        discard: true,
+        receipt: true,
+        told: true,
+    };
 }

@@ -57,7 +57,11 @@ impl World {
 
     fn send_to_authority(&mut self, process: usize, heartbeat: Heartbeat) {
         if let Some(head) = self.current[0] {
-            self.send(process, head, Packet::Control(Message::Heartbeat(heartbeat)));
+            self.send(
+                process,
+                head,
+                Packet::Control(Message::Heartbeat(heartbeat, Box::default())),
+            );
         }
     }
 
@@ -74,6 +78,7 @@ impl World {
         if let Some(next) = &unwritten {
             let before = authority.decider().table().clone();
             self.note_losses(&before, next);
+            self.note_unprotected(&before, next);
         }
         for action in actions {
             let (to, message) = match action {
@@ -128,12 +133,12 @@ impl World {
         let now_ms = self.local_ms(process);
         let follower = &mut self.coordinator(process).follower;
         match message {
-            Message::Heartbeat(heartbeat) => {
+            Message::Heartbeat(heartbeat, report) => {
                 if heartbeat.role == Role::Node {
                     follower.heard(now_ms, &heartbeat);
                 }
                 self.with_authority(process, |authority, now_ms| {
-                    authority.heartbeat(now_ms, heartbeat)
+                    authority.heartbeat_with(now_ms, heartbeat, *report)
                 });
             }
             Message::Grant(grant) => drop(follower.grant(now_ms, &grant)),
@@ -183,7 +188,12 @@ impl World {
         };
         let begin = self.now;
         self.coordinator(process).pending.insert(op, Pending { client, begin, sent_to: None });
-        self.after(TIMEOUT_US, Event::Timeout { process, op });
+        // Some clients outwait a takeover.
+        let is_patient = self.config.pairs.standbys > 0 && client < 2;
+        self.after(
+            if is_patient { 4 * TIMEOUT_US } else { TIMEOUT_US },
+            Event::Timeout { process, op },
+        );
         self.after(self.config.hop_us, Event::Route { process, op });
     }
 

@@ -7,7 +7,7 @@ const HANG_UP_US: u64 = 3_000_000;
 /// They reconnect within this time after it thaws.
 const RECONNECT_US: u64 = 1_500_000;
 /// The number of kinds of faults to choose from.
-const KINDS: u8 = 27;
+pub(super) const KINDS: u8 = 27;
 
 /// A fault, or an operator's request. Times are in microseconds.
 #[derive(Clone, Copy, Debug)]
@@ -35,6 +35,10 @@ pub(super) enum Fault {
     Resize { host: usize, capacity: u64 },
     /// A node asks to leave, and does so when it may. Then it is started again.
     Leave { host: usize },
+    /// An owner asks to swap roles with its standby.
+    SwitchOver { host: usize },
+    /// After so many steps of moves and takeovers, the node that takes the next one fails for this long.
+    Ambush { steps: u8, us: u64 },
     /// Checks whether a node may leave.
     Exit { process: usize, deadline: u64 },
     /// Ends a process that was replaced by another one.
@@ -67,7 +71,7 @@ impl World {
         }
     }
 
-    fn plan_fault(&mut self, time: u64, choice: u8) {
+    pub(super) fn plan_fault(&mut self, time: u64, choice: u8) {
         let hosts = self.current.len();
         let node = self.rng.usize(2..hosts);
         let us = self.rng.u64(100_000..4_500_000);
@@ -247,6 +251,12 @@ impl World {
                     );
                 }
             }
+            Fault::SwitchOver { host } => {
+                if let Some(process) = self.current[host] {
+                    self.with_lease(process, |lease, now_ms| lease.switch_over(now_ms));
+                }
+            }
+            Fault::Ambush { steps, us } => self.ambush = Some((steps, us)),
             Fault::End { process } => {
                 let is_replaced = self.current[self.processes[process].host] != Some(process);
                 if is_replaced && self.processes[process].is_alive {
@@ -257,6 +267,7 @@ impl World {
                 (self.config.faults, self.config.stalls, self.disk_max_us) =
                     (false, false, self.config.disk_us);
                 self.cuts.clear();
+                self.ambush = None;
                 let nodes = self.processes.iter_mut().filter_map(|process| process.node.as_mut());
                 nodes.for_each(|node| node.trap = None);
             }
@@ -266,6 +277,20 @@ impl World {
                 self.trouble_all(us + late);
             }
             Fault::Disk { us } => self.disk_max_us = us,
+        }
+    }
+
+    /// Counts a step of a node towards [`Fault::Ambush`].
+    pub(super) fn pass_ambush(&mut self, process: usize) {
+        let Some((steps, us)) = self.ambush.take() else { return };
+        let host = self.processes[process].host;
+        if steps > 0 {
+            self.ambush = Some((steps - 1, us));
+        } else if self.rng.bool() {
+            self.freeze(process, us);
+        } else {
+            self.after(0, Event::Fault(Fault::Kill { host }));
+            self.after(us, Event::Fault(Fault::Start { host }));
         }
     }
 

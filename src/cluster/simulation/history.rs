@@ -93,6 +93,42 @@ pub(super) fn stale_reads(ops: &[Op], keys: usize) -> Vec<Stale> {
     stale
 }
 
+/// Returns writes that were acknowledged or read, each with a later read that found nothing, although the key was not
+/// deleted in between. `excuses` are keys, and times at which they may have been lost.
+pub(super) fn lost_writes(
+    ops: &[Op],
+    keys: usize,
+    excuses: &[(usize, u64)],
+) -> Vec<(usize, usize)> {
+    let mut lost = Vec::new();
+    for key in 0..keys {
+        let of_key: Vec<_> = ops.iter().enumerate().filter(|(_, op)| op.key == key).collect();
+        let misses = of_key
+            .iter()
+            .filter(|(_, op)| (op.kind, op.outcome) == (Kind::Read, Outcome::Done(None)));
+        for &(miss, read) in misses {
+            let earlier = of_key.iter().filter(|(_, op)| op.end < read.begin);
+            let known = earlier.filter_map(|&(at, op)| match (op.kind, op.outcome) {
+                (Kind::Write, Outcome::Done(_)) => Some(at),
+                (Kind::Read, Outcome::Done(found)) => found,
+                _ => None,
+            });
+            let Some(write) = known.max() else { continue };
+            let between = ops[write].begin..=read.end;
+            let deletes = |op: &Op| {
+                op.kind == Kind::Delete && op.begin <= read.end && op.over >= ops[write].begin
+            };
+            let is_deleted =
+                of_key.iter().any(|(_, op)| op.outcome != Outcome::Failed && deletes(op));
+            if !is_deleted && !excuses.iter().any(|(of, time)| *of == key && between.contains(time))
+            {
+                lost.push((write, miss));
+            }
+        }
+    }
+    lost
+}
+
 /// Returns the operations that a node executed and confirmed after the slot's next owner had executed another one.
 ///
 /// While moved slots start empty, they cause no stale read, but the written value is lost, and would be missing from a

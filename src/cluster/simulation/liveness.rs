@@ -27,6 +27,7 @@ fn config() -> Config {
         restart_us: 4 * SECOND,
         faults: false,
         stalls: false,
+        pairs: super::config::Pairs::NONE,
         rules: Rules::ALL,
         recheck: true,
         ticket: true,

@@ -35,6 +35,47 @@ impl World {
         }
     }
 
+    /// Excuses the loss of a member's keys, and of those that may be on their way from or to it.
+    fn excuse(&mut self, table: &Table, number: u16) {
+        for (key, &slot) in self.slots.iter().enumerate() {
+            if table.slots.get(slot).owner.is_none_or(|owner| owner == number) {
+                self.excuses.push((key, self.now));
+            }
+        }
+    }
+
+    /// Records an empty process that finds itself a member, without a standby in sync.
+    pub(super) fn note_empty(&mut self, process: usize) {
+        let (id, table) =
+            (self.id(self.processes[process].host), self.node(process).lease.table().clone());
+        if let Some(number) = table.number(id).filter(|_| !table.is_protected(id)) {
+            self.excuse(&table, number);
+        }
+    }
+
+    /// Records members that have failed without a standby in sync, or together with it.
+    pub(super) fn note_unprotected(&mut self, before: &Table, next: &Table) {
+        for (&number, member) in &before.members {
+            let is_replaced =
+                next.takeovers(number).last().is_some_and(|it| it.epoch == next.epoch);
+            let process = self.current[self.host(member.id)];
+            let is_empty =
+                process.is_none_or(|process| self.node(process).lease.table().epoch == 0);
+            let has_failed = is_empty || next.number(member.id).is_none();
+            let is_protected =
+                before.stream(number).filter(|it| it.is_in_sync).is_some_and(|stream| {
+                    next.stream(number).is_some() || self.is_well(self.host(stream.standby.id))
+                });
+            if has_failed && !is_replaced && !is_protected {
+                self.excuse(before, number);
+            }
+        }
+    }
+
+    fn is_well(&self, host: usize) -> bool {
+        self.troubled_until[host] + FORGIVEN_US <= self.now && self.current[host].is_some()
+    }
+
     /// Records nodes without a fault that the next table removes, or that it denies slots whose keys they have.
     pub(super) fn note_losses(&mut self, before: &Table, next: &Table) {
         let given_up = before.members.values().filter(|member| next.number(member.id).is_none());
@@ -49,11 +90,11 @@ impl World {
                 hosts.push(self.host(heir.id));
             }
         }
-        let is_well = |&host: &usize| {
-            self.troubled_until[host] + FORGIVEN_US <= self.now && self.current[host].is_some()
-        };
-        let needless: Vec<_> =
-            hosts.into_iter().filter(is_well).map(|host| (self.now, host)).collect();
+        let needless: Vec<_> = hosts
+            .into_iter()
+            .filter(|&host| self.is_well(host))
+            .map(|host| (self.now, host))
+            .collect();
         self.needless.extend(needless);
     }
 }

@@ -1,8 +1,10 @@
 //! A node's process: its lease, its store, and requests that may stall between any two steps.
 
 use super::super::rules::Rules;
-use super::super::{Copied, Identity, Lease, Move, NodeAction, NodeId, Refusal};
+use super::super::{Copied, Identity, Lease, Move, NodeAction, Refusal};
+use super::config::Pairs;
 use super::history::Kind;
+use super::stream::{Output, Replication};
 use super::world::{Event, Packet, World};
 use crate::cluster::Fence;
 use std::collections::BTreeMap;
@@ -41,20 +43,23 @@ struct UnderWay {
 }
 
 /// Slots, each with the epoch in which it was taken from its owner.
-type Taken = Vec<(Range<u16>, u64)>;
+pub(super) type Taken = Vec<(Range<u16>, u64)>;
+/// Keys, each with the epoch in which its owner lost the slot, and its value.
+pub(super) type Copies = BTreeMap<usize, (u64, Option<usize>)>;
 
 pub(super) struct Node {
     pub(super) lease: Lease,
     fence: Arc<Fence>,
-    store: BTreeMap<usize, usize>,
+    pub(super) replication: Replication,
+    pub(super) store: BTreeMap<usize, usize>,
     under_way: BTreeMap<usize, UnderWay>,
     /// The epoch of the table that is to take effect, the slots to empty for it, and the requests to wait for.
     settling: Option<(u64, Taken, Vec<usize>)>,
-    /// Slots that were taken from the node. It sends their keys to all other nodes, as if it did not know the next
-    /// owner.
-    leaving: Taken,
-    /// Keys from other nodes: the epoch in which they lost the slot, and the value.
-    copies: BTreeMap<usize, (u64, Option<usize>)>,
+    /// Slots that were taken from the node. Without standbys, it sends their keys to all other nodes, as if it did not
+    /// know the next owner.
+    pub(super) leaving: Taken,
+    /// Keys from other nodes.
+    pub(super) copies: Copies,
     /// Freezes the process at the next request, before its execution or before its reply, for this long.
     pub(super) trap: Option<(bool, u64)>,
     pub(super) has_left: bool,
@@ -63,19 +68,8 @@ pub(super) struct Node {
 }
 
 impl Node {
-    pub(super) fn new(
-        id: NodeId,
-        incarnation: u64,
-        capacity: u64,
-        now_ms: u64,
-        rules: Rules,
-    ) -> Self {
-        let lease = Lease::with_rules(
-            Identity { id, incarnation, address: "node".to_owned() },
-            capacity,
-            now_ms,
-            rules,
-        );
+    pub(super) fn new(identity: Identity, now_ms: u64, rules: Rules) -> Self {
+        let lease = Lease::with_rules(identity, 1 << 30, now_ms, rules);
         let fence = Arc::clone(lease.fence());
         Node {
             lease,
@@ -85,6 +79,7 @@ impl Node {
             settling: None,
             leaving: Taken::new(),
             copies: BTreeMap::new(),
+            replication: Replication::default(),
             trap: None,
             has_left: false,
             old_clock_ms: None,
@@ -93,7 +88,7 @@ impl Node {
 }
 
 impl World {
-    fn node(&mut self, process: usize) -> &mut Node {
+    pub(super) fn node(&mut self, process: usize) -> &mut Node {
         self.processes[process].node.as_mut().expect("it is a node")
     }
 
@@ -104,7 +99,11 @@ impl World {
         act: impl FnOnce(&mut Lease, u64) -> Vec<NodeAction>,
     ) {
         let now_ms = self.local_ms(process);
-        for action in act(&mut self.node(process).lease, now_ms) {
+        let actions = act(&mut self.node(process).lease, now_ms);
+        if self.config.pairs.standbys > 0 {
+            self.follow_duty(process);
+        }
+        for action in actions {
             match action {
                 NodeAction::Send(heartbeat) => self.send_to_coordinators(process, heartbeat),
                 NodeAction::Publish(fence) => self.node(process).fence = fence,
@@ -113,7 +112,10 @@ impl World {
                     let us = if self.config.faults { 1 << self.rng.u32(0..23) } else { 1000 };
                     self.after(us, Event::Copied { process, moves });
                 }
-                NodeAction::HandOver(taken) => self.node(process).leaving.extend(taken),
+                NodeAction::HandOver(taken) => {
+                    self.node(process).leaving.extend(taken);
+                    self.pass_ambush(process);
+                }
                 NodeAction::Settle(epoch, slots) => {
                     let waits = self.config.rules.settle;
                     let node = self.node(process);
@@ -137,7 +139,7 @@ impl World {
         }
     }
 
-    fn maybe_settle(&mut self, process: usize) {
+    pub(super) fn maybe_settle(&mut self, process: usize) {
         if let Some((epoch, _, begun)) = &self.node(process).settling
             && begun.is_empty()
         {
@@ -150,10 +152,14 @@ impl World {
     /// Empties slots and lets the new table take effect.
     pub(super) fn settle(&mut self, process: usize, epoch: u64) {
         let (slots, has_ticket) = (self.slots.clone(), self.config.ticket);
+        let settling = self.node(process).settling.as_ref();
+        let is_due =
+            settling.is_some_and(|(wanted, _, begun)| *wanted == epoch && begun.is_empty());
+        if !is_due || self.config.pairs.standbys > 0 && self.hand_over(process) {
+            return;
+        }
         let node = self.node(process);
-        let Some((_, dropped, _)) =
-            node.settling.take_if(|(wanted, _, begun)| *wanted == epoch && begun.is_empty())
-        else {
+        let Some((_, dropped, _)) = node.settling.take() else {
             return;
         };
         let leaving = std::mem::take(&mut node.leaving);
@@ -179,6 +185,10 @@ impl World {
             nodes.into_iter().for_each(|to| self.send(process, to, Packet::Copies(sent.clone())));
         }
         self.with_lease(process, |lease, now_ms| lease.settled(now_ms, epoch));
+        if !dropped.is_empty() {
+            self.journal(process);
+        }
+        self.pass_ambush(process);
     }
 
     /// Handles keys from another node that has lost their slots.
@@ -211,7 +221,8 @@ impl World {
             return;
         }
         let (op, trap) = (request.op, node.trap.take());
-        let turn = node.lease.table().slots.get(slot).since;
+        let table = node.lease.table();
+        let turn = table.served(table.slots.get(slot)).since;
         node.under_way.insert(op, UnderWay { request, fence, turn, found: None });
         // Most requests are executed without a stall.
         let held_up = self.config.stalls && self.rng.u8(..) < 8;
@@ -239,6 +250,9 @@ impl World {
             Kind::Write => node.store.insert(request.key, op).and(None),
             Kind::Delete => node.store.remove(&request.key).and(None),
         });
+        if request.kind != Kind::Read {
+            self.journal(process);
+        }
         self.over(op);
         if self.config.stalls && self.rng.u8(..) < 8 {
             delay = 1 << self.rng.u32(0..22);
@@ -260,7 +274,9 @@ impl World {
         let holds = fence.holds(now_ms) || !self.config.recheck;
         let reply = found.filter(|_| holds).map_or(Reply::Late, Reply::Done);
         self.ops[op].turn = holds.then_some(turn);
-        self.reply(process, &request, reply);
+        let Pairs { hold, reads, .. } = self.config.pairs;
+        let has_rule = if request.kind == Kind::Read { reads } else { hold };
+        self.hold(process, has_rule, Output::Reply(request, reply));
         if let Some((_, _, begun)) = &mut self.node(process).settling
             && let Some(at) = begun.iter().position(|&other| other == op)
         {
@@ -269,7 +285,7 @@ impl World {
         }
     }
 
-    fn reply(&mut self, process: usize, request: &Request, reply: Reply) {
+    pub(super) fn reply(&mut self, process: usize, request: &Request, reply: Reply) {
         self.send(process, request.from, Packet::Reply(request.op, reply));
     }
 

@@ -18,6 +18,7 @@ pub(super) fn config(seed: u64) -> Config {
         restart_us: 300_000,
         faults: true,
         stalls: true,
+        pairs: super::config::Pairs::NONE,
         rules: Rules::ALL,
         recheck: true,
         ticket: true,
@@ -115,7 +116,7 @@ impl Tally {
     }
 }
 
-fn from_environment(name: &str) -> Option<u64> {
+pub(super) fn from_environment(name: &str) -> Option<u64> {
     std::env::var(name).ok()?.parse().ok()
 }
 

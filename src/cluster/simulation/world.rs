@@ -10,6 +10,7 @@ use super::coordinator::Coordinator;
 use super::fault::Fault;
 use super::history::Op;
 use super::node::{Node, Reply, Request};
+use super::stream::{Data, Output};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 
@@ -21,6 +22,8 @@ pub(super) enum Packet {
     Reply(usize, Reply),
     /// Keys, each with the epoch in which the sender lost its slot, and its value.
     Copies(Vec<(usize, u64, Option<usize>)>),
+    /// From this process.
+    Data(usize, Data),
 }
 
 /// An event. Events of a frozen process happen when it thaws.
@@ -57,6 +60,15 @@ pub(super) enum Event {
         process: usize,
         moves: Vec<crate::cluster::Move>,
     },
+    Send {
+        process: usize,
+        to: usize,
+        data: Data,
+    },
+    Release {
+        process: usize,
+        output: Output,
+    },
     Written {
         process: usize,
     },
@@ -85,6 +97,8 @@ impl Event {
             | Event::Finish { process, .. }
             | Event::Settle { process, .. }
             | Event::Copied { process, .. }
+            | Event::Send { process, .. }
+            | Event::Release { process, .. }
             | Event::Written { process }
             | Event::Route { process, .. } => Some(process),
             Event::Timeout { .. } | Event::Ask { .. } | Event::Fault(_) => None,
@@ -134,6 +148,10 @@ pub(super) struct World {
     pub(super) is_leaving: Vec<bool>,
     /// When the authority declared nodes lost that had no fault, and the hosts of these nodes.
     pub(super) needless: Vec<(u64, usize)>,
+    /// Keys that may have been lost, as their owner had no standby in sync, and when.
+    pub(super) excuses: Vec<(usize, u64)>,
+    /// See [`Fault::Ambush`].
+    pub(super) ambush: Option<(u8, u64)>,
     /// The process that has no faults from now on.
     pub(super) trusted: Option<usize>,
     /// The slot of each key.
@@ -147,7 +165,7 @@ impl World {
     pub(super) fn new(config: Config, seed: u64) -> Self {
         let mut rng = fastrand::Rng::with_seed(seed);
         let step_slots = if config.faults { rng.u16(256..4096) } else { STEP_SLOTS };
-        let hosts = config.nodes + 2;
+        let hosts = config.nodes + config.pairs.standbys + 2;
         let error = config.clock_error;
         let clock = |rng: &mut fastrand::Rng| {
             (1_000_000 - error + rng.u64(0..=2 * error), rng.u64(0..1 << 40))
@@ -174,6 +192,8 @@ impl World {
             troubled_until: vec![0; hosts],
             is_leaving: vec![false; hosts],
             needless: Vec::new(),
+            excuses: Vec::new(),
+            ambush: None,
             trusted: None,
             slots,
             ops: Vec::new(),
@@ -235,7 +255,8 @@ impl World {
                 Packet::Control(Message::News(epoch)) => {
                     self.with_lease(process, |lease, now_ms| lease.news(now_ms, epoch));
                 }
-                Packet::Control(Message::Heartbeat(_)) => {}
+                Packet::Control(Message::Heartbeat(..)) => {}
+                Packet::Data(from, data) => self.take_data(process, from, data),
                 Packet::Request(request) => self.request(process, request),
                 Packet::Reply(op, reply) => self.replied(process, op, reply),
                 Packet::Copies(copies) => self.take_copies(process, copies),
@@ -248,7 +269,13 @@ impl World {
             Event::Wake { process } => self.tick(process),
             Event::Execute { process, op } => self.execute(process, op, 0),
             Event::Finish { process, op } => self.finish(process, op),
-            Event::Settle { process, epoch } => self.settle(process, epoch),
+            Event::Settle { process, epoch } => {
+                self.hold(process, self.config.pairs.told, Output::Settle(epoch))
+            }
+            Event::Send { process, to, data } => {
+                self.send(process, to, Packet::Data(process, data))
+            }
+            Event::Release { process, output } => self.release(process, output),
             Event::Copied { process, moves } => self.copied(process, moves),
             Event::Written { process } => self.written(process),
             Event::Route { process, op } => self.route(process, op),
@@ -260,7 +287,10 @@ impl World {
 
     fn tick(&mut self, process: usize) {
         match self.processes[process].node {
-            Some(_) => self.with_lease(process, |lease, now_ms| lease.tick(now_ms)),
+            Some(_) => {
+                self.with_lease(process, |lease, now_ms| lease.tick(now_ms));
+                self.check_streams(process);
+            }
             None => self.coordinate(process),
         }
     }
@@ -367,9 +397,10 @@ impl World {
     }
 
     pub(super) fn send_to_coordinators(&mut self, process: usize, heartbeat: Heartbeat) {
+        let message = Message::Heartbeat(heartbeat, Box::new(self.node(process).lease.report()));
         for host in 0..2 {
             if let Some(to) = self.current[host] {
-                self.send(process, to, Packet::Control(Message::Heartbeat(heartbeat.clone())));
+                self.send(process, to, Packet::Control(message.clone()));
             }
         }
     }
@@ -403,15 +434,21 @@ impl World {
         });
         let now_ms = self.local_ms(at);
         if host >= 2 {
-            self.processes[at].node =
-                Some(Node::new(self.id(host), incarnation, 1 << 30, now_ms, rules));
+            // Each standby shares a machine with an owner.
+            let address = format!("machine{}:{host}", (host - 2) % self.config.nodes);
+            let mut node =
+                Node::new(Identity { id: self.id(host), incarnation, address }, now_ms, rules);
+            node.lease.offer(host >= 2 + self.config.nodes, String::new());
+            self.processes[at].node = Some(node);
         } else {
             let identity =
                 Identity { id: self.id(host), incarnation, address: "coordinator".to_owned() };
             let authority = (host == 0).then(|| {
                 let file = self.files.last().cloned().unwrap_or_default();
                 let decider = FileAuthority::new(file, self.rng.u64(..));
-                Authority::with_rules(decider, self.step_slots, now_ms, rules)
+                let mut authority = Authority::with_rules(decider, self.step_slots, now_ms, rules);
+                authority.allow_standbys(true);
+                authority
             });
             self.processes[at].coordinator = Some(Coordinator::new(identity, now_ms, authority));
         }
