@@ -91,6 +91,8 @@ pub struct ClusterHandle {
     pub(crate) level_advice: Mutex<Option<String>>,
     /// The process of this node is to end, so its standby may take its place.
     pub(crate) is_ending: AtomicBool,
+    /// A switchover has stopped this node. Its standby might miss a flush, which no fence checks.
+    pub(crate) is_halted: AtomicBool,
     pub(crate) outages: Outages,
     orders: mpsc::Sender<Order>,
     /// The owners that are to swap roles with their standbys.
@@ -140,6 +142,7 @@ impl ClusterHandle {
             failures: Mutex::default(),
             profiles: Mutex::default(),
             is_ending: AtomicBool::new(false),
+            is_halted: AtomicBool::new(false),
             is_draining: AtomicBool::new(false),
             lost_keys: AtomicU64::new(0),
         };

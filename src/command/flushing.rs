@@ -36,6 +36,9 @@ impl Flushing {
         note: fn(&Imports, u16, Epoch),
     ) -> Result<Option<Self>, Error> {
         let Some(cluster) = cx.server.member().cloned() else { return Ok(None) };
+        if cluster.is_halted.load(SeqCst) && !cx.server.ledger.is_applying_to_all() {
+            return Err(Error::new("TRYAGAIN This node is handing its slots to its standby"));
+        }
         cluster.stop.flushes.fetch_add(1, SeqCst);
         // The snapshot waits for a transaction that was prepared in time.
         if cluster.stop.is_sealed() && !cx.server.ledger.is_applying_to_all() {

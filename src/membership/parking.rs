@@ -37,8 +37,6 @@ pub(super) struct Parking {
     served: Option<Claim>,
     is_due: bool,
     failure: Option<(Claim, String)>,
-    /// A switchover has stopped the node. A flush might be undone then, too.
-    pub(super) is_halted: bool,
 }
 
 impl Parking {
@@ -71,7 +69,6 @@ impl Parking {
             served: None,
             is_due: false,
             failure: None,
-            is_halted: false,
         })
     }
 
@@ -122,7 +119,7 @@ impl Parking {
         if table.epoch == 0 {
             return;
         }
-        self.cluster.stop.set_sealed(table.is_parked() || self.is_loading() || self.is_halted);
+        self.cluster.stop.set_sealed(table.is_parked() || self.is_loading());
         let id = self.cluster.id;
         match (self.file, Claim::of(table, id)) {
             (File::Found(claim), Some(valid)) if claim == valid => {

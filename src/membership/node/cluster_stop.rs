@@ -34,7 +34,6 @@ impl Driver {
 
     /// Works on the final snapshot. A deferred stop goes on when that is saved, or the slots are back.
     pub(super) fn advance_parking(&mut self) {
-        self.parking.is_halted = !self.resting.is_empty() && self.published.slots().is_empty();
         self.parking.advance(self.lease.table());
         if self.is_stop_deferred {
             let actions = self.leave();

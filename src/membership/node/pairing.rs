@@ -8,7 +8,7 @@ use crate::membership::standby::{Report, Sender};
 use crate::membership::steps::Step;
 use crate::node::inheritance;
 use crate::server::Server;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use tokio::sync::mpsc::{Receiver, channel};
 use tokio::task::JoinHandle;
 
@@ -152,6 +152,8 @@ impl Driver {
 
     /// Begins what the duty calls for, once the store is free for it.
     pub(super) fn advance_pairing(&mut self) {
+        let is_halted = self.lease.is_switching() && self.published.slots().is_empty();
+        self.cluster.is_halted.store(is_halted, SeqCst);
         if self.pairing.writer == Writer::Deposed {
             let is_open = self.publishing.is_some() || !self.published.slots().is_empty();
             if is_open || self.sweep.is_some() || self.copier.lost().pending > 0 {
@@ -225,7 +227,10 @@ impl Driver {
                 return self.lease.caught_up(now_ms(), stream);
             }
             Change::Reported(stream, Report::Stalled(reason)) => {
-                tracing::warn!(stream, reason, "the standby is dropped");
+                // The standby may just have heard of the switchover first.
+                if !self.lease.is_switching() {
+                    tracing::warn!(stream, reason, "the standby is dropped");
+                }
                 return self.lease.stalled(now_ms(), stream);
             }
             Change::Closed(is_whole) => {

@@ -3,7 +3,9 @@
 use super::counters::Counters;
 use super::{logs, standby_of, start};
 use crate::cluster::harness::{Cluster, cluster_command, shares};
+use crate::cluster::load::Stop;
 use crate::util::{larder, ok};
+use std::sync::atomic::Ordering::Relaxed;
 
 /// Starts pairs whose coordinator does not take a busy machine for a failure.
 pub fn patient(nodes: usize) -> Cluster {
@@ -39,6 +41,25 @@ fn roles_change_without_an_error() {
     assert!(cluster.nodes[0].server.terminate().success());
     assert_eq!(counters.stop(), [], "{}", logs(&cluster));
     cluster.assert_small_keys(1000);
+}
+
+#[test]
+fn a_script_across_nodes_outlasts_a_switchover() {
+    const SCRIPT: &[u8] =
+        b"for i = 1, 50 do redis.call('INCR', 'n' .. i) end return redis.call('GET', 'n1')";
+    let cluster = patient(2);
+    let (stop, mut conn) = (Stop::default(), cluster.conn());
+    let is_stopped = stop.flag();
+    let client = std::thread::spawn(move || {
+        for count in (1..u64::MAX).take_while(|_| !is_stopped.load(Relaxed)) {
+            assert_eq!(conn.args(&[b"EVAL", SCRIPT, b"0"]).text(), count.to_string());
+        }
+    });
+    for owner in 0..2 {
+        switch(&cluster, switch(&cluster, owner));
+    }
+    drop(stop);
+    client.join().unwrap();
 }
 
 #[test]
