@@ -62,7 +62,7 @@ pub use user::User;
 
 use crate::cluster::{ClusterHandle, Order};
 use crate::config::{Config, Id};
-use crate::resp::Args;
+use crate::resp::{Args, Error};
 use crate::script::Scripts;
 use crate::spec::{Entry, flag};
 use crate::stats::{Event, Events, Sample, SlowLog, Stats, WallClock, WorkerStats, now_us};
@@ -139,6 +139,7 @@ pub struct Server {
     pub(crate) transactions: crate::stats::TransactionStats,
     /// The stream to its standby, or from its owner.
     pub(crate) replication: replication::Replication,
+    pub(crate) notes: replication::Notes<Server>,
     /// Its snapshots.
     pub(crate) saves: saves::Saves,
     /// The known scripts.
@@ -202,6 +203,7 @@ impl Server {
             intake: intake::Intake::new(store.clone()),
             ledger: ledger::Ledger::new(store.clone()),
             replication: replication::Replication::new(store.clone()),
+            notes: replication::Notes::new(),
             startup_bytes: store.as_ref().map_or(0, |store| store.budget.used() as u64),
             store,
             commands,
@@ -255,6 +257,12 @@ impl Server {
     #[inline]
     pub fn workers_in_use(&self) -> usize {
         self.in_use.load(Relaxed)
+    }
+
+    /// Checks that this node is no standby, and has those that `min-replicas-to-write` asks for.
+    #[inline(always)]
+    pub(crate) fn check_writable(&self) -> Result<(), Error> {
+        self.replication.check_writable(self.config.min_replicas_to_write())
     }
 
     /// Returns how often keys and functions have changed.

@@ -146,7 +146,7 @@ impl Task {
         let journal = journal.insert(Reader::new(store, SlotSet::all()));
         journal.mark_changes(self.outflow.rounds.clone());
         replication.enter(self.outflow.number, Phase::Filling);
-        replication.kinds().values().for_each(|kind| kind.note_all(server));
+        server.notes.kinds().values().for_each(|kind| kind.note_all(server));
         let out = &mut Vec::new();
         self.fill(journal, line, out).await?;
         replication.begin_holding(&self.outflow);

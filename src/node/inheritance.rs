@@ -13,9 +13,9 @@ use std::sync::{Arc, Weak};
 
 /// Makes them a part of the server's streams.
 pub(crate) fn register(server: &Arc<Server>) {
-    server.replication.register(Kind::Ledger, Parts(Arc::downgrade(server)));
-    server.replication.register(Kind::Waits, Waits);
-    server.replication.register(Kind::Libraries, Code);
+    server.notes.register(Kind::Ledger, Parts(Arc::downgrade(server)));
+    server.notes.register(Kind::Waits, Waits);
+    server.notes.register(Kind::Libraries, Code);
 }
 
 /// Puts what a standby has received into effect, before it serves.
@@ -34,7 +34,7 @@ pub(crate) fn abdicate(server: &Server) {
 
 struct Parts(Weak<Server>);
 
-impl Noted for Parts {
+impl Noted<Server> for Parts {
     fn note_all(&self, server: &Server) {
         let own = self.0.clone();
         server.ledger.note_all(Box::new(move |encode: &dyn Fn() -> Vec<u8>| {
@@ -56,7 +56,7 @@ impl Noted for Parts {
 
 struct Waits;
 
-impl Noted for Waits {
+impl Noted<Server> for Waits {
     fn note_all(&self, server: &Server) {
         server.waiters.delegated.note_all(&server.replication);
     }
@@ -72,7 +72,7 @@ impl Noted for Waits {
 
 struct Code;
 
-impl Noted for Code {
+impl Noted<Server> for Code {
     fn note_all(&self, server: &Server) {
         for (script, is_loaded) in server.scripts.all() {
             note_script(server, &script, is_loaded);

@@ -74,7 +74,7 @@ impl Inflow {
         let store = server.store.as_ref().context("this server has no keys")?;
         inlet::serve(server, self.number, socket, |inlet, pulse| {
             let replay = Replay::new(server).shifted(self.shift_ms);
-            let kinds = server.replication.kinds();
+            let kinds = server.notes.kinds();
             Standby { inflow: self, server, store, pulse, replay, kinds, bytes_max: 0 }
                 .follow(inlet)
         })
@@ -87,7 +87,7 @@ struct Standby<'a> {
     store: &'a Store,
     pulse: &'a Pulse,
     replay: Replay,
-    kinds: BTreeMap<u8, Arc<dyn Noted>>,
+    kinds: BTreeMap<u8, Arc<dyn Noted<Server>>>,
     /// How much memory the store may use.
     bytes_max: u64,
 }

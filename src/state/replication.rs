@@ -1,47 +1,24 @@
 //! The stream between an owner and its standby, as the rest of a node sees it. `membership/standby.rs` sends it,
 //! `server/standby.rs` receives it, and `server/connection/holding.rs` makes output wait for it.
 
+mod notes;
 mod outflow;
 mod status;
 
+pub(crate) use notes::{Kind, Noted, Notes};
 pub(crate) use outflow::{Outflow, Verdict};
 pub(crate) use status::{Phase, Status};
 
-use super::Server;
 use crate::cluster::now_ms;
-use crate::journal::Damaged;
 use crate::resp::Error;
 use crate::store::Store;
 use parking_lot::Mutex;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::Duration;
 
 const NO_REPLICAS: Error = Error::new("NOREPLICAS Not enough good replicas to write.");
 const READ_ONLY: Error = Error::new("READONLY You can't write against a read only replica.");
-
-/// The kinds of state that a stream carries beside the keys, with their numbers in it.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Kind {
-    Held = 0,
-    Ledger = 1,
-    Waits = 2,
-    Libraries = 3,
-    Tickets = 4,
-}
-
-/// State of one [`Kind`]. No shard is locked during these calls.
-pub(crate) trait Noted: Send + Sync + 'static {
-    /// Notes all of it for a new stream, under the lock that orders its notes. Single notes may precede that.
-    fn note_all(&self, server: &Server);
-
-    /// Forgets it, at a standby whose stream begins.
-    fn reset(&self, server: &Server);
-
-    /// Applies a note at the standby, after the keys of its round.
-    fn apply(&self, server: &Server, note: &[u8]) -> Result<(), Damaged>;
-}
 
 /// What the store of a standby has. It is locked while a stream changes the store.
 #[derive(Default)]
@@ -91,7 +68,6 @@ pub(crate) struct Replication {
     is_holding: AtomicBool,
     is_protected: AtomicBool,
     is_standby: AtomicBool,
-    kinds: Mutex<BTreeMap<u8, Arc<dyn Noted>>>,
     pub(crate) copied: Arc<tokio::sync::Mutex<Copied>>,
 }
 
@@ -110,6 +86,17 @@ impl Replication {
         self.is_protected.store(is_sending && phase == Phase::InSync && state.is_recorded, SeqCst);
         self.is_standby.store(is_standby, SeqCst);
         result
+    }
+
+    /// Checks that this node is no standby, and has this many in sync.
+    #[inline(always)]
+    pub(super) fn check_writable(&self, standbys: u64) -> Result<(), Error> {
+        match standbys {
+            _ if self.is_standby.load(SeqCst) => Err(READ_ONLY),
+            0 => Ok(()),
+            1 if self.is_protected() => Ok(()),
+            _ => Err(NO_REPLICAS),
+        }
     }
 
     pub(crate) fn status(&self) -> Status {
@@ -145,15 +132,6 @@ impl Replication {
                 Status { acknowledged: state.status.offset, keys_filled, ..state.status };
             state.heard_ms = now_ms();
         }
-    }
-
-    pub(crate) fn register(&self, kind: Kind, noted: impl Noted) {
-        self.kinds.lock().insert(kind as u8, Arc::new(noted));
-    }
-
-    /// Returns the registered kinds, by number.
-    pub(crate) fn kinds(&self) -> BTreeMap<u8, Arc<dyn Noted>> {
-        self.kinds.lock().clone()
     }
 }
 
@@ -309,21 +287,6 @@ impl Replication {
                 }
             }
             is_complete
-        }
-    }
-}
-
-impl Server {
-    /// Checks that this node is no standby, and has those that `min-replicas-to-write` asks for.
-    #[inline(always)]
-    pub(crate) fn check_writable(&self) -> Result<(), Error> {
-        if self.replication.is_standby.load(SeqCst) {
-            return Err(READ_ONLY);
-        }
-        match self.config.min_replicas_to_write() {
-            0 => Ok(()),
-            1 if self.replication.is_protected() => Ok(()),
-            _ => Err(NO_REPLICAS),
         }
     }
 }

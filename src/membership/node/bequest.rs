@@ -26,8 +26,8 @@ pub(super) struct Bequest {
 impl Bequest {
     pub(super) fn register(server: &Server) -> Self {
         let bequest = Bequest::default();
-        server.replication.register(Kind::Held, bequest.held.clone());
-        server.replication.register(Kind::Tickets, bequest.tickets.clone());
+        server.notes.register(Kind::Held, bequest.held.clone());
+        server.notes.register(Kind::Tickets, bequest.tickets.clone());
         bequest
     }
 
@@ -48,7 +48,7 @@ impl Bequest {
     }
 }
 
-impl Noted for Held {
+impl Noted<Server> for Held {
     fn note_all(&self, server: &Server) {
         let heritage = self.0.lock();
         server.replication.note(Kind::Held, &serde_json::to_vec(&*heritage).unwrap_or_default());
@@ -64,7 +64,7 @@ impl Noted for Held {
     }
 }
 
-impl Noted for Tickets {
+impl Noted<Server> for Tickets {
     fn note_all(&self, server: &Server) {
         server.note_tickets(true);
     }
