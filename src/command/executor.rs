@@ -75,7 +75,7 @@ impl Context<'_, '_> {
         self.keyspace.set_writer(actor.writer);
         let result = (found.row.run.handler)(self, args, reply);
         if self.keyspace.is_journaled() {
-            self.journal(found.row, args, result.is_ok());
+            self.journal(found, args, result.is_ok());
         }
         if let Some(reader) = actor.reader {
             self.track_keys(reader, found.row, args);
@@ -86,11 +86,19 @@ impl Context<'_, '_> {
     /// Reports the changes of a command to the journal. A write to one key explains itself. If it depends on more than
     /// the value and the time, or has several keys, its handler must have called `Keyspace::explain`.
     #[cold]
-    fn journal(&mut self, spec: &Spec, args: Args<'_>, has_succeeded: bool) {
-        if let Some(key) = only_key(spec, args).filter(|_| has_succeeded) {
+    fn journal(&mut self, found: Found, args: Args<'_>, has_succeeded: bool) {
+        // A batch may have locked many shards, of which most commands use one.
+        let single = found.is_single_key.then(|| args.at(1));
+        if has_succeeded
+            && found.row.has(flag::WRITE)
+            && let Some(key) = single.or_else(|| only_key(found.row, args))
+        {
             self.keyspace.explain(key, &args.from(0).collect::<SmallVec<[_; 8]>>());
         }
-        let pause = self.keyspace.close_changes();
+        let pause = match single {
+            Some(key) => self.keyspace.close_changes_near(key),
+            None => self.keyspace.close_changes(),
+        };
         if !pause.is_zero() {
             self.session.pause(pause);
         }

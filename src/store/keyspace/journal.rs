@@ -2,7 +2,7 @@
 
 use super::Keyspace;
 use crate::store::journal::{Extent, Recorder};
-use crate::store::{Error, Expiry, View, indexes};
+use crate::store::{Error, Expiry, View, indexes, shard_index};
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
@@ -39,6 +39,16 @@ impl Keyspace<'_> {
             self.guards[index].as_mut().map(|shard| shard.close_changes(self.now, &store.budget))
         };
         indexes(self.locked).filter_map(close).max().unwrap_or_default()
+    }
+
+    /// Does the same for the shard of a key.
+    #[inline(always)]
+    pub(crate) fn close_changes_near(&mut self, key: &[u8]) -> Duration {
+        let (store, hash, _, now) = self.prepare(key);
+        match &mut self.guards[shard_index(hash)] {
+            Some(shard) => shard.close_changes(now, &store.budget),
+            None => Duration::ZERO,
+        }
     }
 
     /// Reports a change of whole databases. All shards must be locked.

@@ -22,13 +22,19 @@ impl Shard {
     }
 
     /// Reports all open changes. Returns how long their writer should pause.
+    #[inline(always)]
     pub(in crate::store) fn close_changes(&mut self, now: u64, budget: &Budget) -> Duration {
         if !self.followers.journal.open.is_empty() {
-            for open in std::mem::take(&mut self.followers.journal.open) {
-                self.report(&open, None, now, budget);
-            }
+            self.report_all(now, budget);
         }
         std::mem::take(&mut self.followers.journal.pause)
+    }
+
+    #[inline(never)]
+    fn report_all(&mut self, now: u64, budget: &Budget) {
+        for open in std::mem::take(&mut self.followers.journal.open) {
+            self.report(&open, None, now, budget);
+        }
     }
 
     fn report(&mut self, open: &Open, words: Option<&[&[u8]]>, now: u64, budget: &Budget) {
