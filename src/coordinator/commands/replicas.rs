@@ -21,12 +21,12 @@ impl Coordinator {
         args: Args<'_>,
     ) -> Outcome {
         let (router, since) = (self.router.shared(), call.started);
-        let is_copied = move || Coordinator { router: router.clone() }.is_protected();
+        let is_copied = move || Coordinator { router: router.clone() }.confirm_standbys();
         call.wait_for_replicas((found, args), is_copied)
             .unwrap_or_else(|| self.run_plan(call, found, args, since, Ok(Planned::Local)))
     }
 
-    async fn is_protected(self) -> bool {
+    async fn confirm_standbys(self) -> bool {
         let table = self.router.routes().shared_table();
         let epoch = table.epoch().to_string();
         let request = ArgsBuf::build(&[b"LARDER", b"PROTECTED", epoch.as_bytes()]);

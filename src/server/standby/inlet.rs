@@ -7,7 +7,7 @@ use crate::state::Server;
 use anyhow::{Result, ensure};
 use parking_lot::Mutex;
 use std::io::{BufRead, BufReader, Write};
-use std::sync::mpsc::{RecvTimeoutError, channel};
+use std::sync::mpsc::{RecvTimeoutError, sync_channel};
 use std::time::{Duration, Instant};
 
 const READ_BYTES: usize = 256 << 10;
@@ -55,7 +55,7 @@ pub(super) fn serve<T>(
     let socket = BufReader::with_capacity(READ_BYTES, blocking(socket, TICK)?);
     let mut inlet = Inlet { server, stream, socket, unanswered: None };
     let followed = std::thread::scope(|scope| -> Result<T> {
-        let (_running, ended) = channel::<()>();
+        let (_running, ended) = sync_channel::<()>(0);
         std::thread::Builder::new().name("pulse".to_owned()).spawn_scoped(scope, move || {
             while ended.recv_timeout(PULSE) == Err(RecvTimeoutError::Timeout) {
                 pulse.beat(descriptor);
