@@ -42,6 +42,8 @@ pub(super) async fn run_with(
     let (server, others_need_room) = (txn.router.server().clone(), txn.needs_room);
     txn.note_keys(found, args);
     txn.lock(slots_of(found, args)).await?;
+    // An attempt that meets a lock need not take a thread.
+    txn.replies().await?;
     if found.row.run.runs == Some(Runs::Function) {
         Box::pin(update_libraries(txn, request, mode)).await?;
     }
