@@ -97,9 +97,9 @@ impl FileAuthority {
         if std::mem::replace(&mut self.is_handed_out, true) { None } else { self.writing.as_ref() }
     }
 
-    /// Returns whether no write is pending.
+    /// Returns whether no write is pending, and the result of the last one has been taken.
     pub fn is_idle(&self) -> bool {
-        self.writing.is_none()
+        self.writing.is_none() && self.done.is_none()
     }
 
     /// Reports the result of writing. After a failure the file may contain either table; the new one has not been in
@@ -186,7 +186,9 @@ mod tests {
         authority.propose(7, next.clone()).unwrap();
         assert_eq!(authority.take_unwritten(), Some(&next));
         authority.written(true);
+        assert!(!authority.is_idle(), "a group in its place would never report the decision");
         assert_eq!((authority.watch(), authority.table().epoch), (Some(Decision::Decided), 12));
+        assert!(authority.is_idle());
         assert_eq!(after(&authority).epoch, 13);
         // Epochs in the gap come from a file that is gone.
         assert_eq!(
