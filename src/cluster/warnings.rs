@@ -103,7 +103,7 @@ impl Warning {
         } else if all.spare.is_empty() {
             "start the node that is down, or another one with --standby"
         } else {
-            "a standby needs feature level 1, the maxmemory of its owner, and a port that the owner can reach"
+            "a standby needs feature level 1, over half the maxmemory of its owner, and a port that the owner can reach"
         };
         let owners = list(alone.map(|pair| pair.owner.as_str()).collect());
         let text = format!("the {slots} slots at {owners} have no standby in sync: {advice}");

@@ -75,8 +75,9 @@ impl Market {
         let Some(standby) = standby.map(|at| &self.standbys[at]) else { return NO_STANDBY };
         let owner = &self.owners[owner];
         let is_small = standby.capacity < owner.capacity - owner.capacity / TOLERANCE;
-        // CONFIG SET does not reach both at the same time.
-        if is_small && !is_current {
+        // A small one is better than none: the default is lower at a restart, when other nodes have filled their memory.
+        // And CONFIG SET does not reach both at the same time.
+        if standby.capacity <= owner.capacity / 2 && !is_current {
             return u32::MAX;
         }
         SAME_ZONE * u32::from(!owner.zone.is_empty() && owner.zone == standby.zone)
@@ -136,5 +137,7 @@ mod tests {
         assert_eq!(market.matched(), [Some(0), None]);
         market.standbys[1].capacity = 99;
         assert_eq!(market.matched(), [Some(1), Some(0)]);
+        market.standbys[1].capacity = 70;
+        assert_eq!(market.matched(), [Some(1), Some(0)], "better than none");
     }
 }
