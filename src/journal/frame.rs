@@ -12,6 +12,8 @@ pub(crate) const PARTIAL: u8 = b'P';
 /// The same, but the standby now has all that the owner had at a moment between two requests.
 pub(crate) const COMPLETE: u8 = b'C';
 
+/// The reply of a former owner to LARDER STREAM, if it need not be filled.
+pub(crate) const KEPT: &[u8] = b"+OK KEPT\r\n";
 /// The standby has applied a round.
 pub(crate) const APPLIED: u8 = b'+';
 /// It is still receiving or applying one.

@@ -478,7 +478,7 @@ impl Driver {
         self.check_departure(now, gap);
         self.advance_parking();
         self.advance_pairing();
-        if self.parking.is_loading() || self.pairing.is_closing() {
+        if self.parking.is_loading() || self.pairing.is_taking_over(&self.server) {
             return self.hide();
         }
         while let Some(step) = self.steps.front() {

@@ -2,7 +2,7 @@
 //!
 //! One round is in flight at a time, so rounds grow with the load, and their cost is shared by more writes. When the
 //! walk has ended, output begins to wait for the standby. The next round has all that was answered without waiting:
-//! with it, the standby is in sync.
+//! with it, the standby is in sync. After a switchover there is no walk, if the former owner has kept its keys.
 
 mod line;
 
@@ -13,10 +13,12 @@ use crate::slot::SlotSet;
 use crate::state::Server;
 use crate::state::replication::{Outflow, Phase, Verdict};
 use crate::stats::now_us;
+use crate::store::{Hold, Store};
 use anyhow::{Context, Result};
 use line::Line;
 use std::convert::Infallible;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::SeqCst;
 use std::time::{Duration, Instant};
 use tokio::runtime::Builder;
 use tokio::sync::oneshot;
@@ -31,6 +33,25 @@ const LAPSE_MAX: Duration = Duration::from_secs(3);
 const LAPSE_CHECK: Duration = Duration::from_millis(100);
 /// How long output counts as lost after its stream: it may stem from earlier requests.
 const AFTERMATH: Duration = Duration::from_secs(1);
+
+/// The id of the hold by which nothing expires at a halted owner, and how long it outlasts the last round.
+const HALT_HOLD: u64 = 1 << 63;
+const HALT_HOLD_MS: u64 = 2000;
+
+/// The changes at a standby since the end of its stream by a switchover: all that the former owner lacks.
+pub(super) struct Reversal {
+    stream: u64,
+    changes: Reader,
+}
+
+impl Reversal {
+    /// Must be called before that stream is closed.
+    pub(super) fn begin(store: Arc<Store>, stream: u64) -> Self {
+        let mut changes = Reader::new(store, SlotSet::all());
+        changes.refill(0);
+        Reversal { stream, changes }
+    }
+}
 
 /// What the authority must learn. Each is reported at most once.
 #[derive(Debug)]
@@ -54,6 +75,7 @@ impl Sender {
         server: &Arc<Server>,
         stream: u64,
         to: Member,
+        reversal: Option<Reversal>,
         report: impl Fn(Report) + Send + 'static,
     ) -> Self {
         let outflow = server.replication.begin_sending(stream);
@@ -63,7 +85,7 @@ impl Sender {
         let task = Arc::new(Task { server: server.clone(), outflow: outflow.clone(), to, report });
         let own = task.clone();
         let run = move || match Builder::new_current_thread().enable_all().build() {
-            Ok(runtime) => runtime.block_on(own.run(ended)),
+            Ok(runtime) => runtime.block_on(own.run(ended, reversal)),
             Err(error) => own.stall(&error.into()),
         };
         if let Err(error) = std::thread::Builder::new().name("stream".to_owned()).spawn(run) {
@@ -97,10 +119,10 @@ struct Task {
 }
 
 impl Task {
-    async fn run(&self, ended: oneshot::Receiver<()>) {
+    async fn run(&self, ended: oneshot::Receiver<()>, reversal: Option<Reversal>) {
         let mut journal = None;
         let work = async {
-            let Err(error) = self.send(&mut journal).await;
+            let Err(error) = self.send(&mut journal, reversal).await;
             self.stall(&error);
             journal = None;
             self.watch_lease().await;
@@ -139,16 +161,26 @@ impl Task {
     }
 
     /// Sends rounds until that fails. The caller keeps the reader, so that no change goes unnoticed meanwhile.
-    async fn send(&self, journal: &mut Option<Reader>) -> Result<Infallible> {
+    async fn send(
+        &self,
+        journal: &mut Option<Reader>,
+        reversal: Option<Reversal>,
+    ) -> Result<Infallible> {
         let (server, replication) = (&*self.server, &self.server.replication);
         let store = server.store.clone().context("this server has no keys")?;
-        let line = &mut Line::open(server, &self.outflow, &self.to).await?;
-        let journal = journal.insert(Reader::new(store, SlotSet::all()));
+        let reverses = reversal.as_ref().map(|reversal| reversal.stream);
+        let (ref mut line, has_keys) =
+            Line::open(server, &self.outflow, &self.to, reverses).await?;
+        let changes = reversal.filter(|_| has_keys).map(|reversal| reversal.changes);
+        let needs_walk = changes.is_none();
+        let journal = journal.insert(changes.unwrap_or_else(|| Reader::new(store, SlotSet::all())));
         journal.mark_changes(self.outflow.rounds.clone());
         replication.enter(self.outflow.number, Phase::Filling);
         server.notes.kinds().values().for_each(|kind| kind.note_all(server));
         let out = &mut Vec::new();
-        self.fill(journal, line, out).await?;
+        if needs_walk {
+            self.fill(journal, line, out).await?;
+        }
         replication.begin_holding(&self.outflow);
         self.send_round(journal, line, out, frame::COMPLETE).await?;
         replication.enter(self.outflow.number, Phase::InSync);
@@ -157,6 +189,16 @@ impl Task {
             line.rest().await;
             self.send_round(journal, line, out, frame::COMPLETE).await?;
         }
+    }
+
+    /// If this node has halted for a switchover, keeps its store as it is, and returns the number of its changes.
+    fn stand_still(&self) -> Option<u64> {
+        let cluster = self.server.member().filter(|cluster| cluster.is_halted.load(SeqCst))?;
+        // Copies of moving slots may still arrive, and come back with the standby's own changes.
+        let store = self.server.store.as_ref().filter(|_| cluster.imports.slots().is_empty())?;
+        let now = now_us() / 1000;
+        store.budget.horizon.set(HALT_HOLD, Some(Hold { until: 0, lapses_at: now + HALT_HOLD_MS }));
+        Some(store.lock_all(0, now).stats().changes)
     }
 
     async fn fill(
@@ -192,6 +234,7 @@ impl Task {
         out: &mut Vec<u8>,
         end: u8,
     ) -> Result<()> {
+        let changes = self.stand_still().filter(|_| end == frame::COMPLETE);
         let (round, notes) = journal.cut(|| self.outflow.cut())?;
         while frame::append(out, frame::RECORDS, |out| journal.read(out))? {
             if out.len() >= WRITE_BYTES {
@@ -202,6 +245,9 @@ impl Task {
         out.extend(notes);
         frame::append(out, end, |out| out.extend((now_us() / 1000).to_le_bytes()));
         line.send(out, true).await?;
+        if let Some(changes) = changes {
+            *self.server.replication.delivered.lock() = Some((self.outflow.number, changes));
+        }
         self.outflow.acknowledge(round);
         self.server.replication.count_applied(self.outflow.number, journal.visited());
         out.clear();

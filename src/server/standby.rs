@@ -36,14 +36,20 @@ const NO_ROOM: &str = "the standby's memory is too small for the keys: raise its
 pub(super) struct Inflow {
     number: u64,
     shift_ms: i64,
+    /// The stream of this node from which the sender has its keys.
+    reverses: Option<u64>,
 }
 
 impl Inflow {
-    /// Accepts `LARDER STREAM number version shift`.
+    /// Accepts `LARDER STREAM number version shift [reversed-number]`.
     pub(super) fn accept(server: &Server, args: Args<'_>) -> Result<Self, Error> {
         let int = |at| parse_int(args.at(at)).ok_or(Error::NOT_INTEGER);
-        let number = str::from_utf8(args.at(2)).ok().and_then(|text| text.parse().ok());
-        let inflow = Inflow { number: number.ok_or(Error::NOT_INTEGER)?, shift_ms: int(4)? };
+        let stream = |at| str::from_utf8(args.get(at)?).ok()?.parse().ok();
+        let inflow = Inflow {
+            number: stream(2).ok_or(Error::NOT_INTEGER)?,
+            shift_ms: int(4)?,
+            reverses: stream(5),
+        };
         if !(1..=i64::from(journal::VERSION)).contains(&int(3)?) {
             return Err(Error::new(
                 "ERR unknown version of the journal: upgrade the standby first",
@@ -94,14 +100,22 @@ struct Standby<'a> {
 
 impl Standby<'_> {
     fn follow(&mut self, inlet: &mut Inlet<'_>) -> Result<Infallible> {
-        let (server, Inflow { number, shift_ms }) = (self.server, self.inflow);
+        let (server, Inflow { number, shift_ms, reverses }) = (self.server, self.inflow);
+        let mut has_keys = false;
         self.change(|standby, _| {
             standby.store.budget.keep_all(true);
-            standby.store.lock_all(0, now_us() / 1000).try_flush(None);
+            let mut keyspace = standby.store.lock_all(0, now_us() / 1000);
+            let delivered = server.replication.delivered.lock().take();
+            has_keys = reverses
+                .is_some_and(|stream| delivered == Some((stream, keyspace.stats().changes)));
+            if !has_keys {
+                keyspace.try_flush(None);
+            }
+            drop(keyspace);
             standby.kinds.values().for_each(|kind| kind.reset(server));
             Ok(())
         })?;
-        inlet.send(b"+OK\r\n")?;
+        inlet.send(if has_keys { frame::KEPT } else { b"+OK\r\n" })?;
         let (mut round, mut bytes, mut is_filled) = (Vec::new(), 0_u64, false);
         loop {
             let (kind, len) = inlet.head()?;

@@ -68,6 +68,9 @@ pub(crate) struct Replication {
     is_holding: AtomicBool,
     is_protected: AtomicBool,
     is_standby: AtomicBool,
+    /// At an owner that has halted for a switchover: its stream, and the number of changes of the store that this has
+    /// delivered. While that number stands, both nodes have the same keys.
+    pub(crate) delivered: Mutex<Option<(u64, u64)>>,
     pub(crate) copied: Arc<tokio::sync::Mutex<Copied>>,
 }
 

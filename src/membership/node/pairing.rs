@@ -3,14 +3,17 @@
 use super::bequest::Bequest;
 use super::{Driver, ended};
 use crate::cluster::pairs::Duty;
-use crate::cluster::{NodeAction, SLOTS, SlotSet, now_ms};
-use crate::membership::standby::{Report, Sender};
+use crate::cluster::{NodeAction, NodeId, SLOTS, SlotSet, now_ms};
+use crate::membership::standby::{Report, Reversal, Sender};
 use crate::membership::steps::Step;
 use crate::node::inheritance;
 use crate::server::Server;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use tokio::sync::mpsc::{Receiver, channel};
 use tokio::task::JoinHandle;
+
+/// After a switchover, the new owner waits at most this long for the former one to be in sync, before it serves.
+const REVERSAL_MS: u64 = 1000;
 
 /// Who writes to the store.
 #[derive(Clone, Copy, PartialEq)]
@@ -49,6 +52,10 @@ pub(super) struct Pairing {
     closing: Option<JoinHandle<bool>>,
     replicating: Option<JoinHandle<bool>>,
     bequest: Bequest,
+    /// During a switchover to this node, until it sends: the former owner, and what that lacks.
+    reversal: Option<(NodeId, Reversal)>,
+    /// Until when it then waits for its standby.
+    reversed_ms: u64,
 }
 
 impl Pairing {
@@ -60,6 +67,8 @@ impl Pairing {
             closing: None,
             replicating: None,
             bequest: Bequest::register(server),
+            reversal: None,
+            reversed_ms: 0,
         }
     }
 
@@ -70,8 +79,9 @@ impl Pairing {
     }
 
     /// While this holds, the node takes no step.
-    pub(super) fn is_closing(&self) -> bool {
-        self.closing.is_some()
+    pub(super) fn is_taking_over(&self, server: &Server) -> bool {
+        let is_reversing = self.sending.is_some() && now_ms() < self.reversed_ms;
+        self.closing.is_some() || (is_reversing && !server.replication.is_protected())
     }
 
     /// Begins [`Step::Replicate`]. Returns whether it has to wait.
@@ -117,7 +127,7 @@ impl Driver {
             if is_owner {
                 tracing::info!(stream = sending.stream, "the stream to the standby has ended");
                 sending.sender.revoke();
-            } else if self.has_switched_over(sending.stream) {
+            } else if self.has_switched_over(self.cluster.id, sending.stream) {
                 sending.sender.finish();
             }
         }
@@ -125,6 +135,12 @@ impl Driver {
         match self.pairing.writer {
             Writer::Own if is_deposed => self.depose(),
             Writer::Stream(of) if !matches!(duty, Duty::Receive { .. }) => {
+                if let (Duty::Receive { from, .. }, Duty::Promote { .. }) = (before, duty)
+                    && self.has_switched_over(from.id, of)
+                {
+                    self.pairing.reversal =
+                        Some((from.id, Reversal::begin(self.store.clone(), of)));
+                }
                 self.pairing.closing = Some(tokio::spawn(self.server.replication.close()));
                 self.pairing.writer = Writer::Closing(of);
             }
@@ -132,11 +148,11 @@ impl Driver {
         }
     }
 
-    /// Returns whether a stream has ended with a switchover, so that the standby had all of it.
-    fn has_switched_over(&self, stream: u64) -> bool {
+    /// Returns whether an owner's stream has ended with a switchover, so that the standby had all of it.
+    fn has_switched_over(&self, owner: NodeId, stream: u64) -> bool {
         let table = self.lease.table();
         let mut takeovers = table.members.keys().flat_map(|&number| table.takeovers(number));
-        takeovers.any(|it| it.from == self.cluster.id && it.stream == stream && it.is_planned)
+        takeovers.any(|it| it.from == owner && it.stream == stream && it.is_planned)
     }
 
     /// Ends all that would pass this node's state on: its standby may have taken over, and has not seen all of it.
@@ -161,6 +177,7 @@ impl Driver {
             }
             self.forget_state();
         }
+        let reversal = self.pairing.reversal.take_if(|_| self.pairing.closing.is_none());
         match (self.pairing.writer, self.pairing.duty.clone()) {
             (Writer::Closing(_), _) => {}
             (writer, Duty::Receive { stream, from }) if writer != Writer::Stream(stream) => {
@@ -176,7 +193,9 @@ impl Driver {
                 // A stream has two reports at most.
                 let (report, reports) = channel(2);
                 let report = move |one: Report| drop(report.try_send(one));
-                let sender = Sender::start(&self.server, stream, to, report);
+                let reversal = reversal.filter(|(from, _)| *from == to.id).map(|(_, it)| it);
+                self.pairing.reversed_ms = reversal.as_ref().map_or(0, |_| now_ms() + REVERSAL_MS);
+                let sender = Sender::start(&self.server, stream, to, reversal, report);
                 self.pairing.sending = Some(Sending { stream, sender, reports });
             }
             _ => {}
@@ -188,6 +207,7 @@ impl Driver {
         self.pairing.writer = Writer::Own;
         (self.dirty, self.resting) = (SlotSet::all(), SlotSet::default());
         self.pairing.bequest.take();
+        self.pairing.reversal = None;
         inheritance::abdicate(&self.server);
     }
 

@@ -37,14 +37,16 @@ pub(super) struct Line<'a> {
 }
 
 impl<'a> Line<'a> {
+    /// Connects. Also returns whether the standby has kept the keys that it has sent in the stream `reverses`.
     pub(super) async fn open(
         server: &'a Server,
         outflow: &'a Outflow,
         to: &cluster::Member,
-    ) -> Result<Self> {
+        reverses: Option<u64>,
+    ) -> Result<(Self, bool)> {
         let start = Instant::now();
-        let stream = loop {
-            let attempt = timeout(FILL_STALL, connect(server, outflow.number, to));
+        let (stream, has_keys) = loop {
+            let attempt = timeout(FILL_STALL, connect(server, outflow.number, to, reverses));
             match attempt.await.context("it does not answer")? {
                 Err(_) if start.elapsed() < FILL_STALL => sleep(RETRY + start.elapsed() / 4).await,
                 connected => break connected?,
@@ -52,7 +54,8 @@ impl<'a> Line<'a> {
         };
         let (input, mut ticks) = (Vec::with_capacity(1024), interval(TICK));
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        Ok(Line { server, outflow, stream, input, ticks, silence: Duration::ZERO, is_due: false })
+        let silence = Duration::ZERO;
+        Ok((Line { server, outflow, stream, input, ticks, silence, is_due: false }, has_keys))
     }
 
     /// Waits until a round is wanted, or it is time to check that the standby is alive.
@@ -127,7 +130,12 @@ impl<'a> Line<'a> {
     }
 }
 
-async fn connect(server: &Server, number: u64, to: &cluster::Member) -> Result<Stream> {
+async fn connect(
+    server: &Server,
+    number: u64,
+    to: &cluster::Member,
+    reverses: Option<u64>,
+) -> Result<(Stream, bool)> {
     let cluster = server.member().context("this node is in no cluster")?;
     let member = Member { addr: &to.address, id: to.id, secret: &cluster.secret, own: cluster.id };
     let mut stream = connect_member(member).await?;
@@ -135,11 +143,13 @@ async fn connect(server: &Server, number: u64, to: &cluster::Member) -> Result<S
     let shift = measure_shift(&mut socket).await?.to_string();
     let (number, version) = (number.to_string(), journal::VERSION.to_string());
     let mut request = BytesMut::new();
-    let words: [&str; 5] = ["LARDER", "STREAM", &number, &version, &shift];
+    let reverses = reverses.map(|number| number.to_string());
+    let mut words = vec!["LARDER", "STREAM", &number, &version, &shift];
+    words.extend(reverses.as_deref());
     encode(&mut request, words.into_iter().map(str::as_bytes));
     socket.send(&request).await?;
     let reply = socket.replies(1).await?.swap_remove(0);
     ensure!(reply.starts_with(b"+OK"), "it replied {}", String::from_utf8_lossy(&reply).trim_end());
     drop(socket);
-    Ok(stream)
+    Ok((stream, reply == frame::KEPT))
 }

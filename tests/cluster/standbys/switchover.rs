@@ -44,6 +44,29 @@ fn roles_change_without_an_error() {
 }
 
 #[test]
+fn the_former_owner_is_in_sync_without_a_copy() {
+    let mut cluster = patient(1);
+    cluster.store_small_keys(1000);
+    let expiring = b"for i = 1, 3000 do redis.call('SET', 'e' .. i, 1, 'PX', i) end return 1";
+    assert_eq!(cluster.conn().args(&[b"EVAL", expiring, b"0"]).int(), 1);
+    assert_eq!(cluster.conn().cmd("SETRANGE large 5000000 x").int(), 5_000_001);
+    assert_eq!(cluster.conn().cmd("CONFIG SET min-replicas-to-write 1"), ok());
+    let (counters, mut owner) = (Counters::start(cluster.conn()), 0);
+    for _ in 0..3 {
+        owner = switch(&cluster, owner);
+        counters.wait_served();
+        let sent = cluster.nodes[owner].server.conn().cmd("ROLE").items()[1].int();
+        assert!((1..5_000_000).contains(&sent), "{sent} bytes\n{}", logs(&cluster));
+    }
+    assert_eq!(counters.stop(), [], "{}", logs(&cluster));
+    assert_eq!(cluster.conn().cmd("APPEND large y").int(), 5_000_002);
+    cluster.nodes[owner].server.kill();
+    cluster.wait_settled(1);
+    cluster.assert_small_keys(1000);
+    assert_eq!(cluster.conn().cmd("GETRANGE large -2 -1").text(), "xy");
+}
+
+#[test]
 fn a_script_across_nodes_outlasts_a_switchover() {
     const SCRIPT: &[u8] =
         b"for i = 1, 50 do redis.call('INCR', 'n' .. i) end return redis.call('GET', 'n1')";
