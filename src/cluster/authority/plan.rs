@@ -65,7 +65,9 @@ pub(super) fn plan(situation: Situation<'_>) -> Option<Plan> {
         // Slots on their way to it count, too: it already has their keys, and nobody else does.
         let mut slots = table.slots.iter().map(|(_, slot)| slot);
         let has_slots = slots.any(|slot| [slot.owner, slot.next].contains(&Some(number)));
-        if !has_slots && releases.iter().all(|release| release.from != id) {
+        // A handover that a takeover interrupts may end with the slots given back to it.
+        let is_awaited = releases.iter().any(|release| release.from == id || table.has_pairs());
+        if !has_slots && !is_awaited {
             next.dismiss(number);
         }
     }
