@@ -38,6 +38,9 @@ pub struct Budget {
     pub(crate) horizon: Horizon,
 }
 
+// Part of the public interface, which private fields must not change.
+impl std::panic::RefUnwindSafe for Budget {}
+
 impl Budget {
     /// Creates a budget of `limit` bytes; 0 means no limit.
     pub fn new(limit: u64, policy: Policy) -> Self {

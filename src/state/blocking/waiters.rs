@@ -106,6 +106,10 @@ pub struct Waiters {
     pub(crate) users_changed: Notify,
 }
 
+// Part of the public interface, which private fields must not change.
+impl std::panic::UnwindSafe for Waiters {}
+impl std::panic::RefUnwindSafe for Waiters {}
+
 impl Waiters {
     /// Returns whether there are no waiters. In that case, writes check nothing else.
     #[inline]
