@@ -3,12 +3,10 @@
 use clap::error::ErrorKind;
 use larder::command::{COMMANDS, Command};
 use larder::config::{Access, Effect, Kind, PARAMS, Param, Scope};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-const LIST_START: &str = "<!-- commands -->\n";
-const LIST_END: &str = "<!-- /commands -->";
 /// Environment variables without a flag.
 const OTHER_VARIABLES: [&str; 2] = ["LARDER_HISTFILE", "LARDER_WRITE_README"];
 
@@ -19,10 +17,12 @@ fn root() -> PathBuf {
 /// Returns the pages for users, with their paths from the root.
 fn pages() -> Vec<(String, String)> {
     let mut names = vec!["README.md".to_owned(), "benchmarks/README.md".to_owned()];
-    for entry in std::fs::read_dir(root().join("docs")).expect("docs/ is there") {
-        let name = entry.unwrap().file_name().into_string().unwrap();
-        if name.ends_with(".md") {
-            names.push(format!("docs/{name}"));
+    for directory in ["docs", "docs/architecture"] {
+        for entry in std::fs::read_dir(root().join(directory)).expect(directory) {
+            let name = entry.unwrap().file_name().into_string().unwrap();
+            if name.ends_with(".md") {
+                names.push(format!("{directory}/{name}"));
+            }
         }
     }
     names.sort();
@@ -38,14 +38,23 @@ fn report(complaints: &[String]) {
     assert!(complaints.is_empty(), "{} complaints:\n{}", complaints.len(), complaints.join("\n"));
 }
 
-/// Writes a generated text if `LARDER_WRITE_README` is set. Otherwise compares it.
-fn check_generated(path: &Path, expected: &str) {
+/// Writes the part of a page between `<!-- mark -->` and `<!-- /mark -->` if `LARDER_WRITE_README` is set. Otherwise
+/// compares it.
+fn check_generated(page: &str, mark: &str, expected: &str) {
+    let path = root().join(page);
+    let text = std::fs::read_to_string(&path).expect(page);
+    let (start, end) = (format!("<!-- {mark} -->\n"), format!("<!-- /{mark} -->"));
+    let (before, rest) = text.split_once(start.as_str()).expect("the start mark");
+    let (written, after) = rest.split_once(end.as_str()).expect("the end mark");
     if std::env::var_os("LARDER_WRITE_README").is_some() {
-        std::fs::write(path, expected).unwrap();
+        std::fs::write(path, format!("{before}{start}{expected}{end}{after}")).unwrap();
         return;
     }
-    let written = std::fs::read_to_string(path).unwrap_or_default();
-    assert!(written == expected, "{path:?} is out of date: LARDER_WRITE_README=1 rewrites it");
+    let first = written.lines().zip(expected.lines()).find(|(old, new)| old != new);
+    assert!(
+        written == expected,
+        "{page} is out of date at {first:?}: LARDER_WRITE_README=1 rewrites it"
+    );
 }
 
 /// Returns a line for each group of commands: `- **String**: APPEND DECR ...`.
@@ -72,12 +81,7 @@ fn command_list() -> String {
 
 #[test]
 fn the_page_of_commands_lists_all() {
-    let path = root().join("docs/commands.md");
-    let text = std::fs::read_to_string(&path).expect("docs/commands.md is there");
-    let start = text.find(LIST_START).expect("the start mark") + LIST_START.len();
-    let length = text[start..].find(LIST_END).expect("the end mark");
-    let expected = format!("{}{}{}", &text[..start], command_list(), &text[start + length..]);
-    check_generated(&path, &expected);
+    check_generated("docs/commands.md", "commands", &command_list());
 }
 
 /// Returns whether a command `NAME` or a subcommand `NAME SUB` exists.
@@ -111,88 +115,91 @@ fn what_is_not_there_yet_is_not_there() {
     assert!(is_there("GET") && is_there("CLIENT KILL") && !is_there("CLIENT NOSUCH"));
 }
 
-/// Returns the page about the parameters.
-fn configuration() -> String {
-    let mut text = String::from(
-        "# Configuration\n\n\
-         <!-- Made from the tables in src/config by `LARDER_WRITE_README=1 cargo test --test tests docs`. -->\n\n\
-         Set a parameter under \"Take effect\" by a flag (`--maxmemory 4gb`), an environment variable \
-         (`LARDER_MAXMEMORY=4gb`), a [file](config-file.md) or CONFIG SET. Flags override variables, and an empty variable counts \
-         as not set. `larder node -h` shows the most common \
-         flags, `larder node --help` and `larder coordinator --help` show all. Parameters marked \"at start only\" \
-         cannot be changed while the server runs; those marked \"by CONFIG SET only\" have no flag and no variable \
-         of that name, but may be in the file. To change a parameter at run time:\n\n\
-         ```\n\
-         larder client 127.0.0.1:6379 config set maxmemory 1gb\n\
-         ```\n\n\
-         A coordinator passes the parameters marked \"nodes\" on to all nodes. For most of them, CONFIG \
-         GET asks the nodes, and replies `mixed` if their values differ. The others change only the server that gets \
-         the command, also under `larder up`. A cluster [stores](metadata.md#settings) the parameters of nodes; \
-         to keep any other value after a restart, set the flag or variable, too.\n",
-    );
-    let can_change = |param: &Param| !matches!(param.access, Access::Fixed | Access::Protected);
-    text.push_str("\n## Take effect\n\n");
-    for param in PARAMS.iter().filter(|param| param.effect == Effect::Acts && can_change(param)) {
-        write!(text, "- `{}`", param.name).unwrap();
-        let mut notes = Vec::new();
-        if !param.default.is_empty() && !param.help.contains("Default:") {
-            notes.push(format!("default `{}`", param.default));
-        }
-        if matches!(param.scope, Scope::Node | Scope::Shared) {
-            notes.push("nodes".to_owned());
-        }
-        match param.access {
-            Access::Start => notes.push("at start only".to_owned()),
-            Access::Config => notes.push("by CONFIG SET only".to_owned()),
-            _ => {}
-        }
-        if let Kind::Choice(names) = &param.kind {
-            notes.push(format!("one of {}", names.join(", ")));
-        }
-        if !notes.is_empty() {
-            write!(text, " ({})", notes.join("; ")).unwrap();
-        }
-        if !param.help.is_empty() {
-            let words = param.help.trim_end_matches('.').replace('\n', ". ");
-            write!(text, ": {words}.").unwrap();
-        }
-        text.push('\n');
-    }
-    let mut part = |title: &str, about: &str, holds: &dyn Fn(&Param) -> bool| {
-        write!(text, "\n## {title}\n\n{about}\n\n").unwrap();
-        for param in PARAMS.iter().filter(|param| holds(param)) {
-            let alias = match param.alias {
-                "" => String::new(),
-                alias => format!(" (`{alias}`)"),
-            };
-            let why = match param.effect {
-                Effect::None(why) | Effect::Refused(why) => format!(": {why}"),
-                Effect::Acts => String::new(),
-            };
-            writeln!(text, "- `{}`{alias}{why}", param.name).unwrap();
-        }
+fn can_change(param: &Param) -> bool {
+    !matches!(param.access, Access::Fixed | Access::Protected)
+}
+
+/// Returns the row of a parameter that takes effect.
+fn parameter_row(param: &Param) -> String {
+    let default = match param.default {
+        _ if param.help.contains("Default:") => "see meaning".to_owned(),
+        "" => String::new(),
+        value => format!("`{value}`"),
     };
-    part(
-        "Kept and shown, without effect",
-        "CONFIG SET accepts what Redis accepts, and CONFIG GET returns it. What these parameters tune does not exist here.",
-        &|param| matches!(param.effect, Effect::None(_)) && can_change(param),
-    );
-    part(
-        "Refused",
-        "CONFIG SET accepts only the current value: another one would promise something that Larder does not do.",
-        &|param| matches!(param.effect, Effect::Refused(_)) && can_change(param),
-    );
-    part(
-        "Shown only",
-        "CONFIG SET cannot change these, as in Redis. A [file](config-file.md) can set `dir`, `dbfilename`, `logfile` and `pidfile`.",
-        &|param| !can_change(param),
-    );
+    let scope = match param.scope {
+        Scope::Node | Scope::Shared => "nodes",
+        Scope::Coordinator => "coordinator",
+        Scope::Server => "server",
+    };
+    let when = if param.access == Access::Start { ", at start" } else { "" };
+    let mut meaning = match param.help {
+        "" => "As in Redis".to_owned(),
+        help => help.trim_end_matches('.').replace('\n', ". "),
+    };
+    if let Kind::Choice(names) = param.kind
+        && !names.iter().all(|name| param.help.contains(*name))
+    {
+        write!(meaning, ". One of {}", names.join(", ")).unwrap();
+    }
+    let meaning = meaning.replace('|', "\\|").replace("__", "\\_\\_");
+    format!("| `{}` | {default} | {scope}{when} | {meaning}. |\n", param.name)
+}
+
+/// Returns the parameters that take effect, under the headings of `--help`.
+fn parameter_tables() -> String {
+    const NO_FLAG: &str = "Only by file or CONFIG SET";
+    let larder = larder::cli::command();
+    let up = larder.find_subcommand("up").expect("it has the flags of all roles");
+    let mut groups: Vec<(&str, String)> = Vec::new();
+    for param in PARAMS.iter().filter(|param| param.effect == Effect::Acts && can_change(param)) {
+        let flag = up.get_arguments().find(|arg| arg.get_long() == Some(param.name));
+        let heading = flag.and_then(|arg| arg.get_help_heading()).unwrap_or(NO_FLAG);
+        match groups.iter_mut().find(|group| group.0 == heading) {
+            Some(group) => group.1.push_str(&parameter_row(param)),
+            None => groups.push((heading, parameter_row(param))),
+        }
+    }
+    groups.sort_by_key(|group| group.0 == NO_FLAG);
+    let links: Vec<String> =
+        groups.iter().map(|group| format!("[{}](#{})", group.0, anchor(group.0))).collect();
+    let mut text = format!("By subject: {}.\n\n", links.join(", "));
+    for (heading, rows) in groups {
+        let head = "| parameter | default | for | meaning |\n| --- | --- | --- | --- |";
+        writeln!(text, "## {heading}\n\n{head}\n{rows}").unwrap();
+    }
+    text
+}
+
+/// Returns a table of these parameters, with a row for each reason why they have no effect.
+fn by_reason(holds: impl Fn(&Param) -> bool) -> String {
+    let mut groups: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+    for param in PARAMS.iter().filter(|param| holds(param)) {
+        let why = match param.effect {
+            Effect::None(why) | Effect::Refused(why) => why,
+            Effect::Acts => "fixed at start",
+        };
+        groups.entry(why).or_default().push(match param.alias {
+            "" => format!("`{}`", param.name),
+            alias => format!("`{}` (`{alias}`)", param.name),
+        });
+    }
+    let mut text = String::from("| reason | parameters |\n| --- | --- |\n");
+    for (why, names) in groups {
+        writeln!(text, "| {why} | {} |", names.join(", ")).unwrap();
+    }
     text
 }
 
 #[test]
 fn the_page_of_parameters_lists_all() {
-    check_generated(&root().join("docs/configuration.md"), &configuration());
+    let page = "docs/configuration.md";
+    check_generated(page, "parameters", &parameter_tables());
+    let kept = by_reason(|param| matches!(param.effect, Effect::None(_)) && can_change(param));
+    check_generated(page, "kept", &kept);
+    let refused =
+        by_reason(|param| matches!(param.effect, Effect::Refused(_)) && can_change(param));
+    check_generated(page, "refused", &refused);
+    check_generated(page, "shown", &by_reason(|param| !can_change(param)));
 }
 
 /// Returns the lines of a page with their numbers, and whether each is inside a fenced block.
@@ -267,9 +274,14 @@ fn links_lead_somewhere() {
 fn every_page_is_in_the_index() {
     let index = std::fs::read_to_string(root().join("docs/README.md")).unwrap();
     let readme = std::fs::read_to_string(root().join("README.md")).unwrap();
+    let overview = std::fs::read_to_string(root().join("docs/architecture.md")).unwrap();
     let mut complaints = Vec::new();
     for (page, _) in pages() {
-        if let Some(name) = page.strip_prefix("docs/").filter(|name| *name != "README.md") {
+        if let Some(name) = page.strip_prefix("docs/architecture/") {
+            if !overview.contains(&format!("](architecture/{name}")) {
+                complaints.push(format!("docs/architecture.md has no link to {name}"));
+            }
+        } else if let Some(name) = page.strip_prefix("docs/").filter(|name| *name != "README.md") {
             if !index.contains(&format!("]({name}")) {
                 complaints.push(format!("docs/README.md has no link to {name}"));
             }
