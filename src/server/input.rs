@@ -14,7 +14,7 @@
 //! [`Args::forward_into`]: crate::resp::Args::forward_into
 
 use super::backlog::Backlog;
-use crate::resp::Expected;
+use crate::resp::{Args, Expected};
 use crate::store::allocated;
 use bytes::Bytes;
 use std::cell::RefCell;
@@ -36,7 +36,10 @@ const PART_MIN: usize = 64;
 const OWN_MISSING_MIN: usize = 32 * 1024;
 /// Space after the large argument of such a request, for the options of SET: `KEEPTTL`, `NX`, an expiry time.
 const TAIL_BYTES: usize = 64;
-/// Maximum size of such a buffer beyond that of the argument.
+/// After a large request, only this much of the next one is read at first, to learn its size: another system call costs
+/// less than a copy.
+const HEAD_BYTES: usize = 1024;
+/// Maximum size of an own buffer beyond that of the argument.
 const OWN_EXTRA_MAX: usize = 4096;
 /// A buffer that has grown with a request of many arguments is lent if the request has at least this many bytes.
 const LENT_BYTES_MIN: usize = 1 << 20;
@@ -48,6 +51,18 @@ pub enum Usage {
     Keep,
     /// It forwards the whole request.
     Forward,
+}
+
+/// Returns a request that was read for forwarding, in a form that is fit for [`Usage::Keep`].
+#[inline]
+pub(crate) fn for_keeping(args: Args<'_>) -> Args<'_> {
+    let fits =
+        |argument: &[u8]| allocated(args.buffer_len() + TAIL_BYTES) == allocated(argument.len());
+    if args.buffer_len() < OWN_MISSING_MIN || args.from(1).any(fits) {
+        args
+    } else {
+        args.within(None)
+    }
 }
 
 /// Where a buffer comes from.
@@ -69,6 +84,8 @@ pub(super) struct Input {
     /// Where the unexecuted part of `buf` begins.
     start: usize,
     origin: Origin,
+    /// The last request was large enough for a buffer of its own.
+    expects_large: bool,
     /// The whole input while that request is executed: parts of it may be kept.
     lent: Option<Bytes>,
     /// Later input, read ahead while requests cannot be executed, if there is any. In a box, since that is rare.
@@ -113,6 +130,13 @@ impl Input {
         usage: Usage,
         shared: &RefCell<Vec<u8>>,
     ) -> &mut Vec<u8> {
+        if self.expects_large
+            && self.len() <= TAIL_BYTES
+            && expected.as_ref().is_none_or(|expected| expected.missing < HEAD_BYTES)
+        {
+            self.replace(Vec::with_capacity(HEAD_BYTES), Origin::Sized, shared);
+            return &mut self.buf;
+        }
         if self.buf.capacity() == 0 {
             (self.buf, self.origin) = (take(shared), Origin::Shared);
         }
@@ -247,6 +271,7 @@ impl Input {
     /// of the next request.
     #[inline]
     pub(super) fn lend(&mut self, length: usize, usage: Usage) {
+        self.expects_large = length > HEAD_BYTES + OWN_MISSING_MIN;
         if self.origin != Origin::Shared {
             self.lend_large(length, usage);
         }

@@ -31,6 +31,10 @@ const FORESEEN_BYTES_MIN: usize = 1 << 20;
 const ROOM_MAX: usize = 1 << 30;
 /// Replies of at least this many bytes stay in the buffer that they were read into.
 const KEPT_BYTES_MIN: usize = 1 << 20;
+/// So does a string of at least this many bytes, which gets a buffer of its size.
+const SIZED_BYTES_MIN: usize = 32 * 1024;
+/// After such a string, only this much is read at first, to learn the size of the next reply.
+const HEAD_BYTES: usize = 64;
 /// Maximum number of reads and bytes before yielding to other tasks of the worker. Large replies take many turns.
 const READS_PER_TURN: usize = 8;
 const BYTES_PER_TURN: usize = 256 * 1024;
@@ -136,7 +140,16 @@ impl Wire {
 /// Carries requests and replies until the connection ends. Returns the reason.
 pub(crate) async fn serve(wire: &Wire, stream: Stream) -> Ended {
     let (buf, framer) = (Vec::new(), Framer::default());
-    let mut carrier = Carrier { wire, stream, buf, framer, is_cut: false, counted: 0, burst: None };
+    let mut carrier = Carrier {
+        wire,
+        stream,
+        buf,
+        framer,
+        is_cut: false,
+        expects_large: false,
+        counted: 0,
+        burst: None,
+    };
     std::future::poll_fn(|cx| carrier.poll(cx)).await
 }
 
@@ -146,6 +159,24 @@ fn room(held: usize, expected: usize) -> usize {
     // The remaining elements may be longer than those so far.
     let foreseen = missing.saturating_add(missing / 16).min(ROOM_MAX);
     if held >= FORESEEN_BYTES_MIN { foreseen.max(READ_BYTES) } else { READ_BYTES }
+}
+
+/// Prepares a buffer for more of a reply with an expected length of `expected`.
+fn make_room(buf: &mut Vec<u8>, expected: usize, expects_large: bool) {
+    let capacity = match buf.first() {
+        None if expects_large => HEAD_BYTES,
+        Some(b'$') if (buf.len().max(SIZED_BYTES_MIN)..KEPT_BYTES_MIN).contains(&expected) => {
+            expected + HEAD_BYTES
+        }
+        _ if buf.capacity() - buf.len() < READ_BYTES => {
+            return buf.reserve(room(buf.len(), expected));
+        }
+        _ => return,
+    };
+    if buf.capacity() != capacity {
+        let begun = std::mem::replace(buf, Vec::with_capacity(capacity));
+        buf.extend_from_slice(&begun);
+    }
 }
 
 /// Why a connection has ended.
@@ -166,6 +197,8 @@ struct Carrier<'a> {
     /// The current reply is too large, so its elements are dropped as they arrive. Other requests wait meanwhile, as
     /// they do for a large reply that is not dropped.
     is_cut: bool,
+    /// The last reply was a string of at least [`SIZED_BYTES_MIN`].
+    expects_large: bool,
     /// Number of bytes of the current reply that are counted for its request.
     counted: usize,
     /// Expires when a large queue may be freed.
@@ -260,10 +293,10 @@ impl Carrier<'_> {
 
     fn read(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
         self.stream.poll_read(cx, |stream| {
-            let (buf, framer) = (&mut self.buf, &self.framer);
+            let (buf, framer, expects_large) = (&mut self.buf, &self.framer, self.expects_large);
             stream.try_read_into(|| {
-                if buf.capacity() - buf.len() < READ_BYTES {
-                    buf.reserve(room(buf.len(), framer.expected()));
+                if expects_large || !buf.is_empty() || buf.capacity() < READ_BYTES {
+                    make_room(buf, framer.expected(), expects_large);
                 }
                 buf
             })
@@ -331,16 +364,19 @@ impl Carrier<'_> {
                 // Another node may have sent most of what the client asked for.
                 is_cut = self.wire.is_too_large(target.note_arrived(length, length - counted));
             }
+            self.expects_large = length >= SIZED_BYTES_MIN && reply[0] == b'$';
+            let is_kept = length >= KEPT_BYTES_MIN
+                || self.expects_large && self.buf.capacity() == length + HEAD_BYTES;
             match target {
                 target if is_cut => finish(target, Err(too_large()), now, &self.wire.stats),
                 // The only copy: from the link's buffer to the client's.
-                Target::Client { replies, place, command, started } if length < KEPT_BYTES_MIN => {
+                Target::Client { replies, place, command, started } if !is_kept => {
                     let stats = &self.wire.stats;
                     hand_over(&replies, place, reply, command, started, now, stats);
                 }
                 // Usually +QUEUED.
                 Target::Queued { .. } | Target::Discard if reply[0] != b'-' => {}
-                target if length >= KEPT_BYTES_MIN => {
+                target if is_kept => {
                     let reply = self.take_reply(consumed - length..consumed);
                     consumed = 0;
                     finish(target, Ok(reply), now, &self.wire.stats);
@@ -381,7 +417,7 @@ impl Carrier<'_> {
         let mut buf = std::mem::replace(&mut self.buf, later);
         buf.truncate(place.end);
         // Otherwise, unused capacity would live as long as the reply without being accounted for.
-        buf.shrink_to_fit();
+        buf.shrink_to(place.end + HEAD_BYTES);
         Bytes::from(buf).slice(place.start..)
     }
 
