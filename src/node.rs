@@ -2,6 +2,7 @@
 //! and sends the replies only if its lease has not expired meanwhile.
 
 mod blocking;
+pub(crate) mod direct;
 mod following;
 pub(crate) mod inheritance;
 mod intake;

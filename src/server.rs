@@ -32,6 +32,7 @@ pub use crate::deprecated::server::*;
 pub use dispatch::{BATCH_MAX, Call, Outcome, Service};
 pub use handle::LoopbackConnector;
 pub use input::Usage;
+pub(crate) use input::for_keeping;
 pub use listener::Listeners;
 pub(crate) use listener::bind_tcp;
 pub(crate) use pending::{Pending, PendingLimits, Registration};

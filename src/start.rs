@@ -23,6 +23,7 @@ use crate::membership::ClusterKey;
 use crate::metrics::Metrics;
 use crate::net::reachable;
 use crate::node::Node;
+use crate::node::direct::Direct;
 use crate::server::{self, Listeners, Role, Running, Server};
 use crate::state::AtStop;
 use crate::stats::process;
@@ -235,10 +236,12 @@ fn start_node(
     };
     let name = if is_standby { "standby" } else { "node" };
     say(&format!("{name} {addr}  {memory}, policy {policy_name}, workers {workers}"));
+    // The coordinator of `up` has as many workers.
+    let guests = if up.is_some() { workers } else { 0 };
     let part = if number.is_some() && up.is_none() {
         None
     } else {
-        Part::of(&config, Role::Node, addr, workers, false, up)?
+        Part::of(&config, Role::Node, addr, workers + guests, false, up)?
     };
     let new = if part.is_some() { Store::by_slot } else { Store::new };
     let store = Arc::new(new(limit, policy));
@@ -252,8 +255,13 @@ fn start_node(
         );
     }
     config.apply_to(&store);
-    let server =
-        Server::new(Role::Node, config, Some(store.clone()), workers, crate::command::entries());
+    let server = Server::with_guests(
+        Role::Node,
+        config,
+        Some(store.clone()),
+        (workers, guests),
+        crate::command::entries(),
+    );
     load_users(&server)?;
     if let Some(part) = &part {
         server.config.set_number(Id::ClusterEnabled, 1);
@@ -356,11 +364,18 @@ fn start_coordinator(
     let metrics = metrics.map(|metrics| metrics.with_logins(settings.clone()));
     let (controls, shared) = (Arc::<Controls>::default(), server.clone());
     let nodes = table.is_fixed_list().then(|| table.nodes().join(" "));
-    let mut running =
-        server::start(server, listeners, move |worker| match shared.cluster_handle() {
-            Some(cluster) => Coordinator::of_cluster(cluster, &controls, &shared, worker),
-            None => Coordinator::new(table.clone(), &settings, &controls, &shared, worker),
-        })?;
+    let make = move |worker| match shared.cluster_handle() {
+        Some(cluster) => Coordinator::of_cluster(cluster, &controls, &shared, worker),
+        None => Coordinator::new(table.clone(), &settings, &controls, &shared, worker),
+    };
+    let mut running = match in_cluster.flatten().zip(server.cluster_handle()) {
+        Some((up, cluster)) => {
+            let (tables, own) = (cluster.routes.subscribe(), up.servers.clone());
+            let make = move |worker| Direct::new(make(worker), tables.clone(), own.clone(), worker);
+            server::start(server, listeners, make)
+        }
+        None => server::start(server, listeners, make),
+    }?;
     serve_metrics(metrics, &mut running)?;
     let control = part.map(|part| part.begin(&mut running)).transpose()?;
     tracing::info!(%addr, nodes = nodes.as_deref(), workers, "coordinator started");
@@ -453,11 +468,19 @@ fn start_up(matches: &ArgMatches) -> Result<(Running, Vec<Running>)> {
         let file = text(matches, "cluster-key-file");
         let key = if file.is_empty() { ClusterKey::generate() } else { ClusterKey::read(&file) }?;
         let nodes = usize::from(count);
-        let mut up = UpMember { key, is_new: file.is_empty(), join: None, number: 0, nodes };
+        let mut up = UpMember {
+            key,
+            is_new: file.is_empty(),
+            join: None,
+            number: 0,
+            nodes,
+            servers: Arc::default(),
+        };
         let (coordinator, control) =
             start_coordinator(&main, Backends::Cluster(Some(&up)), matches, 1)?;
         up.join = control;
         let (nodes, _) = start_nodes(Some(&up))?;
+        up.servers.set(nodes.iter().map(|node| node.server.clone()).collect()).ok();
         warm::save_at_shutdown(&coordinator.server, &nodes);
         (coordinator, nodes)
     };

@@ -188,7 +188,18 @@ impl Server {
         workers: usize,
         commands: &'static [Entry],
     ) -> Arc<Self> {
-        let stats = Stats::new(workers, commands);
+        Self::with_guests(role, config, store, (workers, 0), commands)
+    }
+
+    /// The same with counters for `guests`: workers of another server that execute requests here (`node/direct.rs`).
+    pub(crate) fn with_guests(
+        role: Role,
+        config: Config,
+        store: Option<Arc<Store>>,
+        (workers, guests): (usize, usize),
+        commands: &'static [Entry],
+    ) -> Arc<Self> {
+        let stats = Stats::new(workers + guests, commands);
         stats.set_tracking(config.is_on(Id::LatencyTracking));
         let events = store.as_ref().map(|store| store.events.clone());
         let relayed = Arc::new(Channels::new(true));

@@ -78,7 +78,8 @@ pub use value::{Form, Str, Value};
 pub use waits::{Busy, Waits, name_worker};
 pub use watched::Watch;
 
-use hash::{KeyHasher, slot_in};
+use hash::KeyHasher;
+pub(crate) use hash::slot_in;
 use partition::{ALL, indexes, shard_index};
 use pool::Pool;
 use reaper::{Garbage, Reaper};
@@ -212,6 +213,11 @@ impl Store {
     /// Returns the hash of a key. It is the same in all databases, so COPY to another database needs only one shard.
     pub fn hash(&self, key: &[u8]) -> u64 {
         self.hasher.hash(key)
+    }
+
+    /// The same for a key whose slot is known.
+    pub(crate) fn hash_in(&self, slot: u16, key: &[u8]) -> u64 {
+        self.hasher.hash_in(|| slot, key)
     }
 
     /// Returns the hash slot of a key, given its hash.

@@ -10,6 +10,7 @@ mod coordinators;
 mod cuts;
 mod data_directory;
 mod diagnostics;
+mod direct;
 mod disks;
 mod failing;
 mod faults;

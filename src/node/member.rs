@@ -36,7 +36,7 @@ impl LeaseGuard<'_> {
     /// Ends the part of the batch that has been executed so far. Called before a command without keys that may take
     /// long. Otherwise, the publication of a new fence would wait for this command, and so would the renewal of the
     /// lease.
-    fn leave(&mut self) {
+    pub(super) fn leave(&mut self) {
         self.lost = !self.may_reply();
         (self.entered, self.used) = (None, false);
     }

@@ -6,6 +6,7 @@ use crate::config::{Config, Id, Misuse, SNAPSHOT_DIR, check_address, split_addre
 use crate::logging::say;
 use crate::membership::{ClusterKey, DataDir, Kind, Member, Settings};
 use crate::net::reachable;
+use crate::node::direct::OwnNodes;
 use crate::server::{Role, Running, Server};
 use anyhow::{Context, Result, bail};
 use std::fs::DirBuilder;
@@ -33,6 +34,7 @@ pub(super) struct UpMember {
     pub(super) number: u16,
     /// The number of nodes. Those with higher numbers are standbys.
     pub(super) nodes: usize,
+    pub(super) servers: Arc<OwnNodes>,
 }
 
 impl UpMember {

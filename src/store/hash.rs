@@ -48,8 +48,14 @@ impl KeyHasher {
     /// Returns the hash of a key.
     #[inline]
     pub(super) fn hash(&self, key: &[u8]) -> u64 {
+        self.hash_in(|| slot_of(key), key)
+    }
+
+    /// The same if the slot may be known.
+    #[inline(always)]
+    pub(super) fn hash_in(&self, slot: impl FnOnce() -> u16, key: &[u8]) -> u64 {
         let hash = self.sip.hash(key);
-        if self.by_slot { hash & !SLOT | u64::from(slot_of(key)) << SLOT_AT } else { hash }
+        if self.by_slot { hash & !SLOT | u64::from(slot()) << SLOT_AT } else { hash }
     }
 
     /// Returns the lower half of the hash, without the cost of determining the slot.
@@ -88,7 +94,7 @@ impl KnownKey {
 
 /// Returns the slot that a hash contains.
 #[inline]
-pub(super) fn slot_in(hash: u64) -> u16 {
+pub(crate) fn slot_in(hash: u64) -> u16 {
     ((hash & SLOT) >> SLOT_AT) as u16
 }
 

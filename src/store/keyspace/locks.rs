@@ -242,8 +242,13 @@ impl<'a> Keyspace<'a> {
     /// Locks the shard of a key, unless somebody else has. Returns whether the key is locked now. Any request may do
     /// this, in any order: it does not wait, so it cannot cause a deadlock.
     pub fn try_include(&mut self, key: &[u8]) -> bool {
+        self.store.is_some_and(|store| self.try_include_hash(store.hash(key)))
+    }
+
+    /// The same for the key with this hash.
+    #[inline]
+    pub(crate) fn try_include_hash(&mut self, hash: u64) -> bool {
         let Some(store) = self.store else { return false };
-        let hash = store.hash(key);
         let index = shard_index(hash);
         if !self.holds(hash)
             && let Some(shard) = store.shards[index].try_lock()
