@@ -17,11 +17,14 @@ fn root() -> PathBuf {
 /// Returns the pages for users, with their paths from the root.
 fn pages() -> Vec<(String, String)> {
     let mut names = vec!["README.md".to_owned(), "benchmarks/README.md".to_owned()];
-    for directory in ["docs", "docs/architecture"] {
-        for entry in std::fs::read_dir(root().join(directory)).expect(directory) {
-            let name = entry.unwrap().file_name().into_string().unwrap();
-            if name.ends_with(".md") {
-                names.push(format!("{directory}/{name}"));
+    let mut pending = vec!["docs".to_owned()];
+    while let Some(directory) = pending.pop() {
+        for entry in std::fs::read_dir(root().join(&directory)).expect("docs/ is there") {
+            let name = format!("{directory}/{}", entry.unwrap().file_name().to_string_lossy());
+            if root().join(&name).is_dir() {
+                pending.push(name);
+            } else if name.ends_with(".md") {
+                names.push(name);
             }
         }
     }
@@ -274,12 +277,12 @@ fn links_lead_somewhere() {
 fn every_page_is_in_the_index() {
     let index = std::fs::read_to_string(root().join("docs/README.md")).unwrap();
     let readme = std::fs::read_to_string(root().join("README.md")).unwrap();
-    let overview = std::fs::read_to_string(root().join("docs/architecture.md")).unwrap();
     let mut complaints = Vec::new();
     for (page, _) in pages() {
-        if let Some(name) = page.strip_prefix("docs/architecture/") {
-            if !overview.contains(&format!("](architecture/{name}")) {
-                complaints.push(format!("docs/architecture.md has no link to {name}"));
+        if let Some((topic, name)) = page.strip_prefix("docs/").and_then(|it| it.split_once('/')) {
+            let overview = std::fs::read_to_string(root().join(format!("docs/{topic}.md")));
+            if !overview.unwrap_or_default().contains(&format!("]({topic}/{name}")) {
+                complaints.push(format!("docs/{topic}.md has no link to {name}"));
             }
         } else if let Some(name) = page.strip_prefix("docs/").filter(|name| *name != "README.md") {
             if !index.contains(&format!("]({name}")) {
