@@ -261,6 +261,7 @@ impl Source {
             transactions,
             standbys,
             streams,
+            fills: self.server.store.as_ref().map(|store| store.fills.stats()),
             has_keys,
             saves,
             table: self.table_state(),

@@ -36,6 +36,7 @@ pub const SECTIONS: &[(&str, &str)] = &[
     ("nodes", "the nodes of a coordinator"),
     ("transactions", "transactions across nodes, and the prefixes that are worth a rule"),
     ("standbys", "the standby of each node, and the slots that have none in sync"),
+    ("leases", "the leases of LEASEGET, and how they ended"),
 ];
 
 /// Number of prefixes reported: those with most memory, and as many of the most used.

@@ -175,6 +175,8 @@ pub mod flag {
     pub(crate) const INFLOW: u64 = 1 << 46;
     /// May write a key in the database that one of its arguments names.
     pub(crate) const NAMES_DB: u64 = 1 << 49;
+    /// Takes or ends the fill lease of its key. Other writes void that lease.
+    pub(crate) const FILLS: u64 = 1 << 50;
     /// May trim the stream that it adds to.
     pub(crate) const TRIMS: u64 = 1 << 32;
     /// Redis allows it while it loads its data. Only COMMAND uses this flag and the next two.

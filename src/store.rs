@@ -19,6 +19,7 @@ mod error;
 mod events;
 mod evict;
 mod feed;
+mod fills;
 mod ghost;
 mod hash;
 mod hidden;
@@ -63,6 +64,7 @@ pub use error::Error;
 pub(crate) use events::Interest;
 pub use events::{Classes, Events, Listener};
 pub(crate) use feed::Feed;
+pub(crate) use fills::{FillLease, FillStats, Fills};
 pub(crate) use horizon::Hold;
 pub(crate) use journal::{Change, Recorder};
 pub use key_sample::KeySample;
@@ -118,6 +120,7 @@ pub struct Store {
     reaper: Reaper,
     /// The number of the journal's readers.
     feeds: AtomicUsize,
+    pub(crate) fills: Fills,
     /// The workers that wait for a shard.
     pub waits: Waits,
     /// The memory limit, the memory in use, and the eviction policy.
@@ -171,6 +174,7 @@ impl Store {
             reclaim,
             reaper,
             feeds: AtomicUsize::new(0),
+            fills: Fills::default(),
             waits,
             budget,
             usage,

@@ -46,8 +46,9 @@ pub(crate) fn categories(entry: &Entry) -> Vec<&'static str> {
     let is_admin = row.has(flag::ADMIN) || row.has(flag::ACL_ADMIN);
     let named = [
         (is_generic || (is_of(Group::Server) && is_of_all_keys), "keyspace"),
-        (row.has(flag::READONLY) && !is_of(Group::Scripting), "read"),
-        (row.has(flag::WRITE), "write"),
+        (row.has(flag::READONLY) && !is_of(Group::Scripting) && !row.has(flag::FILLS), "read"),
+        // Whoever takes a lease holds up others until the key is written.
+        (row.has(flag::WRITE) || row.has(flag::FILLS), "write"),
         (is_of(Group::Set) || sorts, "set"),
         (is_of(Group::SortedSet) || sorts, "sortedset"),
         (is_of(Group::List) || sorts, "list"),

@@ -1,5 +1,6 @@
 //! `larder stats`: readable statistics of a node, a coordinator or any redis-server.
 
+mod fills;
 mod gauge;
 mod info;
 mod interval;
@@ -87,16 +88,18 @@ fn once(mut connection: Connection, view: &Selection) -> Result<()> {
     let lines = view::whole(&answer.report, view.by, terminal.width);
     out.write_all(paint::text(lines, terminal).as_bytes())?;
     if view.by.is_none() {
-        out.write_all(of_cluster(&answer, terminal).as_bytes())?;
+        out.write_all(extras(&answer, terminal).as_bytes())?;
     }
     Ok(())
 }
 
-/// Returns the end of the overview, which only members of a cluster have.
-fn of_cluster(answer: &source::Answer, terminal: Terminal) -> String {
+/// Returns the end of the overview: the sections that not every server has.
+fn extras(answer: &source::Answer, terminal: Terminal) -> String {
     let all = Standbys::deserialize(&answer.json["standbys"]);
     let standbys = all.map(|all| paint::text(standbys::lines(&all, terminal.width), terminal));
-    standbys.unwrap_or_default() + &transactions::text(answer, terminal)
+    fills::text(answer, terminal)
+        + &standbys.unwrap_or_default()
+        + &transactions::text(answer, terminal)
 }
 
 /// Returns the overview, for the prompt.
@@ -106,7 +109,7 @@ pub(super) fn show(connection: &mut Connection, out: &mut dyn Write) -> Result<(
     out.write_all(
         paint::text(view::whole(&answer.report, None, terminal.width), terminal).as_bytes(),
     )?;
-    out.write_all(of_cluster(&answer, terminal).as_bytes())?;
+    out.write_all(extras(&answer, terminal).as_bytes())?;
     out.flush()?;
     Ok(())
 }

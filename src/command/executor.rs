@@ -3,7 +3,7 @@
 //!
 //! The store itself reports changed keys, to WATCH, CLIENT TRACKING, keyspace notifications and the journal. The
 //! executor adds what depends on the command: the keys that a tracking client has read, those that blocked clients wait
-//! for, and the command itself for the journal.
+//! for, the fill leases that it voids, and the command itself for the journal.
 
 use super::index::Found;
 use super::row::Context;
@@ -11,6 +11,7 @@ use crate::resp::{Args, Error, Reply};
 use crate::spec::{Lock, Spec, flag};
 use crate::state::Session;
 use crate::stats::WorkerStats;
+use crate::store::{DATABASES, Fills};
 use smallvec::SmallVec;
 use std::collections::HashSet;
 
@@ -74,6 +75,13 @@ impl Context<'_, '_> {
         (self.keyspace.db, self.keyspace.is_quiet) = (actor.db, actor.is_quiet);
         self.keyspace.set_writer(actor.writer);
         let result = (found.row.run.handler)(self, args, reply);
+        if found.row.has(flag::WRITE)
+            && let Some(store) = &self.server.store
+            && !store.fills.is_empty()
+            && result.is_ok()
+        {
+            self.void_fills(&store.fills, found.row, args);
+        }
         if self.keyspace.is_journaled() {
             self.journal(found, args, result.is_ok());
         }
@@ -81,6 +89,24 @@ impl Context<'_, '_> {
             self.track_keys(reader, found.row, args);
         }
         result
+    }
+
+    /// Voids the fill leases on the keys of a write, even if it has changed nothing: DEL or SET XX of a missing key also
+    /// means that the value has changed at its source.
+    #[inline(never)]
+    fn void_fills(&self, fills: &Fills, spec: &Spec, args: Args<'_>) {
+        if spec.has(flag::FILLS) {
+            return;
+        }
+        let (db, now) = (self.keyspace.db, self.now());
+        let dbs = if spec.has(flag::NAMES_DB) { 0..DATABASES as u8 } else { db..db + 1 };
+        let ranges = spec.keys.ranges.iter().zip(spec.touches);
+        let written = ranges.filter(|(_, touch)| !touch.flags.contains(&"RO"));
+        for at in written.flat_map(|(range, _)| spec.keys.positions_in(*range, args)) {
+            for db in dbs.clone() {
+                fills.of(db, args.at(at), now).end(|stats| stats.voided += 1);
+            }
+        }
     }
 
     /// Reports the changes of a command to the journal. A write to one key explains itself. If it depends on more than

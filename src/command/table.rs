@@ -10,7 +10,7 @@ use super::row::{Burst, Check, Combine, Command, Follow, Growth, Handler, Run, R
 use super::scripting::{functions, libraries, scripts, trial};
 use super::sentinel;
 use super::types::streams::{self, deleting, groups, info, read};
-use super::types::strings::{compare, lcs, numbers, set};
+use super::types::strings::{compare, fills, lcs, numbers, set};
 use super::types::{bitfield, bits};
 use super::types::{blocking, sort};
 use super::types::{geo, geo_search, hyperloglog, lists};
@@ -336,6 +336,9 @@ pub static COMMANDS: &[Command] = &[
     on(&[MODIFY], keyed(("incrby", 3, UPDATE, "1.0.0", "key increment", "Increments an integer by a number."), Group::String, Keys::ONE, numbers::incrby)),
     on(&[MODIFY], keyed(("incrbyfloat", 3, UPDATE, "2.6.0", "key increment", "Increments a floating-point number."), Group::String, Keys::ONE, numbers::incrbyfloat)),
     on(&[GET], keyed(("lcs", -3, READONLY | VALUE | SLOW, "7.0.0", "key1 key2 [LEN] [IDX] [MINMATCHLEN min-match-len] [WITHMATCHLEN]", "Finds the longest common subsequence of two strings."), Group::String, Keys::PAIR, lcs::lcs)),
+    on(&[ALTER], keyed(("leasedrop", 3, WRITE | FAST | FILLS | NO_SCRIPT, "7.4.0", "key token", "Gives up a lease of LEASEGET, so that another client gets it."), Group::String, Keys::ONE, fills::leasedrop)),
+    waiting(on(&[MODIFY], keyed(("leaseget", -3, READONLY | BLOCKING | VALUE | FILLS | NO_SCRIPT | ANY_OUTPUT, "7.4.0", "key lease-milliseconds [BLOCK milliseconds] [REFRESH milliseconds]", "Returns the value of a key, and a token to the one client that has to compute it."), Group::String, Keys::ONE, fills::leaseget)), fills::wait),
+    on(&[PUT], keyed(("leaseset", -4, WRITE | DENYOOM | BRIEF | FILLS | NO_SCRIPT, "7.4.0", "key token value [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds]", "Sets a key if the lease of LEASEGET still holds."), Group::String, Keys::ONE, fills::leaseset)),
     on(&[GET], split(("mget", -2, READ | BY_KEY, "1.0.0", "key [key ...]", "Returns the values of several keys."), Group::String, Keys::ALL, Merge::ByKey, strings::mget)),
     on(&[PUT], split(("mset", -3, WRITE | DENYOOM | BY_KEY | ALL_OK, "1.0.1", "key value [key value ...]", "Sets several keys; not atomic across nodes."), Group::String, Keys::PAIRS, Merge::AllOk, set::mset)),
     on(&[PUT], checked(split(("msetex", -4, WRITE | DENYOOM | BY_KEY | ALL_OK, "8.4.0", "numkeys key value [key value ...] [NX | XX] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL]", "Sets several keys with one TTL."), Group::String, Keys::COUNTED_PAIRS, Merge::AllOk, set::msetex), set::check_msetex)),

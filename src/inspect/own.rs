@@ -77,6 +77,7 @@ impl FullReport {
             report: Report::of(server, form),
             transactions: Transactions::of(server),
             standbys: server.cluster_handle().and_then(|cluster| cluster.standbys()),
+            leases: server.store.as_ref().map(|store| store.fills.stats()).unwrap_or_default(),
         }
     }
 }

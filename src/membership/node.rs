@@ -30,6 +30,7 @@ use crate::config::{Id, STANDBY, ZONE};
 use crate::net::reachable;
 use crate::node::inheritance;
 use crate::server::Server;
+use crate::slot::slot_of;
 use crate::store::Store;
 use pairing::Pairing;
 use recovery::Recovery;
@@ -517,6 +518,7 @@ impl Driver {
                         if loses {
                             // Their next owner changes the keys.
                             store.touch_watches();
+                            store.fills.void_if(|_, key| !fence.slots().has(slot_of(key)));
                         }
                     }));
                     break;

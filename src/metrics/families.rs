@@ -10,6 +10,7 @@ use crate::cluster::Warning;
 use crate::report::{Ages, PrefixReport, Report, Standbys, Transactions, TypeReport};
 use crate::state::SaveStatus;
 use crate::stats::process;
+use crate::store::FillStats;
 use crate::store::usage::OTHER;
 use hyper::header::{ACCEPT, HeaderMap};
 use prometheus_client::collector::Collector;
@@ -76,6 +77,8 @@ pub(super) struct Figures {
     pub(super) standbys: Option<Standbys>,
     /// Of a node that was ever in a pair: the streams that have begun, and those that have stalled.
     pub(super) streams: Option<(u64, u64)>,
+    /// Set by nodes.
+    pub(super) fills: Option<FillStats>,
 }
 
 /// Writes a report as metrics.
@@ -107,6 +110,7 @@ impl Collector for Figures {
         self.saves.iter().try_for_each(|saves| out.saves(saves))?;
         self.transactions.iter().try_for_each(|all| out.transactions(&report.server.role, all))?;
         self.standbys.iter().try_for_each(|all| out.standbys(all))?;
+        self.fills.iter().try_for_each(|all| out.fills(all))?;
         if let Some((begun, stalled)) = self.streams {
             let help = "Streams between an owner and its standby that this node has begun";
             out.one(("larder_standby_streams", None, help), counter(begun))?;
@@ -205,6 +209,35 @@ impl Families<'_> {
         )?;
         let help = "Attempts that met the locks of another transaction, and were repeated";
         self.one(("larder_transaction_conflicts", None, help), counter(all.conflicts))
+    }
+
+    fn fills(&mut self, all: &FillStats) -> Result {
+        self.one(
+            ("larder_fill_leases_held", None, "Leases of LEASEGET that hold"),
+            gauge(all.held),
+        )?;
+        let reasons = [("miss", all.granted - all.refreshes), ("refresh", all.refreshes)];
+        self.each(
+            ("larder_fill_leases_granted", None, "Leases that LEASEGET has granted"),
+            reasons.into_iter().map(|(reason, count)| (vec![("reason", reason)], counter(count))),
+        )?;
+        let ends = [
+            ("filled", all.filled),
+            ("dropped", all.dropped),
+            ("voided", all.voided),
+            ("expired", all.expired),
+            ("displaced", all.displaced),
+        ];
+        self.each(
+            ("larder_fill_leases_ended", None, "Those that have ended"),
+            ends.into_iter().map(|(outcome, count)| (vec![("outcome", outcome)], counter(count))),
+        )?;
+        let help = "Misses that got no lease, because another client had it";
+        self.one(("larder_fill_leases_contended", None, help), counter(all.contended))?;
+        self.one(
+            ("larder_fills_refused", None, "LEASESET without a valid lease"),
+            counter(all.refused),
+        )
     }
 
     fn standbys(&mut self, all: &Standbys) -> Result {
@@ -482,6 +515,7 @@ mod tests {
         encode(
             Figures {
                 transactions: None,
+                fills: None,
                 standbys: Some(Standbys { pairs: vec![Pair::default()], ..Standbys::default() }),
                 streams: Some((1, 0)),
                 report: report(role),
@@ -561,6 +595,7 @@ mod tests {
     fn a_node_whose_keys_are_locked_exports_the_rest() {
         let figures = Figures {
             transactions: None,
+            fills: None,
             saves: None,
             standbys: None,
             streams: None,

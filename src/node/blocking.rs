@@ -89,7 +89,7 @@ fn retry(cx: &mut Context<'_, '_>, blocked: &Request, args: Args<'_>) -> Option<
         Err(error) if is_by_group(found) => error_reply(&error, proto),
         Err(error) => {
             let key = found.row.keys.first(args)?;
-            let has_come = cx.keyspace.elements(key, found.row.group.kind()) > 0;
+            let has_come = Awaited::Elements(found.row.group.kind()).clients(cx.keyspace, key) > 0;
             has_come.then(|| error_reply(&error, proto))?
         }
         Ok(reply) => reply?,
@@ -313,7 +313,7 @@ pub(super) fn serve(cx: &mut Context<'_, '_>) {
             let keyspace = &mut *cx.keyspace;
             keyspace.db = position.db();
             let elements = match position.need() {
-                Need::Elements(kind) => keyspace.elements(&key, *kind),
+                Need::Elements(kind) => Awaited::Elements(*kind).clients(keyspace, &key),
                 Need::Notice(_) => 0,
                 Need::Group(name) => Awaited::Group(name.clone()).clients(keyspace, &key),
             };
@@ -537,7 +537,7 @@ impl Waiting {
         if found.row.has(flag::WRITE) {
             cx.ready.extend(request.numbers().map(|number| request.key(number).to_vec()));
         } else if !is_abandoned(&self.blocked) {
-            // XREAD takes nothing from the others, who may be thousands.
+            // A read need not serve the others, who may be thousands.
             let need = self.positions[0].need();
             let news = |number| reduce(&self.server, &self.blocked, number, need, cx.keyspace);
             let reduced = request.numbers().find_map(news);

@@ -2,6 +2,7 @@
 
 use super::Report;
 use super::standbys::Standbys;
+use crate::store::FillStats;
 use serde::{Deserialize, Serialize};
 
 /// A report with the sections for which the public type has no field.
@@ -13,6 +14,8 @@ pub(crate) struct FullReport {
     pub(crate) transactions: Option<Transactions>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) standbys: Option<Standbys>,
+    #[serde(default)]
+    pub(crate) leases: FillStats,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]

@@ -89,7 +89,7 @@ fn is_idle_stranger(client: &Client, now: u64) -> bool {
 }
 
 /// Frees expired keys when they are due, evicts after the limit was lowered, does deferred work of the store, and
-/// offers elements to other clients of coordinators if nobody has popped them.
+/// offers blocked clients the fill leases that have ended, and the elements that nobody has popped.
 pub(super) async fn maintain_store(server: Arc<Server>) {
     let Some(store) = server.store.clone() else { return };
     let (mut used, mut is_sampled) = (0, Instant::now());
@@ -108,6 +108,7 @@ pub(super) async fn maintain_store(server: Arc<Server>) {
         let more = server.timed(Event::ExpireCycle, || store.tick(now, active));
         server.tracking.send_invalidations();
         server.waiters.delegated.sweep(&server.replication, now);
+        store.fills.visit_vacant(|db, key| server.waiters.offer_fill(&store, now, db, key));
         if !server.waiters.is_empty() {
             server.waiters.offer_again(&store, now, Instant::now());
         }

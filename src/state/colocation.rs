@@ -69,10 +69,11 @@ fn servers() -> Vec<Arc<Server>> {
     all
 }
 
-/// Returns whether a client is subscribed to an affected name, or blocked on one.
+/// Returns whether a client is subscribed to an affected name, is blocked on one, or has its fill lease.
 fn is_awaited(server: &Server, rules: &Rules) -> bool {
     [&server.channels, &server.relayed].iter().any(|all| all.has_channel(|name| rules.affect(name)))
         || server.waiters.keys().iter().any(|key| rules.affect(key))
+        || server.store.as_ref().is_some_and(|store| store.fills.has_name(|key| rules.affect(key)))
 }
 
 /// The search for affected names that were in use before a proposal.

@@ -14,6 +14,7 @@ impl Store {
         let (mut more, mut large, policy) = (false, 0, self.budget.policy());
         let is_paused = self.budget.is_paused(now);
         self.budget.horizon.prune(now);
+        more |= self.fills.expire(now);
         let rearm = self.usage.take_rearm();
         for index in 0..SHARDS {
             let mut shard = self.lock(index);

@@ -39,9 +39,9 @@ pub(crate) fn stats(
     Ok(())
 }
 
-/// `LARDER AWAIT number db <list key | zset key | entry key id | group key name>`: requests the message `+READY number` as
-/// soon as the key has something for a client that is blocked at a coordinator ([`Awaited`]). Numbers increase; with an
-/// earlier one, the client keeps its turn.
+/// `LARDER AWAIT number db <list key | zset key | string key | entry key id | group key name>`: requests the message
+/// `+READY number` as soon as the key has something for a client that is blocked at a coordinator ([`Awaited`]). Numbers
+/// increase; with an earlier one, the client keeps its turn.
 pub(crate) fn await_key(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
@@ -54,6 +54,7 @@ pub(crate) fn await_key(
     let awaited = match (args.at(4), args.len()) {
         (b"list", 6) => Awaited::Elements(Kind::List),
         (b"zset", 6) => Awaited::Elements(Kind::Zset),
+        (b"string", 6) => Awaited::Elements(Kind::String),
         (b"entry", 7) => Awaited::Entry(stream_id(args.at(6))?),
         (b"group", 7) => Awaited::Group(args.at(6).into()),
         _ => return Err(Error::SYNTAX),

@@ -1,6 +1,7 @@
 //! Reading and changing strings.
 
 pub(crate) mod compare;
+pub(crate) mod fills;
 pub(crate) mod lcs;
 pub(crate) mod numbers;
 pub(crate) mod set;

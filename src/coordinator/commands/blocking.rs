@@ -12,10 +12,11 @@
 
 mod across;
 mod delegated;
+mod fills;
 mod streams;
 
 use crate::cluster::slot_of;
-use crate::command::{Found, Group, Waits, group_name};
+use crate::command::{Found, Group, Waits, flag, group_name};
 use crate::coordinator::Coordinator;
 use crate::coordinator::backend::reply::{elements, encode_error, is_busy, text};
 use crate::coordinator::link::class::Class;
@@ -152,9 +153,23 @@ impl Waiting {
         let has_waited = self.client.is_waiting();
         self.client.wait_with(None);
         self.caller.answer(&reply, self.tried);
-        if has_waited && self.is_of_streams() {
-            self.invalidate_streams();
+        if has_waited && (self.is_of_streams() || self.awaits_fill()) {
+            self.invalidate_keys();
         }
+    }
+
+    /// Invalidates the keys of a client that tracks them, after a reply for which it has waited. While a client is
+    /// blocked, invalidations are sent at once, so one may have overtaken this reply.
+    fn invalidate_keys(&self) {
+        if let Some(tracker) = self.router.tracker().filter(|tracker| !tracker.broadcasts) {
+            let request = &self.blocked.request;
+            let keys: Vec<&[u8]> = request.numbers().map(|key| request.key(key)).collect();
+            tracker.invalidate(&keys);
+        }
+    }
+
+    fn awaits_fill(&self) -> bool {
+        self.found.row.has(flag::FILLS)
     }
 
     fn is_of_streams(&self) -> bool {
@@ -250,6 +265,7 @@ impl Waiting {
         let reply = match self.only_node(self.blocked.request.args()) {
             _ if self.is_of_streams() => self.read(watched).await,
             _ if self.is_over() => None,
+            _ if self.awaits_fill() => self.get_or_lease(watched).await,
             Some(node) if watched.is_empty() => {
                 let request = self.blocked.request.marked();
                 Some(self.ask(node, None, request.args()).await.0)

@@ -235,7 +235,7 @@ fn report(
     out: &mut BytesMut,
 ) -> Option<()> {
     let read = |reply: &[u8]| serde_json::from_slice::<FullReport>(text(reply)?).ok();
-    let FullReport { report: own, mut transactions, standbys } = read(own)?;
+    let FullReport { report: own, mut transactions, standbys, mut leases } = read(own)?;
     let answer = |addr: &String| {
         let index = addrs.iter().position(|asked| asked == addr)?;
         replies.get(index)?.as_ref().ok()
@@ -251,12 +251,14 @@ fn report(
         {
             sum.add_node(addr, its);
         }
+        full.iter().for_each(|full| leases.add(&full.leases));
         let report = full.map(|full| full.report);
         NodeAnswer { addr: addr.clone(), up, down_s: *down_s, problem: problem.clone(), report }
     };
     let nodes = all.iter().map(node).collect();
     let mut output = Output::default();
-    let full = FullReport { report: Report::of_cluster(own, nodes), transactions, standbys };
+    let full =
+        FullReport { report: Report::of_cluster(own, nodes), transactions, standbys, leases };
     form.write_sections(&full, &mut Reply::new(&mut output, proto));
     out.extend_from_slice(&output.take());
     Some(())

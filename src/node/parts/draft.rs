@@ -92,6 +92,13 @@ impl<'a> Drafter<'a, '_> {
         } else if row.name == "spop" {
             let key = args.at(1).to_vec();
             self.fix_choice(step, &key, output.as_bytes());
+        } else if row.name == "leaseset" && output.as_bytes().starts_with(b":1") {
+            // The draft has used up the lease.
+            let words: Vec<&[u8]> =
+                [&b"SET"[..], args.at(1)].into_iter().chain(args.from(3)).collect();
+            let set = ArgsBuf::build(&words);
+            let id = lookup(set.args())?.id;
+            step.request = Some((id, set));
         }
         step.reply = Some(output);
         Ok(())
@@ -228,6 +235,11 @@ impl<'a> Drafter<'a, '_> {
                 return self.execute(&mut scratch, (found, args), (step, step.db));
             }
         }
+        // A later step must not fill a key of these databases.
+        let layers = &self.work.layers;
+        self.store
+            .fills
+            .void_if(|db, _| layers.get(&db).is_some_and(|layer| layer.source != Some(db)));
         let mut output = Output::default();
         Reply::new(&mut output, step.proto).ok();
         output

@@ -12,6 +12,7 @@ const COUNTED_MAX: usize = 16;
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Awaited {
     /// Elements of a list or a sorted set. Each is for one client.
+    /// Of a string: its value, which is for all, or its fill lease, which is for one.
     Elements(Kind),
     /// An entry of a stream with a greater id. It is for all clients.
     Entry(Id),
@@ -24,6 +25,10 @@ impl Awaited {
     /// count as an access.
     pub fn clients(&self, keyspace: &mut Keyspace<'_>, key: &[u8]) -> usize {
         match self {
+            Awaited::Elements(Kind::String) if keyspace.contains(key) => usize::MAX,
+            Awaited::Elements(Kind::String) => keyspace.store().map_or(0, |store| {
+                usize::from(!store.fills.of(keyspace.db, key, keyspace.now).await_end())
+            }),
             Awaited::Elements(kind) => keyspace.elements(key, *kind),
             Awaited::Entry(id) => match keyspace.find::<Stream>(key) {
                 Ok(Some(stream)) if entries_after(stream, *id, 1) > 0 => usize::MAX,

@@ -240,6 +240,28 @@ impl Waiters {
         }
     }
 
+    /// Offers a key whose fill lease has ended. Returns whether that has to be repeated: a request that is told to retry
+    /// may end before it does.
+    pub(crate) fn offer_fill(&self, store: &Store, now: u64, db: u8, key: &[u8]) -> bool {
+        let mut keyspace = store.lock_keys(db, now, std::iter::once(key));
+        let awaited = Awaited::Elements(Kind::String);
+        let (clients, mut called, mut last) = (awaited.clients(&mut keyspace, key), 0, None);
+        while let Some((position, waiter)) = self.next(key, last.as_ref()) {
+            last = Some(position.behind_same_interest());
+            match (position.need(), waiter) {
+                _ if position.db() != db => {}
+                (Need::Notice(its), _) if *its == awaited => self.offer(&position, clients),
+                (Need::Elements(Kind::String), Waiter::Request(request, _)) if called < clients => {
+                    request.ticket.call();
+                    called += 1;
+                    last = Some(position.clone());
+                }
+                _ => {}
+            }
+        }
+        called > 0
+    }
+
     /// Removes a coordinator's notice. If the client was already notified, offers the element to the next one.
     pub fn forgo(&self, store: &Store, now: u64, key: &[u8], (client, number): (u64, u64)) {
         if self.remove_notice(client, number) {

@@ -97,6 +97,7 @@ impl Keyspace<'_> {
         self.guards.iter_mut().flatten().for_each(|shard| shard.swap(a, b, now, &store.budget));
         self.record(|recorder| recorder.swap(a, b));
         store.usage.swapped(a, b);
+        store.fills.void_if(|db, _| db == a || db == b);
         [a, b].into_iter().for_each(|db| store.events.replaced(Some(db)));
     }
 

@@ -127,6 +127,7 @@ impl Keyspace<'_> {
         if let Some(store) = self.store {
             store.usage.reset();
             store.reaper.reset();
+            store.fills.reset_stats();
         }
     }
 }

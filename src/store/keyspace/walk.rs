@@ -180,6 +180,7 @@ impl Keyspace<'_> {
         }
         let (policy, budget) = (store.budget.policy(), &store.budget);
         store.usage.flushed(db);
+        store.fills.void_if(|of, _| db.is_none_or(|db| db == of));
         store.events.replaced(db);
         self.record(|recorder| recorder.flush(db));
         self.guards.iter_mut().flatten().for_each(|shard| shard.flush(db, policy, budget));

@@ -294,7 +294,7 @@ pub(crate) fn msetex(
 
 /// Like [`put`], but with a time in the past the key expires at once.
 #[inline(always)]
-fn put_or_expire(
+pub(super) fn put_or_expire(
     cx: &mut Context<'_, '_>,
     key: &[u8],
     args: Args<'_>,

@@ -17,7 +17,7 @@ impl Waiting {
     /// Returns the link to the node that may serve the request, if there is one.
     pub(super) fn delegate(&self) -> Option<Rc<DelegationLink>> {
         let request = &self.blocked.request;
-        self.only_node(request.args())?;
+        self.only_node(request.args()).filter(|_| !self.awaits_fill())?;
         let is_settled = request.numbers().all(|key| self.blocked.awaited_at(key).is_some());
         // A client that has lost its permission gets the error when it is notified.
         let user = self.client.user();

@@ -103,16 +103,6 @@ impl Waiting {
             *request = request.with_ids(&ids);
         }
     }
-
-    /// Invalidates the streams of a client that tracks keys, after a reply for which it has waited. While a client is
-    /// blocked, invalidations are sent at once, so one may have overtaken this reply.
-    pub(super) fn invalidate_streams(&self) {
-        if let Some(tracker) = self.router.tracker().filter(|tracker| !tracker.broadcasts) {
-            let request = &self.blocked.request;
-            let keys: Vec<&[u8]> = request.numbers().map(|stream| request.key(stream)).collect();
-            tracker.invalidate(&keys);
-        }
-    }
 }
 
 /// Returns whether a node has refused a request because its slot is moving or has moved.
