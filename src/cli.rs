@@ -66,6 +66,7 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode> {
         Some(("client", matches)) => client::run(target::client_options(matches)?),
         Some(("config", matches)) => config::run(&command, matches),
         Some(("import", matches)) => import::run(matches),
+        Some(("purge", matches)) => purge(matches),
         Some(("export", matches)) => export(matches),
         Some(("stats", matches)) => {
             let (addr, view) = stats_view(matches)?;
@@ -119,6 +120,18 @@ fn change_voters(matches: &ArgMatches) -> Result<ExitCode> {
     };
     let login = login_options(matches)?;
     voters::change(&login, action, &text(matches, "coordinator"))
+}
+
+fn purge(matches: &ArgMatches) -> Result<ExitCode> {
+    let pattern = matches.get_one::<std::ffi::OsString>("pattern").context("no pattern")?;
+    if target::given_addr(matches).is_some_and(|addr| addr.contains('*') && !addr.contains("://")) {
+        bail!(Misuse(
+            "the pattern comes first, and there is only one, as in `larder purge 'user:*' HOST:PORT`"
+                .to_owned()
+        ));
+    }
+    let options = target::database_options(matches)?;
+    client::purge::run(&options, pattern.as_encoded_bytes(), matches.get_flag("dry-run"))
 }
 
 fn export(matches: &ArgMatches) -> Result<ExitCode> {

@@ -19,6 +19,7 @@ mod overview;
 mod paint;
 mod progress;
 mod prompt;
+pub(crate) mod purge;
 mod quote;
 pub mod rebalance;
 mod reply;

@@ -171,6 +171,8 @@ pub mod flag {
     pub(crate) const PART: u64 = 1 << 41;
     /// Turns the connection into an export. Needs [`BARRIER`].
     pub(crate) const EXPORTS: u64 = 1 << 47;
+    /// Runs as a series of SCAN and UNLINK. Needs [`BARRIER`].
+    pub(crate) const PURGES: u64 = 1 << 48;
     /// It turns a member's connection into the stream to a standby.
     pub(crate) const INFLOW: u64 = 1 << 46;
     /// May write a key in the database that one of its arguments names.

@@ -41,6 +41,7 @@ mod peers;
 mod planned;
 mod ports;
 mod publishers;
+mod purging;
 mod queue_history;
 mod queues;
 mod readiness;

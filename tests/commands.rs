@@ -44,6 +44,7 @@ mod multikey;
 mod numbers;
 mod pausing;
 mod pubsub;
+pub mod purge;
 mod ranges;
 mod reading;
 mod recorded;

@@ -117,6 +117,11 @@ impl Permissions {
         self.0.iter().any(|grant| grant.has_key(key, 0))
     }
 
+    /// Returns whether the command with this id may write a key.
+    pub(crate) fn allow_write(&self, id: u16, key: &[u8]) -> bool {
+        self.0.iter().any(|grant| grant.commands[usize::from(id)] && grant.has_key(key, WRITE))
+    }
+
     pub(crate) fn have_channel(&self, name: &[u8], is_pattern: bool) -> bool {
         self.0.iter().any(|grant| grant.has_channel(name, is_pattern))
     }

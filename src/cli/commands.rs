@@ -19,7 +19,7 @@ pub fn command() -> Command {
         )
         .subcommand_required(true)
         .arg_required_else_help(true)
-        .subcommands([up(), node(), coordinator(), cluster(), super::config::command(), client(), stats(), import(), export()]);
+        .subcommands([up(), node(), coordinator(), cluster(), super::config::command(), client(), stats(), purge(), import(), export()]);
     variables::give(larder.subcommand(super::generate::command()))
 }
 
@@ -294,12 +294,7 @@ fn client() -> Command {
         )
         .args(login())
         .arg(
-            flag("db", Some("0"), "Database, 0 to 15")
-                .short('n')
-                .value_name("NUMBER")
-                .default_value("0")
-                .value_parser(value_parser!(u32))
-                .help_heading(help::CONNECTION),
+            database(),
         )
         .arg(
             flag("resp3", None, "Speak RESP3")
@@ -307,6 +302,36 @@ fn client() -> Command {
                 .action(ArgAction::SetTrue)
                 .help_heading(help::CONNECTION),
         )
+}
+
+fn database() -> Arg {
+    flag("db", Some("0"), "Database, 0 to 15")
+        .short('n')
+        .value_name("NUMBER")
+        .default_value("0")
+        .value_parser(value_parser!(u32))
+        .help_heading(help::CONNECTION)
+}
+
+fn purge() -> Command {
+    Command::new("purge")
+        .about("Delete the keys that match a pattern")
+        .after_help(
+            "Examples:\n  larder purge 'session:*' --dry-run\n  larder purge 'session:*' 10.0.0.3:6379\n\nA coordinator \
+             purges all its nodes, which go on serving. Ctrl-C stops it.\n\nExit code:\n  0  all keys were searched\n  1  \
+             matching keys may be left; the output says why\n  2  the command line is wrong",
+        )
+        .arg(
+            Arg::new("pattern")
+                .value_name("PATTERN")
+                .required(true)
+                .value_parser(value_parser!(std::ffi::OsString))
+                .help("Pattern as for KEYS; quote it for the shell"),
+        )
+        .arg(server())
+        .arg(flag("dry-run", None, "Only count the keys, and show a few").action(ArgAction::SetTrue))
+        .args(login())
+        .arg(database())
 }
 
 fn import() -> Command {

@@ -17,6 +17,12 @@ pub(super) fn options(addr: Option<String>, matches: &ArgMatches) -> Result<Opti
     login(server(addr, matches)?, matches)
 }
 
+/// Returns the options of a command that has `--db`.
+pub(super) fn database_options(matches: &ArgMatches) -> Result<Options> {
+    let url = server(given_addr(matches), matches)?;
+    Ok(Options { db: choose(matches, "db", url.db).unwrap_or(0), ..login(url, matches)? })
+}
+
 /// Returns the options of `client`.
 pub(super) fn client_options(matches: &ArgMatches) -> Result<Options> {
     let mut addr = given_addr(matches);

@@ -17,7 +17,7 @@ use super::types::{geo, geo_search, hyperloglog, lists};
 use super::types::{hash_expiry, hashes, sets, strings};
 use super::types::{zset_algebra, zset_ranges, zsets};
 use super::{clients, cluster, connection, expire, introspect, keys};
-use super::{databases, dump, export, parcel};
+use super::{databases, dump, export, parcel, purge};
 use super::{replicas, tracking, transactions, users};
 use crate::resp::{Args, Error};
 use crate::spec::flag::*;
@@ -769,6 +769,7 @@ pub static COMMANDS: &[Command] = &[
         on(&[PUT], growing(keyed(("put", 4, ADMIN | WRITE | DENYOOM | NO_SCRIPT, "7.4.0", "key parcel", "Sets a key to a value that FETCH has returned, with its TTL."), Group::Generic, Keys::SUBCOMMAND, parcel::put), parcel::put_growth)),
         local(("protected", 3, ADMIN | NO_MULTI | NO_SCRIPT, "7.4.0", "epoch", "Counts the slots of that table which this node serves with a standby in sync. Coordinators send it for WAIT."), Group::Cluster, replicas::protected),
         local(("prove", 3, ADMIN | SESSION | NO_AUTH | NO_MULTI | NO_SCRIPT, "7.4.0", "proof", "Completes the mutual authentication: takes the coordinator's proof and returns the node's."), Group::Cluster, larder::prove),
+        local(("purge", -3, ADMIN | OPERATES | WRITE | DANGEROUS | NO_MULTI | NO_SCRIPT | BARRIER | PURGES, "7.4.0", "pattern [DRYRUN] [CURSOR cursor]", "Deletes the keys that match a pattern, on all nodes and without blocking them; returns their number."), Group::Server, purge::refuse),
         local(("rebalance", -2, ADMIN | OPERATES | NO_SCRIPT, "7.4.0", "[FORCE]", "Makes nodes retry at once to copy keys that could not be copied to the next owners of their slots. With FORCE, slots move without keys that still cannot be copied."), Group::Cluster, larder::rebalance),
         walk(("renew", 3, ADMIN | NO_MULTI | NO_SCRIPT, "7.4.0", "database", "Removes the keys that this connection has copied to a database, before it copies them again."), Group::Cluster, Route::Local, (import::renew_walk, import::renew)),
         walk(("scan", -3, ADMIN | READONLY | NO_SCRIPT, "7.4.0", "cursor [MATCH pattern] [COUNT count] [TYPE type]", "Like SCAN, but in the order of slots, up to the first one that another node serves."), Group::Cluster, Route::Local, (keys::slot_scan_walk, keys::slot_scan)),

@@ -1,5 +1,7 @@
 //! Dispatches requests to the service, after the checks that apply to every command, and queues those of a transaction.
 
+mod purge;
+
 use super::export::{Job, Source};
 use super::input::Usage;
 use super::standby::Inflow;
@@ -434,6 +436,7 @@ fn check_and_execute<'a, S: Service>(
             let inflow = Inflow::accept(call.server, args);
             call.leave_for(inflow)
         }
+        None if found.row.has(flag::PURGES) => purge::execute(service, held, call, args),
         None => service.execute(held, call, found, &args, route_key),
     };
     if outcome == Outcome::Refused {

@@ -80,6 +80,7 @@ fn no_command_gets_around_the_patterns() {
         "failover",
         "help",
         "leave",
+        "purge",
         "rebalance",
         "settings",
         "stats",
