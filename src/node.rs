@@ -8,6 +8,7 @@ pub(crate) mod inheritance;
 mod intake;
 mod locked;
 mod member;
+mod mode;
 mod parts;
 mod prefetch;
 mod relay;

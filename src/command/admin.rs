@@ -15,3 +15,7 @@ pub(super) mod server;
 pub(super) mod slowlog;
 pub(super) mod stop;
 pub(super) mod voters;
+
+use crate::resp::Error;
+
+const NO_MEMBER: Error = Error::new("ERR this server is not a cluster member");

@@ -25,6 +25,7 @@ mod draft;
 mod listing;
 
 use super::member::NO_LEASE;
+use super::mode::Mode;
 use super::{Node, intake};
 use crate::cluster::commit::{Commit, Party};
 use crate::cluster::{Fence, now_ms, slot_of};
@@ -33,7 +34,7 @@ use crate::config::Id;
 use crate::resp::{Args, Error, Output, Proto, Reply, parse_int};
 use crate::server::{Call, Outcome, Server, Session, sleep};
 use crate::state::ledger::{ABORTED, Claim, Slots, Step};
-use crate::store::{DATABASES, Policy, Store};
+use crate::store::{Policy, Store};
 use draft::Drafter;
 use std::sync::Arc;
 use std::time::Duration;
@@ -168,11 +169,9 @@ impl Node {
         reply: &mut Reply<'_>,
     ) -> Result<(), Error> {
         let (server, command, is_queued) = (call.server, args.inner(3), args.is(0, "QUEUE"));
-        let (&[db, proto, is_quiet], found) = (args.at(1), lookup(command)?) else {
-            return Err(Error::SYNTAX);
-        };
+        let (Mode { db, proto, is_quiet }, found) = (Mode::parse(args.at(1))?, lookup(command)?);
         let row = found.row;
-        if usize::from(db) >= DATABASES || row.has(flag::NO_MULTI) || row.run.runs.is_some() {
+        if row.has(flag::NO_MULTI) || row.run.runs.is_some() {
             return Err(Error::SYNTAX);
         }
         let mut keys = row.keys.positions(command).map(|at| command.at(at));
@@ -192,8 +191,8 @@ impl Node {
             work.steps.push(Step {
                 request: Some((found.id, command.to_owned())),
                 db,
-                proto: if proto == 3 { Proto::Resp3 } else { Proto::Resp2 },
-                is_quiet: is_quiet != 0,
+                proto,
+                is_quiet,
                 events: String::from_utf8_lossy(args.at(2)).into_owned(),
                 writer: work.tracker,
                 is_queued,

@@ -1,5 +1,6 @@
 //! `LARDER FAILOVER`: asks a node to change roles with its standby.
 
+use super::NO_MEMBER;
 use super::leaving::{find_node, obstacle};
 use crate::cluster::{ClusterHandle, NodeId, View};
 use crate::command::row::Context;
@@ -12,8 +13,7 @@ pub(crate) fn failover(
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    let cluster =
-        cx.server.cluster_handle().ok_or(Error::new("ERR this server is not a cluster member"))?;
+    let cluster = cx.server.cluster_handle().ok_or(NO_MEMBER)?;
     let view = cluster.view();
     let id = find_node(&view, &String::from_utf8_lossy(args.at(2)))?;
     let standby = successor(cluster, &view, id).map_err(|why| Error::from(format!("ERR {why}")))?;

@@ -1,5 +1,6 @@
 //! The LARDER command: statistics, administration of the cluster, and requests that only Larder's servers send.
 
+use super::NO_MEMBER;
 use crate::cluster::{Challenge, Description, Epoch, NodeId, Order, Overview, Secret, Versions};
 use crate::collections::Kind;
 use crate::command::connection::WRONGPASS;
@@ -15,7 +16,6 @@ const NOT_INTRODUCED: Error = Error::new(
     "ERR this is for coordinators that have introduced themselves by LARDER CHALLENGE and LARDER PROVE",
 );
 const NO_NODE: Error = Error::new("ERR this server has no keys");
-const NO_MEMBER: Error = Error::new("ERR this server is not a cluster member");
 
 /// `LARDER STATS [JSON | TEXT] [section ...]`.
 pub(crate) fn stats(

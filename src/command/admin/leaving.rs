@@ -2,6 +2,7 @@
 //!
 //! In a cluster the authority decides, which knows all nodes that are leaving (`coordinator/commands/leaving.rs`).
 
+use super::NO_MEMBER;
 use crate::cluster::{ClusterHandle, MemberState, NodeId, Order, View, capacity, now_ms};
 use crate::command::row::Context;
 use crate::config::format_size;
@@ -70,8 +71,7 @@ pub(crate) fn remove_node(
     caches: Option<&Caches>,
 ) -> Result<(), Error> {
     let is_forced = is_forced(args)?;
-    let cluster =
-        server.cluster_handle().ok_or(Error::new("ERR this server is not a cluster member"))?;
+    let cluster = server.cluster_handle().ok_or(NO_MEMBER)?;
     // Locked until the end, so that two requests at the same time cannot remove the last two nodes.
     let mut leavers = cluster.leavers.lock();
     let (view, now) = (cluster.view(), now_ms());

@@ -1,5 +1,6 @@
 //! The requests that read and edit the metadata of a cluster: users, settings and the feature level.
 
+use super::NO_MEMBER;
 use super::config::{changes, reconfigure};
 use crate::cluster::metadata::{Edit, LEVEL};
 use crate::command::row::Context;
@@ -9,7 +10,6 @@ use crate::state::{Role, Server};
 
 pub(crate) const NOT_UPGRADED: &str = "ERR this cluster stores no users or settings yet: when all members run this \
                                        release, raise its feature level by `larder cluster upgrade`";
-const NO_MEMBER: Error = Error::new("ERR this server is not a cluster member");
 
 /// Returns the edit for a request with `flag::EDITS` at a member, or `None` if it is executed as outside a cluster.
 /// Parameters of this server alone are set at once.

@@ -1,5 +1,6 @@
 //! `LARDER STOP`: stops the whole cluster for a warm restart.
 
+use super::NO_MEMBER;
 use crate::command::row::Context;
 use crate::resp::{Args, Error, Reply};
 
@@ -9,8 +10,7 @@ pub(crate) fn stop(
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    let cluster =
-        cx.server.cluster_handle().ok_or(Error::new("ERR this server is not a cluster member"))?;
+    let cluster = cx.server.cluster_handle().ok_or(NO_MEMBER)?;
     if cx.server.member().is_some() {
         return Err(Error::new("ERR a node does not know the others: ask a coordinator"));
     }

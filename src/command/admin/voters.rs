@@ -1,5 +1,6 @@
 //! `LARDER VOTERS`: changes the coordinators that decide on the slot table, and their leader.
 
+use super::NO_MEMBER;
 use crate::cluster::{
     GroupStatus, MemberState, MemberStatus, NodeId, Order, Role, VOTERS, VOTERS_MAX, View,
     VoterOrder,
@@ -13,8 +14,7 @@ pub(crate) fn change(
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    let cluster =
-        cx.server.cluster_handle().ok_or(Error::new("ERR this server is not a cluster member"))?;
+    let cluster = cx.server.cluster_handle().ok_or(NO_MEMBER)?;
     let names = String::from_utf8_lossy(args.at(3));
     let view = cluster.view();
     if view.status.is_none() && cluster.fences.is_none() {

@@ -15,17 +15,14 @@ use super::{Recipient, Waiting, enqueue};
 use crate::collections::Kind;
 use crate::command::{NO_PARTS, flag, lookup};
 use crate::node::Node;
-use crate::resp::{Args, Error, Proto, Reply};
+use crate::node::mode::{Mode, database};
+use crate::resp::{Args, Error, Reply};
 use crate::server::Call;
 use crate::state::{Request, Ticket};
-use crate::store::{Busy, DATABASES};
+use crate::store::Busy;
 use bytes::Bytes;
 use std::cell::OnceCell;
 use std::sync::Arc;
-
-fn database(db: u8) -> Result<u8, Error> {
-    (usize::from(db) < DATABASES).then_some(db).ok_or(Error::DB_INDEX)
-}
 
 impl Node {
     /// Executes BLOCK, CANCEL or FORGET.
@@ -61,20 +58,15 @@ impl Node {
     }
 
     fn block_for(&self, call: &Call<'_>, id: u64, args: Args<'_>) -> Result<(), Error> {
-        let (&[db, proto, is_quiet], found) = (args.at(1), lookup(args.inner(2))?) else {
-            return Err(Error::SYNTAX);
-        };
-        let (db, wait) = (database(db)?, found.row.run.wait.ok_or(Error::SYNTAX)?);
+        let Mode { db, proto, is_quiet } = Mode::parse(args.at(1))?;
+        let found = lookup(args.inner(2))?;
+        let wait = found.row.run.wait.ok_or(Error::SYNTAX)?;
         let blocked = Arc::new(Request {
             client: call.session.client.clone(),
-            ticket: Arc::new(Ticket::delegated(
-                id,
-                call.session.gate().ok_or(NO_PARTS)?,
-                is_quiet != 0,
-            )),
+            ticket: Arc::new(Ticket::delegated(id, call.session.gate().ok_or(NO_PARTS)?, is_quiet)),
             command: found.id,
             request: wait(args.inner(2))?.ok_or(Error::SYNTAX)?.request,
-            proto: if proto == 3 { Proto::Resp3 } else { Proto::Resp2 },
+            proto,
             reader: None,
         });
         self.server.waiters.delegated.add(id, blocked.client.clone(), blocked.ticket.clone());
