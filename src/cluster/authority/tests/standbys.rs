@@ -115,3 +115,33 @@ fn successors_chain_and_count_as_moves() {
         [&first, last].map(|table| SlotTable::of(table, |_| false, |_| Route::To(0)));
     assert!(last.has_moved(0, &first) && last.has_new_owners(&first) && last.hides_moves(&first));
 }
+
+/// It has the only complete copy of the slots if their handover has failed, even though the release names another node.
+#[test]
+fn a_leaving_node_stays_until_an_interrupted_handover_is_settled() {
+    let mut table = Scene::paired().0.table().clone();
+    let receiver = table.number(id(1));
+    let leaver = table.admit(Member { id: id(3), address: "m3:1".to_owned(), capacity: 1 << 30 });
+    table.epoch += 1;
+    table.set_owner(0..100, Some(leaver));
+    table.epoch += 1;
+    table.take(0..100, receiver);
+    let moves = Moves::begun(&table);
+    let stays = |releases: &[Release]| {
+        let next = plan(Situation {
+            table: &table,
+            epoch: table.epoch + 1,
+            lost: &[],
+            leaving: &[id(3)],
+            joining: Vec::new(),
+            releases,
+            step: 0,
+            moves: &moves,
+            is_copied: &|_, _| true,
+        });
+        next.is_none_or(|next| next.table.number(id(3)).is_some())
+    };
+    // During a takeover, slots without an owner wait for the member that is being replaced.
+    assert!(stays(&[Release { slots: 0..100, from: id(1), epoch: table.epoch }]));
+    assert!(!stays(&[]));
+}
