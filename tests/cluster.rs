@@ -14,6 +14,7 @@ mod direct;
 mod disks;
 mod failing;
 mod faults;
+mod fills;
 mod firewall;
 mod fixed;
 mod fixed_list;

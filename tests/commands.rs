@@ -24,6 +24,7 @@ mod expiry;
 mod exports;
 mod failed_exec;
 mod field_expiry;
+mod fills;
 mod freeing;
 mod functions;
 mod geo;

@@ -7,6 +7,7 @@
 mod backend;
 pub mod busy;
 mod conn;
+pub mod fills;
 pub mod http;
 mod keys;
 mod login;

@@ -90,7 +90,7 @@ fn flags_and_tips() {
     let mut differences = Vec::new();
     for row in all.items().iter().chain(subcommands).map(Value::items) {
         let name = row[0].text();
-        if ["larder", "debug|", "sentinel"].iter().any(|own| name.starts_with(own)) {
+        if ["larder", "lease", "debug|", "sentinel"].iter().any(|own| name.starts_with(own)) {
             continue;
         }
         let wanted: BTreeSet<String> = theirs[&name].split(' ').map(str::to_owned).collect();
