@@ -2,6 +2,6 @@
 
 pub mod doctor;
 pub mod info;
-mod keys;
+pub(crate) mod keys;
 mod own;
 pub(crate) mod replication;

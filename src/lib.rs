@@ -76,7 +76,7 @@
 //!
 //! - [`cli`] and `start`: `up | node | coordinator | cluster | client | stats`, and errors at start.
 //! - [`client`]: the interactive client, statistics in the terminal, and the importer.
-//! - [`metrics`]: what `--metrics` serves over HTTP: metrics for Prometheus, and the report as JSON.
+//! - [`metrics`]: what `--metrics` serves over HTTP: the live page, metrics for Prometheus, and the report as JSON.
 //! - [`membership`]: a thread that finds the other members and exchanges messages with them. The only module that uses
 //!   libp2p.
 //! - [`node`], [`coordinator`]: the two roles, each a [`server::Service`].

@@ -1,14 +1,19 @@
-//! The HTTP server of `--metrics`: metrics for Prometheus, the same report as JSON, a health check, and a dashboard for
-//! Grafana. It has its own thread, so that a scrape takes no time from workers.
+//! The HTTP server of `--metrics`: the live page, metrics for Prometheus, the same report as JSON, a health check, and a
+//! dashboard for Grafana. It has its own thread, so that a scrape takes no time from workers.
 //!
 //! Each response contains a fresh [`Report`]. A node generates its own. A coordinator sends itself `LARDER STATS JSON`,
 //! over an internal connection, to get the same answer as its clients. Neither server counts these requests; the nodes
 //! of a coordinator do, as it queries them with a command.
 
 mod families;
+mod guard;
 mod histogram;
+mod live;
+mod page;
+mod problems;
+mod slow;
 
-use crate::cluster::{Status, Warning};
+use crate::cluster::{Overview, Status, Warning};
 use crate::config::Id;
 use crate::coordinator::Settings;
 use crate::inspect::replication::Pairing;
@@ -24,13 +29,16 @@ use crate::server::{
 use anyhow::{Context, Result, anyhow, bail};
 use bytes::{Bytes, BytesMut};
 use families::{Figures, Format, TableState};
+use guard::{Guard, Refusal};
 use http_body_util::Full;
 use hyper::body::Incoming;
-use hyper::header::{ALLOW, CONTENT_TYPE, HeaderValue};
+use hyper::header::{ALLOW, CONTENT_TYPE, HeaderValue, WWW_AUTHENTICATE};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
+use live::{Live, Sample};
+use redis_protocol::resp2::{decode::decode, types::OwnedFrame};
 use std::convert::Infallible;
 use std::future::poll_fn;
 use std::net::{SocketAddr, TcpListener};
@@ -67,6 +75,7 @@ const EXPORTED: [&str; 6] = ["server", "cluster", "traffic", "commands", "errors
 
 const INDEX: &str = "Larder: metrics of this server
 
+/                 in a browser, the live page
 /metrics          for Prometheus
 /stats.json       the same and more, as LARDER STATS JSON answers; a coordinator's has the whole cluster
 /healthz          200 when it serves, else 503 and why: no node of a coordinator is up, or a member of a cluster holds no
@@ -81,6 +90,7 @@ pub struct Metrics {
     listener: TcpListener,
     /// The wrapper keeps this public type unwind safe.
     logins: AssertUnwindSafe<Option<Arc<Settings>>>,
+    guard: Guard,
     /// The actual address, also if port 0 was requested.
     pub addr: SocketAddr,
 }
@@ -93,8 +103,15 @@ impl Metrics {
     /// The address is invalid or in use. The message says what to do.
     pub fn bind(addr: &str) -> Result<Self> {
         let listener = bind_tcp(addr, BACKLOG, "--metrics").context("--metrics")?;
+        let guard = Guard::new(addr);
         let addr = listener.local_addr().context("the address of the metrics")?;
-        Ok(Metrics { listener, logins: AssertUnwindSafe(None), addr })
+        Ok(Metrics { listener, logins: AssertUnwindSafe(None), guard, addr })
+    }
+
+    /// Guards all routes that show key names like the page, for a port that nobody has asked for.
+    pub(crate) fn guarding_all(mut self) -> Self {
+        self.guard.covers_reports = true;
+        self
     }
 
     /// Records how a coordinator logs in to a fixed list of nodes, to warn of those without a password.
@@ -116,6 +133,8 @@ impl Metrics {
             server: running.server.clone(),
             loopback: running.loopback.clone(),
             logins: self.logins.0,
+            guard: self.guard,
+            live: tokio::sync::Mutex::default(),
             answers: Arc::new(Semaphore::new(ANSWERS_MAX)),
         });
         let thread = std::thread::Builder::new().name("metrics".to_owned()).spawn(move || {
@@ -166,7 +185,7 @@ async fn welcome(
 ) {
     const HINT: &str = "HTTP/1.0 400 Bad Request\r\n\r\nthis port expects TLS: use https://\n";
     let Some(config) = source.server.config.tls().metrics.clone() else {
-        return exchange(Stream::Tcp(socket), source, registration).await;
+        return exchange(Stream::Tcp(socket), peer, source, registration).await;
     };
     // The response must not wait until the end of the handshake is acknowledged.
     socket.set_nodelay(true).ok();
@@ -175,19 +194,35 @@ async fn welcome(
         () = registration.evicted() => return,
     };
     match accepted.unwrap_or_else(|late| Err(late.into())) {
-        Ok(stream) => exchange(Stream::Tls(stream), source, registration).await,
+        Ok(stream) => exchange(Stream::Tls(stream), peer, source, registration).await,
         Err(error) => log_failed_handshake(peer, &error),
     }
 }
 
 /// Reads a request and answers it. Until the request is complete, the connection may be closed to make room for others.
-async fn exchange(stream: Stream, source: Arc<Source>, registration: Registration) {
+async fn exchange(
+    stream: Stream,
+    peer: SocketAddr,
+    source: Arc<Source>,
+    registration: Registration,
+) {
     let registration = Mutex::new(Some(registration));
     let take = || registration.lock().unwrap_or_else(PoisonError::into_inner);
     let answer = service_fn(|request| {
         let source = source.clone();
-        drop(take().take());
-        async move { Ok::<_, Infallible>(source.answer(&request).await) }
+        let admitted = source.guard.check(&source.server, &request, peer);
+        // While a refusal is delayed, its connection may still have to make room.
+        if admitted.is_ok() {
+            drop(take().take());
+        }
+        async move {
+            let mut response = match admitted {
+                Ok(()) => source.answer(&request).await,
+                Err(refusal) => refuse(refusal).await,
+            };
+            page::confine(response.headers_mut());
+            Ok::<_, Infallible>(response)
+        }
     });
     let served = http1::Builder::new()
         .keep_alive(false)
@@ -215,6 +250,9 @@ struct Source {
     server: Arc<Server>,
     loopback: LoopbackConnector,
     logins: Option<Arc<Settings>>,
+    guard: Guard,
+    /// Locked while a sample is taken, so that all viewers of the page share it.
+    live: tokio::sync::Mutex<Live>,
     /// Limits the number of concurrent reports.
     answers: Arc<Semaphore>,
 }
@@ -226,7 +264,13 @@ impl Source {
             refusal.headers_mut().insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
             return refusal;
         }
+        if let Some((kind, content)) = page::file(request) {
+            return respond(StatusCode::OK, kind, content);
+        }
         match request.uri().path() {
+            page::DATA => {
+                self.live(request.uri().query()).await.unwrap_or_else(|error| unavailable(&error))
+            }
             "/" => text(StatusCode::OK, INDEX),
             "/metrics" => self.metrics(Format::accepted(request.headers())).await,
             "/stats.json" => match self.report(&[]).await {
@@ -276,11 +320,25 @@ impl Source {
     /// Returns the health page. A coordinator needs at least one node that is up. A flaw or a warning is no reason to
     /// take a server out of service: all coordinators may have it, and they keep serving.
     async fn health(&self) -> Result<Response<Full<Bytes>>> {
+        let serves = self.server.cluster_handle().is_none_or(|it| it.service_report().serving);
+        let mut nodes = Vec::new();
+        if serves && self.server.role != Role::Node {
+            nodes = self.report(&["nodes"]).await?.report.nodes;
+        }
+        Ok(match self.findings(&nodes) {
+            (false, lines) => unavailable(&anyhow!(lines.join("\n"))),
+            (true, lines) if lines.is_empty() => text(StatusCode::OK, "ok\n"),
+            (true, lines) => {
+                text(StatusCode::OK, format!("degraded: {}\n", lines.join("\ndegraded: ")))
+            }
+        })
+    }
+
+    /// Returns whether the server is healthy, and what is wrong. If it is not, the first sentence says why.
+    fn findings(&self, nodes: &[NodeReport]) -> (bool, Vec<String>) {
         let service = self.server.cluster_handle().map(|cluster| cluster.service_report());
         let mut problem = service.filter(|service| !service.serving).map(|service| service.problem);
-        let mut nodes = Vec::new();
         if problem.is_none() && self.server.role != Role::Node {
-            nodes = self.report(&["nodes"]).await?.report.nodes;
             problem = nodes.iter().all(|node| !node.up).then(|| "no node is up".to_owned());
         }
         let own = Pairing::of(&self.server);
@@ -289,16 +347,47 @@ impl Source {
             problem.get_or_insert(format!("this standby is not in sync with {}", owner.address));
         }
         let mut lines: Vec<String> = problem.iter().cloned().collect();
-        let warnings = self.warnings(&nodes).into_iter().map(|warning| warning.text);
+        let warnings = self.warnings(nodes).into_iter().map(|warning| warning.text);
         for flaw in self.flaws().into_iter().chain(warnings) {
             if !lines.iter().any(|line| line.contains(&flaw)) {
                 lines.push(flaw);
             }
         }
-        Ok(match problem {
-            Some(_) => unavailable(&anyhow!(lines.join("\n"))),
-            None if lines.is_empty() => text(StatusCode::OK, "ok\n"),
-            None => text(StatusCode::OK, format!("degraded: {}\n", lines.join("\ndegraded: "))),
+        (problem.is_none(), lines)
+    }
+
+    /// Returns the data of the page. With the query `after=TIME`, it has only the later points of the charts.
+    async fn live(&self, query: Option<&str>) -> Result<Response<Full<Bytes>>> {
+        let mut live = self.live.lock().await;
+        if live.is_due() {
+            let sample = self.sample(&mut live).await;
+            live.keep(sample);
+        }
+        let after = query.and_then(|query| query.strip_prefix("after=")?.parse().ok());
+        Ok(json(live.json(after.unwrap_or(0))?))
+    }
+
+    async fn sample(&self, live: &mut Live) -> Result<Sample> {
+        let began = std::time::Instant::now();
+        let wants_doctor = live.symptoms.wants_doctor();
+        let doctor =
+            async { if wants_doctor { Some(self.ask(&["MEMORY", "DOCTOR"]).await) } else { None } };
+        let (report, slow, doctor) =
+            tokio::join!(self.report(&[]), self.ask(&slow::REQUEST), doctor);
+        let report = report?;
+        live.chart(&report.report, began, self.server.now_us() / 1000);
+        if let Some(reply) = doctor {
+            live.symptoms.note_doctor(reply.ok());
+        }
+        let handle = self.server.cluster_handle();
+        let cluster = handle.map(|cluster| Overview::of(cluster));
+        let findings = self.findings(&report.report.nodes);
+        Ok(Sample {
+            problems: problems::list(findings, &report, cluster.as_ref(), &live.symptoms),
+            slots: handle.map(|cluster| live::runs(&cluster.view().table)).unwrap_or_default(),
+            slow: slow::Log::of(slow),
+            report,
+            cluster,
         })
     }
 
@@ -349,11 +438,11 @@ impl Source {
                 anyhow!("no report in {REPORT_MAX:?}: does a long script keep the keys locked?")
             })?;
         }
-        let nodes_may_take = self.server.config.number(Id::BackendTimeoutMs);
-        let limit = (Duration::from_millis(nodes_may_take) + ANSWER).min(ANSWER_MAX);
-        timeout(limit, self.ask(sections))
-            .await
-            .map_err(|_| anyhow!("the coordinator did not answer in {limit:?}"))?
+        let words = [&["LARDER", "STATS", "JSON"][..], sections].concat();
+        match self.ask(&words).await? {
+            OwnedFrame::BulkString(text) => Ok(serde_json::from_slice(&text)?),
+            other => bail!("the coordinator answered {other:?}"),
+        }
     }
 
     /// Returns the report of a node. It is made on another thread, as it waits for locked keys.
@@ -367,24 +456,44 @@ impl Source {
         Ok(report.await?)
     }
 
-    async fn ask(&self, sections: &[&str]) -> Result<FullReport> {
+    /// Sends the server a request. An error reply is an error.
+    async fn ask(&self, words: &[&str]) -> Result<OwnedFrame> {
+        let role = self.server.role.name();
+        let nodes_may_take = self.server.config.number(Id::BackendTimeoutMs);
+        let limit = (Duration::from_millis(nodes_may_take) + ANSWER).min(ANSWER_MAX);
+        let reply = timeout(limit, self.round_trip(words))
+            .await
+            .map_err(|_| anyhow!("the {role} did not answer in {limit:?}"))??;
+        match decode(&reply) {
+            Ok(Some((OwnedFrame::Error(error), _))) => bail!("the {role} answered {error:?}"),
+            Ok(Some((frame, _))) => Ok(frame),
+            _ => bail!("the {role} answered {:?}", String::from_utf8_lossy(&reply)),
+        }
+    }
+
+    async fn round_trip(&self, words: &[&str]) -> Result<Vec<u8>> {
         let _permit = self.answers.acquire().await?;
         let mut stream = crate::net::Accepted::Unix(self.loopback.connect()?).register()?;
         let mut request = BytesMut::new();
-        let mut words: Vec<&[u8]> = vec![b"LARDER", b"STATS", b"JSON"];
-        words.extend(sections.iter().map(|section| section.as_bytes()));
+        let words: Vec<&[u8]> = words.iter().map(|word| word.as_bytes()).collect();
         ArgsBuf::build(&words).args().encode_into(&mut request);
         stream.write_all(&request).await?;
-        // The coordinator answers, and then closes the connection, as no further request follows.
+        // The server answers, and then closes the connection, as no further request follows.
         stream.shutdown().await?;
         let mut reply = Vec::new();
         stream.read_to_end(&mut reply).await?;
-        // A bulk string: its length, a line break, and the text.
-        match reply.iter().position(|&byte| byte == b'\n') {
-            Some(end) if reply.starts_with(b"$") => Ok(serde_json::from_slice(&reply[end..])?),
-            _ => bail!("the coordinator answered {:?}", String::from_utf8_lossy(&reply)),
-        }
+        Ok(reply)
     }
+}
+
+async fn refuse(refusal: Refusal) -> Response<Full<Bytes>> {
+    sleep(refusal.delay).await;
+    let mut response = text(refusal.status, format!("{}\n", refusal.reason));
+    if refusal.status == StatusCode::UNAUTHORIZED {
+        let challenge = HeaderValue::from_static("Basic realm=\"Larder\", charset=\"UTF-8\"");
+        response.headers_mut().insert(WWW_AUTHENTICATE, challenge);
+    }
+    response
 }
 
 fn respond(

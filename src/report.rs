@@ -3,11 +3,13 @@
 //! A node builds a [`Report`] of itself; a coordinator requests those of its nodes, as JSON, and merges them into its
 //! own. So the data is in a form that can be added exactly: histograms, not percentiles.
 
+mod interval;
 mod merge;
 mod render;
 mod standbys;
 mod transactions;
 
+pub(crate) use interval::Interval;
 pub use merge::NodeAnswer;
 pub use render::Form;
 pub(crate) use standbys::{Pair, Standbys};

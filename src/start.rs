@@ -2,6 +2,7 @@
 
 mod addresses;
 pub(crate) mod file;
+mod http;
 mod member;
 mod memory;
 mod reload;
@@ -20,7 +21,6 @@ use crate::config::{Config, Id, Misuse, PARAMS, SavedPassword, check_address, fo
 use crate::coordinator::{Controls, Coordinator, NodePassword, PasswordFile, Settings};
 use crate::logging::{self, say};
 use crate::membership::ClusterKey;
-use crate::metrics::Metrics;
 use crate::net::reachable;
 use crate::node::Node;
 use crate::node::direct::Direct;
@@ -31,6 +31,7 @@ use crate::store::{Policy, Store};
 use addresses::address_flag;
 use anyhow::{Result, anyhow, bail};
 use clap::ArgMatches;
+use http::{bind_metrics, serve_metrics};
 use member::{Part, UpMember};
 use signals::Signals;
 use std::net::SocketAddr;
@@ -159,39 +160,6 @@ fn note_address(config: &Config, listeners: &Listeners, workers: usize) -> Resul
         config.set(&PARAMS[id as usize], &value).map_err(|reason| anyhow!(reason))?;
     }
     Ok(())
-}
-
-/// Serves the metrics of a server, if they are enabled.
-fn serve_metrics(metrics: Option<Metrics>, running: &mut Running) -> Result<()> {
-    let Some(metrics) = metrics else { return Ok(()) };
-    let server = &running.server;
-    let of = server.addr().map(|addr| addr.to_string()).unwrap_or_default();
-    let scheme = if server.config.tls().metrics.is_some() { "https" } else { "http" };
-    say(&format!("metrics {scheme}://{}/metrics  of {} {of}", metrics.addr, server.role.name()));
-    metrics.serve(running)
-}
-
-/// Binds the address of `--metrics`. Adds `offset` to the port, so that each node of `up` has its own.
-fn bind_metrics(config: &Config, offset: u16) -> Result<Option<Metrics>> {
-    let mut addr = config.text(Id::Metrics);
-    if addr.is_empty() {
-        return Ok(None);
-    }
-    if let Some((host, port)) = addr.rsplit_once(':').filter(|_| offset > 0)
-        && let Ok(port @ 1..) = port.parse::<u16>()
-    {
-        let Some(port) = port.checked_add(offset) else {
-            bail!(Misuse(format!(
-                "--metrics {addr}: the nodes need the ports that follow it, and there are not enough"
-            )))
-        };
-        addr = format!("{host}:{port}");
-    }
-    let metrics = Metrics::bind(&addr)?;
-    config
-        .set(&PARAMS[Id::Metrics as usize], &metrics.addr.to_string())
-        .map_err(|reason| anyhow!(reason))?;
-    Ok(Some(metrics))
 }
 
 /// Starts a node. In `up`, `number` is the number of the node, counted from 1, and `up` is its part in the cluster.
@@ -450,7 +418,7 @@ fn start_up(matches: &ArgMatches) -> Result<(Running, Vec<Running>)> {
         }
         Ok((nodes, addrs))
     };
-    let (coordinator, nodes) = if matches.get_flag("fixed") {
+    let (mut coordinator, nodes) = if matches.get_flag("fixed") {
         let (nodes, addrs) = start_nodes(None)?;
         snapshots::restore_fixed(&nodes, &addrs)?;
         match start_coordinator(&main, Backends::Nodes(addrs, &nodes), matches, 1) {
@@ -484,6 +452,7 @@ fn start_up(matches: &ArgMatches) -> Result<(Running, Vec<Running>)> {
         warm::save_at_shutdown(&coordinator.server, &nodes);
         (coordinator, nodes)
     };
+    http::offer_page(&mut coordinator, port == 0);
     Ok((coordinator, nodes))
 }
 

@@ -1,5 +1,7 @@
 //! `--metrics`: which metrics are served, what they count, and that clients cannot disturb the server.
 
+mod page;
+
 use crate::tools::{redis_cli, run, run_within};
 use crate::util::http::{Page, exchange, get, get_with};
 use crate::util::{Server, Value, free_ports, larder, wait_for};

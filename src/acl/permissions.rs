@@ -112,6 +112,10 @@ impl Permissions {
         self.0.iter().any(|grant| grant.commands.get(usize::from(id)) == Some(&true))
     }
 
+    pub(crate) fn read_all_keys(&self) -> bool {
+        self.0.iter().any(|grant| grant.all_keys & READ != 0)
+    }
+
     /// Returns whether there is any access to a key.
     pub(crate) fn have_key(&self, key: &[u8]) -> bool {
         self.0.iter().any(|grant| grant.has_key(key, 0))

@@ -92,15 +92,7 @@ fn lines(
     if !problem.is_empty() {
         lines.extend(paint::wrap(Style::Bad, &paint::sentence(&paint::harmless(problem)), width));
     }
-    for member in &overview.incompatible {
-        let text = format!("The member at {member}");
-        lines.extend(paint::wrap(Style::Bad, &paint::harmless(&text), width));
-    }
-    for address in &overview.strangers {
-        let text = format!(
-            "The member at {address} belongs to another cluster, which has the same key. To have both in one cluster, \
-             restart one of them with --join to the other; a coordinator also needs an empty --data-dir"
-        );
+    for text in overview.refused_members() {
         lines.extend(paint::wrap(Style::Bad, &paint::harmless(&text), width));
     }
     let group = overview.status.as_ref().and_then(|status| status.group.as_ref());

@@ -3,7 +3,6 @@
 mod fills;
 mod gauge;
 mod info;
-mod interval;
 pub(super) mod json;
 mod live;
 mod screen;

@@ -257,6 +257,19 @@ pub struct Overview {
     pub strangers: Vec<String>,
 }
 
+impl Overview {
+    /// Returns why this server does not talk to some members, a sentence each.
+    pub(crate) fn refused_members(&self) -> impl Iterator<Item = String> {
+        let strangers = self.strangers.iter().map(|address| {
+            format!(
+                "The member at {address} belongs to another cluster, which has the same key. To have both in one \
+                 cluster, restart one of them with --join to the other; a coordinator also needs an empty --data-dir"
+            )
+        });
+        self.incompatible.iter().map(|member| format!("The member at {member}")).chain(strangers)
+    }
+}
+
 /// The reply to `LARDER CLUSTER`.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Description {

@@ -90,7 +90,7 @@ fn curve(store: &Store, memory: u64) -> Curve {
 }
 
 /// Returns a key as text, with other bytes escaped as `\xff`.
-fn shown(key: &[u8]) -> String {
+pub(crate) fn shown(key: &[u8]) -> String {
     let mut out = String::new();
     let escape = |out: &mut String, bytes: &[u8]| {
         for byte in bytes {

@@ -36,6 +36,11 @@ impl Server {
         self.open_user().is_none()
     }
 
+    /// Returns whether a user logs in with any password.
+    pub(crate) fn lacks_password(&self, user: &User) -> bool {
+        if user.is_defined() { user.rules.nopass } else { !self.config.has_password() }
+    }
+
     /// Returns the rules of a user, with `requirepass` where that applies.
     pub(crate) fn rules_of(&self, user: &User) -> Rules {
         if user.is_defined() {

@@ -104,6 +104,21 @@ fn metrics_are_served_by_https() {
 }
 
 #[test]
+fn the_page_of_up_is_no_way_around_certificates() {
+    let site = Site::new();
+    let start = |flags: &str| {
+        let port = crate::util::free_ports(2);
+        site.start(&format!("up --nodes 1 --port 0 --tls-port {port} --tls-cluster yes {flags}"))
+    };
+    check_has(&start("").stdout.join("\n"), "No live page: clients need TLS");
+    let up = start("--tls-metrics mutual");
+    let url = up.stdout.iter().find_map(|line| line.strip_prefix("Live page: ")).unwrap();
+    let get = |how: &str| site.run(&format!("curl -sS --noproxy * {how} {url}page/live.json")).out;
+    check_has(&get(&format!("{CLIENT} -H Host:cache.test")), "hot-keys");
+    assert_eq!(get("--cacert ca.crt"), "");
+}
+
+#[test]
 fn the_own_client_verifies_the_server() {
     let site = Site::new();
     site.self_sign("other");

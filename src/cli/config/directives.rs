@@ -101,6 +101,7 @@ impl Meaning {
             ("bind", ..) => hosts(&directive.list()?)?,
             ("join", ..) => addresses(&directive.list()?, 1)?,
             ("nodes", ..) if role == "coordinator" => addresses(&directive.list()?, 1)?,
+            ("metrics", ..) if directive.single()? == "no" => "no".to_owned(),
             ("metrics" | "cluster-addr" | "cluster-announce", ..) => {
                 addresses(&directive.single()?, 0)?
             }

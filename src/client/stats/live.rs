@@ -9,10 +9,9 @@ use super::super::human::{bytes, long_count, rate, ratio};
 use super::super::paint::{Line, Style};
 use super::By;
 use super::gauge::{self, Chart, Gauge};
-use super::interval::Interval;
 use super::tables::time;
 use super::view::{self, details, head};
-use crate::report::Report;
+use crate::report::{Interval, Report};
 
 /// Number of samples kept; more than a graph has columns.
 const SAMPLES: usize = 128;

@@ -1,25 +1,25 @@
 //! Differences between two reports.
 
-use crate::report::{Cache, CommandReport, Latency, NodeReport, PrefixReport, Report};
+use super::{Cache, CommandReport, Latency, NodeReport, PrefixReport, Report};
 
 /// The time between two reports.
-pub(super) struct Interval {
+pub(crate) struct Interval {
     /// The later report, with counters reduced to this interval.
-    pub(super) report: Report,
+    pub(crate) report: Report,
     /// The length of the interval.
-    pub(super) seconds: f64,
+    pub(crate) seconds: f64,
 }
 
 impl Interval {
     /// Returns the interval between two reports of a server; `None` if it was restarted in between.
-    pub(super) fn between(later: &Report, earlier: &Report, seconds: f64) -> Option<Interval> {
+    pub(crate) fn between(later: &Report, earlier: &Report, seconds: f64) -> Option<Interval> {
         let same = later.server.run_id == earlier.server.run_id;
         (same && seconds > 0.0)
             .then(|| Interval { report: since(later, earlier, seconds), seconds })
     }
 
     /// Returns the rate per second of a number counted in this interval.
-    pub(super) fn rate(&self, number: u64) -> f64 {
+    pub(crate) fn rate(&self, number: u64) -> f64 {
         number as f64 / self.seconds
     }
 }

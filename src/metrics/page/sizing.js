@@ -1,0 +1,35 @@
+// The hit ratio to expect with more or less memory, and what follows from it.
+
+import { byId, element, empty, span, update } from "./dom.js";
+import { bytes, percent } from "./format.js";
+
+/** Smaller differences between hit ratios are within the error of the estimate. */
+const NOTICEABLE = 0.01;
+/** With fewer reads, a curve says little. */
+const READS_MIN = 1000;
+/** @type {Record<number, string>} */
+const LABELS = { 0.125: "⅛×", 0.25: "¼×", 0.5: "½×", 0.75: "¾×", 1: "now" };
+
+/** @type {(points: Stats["curve"]["points"], now: number) => string} */
+function advice(points, now) {
+  const more = points.find((point) => point.times >= 2 && point.hit_ratio >= now + NOTICEABLE);
+  if (more) {
+    return `With ${bytes(more.bytes)} (${more.times}×), expect ${percent(more.hit_ratio, 0)} instead of ${percent(now, 0)}.`;
+  }
+  const less = points.find((point) => point.times < 1 && point.hit_ratio > now - NOTICEABLE);
+  return `For the reads so far, more memory would not help${less ? `, and ${bytes(less.bytes)} would do` : ""}.`;
+}
+
+/** @param {Stats} report */
+export function showSizing({ curve: { points, reads, tracked } }) {
+  const now = points.find((point) => point.times === 1);
+  if (!now || !tracked || reads < READS_MIN) {
+    return update(byId("curve"), empty("No estimate yet. It takes a thousand reads of many keys, with `stats-curve` on."));
+  }
+  const columns = points.map((point) =>
+    element("li", { class: point === now ? "now" : "", title: bytes(point.bytes) },
+      span(percent(point.hit_ratio, 0)),
+      element("span", { class: "column", "--share": point.hit_ratio }),
+      span(LABELS[point.times] ?? `${point.times}×`)));
+  update(byId("curve"), element("p", {}, advice(points, now.hit_ratio)), element("ol", {}, ...columns));
+}

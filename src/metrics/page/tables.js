@@ -1,0 +1,72 @@
+// The tables of keys, prefixes, slow requests and commands.
+
+import { byId, element, faint, showTable, update, withBar } from "./dom.js";
+import { age, bytes, count, hitRatio, latency, percent } from "./format.js";
+
+/** @param {string} text */
+const name = (text) => element("span", { class: "name" }, text || faint("(empty)"));
+
+/** @param {Stats} report */
+function showKeys({ "hot-keys": hot, "big-keys": big, cache, prefixes }) {
+  const noKeys = cache.keys ? "" : "No keys yet.";
+  const noSamples = prefixes.sampled ? "" : "Accesses are not sampled: see `stats-sample-every`.";
+  showTable("hot", hot, noKeys || noSamples || "No key stands out.", [
+    { title: "Key", value: (row) => row.key, show: name },
+    { title: "Share", value: (row) => row.share, show: (share) => withBar(percent(share), share / hot[0].share) },
+    { title: "Uses", value: (row) => row.uses, show: count },
+    { title: "Node", value: (row) => row.node || undefined, show: faint },
+  ]);
+  showTable("big", big, noKeys || "No key stands out.", [
+    { title: "Key", value: (row) => row.key, show: name },
+    { title: "Memory", value: (row) => row.bytes, show: bytes },
+    { title: "Type", value: (row) => row.type },
+    { title: "Elements", value: (row) => row.elements || undefined, show: count },
+    { title: "DB", value: (row) => (big.some(({ db }) => db) ? row.db : undefined) },
+    { title: "Node", value: (row) => row.node || undefined, show: faint },
+  ]);
+}
+
+/** @param {Stats["prefixes"]} prefixes */
+function showPrefixes({ list, sampled, exact }) {
+  const total = list.reduce((sum, row) => sum + row.bytes, 0);
+  const notes = [!exact && "sizes estimated", sampled > 1 && `1 access in ${count(sampled)} sampled, since the start`];
+  update(byId("prefixes-note"), notes.filter(Boolean).join(" · "));
+  showTable("prefixes", list, "No keys yet. A key such as `user:42` will count under `user`.", [
+    { title: "Prefix", value: (row) => row.prefix, show: name },
+    { title: "Memory", value: (row) => row.bytes, show: (size) => withBar(bytes(size), size / total) },
+    { title: "Keys", value: (row) => row.keys, show: count },
+    { title: "Hit ratio", value: hitRatio, show: (share) => percent(share) },
+    { title: "Misses", value: (row) => row.misses, show: count },
+    { title: "Writes", value: (row) => row.writes, show: count },
+    { title: "Evicted", value: (row) => row.evicted, show: count },
+    { title: "p99", value: (row) => row.latency.p99_us || undefined, show: latency },
+  ]);
+}
+
+/** @param {Live} live */
+function showSlow({ slow, report, points }) {
+  const now = points[points.length - 1].at_ms / 1000;
+  const ifEmpty = slow.error ? `Not available: ${slow.error}` : "None logged. `slowlog-log-slower-than` sets the threshold.";
+  showTable("slow", slow.entries, ifEmpty, [
+    { title: "Request", value: (row) => row.request, show: name },
+    { title: "Took", value: (row) => row.took_us, show: latency },
+    { title: "When", value: (row) => row.at_s, show: (at) => `${age(now - at)} ago` },
+    report.server.role === "node"
+      ? { title: "Client", value: (row) => row.client_name || row.client, show: faint }
+      : { title: "Node", value: (row) => row.client_name.split("@").at(-1), show: faint },
+  ]);
+}
+
+/** @param {Live} live */
+export function showTables(live) {
+  showKeys(live.report);
+  showPrefixes(live.report.prefixes);
+  showSlow(live);
+  showTable("commands", [...live.report.commands].sort((a, b) => b.calls - a.calls), "No requests yet.", [
+    { title: "Command", value: (row) => row.name.toUpperCase().replace("|", " "), show: name },
+    { title: "Calls", value: (row) => row.calls, show: count },
+    { title: "Errors", value: (row) => row.failed + row.rejected, show: count },
+    { title: "Median", value: (row) => row.latency.p50_us || undefined, show: latency },
+    { title: "p99", value: (row) => row.latency.p99_us || undefined, show: latency },
+  ]);
+}
