@@ -785,6 +785,7 @@ pub static COMMANDS: &[Command] = &[
         local(("unlink", 4, ADMIN | NO_MULTI | NO_SCRIPT | ALLOW_BUSY, "7.4.0", "coordinator link", "Closes the connection of a coordinator's link. Its unread requests are not executed."), Group::Cluster, larder::unlink),
         local(("unset", -3, ADMIN | DANGEROUS | OPERATES | EDITS | NO_MULTI | NO_SCRIPT, "7.4.0", "parameter [parameter ...]", "Removes parameters that the cluster stores: members return to the values with which they were started."), Group::Cluster, metadata::no_member),
         local(("upgrade", 2, ADMIN | DANGEROUS | OPERATES | EDITS | NO_MULTI | NO_SCRIPT, "7.4.0", "", "Raises the feature level of the cluster to that of this release. Earlier releases are then refused."), Group::Cluster, metadata::no_member),
+        row(("void", -3, ADMIN | NO_MULTI | NO_SCRIPT | SLOW, "7.4.0", "pattern [rules]", "Voids the leases of the keys that a purge could delete, even of missing ones."), Group::Server, Keys::NONE, Route::AllNodes(Merge::AllOk), Lock::None, purge::void),
         local(("voters", 4, ADMIN | OPERATES | NO_SCRIPT, "7.4.0", "<ADD | REMOVE | PROMOTE> coordinator", "Changes the coordinators that decide on the slot table, or their leader. ADD accepts two, separated by a comma, to make five voters."), Group::Cluster, voters::change),
     ]),
     local(("readonly", 1, SESSION | ANYTIME, "3.0.0", "", "Makes a standby pass the reads of this connection on to its owner."), Group::Cluster, cluster::set_readonly),

@@ -78,7 +78,7 @@ pub(super) fn postpone(server: &Server, session: &Session, found: Found, args: A
     waits
 }
 
-fn retry_soon(session: &Session) {
+pub(super) fn retry_soon(session: &Session) {
     let client = session.client.clone();
     spawn_local(async move {
         sleep(RETRY).await;

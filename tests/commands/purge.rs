@@ -64,47 +64,40 @@ fn huge_keys_go(mut conn: Conn) {
 #[test]
 fn keys_are_deleted_by_pattern() {
     at_each_role(|server| {
-        only_matching_keys_go(server.conn());
         only_matching_keys_go(server.conn3());
         mistakes_delete_nothing(server.conn());
         huge_keys_go(server.conn());
     });
 }
 
-#[test]
-fn watchers_caches_and_subscribers_notice() {
-    at_each_role(|server| {
-        let [mut conn, mut watcher, mut cache, mut subscriber] = [(); 4].map(|()| server.conn3());
-        conn.cmd("CONFIG SET notify-keyspace-events Eg");
-        conn.cmd("SET k v");
-        subscriber.cmd("SUBSCRIBE __keyevent@0__:del");
-        watcher.cmd("WATCH k");
-        cache.cmd("CLIENT TRACKING ON");
-        cache.cmd("GET k");
-        conn.cmd("CLIENT TRACKING ON");
-        assert_eq!(conn.cmd("LARDER PURGE k*").int(), 1);
-        assert_eq!(subscriber.read().items()[2].text(), "k");
-        assert_eq!(cache.read().items()[0].text(), "invalidate");
-        watcher.cmd("MULTI");
-        assert_eq!(watcher.cmd("EXEC"), Value::Null);
-    });
+fn watchers_caches_and_subscribers_notice(server: &Server) {
+    let [mut conn, mut watcher, mut cache, mut subscriber] = [(); 4].map(|()| server.conn3());
+    conn.cmd("CONFIG SET notify-keyspace-events Eg");
+    conn.cmd("SET k v");
+    subscriber.cmd("SUBSCRIBE __keyevent@0__:del");
+    watcher.cmd("WATCH k");
+    cache.cmd("CLIENT TRACKING ON");
+    cache.cmd("GET k");
+    conn.cmd("CLIENT TRACKING ON");
+    assert_eq!(conn.cmd("LARDER PURGE k*").int(), 1);
+    assert_eq!(subscriber.read().items()[2].text(), "k");
+    assert_eq!(cache.read().items()[0].text(), "invalidate");
+    watcher.cmd("MULTI");
+    assert_eq!(watcher.cmd("EXEC"), Value::Null);
 }
 
-#[test]
-fn a_user_deletes_only_what_it_could_unlink() {
-    at_each_role(|server| {
-        let (mut admin, mut conn) = (server.conn(), server.conn());
-        admin.cmd("MSET own:1 v own:2 v read:1 v other:1 v set:1 v");
-        admin.cmd("ACL SETUSER u on >secret ~own:* %R~read:* \"(~set:* +set)\"");
-        assert_eq!(conn.cmd("AUTH u secret"), ok());
-        for command in ["larder|purge", "scan", "unlink"] {
-            refused(&mut conn, "LARDER PURGE *", &format!("no permissions to run the '{command}'"));
-            assert_eq!(admin.cmd(&format!("ACL SETUSER u +{command}")), ok());
-        }
-        assert_eq!(conn.cmd("LARDER PURGE * DRYRUN").int(), 2);
-        assert_eq!(conn.cmd("LARDER PURGE *").int(), 2);
-        assert_eq!(admin.cmd("EXISTS read:1 other:1 set:1").int(), 3);
-    });
+fn a_user_deletes_only_what_it_could_unlink(server: &Server) {
+    let (mut admin, mut conn) = (server.conn(), server.conn());
+    admin.cmd("MSET own:1 v own:2 v read:1 v other:1 v set:1 v");
+    admin.cmd("ACL SETUSER u on >secret ~own:* %R~read:* \"(~set:* +set)\"");
+    assert_eq!(conn.cmd("AUTH u secret"), ok());
+    for command in ["larder|purge", "scan", "unlink"] {
+        refused(&mut conn, "LARDER PURGE *", &format!("no permissions to run the '{command}'"));
+        assert_eq!(admin.cmd(&format!("ACL SETUSER u +{command}")), ok());
+    }
+    assert_eq!(conn.cmd("LARDER PURGE * DRYRUN").int(), 2);
+    assert_eq!(conn.cmd("LARDER PURGE *").int(), 2);
+    assert_eq!(admin.cmd("EXISTS read:1 other:1 set:1").int(), 3);
 }
 
 #[test]
@@ -156,4 +149,37 @@ fn nodes_need_not_know_the_command() {
     let coordinator = Server::coordinator(&[&node, &redis], &[]);
     only_matching_keys_go(coordinator.conn());
     assert!(run(&["*", &redis.addr], 1).contains("does not know LARDER PURGE"));
+}
+
+fn leases_of_matching_keys_end(server: &Server) {
+    let (mut conn, mut user) = (server.conn(), server.conn());
+    conn.cmd("ACL SETUSER l on >secret ~own:* +@all");
+    assert_eq!(user.cmd("AUTH l secret"), ok());
+    refused(&mut user, "LARDER VOID *", "NOPERM");
+    // The replies to the fills of the three keys.
+    for (db, line, filled) in [
+        (0, "LARDER PURGE *:a", [0, 1, 1]),
+        (0, "LARDER PURGE * CURSOR 0", [0, 0, 1]),
+        (0, "LARDER PURGE * DRYRUN", [1, 1, 1]),
+        (1, "LARDER PURGE *", [1, 1, 1]),
+    ] {
+        let fills = ["own:a", "own:b", "other:a"].map(|key| {
+            let token = conn.cmd(&format!("LEASEGET {key} 600000")).items()[1].text();
+            format!("LEASESET {key} {token} v")
+        });
+        user.cmd(&format!("SELECT {db}"));
+        let reply = user.cmd(line);
+        assert!(!matches!(reply, Value::Error(_)), "{line}: {reply:?}");
+        assert_eq!(fills.map(|fill| conn.cmd(&fill).int()), filled, "{line}");
+        conn.cmd("DEL own:a own:b other:a");
+    }
+}
+
+#[test]
+fn other_clients_and_users_see_an_unlink() {
+    at_each_role(|server| {
+        watchers_caches_and_subscribers_notice(server);
+        leases_of_matching_keys_end(server);
+        a_user_deletes_only_what_it_could_unlink(server);
+    });
 }

@@ -101,6 +101,11 @@ fn removed_commands_are_unknown_to_clients_and_scripts() {
         has(&conn.cmd(line).text().to_lowercase(), "unknown");
     }
     assert_eq!(conn.cmd("GET k").text(), "v");
+    // A purge needs the one internal command that stays.
+    let token = conn.cmd("LEASEGET missing 600000").items()[1].text();
+    let coordinator = Server::coordinator(&[&node], &[]);
+    assert_eq!(coordinator.conn().cmd("LARDER PURGE *").int(), 1);
+    assert_eq!(conn.cmd(&format!("LEASESET missing {token} v")).int(), 0);
     has(&home.failure(&["config", "check", FILE, "--role", "up"]), "-flushall");
 }
 

@@ -123,7 +123,8 @@ pub(crate) fn merged(join: &Join, proto: Proto, keys: &[Vec<u32>], replies: &[No
             Err(error) => Some(encode_error(error)),
         });
         let errors: Vec<Bytes> = errors.collect();
-        if let Some(first) = errors.first() {
+        // That an older node lacks a command may be harmless, and must not hide the failure of another.
+        if let Some(first) = errors.iter().min_by_key(|error| error.starts_with(b"-ERR unknown ")) {
             let refused = errors.iter().filter(|error| error.ends_with(NOTHING_EXECUTED)).count();
             return match first.strip_suffix(NOTHING_EXECUTED) {
                 Some(text) if refused < replies.len() => {

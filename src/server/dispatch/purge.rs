@@ -24,6 +24,8 @@ use std::time::Duration;
 
 /// The COUNT of each SCAN, and so about the most keys of an UNLINK, which locks their shards together.
 const KEYS_PER_SCAN: &[u8] = b"500";
+/// How long a refused request is repeated. A long purge should outlast a short outage.
+const PATIENCE: Duration = Duration::from_secs(5);
 /// With CURSOR, the reply is due after this time.
 const STEP: Duration = Duration::from_millis(100);
 /// That reply names some of the keys, unless they are long.
@@ -93,6 +95,8 @@ impl Wake for Wakeup {
 
 /// The current request of a purge.
 enum Request {
+    /// Comes first: a fill is then either refused, or early enough for the scan.
+    Void,
     Scan,
     Unlink(Vec<Bytes>),
 }
@@ -103,6 +107,8 @@ struct Purge {
     /// The table at the start.
     epoch: Epoch,
     request: Request,
+    /// Set while the request is being repeated.
+    refused_since: Option<Timestamp>,
     is_sent: bool,
     /// These two stand for those of the connection.
     replies: Rc<RefCell<Replies>>,
@@ -123,14 +129,17 @@ impl Purge {
         permitted(call, "unlink")?;
         let mut replies = Replies::new(Rc::default(), 0);
         replies.set_waker(&Waker::from(Arc::new(Wakeup(call.session.client.clone()))));
+        let cursor = options.cursor.unwrap_or(0);
+        let request = if cursor == 0 && !options.is_dry { Request::Void } else { Request::Scan };
         Ok(Purge {
             started: call.started,
             epoch: call.server.cluster_handle().map_or(0, |cluster| cluster.view().table.epoch),
-            request: Request::Scan,
+            request,
+            refused_since: None,
             is_sent: false,
             replies: Rc::new(RefCell::new(replies)),
             pending: None,
-            cursor: options.cursor.unwrap_or(0),
+            cursor,
             count: 0,
             examples: Vec::new(),
             options,
@@ -148,11 +157,22 @@ impl Purge {
         if self.replies.borrow().waiting() > 0 {
             return Ok(false);
         }
-        if std::mem::take(&mut self.is_sent) && self.advance(call)? {
-            self.check_losses(call.server)?;
-            return Ok(true);
+        if std::mem::take(&mut self.is_sent) {
+            let reply = self.replies.borrow_mut().ready.take();
+            if self.may_repeat(&reply)
+                && self.refused_since.get_or_insert(call.started).elapsed() < PATIENCE
+            {
+                metadata::retry_soon(call.session);
+                return Ok(false);
+            }
+            self.refused_since = None;
+            if self.advance(call, &reply)? {
+                self.check_losses(call.server)?;
+                return Ok(true);
+            }
         }
-        self.is_sent = self.send(service, held, call, self.encode(pattern).args())?;
+        let request = self.encode(pattern, call.session.user.limits.as_deref());
+        self.is_sent = self.send(service, held, call, request.args())?;
         if self.is_sent && self.replies.borrow().waiting() == 0 {
             let client = call.session.client.clone();
             tokio::task::spawn_local(async move {
@@ -164,8 +184,13 @@ impl Purge {
         Ok(false)
     }
 
-    fn encode(&self, pattern: &[u8]) -> ArgsBuf {
+    fn encode(&self, pattern: &[u8], rules: Option<&str>) -> ArgsBuf {
         match &self.request {
+            Request::Void => {
+                let mut words: Vec<&[u8]> = vec![b"LARDER", b"VOID", pattern];
+                words.extend(rules.map(str::as_bytes));
+                ArgsBuf::build(&words)
+            }
             Request::Scan => {
                 let at = self.cursor.to_string();
                 ArgsBuf::build(&[
@@ -230,11 +255,24 @@ impl Purge {
         Ok(true)
     }
 
+    /// Returns whether a reply is a refusal that may pass, and has deleted nothing that the count would lack.
+    fn may_repeat(&self, reply: &[u8]) -> bool {
+        (reply.starts_with(b"-TRYAGAIN ") || reply.starts_with(b"-CLUSTERDOWN "))
+            && (!matches!(self.request, Request::Unlink(_))
+                || reply.ends_with(b"nothing was executed\r\n"))
+    }
+
     /// Takes the reply to the current request, and chooses the next one. Returns whether there is none.
-    fn advance(&mut self, call: &Call<'_>) -> Result<bool, Error> {
-        let reply = self.replies.borrow_mut().ready.take();
+    fn advance(&mut self, call: &Call<'_>, reply: &Bytes) -> Result<bool, Error> {
+        // A node that does not know the command has no leases.
+        if matches!(self.request, Request::Void)
+            && (reply.starts_with(b"+") || reply.starts_with(b"-ERR unknown "))
+        {
+            self.request = Request::Scan;
+            return Ok(false);
+        }
         // These replies are the same in RESP3.
-        let (frame, _) = decode_bytes(&reply).ok().flatten().ok_or(UNEXPECTED)?;
+        let (frame, _) = decode_bytes(reply).ok().flatten().ok_or(UNEXPECTED)?;
         match (std::mem::replace(&mut self.request, Request::Scan), frame) {
             (_, BytesFrame::Error(text)) => return Err(Error::from(text.to_string())),
             (Request::Unlink(_), BytesFrame::Integer(count)) => self.count += count,
