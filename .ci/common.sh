@@ -65,3 +65,14 @@ differential() {
     tests/conformance/differential --fixed --rounds "$@"
     tests/conformance/differential --coordinator --rounds $(($1 / 5)) "${@:2}"
 }
+
+# Installs the packages of .ci/node/, and puts them into PATH and NODE_PATH.
+need_node_tools() {
+    local home=$PWD/target/tools/node
+    need_programs node:nodejs npm
+    export NODE_PATH=$home/node_modules PATH=$home/node_modules/.bin:$PATH
+    ! cmp -s .ci/node/package-lock.json "$home/installed.json" || return 0
+    install -Dm 644 -t "$home" .ci/node/package{,-lock}.json
+    (cd "$home" && npm ci --include dev --ignore-scripts --no-audit --no-fund)
+    cp .ci/node/package-lock.json "$home/installed.json"
+}
