@@ -28,7 +28,7 @@ const SESSIONS: &str = "a server keeps up to 256 sessions, until it reloads its 
 
 // Why a value is refused.
 const NO_AOF: &str = "this cache keeps nothing on disk but snapshots";
-const NO_REPLICAS: &str = "replication is not supported";
+const NO_REPLICAS: &str = "standbys log in with the cluster key";
 const NO_PASSPHRASE: &str = "keys with a passphrase are not supported: remove it with openssl pkey";
 
 const fn number(min: i64, max: i64) -> Kind {
