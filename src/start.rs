@@ -336,10 +336,10 @@ fn start_coordinator(
         Some(cluster) => Coordinator::of_cluster(cluster, &controls, &shared, worker),
         None => Coordinator::new(table.clone(), &settings, &controls, &shared, worker),
     };
-    let mut running = match in_cluster.flatten().zip(server.cluster_handle()) {
-        Some((up, cluster)) => {
-            let (tables, own) = (cluster.routes.subscribe(), up.servers.clone());
-            let make = move |worker| Direct::new(make(worker), tables.clone(), own.clone(), worker);
+    let mut running = match in_cluster.flatten() {
+        Some(up) => {
+            let (shared, own) = (server.clone(), up.servers.clone());
+            let make = move |worker| Direct::new(make(worker), shared.clone(), own.clone(), worker);
             server::start(server, listeners, make)
         }
         None => server::start(server, listeners, make),

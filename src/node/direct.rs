@@ -68,17 +68,16 @@ impl Seat {
     #[inline(always)]
     fn execute<'a>(
         &'a self,
-        guard: &mut LeaseGuard<'a>,
+        Visit { guard, keyspace, .. }: &mut Visit<'a>,
         call: &mut Call<'_>,
         (found, args, hash): (Found, Args<'_>, u64),
     ) -> Option<Result<(), Error>> {
         let (server, session) = (&*self.server, &mut *self.session.borrow_mut());
         self.member.admit_slot(guard, session, slot_in(hash)).ok()?;
-        let keyspace = &mut self.store.lock_none(call.session.db(), server.wall.ms(call.started));
         if !(keyspace.try_include_hash(hash) && self.is_plain(keyspace)) {
             return None;
         }
-        keyspace.set_key(args.at(1), hash);
+        keyspace.switch_to(call.session.db(), server.wall.ms(call.started), args.at(1), hash);
         if found.row.has(flag::DENYOOM) && !keyspace.has_room(stored_bytes(found.row, args)) {
             let room = || command::make_room(server, keyspace, found.row, args);
             server.timed(Event::EvictionCycle, room).ok()?;
@@ -117,9 +116,8 @@ struct Seats {
 
 impl Seats {
     #[inline(always)]
-    fn of(&self, slot: u16) -> Option<(usize, &Seat)> {
-        let index = usize::from(self.by_slot[usize::from(slot)].get());
-        Some((index, self.all.get()?.get(index)?))
+    fn of(&self, slot: u16) -> Option<&Seat> {
+        self.all.get()?.get(usize::from(self.by_slot[usize::from(slot)].get()))
     }
 
     /// Follows the slot table. As a task of the worker, it changes nothing during a batch.
@@ -155,21 +153,45 @@ impl Seats {
 /// The service of a coordinator with nodes in its process.
 pub(crate) struct Direct {
     coordinator: Coordinator,
+    server: Arc<Server>,
     seats: Rc<Seats>,
+}
+
+/// What a batch holds at a node.
+struct Visit<'a> {
+    seat: &'a Seat,
+    keyspace: Keyspace<'a>,
+    guard: LeaseGuard<'a>,
 }
 
 /// State that is shared by the requests of a batch.
 pub(crate) struct Held<'a> {
-    /// The fences that it has entered, each with the index of its seat.
-    guards: SmallVec<[(usize, LeaseGuard<'a>); 4]>,
+    visits: SmallVec<[Visit<'a>; 3]>,
     /// When the last direct request ended.
     ended: Timestamp,
 }
 
-impl Held<'_> {
-    /// Leaves the fences before the coordinator's turn, which may take long.
+impl<'a> Held<'a> {
+    #[inline(always)]
+    fn at(&mut self, seat: &'a Seat) -> &mut Visit<'a> {
+        let known = self.visits.iter().position(|visit| std::ptr::eq(visit.seat, seat));
+        let index = known.unwrap_or(self.visits.len());
+        if known.is_none() {
+            self.visits.push(Visit {
+                seat,
+                keyspace: seat.store.lock_none(0, 0),
+                guard: LeaseGuard::default(),
+            });
+        }
+        &mut self.visits[index]
+    }
+
+    /// Leaves shards and fences before the coordinator's turn, which may take long.
     fn leave(&mut self) {
-        self.guards.iter_mut().for_each(|(_, guard)| guard.leave());
+        for visit in &mut self.visits {
+            visit.keyspace.release();
+            visit.guard.leave();
+        }
     }
 }
 
@@ -177,14 +199,25 @@ impl Direct {
     /// Creates the service of a worker. Must be called on this worker.
     pub(crate) fn new(
         coordinator: Coordinator,
-        tables: watch::Receiver<Arc<SlotTable>>,
+        server: Arc<Server>,
         nodes: Arc<OwnNodes>,
         worker: usize,
     ) -> Self {
         let by_slot = (0..SLOTS).map(|_| Cell::new(u16::MAX)).collect();
         let seats = Rc::new(Seats { all: OnceCell::new(), by_slot });
-        tokio::task::spawn_local(seats.clone().follow(nodes, worker, tables));
-        Direct { coordinator, seats }
+        if let Some(cluster) = server.cluster_handle() {
+            tokio::task::spawn_local(seats.clone().follow(
+                nodes,
+                worker,
+                cluster.routes.subscribe(),
+            ));
+        }
+        Direct { coordinator, server, seats }
+    }
+
+    /// Returns whether a batch may keep its shards. If other workers met them locked, they would take the links.
+    fn is_alone(&self) -> bool {
+        self.server.workers_in_use() == 1
     }
 
     #[inline(always)]
@@ -201,12 +234,12 @@ impl Direct {
         {
             return None;
         }
-        let (index, seat) = self.seats.of(slot_in(hash))?;
-        let at = held.guards.iter().position(|&(of, _)| of == index).unwrap_or_else(|| {
-            held.guards.push((index, LeaseGuard::default()));
-            held.guards.len() - 1
-        });
-        let result = seat.execute(&mut held.guards[at].1, call, request)?;
+        let seat = self.seats.of(slot_in(hash))?;
+        let visit = held.at(seat);
+        let result = seat.execute(visit, call, request)?;
+        if !self.is_alone() {
+            visit.keyspace.release();
+        }
         let began = std::mem::replace(&mut held.ended, Timestamp::now()).max(call.started);
         let ns = held.ended.ns_since(began);
         seat.count(&call.session.client, (found, args), ns, result.is_err());
@@ -234,23 +267,34 @@ impl Service for Direct {
             return self.coordinator.route_key(found, args);
         }
         let slot = slot_of(args.at(1));
-        let hash = self.seats.of(slot).map(|(_, seat)| seat.store.hash_in(slot, args.at(1)));
+        let hash = self.seats.of(slot).map(|seat| seat.store.hash_in(slot, args.at(1)));
         hash.filter(|&hash| hash >= HASH_MIN).unwrap_or(slot.into())
     }
 
     #[inline(always)]
     fn begin_batch(&self) -> Held<'_> {
-        Held { guards: SmallVec::new(), ended: Timestamp::START }
+        Held { visits: SmallVec::new(), ended: Timestamp::START }
     }
 
-    fn hold<'a>(&'a self, _: &mut Held<'a>, batch: impl Iterator<Item = (Found, u64)>) {
+    fn hold<'a>(&'a self, held: &mut Held<'a>, batch: impl Iterator<Item = (Found, u64)>) {
+        if !self.is_alone() {
+            return;
+        }
         let (mut hashes, mut count) = ([0; BATCH_MAX], 0);
         for (_, hash) in batch.filter(|&(_, key)| key >= HASH_MIN) {
-            hashes[count] = hash;
-            count += 1;
+            if self
+                .seats
+                .of(slot_in(hash))
+                .is_some_and(|seat| held.at(seat).keyspace.try_include_hash(hash))
+            {
+                hashes[count] = hash;
+                count += 1;
+            }
         }
         prefetch::keys(&hashes[..count], |hash, what| {
-            self.seats.of(slot_in(hash)).is_some_and(|(_, seat)| seat.store.prefetch(hash, what))
+            self.seats
+                .of(slot_in(hash))
+                .is_some_and(|seat| held.at(seat).keyspace.prefetch(hash, what))
         });
     }
 
@@ -294,6 +338,6 @@ impl Service for Direct {
     }
 
     fn may_reply(&self, held: &Held<'_>) -> bool {
-        held.guards.iter().all(|(_, guard)| guard.may_reply())
+        held.visits.iter().all(|visit| visit.guard.may_reply())
     }
 }

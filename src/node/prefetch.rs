@@ -11,7 +11,7 @@ const KEYS_MAX: usize = u64::BITS as usize;
 /// Prefetches what the requests for these keys will read, step by step, so that their cache misses overlap. A single
 /// one has nothing to overlap with after the first step.
 #[inline(always)]
-pub(super) fn keys(hashes: &[u64], prefetch: impl Fn(u64, PrefetchStage) -> bool) {
+pub(super) fn keys(hashes: &[u64], mut prefetch: impl FnMut(u64, PrefetchStage) -> bool) {
     for &hash in hashes {
         prefetch(hash, PrefetchStage::Bucket);
     }
