@@ -1,4 +1,4 @@
-"""The load and the comparisons: redis-benchmark drives Larder and its peer in turns."""
+"""The load: redis-benchmark drives Larder and its peers in turns."""
 
 import csv
 import os
@@ -10,17 +10,15 @@ import time
 from dataclasses import dataclass
 
 from harness import servers
-from harness.servers import BenchError, Server
+from harness.report import number
+from harness.servers import NODE, NUMBER, REDIS, STORES, VALKEY, BenchError, Server
 
 CONNECTIONS = 50
 VALUE_BYTES = 64
 KEYS = 100_000
 PIPELINES = (1, 16, 64)
 COMMANDS = ("set", "get")
-STARTS = 5
-# Larder with default settings, its peer, and Larder with one worker per server, in the order of their turns.
-SIDES = ("larder", "peer", "single")
-SINGLE = ", 1 worker"
+LIMIT_SECONDS = 60  # By which a turn may be longer than planned.
 # redis-benchmark begins with CONFIG GET, on which nutcracker closes the connection. redis-benchmark prints this warning
 # and continues.
 HARMLESS = {"WARNING: Could not fetch server CONFIG"}
@@ -45,60 +43,36 @@ class Side:
     front: Server
     counted: list[Server]
     stores: list[Server]  # Those with the keys, if all were stored through `front`: their number is checked.
+    tls_port: int | None = None
+
+    @property
+    def port(self):
+        """Returns the port that gets the load."""
+        return self.tls_port or self.front.port
 
     def cpu(self):
         """Returns the CPU time used so far, in seconds."""
         return sum(server.cpu() for server in self.counted)
 
+    def settle(self):
+        """Waits until the servers leave the cores to the next side. I/O threads may go on polling after a load."""
+        for _ in range(200):
+            before = self.cpu()
+            time.sleep(0.01)
+            if self.cpu() - before < 0.003:
+                return
+
 
 @dataclass
 class Turn:
-    """A run of redis-benchmark against one side."""
+    """A run of a load against one side."""
 
-    comparison: str
-    pipeline: int
-    command: str
-    round: int
-    side: str  # One of SIDES.
-    server: str
     requests: int
-    seconds: float
     rps: float
-    server_cpu: float
-    generator_cpu: float
-    p50_ms: float
-    p99_ms: float
-
-    @property
-    def cpu_us(self):
-        """Returns the CPU time of the servers per request, in microseconds."""
-        return self.server_cpu / self.requests * 1e6
-
-    @property
-    def generator_share(self):
-        """Returns the CPU time of the load generator as a fraction of one core."""
-        return self.generator_cpu / self.seconds
-
-
-@dataclass
-class Memory:
-    """Resident memory of a server."""
-
-    comparison: str
-    server: str
-    start: int
-    loaded: int  # With all keys stored, before the load.
-    end: int  # After the load.
-
-
-@dataclass
-class Start:
-    """The start of a server: seconds until the first PONG, and resident memory at that time."""
-
-    server: str
-    repeat: int
-    seconds: float
-    rss: int
+    cpu_us: float  # Of the servers, per request.
+    p50_us: float
+    p99_us: float
+    generator_share: float | None  # Of one core.
 
 
 def redis_benchmark(port, load, requests, limit):
@@ -132,154 +106,131 @@ def redis_benchmark(port, load, requests, limit):
     return rows[0], usage.ru_utime + usage.ru_stime
 
 
-def calibrate(side, command, pipeline, seconds):
+def requests_for(load, rate, seconds):
+    """Returns a number of requests in whole batches for all connections, so that none is idle long before the end."""
+    batch = load.connections * load.pipeline
+    return max(2, round(rate * seconds / batch)) * batch
+
+
+def calibrate(side, load, seconds):
     """Returns how many requests take about this long. Also warms up both ends."""
-    requests = 5_000 * pipeline
+    batch, batches = load.connections * load.pipeline, 2
     while True:
-        row, _ = redis_benchmark(side.front.port, Load(("-t", command), pipeline), requests, 60)
-        rate = float(row["rps"])
-        if rate <= 0:
-            raise BenchError(f"{side.name}: redis-benchmark saw no requests")
-        if requests / rate > min(0.1, seconds / 3):
-            # Use whole batches for all connections, so that none is idle long before the end.
-            batch = CONNECTIONS * pipeline
-            return max(1, round(rate * seconds / batch)) * batch
-        requests *= 4
+        row, _ = redis_benchmark(side.port, load, batches * batch, LIMIT_SECONDS + seconds)
+        took = max(0.001, batches * batch / float(row["rps"]))
+        # The first run may be slow only because it is the first.
+        if took > seconds / 5 and batches > 2:
+            side.settle()
+            return requests_for(load, batches * batch / took, seconds)
+        batches = max(batches + 1, round(batches * min(30, seconds / 3 / took)))
 
 
-def turn(key, side, which, requests, limit):
+def turn(side, load, requests, limit=LIMIT_SECONDS):
     """Runs the load once against one side, and measures it."""
-    comparison, pipeline, command, number = key
     before = side.cpu()
-    row, generator = redis_benchmark(side.front.port, Load(("-t", command), pipeline), requests, limit)
-    cpu = side.cpu() - before
-    rps = float(row["rps"])
-    p50, p99 = float(row["p50_latency_ms"]), float(row["p99_latency_ms"])
-    if min(rps, cpu, generator, p50, p99) <= 0:
-        raise BenchError(f"{side.name}, {command}, pipeline {pipeline}: a figure is zero: {row}, CPU {cpu} s")
-    names = (comparison, pipeline, command, number, which, side.name)
-    return Turn(*names, requests, requests / rps, rps, cpu, generator, p50, p99)
+    row, generator = redis_benchmark(side.port, load, requests, limit)
+    cpu, rps = side.cpu() - before, float(row["rps"])
+    if min(rps, cpu) <= 0:
+        raise BenchError(f"{side.name}: a figure is zero: {row}, CPU {cpu} s")
+    side.settle()
+    waits = (float(row[f"{name}_latency_ms"]) * 1000 for name in ("p50", "p99"))
+    return Turn(requests, rps, cpu / requests * 1e6, *waits, generator * rps / requests)
 
 
-def keys():
-    """Returns the keys of redis-benchmark, in batches."""
-    for first in range(0, KEYS, 1000):
-        yield [f"key:{i:012d}" for i in range(first, first + 1000)]
+def in_turns(sides, load, rounds, seconds, prepare=None):
+    """Returns the turns of each side by its name. `prepare` gets the server and the number of requests before each."""
+    counts = [calibrate(side, load, seconds) for side in sides]
+    found = {side.name: [] for side in sides}
+    for _ in range(rounds):
+        for at, side in enumerate(sides):
+            if prepare:
+                prepare(side.front, counts[at])
+            found[side.name].append(last := turn(side, load, counts[at], LIMIT_SECONDS + 10 * seconds))
+            # A pause during the calibration must not make all turns so short that connecting dominates them.
+            counts[at] = requests_for(load, min(last.rps, last.requests * 1000), seconds)
+    return found
 
 
-def fill(side):
-    """Stores every key, so that all GETs hit."""
-    value = b"x" * VALUE_BYTES
+def median(turns, figure="cpu_us"):
+    """Returns the median of a field of some turns."""
+    return statistics.median(getattr(turn, figure) for turn in turns)
+
+
+def ratios(turns, others, figure="cpu_us"):
+    """Divides a field of each turn by that of another side's turn in the same round."""
+    return [getattr(one, figure) / getattr(other, figure) for one, other in zip(turns, others)]
+
+
+def ratio(turns, others, figure="cpu_us"):
+    """Returns the median of these ratios."""
+    return statistics.median(ratios(turns, others, figure))
+
+
+def cpu_head(title):
+    """Returns the head of a table of `cpu_row`s."""
+    return f"| {title}, {REDIS} = 1 | {NODE} | {VALKEY} | {REDIS}, µs |\n| --- | ---: | ---: | ---: |"
+
+
+def cpu_row(name, found):
+    """Returns a row for the turns of `stores`."""
+    ours, valkey = (ratio(found[side], found[REDIS]) for side in (NODE, VALKEY))
+    return f"| {name} | {ours:.2f} | {valkey:.2f} | {number(median(found[REDIS]))} |"
+
+
+def depth(pipeline):
+    """Names a pipeline."""
+    return "no pipelining" if pipeline == 1 else f"pipeline {pipeline}"
+
+
+def for_keys(sock, keys, command, reply, *words):
+    """Sends a request for each key of redis-benchmark, and checks the replies."""
+    asked = servers.template(command, f"key:{NUMBER}", *words)
+    together = min(1000, 1 + (1 << 20) // len(asked))
+    for first in range(0, keys, together):
+        some = range(first, min(first + together, keys))
+        servers.exchange(sock, b"".join(asked % key for key in some), reply * len(some))
+
+
+def fill(side, keys=KEYS, size=VALUE_BYTES):
+    """Stores every key, so that all GETs hit. If the side has its stores to itself, other keys are removed."""
     with side.front.conversation() as sock:
-        for batch in keys():
-            asked = b"".join(servers.request("SET", key, value) for key in batch)
-            servers.exchange(sock, asked, b"+OK\r\n" * len(batch))
+        if side.stores:
+            servers.exchange(sock, servers.request("FLUSHALL", "SYNC"), b"+OK\r\n")
+        for_keys(sock, keys, "SET", b"+OK\r\n", b"x" * size)
 
 
-def check(side):
+def check(side, keys, size):
     """Checks after the load that every key still exists with its full length, and that there are no other keys."""
     with side.front.conversation() as sock:
-        for batch in keys():
-            asked = b"".join(servers.request("STRLEN", key) for key in batch)
-            servers.exchange(sock, asked, b":%d\r\n" % VALUE_BYTES * len(batch))
+        for_keys(sock, keys, "STRLEN", b":%d\r\n" % size)
     stored = [server.dbsize() for server in side.stores]
-    if stored and (sum(stored) != KEYS or 0 in stored):
-        raise BenchError(f"{side.name}: {KEYS} keys were stored, its servers have {stored}")
+    if stored and (sum(stored) != keys or 0 in stored):
+        raise BenchError(f"{side.name}: {keys} keys were stored, its servers have {stored}")
 
 
-def node(fleet, with_single=False):
-    """(a) A node compared with redis-server."""
-
-    def larder(suffix="", workers=None):
-        server = fleet.node(f"larder node{suffix}", workers)
-        return Side(server.name, server, [server], [server])
-
-    redis = fleet.redis()
-    return compared(larder, Side("redis-server", redis, [redis], [redis]), with_single)
+def alone(server, name=None):
+    """Returns the side of a single process."""
+    return Side(name or server.name, server, [server], [server])
 
 
-def coordinator(fleet, with_single=False):
-    """(b) The coordinator compared with nutcracker, for the same two redis-servers. Only the CPU time of the proxies
-    counts."""
-    backends = [fleet.redis("redis-server 1"), fleet.redis("redis-server 2")]
-
-    def larder(suffix="", workers=None):
-        server = fleet.coordinator(backends, f"larder coordinator{suffix}", workers)
-        # The proxies distribute keys differently, so some keys are on both servers.
-        return Side(server.name, server, [server], [])
-
-    nutcracker = fleet.nutcracker(backends)
-    return compared(larder, Side("nutcracker", nutcracker, [nutcracker], []), with_single)
+def stores(fleet):
+    """Starts a node and the peers."""
+    return [alone(fleet.store(name)) for name in STORES]
 
 
-def cluster(fleet, with_single=False):
-    """(c) A coordinator and two nodes compared with a single redis-server without a proxy. The CPU time of all
-    processes counts."""
-
-    def larder(suffix="", workers=None):
-        nodes = [fleet.node(f"larder node {number}{suffix}", workers) for number in (1, 2)]
-        front = fleet.coordinator(nodes, f"larder coordinator{suffix}", workers)
-        return Side(f"larder coordinator + 2 nodes{suffix}", front, [front, *nodes], nodes)
-
-    redis = fleet.redis()
-    return compared(larder, Side("redis-server", redis, [redis], [redis]), with_single)
+def coordinator(fleet, count=2):
+    """Starts a coordinator and twemproxy for the same redis-servers. Only the CPU time of the proxies counts."""
+    backends = [fleet.peer() for _ in range(count)]
+    proxies = [fleet.coordinator(backends, "coordinator"), fleet.nutcracker(backends)]
+    for proxy in proxies:
+        proxy.wait_for_backends()
+    # The proxies distribute keys differently, so some keys are on two servers.
+    return [Side(proxy.name, proxy, [proxy], []) for proxy in proxies]
 
 
-def compared(larder, peer, with_single):
-    """Returns the sides in the order of SIDES. `larder` starts that of Larder."""
-    return [larder(), peer, *([larder(SINGLE, 1)] if with_single else [])]
-
-
-COMPARISONS = {"node": node, "coordinator": coordinator, "cluster": cluster}
-
-
-def compare(name, make_fleet, rounds, seconds, say):
-    """Runs a comparison for all pipelines and commands. Returns its turns, and the memory of its servers."""
-    turns = []
-    with make_fleet() as fleet:
-        # If a number of workers was requested, there is no side with default settings to compare.
-        sides = dict(zip(SIDES, COMPARISONS[name](fleet, with_single=fleet.workers == 0)))
-        for side in sides.values():
-            say(f"{name}: storing {KEYS} keys through {side.name}")
-            side.front.wait_for_backends()
-            fill(side)
-        loaded = [server.rss() for server in fleet.servers]
-        for pipeline in PIPELINES:
-            for command in COMMANDS:
-                requests = {which: calibrate(side, command, pipeline, seconds) for which, side in sides.items()}
-                for number in range(1, rounds + 1):
-                    for which, side in sides.items():
-                        key = (name, pipeline, command, number)
-                        turns.append(turn(key, side, which, requests[which], 30 + 10 * seconds))
-                say(f"{name}: {command}, pipeline {pipeline}: {glance(turns[-len(sides) * rounds :])}")
-        for side in sides.values():
-            check(side)
-        memory = [
-            Memory(name, server.name, server.start_rss, rss, server.rss())
-            for server, rss in zip(fleet.servers, loaded)
-        ]
-    return turns, memory
-
-
-def glance(turns):
-    """Formats the medians of some turns, to show the progress."""
-    words = []
-    for which in dict.fromkeys(turn.side for turn in turns):
-        mine = [turn for turn in turns if turn.side == which]
-        rps = statistics.median(turn.rps for turn in mine)
-        cpu = statistics.median(turn.cpu_us for turn in mine)
-        words.append(f"{mine[0].server} {rps:,.0f}/s {cpu:.2f} us")
-    return ", ".join(words)
-
-
-def starts(make_fleet, say):
-    """Starts servers in turns: `larder up` (four servers in one process), a node, and redis-server."""
-    found = []
-    began = time.monotonic()
-    for repeat in range(1, STARTS + 1):
-        for kind in ("up", "node", "redis"):
-            with make_fleet() as fleet:
-                server = getattr(fleet, kind)()
-                found.append(Start(server.name, repeat, server.start_seconds, server.start_rss))
-    say(f"{len(found)} starts in {time.monotonic() - began:.1f} s")
-    return found
+def fixed_list(fleet, flags=()):
+    """Starts a coordinator and two nodes. The CPU time of all counts."""
+    nodes = [fleet.node(flags=flags) for _ in range(2)]
+    front = fleet.coordinator(nodes, flags=flags)
+    front.wait_for_backends()
+    return Side("coordinator and two nodes", front, [front, *nodes], nodes)

@@ -2,12 +2,10 @@
 
 import statistics
 
+from harness.job import Result
 from harness.report import table, write_csv
 from harness.servers import BenchError
-from harness.store_report import write_csv as write_dictionaries
-from suites.membership import IDLE_SECONDS, PROBED, STEADY_RATE
 
-BEGIN, END = "<!-- membership -->", "<!-- /membership -->"
 # The durations to show, in ms.
 TIMES = {
     ("join", "known"): "a node joins: in the list of members",
@@ -56,15 +54,6 @@ def times(figures):
     return table(["", None, *(f"{n} nodes" for n in counts)], rows)
 
 
-def idle(figures):
-    """Returns the cost of members without any requests."""
-    mine = [figure for figure in figures if figure.kind == "idle"]
-    columns = list(dict.fromkeys(figure.what for figure in mine))
-    names = list(dict.fromkeys(figure.event for figure in mine))
-    rows = [[name, *(f"{values(mine, event=name, what=what)[0]:.2f}" for what in columns)] for name in names]
-    return table([f"idle, {mine[0].nodes} nodes" if mine else "", None, *columns], rows)
-
-
 def routing(told):
     """Returns the table of the simulation."""
     head = ["members", None, "hops: mean", "p99", "most", "table: mean", "p99", "most", "asked at a join: mean", "p99", "most"]
@@ -86,37 +75,13 @@ def write(folder, found):
         for what in ("hops", "rounds", "asked", "table", "asked_at_join"):
             row |= {f"{what}_{how}": value for how, value in one[what].items()}
         rows.append(row)
-    write_dictionaries(folder / "routing.csv", list(rows[0]), rows)
+    write_csv(folder / "routing.csv", list(rows[0]), rows)
 
 
-def tables(found):
-    """Returns the tables that the summary and docs/performance.md have in common."""
-    return [
-        f"Real processes on one machine: a coordinator and as many nodes as the column says. Median of the trials (least to "
-        f"greatest). Meanwhile, clients send {STEADY_RATE:,} requests a second, and a lost node's slots ({PROBED:,} at most) "
-        f"are probed without a pause.",
-        times(found.figures),
-        f"CPU over {IDLE_SECONDS} s and memory, without any requests:",
-        idle(found.figures),
-    ]
-
-
-def summary(found):
-    """Returns the sections of the summary."""
-    return "\n\n".join(
-        [
-            "## A cluster",
-            *tables(found),
-            "### Thousands of members, simulated over libp2p's own routing tables",
-            routing(found.routing),
-            f"![{PICTURE}](routing.svg)",
-        ]
-    )
-
-
-def page(found, folder):
-    """Returns the part for docs/performance.md."""
-    return "\n\n".join([*tables(found), f"![{PICTURE}]({folder}/routing.svg)"])
+def result(found):
+    """Returns the blocks, and the table behind the chart."""
+    blocks = {"membership": times(found.figures), "routing": f"![{PICTURE}](routing.svg)"}
+    return Result(blocks, routing(found.routing))
 
 
 def check(found):

@@ -1,10 +1,9 @@
-"""Pictures of a report: python plot.py FOLDER reads the CSV files in it and writes SVG files beside them.
+"""Pictures of a report: python -m harness.plot FOLDER reads the CSV files in it and writes SVG files beside them.
 
 Runs in an environment of its own, which benchmarks/run makes: matplotlib is not part of Python.
 """
 
 import csv
-import statistics
 import sys
 import textwrap
 from pathlib import Path
@@ -15,8 +14,10 @@ matplotlib.use("svg")
 import matplotlib.pyplot as plt
 from matplotlib.ticker import LogLocator
 
-LARDER, REDIS, BARE, OTHER = "#d1495b", "#30638e", "#8d99a6", "#edae49"
-COLOURS = {"larder node": LARDER, "larder coordinator": LARDER, "redis-server": REDIS, "nutcracker": REDIS, "bare server": BARE}
+from harness.servers import STORES
+
+LARDER, REDIS, OTHER = "#d1495b", "#30638e", "#edae49"
+COLOURS = dict(zip(STORES, (LARDER, REDIS, OTHER)))
 plt.rcParams.update(
     {
         "svg.fonttype": "none",  # Text is not converted to paths.
@@ -48,59 +49,6 @@ def save(figure, folder, name):
     plt.close(figure)
 
 
-def bars(folder, name, title, unit, loads, series, log=False):
-    """Draws groups of bars. `series` has a colour and one value per load for each label."""
-    figure, axes = plt.subplots(figsize=(8.6, 3.4))
-    width = 0.8 / len(series)
-    for number, (label, (colour, values)) in enumerate(series.items()):
-        places = [at + (number - (len(series) - 1) / 2) * width for at in range(len(loads))]
-        drawn = axes.bar(places, values, width * 0.92, label=label, color=colour, log=log)
-        labels = [f"{value:,.0f}" if value >= 100 else f"{value:.3g}" for value in values]
-        axes.bar_label(drawn, labels, fontsize=8, padding=1)
-    wrapped = [textwrap.fill(load, 90 // len(loads)) for load in loads]
-    axes.set_xticks(range(len(loads)), wrapped, fontsize=9)
-    axes.grid(visible=False, axis="x")
-    axes.set_ylabel(unit)
-    axes.set_title(title, loc="left", fontsize=11)
-    # Put the legend next to the bars, not over them.
-    axes.legend(frameon=False, fontsize=9, loc="upper left", bbox_to_anchor=(1, 1))
-    save(figure, folder, name)
-
-
-def pick(figures, benchmark, what):
-    """Returns (loads, {server: values}) for one kind of value."""
-    some = [row for row in figures if row["benchmark"] == benchmark and row["what"] == what]
-    loads = list(dict.fromkeys(row["load"] for row in some))
-    names = list(dict.fromkeys(row["server"] for row in some))
-    found = {}
-    for name in names:
-        # Use the worst of repeated measurements.
-        values = [[float(r["value"]) for r in some if (r["load"], r["server"]) == (load, name)] for load in loads]
-        if all(values):
-            found[name] = [max(value) for value in values]
-    return loads, found
-
-
-def draw_figures(folder, figures):
-    """Draws the pictures of single values."""
-    loads, found = pick(figures, "memory", "overhead")
-    if found:
-        series = {name: (COLOURS[name], values) for name, values in found.items()}
-        bars(folder, "memory", "Memory an item takes beside its key and value", "bytes", loads, series)
-    loads, found = pick(figures, "hits", "hit ratio")
-    if found:
-        colours = {"larder node, allkeys-lru": LARDER, "larder node, allkeys-s3fifo": OTHER}
-        colours |= {name: BARE for name in found if name.endswith("simulated")}
-        series = {name: (colours.get(name, REDIS), values) for name, values in found.items()}
-        bars(folder, "hits", "Hit ratio at the same memory", "hits a request", loads, series)
-    loads, found = pick(figures, "spikes", "longest, ms")
-    if found:
-        order = [name for name in COLOURS if name in found]
-        series = {name: (COLOURS[name], found[name]) for name in order}
-        title = "Longest wait of a client for a GET meanwhile"
-        bars(folder, "waits", title, "milliseconds", loads, series, log=True)
-
-
 def draw_churn(folder, samples):
     """Draws the resident memory over time under a limit."""
     if not samples:
@@ -113,7 +61,7 @@ def draw_churn(folder, samples):
         axes.plot(part, [int(row["rss"]) / 2**20 for row in some], color=COLOURS[name], label=f"{name}: resident")
     limit = int(samples[0]["limit"]) / 2**20
     axes.axhline(limit, color="black", linewidth=1, linestyle="--", label="maxmemory")
-    axes.set_xlabel("part of ten million SETs, %")
+    axes.set_xlabel("part of the run, %")
     axes.set_ylabel("MiB")
     axes.set_ylim(bottom=0)
     axes.set_title("Resident memory while the sizes of values drift", loc="left", fontsize=11)
@@ -152,58 +100,6 @@ def draw_micro(folder, costs):
     axes.set_title("What an operation of the store costs, by the number of items", loc="left", fontsize=11)
     axes.legend(frameon=False, fontsize=8, ncols=2)
     save(figure, folder, "micro")
-
-
-def draw_sweeps(folder, points, turns):
-    """Draws throughput, CPU time and latency by pipeline depth, connections, size of values and number of nodes."""
-    if not points:
-        return
-    columns = [("connections", "connections, GET"), ("value bytes", "bytes of a value, GET"), ("nodes", "nodes, GET")]
-    rows_of = [("rps", "requests/s"), ("cpu_us", "CPU us/request"), ("p99_ms", "p99, ms")]
-    panels = [(label, [p for p in points if p["sweep"] == sweep and p["command"].startswith("get")]) for sweep, label in columns]
-    if turns:
-        panels.insert(0, ("pipeline, GET", depth(turns)))
-    figure, axes = plt.subplots(len(rows_of), len(panels), figsize=(3.1 * len(panels), 6.6), sharex="col", squeeze=False)
-    for column, (label, some) in enumerate(panels):
-        lines = dict.fromkeys((p["server"], p["command"]) for p in some)
-        for row, (what, unit) in enumerate(rows_of):
-            plot = axes[row][column]
-            for server, command in lines:
-                mine = [p for p in some if (p["server"], p["command"]) == (server, command)]
-                style = "--" if command.endswith("pipeline 16") else "-"
-                name = f"{server}{command.removeprefix('get')}"
-                # If a sweep has a single server, its lines also differ in colour.
-                alone = len({name for name, _ in lines}) == 1 and style == "--"
-                colour = OTHER if alone else COLOURS.get(server, OTHER)
-                values = [float(p[what]) for p in mine]
-                plot.plot([int(p["at"]) for p in mine], values, style, marker="o", markersize=3, color=colour, label=name)
-            plot.set_xscale("log")
-            if max(float(p[what]) for p in some) > 20 * min(float(p[what]) for p in some):
-                plot.set_yscale("log")
-            else:
-                plot.set_ylim(bottom=0)
-            if column == 0:
-                plot.set_ylabel(unit)
-            places = sorted({int(p["at"]) for p in some})
-            plot.set_xticks(places, [f"{place:,}" for place in places], fontsize=8, rotation=30)
-            plot.minorticks_off()
-        axes[-1][column].set_xlabel(label)
-        axes[0][column].legend(frameon=False, fontsize=7, loc="best", handlelength=3.5)
-    figure.suptitle("One thing at a time: throughput, server CPU and latency", x=0.01, ha="left", fontsize=11)
-    save(figure, folder, "sweeps")
-
-
-def depth(turns):
-    """Returns the GETs of the comparison of a node with redis-server as points: the median turn for each pipeline
-    depth."""
-    found = []
-    some = [t for t in turns if (t["comparison"], t["command"]) == ("node", "get")]
-    for server in dict.fromkeys(t["server"] for t in some):
-        for pipeline in dict.fromkeys(t["pipeline"] for t in some):
-            mine = [t for t in some if (t["server"], t["pipeline"]) == (server, pipeline)]
-            middle = {what: statistics.median(float(t[what]) for t in mine) for what in ("rps", "cpu_us", "p99_ms")}
-            found.append({"at": pipeline, "server": server, "command": "get"} | middle)
-    return found
 
 
 def draw_events(folder, bins, marks):
@@ -246,7 +142,7 @@ def draw_elements(folder, costs):
     commands = list(dict.fromkeys(row["command"] for row in costs))
     figure, plots = plt.subplots(4, 3, figsize=(8.6, 9), sharex=True, sharey="row")
     for command, plot in zip(commands, plots.flat):
-        for name in ("redis-server", "larder node"):
+        for name in reversed(STORES):
             mine = [row for row in costs if (row["command"], row["server"]) == (command, name)]
             sizes = [int(row["elements"]) for row in mine]
             plot.plot(sizes, [float(row["us"]) for row in mine], marker="o", markersize=3, color=COLOURS[name], label=name)
@@ -287,11 +183,9 @@ def draw_routing(folder, found):
 def main():
     """Draws all pictures for which there is data."""
     folder = Path(sys.argv[1])
-    draw_figures(folder, rows(folder / "store.csv"))
     draw_churn(folder, rows(folder / "churn.csv"))
     draw_lags(folder, rows(folder / "lags.csv"))
     draw_micro(folder, rows(folder / "micro.csv"))
-    draw_sweeps(folder, rows(folder / "sweeps.csv"), rows(folder / "raw.csv"))
     draw_events(folder, rows(folder / "events.csv"), rows(folder / "marks.csv"))
     draw_routing(folder, rows(folder / "routing.csv"))
     draw_elements(folder, rows(folder / "elements.csv"))

@@ -1,6 +1,7 @@
 """Servers under test: starts them on free loopback ports, reads their CPU and memory, stops them."""
 
 import contextlib
+import functools
 import os
 import random
 import shutil
@@ -10,6 +11,11 @@ import subprocess
 import time
 from pathlib import Path
 
+ROOT = Path(__file__).resolve().parents[2]
+NODE, REDIS, VALKEY = "Larder", "Redis 8.8", "Valkey 9.1"
+# Their programs, which are also their packages at conda-forge, and versions.
+PEERS = {REDIS: ("redis-server", "8.8.0"), VALKEY: ("valkey-server", "9.1.0")}
+STORES = (NODE, *PEERS)
 HOST = "127.0.0.1"
 READY_SECONDS = 15  # to the first PONG, and to the first reply from behind a proxy
 STOP_SECONDS = 5  # from SIGTERM to SIGKILL
@@ -21,12 +27,24 @@ class BenchError(Exception):
     """An error that invalidates the results. It is printed to stderr, and the exit code is 1."""
 
 
+@functools.cache
+def peer_program(name):
+    """Returns the server of a peer. Unless PATH has this version, it is installed under target/tools/."""
+    script = 'set -e; source .ci/common.sh; need_tool "$1" "$2" >&2; command -v "$1"'
+    done = subprocess.run(["bash", "-c", script, "benchmarks/run", *PEERS[name]], cwd=ROOT, stdout=subprocess.PIPE, text=True)
+    if done.returncode != 0:
+        raise BenchError(f"cannot get {name} from conda-forge")
+    return Path(done.stdout.strip())
+
+
 def tool(name):
-    """Returns the path of a program from a Debian package."""
+    """Returns the path of a program. Those of Redis come with the peer, whichever the system has."""
+    if name.startswith("redis-"):
+        return str(peer_program(REDIS).with_name(name))
     # nutcracker is in /usr/sbin, which not every PATH contains.
     path = shutil.which(name, path=os.environ.get("PATH", "") + ":/usr/sbin:/usr/local/sbin")
     if path is None:
-        raise BenchError(f"{name} is not installed: apt-get install redis-server redis-tools nutcracker")
+        raise BenchError(f"{name} is not installed: benchmarks/README.md lists the packages")
     return path
 
 
@@ -37,7 +55,8 @@ def free_ports(count):
     thousands of connections could take a port between this check and the start of the server.
     """
     for _ in range(200):
-        base = random.randrange(20000, 32000 - count)
+        # Suites seed the shared generator, which would then repeat its ports.
+        base = random.SystemRandom().randrange(20000, 32000 - count)
         try:
             for port in range(base, base + count):
                 with socket.socket() as probe:
@@ -214,11 +233,15 @@ class Fleet:
         server.start()
         return server
 
-    def redis(self, name="redis-server", under=(), flags=()):
-        """Starts redis-server without snapshots, append-only file and memory limit, optionally under another program."""
+    def store(self, name, under=(), flags=()):
+        """Starts one of STORES."""
+        return (self.node if name == NODE else self.peer)(name, under=under, flags=flags)
+
+    def peer(self, name=REDIS, under=(), flags=()):
+        """Starts a peer without snapshots, append-only file and memory limit, optionally under another program."""
         port = free_ports(1)
         options = ["--bind", HOST, "--save", "", "--appendonly", "no", "--maxmemory", 0, "--loglevel", "warning"]
-        return self.run(name, [*under, tool("redis-server"), "--port", port, *options, *flags], port)
+        return self.run(name, [*under, peer_program(name), "--port", port, *options, *flags], port)
 
     def nutcracker(self, backends):
         """Starts twemproxy for redis-servers, with default settings and one connection to each."""
@@ -237,7 +260,7 @@ class Fleet:
         ]
         config.write_text("\n".join(lines) + "\n")
         argv = [tool("nutcracker"), "-c", config, "-a", HOST, "-s", port + 1]
-        return self.run("nutcracker", argv, port)
+        return self.run("twemproxy", argv, port)
 
     def node(self, name="larder node", workers=None, under=(), flags=()):
         """Starts a node without a memory limit, optionally under another program."""

@@ -4,18 +4,8 @@ import contextlib
 import io
 import sys
 from collections.abc import Callable
-from dataclasses import dataclass
-from pathlib import Path
 
-
-@dataclass(frozen=True)
-class Job:
-    """What the `main` of such a suite is given."""
-
-    larder: Path
-    tool: Callable[[], Path]  # Returns bench-tool, which it may have to build.
-    words: list[str]  # From the command line; they select cases or sizes.
-    smoke: bool
+from harness.job import Job
 
 
 class Tee(io.StringIO):

@@ -1,16 +1,15 @@
-"""Compares the memory that collections take in a Larder node and in redis-server, by the growth of resident memory.
+"""Compares the memory that collections take in a Larder node and in the peers, by the growth of resident memory.
 
 usage: benchmarks/run --only collection_memory [WORD ...]    only the cases whose name contains one of the words
 
 Small collections: 200,000 hashes or sets, 100,000 sorted sets or lists. Big ones: one key with a million elements, which are sent
 in batches of fifty. Each case starts its own servers."""
 
+import itertools
 import random
-import tempfile
 import time
-from pathlib import Path
 
-from harness.servers import Fleet, request
+from harness.servers import STORES, request
 from suites.store import Client
 
 BIG = 1_000_000
@@ -73,33 +72,26 @@ def measure(server, count, requests):
     """Returns the resident memory per collection, or per element of a large one, in bytes."""
     with Client(server.port) as client:
         client.ask("SET", "first", "key")
-        time.sleep(0.3)
-        before, waiting = server.rss(), []
-        for one in requests:
-            waiting.append(one)
-            if len(waiting) == SENT_TOGETHER:
-                client.socket.sendall(b"".join(waiting))
-                for _ in waiting:
-                    client.read()
-                waiting.clear()
-        client.socket.sendall(b"".join(waiting))
-        for _ in waiting:
-            client.read()
-        time.sleep(0.5)
+        time.sleep(0.2)
+        before = server.rss()
+        for at in range(0, len(requests), SENT_TOGETHER):
+            batch = requests[at : at + SENT_TOGETHER]
+            client.socket.sendall(b"".join(batch))
+            for _ in batch:
+                client.read()
+        time.sleep(0.4)
         return (server.rss() - before) / count
 
 
 def main(job):
     """Prints a table."""
-    larder, words = job.larder, job.words
-    print("| resident bytes of | redis-server | Larder | ratio |\n| --- | ---: | ---: | ---: |")
-    for name, (count, requests) in CASES.items():
-        if words and not any(word in name for word in words):
+    print(f"| resident bytes | {' | '.join(STORES)} |\n| --- | ---: | ---: | ---: |")
+    for name, (count, make) in CASES.items():
+        if job.words and not any(word in name for word in job.words):
             continue
-        figures = []
-        for start in (Fleet.redis, Fleet.node):
-            random.seed(7)
-            with tempfile.TemporaryDirectory() as folder, Fleet(larder, Path(folder), 1) as fleet:
-                figures.append(measure(start(fleet), count, requests()))
-        theirs, ours = figures
-        print(f"| {name} | {theirs:.1f} | {ours:.1f} | {ours / theirs:.2f} |", flush=True)
+        random.seed(7)
+        requests, cells = list(itertools.islice(make(), 1000 if job.smoke else None)), []
+        for store in STORES:
+            with job.fleet() as fleet:
+                cells.append(f"{measure(fleet.store(store), count, requests):.1f}")
+        print(f"| {name} | {' | '.join(cells)} |")

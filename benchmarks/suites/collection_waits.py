@@ -1,4 +1,4 @@
-"""Measures the longest wait of a client while a collection grows to ten million elements, is deleted, and is evicted.
+"""Measures the longest wait of a client while a collection grows to millions of elements, is deleted, and is evicted.
 
 usage: benchmarks/run --only collection_waits [ELEMENTS]
 
@@ -7,12 +7,10 @@ is of a bare server, which stores nothing: it shows what sharing the cores costs
 
 import json
 import subprocess
-import tempfile
 import time
-from pathlib import Path
 
 from harness.load import Load, redis_benchmark
-from harness.servers import HOST, BenchError, Fleet, free_ports
+from harness.servers import HOST, BenchError, free_ports
 from suites.store import Client
 
 # Each request adds a random element. Few of them are equal.
@@ -26,7 +24,7 @@ WRITES = {
 LIMIT_SECONDS = 300
 FREEING_SECONDS = 1  # The memory is freed after the reply.
 # A virtual machine may report freed memory to its host two seconds later, which stops all of its processes.
-REPORTING_SECONDS = 4
+REPORTING_SECONDS = 2
 
 
 def longest_wait(program, server, action):
@@ -41,7 +39,7 @@ def longest_wait(program, server, action):
     return json.loads(out)["max_ms"]
 
 
-def measure(program, server, words, elements):
+def measure(program, server, words, elements, pause):
     """Returns the longest waits during the growth of a collection, the deletion of a copy, and its eviction."""
     with Client(server.port) as client:
 
@@ -56,7 +54,7 @@ def measure(program, server, words, elements):
         client.ask("COPY", "big", "copy")
         for request in (("DEL", "copy"), ("CONFIG", "SET", "maxmemory", "1mb")):
             waits.append(longest_wait(program, server, lambda: free(*request)))
-            time.sleep(REPORTING_SECONDS)
+            time.sleep(pause)
         return waits
 
 
@@ -64,14 +62,14 @@ def main(job):
     """Prints a table."""
     if job.words and not job.words[0].isdecimal():
         raise BenchError(f"{job.words[0]} is not a number of elements")
-    larder, program = job.larder, job.tool()
-    elements = int(job.words[0]) if job.words else 10_000_000
-    print("| longest wait, ms | growth | DEL | eviction |\n| --- | ---: | ---: | ---: |")
+    program = job.tool()
+    elements = int(job.words[0]) if job.words else job.size(200_000, 2_000_000, 10_000_000)
+    print(f"| longest wait, ms; {elements:,} elements | growth | DEL | eviction |\n| --- | ---: | ---: | ---: |")
     for name, words in {"bare server": WRITES["set"], **WRITES}.items():
-        with tempfile.TemporaryDirectory() as folder, Fleet(larder, Path(folder), 0) as fleet:
+        with job.fleet() as fleet:
             port = free_ports(1)
             server = fleet.node() if name in WRITES else fleet.run(name, [program, "bare", f"{HOST}:{port}"], port)
-            waits = measure(program, server, words, elements)
+            waits = measure(program, server, words, elements, REPORTING_SECONDS * job.size(0, 1, 2) if name in WRITES else 0)
             if name in WRITES and server.dbsize():
                 raise BenchError(f"the {name} was not evicted")
             print(f"| {name} |", " | ".join(f"{wait:.1f}" for wait in waits), "|", flush=True)

@@ -1,38 +1,29 @@
-"""Compares Larder and redis-server for subscribers, blocked clients and client-side caches.
+"""Compares Larder and the peers for subscribers, blocked clients and client-side caches.
 
 usage: benchmarks/run --only conversations [PART ...]    parts: publish, delivery, queues, blocked, tracking, others
 
 Measured are a node, and a coordinator with two nodes, whose CPU time and memory are added up. All servers have their
-default settings and take turns. The table has Larder's figures divided by those of redis-server, each the median of seven
-or more pairs of turns, and the figures of redis-server. Cells with a unit are figures themselves."""
+default settings and take turns. The table has figures divided by those of Redis, each the median of three
+pairs of turns. Cells with a unit are figures themselves. The part `others` runs only if it is named."""
 
-import resource
 import statistics
-import tempfile
 import threading
 import time
-from pathlib import Path
 
 from harness import load
 from harness.load import Load, Side, redis_benchmark
-from harness.servers import BenchError, Fleet, exchange, request
+from harness.servers import REDIS, VALKEY, BenchError, exchange, request
 from suites.costs import callgrind, count_instructions
 from suites.subscribers import CHANNEL, LIMIT_SECONDS, Subscribers, connect, time_messages
 
 FLAGS = ("--maxclients", "15000")
-LARDER = ("a node", "a coordinator and two nodes")
+COMPARED = ("node", "coordinator and two nodes", VALKEY)
 
 
 def start(fleet):
-    """Starts the three sides."""
-    node = fleet.node(flags=FLAGS)
-    nodes = [fleet.node(f"larder node {number}", flags=FLAGS) for number in (1, 2)]
-    front = fleet.coordinator(nodes, flags=FLAGS)
-    front.wait_for_backends()
-    redis = fleet.redis()
-    with redis.conversation() as sock:
-        exchange(sock, request("CONFIG", "SET", *(word.strip("-") for word in FLAGS)), b"+OK\r\n")
-    return [Side(front.name, front, [front, *others], []) for front, others in ((node, []), (front, nodes), (redis, []))]
+    """Starts the sides of COMPARED, and Redis."""
+    peers = [load.alone(fleet.peer(name, flags=FLAGS)) for name in (VALKEY, REDIS)]
+    return [load.alone(fleet.node(flags=FLAGS)), load.fixed_list(fleet, FLAGS), *peers]
 
 
 def rss(side):
@@ -41,8 +32,8 @@ def rss(side):
 
 
 def ratios(name, rounds, unit):
-    """Returns a row of the table. Each round has the figures of the three sides."""
-    mine = [statistics.median(found[at] / found[-1] for found in rounds) for at in range(len(LARDER))]
+    """Returns a row of the table. Each round has the figures of all sides."""
+    mine = [statistics.median(found[at] / found[-1] for found in rounds) for at in range(len(COMPARED))]
     theirs = statistics.median(found[-1] for found in rounds)
     return [name, *(f"{ratio:.2f}" for ratio in mine), f"{theirs:,.{0 if theirs >= 100 else 2}f} {unit}".strip()]
 
@@ -50,25 +41,21 @@ def ratios(name, rounds, unit):
 class Conversations:
     """The measurements. Each returns rows of the table."""
 
-    def __init__(self, smoke):
-        self.smoke = smoke
-        self.rounds = 1 if smoke else 7
-        self.waiting = 200 if smoke else 10_000
-        self.tracked = 10_000 if smoke else 1_000_000
+    def __init__(self, job):
+        self.smoke, self.long, self.size, self.rounds = job.smoke, job.long, job.size, job.rounds()
+        self.waiting = job.size(200, 5_000, 10_000)
+        self.tracked = job.size(10_000, 1_000_000, 1_000_000)
 
     def publish(self, fleet):
-        """Measures the CPU time for a delivered message, with 50 publishers, and 1, 100 and 10,000 subscribers."""
+        """Measures the CPU time for a delivered message, with 50 publishers, and 1, 100 and thousands of subscribers."""
         sides = start(fleet)
         for count in (1, 100, self.waiting):
             subscribers = {side.name: Subscribers(side.front.port, count) for side in sides}
             for pipeline in (1, 16):
-                requests = min(100_000 * min(pipeline, 4), 1_000_000 // count)
-                if self.smoke:
-                    requests = max(80, requests // 100)
+                requests = min(20_000 * min(pipeline, 8), 480_000 // count)
+                requests = self.size(max(80, requests // 50), requests, 3 * requests)
                 asked = Load(("PUBLISH", CHANNEL, "xxx"), pipeline, connections=min(50, requests // pipeline))
-                # With one subscriber, most of the time is spent in the kernel, and varies more.
-                turns = range(self.rounds * (3 if count == 1 else 1))
-                rounds = [[deliver(side, asked, requests, subscribers[side.name]) for side in sides] for _ in turns]
+                rounds = [[deliver(side, asked, requests, subscribers[side.name]) for side in sides] for _ in range(self.rounds)]
                 how = f"pipeline {pipeline}" if pipeline > 1 else "no pipelining"
                 yield ratios(f"PUBLISH to {count:,}, {how}: CPU for a delivered message", rounds, "µs")
             for readers in subscribers.values():
@@ -77,7 +64,7 @@ class Conversations:
     def delivery(self, fleet):
         """Measures the time from a PUBLISH to the arrival at 10 subscribers, at 1,000 messages a second."""
         sides = start(fleet)
-        messages = 200 if self.smoke else 5000
+        messages = self.size(200, 700, 5000)
         found = [[time_messages(side.front.port, 10, 1000, messages) for side in sides] for _ in range(self.rounds)]
         for percent in (50, 99):
             rounds = [[waits[len(waits) * percent // 100] for waits in row] for row in found]
@@ -86,33 +73,33 @@ class Conversations:
     def queues(self, fleet):
         """Measures throughput and CPU time of elements that 50 clients add, and for which 50 or 1,000 clients wait."""
         sides = start(fleet)
-        elements = 2_000 if self.smoke else 50_000
-        for words in (("BRPOP", "queue", "0"), ("BLMOVE", "queue", "{queue}done", "RIGHT", "LEFT", "0")):
+        elements = self.size(2_000, 15_000, 50_000)
+        for words in (("BRPOP", "queue", "0"), ("BLMOVE", "queue", "{queue}done", "RIGHT", "LEFT", "0"))[: None if self.long else 1]:
             for workers in (50, 1_000):
                 # The clients take most of the CPU time, so the servers differ little.
-                found = [[pass_on(side, words, workers, elements) for side in sides] for _ in range(3 * self.rounds)]
+                found = [[pass_on(side, words, workers, elements) for side in sides] for _ in range(self.rounds)]
                 for at, (what, unit) in enumerate((("elements a second", ""), ("CPU for an element", "µs"))):
                     rounds = [[figures[at] for figures in row] for row in found]
                     yield ratios(f"{words[0]} by {workers:,}, LPUSH by 50: {what}", rounds, unit)
 
     def blocked(self, fleet):
-        """Measures the memory and the CPU time for 10,000 clients that wait for the same keys, or each for its own."""
+        """Measures the memory and the CPU time for thousands of clients that wait for the same keys, or each for its own."""
         for line, what in (
-            ("BLPOP nothing 0", "one list"),
             ("BLPOP nothing:{0} 0", "a list each"),
+            ("BLPOP nothing 0", "one list"),
             ("BRPOP nothing:a nothing:b nothing:c nothing:d 0", "four lists"),
             ("XREAD BLOCK 0 STREAMS nothing:{0} $", "a stream each"),
-        ):
+        )[: None if self.long else 1]:
             memory, cpu = [], []
             for side in start(fleet):
                 before = rss(side)
                 socks = connect(side.front.port, self.waiting, ("PING",), b"+PONG\r\n")
                 for number, sock in enumerate(socks):
                     sock.sendall(request(*line.format(number).split()))
-                time.sleep(2)
+                time.sleep(self.size(0.2, 1, 2))
                 memory.append(f"{(rss(side) - before) / self.waiting:,.0f} bytes")
                 began, used = time.monotonic(), side.cpu()
-                time.sleep(1 if self.smoke else 5)
+                time.sleep(self.size(0.2, 1.5, 5))
                 cpu.append(f"{(side.cpu() - used) / (time.monotonic() - began) * 100:.1f} %")
                 for sock in socks:
                     sock.close()
@@ -121,7 +108,7 @@ class Conversations:
             yield [f"{name}: CPU, of a core", *cpu]
 
     def tracking(self, fleet):
-        """Measures the memory for a key that a client tracks, among a million of them."""
+        """Measures the memory for a key that a client tracks, among many."""
         memory = []
         for side in start(fleet):
             self.store(side.front)
@@ -132,9 +119,9 @@ class Conversations:
         yield [f"{self.tracked:,} keys are tracked: memory for each", *memory]
 
     def others(self, fleet):
-        """Counts the instructions of GETs and SETs before and while a client tracks a million other keys (with valgrind)."""
+        """Counts the instructions of GETs and SETs before and while a client tracks many other keys (with valgrind)."""
         under, more = callgrind(fleet), {}
-        for server in (fleet.node(workers=1, under=under), fleet.redis(under=under)):
+        for server in (fleet.node(workers=1, under=under), fleet.peer(under=under)):
             load.fill(Side(server.name, server, [], []))
             self.store(server)
             self.count(server)  # Nothing happens for the first time afterwards.
@@ -144,7 +131,7 @@ class Conversations:
                 for command, each in self.count(server).items():
                     more.setdefault(command, []).append(f"{(each / before[command] - 1) * 100:+.1f} %")
         for command, (node, redis) in more.items():
-            yield [f"{self.tracked:,} other keys are tracked: instructions of a {command}", node, "", redis]
+            yield [f"{self.tracked:,} other keys are tracked: instructions of a {command}", node, "", "", redis]
 
     def count(self, server):
         """Returns the instructions of a GET and of a SET."""
@@ -223,11 +210,9 @@ def main(job):
     """Prints the table."""
     if unknown := set(job.words) - set(PARTS):
         raise BenchError(f"there is no part {', '.join(sorted(unknown))}; there are {', '.join(PARTS)}")
-    most = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
-    resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
-    run = Conversations(job.smoke)
-    print(f"| | {' | '.join(LARDER)} | redis-server |\n| --- |{' ---: |' * 3}")
-    for part in job.words or PARTS:
-        with tempfile.TemporaryDirectory() as folder, Fleet(job.larder, Path(folder), 0) as fleet:
+    run = Conversations(job)
+    print(f"| {REDIS} = 1 | {' | '.join(COMPARED)} | {REDIS} |\n| --- |{' ---: |' * 4}")
+    for part in job.words or PARTS[:-1]:
+        with job.fleet() as fleet:
             for row in getattr(run, part)(fleet):
                 print(f"| {' | '.join(row)} |", flush=True)

@@ -4,134 +4,77 @@ connections."""
 import contextlib
 import json
 import re
-import resource
 import socket
 import statistics
 import subprocess
 import time
-from dataclasses import dataclass
 
-from harness import load, servers
+from harness import load
+from harness.job import Result
 from harness.load import Load, redis_benchmark
-from harness.report import table, write_csv
+from harness.report import number, paragraphs, table
 from harness.servers import HOST, BenchError, exchange, request, tool
+from suites import speed
 
-PACED_ROUNDS = 9
-IDLE = 5000
-WORKERS = (1, 2, 8)
-NODES = (1, 2, 16)
-TITLES = {
-    "paced": "Latency at a fixed rate: half of what the slower of the two can do, milliseconds (nine GETs to a SET, median "
-    f"of {PACED_ROUNDS} runs)",
-    "instructions": "Instructions a request outside system calls (callgrind)",
-    "connections": f"Memory of an idle connection, KiB (growth by {IDLE:,} that have asked for one key each)",
-}
+PERCENTILES = {"p50_ms": "p50", "p99_ms": "p99", "p999_ms": "p99.9"}
 
 
-@dataclass
-class Cost:
-    """A measured value."""
-
-    cost: str
-    load: str
-    server: str
-    what: str
-    value: float
+def pace(job, side, rate):
+    """Runs once at a fixed rate."""
+    argv = [job.tool(), "paced", f"{HOST}:{side.port}", "--rate", rate, "--seconds", job.seconds(1)]
+    done = subprocess.run([str(word) for word in argv], capture_output=True, text=True, timeout=60 + job.seconds(1))
+    if done.returncode != 0:
+        raise BenchError(f"{side.name} at {rate:,.0f} requests a second: {done.stderr.strip()}")
+    return json.loads(done.stdout)
 
 
-class Costs:
-    """The measurements. Each adds values."""
+def paced(job):
+    """Returns the table of latencies at half of the peak rate of the slowest side."""
+    with job.fleet() as fleet, speed.servers(fleet) as sides:
+        for side in sides:
+            load.fill(side)
+        rate = min(load.turn(side, Load(("-t", "get"), 1), job.size(2_000, 30_000, 100_000)).rps for side in sides) / 2
+        rounds = [[pace(job, side, rate) for side in sides] for _ in range(job.rounds())]
+    rows = [
+        [side.name, *(f"{statistics.median(turn[what] for turn in turns) * 1000:,.0f}" for what in PERCENTILES)]
+        for side, turns in zip(sides, zip(*rounds))
+    ]
+    return table([f"µs, at {rate:,.0f} requests a second", *PERCENTILES.values()], rows)
 
-    def __init__(self, fleet, program, smoke, say):
-        self.fleet, self.program, self.smoke, self.say = fleet, program, smoke, say
-        self.figures = []
 
-    def add(self, *fields):
-        """Adds a value."""
-        self.figures.append(Cost(*fields))
+def connections(job):
+    """Returns the table of the resident memory that idle connections need."""
+    count, found = job.size(200, 5000, 5000), {}
+    with job.fleet() as fleet:
+        for side in (*load.stores(fleet), *load.coordinator(fleet)):
+            before = side.front.rss()
+            with contextlib.ExitStack() as stack:
+                for _ in range(count):
+                    sock = stack.enter_context(socket.create_connection((HOST, side.port), timeout=10))
+                    exchange(sock, request("GET", "no-such-key"), b"$-1\r\n")
+                time.sleep(0.1 if job.smoke else 1)
+                found[side.name] = number((side.front.rss() - before) / count / 1024)
+    return table([f"{count:,} idle connections", *found], [["KiB each", *found.values()]])
 
-    def paced(self):
-        """Measures both sides of each comparison in turns, at half of the lower peak rate of the two."""
-        for name, start in load.COMPARISONS.items():
-            with self.fleet() as fleet:
-                sides = start(fleet)
-                for side in sides:
-                    side.front.wait_for_backends()
-                    load.fill(side)
-                rate = min(self.peak(side) for side in sides) / 2
-                waits = {side.name: [] for side in sides}
-                for _ in range(1 if self.smoke else PACED_ROUNDS):
-                    for side in sides:
-                        waits[side.name].append(self.pace(side, rate))
-                for side in sides:
-                    for what in ("p50_ms", "p99_ms", "p999_ms"):
-                        middle = statistics.median(wait[what] for wait in waits[side.name])
-                        self.add("paced", f"{name}, {rate:,.0f}/s", side.name, what.replace("_ms", ""), middle)
-                shown = ", ".join(f"{f.server} {f.what} {f.value:.3f}" for f in self.figures[-6:])
-                self.say(f"at {rate:,.0f}/s, {name}: {shown}")
 
-    def peak(self, side):
-        """Returns the maximum number of requests per second without pipelining."""
-        row, _ = redis_benchmark(side.front.port, Load(("-t", "get"), 1), 5_000 if self.smoke else 100_000, 120)
-        return float(row["rps"])
+def instructions(job):
+    """Returns the table of the instructions of a node by its workers, and of a coordinator by its nodes."""
+    loads = {f"{it.upper()}, {load.depth(n)}": Load(("-t", it), n, keys=20_000) for n in (1, 16) for it in load.COMMANDS}
 
-    def pace(self, side, rate):
-        """Runs once at a fixed rate."""
-        argv = [self.program, "paced", f"{HOST}:{side.front.port}", "--rate", rate, "--seconds", 0.3 if self.smoke else 2]
-        done = subprocess.run([str(word) for word in argv], capture_output=True, text=True, timeout=60)
-        if done.returncode != 0:
-            raise BenchError(f"{side.name} at {rate:,.0f} requests a second: {done.stderr.strip()}")
-        return json.loads(done.stdout)
-
-    def instructions(self):
-        """Counts the instructions of a node by its number of workers, and of a coordinator by its number of nodes."""
-        for workers in WORKERS[:1] if self.smoke else WORKERS:
-            with self.fleet() as fleet:
-                node = fleet.node(workers=workers, under=callgrind(fleet))
-                self.count(node, "larder node", f"{workers} worker{'s' * (workers > 1)}")
-        for nodes in NODES[:1] if self.smoke else NODES:
-            with self.fleet() as fleet:
-                backends = [fleet.node(f"larder node {number}") for number in range(nodes)]
-                coordinator = fleet.coordinator(backends, under=callgrind(fleet))
-                self.count(coordinator, "larder coordinator", f"{nodes} node{'s' * (nodes > 1)}")
-
-    def count(self, server, name, shape):
-        """Counts the instructions of a server for SETs and GETs."""
+    def count(server):
         server.wait_for_backends()
-        requests = 2_000 if self.smoke else 50_000
-        redis_benchmark(server.port, Load(("-t", "set"), 16, keys=20_000), requests, 300)
-        for pipeline in (1, 16):
-            for command in load.COMMANDS:
-                each = count_instructions(server, Load(("-t", command), pipeline, keys=20_000), requests)
-                self.add("instructions", shape, name, f"{command}, pipeline {pipeline}", each)
-        shown = ", ".join(f"{f.what} {f.value:,.0f}" for f in self.figures[-4:])
-        self.say(f"instructions, {name}, {shape}: {shown}")
+        load.fill(load.alone(server), 20_000)
+        return [f"{count_instructions(server, asked, 2_400 if job.smoke else 48_000):,.0f}" for asked in loads.values()]
 
-    def connections(self):
-        """Measures how much resident memory idle connections need."""
-        count = 200 if self.smoke else IDLE
-        limit = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
-        resource.setrlimit(resource.RLIMIT_NOFILE, (limit, limit))
-        for start in (load.node, load.coordinator):
-            with self.fleet() as fleet:
-                for side in start(fleet):
-                    side.front.wait_for_backends()
-                    before = side.front.rss()
-                    with contextlib.ExitStack() as stack:
-                        for _ in range(count):
-                            sock = stack.enter_context(socket.create_connection((HOST, side.front.port), timeout=10))
-                            exchange(sock, request("GET", "no-such-key"), b"$-1\r\n")
-                        time.sleep(0.1 if self.smoke else 1)
-                        grown = (side.front.rss() - before) / count
-                    self.add("connections", "idle", side.name, "KiB", grown / 1024)
-                    self.say(f"an idle connection of {side.name}: {grown / 1024:.2f} KiB")
-
-    def run(self):
-        """Runs all measurements."""
-        self.paced()
-        self.connections()
-        self.instructions()
-        return self.figures
+    rows = []
+    for workers in (1,) if job.smoke else (1, 2, 8):
+        with job.fleet() as fleet:
+            rows.append([f"node, workers: {workers}", *count(fleet.node(workers=workers, under=callgrind(fleet)))])
+    for nodes in (1,) if job.smoke else (1, 2, 16):
+        with job.fleet() as fleet:
+            coordinator = fleet.coordinator([fleet.node() for _ in range(nodes)], under=callgrind(fleet))
+            rows.append([f"coordinator, nodes: {nodes}", *count(coordinator)])
+    return paragraphs("## Instructions", table(["per request, outside system calls (callgrind)", *loads], rows))
 
 
 def callgrind(fleet):
@@ -167,25 +110,6 @@ def dump_number(path):
     return int(path.suffix[1:])
 
 
-def write(folder, figures):
-    """Writes the values as CSV."""
-    if figures:
-        folder.mkdir(parents=True, exist_ok=True)
-        write_csv(folder / "costs.csv", "cost load server what value".split(), figures)
-
-
-def summary(figures):
-    """Returns a table for each kind of cost."""
-    parts = ["## What a request and a connection cost"] if figures else []
-    for cost, title in TITLES.items():
-        some = [figure for figure in figures if figure.cost == cost]
-        if not some:
-            continue
-        columns = list(dict.fromkeys(figure.what for figure in some))
-        rows = {}
-        for figure in some:
-            digits = ",.0f" if cost == "instructions" else ".3f" if cost == "paced" else ".2f"
-            rows.setdefault((figure.load, figure.server), {})[figure.what] = format(figure.value, digits)
-        lines = [[*names, *(cells[column] for column in columns)] for names, cells in rows.items()]
-        parts += [f"### {title}", table(["", "server", None, *columns], lines)]
-    return "\n\n".join(parts)
+def main(job):
+    """Measures. A run of the usual length has no time to count instructions."""
+    return Result({"paced": paced(job), "connections": connections(job)}, instructions(job) if job.long or job.smoke else "")

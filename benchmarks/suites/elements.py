@@ -1,4 +1,4 @@
-"""Cost of a request by the size of the collection that it accesses, for a node and a redis-server in turns."""
+"""Cost of a request by the size of the collection that it accesses, for a node and the peers in turns."""
 
 import random
 import statistics
@@ -6,16 +6,14 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 
-from harness.report import table, write_csv
-from harness.servers import NUMBER, BenchError, request, template
+from harness.job import Result, say
+from harness.report import number, paragraphs, table, write_csv
+from harness.servers import NUMBER, STORES, BenchError, request, template
 
-BEGIN, END = "<!-- elements -->", "<!-- /elements -->"
 SIZES = tuple(10**digits for digits in range(1, 8))
 FILLED = 1000  # Elements that are sent at once.
 TOGETHER = 100  # Requests that are sent at once.
-BATCHES = 100  # Maximum number of batches in a turn.
 TURN_SECONDS = 0.1  # CPU time of the server after which a turn ends early.
-ROUNDS = 5
 RANGE = 100
 LAST = request("ECHO", "end"), b"$3\r\nend\r\n"
 TITLE = "Server CPU of a request by the number of elements of its collection, µs"
@@ -144,7 +142,7 @@ def fill(server, kind, key, size):
     places = range(sum(NUMBER in word for word in kind.element))
     with server.conversation() as sock:
         for first in range(0, size, together):
-            drain(sock, asked % tuple(number for number in range(first, first + together) for _ in places))
+            drain(sock, asked % tuple(at for at in range(first, first + together) for _ in places))
         counted = drain(sock, request(kind.count, key)).partition(b"\r\n")[0]
         if counted != b":%d" % size:
             raise BenchError(f"{kind.add} made {counted.decode()} elements, not {size}")
@@ -175,12 +173,13 @@ def turn(server, batches):
 class Elements:
     """The measurements."""
 
-    def __init__(self, fleet, smoke, say):
-        self.fleet, self.say, self.costs = fleet, say, []
-        self.sizes, self.rounds, self.batches = (SIZES[:3:2], 1, 5) if smoke else (SIZES, ROUNDS, BATCHES)
+    def __init__(self, job):
+        self.fleet, self.rounds, self.costs = job.fleet, job.rounds(), []
+        self.sizes = job.size(SIZES[:3:2], SIZES[:-1], SIZES)
+        self.batches = job.size(5, 30, 100)  # In a turn, at most.
 
     def measure(self, case, key, size, servers):
-        """Measures a request on both servers in turns."""
+        """Measures a request on all servers in turns."""
         found = {server.name: [] for server in servers}
         for _ in range(self.rounds):
             batches = [batch(case, key, size) for _ in range(self.batches)]
@@ -189,16 +188,16 @@ class Elements:
         for name, turns in found.items():
             self.costs.append(Cost(case.name, size, name, statistics.median(turns)))
         words = ", ".join(f"{cost.server} {cost.us:.2f} µs" for cost in self.costs[-len(servers) :])
-        self.say(f"{case.name}, {size:,} elements: {words}")
+        say(f"{case.name}, {size:,} elements: {words}")
 
     def run(self):
         """Runs all measurements for all collections."""
         for kind in KINDS:
             with ThreadPoolExecutor() as pool, self.fleet() as fleet:
-                servers = [fleet.node(), fleet.redis()]
+                servers = [fleet.store(name) for name in STORES]
                 for size in self.sizes:
                     key = f"big:{size}"
-                    # Fill both servers at the same time, as this is the slowest part.
+                    # Fill all servers at the same time, as this is the slowest part.
                     list(pool.map(lambda server, key=key, size=size: fill(server, kind, key, size), servers))
                     for case in kind.cases:
                         self.measure(case, key, size, servers)
@@ -217,25 +216,13 @@ def largest(costs):
     us = {(cost.command, cost.server): cost.us for cost in costs if cost.elements == size}
     rows = []
     for case in (case for kind in KINDS for case in kind.cases):
-        mine, theirs = us[case.name, "larder node"], us[case.name, "redis-server"]
-        rows.append([case.name, case.documented, f"{mine:.2f}", f"{theirs:.2f}", f"{mine / theirs:.2g}"])
-    head = [f"N = {size:,}", "documented", None, "Larder, µs", "redis-server, µs", "ratio"]
-    return table(head, rows)
+        rows.append([case.name, case.documented, *(number(us[case.name, name]) for name in STORES)])
+    return table([f"µs of CPU, N = {size:,}", "documented", None, *STORES], rows)
 
 
-def summary(costs):
-    """Returns the section of the summary."""
-    return "\n\n".join(["## By the number of elements", largest(costs), f"![{TITLE}](elements.svg)"])
-
-
-def page(costs, folder):
-    """Returns the part for docs/performance.md."""
-    words = (
-        f"Server CPU of a request about one collection of {min(SIZES)} to {max(SIZES):,} elements, in the middle of lists and "
-        f"anywhere in others, {TOGETHER} requests sent together. "
-        "*Documented* is how the time grows with the number of elements N by Redis's documentation."
-    )
-    return "\n\n".join([words, f"![{TITLE}]({folder}/elements.svg)", largest(costs)])
+def result(costs):
+    """Returns the block."""
+    return Result({"elements": paragraphs(largest(costs), f"![{TITLE}](elements.svg)")})
 
 
 def check(costs):

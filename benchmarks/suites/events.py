@@ -7,16 +7,15 @@ from collections import Counter
 from dataclasses import dataclass
 from pathlib import Path
 
-from harness.report import table, write_csv
+from harness import load
+from harness.job import Result, say
+from harness.report import paragraphs, table, write_csv
 from harness.servers import BenchError
 from suites.membership import Clients, Talk, Trial, address, with_clients
-from suites.sweeps import store
 
-BEGIN, END = "<!-- events -->", "<!-- /events -->"
-COUNTS = (3, 10)
 COORDINATORS = 3
 KEYS, VALUE_BYTES = 300_000, 100
-PAUSE = 4  # Seconds between events.
+PAUSE = 3  # Seconds between events.
 PROBED = 16  # Slots of a killed node that are also probed: few enough to cause no noticeable load.
 NAMES = {"join": "a node joins", "leave": "a node leaves", "lead": "the leader is killed", "crash": "a node is killed"}
 TITLE = "Throughput and hit ratio while nodes join and leave, the leading coordinator is killed, and a node is killed"
@@ -85,15 +84,15 @@ class Story(Trial):
 class Events:
     """The measurements."""
 
-    def __init__(self, fleet, smoke, say):
-        self.fleet, self.smoke, self.say = fleet, smoke, say
+    def __init__(self, job):
+        self.fleet, self.smoke, self.counts = job.fleet, job.smoke, job.size((2,), (3,), (3, 10))
         self.bins, self.marks = [], []
 
     def clients(self, cluster):
         """Starts clients of all coordinators, after storing every key."""
         cluster.wait(has_group, "coordinators to decide together")
         keys = KEYS // 100 if self.smoke else KEYS
-        store(cluster, keys, VALUE_BYTES)
+        load.fill(load.alone(cluster.front), keys, VALUE_BYTES)
         program = [sys.executable, "-B", "-m", "suites.lookaside"]
         ports = [front.port for front in cluster.fronts]
         return Clients(*program, keys, VALUE_BYTES, *ports, cwd=Path(__file__).resolve().parent.parent)
@@ -116,12 +115,12 @@ class Events:
             self.bins.append(Bin(count, at * length, *rates, hit_ratio, one["longest_us"] / 1000, one["kinds"]))
         self.marks += [Mark(count, NAMES[event], began - zero, end - zero) for event, began, end in trials[0].marks]
         for figure in trials[0].figures:
-            self.say(f"{count} nodes, {figure.event}, {figure.what}: {figure.value:,.4g}")
-        self.say(f"{count} nodes: {sum(one['answered'] for one in seen['bins']):,} answered")
+            say(f"{count} nodes, {figure.event}, {figure.what}: {figure.value:,.4g}")
+        say(f"{count} nodes: {sum(one['answered'] for one in seen['bins']):,} answered")
 
     def run(self):
         """Runs with few and with many nodes."""
-        for count in (2,) if self.smoke else COUNTS:
+        for count in self.counts:
             self.through(count)
         return self
 
@@ -180,19 +179,9 @@ def errors(found):
     return "\n".join(["Errors:" if said else "No errors.", "", *said]).strip()
 
 
-def summary(found):
-    """Returns the section of the summary."""
-    return "\n\n".join(["## A cluster through time", effects(found), errors(found), f"![{TITLE}](events.svg)"])
-
-
-def page(found, folder):
-    """Returns the part for docs/performance.md."""
-    words = (
-        f"Clients GET random keys of {KEYS:,} through three coordinators as fast as they can, and SET what they miss; one request "
-        f"in ten is a SET anyway. All processes share one machine, so see how the curves change, not how high they are."
-    )
-    after = "An event is over when all slots are served and evenly shared. Throughput is compared with that before the event."
-    return "\n\n".join([words, f"![{TITLE}]({folder}/events.svg)", effects(found), after])
+def result(found):
+    """Returns the block, and the errors."""
+    return Result({"events": paragraphs(f"![{TITLE}](events.svg)", effects(found))}, errors(found))
 
 
 def check(found):

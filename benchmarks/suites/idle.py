@@ -1,53 +1,48 @@
-"""Measures what servers cost while no client uses them: CPU over 20 seconds, and resident memory.
+"""Measures how soon servers serve keys, and what they cost while no client uses them.
 
 usage: benchmarks/run --only idle
 
-The servers are a node without a cluster, `larder up`, and three nodes with one coordinator and with three that decide
-together. All use as many workers as they need, which is the default."""
+The servers are a node without a cluster, `larder up`, the peers, three nodes with three coordinators that decide together,
+and 20 nodes (in a long run 50) with one."""
 
-import tempfile
+import contextlib
+import statistics
 import time
-from pathlib import Path
 
-from harness.servers import BenchError, Fleet
+from harness.servers import PEERS, Fleet
+from suites.events import has_group
 from suites.membership import Cluster
 
-SECONDS = 20
-SETTLED_SECONDS = 6  # Three coordinators form their group within 5 s.
+SINGLE = {"node": Fleet.node, "`larder up`": Fleet.up} | {name: lambda fleet, name=name: fleet.peer(name) for name in PEERS}
 
 
-def measure(servers):
-    """Returns the CPU time of each server, in percent of a core, and its resident memory in MiB."""
-    time.sleep(SETTLED_SECONDS)
-    began, before = time.monotonic(), [server.cpu() for server in servers]
-    time.sleep(SECONDS)
-    seconds = time.monotonic() - began
-    return [((server.cpu() - cpu) / seconds * 100, server.rss() / 2**20) for server, cpu in zip(servers, before)]
+def start_ms(job, start):
+    """Returns the time from the start of a process until it serves keys."""
+    with job.fleet() as fleet:
+        began = time.monotonic()
+        start(fleet).wait_for_backends()
+        return (time.monotonic() - began) * 1000
 
 
-def row(name, found):
-    """Prints the means and the highest CPU time of some servers."""
-    cpu, memory = zip(*found)
-    print(f"| {name} | {sum(cpu) / len(cpu):.2f} | {max(cpu):.2f} | {sum(memory) / len(memory):.1f} |", flush=True)
+def measure(job, groups, starts):
+    """Prints a row for each group of servers, with their means."""
+    time.sleep(job.size(0.2, 4, 6))
+    began, before = time.monotonic(), {server: server.cpu() for group in groups.values() for server in group}
+    time.sleep(job.size(0.5, 5, 20))
+    for name, group in groups.items():
+        cpu = statistics.mean(server.cpu() - before[server] for server in group) / (time.monotonic() - began)
+        memory = statistics.mean(server.rss() for server in group)
+        print(f"| {name} | {cpu * 100:.2f} | {memory / 2**20:.1f} | {starts.get(name, '')} |")
 
 
 def main(job):
     """Prints the table."""
-    larder = job.larder
-    print("| idle | CPU, % of a core | the highest | resident, MiB |\n| --- | ---: | ---: | ---: |")
-    with tempfile.TemporaryDirectory() as folder, Fleet(larder, Path(folder), 0) as fleet:
-        alone, up = measure([fleet.node(), fleet.up()])
-        row("a node without a cluster", [alone])
-        row("`larder up`", [up])
-    for count in (1, 3):
-        with tempfile.TemporaryDirectory() as folder, Fleet(larder, Path(folder), 0) as fleet:
-            cluster = Cluster(fleet, 3, coordinators=count)
-            try:
-                found = measure([*cluster.fronts, *cluster.nodes])
-                voters = len(cluster.overview()["status"]["group"]["voters"]) if count > 1 else 1
-            finally:
-                cluster.close()
-            if voters != count:
-                raise BenchError(f"{voters} of {count} coordinators decide")
-            row(f"coordinator of 3 nodes, {'alone' if count == 1 else 'one of three'}", found[:count])
-            row(f"node under {count} coordinator{'s'[: count - 1]}", found[count:])
+    starts = {name: round(statistics.median(start_ms(job, it) for _ in range(job.rounds()))) for name, it in SINGLE.items()}
+    print("| idle | CPU, % of a core | resident, MiB | serves keys after, ms |\n| --- | ---: | ---: | ---: |")
+    with job.fleet() as fleet, contextlib.closing(Cluster(fleet, 3, coordinators=3)) as cluster:
+        groups = {name: [start(fleet)] for name, start in SINGLE.items()}
+        cluster.wait(has_group, "coordinators to decide together", 0.1)
+        measure(job, groups | {"each of 3 coordinators": cluster.fronts, "each of their 3 nodes": cluster.nodes}, starts)
+    count = job.size(4, 20, 50)
+    with job.fleet() as fleet, contextlib.closing(Cluster(fleet, count)) as cluster:
+        measure(job, {f"the coordinator of {count} nodes": cluster.fronts, f"each of its {count} nodes": cluster.nodes}, {})

@@ -1,5 +1,5 @@
 """Measurements of clusters: the time until members notice that others join, leave, crash and freeze, and until all keys
-are served again; the balance of slots; the cost of an idle control plane; and what clients observe meanwhile."""
+are served again; the balance of slots; and what clients observe meanwhile."""
 
 import binascii
 import json
@@ -12,11 +12,10 @@ import threading
 import time
 from dataclasses import dataclass
 
+from harness.job import say
 from harness.servers import HOST, BenchError, free_ports, request
 
 SLOTS = 16384
-COUNTS = (3, 10, 50)
-IDLE_SECONDS = 20
 POLL_SECONDS = 0.002  # Between two queries of the coordinator's status, and between two probes of the slots.
 PROBED = 2048  # Maximum number of slots of a node to probe. More would keep the coordinator busy.
 LIMIT_SECONDS = 60
@@ -143,6 +142,14 @@ class Cluster:
         for number in range(30 * SLOTS):
             # This is the CRC16 of Redis Cluster.
             self.keys.setdefault(binascii.crc_hqx(b"slot:%d" % number, 0) % SLOTS, b"slot:%d" % number)
+        try:
+            self.form(count)
+        except BaseException:
+            self.close()
+            raise
+
+    def form(self, count):
+        """Starts the nodes, and waits until all slots are served."""
         began = time.monotonic()
         for _ in range(count):
             self.start()
@@ -363,8 +370,10 @@ def with_clients(make_fleet, start_clients, work, *shape):
 class Membership:
     """The measurements."""
 
-    def __init__(self, fleet, tool, rounds, smoke, say):
-        self.fleet, self.tool, self.rounds, self.smoke, self.say = fleet, tool, rounds, smoke, say
+    def __init__(self, job):
+        self.fleet, self.tool, self.rounds, self.smoke = job.fleet, job.tool(), job.rounds(2), job.smoke
+        self.counts = job.size((3,), (3, 20), (3, 20, 50))
+        self.routed = job.size((10, 100), (10, 100, 500, 2000), ROUTED)
         self.figures, self.routing = [], []
 
     def times(self, count):
@@ -386,52 +395,24 @@ class Membership:
         mine = [figure for figure in self.figures if figure.nodes == count and figure.kind == "ms"]
         for event, what in dict.fromkeys((figure.event, figure.what) for figure in mine):
             values = sorted(f.value for f in mine if (f.event, f.what) == (event, what))
-            self.say(f"{count} nodes, {event}, {what}: {values[len(values) // 2]:.0f} ms ({values[0]:.0f} to {values[-1]:.0f})")
-
-    def idle(self, count):
-        """Measures the cost of members without any requests."""
-        seconds = 1 if self.smoke else IDLE_SECONDS
-        with self.fleet() as fleet:
-            cluster = Cluster(fleet, count)
-            try:
-                flags = ["--workers", fleet.workers, "--maxmemory", "64mb"]
-                alone = fleet.run("alone", [fleet.larder, "node", f"{HOST}:{(port := free_ports(1))}", *flags], port)
-                servers = [cluster.front, alone, *cluster.nodes]
-                time.sleep(seconds / 5)
-                before = [server.cpu() for server in servers]
-                time.sleep(seconds)
-                used = [(server.cpu() - cpu) / seconds * 100 for server, cpu in zip(servers, before)]
-                rss = [server.rss() / 2**20 for server in servers]
-            finally:
-                cluster.close()
-        for what, values in (("CPU, % of a core", used), ("resident, MiB", rss)):
-            nodes = values[2:]
-            for name, value in (
-                ("coordinator", values[0]),
-                ("a node (mean)", sum(nodes) / len(nodes)),
-                ("a node (most)", max(nodes)),
-                ("a node of no cluster", values[1]),
-            ):
-                self.figures.append(Figure("idle", count, name, what, 0, value))
-                self.say(f"idle, {count} nodes: {name}: {value:.2f} {what}")
+            say(f"{count} nodes, {event}, {what}: {values[len(values) // 2]:.0f} ms ({values[0]:.0f} to {values[-1]:.0f})")
 
     def route(self):
         """Simulates how thousands of members find each other, without a network."""
-        for members in (10, 100) if self.smoke else ROUTED:
+        for members in self.routed:
             argv = [str(self.tool), "routing", "--members", str(members), "--lookups", "100" if self.smoke else "1000"]
             done = subprocess.run(argv, capture_output=True, text=True, timeout=600)
             if done.returncode != 0:
                 raise BenchError(f"bench-tool routing failed: {done.stderr.strip()[-400:]}")
             self.routing.append(json.loads(done.stdout))
             told = self.routing[-1]
-            self.say(f"routing, {members:,} members: hops {told['hops']}, table {told['table']}, {told['seconds']:.1f} s")
+            say(f"routing, {members:,} members: hops {told['hops']}, table {told['table']}, {told['seconds']:.1f} s")
 
     def run(self):
         """Runs all measurements."""
         self.route()
-        for count in COUNTS[:1] if self.smoke else COUNTS:
+        for count in self.counts:
             self.times(count)
-        self.idle(3 if self.smoke else COUNTS[-1])
         return self
 
 

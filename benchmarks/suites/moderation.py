@@ -9,53 +9,31 @@ The loads, by 50 connections without pipelining:
 
 Each figure is the median of the turns. The CPU time of a coordinator includes its two nodes."""
 
-import json
 import statistics
-import subprocess
-import tempfile
-from pathlib import Path
 
 from harness import load
-from harness.load import Load, Side, redis_benchmark
-from harness.servers import HOST, BenchError, Fleet
+from harness.load import Load
+from suites.costs import pace
 
-FULL_ROUNDS, FULL_REQUESTS = 13, 50_000
-FIXED_ROUNDS, FIXED_SECONDS = 7, 1
-PERCENTS = (25, 50, 75)
 SETTINGS = ((), ("--poll-interval-us", "0"))
 
 
 def node(fleet, flags):
     """Starts a node."""
-    server = fleet.node(f"larder node {len(flags)}", flags=flags)
-    return Side(server.name, server, [server], [])
+    return load.alone(fleet.node(flags=flags))
 
 
-def cluster(fleet, flags):
-    """Starts a coordinator and two nodes."""
-    nodes = [fleet.node(f"larder node {len(flags)} {number}", flags=flags) for number in (1, 2)]
-    front = fleet.coordinator(nodes, f"larder coordinator {len(flags)}", flags=flags)
-    front.wait_for_backends()
-    return Side(front.name, front, [front, *nodes], [])
-
-
-def full(side):
+def full(job, side):
     """Returns the requests per second, the CPU time of each, p50 and p99. Times are in microseconds."""
-    before = side.cpu()
-    row, _ = redis_benchmark(side.front.port, Load(("-t", "get"), 1), FULL_REQUESTS, 60)
-    waits = (float(row[f"{name}_latency_ms"]) * 1000 for name in ("p50", "p99"))
-    return float(row["rps"]), (side.cpu() - before) / FULL_REQUESTS * 1e6, *waits
+    turn = load.turn(side, Load(("-t", "get"), 1), job.size(2_000, 40_000, 150_000))
+    return turn.rps, turn.cpu_us, turn.p50_us, turn.p99_us
 
 
-def fixed(side, program, rate):
+def fixed(job, side, rate):
     """Returns the same for a fixed rate."""
-    argv = [program, "paced", f"{HOST}:{side.front.port}", "--rate", rate, "--seconds", FIXED_SECONDS]
     before, commands = side.cpu(), executed(side)
-    done = subprocess.run([str(word) for word in argv], capture_output=True, text=True, timeout=60, check=False)
-    if done.returncode:
-        raise BenchError(f"bench-tool paced: {done.stderr.strip()}")
-    cpu, found = side.cpu() - before, json.loads(done.stdout)
-    return rate, cpu / (executed(side) - commands) * 1e6, found["p50_ms"] * 1000, found["p99_ms"] * 1000
+    found = pace(job, side, rate)
+    return rate, (side.cpu() - before) / (executed(side) - commands) * 1e6, found["p50_ms"] * 1000, found["p99_ms"] * 1000
 
 
 def executed(side):
@@ -77,15 +55,14 @@ def row(name, sides, rounds, measure):
 
 def main(job):
     """Prints the table."""
-    larder, program = job.larder, job.tool()
     print("| default (`poll-interval-us 0`) | requests a second | CPU a request, µs | p50, µs | p99, µs |")
     print(f"| --- |{' ---: |' * 4}")
-    for name, start in (("a node", node), ("a coordinator and two nodes", cluster)):
-        with tempfile.TemporaryDirectory() as folder, Fleet(larder, Path(folder), 0) as fleet:
+    for name, start in (("a node", node), ("a coordinator and two nodes", load.fixed_list)):
+        with job.fleet() as fleet:
             sides = [start(fleet, flags) for flags in SETTINGS]
             for side in sides:
                 load.fill(side)
-            peak = row(f"{name}, full load", sides, FULL_ROUNDS, full)
-            for percent in PERCENTS:
+            peak = row(f"{name}, full load", sides, job.rounds(), lambda side: full(job, side))
+            for percent in (25, 50, 75) if job.long else (75,):
                 rate = round(peak * percent / 100)
-                row(f"{name}, {percent} %", sides, FIXED_ROUNDS, lambda side, rate=rate: fixed(side, program, rate))
+                row(f"{name}, {percent} %", sides, job.rounds(), lambda side, rate=rate: fixed(job, side, rate))

@@ -2,7 +2,7 @@
 
 usage: benchmarks/run --only moving [ITEMS [CASE ...]]
 
-A third node joins two that have ITEMS items (default: ten
+A third node joins two that have ITEMS items (default: three
 million) of 16 + 32 bytes. The cases, all of them by default:
 
   idle     without load
@@ -11,10 +11,11 @@ million) of 16 + 32 bytes. The cases, all of them by default:
   full     while 50 clients send GETs as fast as they can
   writes   nearly all slots of a node with a quarter of the items move to another one, while a client writes to them 60,000
            times a second
-  reshard  for comparison: redis-cli moves slots from one redis-server to another
+  reshard  for comparison: slots move from one redis-server to another, by redis-cli and by CLUSTER MIGRATION
 
 All servers have their default settings."""
 
+import contextlib
 import json
 import random
 import subprocess
@@ -24,12 +25,12 @@ import time
 from pathlib import Path
 
 from harness.load import Load, redis_benchmark
-from harness.servers import HOST, BenchError, Fleet, free_ports, request, tool
+from harness.servers import HOST, REDIS, BenchError, Fleet, free_ports, request, tool
 from suites.membership import POLL_SECONDS, Cluster, Talk, share
 
 LIMIT_SECONDS = 300
 TURN = 20_000  # Number of requests in a turn of the clients.
-QUIET_SECONDS = 10  # How long clients are measured before the node joins.
+QUIET_SECONDS = 3  # How long clients are measured before the node joins.
 WARM_UP_SECONDS = 1  # Those at a fixed rate also run for this long before.
 LOADED_POLL_SECONDS = 0.1  # Between two queries of the status while clients are measured: these take CPU time, too.
 WRITES = 60_000  # Number of writes per second into moving slots.
@@ -54,9 +55,11 @@ def get(port, items, count):
 class Half:
     """Clients that send half as many requests as the cluster can serve. They do not pause between the measurements."""
 
+    NAME = "half load"
+
     def __init__(self, program, cluster, items):
         port = cluster.front.port
-        rate = float(get(port, items, 10 * TURN)["rps"]) / 2
+        rate = float(get(port, items, 3 * TURN)["rps"]) / 2
         argv = [program, "paced", f"{HOST}:{port}", "--rate", rate, "--keys", items, "--value-bytes", 32, "--laps", "--sleep"]
         argv = [str(word) for word in (*argv, "--seconds", LIMIT_SECONDS)]
         self.process = subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
@@ -94,8 +97,10 @@ class Half:
 class Full(threading.Thread):
     """Clients that send as many requests as the cluster can serve."""
 
+    NAME = "full load"
+
     def __init__(self, _, cluster, items):
-        super().__init__()
+        super().__init__(daemon=True)
         port = cluster.front.port
         self.port, self.items, self.moving, self.is_over = port, items, [], False
         self.quiet = [get(port, items, TURN) for _ in range(5 * QUIET_SECONDS)]
@@ -209,7 +214,7 @@ def join(fleet, program, items, value_bytes, load=None):
         while (after := cluster.front.dbsize()) != before and time.monotonic() < end:
             time.sleep(0.1)
         moved, seconds = node.dbsize(), settled - known
-        row = f"{moved:,} of {value_bytes} bytes | {settled - began:.1f} s | {moved / seconds:,.0f} | {before - after:,}"
+        row = f"{moved:,} of {value_bytes:,} bytes, {load.NAME if load else 'no load'} | {settled - began:.1f} s | {moved / seconds:,.0f} | {before - after:,}"
         return f"| {row} | " + ("{:.0%} | {:.2f} → {:.2f} ms | {:.0f} ms |".format(*cells) if cells else "| | |")
     finally:
         cluster.close()
@@ -222,7 +227,7 @@ def is_formed(server):
 
 
 def reshard(fleet, items):
-    """Moves a third of the slots between redis-servers with redis-cli. Returns the items per second."""
+    """Moves slots between redis-servers, in both of their ways. Returns a sentence."""
     servers = []
     for _ in range(3):
         port = free_ports(1)
@@ -243,7 +248,7 @@ def reshard(fleet, items):
         if time.monotonic() > end:
             raise BenchError("redis-servers formed no cluster in 30 s")
         time.sleep(0.1)
-    argv = [tool("redis-benchmark"), "--cluster", "-h", HOST, "-p", str(servers[0].port), "-r", str(items), "-n", str(2 * items)]
+    argv = [tool("redis-benchmark"), "--cluster", "-h", HOST, "-p", str(servers[0].port), "-r", str(items), "-n", str(items)]
     argv += ["-P", "64", "-d", "32", "-t", "set", "-q"]
     subprocess.run(argv, capture_output=True, timeout=LIMIT_SECONDS, check=True)
     ids = []
@@ -251,10 +256,20 @@ def reshard(fleet, items):
         asked = subprocess.run([tool("redis-cli"), "-p", str(server.port), "cluster", "myid"], capture_output=True, text=True, check=True)
         ids.append(asked.stdout.strip())
     before, began = servers[1].dbsize(), time.monotonic()
-    slots = str(SLOTS // 12)
+    slots = str(SLOTS // 64)
     run("reshard", addresses[0], "--cluster-from", ids[0], "--cluster-to", ids[1], "--cluster-slots", slots, "--cluster-yes", "--cluster-pipeline", "100")
     seconds = time.monotonic() - began
-    return (servers[1].dbsize() - before) / seconds
+    by_cli = (servers[1].dbsize() - before) / seconds
+    # All slots of the third server, which begin here.
+    first, moved, began = round(SLOTS * 2 / 3), servers[2].dbsize(), time.monotonic()
+    with contextlib.closing(Talk(servers[1].port)) as talk:
+        talk.ask("CLUSTER", "MIGRATION", "IMPORT", str(first), str(SLOTS - 1))
+        while b"completed" not in (status := talk.ask("CLUSTER", "MIGRATION", "STATUS", "ALL")[0]):
+            if time.monotonic() - began > 60:
+                raise BenchError(f"CLUSTER MIGRATION has not ended in 60 s: {status}")
+            time.sleep(0.01)
+    rates = f"{moved / (time.monotonic() - began):,.0f} keys a second with CLUSTER MIGRATION, and {by_cli:,.0f}"
+    return f"Without load, and with {moved / (SLOTS - first):,.0f} keys in a slot, {REDIS} moves {rates} with `redis-cli --cluster reshard`."
 
 
 def main(job):
@@ -262,11 +277,11 @@ def main(job):
     if job.words and not job.words[0].isdecimal():
         raise BenchError(f"{job.words[0]} is not a number of items")
     larder, program = job.larder, job.tool()
-    items = int(job.words[0]) if job.words else 10_000_000
+    items = int(job.words[0]) if job.words else job.size(200_000, 3_000_000, 10_000_000)
     rows = {"idle": (items, 32), "large": (items // 10, 1000), "half": (items, 32, Half), "full": (items, 32, Full)}
     others = {
         "writes": lambda fleet: write(fleet, program, items // 4),
-        "reshard": lambda fleet: f"redis-cli --cluster reshard: {reshard(fleet, items):,.0f} keys a second.",
+        "reshard": lambda fleet: reshard(fleet, items),
     }
     chosen = job.words[1:] or [*rows, *others]
     if unknown := set(chosen) - {*rows, *others}:
@@ -277,7 +292,7 @@ def main(job):
             print(case(fleet), flush=True)
 
     if any(name in rows for name in chosen):
-        print("| keys that moved | after | keys a second | lost | throughput | p99, before → meanwhile | longest wait |")
+        print("| keys that moved | after | keys a second | lost | throughput meanwhile | p99, before → meanwhile | longest wait |")
         print("| --- | ---: | ---: | ---: | ---: | ---: | ---: |")
     for name in (name for name in rows if name in chosen):
         run(lambda fleet, name=name: join(fleet, program, *rows[name]))

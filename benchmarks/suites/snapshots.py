@@ -2,7 +2,7 @@
 
 usage: benchmarks/run --only snapshots [ITEMS]
 
-A node and the first redis-server in PATH get ITEMS (10,000,000) keys of 16 bytes with values of 32, in three turns. Each
+A node and the peers get ITEMS (2,000,000) keys of 16 bytes with values of 32, in three turns. Each
 saves with BGSAVE, once idle and once while redis-benchmark overwrites random keys. It is then killed and started again.
 Memory is the proportional set size of the server and its children, so pages that a fork shares count once. Files are in
 TMPDIR, and are loaded from the page cache. The table has the medians."""
@@ -14,8 +14,9 @@ import tempfile
 import time
 from pathlib import Path
 
-from harness.servers import HOST, NUMBER, BenchError, Fleet, Server, exchange, free_ports, request, template, tool
-from harness.tables import Job
+from harness.job import Job
+from harness.report import number
+from harness.servers import HOST, NODE, NUMBER, STORES, BenchError, Server, exchange, request, template, tool
 
 BATCH = 10_000
 RULES = "86400 1"  # They never apply, but make a node load its snapshot after the kill.
@@ -49,7 +50,7 @@ def save(server: Server, samples: list[int] | None = None) -> float:
     while (fields := info(server))["rdb_bgsave_in_progress"] == "1":
         if samples is not None:
             samples.append(memory(server.process.pid))
-        time.sleep(0.01 if samples is None else 0.1)
+        time.sleep(0.01 if samples is None else 0.03)
     if fields["rdb_last_bgsave_status"] != "ok":
         raise BenchError(f"{server.name} did not save: {server.tail()}")
     return time.monotonic() - began
@@ -89,21 +90,13 @@ def main(job: Job) -> None:
     """Prints the table."""
     if len(job.words) > 1 or not all(word.isdecimal() and int(word) for word in job.words):
         raise BenchError("snapshots takes one word: the number of items")
-    items = int(job.words[0]) if job.words else 10_000_000
+    items = int(job.words[0]) if job.words else job.size(50_000, 2_000_000, 10_000_000)
     rows: dict[str, list[list[float]]] = {}
-    for is_larder in (True, False) * 3:
-        with tempfile.TemporaryDirectory() as root, Fleet(job.larder, Path(root), 0) as fleet:
-            folder = Path(root) / "snapshots"
-            folder.mkdir()
-            if is_larder:
-                server, name = fleet.node(flags=["--snapshot-dir", folder, "--save", RULES]), "Larder"
-            else:
-                port = free_ports(1)
-                argv = [tool("redis-server"), "--port", port, "--bind", HOST, "--dir", folder, "--save", RULES]
-                server = fleet.run("redis-server", argv, port)
-                name = f"Redis {info(server)['redis_version']}"
-            rows.setdefault(name, []).append(measure(server, folder, items))
+    for name in STORES * job.rounds():
+        with tempfile.TemporaryDirectory() as folder, job.fleet() as fleet:
+            server = fleet.store(name, flags=["--snapshot-dir" if name == NODE else "--dir", folder, "--save", RULES])
+            rows.setdefault(name, []).append(measure(server, Path(folder), items))
     print(f"| {items:,} items | save, s | load, s | file, MiB | save under writes, s | 1,000 writes/s | more memory, % |")
     print("| --- |" + " ---: |" * 6)
     for name, turns in rows.items():
-        print(f"| {name} | " + " | ".join(f"{statistics.median(column):.2f}" for column in zip(*turns, strict=True)) + " |")
+        print(f"| {name} | " + " | ".join(number(statistics.median(column)) for column in zip(*turns, strict=True)) + " |")

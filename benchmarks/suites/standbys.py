@@ -1,4 +1,4 @@
-"""Compares standbys with the replicas of the first redis-server in PATH.
+"""Compares standbys with the replicas of the peers.
 
 usage: benchmarks/run --only standbys [failover] [cpu]
 
@@ -8,8 +8,9 @@ usage: benchmarks/run --only standbys [failover] [cpu]
             is killed or frozen, or its machine is cut off, until 1 s after the other machines are served again.
             Lost: members that were acknowledged, and are missing once all clients are served again.
             Without service: the longest time between two acknowledgements for a client on another machine.
-            Once each, on a new cluster. Redis Cluster runs with its default node timeout, and with Larder's lease.
-  cpu       CPU per SET, at pipeline 16, sent directly to an owner or a master without cluster mode. Median of five
+            Once each, on a new cluster. Redis Cluster runs with Larder's lease as its node timeout; in a long run
+            also with its default.
+  cpu       CPU per SET, at pipeline 16, sent directly to an owner or a master without cluster mode. Median of three
             turns; a turn in which the standby was dropped is repeated."""
 
 import contextlib
@@ -28,13 +29,14 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any, BinaryIO
 
+from harness.job import Job
 from harness.load import Load, redis_benchmark
 from harness.machines import HOSTS, Machines
-from harness.servers import HOST, SOCKET_SECONDS, BenchError, Fleet, Server, exchange, free_ports, request, tool
+from harness.servers import HOST, PEERS, REDIS, SOCKET_SECONDS, BenchError, Fleet, Server, exchange, free_ports, request, tool
 
 COORDINATOR, OWNER, STANDBY = 6379, 7000, 7001  # The ports on each machine.
 REPLY_SECONDS, PAUSE_SECONDS, WAIT_SECONDS = 0.2, 0.002, 60
-ROUNDS = 5
+ATTEMPTS = 5
 WITH_LEADER = "the same, with Larder's leading voter"
 # The signal for the node; without one, its machine is cut off.
 FAULTS = {"node killed": signal.SIGKILL, "node frozen": signal.SIGSTOP, "machine cut off": None, WITH_LEADER: None}
@@ -217,10 +219,10 @@ def trial(start: Start, fault: str) -> str:
             raise BenchError(f"{fault}: {error}{machines.tails()}") from error
 
 
-def compare_failovers(job: Any, redis: str) -> None:
+def compare_failovers(job: Job) -> None:
     """Prints the table of `failover`."""
-    peers = {f"{redis} Cluster, node timeout 1.5 s": ["--cluster-node-timeout", "1500"]}
-    if not job.smoke:
+    peers = {f"{REDIS} Cluster, node timeout 1.5 s": ["--cluster-node-timeout", "1500"]}
+    if job.long:
         peers["with its default, 15 s"] = []
     print(f"\n| acknowledged writes lost, time without service | Larder | {' | '.join(peers)} |")
     print("| --- | ---: |" + " ---: |" * len(peers))
@@ -238,7 +240,7 @@ def micros(pair: list[Server], requests: int) -> list[float]:
             exchange(sock, request("SET", "last", "1") + request("WAIT", "1", "0"), b"+OK\r\n:1\r\n")
         return int(pair[0].log.read_text().count("the standby is dropped"))
 
-    for _ in range(ROUNDS):
+    for _ in range(ATTEMPTS):
         drops, before = catch_up(), [server.cpu() for server in pair]
         redis_benchmark(pair[0].port, Load(("-t", "set"), 16), requests, 120)
         if catch_up() == drops:
@@ -247,7 +249,7 @@ def micros(pair: list[Server], requests: int) -> list[float]:
     raise BenchError(f"the standby does not stay in sync: {pair[0].tail()}")
 
 
-def compare_cpu(job: Any, redis: str) -> None:
+def compare_cpu(job: Job) -> None:
     """Prints the table of `cpu`."""
     with tempfile.TemporaryDirectory() as folder, Fleet(job.larder, Path(folder), 0) as fleet:
         key, first = cluster_key(job.larder, Path(folder)), free_ports(6)
@@ -258,22 +260,25 @@ def compare_cpu(job: Any, redis: str) -> None:
 
         coordinator, node = member("coordinator", first), ("--join", f"{HOST}:{first + 3}", "--maxmemory", "1gb")
         ours = [member("node", first + 1, *node), member("node", first + 2, *node, "--standby")]
-        master = fleet.redis(flags=["--repl-diskless-sync-delay", 0])
-        sides = {"Larder": ours, redis: [master, fleet.redis(flags=["--replicaof", HOST, master.port])]}
+        sides = {"Larder": ours}
+        for name in PEERS:
+            master = fleet.peer(name, flags=["--repl-diskless-sync-delay", 0])
+            sides[name] = [master, fleet.peer(name, flags=["--replicaof", HOST, master.port, "--dbfilename", master.port])]
         coordinator.wait_for_backends()
-        requests = 8000 if job.smoke else 1_000_000
-        rounds = [[micros(pair, requests) for pair in sides.values()] for _ in range(1 + ROUNDS)][1:]
+        requests = job.size(8000, 320_000, 1_000_000)
+        rounds = [[micros(pair, requests) for pair in sides.values()] for _ in range(1 + job.rounds())][1:]
+        for server in ours:
+            server.process.kill()  # It would wait for another node to take its slots.
     medians = [[statistics.median(it) for it in zip(*turns, strict=True)] for turns in zip(*rounds, strict=True)]
-    print("\n| µs of CPU per SET | owner or master | standby or replica | both | ratio |\n| --- |" + " ---: |" * 4)
+    print("\n| µs of CPU per SET | owner or master | standby or replica | both |\n| --- |" + " ---: |" * 3)
     for name, row in zip(sides, medians, strict=True):
-        print(f"| {name} | {' | '.join(f'{it:.2f}' for it in row)} | {row[-1] / medians[-1][-1]:.2f} |", flush=True)
+        print(f"| {name} | {' | '.join(f'{it:.2f}' for it in row)} |", flush=True)
 
 
-def main(job: Any) -> None:
+def main(job: Job) -> None:
     """Prints the tables."""
     cases = {"failover": compare_failovers, "cpu": compare_cpu}
     if unknown := set(job.words) - set(cases):
         raise BenchError(f"no case {min(unknown)}: choose failover or cpu")
-    version = subprocess.check_output([tool("redis-server"), "--version"], text=True).split("v=")[1].split()[0]
     for name in job.words or cases:
-        cases[name](job, f"Redis {version}")
+        cases[name](job)

@@ -1,6 +1,7 @@
-"""Measurements of the store, compared with redis-server: memory per item, hit ratios, memory while the sizes of values
+"""Measurements of the store, compared with the peers: memory per item, hit ratios, memory while the sizes of values
 change, the delay until expired keys free their memory, and how long other clients wait meanwhile."""
 
+import itertools
 import json
 import lzma
 import random
@@ -12,14 +13,15 @@ from collections import OrderedDict
 from dataclasses import dataclass
 from pathlib import Path
 
-from harness.servers import HOST, BenchError, free_ports, request
+from harness.job import say
+from harness.servers import HOST, NODE, STORES, BenchError, free_ports, request
 
 TRACE = Path(__file__).resolve().parent.parent / "traces" / "orm-busy.trace.xz"
 BATCH = 50  # GETs that are sent together in most loads, followed by SETs of the keys that were missed.
 MIB = 1 << 20
-LRU, S3FIFO = "allkeys-lru", "allkeys-s3fifo"
+LRU, LFU, S3FIFO = "allkeys-lru", "allkeys-lfu", "allkeys-s3fifo"
 # An exact LRU for all keys, with a fixed overhead per item: the reference for the effect of shards and size classes.
-SIMULATED, SIMULATED_BYTES = "one exact LRU at 26 bytes an item, simulated", 26
+SIMULATED, SIMULATED_BYTES = "exact LRU", 26
 
 
 @dataclass
@@ -73,6 +75,13 @@ class Client:
             return [self.read() for _ in range(int(rest))]
         raise BenchError(f"unexpected reply: {line!r}")
 
+    def refusals(self, count):
+        """Reads the replies to SETs, and returns how many are OOM. Redis refuses a few even with an evicting policy."""
+        others = [line for line in itertools.islice(self.file, count) if line != b"+OK\r\n"]
+        if wrong := [line for line in others if not line.startswith(b"-OOM")]:
+            raise BenchError(f"unexpected reply: {wrong[0]!r}")
+        return len(others)
+
     def ask(self, *words):
         """Sends a request and returns its reply."""
         self.socket.sendall(request(*(str(w) if isinstance(w, int) else w for w in words)))
@@ -91,19 +100,15 @@ class Client:
 class Bench:
     """The measurements. Each adds values."""
 
-    def __init__(self, fleet, tool, smoke, say):
-        self.fleet, self.tool, self.smoke, self.say = fleet, tool, smoke, say
+    def __init__(self, job):
+        self.fleet, self.tool, self.smoke, self.size = job.fleet, job.tool(), job.smoke, job.size
         self.figures, self.samples, self.lags = [], [], {}
 
     def add(self, *fields):
         """Adds a value, and prints it."""
         figure = Figure(*fields)
         self.figures.append(figure)
-        self.say(f"{figure.benchmark}, {figure.load}: {figure.server}: {figure.what} {figure.value:,.4g}")
-
-    def scaled(self, full, smoke):
-        """Returns the number of items. A smoke test uses few of them, only to check that everything works."""
-        return smoke if self.smoke else full
+        say(f"{figure.benchmark}, {figure.load}: {figure.server}: {figure.what} {figure.value:,.4g}")
 
     def fill(self, server, count, *options):
         """Sets keys as fast as the server accepts them."""
@@ -112,11 +117,11 @@ class Bench:
         if done.returncode != 0:
             raise BenchError(f"filling {server.name}: {done.stderr.strip()}")
 
-    def both(self):
-        """Starts a node and then a redis-server, each without the other."""
-        for start in ("node", "redis"):
+    def each(self):
+        """Starts a node and then each peer, each without the others."""
+        for name in STORES:
             with self.fleet() as fleet:
-                yield getattr(fleet, start)()
+                yield fleet.store(name)
 
     def memory(self):
         """Measures the resident memory per item, without its key and value."""
@@ -128,13 +133,13 @@ class Bench:
             ("30 to 600 bytes", 1_000_000, None, ["--mixed"]),
         ]
         for load, count, value, options in loads:
-            count = self.scaled(count, 20_000)
+            count = self.size(20_000, count, count)
             options = [*options, *(["--value-bytes", value] if value else [])]
-            for server in self.both():
+            for server in self.each():
                 with Client(server.port) as client:
                     used, rss = client.used(), server.rss()
                     self.fill(server, count, *options)
-                    time.sleep(0.1 if self.smoke else 1)
+                    time.sleep(self.size(0.1, 0.7, 2))
                     grown, counted = server.rss() - rss, client.used() - used
                     # The mean of u^3 is a quarter if u is uniform.
                     payload = 16 + (value or 30 + 570 / 4)
@@ -144,59 +149,54 @@ class Bench:
 
     def hits(self):
         """Measures hit ratios of cache-aside clients with the same amount of memory."""
-        for load, budget, batch, ids, sizes in hit_loads(self.scaled(1, 40)):
-            self.add("hits", load, SIMULATED, "hit ratio", simulated(budget, batch, ids, sizes))
-            for server in self.both():
-                policies = [LRU] if server.name == "redis-server" else [LRU, S3FIFO]
-                for policy in policies:
-                    with Client(server.port) as client:
-                        client.ask("FLUSHALL")
+        for load, budget, batch, ids, sizes in hit_loads(self.size(40, 1, 1), self.size(False, False, True)):
+            for name in STORES:
+                for policy in (LRU, S3FIFO if name == NODE else LFU):
+                    with self.fleet() as fleet, Client(fleet.store(name).port) as client:
                         client.ask("CONFIG", "SET", "maxmemory-policy", policy)
+                        # What a server allocates at the first use of a command is no part of the budget.
+                        look_aside(client, 1, ids[:1], sizes)
+                        client.used()
                         client.ask("CONFIG", "SET", "maxmemory", client.used() + budget)
                         ratio = look_aside(client, batch, ids, sizes)
-                        client.ask("CONFIG", "SET", "maxmemory", 0)
-                        self.add("hits", load, f"{server.name}, {policy}", "hit ratio", ratio)
+                    self.add("hits", load, f"{name}, {policy.removeprefix('allkeys-')}", "hit ratio", ratio)
+            self.add("hits", load, SIMULATED, "hit ratio", simulated(budget, batch, ids, sizes))
 
     def churn(self):
         """Measures the resident memory under a limit while the sizes of values change."""
-        limit = self.scaled(256, 32) * MIB
-        count = self.scaled(2_500_000, 25_000)
+        limit = self.size(32, 128, 256) * MIB
+        count = self.size(25_000, 600_000, 2_500_000)
         phases = [(50, 1500, count), (1500, 100, count), (20_000, 20_000, count // 40), (60, 700, count), (700, 30, count)]
-        for server in self.both():
+        for server in self.each():
             with Client(server.port) as client:
                 start = server.rss()
                 client.ask("CONFIG", "SET", "maxmemory-policy", LRU)
                 client.ask("CONFIG", "SET", "maxmemory", limit)
-                began, most = time.monotonic(), 0
-                for seed, (first, last, sets) in enumerate(phases):
-                    options = ["--random", 4_000_000, "--seed", seed, "--value-bytes", first, "--value-to", last]
-                    argv = [self.tool, "fill", f"{HOST}:{server.port}", "--count", sets, *options]
-                    filling = subprocess.Popen([str(word) for word in argv])
-                    while filling.poll() is None:
-                        rss = server.rss()
-                        most = max(most, rss - start)
-                        seconds = time.monotonic() - began
-                        self.samples.append(Sample(server.name, seconds, rss, client.used(), limit))
-                        time.sleep(0.05)
-                    if filling.returncode != 0:
-                        raise BenchError(f"filling {server.name} failed")
-                sets = sum(sets for _, _, sets in phases)
-                self.add("churn", f"{sets:,} SETs", server.name, "limit", limit / MIB)
-                self.add("churn", f"{sets:,} SETs", server.name, "most resident", most / MIB)
+                began, most, refused = time.monotonic(), 0, 0
+                for number, batch in enumerate(drifting(phases)):
+                    client.socket.sendall(b"".join(batch))
+                    refused += client.refusals(len(batch))
+                    rss = server.rss()
+                    most = max(most, rss - start)
+                    if number % (count // 20_000) == 0:
+                        self.samples.append(Sample(server.name, time.monotonic() - began, rss, client.used(), limit))
+                load = f"{sum(sets for _, _, sets in phases):,} SETs, limit {limit // MIB} MiB"
+                self.add("churn", load, server.name, "most resident", most / MIB)
+                self.add("churn", load, server.name, "refused", refused)
                 ratio = float(client.info()["mem_fragmentation_ratio"])
-                self.add("churn", f"{sets:,} SETs", server.name, "fragmentation at the end", ratio)
+                self.add("churn", load, server.name, "fragmentation at the end", ratio)
 
     def expiry(self):
         """Measures how long an expired key that no client accesses still takes memory."""
-        keys, over = self.scaled(1_000_000, 20_000), self.scaled(60_000, 2_000)
-        for server in self.both():
+        keys, over = self.size(20_000, 150_000, 1_000_000), self.size(2_000, 8_000, 60_000)
+        for server in self.each():
             with Client(server.port) as client:
-                first = int(time.time() * 1000) + self.scaled(10_000, 1_500)
+                first = int(time.time() * 1000) + self.size(1_500, 2_000, 10_000)
                 self.fill(server, keys, "--expire-from", first, "--expire-over", over)
                 if time.time() * 1000 > first:
                     raise BenchError(f"{server.name}: filling took longer than the keys live")
                 lags, gone = [], 0
-                end = first + over + self.scaled(20_000, 2_000)
+                end = first + over + self.size(2_000, 5_000, 20_000)
                 while gone < keys and (now := time.time() * 1000) < end:
                     left = client.ask("DBSIZE")
                     # The time is taken after the reply, so keys may have been removed slightly earlier, but not later.
@@ -208,20 +208,20 @@ class Bench:
                 lags.sort()
                 self.lags[server.name] = lags[:: max(1, len(lags) // 1000)]
                 load = f"{keys:,} keys in {over // 1000} s"
-                for what, part in (("p50, ms", 0.5), ("p99, ms", 0.99), ("longest, ms", 1)):
-                    self.add("expiry", load, server.name, what, lags[min(len(lags) - 1, int(len(lags) * part))])
-                self.add("expiry", load, server.name, "left at the end", keys - gone)
+                for what, part in (("median", 0.5), ("p99", 0.99), ("longest", 1)):
+                    self.add("expiry", f"{load}: {what}", server.name, "delay, ms", lags[min(len(lags) - 1, int(len(lags) * part))])
+                self.add("expiry", f"{load}: longest", server.name, "left at the end", keys - gone)
 
     def spikes(self):
         """Measures the longest wait of a client while the server executes an expensive request of another one."""
-        keys = self.scaled(10_000_000, 100_000)
-        for start in ("bare", "node", "redis"):
+        keys = self.size(100_000, 2_000_000, 10_000_000)
+        for start in (*STORES, "bare"):
             with self.fleet() as fleet:
                 if start == "bare":
                     port = free_ports(1)
                     server = fleet.run("bare server", [self.tool, "bare", f"{HOST}:{port}"], port)
                 else:
-                    server = getattr(fleet, start)()
+                    server = fleet.store(start)
                 with Client(server.port) as client:
                     self.spikes_of(server, client, keys, start != "bare")
 
@@ -233,9 +233,9 @@ class Bench:
         self.probe(server, f"FLUSHALL of {keys:,} keys", lambda: client.ask("FLUSHALL"))
         # A virtual machine may report freed memory to its host two seconds later, which stops all of its processes for
         # tens of milliseconds at a time. That must not count towards the next requests.
-        time.sleep(self.scaled(5, 0))
+        time.sleep(self.size(0, 3, 5))
         large = b"x" * (100 * MIB // (100 if self.smoke else 1))
-        for _ in range(self.scaled(3, 1)):
+        for _ in range(self.size(1, 1, 3)):
             client.ask("SET", "large", large)
             self.probe(server, "DEL of 100 MB", lambda: client.ask("DEL", "large"))
         self.fill(server, keys)
@@ -243,7 +243,7 @@ class Bench:
 
         def halve():
             client.ask("CONFIG", "SET", "maxmemory", limit)
-            end = time.monotonic() + self.scaled(60, 5)
+            end = time.monotonic() + self.size(5, 15, 60)
             while stores and client.used() > limit * 1.01 and time.monotonic() < end:
                 time.sleep(0.05)
 
@@ -270,7 +270,18 @@ class Bench:
 BENCHMARKS = {name: getattr(Bench, name) for name in ("memory", "hits", "churn", "expiry", "spikes")}
 
 
-def hit_loads(part):
+def drifting(phases):
+    """Yields batches of SETs for random keys. In each phase, the mean size of values moves from one figure to another."""
+    uniform = random.Random(1).random
+    asked = b"*3\r\n$3\r\nSET\r\n$16\r\nkey:%012d\r\n$%d\r\n%s\r\n"
+    for first, last, sets in phases:
+        for done in range(0, sets, 500):
+            mean = first + (last - first) * done / sets
+            sizes = [int(mean * (0.5 + uniform())) for _ in range(min(500, sets - done))]
+            yield [asked % (uniform() * 4_000_000, size, b"v" * size) for size in sizes]
+
+
+def hit_loads(part, unbatched):
     """Returns the loads: name, memory limit in bytes, requests sent together, ids in the order of access, and a
     function for the size of an id's value."""
     numbers = random.Random(1)
@@ -295,7 +306,8 @@ def hit_loads(part):
     yield "orm-busy", MIB, BATCH, busy, lambda _: 128
     # A quarter of its requests are repeated within fifty. In batches, a key that was missed would not have been set
     # before the next request for it.
-    yield "orm-busy one at a time", MIB, 1, busy, lambda _: 128
+    if unbatched:
+        yield "orm-busy one at a time", MIB, 1, busy, lambda _: 128
 
 
 def simulated(budget, together, ids, sizes):
@@ -331,6 +343,5 @@ def look_aside(client, together, ids, sizes):
         hits += len(keys) - len(missed)
         if missed:
             client.socket.sendall(b"".join(request("SET", keys[p], value[: sizes(batch[p])]) for p in missed))
-            for _ in missed:
-                client.read()
+            client.refusals(len(missed))
     return hits / len(ids)

@@ -1,44 +1,45 @@
-"""Compares the CPU time per request of a Larder node and redis-server, with and without TLS.
+"""Compares the CPU time per request of a Larder node and the peers, with TLS.
 
 usage: benchmarks/run --only tls
 
-The servers take turns, with the same certificate. Each figure is the median of five turns, handshakes included."""
+The servers take turns, with the same certificate. Handshakes would dominate a short turn, so they are measured
+apart and subtracted."""
 
+import dataclasses
 import itertools
-import statistics
 import subprocess
-import tempfile
-from pathlib import Path
-from typing import Any
 
-from harness.load import Load, redis_benchmark
-from harness.servers import Fleet, Server, free_ports, tool
-
-ROUNDS = 5
-REQUESTS = {1: 200_000, 16: 1_600_000}  # In one turn, by pipeline.
+from harness import load
+from harness.job import Job
+from harness.servers import STORES, free_ports, tool
 
 
-def micros(server: Server, port: int, load: Load) -> float:
-    """Returns the CPU time per request of one turn, in microseconds."""
-    before, requests = server.cpu(), REQUESTS[load.pipeline]
-    redis_benchmark(port, load, requests, 120)
-    return (server.cpu() - before) / requests * 1e6
-
-
-def main(job: Any) -> None:
+def main(job: Job) -> None:
     """Prints the table."""
-    with tempfile.TemporaryDirectory() as folder, Fleet(job.larder, Path(folder), 0) as fleet:
-        cert, key = f"{folder}/tls.crt", f"{folder}/tls.key"
+    with job.fleet() as fleet:
+        cert, key = f"{fleet.folder}/tls.crt", f"{fleet.folder}/tls.key"
         request = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=bench".split()
         subprocess.run([tool("openssl"), *request, "-out", cert, "-keyout", key], check=True, capture_output=True)
         flags = ["--tls-cert-file", cert, "--tls-key-file", key, "--tls-auth-clients", "no", "--tls-port"]
-        first = free_ports(2)
-        sides = [(fleet.node(flags=[*flags, first]), first), (fleet.redis(flags=[*flags, first + 1]), first + 1)]
-        print("\n| µs per request | Larder | redis-server | ratio |\n| --- | ---: | ---: | ---: |")
-        for test, pipeline, has_tls in itertools.product(("SET", "GET"), REQUESTS, (False, True)):
-            options = ["--tls", "--cacert", cert] if has_tls else []
-            load = Load((*options, "-t", test), pipeline)
-            turns = [[micros(it, port if has_tls else it.port, load) for it, port in sides] for _ in range(ROUNDS)]
-            ours, theirs = (statistics.median(side) for side in zip(*turns, strict=True))
-            name = f"{test}, pipeline {pipeline}, {'TLS' if has_tls else 'plain'}"
-            print(f"| {name} | {ours:.2f} | {theirs:.2f} | {ours / theirs:.2f} |", flush=True)
+        sides = []
+        for name in STORES:
+            port = free_ports(1)
+            server = fleet.store(name, flags=[*flags, port])
+            sides.append(load.Side(name, server, [server], [], tls_port=port))
+            load.fill(sides[-1])
+        print(load.cpu_head("CPU per request with TLS"))
+
+        def measure(test: str, pipeline: int, requests: int) -> dict[str, list[load.Turn]]:
+            asked = load.Load(("--tls", "--cacert", cert, "-t", test), pipeline)
+            rounds = [[load.turn(side, asked, requests) for side in sides] for _ in range(job.rounds())]
+            return {side.name: [turns[at] for turns in rounds] for at, side in enumerate(sides)}
+
+        handshakes = measure("GET", 1, load.CONNECTIONS)
+        for test, (pipeline, usual) in itertools.product(("GET", "SET"), ((1, 32_000), (16, 320_000))):
+            requests = job.size(usual // 10, usual, 5 * usual)
+            found = measure(test, pipeline, requests)
+            for name, turns in found.items():
+                share = load.median(handshakes[name]) * load.CONNECTIONS / requests
+                found[name] = [dataclasses.replace(turn, cpu_us=turn.cpu_us - share) for turn in turns]
+            print(load.cpu_row(f"{test}, {load.depth(pipeline)}", found))
+        print(load.cpu_row("a new connection and one GET", handshakes))

@@ -4,7 +4,7 @@ usage: benchmarks/run --only transactions [exec] [bullmq]
 
   exec    50 clients each repeat MULTI, two SETs of their own keys on two nodes, and EXEC; beside `atomicity node`
   bullmq  one process adds and completes empty jobs, 50 at a time, without and with `--colocate bull:`; beside the
-          first redis-server in PATH. Needs node and npm.
+          peers. Needs node and npm.
 
 The servers take turns. Each figure is the median of three turns, after one to warm up."""
 
@@ -15,17 +15,14 @@ import shutil
 import socket
 import statistics
 import subprocess
-import tempfile
 import time
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any
 
-from harness.servers import HOST, SOCKET_SECONDS, BenchError, Fleet, Server, exchange, request, tool
+from harness.job import Job
+from harness.servers import HOST, PEERS, ROOT, SOCKET_SECONDS, BenchError, Server, exchange, request, tool
 
-ROOT = Path(__file__).resolve().parents[2]
 PACKAGES = ROOT / "target" / "benchmarks-bullmq"
-ROUNDS = 3
 CLIENTS = 50
 REPLY = b"+OK\r\n+QUEUED\r\n+QUEUED\r\n*2\r\n+OK\r\n+OK\r\n"
 
@@ -94,28 +91,27 @@ def run_jobs(server: Server, seconds: float) -> tuple[int, float]:
     return int(count), float(elapsed)
 
 
-def compare(title: str, sides: dict[str, Server], turn: Turn, seconds: float) -> None:
+def compare(job: Job, title: str, sides: dict[str, Server], turn: Turn) -> None:
     """Prints a table, with ratios to the first side."""
 
     def measure(server: Server) -> tuple[float, float]:
         before = server.cpu()
-        count, elapsed = turn(server, seconds)
+        count, elapsed = turn(server, job.seconds(1))
         return count / elapsed, (server.cpu() - before) / count * 1e6
 
-    rounds = [[measure(server) for server in sides.values()] for _ in range(1 + ROUNDS)][1:]
+    rounds = [[measure(server) for server in sides.values()] for _ in range(1 + job.rounds())][1:]
     medians = [[statistics.median(it) for it in zip(*turns, strict=True)] for turns in zip(*rounds, strict=True)]
     print(f"\n| {title} | a second | ratio | µs of server CPU each |\n| --- | ---: | ---: | ---: |")
     for name, (rate, micros) in zip(sides, medians, strict=True):
         print(f"| {name} | {rate:,.0f} | {rate / medians[0][0]:.2f} | {micros:,.1f} |", flush=True)
 
 
-def main(job: Any) -> None:
+def main(job: Job) -> None:
     """Prints the tables."""
-    seconds = 0.2 if job.smoke else 2.0
     cases = set(job.words or ("exec", "bullmq"))
     if unknown := cases - {"exec", "bullmq"}:
         raise BenchError(f"no case {min(unknown)}: choose exec or bullmq")
-    with tempfile.TemporaryDirectory() as folder, Fleet(job.larder, Path(folder), 0) as fleet:
+    with job.fleet() as fleet:
 
         def up(*flags: str) -> Server:
             server: Server = fleet.up(flags)
@@ -125,8 +121,8 @@ def main(job: Any) -> None:
         default = up()
         if "exec" in cases:
             sides = {"`atomicity node`": up("--atomicity", "node"), "default": default}
-            compare("EXEC over two nodes", sides, run_transactions, seconds)
+            compare(job, "EXEC over two nodes", sides, run_transactions)
         if "bullmq" in cases:
-            version = output(tool("redis-server"), "--version").split("v=")[1].split()[0]
-            sides = {f"Redis {version}": fleet.redis(), "default": default, "`--colocate bull:`": up("--colocate", "bull:")}
-            compare(f"jobs of BullMQ {install_bullmq()}", sides, run_jobs, 1.5 * seconds)
+            sides = {name: fleet.peer(name) for name in PEERS}
+            sides |= {"`larder up`": default, "`larder up --colocate bull:`": up("--colocate", "bull:")}
+            compare(job, f"jobs of BullMQ {install_bullmq()}", sides, run_jobs)

@@ -1,6 +1,6 @@
 """Compares servers that choose their number of workers, which is the default, with servers that have a fixed number.
 
-usage: benchmarks/run --only workers [PART ...]
+usage: benchmarks/run --only workers [PART ...]    by default: heavy
 
   heavy   50 connections send BITCOUNT over values of 1 MB: how soon a second worker is used, what it gains, and how
           soon it is dropped after the load
@@ -10,7 +10,6 @@ usage: benchmarks/run --only workers [PART ...]
 
 import os
 import re
-import resource
 import statistics
 import tempfile
 import threading
@@ -26,7 +25,7 @@ from suites.store import Client
 ROUNDS = 3
 MATRIX_ROUNDS = 5
 TURN_SECONDS = 0.6
-HEAVY_SECONDS = 4
+HEAVY_SECONDS = 1.5
 LIMIT_SECONDS = 60
 CONNECTIONS = (1, 50, 1000)
 LARGE_KEYS = 16
@@ -53,7 +52,7 @@ def heavy(make_fleet):
     """Prints what a second worker gains for a load that needs one."""
     asked = Load(("BITCOUNT", "key:__rand_int__"), 1, keys=LARGE_KEYS)
     with make_fleet() as fleet:
-        default, _, single = load.node(fleet, with_single=True)
+        default, single = load.alone(fleet.node()), load.alone(fleet.node(workers=1))
         for side in (default, single):
             with Client(side.front.port) as client:
                 for number in range(LARGE_KEYS):
@@ -66,13 +65,13 @@ def heavy(make_fleet):
                 row, generator = redis_benchmark(single.front.port, asked, requests, LIMIT_SECONDS)
                 rates = [float(row["rps"])]
                 cores = (single.cpu() - before + generator) * rates[0] / requests
-                clients = threading.Thread(target=lambda: rates.append(measure(default, asked, 2 * requests)[0]))
+                clients = threading.Thread(target=lambda: rates.append(measure(default, asked, 3 * requests)[0]))
                 clients.start()
                 spread = seconds_until(client, 2)
                 clients.join()
                 rounds.append((spread, rates[1] / rates[0], seconds_until(client, 1), cores))
     spread, ratio, gathered, cores = map(statistics.median, zip(*rounds))
-    print(f"BITCOUNT: a second worker after {spread:.1f} s, {ratio:.2f} times the throughput; dropped {gathered:.1f} s after the load.")
+    print(f"A node uses a second worker after {spread:.1f} s, serves {ratio:.2f} times as much, and drops it {gathered:.1f} s after the load.")
     most = len(os.sched_getaffinity(0)) / cores
     print(f"One worker and the clients use {cores:.2f} cores, so this machine allows {most:.2f} times their throughput.")
 
@@ -97,9 +96,14 @@ def matrix(make_fleet):
     """Prints a table of the default divided by the better of one and two workers; a star marks two."""
     print("| throughput / CPU | connections |", " | ".join(f"pipeline {pipeline}" for pipeline in load.PIPELINES), "|")
     print("| --- | ---: |" + " ---: |" * len(load.PIPELINES))
-    for name, start in load.COMPARISONS.items():
+    shapes = {
+        "node": lambda fleet: load.alone(fleet.node()),
+        "coordinator": lambda fleet: load.coordinator(fleet)[0],
+        "cluster": load.fixed_list,
+    }
+    for name, start in shapes.items():
         with make_fleet() as default, make_fleet(1) as one, make_fleet(2) as two:
-            sides = [start(fleet)[0] for fleet in (default, one, two)]
+            sides = [start(fleet) for fleet in (default, one, two)]
             for side in sides:
                 side.front.wait_for_backends()
                 load.fill(side)
@@ -131,8 +135,6 @@ def main(job):
     parts = {"heavy": heavy, "matrix": matrix, "eight": eight}
     if unknown := set(job.words) - set(parts):
         raise BenchError(f"there is no part {', '.join(sorted(unknown))}; there are {', '.join(parts)}")
-    most = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
-    resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
     with tempfile.TemporaryDirectory() as folder:
-        for name in job.words or parts:
+        for name in job.words or ["heavy"]:
             parts[name](lambda workers=0: Fleet(job.larder, Path(folder), workers))
