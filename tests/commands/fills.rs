@@ -233,3 +233,15 @@ fn leases_are_counted() {
     assert_eq!(conn.cmd("CONFIG RESETSTAT"), ok());
     assert_eq!(["granted", "held"].map(|name| counter(&coordinator, name)), [0, 1]);
 }
+
+#[test]
+fn a_client_that_waits_counts_as_one_read() {
+    let node = Server::node(&[]);
+    let mut conn = node.conn();
+    let token = conn.cmd("LEASEGET k 60000").items()[1].text();
+    assert_eq!(conn.cmd("LEASEGET k 60000"), Value::NullArray);
+    assert_eq!(conn.cmd(&format!("LEASESET k {token} v")).int(), 1);
+    conn.cmd("LEASEGET k 60000");
+    let info = conn.cmd("INFO stats").text();
+    assert!(info.contains("keyspace_hits:1\r\nkeyspace_misses:1\r\n"), "{info}");
+}

@@ -84,7 +84,12 @@ pub(crate) fn leaseget(
 ) -> Result<(), Error> {
     let (key, options) = (key(args), Options::parse(args)?);
     let (server, db, now) = (cx.server, cx.keyspace.db, cx.now());
-    let (value, is_due) = match cx.keyspace.view(key, Access::Read) {
+    // A client that has to wait asks again, so only its last attempt counts as a hit or a miss.
+    let waits = !fills(server)?.is_empty()
+        && cx.keyspace.view(key, Access::Measure).is_none()
+        && fills(server)?.of(db, key, now).await_end();
+    let access = if waits { Access::Measure } else { Access::Read };
+    let (value, is_due) = match cx.keyspace.view(key, access) {
         Some(view) => {
             let is_due = view.expires_at.is_some_and(|at| at <= now + options.refresh_ms);
             (Some(view.value.string()?), is_due)
