@@ -7,6 +7,7 @@ use super::outcome::exit_code;
 use super::paint::harmless;
 use super::progress::Progress;
 use super::reply::{Reply, with_advice};
+use crate::inspect::keys::shown;
 use crate::logging::print_line;
 use anyhow::{Context, Result, bail, ensure};
 use std::process::ExitCode;
@@ -35,7 +36,7 @@ fn purge(options: &Options, pattern: &[u8], is_dry: bool) -> Result<()> {
     let mut connection = Connection::open(options)?;
     connection.allow_silence(SILENCE_MAX)?;
     let started = Instant::now();
-    let (mut progress, mut shown) = (Progress::new("searched"), started);
+    let (mut progress, mut told) = (Progress::new("searched"), started);
     let (mut cursor, mut count, mut examples) = (b"0".to_vec(), 0u64, Vec::new());
     loop {
         let step = match ask(&mut connection, pattern, &cursor, is_dry) {
@@ -50,19 +51,19 @@ fn purge(options: &Options, pattern: &[u8], is_dry: bool) -> Result<()> {
         if cursor == b"0" {
             break;
         }
-        if shown.elapsed() >= PROGRESS_PERIOD {
+        if told.elapsed() >= PROGRESS_PERIOD {
             let share = step.percent.map(|percent| (percent, 100));
             let searched = if share.is_some() { "searched, " } else { "" };
             let verb = if is_dry { "found" } else { "deleted" };
             progress.show_status(share, &format!("{searched}{} {verb}", keys(count)));
-            shown = Instant::now();
+            told = Instant::now();
         }
     }
     let matched = format!("{} of database {}", keys(count), options.db);
     if is_dry {
         let more = if examples.is_empty() { "" } else { ", such as:" };
         progress.print(&format!("Would delete {matched}{more}"));
-        examples.iter().for_each(|key| print_line(&format!("  {key}")));
+        examples.iter().for_each(|key| print_line(&format!("  \"{key}\"")));
     } else {
         progress.print(&format!("Deleted {matched} in {:.1} s", started.elapsed().as_secs_f64()));
     }
@@ -105,6 +106,6 @@ fn parse(reply: &Reply) -> Option<Step> {
         cursor: cursor.text()?.to_vec(),
         count: number(count)?,
         percent: number(percent),
-        examples: names.map(|name| harmless(&String::from_utf8_lossy(name))).collect(),
+        examples: names.map(|name| harmless(&shown(name))).collect(),
     })
 }

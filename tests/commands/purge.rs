@@ -131,7 +131,10 @@ fn the_command_line_counts_and_deletes() {
         let url = format!("redis://{addr}/2");
         for (args, expected) in [
             (&["a:*", addr][..], "Deleted 0 keys of database 0 in "),
-            (&["b*", url.as_str(), "--dry-run"][..], "1 key of database 2, such as:\n  b·[2J\n"),
+            (
+                &["b*", url.as_str(), "--dry-run"][..],
+                "1 key of database 2, such as:\n  \"b\\x1b[2J\"\n",
+            ),
             (&["a:*", url.as_str(), "--dry-run"][..], "Would delete 3,000 keys"),
             (&["a:*", addr, "-n", "2"][..], "Deleted 3,000 keys of database 2 in "),
         ] {
