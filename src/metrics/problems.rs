@@ -146,8 +146,11 @@ fn of_node(node: &NodeReport, cluster: Option<&Overview>) -> Option<String> {
         let mut owners = cluster.nodes.iter().filter(|(_, slots)| *slots > 0).peekable();
         owners.peek().is_some() && owners.all(|(owner, _)| owner.address != *addr)
     });
-    let effect =
-        if is_replaced { "other nodes serve all slots" } else { "requests for its keys fail" };
+    let effect = if is_replaced {
+        "other nodes serve all slots, without its keys unless a standby has taken over"
+    } else {
+        "requests for its keys fail"
+    };
     let why = if node.problem.is_empty() { String::new() } else { format!(" ({})", node.problem) };
     Some(format!("the node at {addr} is down: {effect}{why}. See its log, and start it again"))
 }
