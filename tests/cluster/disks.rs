@@ -4,7 +4,9 @@ use super::group::wait_voters;
 use super::harness::{Cluster, Home, cluster_command};
 use super::load::{Load, Target};
 use super::losses::Losses;
+use crate::util::wait_for;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 #[test]
 #[ignore = "needs mounts: tests/run"]
@@ -32,6 +34,15 @@ fn a_leader_with_a_full_disk_costs_no_write() {
     let filler = cluster.coordinators[2].fill_disk();
     // The new node gets its share by decisions that a leader has to write.
     cluster.add_node();
+    // These may still fit into the last block of its log, so it gets more to write.
+    let (leader, mut length) = (&cluster.coordinators[2].server, 1000);
+    wait_for("its log needs another block", Duration::from_secs(30), || {
+        length += 1;
+        let mut conn = leader.conn();
+        conn.send(&format!("CONFIG SET slowlog-max-len {length}"));
+        conn.try_read(Duration::from_secs(1));
+        leader.stderr().contains("No space left")
+    });
     cluster.coordinators[2].wait_logged(&["ERROR", "cannot use its log", "No space left"]);
     cluster.wait_settled(3);
     assert_ne!(wait_voters(&cluster, 2, Some(2)), 2);
