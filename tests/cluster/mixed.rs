@@ -201,6 +201,12 @@ impl Application {
 #[ignore = "needs a second build: tests/mixed"]
 fn a_node_that_cannot_save_is_stopped_only_by_force() {
     let mut cluster = super::warm::start(1, 0);
+    // Only feature level 0 admits the previous release.
+    let authority = &mut cluster.coordinators[0];
+    authority.server.kill();
+    std::fs::remove_file(format!("{}/metadata.json", authority.data)).unwrap();
+    authority.restart();
+    cluster.wait_settled(1);
     cluster.home.program = std::env::var("LARDER_TEST_PREVIOUS").unwrap_or_else(|_| next());
     cluster.add_node();
     cluster.wait_settled(2);
