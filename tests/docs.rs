@@ -195,8 +195,8 @@ fn by_reason(holds: impl Fn(&Param) -> bool) -> String {
 
 #[test]
 fn the_page_of_parameters_lists_all() {
-    let page = "docs/configuration.md";
-    check_generated(page, "parameters", &parameter_tables());
+    check_generated("docs/configuration.md", "parameters", &parameter_tables());
+    let page = "docs/redis-parameters.md";
     let kept = by_reason(|param| matches!(param.effect, Effect::None(_)) && can_change(param));
     check_generated(page, "kept", &kept);
     let refused =
