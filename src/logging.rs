@@ -35,6 +35,8 @@ static FILTER: OnceLock<reload::Handle<Targets, Registry>> = OnceLock::new();
 /// Whether the log is written as JSON.
 static IS_JSON: AtomicBool = AtomicBool::new(false);
 
+static IS_EXITING: AtomicBool = AtomicBool::new(false);
+
 /// Initializes logging.
 ///
 /// # Errors
@@ -81,6 +83,16 @@ fn log_panics() {
 /// Returns whether the log is written as JSON.
 pub(crate) fn is_json() -> bool {
     IS_JSON.load(Relaxed)
+}
+
+/// Records that all servers of the process are about to stop.
+pub(crate) fn note_exit() {
+    IS_EXITING.store(true, Relaxed);
+}
+
+/// Returns whether a lost peer is not worth a warning: the servers of `up` stop one after another.
+pub(crate) fn is_exiting() -> bool {
+    IS_EXITING.load(Relaxed)
 }
 
 /// Prints a message for whoever started the server to standard output, or logs it if the log is JSON.

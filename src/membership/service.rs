@@ -6,6 +6,7 @@ use crate::cluster::{
     slot_of,
 };
 use crate::config::{Id, format_size};
+use crate::logging::is_exiting;
 use crate::server::Server;
 use crate::store::Store;
 
@@ -45,7 +46,7 @@ impl LeaseTimeout {
 /// Publishes whether this member serves, and logs changes.
 pub(super) fn publish_service(cluster: &ClusterHandle, monitor: &Monitor, change: Option<Change>) {
     cluster.service.send_replace(monitor.service().clone());
-    match change {
+    match change.filter(|_| !is_exiting()) {
         Some(Change::Stopped | Change::Unreachable) => {
             tracing::warn!("{}", cluster.service_report().problem);
         }

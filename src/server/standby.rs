@@ -7,6 +7,7 @@ mod inlet;
 
 use crate::command::Replay;
 use crate::journal::{self, Damaged, frame, shifted};
+use crate::logging::is_exiting;
 use crate::net::{Accepted, Stream};
 use crate::resp::{Args, Error, parse_int};
 use crate::state::replication::{Copied, Noted, Phase};
@@ -65,7 +66,8 @@ impl Inflow {
         let started = stream.unregister().and_then(|socket| {
             std::thread::Builder::new().name("standby".to_owned()).spawn(move || {
                 let Err(error) = self.run(&server, socket);
-                if server.replication.is_receiving(self.number) && !server.is_stopping() {
+                let is_expected = server.is_stopping() || is_exiting();
+                if server.replication.is_receiving(self.number) && !is_expected {
                     tracing::warn!(stream = self.number, "the owner's stream has ended: {error:#}");
                 }
                 server.replication.enter(self.number, Phase::Stalled);

@@ -116,6 +116,7 @@ impl Signals {
         // Without this thread, the servers stop all the same.
         drop(std::thread::Builder::new().spawn(move || self.exit_if_interrupted()));
         let at_stop = main.server.saves.at_stop();
+        crate::logging::note_exit();
         // The coordinator is stopped first, because its requests in flight still need the nodes.
         for running in std::iter::once(main).chain(others) {
             is_well &= snapshots::stop(running, at_stop);

@@ -59,6 +59,14 @@ fn requests_skip_the_links_and_count_at_their_node() {
 }
 
 #[test]
+fn requests_take_the_links_while_keyspace_notifications_are_on() {
+    let up = Server::up(&["--nodes", "1", "--notify-keyspace-events", "KEA"]);
+    let (mut conn, value) = (up.conn(), vec![b'v'; 100_000]);
+    (0..50).for_each(|_| assert_eq!(conn.args(&[b"SET", b"k", &value]).text(), "OK"));
+    assert!(number(&mut Conn::tcp(&up.nodes[0]), "total_net_input_bytes:") > 50 * value.len());
+}
+
+#[test]
 fn a_request_never_overtakes_one_on_a_link() {
     let up = Server::up(&[]);
     let mut conn = up.conn();

@@ -3,6 +3,7 @@
 
 use super::preface::Failure;
 use crate::cluster::{Incompatible, MEMBER_PROTOCOL};
+use crate::logging::is_exiting;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
@@ -77,7 +78,7 @@ impl FailureLog {
             }
             _ => {}
         }
-        if !self.is_due(address, true) {
+        if is_exiting() || !self.is_due(address, true) {
             return;
         }
         let fingerprint = &self.fingerprint;

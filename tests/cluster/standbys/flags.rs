@@ -70,3 +70,12 @@ fn up_keeps_its_pairs_and_keys_over_a_restart() {
         assert_eq!(up.conn().cmd("DBSIZE").int(), kept);
     }
 }
+
+#[test]
+fn up_does_not_miss_the_members_that_it_stops() {
+    let mut up = Server::up(&["--replicas", "1"]);
+    assert!(up.terminate().success(), "{}", up.stderr());
+    let log = up.stderr();
+    let (_, since) = log.split_once("SIGTERM: stopping").unwrap();
+    assert!(!since.contains("cannot connect") && !since.contains("stream has ended"), "{log}");
+}
