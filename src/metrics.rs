@@ -382,9 +382,11 @@ impl Source {
         let handle = self.server.cluster_handle();
         let cluster = handle.map(|cluster| Overview::of(cluster));
         let findings = self.findings(&report.report.nodes);
+        let view = handle.map(|cluster| cluster.view());
+        let table = view.as_ref().map(|view| &view.table);
         Ok(Sample {
-            problems: problems::list(findings, &report, cluster.as_ref(), &live.symptoms),
-            slots: handle.map(|cluster| live::runs(&cluster.view().table)).unwrap_or_default(),
+            problems: problems::list(findings, &report, cluster.as_ref(), table, &live.symptoms),
+            slots: table.map(live::runs).unwrap_or_default(),
             slow: slow::Log::of(slow),
             report,
             cluster,

@@ -452,7 +452,8 @@ fn start_up(matches: &ArgMatches) -> Result<(Running, Vec<Running>)> {
         warm::save_at_shutdown(&coordinator.server, &nodes);
         (coordinator, nodes)
     };
-    http::offer_page(&mut coordinator, port == 0);
+    let is_any_port = port == 0 && coordinator.server.config.tls_port() == 0;
+    http::offer_page(&mut coordinator, is_any_port);
     Ok((coordinator, nodes))
 }
 

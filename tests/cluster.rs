@@ -54,7 +54,7 @@ mod screens;
 mod scripts;
 mod sentinel;
 mod silent_connections;
-mod standbys;
+pub mod standbys;
 mod status;
 mod tickets;
 mod unreachable_authority;

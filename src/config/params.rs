@@ -157,7 +157,7 @@ const OWN: &[Param] = &[
     start(Id::Unixsocketperm, "unixsocketperm", Kind::Form(octal), "0", Scope::Server,
         "Permissions of the Unix socket, in octal; 0 leaves them to the umask"),
     start(Id::Metrics, "metrics", Kind::Text, "", Scope::Server,
-        "Serve the live page and metrics for Prometheus on this address\nThe page is at /. These paths need no password: /metrics, /stats.json, /healthz, /dashboard.json. With `up` this is the coordinator's address, and the nodes use the following ports. By default, `up` serves the page on 127.0.0.1:8379; `no` turns that off."),
+        "Serve the live page and metrics for Prometheus on this address\nThe page is at /. These paths need no password: /metrics, /stats.json, /healthz, /dashboard.json. With `up` this is the coordinator's address, and the nodes use the following ports. By default, `up` serves the page on 127.0.0.1:8379, where its login also covers /metrics and /stats.json; `no` turns that off."),
     start(Id::Join, "join", Kind::Text, "", Scope::Server,
         "Join a cluster through the --cluster-addr of any member\nSeveral addresses can be given, separated by commas; one that answers is enough. Without --join and with an empty --data-dir, a coordinator starts a new cluster."),
     start(Id::ClusterKeyFile, "cluster-key-file", Kind::Text, "", Scope::Server,

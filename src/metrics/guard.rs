@@ -13,8 +13,8 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-const LOG_IN: &str =
-    "log in as a user that may read all keys; with only a password, the user is `default`";
+const LOG_IN: &str = "log in as a user that may read all keys; with only a password, the user is `default`. If that user has no \
+    password, leave it empty";
 const UNKNOWN_HOST: &str = "without a password, this is not served under that Host name: use an IP address, localhost or \
     the name in --metrics, or give the server a password";
 

@@ -1,7 +1,7 @@
 //! The problems at the top of the page: those of the health check, the cluster's status and MEMORY DOCTOR, and what the
 //! report shows of nodes and refused clients.
 
-use crate::cluster::Overview;
+use crate::cluster::{Overview, Table};
 use crate::report::{FullReport, NodeReport, Report};
 use redis_protocol::resp2::types::OwnedFrame;
 use serde::Serialize;
@@ -82,6 +82,7 @@ pub(super) fn list(
     (is_healthy, findings): (bool, Vec<String>),
     full: &FullReport,
     cluster: Option<&Overview>,
+    table: Option<&Table>,
     symptoms: &Symptoms,
 ) -> Vec<Problem> {
     let mut all: Vec<Problem> = Vec::new();
@@ -99,7 +100,7 @@ pub(super) fn list(
     }
     // Without the authority no node holds a lease, which is one problem.
     for node in full.report.nodes.iter().filter(|node| !(is_cut_off && node.answers())) {
-        if let Some(text) = of_node(node, cluster) {
+        if let Some(text) = of_node(node, cluster.zip(table)) {
             add(!node.up, text);
         }
     }
@@ -127,7 +128,7 @@ pub(super) fn list(
     all
 }
 
-fn of_node(node: &NodeReport, cluster: Option<&Overview>) -> Option<String> {
+fn of_node(node: &NodeReport, cluster: Option<(&Overview, &Table)>) -> Option<String> {
     let addr = &node.addr;
     if node.up {
         return (!node.has_figures()).then(|| {
@@ -142,15 +143,32 @@ fn of_node(node: &NodeReport, cluster: Option<&Overview>) -> Option<String> {
             "the node at {addr} holds no lease, so it serves nothing: check that it can reach the authority"
         ));
     }
-    let is_replaced = cluster.is_some_and(|cluster| {
+    let replaced = cluster.filter(|(cluster, _)| {
         let mut owners = cluster.nodes.iter().filter(|(_, slots)| *slots > 0).peekable();
         owners.peek().is_some() && owners.all(|(owner, _)| owner.address != *addr)
     });
-    let effect = if is_replaced {
-        "other nodes serve all slots, without its keys unless a standby has taken over"
-    } else {
-        "requests for its keys fail"
+    let effect = match replaced {
+        Some((cluster, table)) => fate_of_keys(addr, cluster, table),
+        None => "requests for its keys fail".to_owned(),
     };
     let why = if node.problem.is_empty() { String::new() } else { format!(" ({})", node.problem) };
     Some(format!("the node at {addr} is down: {effect}{why}. See its log, and start it again"))
+}
+
+/// Describes what became of the keys of a node that is down. The table remembers only the latest events.
+fn fate_of_keys(addr: &str, cluster: &Overview, table: &Table) -> String {
+    let members = || cluster.status.iter().flat_map(|status| &status.members);
+    let takeovers = table.members.iter().filter_map(|(&number, heir)| {
+        let takeover = table.takeovers(number).last()?;
+        let is_its = members().any(|it| it.id == takeover.from && it.address == addr);
+        is_its.then(|| (takeover.epoch, format!("its standby at {} has taken over", heir.address)))
+    });
+    let losses = table.losses.iter().filter(|loss| loss.address == addr && loss.slots > 0);
+    let losses = losses
+        .map(|loss| (loss.epoch, "other nodes serve all slots, and its keys are lost".to_owned()));
+    match takeovers.chain(losses).max_by_key(|(epoch, _)| *epoch) {
+        Some((_, text)) => text,
+        None => "other nodes serve all slots, without its keys unless a standby has taken over"
+            .to_owned(),
+    }
 }

@@ -1,6 +1,8 @@
 //! The live page over HTTP: its port, who may see it, and its data. `tests/page/` tests it in a browser.
 
 use super::{ON, addrs};
+use crate::cluster::harness::{Cluster, Home};
+use crate::cluster::standbys::{add_standby, wait_in_sync};
 use crate::util::http::{Page, exchange, get, get_with};
 use crate::util::{Server, free_ports, ok, wait_for};
 use serde_json::Value as Json;
@@ -144,4 +146,24 @@ fn problems_say_what_to_do() {
     wait_for_problem(&addr, "writes were refused for lack of memory: raise");
     node.kill();
     wait_for_problem(&addr, &format!("the node at {} is down: ", node.addr));
+}
+
+#[test]
+fn it_says_whether_the_keys_of_a_dead_node_are_lost() {
+    let home = Home::new();
+    let authority = home.coordinator(&[], &ON);
+    let addr = addrs(&authority.server).remove(0);
+    let mut cluster = Cluster { coordinators: vec![authority], nodes: Vec::new(), home };
+    cluster.add_node();
+    add_standby(&mut cluster, &[]);
+    wait_in_sync(&cluster, 1);
+    cluster.add_node();
+    cluster.wait_settled(2);
+    wait_in_sync(&cluster, 1);
+    let taken = format!("its standby at {} has taken over", cluster.nodes[1].server.addr);
+    for (node, fate) in [(0, &*taken), (2, "other nodes serve all slots, and its keys are lost")] {
+        let node = &mut cluster.nodes[node].server;
+        node.kill();
+        wait_for_problem(&addr, &format!("the node at {} is down: {fate}", node.addr));
+    }
 }
