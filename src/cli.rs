@@ -130,6 +130,12 @@ fn purge(matches: &ArgMatches) -> Result<ExitCode> {
                 .to_owned()
         ));
     }
+    let word = pattern.to_string_lossy();
+    if target::given_addr(matches).is_none() && word.parse::<std::net::SocketAddr>().is_ok() {
+        bail!(Misuse(format!(
+            "the pattern is missing, as in `larder purge 'user:*' {word}`; if {word} is a key, use DEL"
+        )));
+    }
     let options = target::database_options(matches)?;
     client::purge::run(&options, pattern.as_encoded_bytes(), matches.get_flag("dry-run"))
 }

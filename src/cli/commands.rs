@@ -319,7 +319,7 @@ fn purge() -> Command {
         .after_help(
             "Examples:\n  larder purge 'session:*' --dry-run\n  larder purge 'session:*' 10.0.0.3:6379\n\nA coordinator \
              purges all its nodes, which go on serving. Ctrl-C stops it.\n\nExit code:\n  0  all keys were searched\n  1  \
-             matching keys may be left; the output says why\n  2  the command line is wrong",
+             it did not finish; the output says why\n  2  the command line is wrong",
         )
         .arg(
             Arg::new("pattern")

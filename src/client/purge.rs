@@ -8,7 +8,7 @@ use super::paint::harmless;
 use super::progress::Progress;
 use super::reply::{Reply, with_advice};
 use crate::inspect::keys::shown;
-use crate::logging::print_line;
+use crate::logging::{print_line, warn};
 use anyhow::{Context, Result, bail, ensure};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -25,6 +25,7 @@ struct Step {
     count: u64,
     percent: Option<u64>,
     examples: Vec<String>,
+    denied: u64,
 }
 
 /// Deletes the keys that match a pattern, or only counts them.
@@ -38,6 +39,7 @@ fn purge(options: &Options, pattern: &[u8], is_dry: bool) -> Result<()> {
     let started = Instant::now();
     let (mut progress, mut told) = (Progress::new("searched"), started);
     let (mut cursor, mut count, mut examples) = (b"0".to_vec(), 0u64, Vec::new());
+    let mut denied = 0u64;
     loop {
         let step = match ask(&mut connection, pattern, &cursor, is_dry) {
             Err(error) if count > 0 && !is_dry => {
@@ -46,6 +48,7 @@ fn purge(options: &Options, pattern: &[u8], is_dry: bool) -> Result<()> {
             step => step?,
         };
         (cursor, count) = (step.cursor, count.saturating_add(step.count));
+        denied = denied.saturating_add(step.denied);
         examples.extend(step.examples);
         examples.truncate(EXAMPLES_MAX);
         if cursor == b"0" {
@@ -66,6 +69,9 @@ fn purge(options: &Options, pattern: &[u8], is_dry: bool) -> Result<()> {
         examples.iter().for_each(|key| print_line(&format!("  \"{key}\"")));
     } else {
         progress.print(&format!("Deleted {matched} in {:.1} s", started.elapsed().as_secs_f64()));
+    }
+    if denied > 0 {
+        warn(&format!("the pattern also matches {} that this user may not delete", keys(denied)));
     }
     Ok(())
 }
@@ -96,7 +102,7 @@ fn ask(connection: &mut Connection, pattern: &[u8], cursor: &[u8], is_dry: bool)
 
 fn parse(reply: &Reply) -> Option<Step> {
     let Reply::Array(items) = reply else { return None };
-    let [cursor, count, percent, Reply::Array(names), ..] = &items[..] else { return None };
+    let [cursor, count, percent, Reply::Array(names), denied, ..] = &items[..] else { return None };
     let number = |reply: &Reply| match reply {
         Reply::Integer(number) => u64::try_from(*number).ok(),
         _ => None,
@@ -107,5 +113,6 @@ fn parse(reply: &Reply) -> Option<Step> {
         count: number(count)?,
         percent: number(percent),
         examples: names.map(|name| harmless(&shown(name))).collect(),
+        denied: number(denied)?,
     })
 }

@@ -97,6 +97,8 @@ fn a_user_deletes_only_what_it_could_unlink(server: &Server) {
     }
     assert_eq!(conn.cmd("LARDER PURGE * DRYRUN").int(), 2);
     assert_eq!(conn.cmd("LARDER PURGE *").int(), 2);
+    let text = run(&["*", &format!("redis://u:secret@{}", server.addr)], 0);
+    assert!(text.contains("matches 3 keys that this user may not delete"), "{text}");
     assert_eq!(admin.cmd("EXISTS read:1 other:1 set:1").int(), 3);
 }
 
@@ -142,6 +144,7 @@ fn the_command_line_counts_and_deletes() {
             assert!(text.contains(expected), "{args:?}: {text}");
         }
         assert!(run(&[addr, "b*"], 2).contains("the pattern comes first"));
+        assert!(run(&[addr], 2).contains("the pattern is missing"));
         assert_eq!(conn.cmd("DBSIZE").int(), 1);
     });
 }

@@ -116,6 +116,8 @@ struct Purge {
     /// That of the next SCAN.
     cursor: u64,
     count: i64,
+    /// Matching keys that the user may not delete. Its SCAN would show them, too.
+    denied: usize,
     examples: Vec<Vec<u8>>,
 }
 
@@ -141,6 +143,7 @@ impl Purge {
             pending: None,
             cursor,
             count: 0,
+            denied: 0,
             examples: Vec::new(),
             options,
         })
@@ -280,7 +283,9 @@ impl Purge {
                 let (cursor, mut keys) = parse_page(&page).ok_or(UNEXPECTED)?;
                 self.cursor = cursor;
                 let unlink = permitted(call, "unlink")?.id;
+                let matched = keys.len();
                 keys.retain(|key| call.session.user.permissions.allow_write(unlink, key));
+                self.denied += matched - keys.len();
                 let short = keys.iter().filter(|key| key.len() <= EXAMPLE_BYTES_MAX);
                 let missing = EXAMPLES_MAX - self.examples.len();
                 self.examples.extend(short.take(missing).map(|key| key.to_vec()));
@@ -313,7 +318,7 @@ impl Purge {
         if self.options.cursor.is_none() {
             return reply.int(self.count);
         }
-        reply.array(4);
+        reply.array(5);
         reply.bulk(self.cursor.to_string().as_bytes());
         reply.int(self.count);
         match percent(server, self.cursor) {
@@ -322,6 +327,7 @@ impl Purge {
         }
         reply.array(self.examples.len());
         self.examples.iter().for_each(|key| reply.bulk(key));
+        reply.int(self.denied as i64);
     }
 }
 
