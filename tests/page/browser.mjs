@@ -92,7 +92,7 @@ test("a node dies, and its standby takes over", async (t) => {
     await sees(page, "#nodes", `${standby.addr} in sync`);
     await sees(page, "#problems", "No problems");
     node.child.kill("SIGKILL");
-    await sees(page, "#problems .severe", `The node at ${node.addr} is down. Other nodes serve all slots`);
+    await sees(page, "#problems .severe", `The node at ${node.addr} is down. Its standby at`);
     await sees(page, "#nodes tr", `${standby.addr}up16,384`);
     await sees(page, "#problems .warning", "have no standby in sync");
     third.child.kill("SIGKILL");
