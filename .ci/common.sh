@@ -4,7 +4,7 @@ source tests/install.sh
 exec </dev/null
 export CI=true CARGO_TERM_COLOR=never
 # Incremental builds cost more the first time, and a fresh clone has no second.
-export CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0}
+[ -d target/debug ] || export CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0}
 
 # The exit code of a step that cannot run here.
 readonly SKIPPED=77
