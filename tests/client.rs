@@ -209,6 +209,27 @@ fn prompt() {
 }
 
 #[test]
+fn pasted_lines_are_commands_of_their_own() {
+    let (node, folder) = (Server::node(&[]), tempfile::tempdir().unwrap());
+    let (mut conn, history) = (node.conn(), folder.path().join("history"));
+    conn.cmd("MSET scratch 1 precious kept");
+    let lines = r#"del scratch\r\nget precious\n\nauth secret\reval "return\n 7" 0\nset done 1\nset open "\ndel precious"#;
+    let pasted = format!(r"\x1b[200~{lines}\x1b[201~\r");
+    let steps = [
+        ("> ", &pasted[..]),
+        ("\"kept\"", ""),
+        ("(integer) 7", ""),
+        ("a quote is not closed", ""),
+        ("> ", "quit\\r"),
+    ];
+    dialogue(&node.addr, &history, &steps);
+    assert_eq!(conn.cmd("EXISTS precious done").int(), 2);
+    assert_eq!(conn.cmd("DBSIZE").int(), 2);
+    let kept = std::fs::read_to_string(&history).unwrap();
+    assert!(kept.contains("\nget precious\n") && !kept.contains("secret"), "{kept}");
+}
+
+#[test]
 fn prompt_outlives_the_connection() {
     let node = Server::node(&[]);
     let folder = tempfile::tempdir().unwrap();

@@ -34,18 +34,17 @@ pub(super) fn run(options: &Options) -> Result<bool> {
             Err(ReadlineError::Eof) => return Ok(true),
             Err(error) => return Err(error.into()),
         };
-        if line.trim().is_empty() {
-            continue;
-        }
-        if !is_secret(&line) {
-            editor.add_history_entry(line.trim())?;
-            if let Some(path) = &history {
-                // Continue even if the history cannot be written.
-                editor.append_history(path).unwrap_or_default();
+        for line in quote::commands(&line) {
+            if !is_secret(line) {
+                editor.add_history_entry(line)?;
+                if let Some(path) = &history {
+                    // Continue even if the history cannot be written.
+                    editor.append_history(path).unwrap_or_default();
+                }
             }
-        }
-        if !answer(&mut connection, &line)? {
-            return Ok(true);
+            if !answer(&mut connection, line)? {
+                return Ok(true);
+            }
         }
     }
 }
@@ -65,7 +64,12 @@ fn editor(hints: bool) -> Result<Editor<EditorHelper, FileHistory>> {
 fn answer(connection: &mut Connection, line: &str) -> Result<bool> {
     let mut out = io::stdout().lock();
     let Some(args) = quote::split(line.as_bytes()) else {
-        writeln!(out, "Invalid argument(s)")?;
+        let unrun = ": a quote is not closed, so neither this line nor the next ones were run";
+        writeln!(
+            out,
+            "Invalid argument(s){}",
+            if line.contains(['\n', '\r']) { unrun } else { "" }
+        )?;
         return Ok(true);
     };
     if is_word(&args, b"exit") || is_word(&args, b"quit") {

@@ -14,6 +14,20 @@ pub(super) fn split(line: &[u8]) -> Option<Vec<Vec<u8>>> {
     Some(words)
 }
 
+/// Returns the commands in what was typed or pasted: one for each line, except that a quote may go on in the next. If
+/// one is never closed, all that follows is one invalid command.
+pub(super) fn commands(text: &str) -> Vec<&str> {
+    let (mut commands, mut start) = (Vec::new(), 0);
+    for (end, _) in text.match_indices(['\n', '\r']) {
+        if split(&text.as_bytes()[start..end]).is_some() {
+            commands.push(&text[start..end]);
+            start = end + 1;
+        }
+    }
+    commands.push(&text[start..]);
+    commands.into_iter().map(str::trim).filter(|line| !line.is_empty()).collect()
+}
+
 /// Returns the first word and the rest of the line.
 fn take_word(line: &[u8]) -> Option<(Vec<u8>, &[u8])> {
     let mut word = Vec::new();
