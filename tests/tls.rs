@@ -2,6 +2,7 @@
 
 mod certificates;
 mod clients;
+mod making;
 mod members;
 
 use crate::tools::{Output, run};

@@ -97,6 +97,6 @@ fn connector(matches: &ArgMatches, ca: &str, [cert, key]: [&str; 2]) -> Result<C
     }
     let (cert, key) = (matches.get_one::<String>(cert), matches.get_one::<String>(key));
     let identity = cert.map(|cert| pem::identity(cert, key.unwrap_or(cert))).transpose()?;
-    let provider = Arc::new(provider());
-    Authorities::new(trusted, provider).connector(check, identity, rustls::ALL_VERSIONS)
+    let trusted = Authorities::new(trusted, Arc::new(provider()));
+    trusted.connector(check, identity.map(|own| trusted.with_issuers(own)), rustls::ALL_VERSIONS)
 }

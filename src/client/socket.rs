@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::config::{Misuse, port_of};
-use crate::net::tls::{CERTIFICATE_REQUIRED, Connector, Session, UNTRUSTED};
+use crate::net::tls::{CERTIFICATE_REQUIRED, Connector, NAMES, Session, UNTRUSTED};
 use anyhow::{Result, anyhow, bail};
 use parking_lot::Mutex;
 
@@ -142,10 +142,12 @@ pub(super) fn reason(error: &io::Error, timeout: Duration) -> String {
         }
         _ => {
             let text = error.to_string();
-            let hint = if text.ends_with(UNTRUSTED) {
+            let hint = if text.contains(UNTRUSTED) {
                 "; give its CA with --cacert FILE"
             } else if text.ends_with(CERTIFICATE_REQUIRED) {
                 "; give one with --cert FILE and --key FILE"
+            } else if text.contains(NAMES) {
+                "; give one of these with --sni, or check only the issuer with --any-name"
             } else {
                 ""
             };

@@ -1,7 +1,7 @@
 //! Reads certificates and private keys, as tools, editors and web forms save them. No message shows their content.
 
 use super::secret::decode_text;
-use crate::net::tls::{check_dates, explain, provider};
+use crate::net::tls::{KEYS, check_dates, explain, provider};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
@@ -22,10 +22,7 @@ pub(crate) fn identity(cert_path: &str, key_path: &str) -> Result<CertifiedKey> 
         Error::InconsistentKeys(_) => {
             anyhow!("the key {key_path} does not match the first certificate in {cert_path}")
         }
-        _ => anyhow!(
-            "the key {key_path} is damaged or not supported: use RSA with 2048 to 4096 bits, ECDSA with P-256 or \
-             P-384, or Ed25519"
-        ),
+        _ => anyhow!("the key {key_path} is damaged or not supported: use {KEYS}"),
     })
 }
 
@@ -71,7 +68,10 @@ fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>> {
                 .collect::<Result<Vec<_>, _>>()
                 .map_err(|_| anyhow!("its Base64 is damaged"))?,
         };
-        ensure!(!all.is_empty(), "it has no line -----BEGIN CERTIFICATE-----");
+        ensure!(
+            !all.is_empty(),
+            "it has no line -----BEGIN CERTIFICATE-----; `openssl x509 -in FILE` converts other forms"
+        );
         for (certificate, number) in all.iter().zip(1..) {
             let is_sound = RootCertStore::empty().add(certificate.clone()).is_ok();
             ensure!(is_sound, "certificate {number} is damaged, or is neither PEM nor DER");

@@ -4,10 +4,9 @@ mod algorithms;
 
 use super::certificates::Loaded;
 use super::{Config, PARAMS, Param, Setting, lock, pem};
-use crate::net::tls::{Authorities, Check, connect_with, permits, provider};
+use crate::net::tls::{Authorities, Check, connect_with, permits, provider_of};
 use anyhow::{Result, ensure};
 use rustls::ServerConfig;
-use rustls::crypto::CryptoProvider;
 use rustls::server::NoServerSessionStorage;
 use rustls::sign::SingleCertAndKey;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -122,7 +121,7 @@ fn load(config: &Config) -> Result<Loaded> {
     let is_on = |setting: Setting| config.number_of(setting) != 0;
     let versions = algorithms::versions(&text(PROTOCOLS))?;
     let cipher_suites = algorithms::suites(&text(CIPHERSUITES), &text(CIPHERS))?;
-    let provider = Arc::new(CryptoProvider { cipher_suites, ..provider() });
+    let provider = Arc::new(provider_of(cipher_suites));
 
     let mut own = Vec::new();
     let mut identity = |cert: Setting, key: Setting| -> Result<_> {
@@ -137,6 +136,8 @@ fn load(config: &Config) -> Result<Loaded> {
     let trusted = pem::authorities(&text(CA_FILE), &text(CA_DIR))?;
     let has_ca = !trusted.is_empty();
     let mut trusted = Authorities::new(trusted, provider.clone());
+    let [as_server, as_client] =
+        [as_server, as_client].map(|own| own.map(|own| trusted.with_issuers(own)));
     trusted.own = as_server.as_ref().map(|identity| identity.cert[0].clone());
 
     // `auth` is a value of tls-auth-clients.
@@ -175,7 +176,9 @@ fn load(config: &Config) -> Result<Loaded> {
         loaded.metrics = Some(server(auth, "set tls-metrics to yes")?);
     }
     if is_on(CLUSTER) {
-        ensure!(has_ca, "give tls-ca-cert-file to verify the certificates of nodes");
+        const IMPLIED: &str =
+            ". Only tls-cluster needs that, which `up` implies if it has no plain port";
+        ensure!(has_ca, "give tls-ca-cert-file to verify the certificates of nodes{IMPLIED}");
         let check = if is_on(VERIFY_NAMES) { Check::IssuerAndName } else { Check::Issuer };
         let path = text(if as_client.is_some() { CLIENT_CERT } else { CERT });
         let shown = as_client.or(as_server);
@@ -184,7 +187,7 @@ fn load(config: &Config) -> Result<Loaded> {
             ensure!(
                 permits(&shown.cert[0], KeyUsage::client_auth()),
                 "{path}: the certificate's extendedKeyUsage lacks clientAuth, so other servers would refuse it: give \
-                 tls-client-cert-file and tls-client-key-file for one that has it"
+                 tls-client-cert-file and tls-client-key-file for one that has it{IMPLIED}"
             );
         }
         loaded.members = Some(trusted.connector(check, shown, &versions)?);

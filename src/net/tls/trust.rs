@@ -19,6 +19,9 @@ use std::io;
 use std::net::TcpStream;
 use std::sync::Arc;
 
+/// Maximum number of certificates in a chain that is completed here.
+const CHAIN_MAX: usize = 8;
+
 /// Checks that a certificate can be parsed, and is valid at a time.
 pub(crate) fn check_dates(certificate: &CertificateDer<'_>, time: UnixTime) -> Result<(), Error> {
     use CertificateError::{Expired, ExpiredContext, NotValidYetContext};
@@ -67,6 +70,27 @@ impl Authorities {
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(trusted.iter().cloned());
         Authorities { certificates: trusted.into(), roots: Arc::new(roots), provider, own: None }
+    }
+
+    /// Adds the intermediate CAs to a certificate that comes without a chain, as OpenSSL does from those that it trusts.
+    pub(crate) fn with_issuers(&self, mut own: CertifiedKey) -> CertifiedKey {
+        let names = |certificate: &CertificateDer<'_>| {
+            let parsed = webpki::EndEntityCert::try_from(certificate).ok()?;
+            Some((parsed.subject().to_vec(), parsed.issuer().to_vec()))
+        };
+        let mut next = if own.cert.len() == 1 { 0 } else { own.cert.len() };
+        while let Some((_, wanted)) = own.cert.get(next).and_then(names) {
+            next += 1;
+            for trusted in self.certificates.iter() {
+                // The other end must have the root anyway.
+                let is_issuer = names(trusted)
+                    .is_some_and(|(subject, issuer)| subject == wanted && subject != issuer);
+                if is_issuer && !own.cert.contains(trusted) && own.cert.len() < CHAIN_MAX {
+                    own.cert.push(trusted.clone());
+                }
+            }
+        }
+        own
     }
 
     /// Returns what verifies the certificates of clients.
