@@ -117,6 +117,14 @@ pub(crate) struct Patch {
     removed: BTreeSet<String>,
 }
 
+impl Patch {
+    /// Returns the size of its users and settings.
+    pub(crate) fn bytes(&self) -> usize {
+        let settings = self.next.settings.values().map(|setting| &setting.value);
+        self.next.users.iter().flatten().chain(&self.removed).chain(settings).map(String::len).sum()
+    }
+}
+
 impl Metadata {
     /// Returns the value of `colocate`.
     pub(crate) fn rules(&self) -> &str {

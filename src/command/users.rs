@@ -152,7 +152,7 @@ pub(super) fn list(
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
     let lines = cx.server.users.all().into_iter().map(|user| {
-        let rules = cx.server.rules_of(&user).describe().join(&b' ');
+        let rules = cx.server.rules_of(user.defined()).describe().join(&b' ');
         [b"user", &user.name[..], &rules].join(&b' ')
     });
     strings(reply, lines);
@@ -174,7 +174,7 @@ pub(super) fn getuser(
             reply.bulk(&rules.join(&b' '));
         }
     };
-    let rules = cx.server.rules_of(&user);
+    let rules = cx.server.rules_of(user.defined());
     reply.map(6);
     reply.bulk(b"flags");
     reply.set(rules.flags().len());

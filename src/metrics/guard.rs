@@ -94,7 +94,7 @@ impl Guard {
 
 /// Returns the user of a request. Failures count together with those of AUTH.
 fn log_in(server: &Server, headers: &HeaderMap, peer: SocketAddr) -> Result<Arc<User>, Refusal> {
-    let has_users = server.users.all().iter().any(|user| user.is_defined());
+    let has_users = server.users.all().iter().any(|user| user.defined().is_some());
     if let Some(user) = server.open_user().filter(|_| !has_users) {
         return Ok(user);
     }

@@ -41,13 +41,9 @@ impl Server {
         if user.is_defined() { user.rules.nopass } else { !self.config.has_password() }
     }
 
-    /// Returns the rules of a user, with `requirepass` where that applies.
-    pub(crate) fn rules_of(&self, user: &User) -> Rules {
-        if user.is_defined() {
-            user.rules.clone()
-        } else {
-            Rules::unlimited(self.config.password_digests())
-        }
+    /// Returns the rules that a user is defined with, or else those of `default` with `requirepass`.
+    pub(crate) fn rules_of(&self, defined: Option<&Rules>) -> Rules {
+        defined.cloned().unwrap_or_else(|| Rules::unlimited(self.config.password_digests()))
     }
 
     /// Returns the user that a name and a password log in.

@@ -8,8 +8,8 @@ use crate::resp::{Args, Error};
 use crate::spec::Entry;
 use parking_lot::{Mutex, RwLock};
 use std::collections::{BTreeMap, HashMap};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, OnceLock};
 
 /// Maximum number of commands and subcommands.
 const COMMANDS_MAX: usize = 1024;
@@ -23,10 +23,9 @@ pub struct User {
     is_outdated: AtomicBool,
     /// False for clients that have not logged in yet.
     pub(super) is_authenticated: bool,
-    /// Stays when its rules change, but not when it is deleted and created again.
+    /// That of its [`Definition`].
     serial: u64,
-    /// Its stored line. `default` has none until it is defined.
-    line: Option<String>,
+    is_defined: bool,
     /// Its line without passwords, which its scripts take to nodes; `None` if it may do everything.
     pub(crate) limits: Option<String>,
     pub(crate) name: Vec<u8>,
@@ -37,7 +36,6 @@ pub struct User {
 
 impl User {
     fn new((name, rules): (Vec<u8>, Rules), commands: &'static [Entry]) -> Self {
-        static SERIAL: AtomicU64 = AtomicU64::new(0);
         let (permissions, mut shortcuts) =
             (Permissions::new(&rules, commands), [0; COMMANDS_MAX / 64]);
         for entry in commands.iter().filter(|entry| permissions.always_allow(entry)) {
@@ -48,8 +46,8 @@ impl User {
             shortcuts: shortcuts.map(AtomicU64::new),
             is_outdated: AtomicBool::new(false),
             is_authenticated: true,
-            serial: SERIAL.fetch_add(1, Relaxed),
-            line: None,
+            serial: 0,
+            is_defined: false,
             limits: (!permissions.are_unlimited()).then(limits),
             name,
             rules,
@@ -91,14 +89,45 @@ impl User {
 
     /// Returns false for `default` while `requirepass` is its password.
     pub(crate) fn is_defined(&self) -> bool {
-        self.line.is_some()
+        self.is_defined
+    }
+
+    /// Returns its rules, if it is defined.
+    pub(crate) fn defined(&self) -> Option<&Rules> {
+        self.is_defined.then_some(&self.rules)
+    }
+}
+
+/// A user as it is stored. Compiling thousands would hold up the heartbeats of a member, so each waits for its first use.
+pub(crate) struct Definition {
+    /// Stays when its rules change, but not when it is deleted and created again.
+    serial: u64,
+    /// `default` has none until it is defined.
+    line: Option<String>,
+    pub(crate) name: Vec<u8>,
+    rules: Rules,
+    user: OnceLock<Arc<User>>,
+}
+
+impl Definition {
+    fn new(line: Option<&str>, earlier: Option<&Definition>) -> Result<Self, Error> {
+        static SERIAL: AtomicU64 = AtomicU64::new(1);
+        let unlimited = || Ok((DEFAULT.to_vec(), Rules::unlimited(Vec::new())));
+        let (name, rules) = line.map_or_else(unlimited, acl::parse_line)?;
+        let serial = earlier.map_or_else(|| SERIAL.fetch_add(1, Relaxed), |earlier| earlier.serial);
+        Ok(Definition { serial, line: line.map(str::to_owned), name, rules, user: OnceLock::new() })
+    }
+
+    /// Does the same as [`User::defined`].
+    pub(crate) fn defined(&self) -> Option<&Rules> {
+        self.line.as_ref().map(|_| &self.rules)
     }
 }
 
 /// The users of a server.
 pub(crate) struct Users {
     /// Always includes `default`.
-    named: RwLock<BTreeMap<Vec<u8>, Arc<User>>>,
+    named: RwLock<BTreeMap<Vec<u8>, Arc<Definition>>>,
     /// Stands for clients that have not logged in yet.
     pub(super) anonymous: Arc<User>,
     /// Stands for the server itself and the members of its cluster. No rule applies to it.
@@ -112,8 +141,9 @@ pub(crate) struct Users {
 impl Users {
     pub(super) fn new(commands: &'static [Entry]) -> Self {
         let anonymous = User::new((DEFAULT.to_vec(), Rules::default()), commands);
+        let default = Definition::new(None, None).into_iter();
         Users {
-            named: RwLock::new([(DEFAULT.to_vec(), Arc::new(User::unlimited(commands)))].into()),
+            named: RwLock::new(default.map(|it| (it.name.clone(), Arc::new(it))).collect()),
             anonymous: Arc::new(User { is_authenticated: false, ..anonymous }),
             system: Arc::new(User::unlimited(commands)),
             carried: Mutex::default(),
@@ -122,7 +152,14 @@ impl Users {
     }
 
     pub(crate) fn find(&self, name: &[u8]) -> Option<Arc<User>> {
-        self.named.read().get(name).cloned()
+        // Under this lock, so that whoever replaces the definition finds the user, and marks it as outdated.
+        let named = self.named.read();
+        let Definition { serial, line, name, rules, user } = &**named.get(name)?;
+        let compile = || {
+            let user = User::new((name.clone(), rules.clone()), self.system.commands);
+            Arc::new(User { serial: *serial, is_defined: line.is_some(), ..user })
+        };
+        Some(user.get_or_init(compile).clone())
     }
 
     pub(crate) fn default_user(&self) -> Arc<User> {
@@ -130,7 +167,7 @@ impl Users {
     }
 
     /// Returns all, in the order of their names.
-    pub(crate) fn all(&self) -> Vec<Arc<User>> {
+    pub(crate) fn all(&self) -> Vec<Arc<Definition>> {
         self.named.read().values().cloned().collect()
     }
 
@@ -154,7 +191,6 @@ impl Users {
 
     /// Replaces all users, or none. Returns whether any has been changed or deleted. Needs [`Users::changing`].
     pub(super) fn replace(&self, text: &str) -> Result<bool, Error> {
-        let commands = self.system.commands;
         let mut lines = BTreeMap::from([(DEFAULT.to_vec(), None)]);
         lines.extend(acl::by_name(text)?.into_iter().map(|(name, line)| (name, Some(line))));
         let (mut before, mut after) = (self.named.read().clone(), BTreeMap::new());
@@ -164,16 +200,12 @@ impl Users {
                 after.extend(before.remove_entry(&name));
                 continue;
             }
-            let user = match line {
-                Some(line) => User::new(acl::parse_line(line)?, commands),
-                None => User::unlimited(commands),
-            };
-            let serial = known.map_or(user.serial, |known| known.serial);
-            after.insert(name, Arc::new(User { serial, line: line.map(str::to_owned), ..user }));
+            let definition = Definition::new(line, known.map(Arc::as_ref))?;
+            after.insert(name, Arc::new(definition));
         }
         let mut named = self.named.write();
         *named = after;
-        for user in before.values() {
+        for user in before.values().filter_map(|definition| definition.user.get()) {
             user.is_outdated.store(true, Relaxed);
             user.shortcuts.iter().for_each(|word| word.store(0, Relaxed));
         }

@@ -1,5 +1,6 @@
 //! What a cluster stores for all its members.
 
+mod large;
 mod levels;
 mod settings;
 mod users;

@@ -145,7 +145,7 @@ fn secrets(server: &Server) -> Vec<(Secret, Arc<User>)> {
     if let Some(cluster) = server.cluster_handle() {
         return vec![(cluster.secret.clone(), system)];
     }
-    let rules = server.rules_of(&default);
+    let rules = server.rules_of(default.defined());
     let digests = rules.passwords.iter().map(Some).chain(rules.nopass.then_some(None));
     let passwords = digests.filter(|_| rules.is_on).map(Secret::of_password);
     let own = PROCESS_SECRET.map(|secret| (Secret::of_password(Some(&secret)), system));

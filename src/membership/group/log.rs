@@ -8,7 +8,7 @@
 
 use super::super::{disk, tasks};
 use super::machine::Snapshots;
-use super::types::{Entry, LogId, StorageError, Tables, Vote};
+use super::types::{BATCH_BYTES, Entry, LogId, StorageError, Tables, Vote, weight};
 use crate::cluster::{GroupRule, VoterId, holds};
 use anyhow::{Context, Result, bail};
 use openraft::storage::{LogFlushed, RaftLogStorage};
@@ -290,6 +290,20 @@ impl RaftLogReader<Tables> for Log {
     ) -> Result<Vec<Entry>, StorageError> {
         let content = lock(&self.content);
         Ok(content.entries.range(range).map(|(_, entry)| entry.clone()).collect())
+    }
+
+    /// Returns the entries for one request to another voter: at least one.
+    async fn limited_get_log_entries(
+        &mut self,
+        start: u64,
+        end: u64,
+    ) -> Result<Vec<Entry>, StorageError> {
+        let (content, mut bytes) = (lock(&self.content), 0);
+        let entries = content.entries.range(start..end).take_while(|&(&index, entry)| {
+            bytes += weight(entry);
+            index == start || bytes <= BATCH_BYTES
+        });
+        Ok(entries.map(|(_, entry)| entry.clone()).collect())
     }
 }
 

@@ -1,8 +1,10 @@
 //! The network of openraft: requests to other voters, which the coordinator's driver sends over the connections between
 //! members, and the requests of others.
 
-use super::super::tasks::timeout;
-use super::types::{Call, Raft, Return, Tables, Vote, VoterAddress, mark};
+use super::super::tasks::{now, timeout};
+use super::types::{
+    BATCH_BYTES, Call, LogId, Raft, Return, Tables, Vote, VoterAddress, mark, weight,
+};
 use super::{Frame, TaskEvent};
 use crate::cluster::{Mark, NodeId, VoterId};
 use openraft::error::{Fatal, RPCError, RaftError, ReplicationClosed, StreamingError, Unreachable};
@@ -16,10 +18,11 @@ use std::future::Future;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
+use tokio::time::Instant;
 
 /// Pause after a voter could not be reached.
 const BACKOFF: Duration = Duration::from_millis(100);
-/// Timeout for sending and storing a snapshot.
+/// Timeout for sending and storing a snapshot, or a large entry.
 const SNAPSHOT: Duration = Duration::from_secs(5);
 
 /// The known progress of other voters' logs.
@@ -54,7 +57,7 @@ pub(super) struct RpcFactory {
 
 impl RpcFactory {
     pub(super) fn to(&self, voter: VoterId, member: NodeId) -> RpcClient {
-        RpcClient { lines: self.clone(), voter, member }
+        RpcClient { lines: self.clone(), voter, member, large: None }
     }
 }
 
@@ -71,27 +74,88 @@ pub(super) struct RpcClient {
     lines: RpcFactory,
     voter: VoterId,
     member: NodeId,
+    large: Option<Large>,
+}
+
+/// A large entry on its way. openraft gives up a request after one heartbeat, and makes it again. If it were sent again
+/// each time, a slow network or disk would never get it through.
+struct Large {
+    vote: Vote,
+    id: LogId,
+    since: Instant,
+    /// `None` once the voter has stored it.
+    answer: Option<oneshot::Receiver<String>>,
 }
 
 fn unreachable(reason: &str) -> Unreachable {
     Unreachable::new(&std::io::Error::other(reason))
 }
 
+async fn receive(answer: &mut oneshot::Receiver<String>) -> Result<Return, Unreachable> {
+    let text = answer.await.map_err(|_| unreachable("the voter is not connected"))?;
+    // The answer is empty if the voter is not ready, or has another id by now.
+    serde_json::from_str(&text).map_err(|error| Unreachable::new(&error))
+}
+
 impl RpcClient {
     /// Sends a request and waits for the answer, without a timeout of its own.
     pub(super) async fn ask(&self, call: &Call) -> Result<Return, Unreachable> {
+        receive(&mut self.send(call).await?).await
+    }
+
+    async fn send(&self, call: &Call) -> Result<oneshot::Receiver<String>, Unreachable> {
         let text = serde_json::to_string(call).map_err(|error| Unreachable::new(&error))?;
         let RpcFactory { own, group, ref task_events, .. } = self.lines;
         let frame = Frame { number: 0, group, from: own, to: self.voter, text };
         let (answer, answered) = oneshot::channel();
         let asked = task_events.send(TaskEvent::Ask(self.member, frame, answer)).await;
-        asked.map_err(|_| unreachable("this coordinator stops"))?;
-        let text = answered.await.map_err(|_| unreachable("the voter is not connected"))?;
-        // The answer is empty if the voter is not ready, or has another id by now.
-        serde_json::from_str(&text).map_err(|error| Unreachable::new(&error))
+        asked.map(|()| answered).map_err(|_| unreachable("this coordinator stops"))
     }
 
-    fn note(&self, vote: &Vote, last: Option<&super::types::LogId>) {
+    /// Sends a request whose only entry is large, unless an earlier call has. It may be cancelled at any time.
+    async fn append_large(
+        &mut self,
+        request: AppendEntriesRequest<Tables>,
+        id: LogId,
+    ) -> Result<Return, Unreachable> {
+        let AppendEntriesRequest { vote, leader_commit, .. } = request;
+        self.large.take_if(|large| {
+            (large.vote, large.id) != (vote, id) || now() > large.since + SNAPSHOT
+        });
+        if self.large.is_none() {
+            let answer = Some(self.send(&Call::Append(request)).await?);
+            self.large = Some(Large { vote, id, since: now(), answer });
+        }
+        if let Some(large) = &mut self.large
+            && let Some(answer) = &mut large.answer
+        {
+            match receive(answer).await {
+                Ok(Return::Append(AppendEntriesResponse::Success)) => large.answer = None,
+                other => {
+                    self.large = None;
+                    return other;
+                }
+            }
+        }
+        // openraft takes an answer as proof that the voter followed this leader when it asked, so it gets a fresh one.
+        let after = AppendEntriesRequest {
+            vote,
+            prev_log_id: Some(id),
+            entries: Vec::new(),
+            leader_commit,
+        };
+        let answer = self.ask(&Call::Append(after)).await?;
+        self.large = None;
+        match answer {
+            // That would be about another entry than openraft takes it for.
+            Return::Append(AppendEntriesResponse::Conflict) => {
+                Err(unreachable("the voter has lost an entry"))
+            }
+            answer => Ok(answer),
+        }
+    }
+
+    fn note(&self, vote: &Vote, last: Option<&LogId>) {
         self.lines.marks.note(self.voter, &mark(vote, last));
     }
 }
@@ -106,7 +170,12 @@ impl RaftNetwork<Tables> for RpcClient {
     ) -> Result<AppendEntriesResponse<VoterId>, RpcError> {
         let (vote, last) = (request.vote, request.entries.last().map(|entry| entry.log_id));
         let last = last.or(request.prev_log_id);
-        match self.ask(&Call::Append(request)).await? {
+        let is_large = matches!(&request.entries[..], [entry] if weight(entry) > BATCH_BYTES);
+        let answer = match last.filter(|_| is_large) {
+            Some(id) => self.append_large(request, id).await,
+            None => self.ask(&Call::Append(request)).await,
+        };
+        match answer? {
             Return::Append(answer) => {
                 if answer.is_success() {
                     self.note(&vote, last.as_ref());

@@ -53,6 +53,15 @@ pub(in crate::membership) struct Proposal {
     pub(super) patch: Option<Box<Patch>>,
 }
 
+/// A request has further entries only while they have fewer bytes, so that it is stored within a heartbeat.
+pub(super) const BATCH_BYTES: usize = 64 << 10;
+
+/// Returns about how many bytes an entry takes beyond a table.
+pub(super) fn weight(entry: &Entry) -> usize {
+    let openraft::EntryPayload::Normal(proposal) = &entry.payload else { return 0 };
+    proposal.patch.as_deref().map_or(0, Patch::bytes)
+}
+
 /// The voters according to the last membership in a log.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct LoggedVoters {
