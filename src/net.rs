@@ -7,11 +7,13 @@
 //! There are two ways to use it. Clients' connections and links poll it ([`Stream::poll_read`], [`Stream::try_write`]),
 //! with one system call for everything that is available. Less performance-critical code uses the traits of tokio.
 
+mod borrowed;
 pub(crate) mod names;
 pub(crate) mod tls;
 
+pub(crate) use borrowed::{BorrowedSocket, Loan};
+
 use rustix::buffer::spare_capacity;
-use rustix::io::Errno;
 use rustix::net::{RecvFlags, SendFlags, Shutdown, recv, send, shutdown};
 use socket2::{SockRef, TcpKeepalive};
 use std::io::{self, IoSlice, Read, Write};
@@ -60,75 +62,6 @@ pub(crate) enum Accepted {
     Unix(std::os::unix::net::UnixStream),
     /// A TCP socket with TLS.
     Tls(Arc<Session>),
-}
-
-/// The socket of a connection whose own task is suspended, or executes the current command.
-pub(crate) struct BorrowedSocket(BorrowedFd<'static>, Option<Arc<Session>>);
-
-impl BorrowedSocket {
-    /// Refers to a socket by its descriptor, which must stay open as long as this is used. A negative one stands for no
-    /// socket.
-    #[allow(unsafe_code, reason = "the connection is a task of another runtime")]
-    pub(crate) fn new(descriptor: i32) -> Option<Self> {
-        // SAFETY: the caller is the connection, or has locked the socket, as a connection must before it closes the
-        // socket. This type never closes it.
-        let socket = (descriptor >= 0).then(|| unsafe { BorrowedFd::borrow_raw(descriptor) })?;
-        Some(BorrowedSocket(socket, Session::of(descriptor)))
-    }
-
-    /// Returns whether the connection's own task must be woken, for bytes that its socket will not signal.
-    pub(crate) fn has_backlog(&self) -> bool {
-        self.1.as_deref().is_some_and(Session::has_backlog)
-    }
-
-    /// Does the same as [`Stream::set_unconfirmed_max`]. Fails for a Unix socket.
-    pub(crate) fn set_unconfirmed_max(&self, limit: Duration) -> io::Result<()> {
-        SockRef::from(&self.0).set_tcp_user_timeout(Some(limit))
-    }
-
-    /// Ends the connection. Its task still has to close the socket.
-    pub(crate) fn shut_down(&self) -> io::Result<()> {
-        Ok(shutdown(self.0, Shutdown::Both)?)
-    }
-
-    /// Reads available bytes without removing them.
-    pub(crate) fn peek(&self, buffer: &mut [u8]) -> io::Result<usize> {
-        match &self.1 {
-            Some(session) => session.peek(buffer),
-            None => Ok(recv(self.0, buffer, RecvFlags::PEEK | RecvFlags::DONTWAIT)?.0),
-        }
-    }
-
-    /// Reads available bytes.
-    pub(crate) fn receive(&self, buffer: &mut [u8]) -> io::Result<usize> {
-        match &self.1 {
-            _ if buffer.is_empty() => Ok(0),
-            Some(session) => session.read(buffer),
-            None => Ok(recv(self.0, buffer, RecvFlags::DONTWAIT)?.0),
-        }
-    }
-
-    /// Sends as much as the socket accepts at once. Returns the number of bytes.
-    pub(crate) fn send(&self, bytes: &[u8]) -> io::Result<usize> {
-        if bytes.is_empty() {
-            return Ok(0);
-        }
-        if let Some(session) = &self.1 {
-            let mut sent = 0;
-            while sent < bytes.len() {
-                match session.write(&[IoSlice::new(&bytes[sent..])]) {
-                    Ok(count @ 1..) => sent += count,
-                    Err(error) if error.kind() != io::ErrorKind::WouldBlock => return Err(error),
-                    _ => break,
-                }
-            }
-            return Ok(sent);
-        }
-        match send(self.0, bytes, SendFlags::NOSIGNAL | SendFlags::DONTWAIT) {
-            Err(Errno::WOULDBLOCK) => Ok(0),
-            sent => Ok(sent?),
-        }
-    }
 }
 
 impl Accepted {

@@ -2,7 +2,6 @@
 
 use super::options::int;
 use super::row::Context;
-use crate::net::BorrowedSocket;
 use crate::resp::{Args, Error, Reply};
 use crate::state::{Caching, CachingMode, Follower, Server, Session};
 use std::collections::BTreeSet;
@@ -167,7 +166,7 @@ pub(super) fn tracking(
 pub(crate) fn watch_link(server: &Server, session: &Session) {
     if let Some(gate) = session.gate().filter(|_| session.caching.is_some())
         && let Some(limit) = server.coordinators.note_tracking(&gate)
-        && let Some(socket) = BorrowedSocket::new(session.client.descriptor())
+        && let Some(socket) = session.client.loan.lock().socket()
         && let Err(error) = socket.set_unconfirmed_max(limit)
     {
         tracing::debug!(%error, "cannot set a timeout for invalidations");

@@ -10,7 +10,7 @@ use super::pending::{Pending, PendingLimits, Registration};
 use super::timers::{self, sleep};
 use super::{Client, DENIED, Role, Server};
 use crate::config::Id;
-use crate::net::{Accepted, BorrowedSocket};
+use crate::net::Accepted;
 use crate::resp::Error;
 use crate::state::TOO_MANY_CLIENTS;
 use std::io::{ErrorKind, IoSlice};
@@ -51,7 +51,7 @@ impl Newcomer {
 
     /// Waits for its first bytes, and returns whether they are the login of a member, which is sent in one piece.
     async fn begins_login(&self) -> bool {
-        let Some(socket) = BorrowedSocket::new(self.stream.descriptor()) else { return false };
+        let socket = self.stream.socket();
         let (began, mut first) = (Instant::now(), [0; 40]);
         loop {
             match socket.peek(&mut first).map_err(|error| error.kind()) {

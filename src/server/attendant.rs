@@ -163,7 +163,7 @@ fn cut_off(client: &Client, is_worker_blocked: bool) {
     client.kill();
     if is_worker_blocked
         && let Some(_socket) = client.connection_state.try_lock_socket()
-        && let Some(socket) = BorrowedSocket::new(client.descriptor())
+        && let Some(socket) = client.loan.lock().socket()
     {
         // It fails if the connection is closed already.
         socket.shut_down().ok();
@@ -363,8 +363,7 @@ fn concerns_session(found: Found) -> bool {
 /// socket in its turns, it may be reading that at this moment.
 pub(super) fn has_input(client: &Client) -> bool {
     let Some(_socket) = client.connection_state.try_lock_socket() else { return false };
-    let neighbour = BorrowedSocket::new(client.descriptor());
-    neighbour.is_some_and(|neighbour| {
+    client.loan.lock().socket().is_some_and(|neighbour| {
         let seen = neighbour.peek(&mut [0]);
         hand_back(&neighbour, client);
         seen.is_ok_and(|seen| seen > 0)
@@ -372,7 +371,7 @@ pub(super) fn has_input(client: &Client) -> bool {
 }
 
 /// Wakes a connection for what is left in its TLS session: even a look at the input takes that out of the socket.
-fn hand_back(socket: &BorrowedSocket, client: &Client) {
+fn hand_back(socket: &BorrowedSocket<'_>, client: &Client) {
     if socket.has_backlog() {
         client.wake();
     }
@@ -385,8 +384,8 @@ pub(super) fn reply_for(server: &Server, client: &Arc<Client>, is_busy: bool) ->
         // It may have been evicted for this memory, which its blocked worker cannot free.
         drop(client.connection_state.take_partial());
     }
-    let Some(neighbour) = BorrowedSocket::new(client.descriptor()).filter(|_| client.is_idle())
-    else {
+    let loan = client.loan.lock();
+    let Some(neighbour) = loan.socket().filter(|_| client.is_idle()) else {
         return Ok(());
     };
     let begun = client.connection_state.take_partial();

@@ -121,7 +121,11 @@ impl<S: Service> Connection<S> {
         let client = &session.client;
         // Nobody else may reply before the requests in `rest` are executed.
         client.connection_state.note_work(!rest.is_empty());
-        client.note_descriptor(stream.descriptor());
+        #[allow(unsafe_code, reason = "other threads reply for a worker that is busy")]
+        // SAFETY: `Serving` owns the connection, and calls `forget_descriptor` before it closes the socket or passes it on.
+        unsafe {
+            client.loan.begin(stream.descriptor());
+        }
         // Tracking may have begun during a long script, when the socket was not known yet.
         watch_link(&worker.server, &session);
         client.connection_state.note_login(session.is_authenticated());

@@ -10,6 +10,7 @@ mod unsent;
 use super::assignment::Assignment;
 use super::memory::Share;
 use super::user::{User, Users};
+use crate::net::Loan;
 use crate::resp::Proto;
 use crate::stats::now_us;
 use crate::store::Watch;
@@ -71,7 +72,7 @@ pub struct Client {
     output_buffer: AtomicU64,
     /// The size of the commands queued by MULTI, in bytes.
     queue_bytes: AtomicU64,
-    descriptor: AtomicI32,
+    pub(crate) loan: Loan,
     /// Its permissions, for the attendant, which may reply instead of its connection.
     pub(crate) connection_state: ConnectionState,
     /// Since when its output exceeds the soft limit, in Unix milliseconds; 0 if it does not.
@@ -129,7 +130,7 @@ impl Client {
             query_buffer: AtomicU64::new(0),
             output_buffer: AtomicU64::new(0),
             queue_bytes: AtomicU64::new(0),
-            descriptor: AtomicI32::new(-1),
+            loan: Loan::default(),
             connection_state: ConnectionState::default(),
             owed_since_ms: AtomicU64::new(0),
             text: Mutex::default(),
@@ -365,20 +366,10 @@ impl Client {
         self.queue_bytes.store(queue as u64, Relaxed);
     }
 
-    /// Sets the file descriptor of its socket.
-    pub(crate) fn note_descriptor(&self, descriptor: i32) {
-        self.descriptor.store(descriptor, Relaxed);
-    }
-
-    /// Returns the file descriptor of its socket, or -1.
-    pub(crate) fn descriptor(&self) -> i32 {
-        self.descriptor.load(Relaxed)
-    }
-
     /// Its connection is about to close or to move: nobody else may use the socket any more.
     pub(crate) fn forget_descriptor(&self) {
         let _socket = self.connection_state.lock_socket();
-        self.note_descriptor(-1);
+        self.loan.end();
     }
 
     /// Returns whether its connection has nothing to do but read, perhaps the rest of a request. Must not be called

@@ -1,7 +1,7 @@
 //! The blocking socket of a standby. It shows the owner that a long round makes progress.
 
 use crate::journal::frame;
-use crate::net::{Accepted, BorrowedSocket};
+use crate::net::Accepted;
 use crate::server::export::outlet::{Blocking, TICK, blocking, is_pause};
 use crate::state::Server;
 use anyhow::{Result, ensure};
@@ -32,14 +32,12 @@ impl Pulse {
         *self.0.lock() = 0;
     }
 
-    fn beat(&self, descriptor: i32) {
+    fn beat(&self, connection: &Accepted) {
         let mut left = self.0.lock();
-        if *left > 0
-            && let Some(socket) = BorrowedSocket::new(descriptor)
-        {
+        if *left > 0 {
             *left -= 1;
             // The inlet notices a failure.
-            socket.send(&[frame::WORKING]).ok();
+            connection.socket().send(&[frame::WORKING]).ok();
         }
     }
 }
@@ -51,14 +49,14 @@ pub(super) fn serve<T>(
     socket: Accepted,
     follow: impl FnOnce(&mut Inlet<'_>, &Pulse) -> Result<T>,
 ) -> Result<T> {
-    let (descriptor, pulse) = (socket.descriptor(), &Pulse::default());
+    let (twin, pulse) = (socket.try_clone()?, &Pulse::default());
     let socket = BufReader::with_capacity(READ_BYTES, blocking(socket, TICK)?);
     let mut inlet = Inlet { server, stream, socket, unanswered: None };
     let followed = std::thread::scope(|scope| -> Result<T> {
         let (_running, ended) = sync_channel::<()>(0);
         std::thread::Builder::new().name("pulse".to_owned()).spawn_scoped(scope, move || {
             while ended.recv_timeout(PULSE) == Err(RecvTimeoutError::Timeout) {
-                pulse.beat(descriptor);
+                pulse.beat(&twin);
             }
         })?;
         follow(&mut inlet, pulse)

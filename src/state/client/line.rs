@@ -50,7 +50,7 @@ impl Client {
             self.id,
             self.addr,
             self.laddr,
-            self.descriptor.load(Relaxed),
+            self.loan.lock().descriptor().unwrap_or(-1),
             text.name,
             self.age_s(now),
             self.idle_ms(now) / 1000,
