@@ -101,6 +101,7 @@
 //! - [`store`]: the LRU hash table. No I/O, no protocol, no clock.
 //! - [`collections`]: lists, sets, hashes, sorted sets and streams as data structures.
 //! - `net`: the byte streams below all connections.
+//! - `durable`: changes of directories that survive a power cut.
 //! - [`slot`]: the hash slots of keys.
 //! - `glob`: the patterns of keys and channels.
 //! - `short`: compares and copies short byte strings.
@@ -144,6 +145,7 @@ pub mod config_file;
 pub mod coordinator;
 mod deprecated;
 pub mod dump;
+mod durable;
 mod glob;
 pub mod inspect;
 mod journal;

@@ -1,5 +1,6 @@
 //! Snapshots of real processes: restarts, saves while serving, and faults of files and disks.
 
+mod directories;
 mod faults;
 mod restarts;
 mod saving;

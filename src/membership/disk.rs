@@ -6,6 +6,7 @@ pub(super) mod format;
 use super::tasks::spawn_blocking;
 use crate::cluster::Table;
 use crate::cluster::metadata::Metadata;
+use crate::durable::create_directory;
 use anyhow::{Context, Result, anyhow};
 use libp2p::identity::Keypair;
 use parking_lot::Mutex;
@@ -62,7 +63,7 @@ impl DataDir {
     /// The directory cannot be used, another process uses it, or a newer release has written it.
     pub fn open(path: &str) -> Result<Self> {
         let what = || format!("--data-dir {path}");
-        std::fs::create_dir_all(path).with_context(what)?;
+        create_directory(path.as_ref(), 0o777).with_context(what)?;
         let path = PathBuf::from(path);
         // The last incarnation may have ended between renaming a file and syncing the directory.
         sync_dir(&path).with_context(what)?;

@@ -1,10 +1,11 @@
 //! The files in a node's `--snapshot-dir`, and its lock.
 
+use crate::durable::create_directory;
 use crate::state::Server;
 use anyhow::{Context, Result, bail};
-use std::fs::{self, DirBuilder, File, TryLockError};
+use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -45,7 +46,7 @@ pub(crate) fn is_used(directory: &Path) -> bool {
 /// Creates and locks a directory, and removes the remains of interrupted saves.
 pub(super) fn lock(directory: &Path) -> Result<File> {
     let unusable = || format!("cannot use {} for snapshots (--snapshot-dir)", directory.display());
-    DirBuilder::new().recursive(true).mode(0o700).create(directory).with_context(unusable)?;
+    create_directory(directory, 0o700).with_context(unusable)?;
     let file = File::options().append(true).create(true).mode(0o600).open(directory.join(LOCK));
     let file = file.with_context(unusable)?;
     // SHUTDOWN returns before the final snapshot is written, so a script may start the next process that early.

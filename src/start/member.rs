@@ -3,15 +3,14 @@
 use super::standbys::{NODE_DIR, STANDBY_DIR, has_its_place};
 use crate::cluster::{ClusterHandle, Order, Owner, SLOTS, Secret};
 use crate::config::{Config, Id, Misuse, SNAPSHOT_DIR, check_address, split_addresses};
+use crate::durable::create_directory;
 use crate::logging::say;
 use crate::membership::{ClusterKey, DataDir, Kind, Member, Settings};
 use crate::net::reachable;
 use crate::node::direct::OwnNodes;
 use crate::server::{Role, Running, Server};
 use anyhow::{Context, Result, bail};
-use std::fs::DirBuilder;
 use std::net::{SocketAddr, ToSocketAddrs};
-use std::os::unix::fs::DirBuilderExt;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc::Receiver;
@@ -179,7 +178,7 @@ fn data_dir(config: &Config, up: Option<&UpMember>) -> Result<Option<DataDir>> {
     let (mut path, snapshots) = (config.text(Id::DataDir), config.text_of(SNAPSHOT_DIR));
     if path.is_empty() && !snapshots.is_empty() {
         // A snapshot loads only for the same id and slot table.
-        let created = DirBuilder::new().recursive(true).mode(0o700).create(&snapshots);
+        let created = create_directory(snapshots.as_ref(), 0o700);
         created.with_context(|| format!("--snapshot-dir {snapshots}"))?;
         path = format!("{snapshots}/member");
     }

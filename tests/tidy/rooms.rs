@@ -5,7 +5,7 @@ use super::{report, root, sources};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The top-level modules. Each depends only on those after it. `src/lib.rs` lists the same order.
-const ROOMS: [&str; 30] = [
+const ROOMS: [&str; 31] = [
     "cli",
     "start",
     "client",
@@ -33,6 +33,7 @@ const ROOMS: [&str; 30] = [
     "store",
     "collections",
     "net",
+    "durable",
     "slot",
     "glob",
     "short",
