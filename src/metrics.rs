@@ -226,6 +226,8 @@ async fn exchange(
     });
     let served = http1::Builder::new()
         .keep_alive(false)
+        // A probe by `nc` closes its end as soon as it has sent the request.
+        .half_close(true)
         .timer(TokioTimer::new())
         .header_read_timeout(HEAD)
         .max_buf_size(HEAD_BYTES_MAX)

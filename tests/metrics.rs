@@ -36,6 +36,20 @@ fn pair() -> [Server; 2] {
 }
 
 #[test]
+fn a_client_may_close_its_end_after_the_request() {
+    for server in &pair() {
+        for path in ["/healthz", "/metrics"].repeat(5) {
+            let (mut stream, mut answer) =
+                (TcpStream::connect(&addrs(server)[0]).unwrap(), String::new());
+            write!(stream, "GET {path} HTTP/1.0\r\n\r\n").unwrap();
+            stream.shutdown(std::net::Shutdown::Write).unwrap();
+            stream.read_to_string(&mut answer).unwrap();
+            assert!(answer.starts_with("HTTP/1.0 "), "{path}: {answer:?}");
+        }
+    }
+}
+
+#[test]
 fn pages() {
     for server in &pair() {
         let addr = &addrs(server)[0];

@@ -196,9 +196,16 @@ fn changes(overview: &Overview, status: &Status, nodes: &[NodeReport], width: us
         (MemberState::NotHeard, "not heard yet"),
         (MemberState::Down, "down"),
     ] {
-        let count = status.members.iter().filter(|member| member.state == state).count();
-        if count > 0 {
-            changes.push(format!("{count} {what}"));
+        // The headline counts nodes, so a bare number does too.
+        let members = status.members.iter().filter(|member| member.state == state);
+        let nodes = members.clone().filter(|member| member.role == Role::Node).count();
+        if nodes > 0 {
+            changes.push(format!("{nodes} {what}"));
+        }
+        match members.count() - nodes {
+            0 => {}
+            1 => changes.push(format!("1 coordinator {what}")),
+            count => changes.push(format!("{count} coordinators {what}")),
         }
     }
     if !overview.service.authority_heard {

@@ -21,7 +21,7 @@ use super::backend::libraries::Change;
 use super::link::class::{Class, LARGE_BYTES_MIN};
 use super::link::deliver::Target;
 use super::plan::gather::{Caller, Held, Sink};
-use super::plan::merge::merged;
+use super::plan::merge::{Join, merged};
 use super::plan::users::{NOT_ENFORCED, as_user, carried};
 use super::plan::{self, Envelope, Part, Planned, Stop};
 use super::router::LinkChoice;
@@ -296,6 +296,10 @@ impl Coordinator {
                 return Ok(self.flush(call, (found, args), parts, join));
             }
             Planned::Parts(parts, mut join) => {
+                if let Join::Config { adds_limits, .. } = &mut join {
+                    // It exports `maxmemory` beside the used memory of all nodes. Others may set what they get.
+                    *adds_limits = call.session.client.name() == "redis_exporter";
+                }
                 if matches!(found.row.route, Route::LocalAndNodes(_)) {
                     let run = || self.run_here(call, found, args);
                     let (own, change) = Change::of(self.router.server(), run);

@@ -365,7 +365,10 @@ pub(super) fn local_and_nodes(
             let down =
                 nodes.iter().filter(|addr| shows_down && !addrs.contains(addr)).cloned().collect();
             // Even without any node to ask, the reply lists the nodes that are down.
-            Planned::Parts(to(up, args), Join::Config { own: Bytes::new(), down })
+            Planned::Parts(
+                to(up, args),
+                Join::Config { own: Bytes::new(), down, adds_limits: false },
+            )
         }
         Merge::ConfigSet => {
             let mut words: Vec<&[u8]> = vec![args.at(0), args.at(1)];

@@ -1,7 +1,7 @@
 //! Each row of a screen is consistent with what is known, and shows its age.
 
 use super::screens::{METRICS, Screens, state, stats, wait_code, wait_node_up, wait_up};
-use crate::cluster::harness::{AGREE, Home, Member, cluster_status, overview, shares};
+use crate::cluster::harness::{AGREE, Cluster, Home, Member, cluster_status, overview, shares};
 use crate::util::wait_for;
 use serde_json::Value as Json;
 use std::time::{Duration, Instant};
@@ -126,4 +126,15 @@ fn without_a_node_no_slot_is_between_owners() {
     });
     let page = wait_code(&authority, 3);
     assert!(!page.contains("between two owners") && page.contains("0/1 up"), "{page}");
+}
+
+#[test]
+fn nodes_and_coordinators_that_are_down_are_counted_apart() {
+    let mut cluster = Cluster::start_with(2, 1);
+    cluster.nodes[0].server.kill();
+    cluster.coordinators[1].server.kill();
+    wait_for("both are down", AGREE, || {
+        let page = cluster_status(&cluster.authority().server.addr).1;
+        page.contains("1/2 up") && page.contains("1 down, 1 coordinator down")
+    });
 }

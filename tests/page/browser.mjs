@@ -77,6 +77,14 @@ test("traffic shows in charts and tables", async (t) => {
   });
 });
 
+test("a cache that evicts is not told to do with less", async (t) => {
+  const up = await start(t, "up --port 0 --fixed --nodes 2 --maxmemory 2mb");
+  await visit("evicting", up.url, {}, async (page) => {
+    await up.load("-t set,get -n 20000 -r 100000000 -d 1000");
+    await sees(page, "#curve", "keys are being evicted");
+  });
+});
+
 test("a node dies, and its standby takes over", async (t) => {
   await larder("cluster keygen key");
   const member = "127.0.0.1:0 --cluster-key-file key --cluster-addr 127.0.0.1:0";

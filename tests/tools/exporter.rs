@@ -72,6 +72,8 @@ fn shows_what_it_shows_for_redis_server() {
         let (ours, log) = exported(server);
         assert_eq!(ours.sample("redis_up"), Some(1.0), "{log}");
         assert_eq!(errors(&log), errors(&their_log), "{log}");
+        assert_eq!(ours.sample("redis_config_maxmemory"), ours.sample("redis_memory_max_bytes"));
+        assert_eq!(server.conn().cmd("CONFIG GET maxmemory").items()[1].text(), "104857600");
         let (all, own) = (families(&theirs), families(&ours));
         let missing: BTreeSet<&str> = all.difference(&own).copied().collect();
         assert_eq!(missing, expected, "families that are missing, and those that may be");

@@ -55,8 +55,9 @@ pub(crate) enum Join {
     Running { own: Bytes },
     /// SCRIPT EXISTS: the reply of this server, combined with those of the nodes.
     Known { own: Bytes },
-    /// CONFIG GET: the reply of this server, and the nodes that were not asked.
-    Config { own: Bytes, down: Vec<String> },
+    /// CONFIG GET: the reply of this server, and the nodes that were not asked. With `adds_limits`, `maxmemory` is that
+    /// of all nodes together.
+    Config { own: Bytes, down: Vec<String>, adds_limits: bool },
     /// INFO: the sections of this server, the addresses that were asked, and all nodes.
     Info { own: Bytes, sections: Vec<&'static str>, addrs: Vec<String>, all: Vec<ListedNode> },
     /// LARDER STATS: this server's report, the requested form, the addresses that were asked, and all nodes.
@@ -175,7 +176,9 @@ pub(crate) fn merged(join: &Join, proto: Proto, keys: &[Vec<u32>], replies: &[No
                 good.into_iter().filter(|reply| reply.first() == Some(&b'*')).collect();
             rules::known(own, &good, &mut out)
         }
-        Join::Config { own, down } => rules::config_get(own, down, &good, proto, &mut out),
+        Join::Config { own, down, adds_limits } => {
+            rules::config_get(own, (down, *adds_limits), &good, proto, &mut out)
+        }
         Join::Info { own, sections, addrs, all } => {
             info::merge(own, sections, addrs, all, replies, proto, &mut out)
         }

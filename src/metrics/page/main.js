@@ -90,7 +90,7 @@ function render() {
   byId("figures").classList.toggle("stale", Boolean(failure));
   showServer(shown.report);
   showCharts(shown.points, Number(timeSpan.value));
-  showSizing(shown.report);
+  showSizing(shown.report, shown.points);
   showCluster(shown);
   showTables(shown);
 }

@@ -308,7 +308,7 @@ pub(super) fn slowlog(
 /// are down, if any.
 pub(super) fn config_get(
     own: &[u8],
-    down: &[String],
+    (down, adds_limits): (&[String], bool),
     replies: &[Bytes],
     proto: Proto,
     out: &mut BytesMut,
@@ -322,6 +322,12 @@ pub(super) fn config_get(
                 continue;
             }
             match pairs.iter_mut().find(|(known, _)| known == name) {
+                Some((_, known)) if adds_limits && name == b"maxmemory" => {
+                    // One node without a limit leaves the cluster without one.
+                    let (sum, more) = (parse_int(known)?, parse_int(value)?);
+                    let sum = if sum.min(more) == 0 { 0 } else { sum.saturating_add(more) };
+                    *known = sum.to_string().into_bytes();
+                }
                 Some((_, known)) if known == value => {}
                 Some((_, known)) => *known = b"mixed".to_vec(),
                 None => pairs.push((name.to_vec(), value.to_vec())),
@@ -491,7 +497,7 @@ mod tests {
         let own = b"*2\r\n$7\r\ntimeout\r\n$1\r\n0\r\n";
         let run = |replies: &[Bytes], down: &[String]| {
             let mut out = BytesMut::new();
-            config_get(own, down, replies, Proto::Resp3, &mut out).unwrap();
+            config_get(own, (down, false), replies, Proto::Resp3, &mut out).unwrap();
             String::from_utf8(out.to_vec()).unwrap()
         };
         let same = run(&[node("10"), node("10")], &[]);
