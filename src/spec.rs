@@ -1,8 +1,10 @@
 //! The properties of a command, without its handler: the part of a row of the command table that lower modules may use.
 
+mod foreign;
 mod keys;
 pub(crate) mod tip;
 
+pub(crate) use foreign::is_foreign;
 pub use keys::{KeyRange, Keys};
 
 use crate::collections::Kind;
@@ -386,6 +388,15 @@ pub enum LinkClass {
 }
 
 impl Spec {
+    /// Returns the keys that a write may change.
+    pub(crate) fn written_keys<'a>(&self, args: Args<'a>) -> impl Iterator<Item = &'a [u8]> {
+        let ranges = self.keys.ranges.iter().zip(self.touches);
+        let written = ranges.filter(|(_, touch)| !touch.flags.contains(&"RO"));
+        written
+            .flat_map(move |(&range, _)| self.keys.positions_in(range, args))
+            .map(move |at| args.at(at))
+    }
+
     /// Returns whether it carries a client's request for a script from a coordinator to a node.
     pub(crate) fn wraps_script(&self) -> bool {
         self.group == Group::Scripting && self.has(flag::ADMIN | flag::OPTIONAL_KEYS)

@@ -36,7 +36,7 @@ pub use blocking::waiters::{Need, Notice, Position, Request, Waiter, Waiters};
 pub use blocking::{BlockingRequest, Layout};
 pub(crate) use channels::outbox::{HANDED_BACK, Message, Publications, Receipt, Unconfirmed};
 pub use channels::topic::{Publication, Subscription, Topic};
-pub(crate) use channels::topic::{is_of_each_node, is_of_events};
+pub(crate) use channels::topic::{is_like_events, is_of_each_node, is_of_events};
 pub use channels::{Channels, Subscriptions};
 pub use client::Client;
 pub use client::ticket::{Ended, Ticket};
@@ -376,7 +376,7 @@ impl Server {
     pub(crate) fn is_relayed(&self, client: &Client, topic: Topic, name: &[u8]) -> bool {
         let is_of_node = match topic {
             Topic::Channel => is_of_each_node(name),
-            Topic::Pattern => name.starts_with(b"__key"),
+            Topic::Pattern => is_like_events(name),
             Topic::Shard => true,
         };
         self.member().is_some() && !is_of_node && !client.connection_state.is_coordinator()

@@ -17,6 +17,7 @@ mod installing;
 mod journal;
 mod limits;
 mod metrics;
+mod newer;
 mod protocol;
 mod redis_rs;
 mod releases;

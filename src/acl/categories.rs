@@ -9,18 +9,9 @@ pub(crate) const CATEGORIES: [&str; 21] = [
     "pubsub", "admin", "fast", "slow", "blocking", "dangerous", "connection", "transaction", "scripting",
 ];
 
-/// Categories and commands of Redis and Valkey that rules may name even if the table lacks them, so that their files load.
-const FOREIGN: &str = "@array @bloom @cms @cuckoo @json @search @tdigest @timeseries @topk \
-    bgrewriteaof clusterscan commandlog failover hotkeys increx lolwut migrate replicaof restore-asking \
-    sentinel slaveof xcfgset xidmprecord xnack client|capa client|import-source script|show \
-    commandlog|get commandlog|len commandlog|reset module|load module|loadex module|unload \
-    cluster|addslots cluster|addslotsrange cluster|bumpepoch cluster|delslots cluster|delslotsrange cluster|failover \
-    cluster|flushslots cluster|forget cluster|meet cluster|migration cluster|replicate cluster|reset cluster|saveconfig \
-    cluster|set-config-epoch cluster|setslot cluster|slaves cluster|slot-stats";
-
-pub(super) fn is_foreign(name: &str) -> bool {
-    FOREIGN.split(' ').any(|known| known == name)
-}
+/// Categories of Redis and Valkey that rules may name although they are empty here, so that their files load.
+pub(super) const FOREIGN: [&str; 9] =
+    ["array", "bloom", "cms", "cuckoo", "json", "search", "tdigest", "timeseries", "topk"];
 
 /// Returns the commands of a category. The subcommands of DEBUG and LARDER have the categories of these: `+@read` must
 /// not allow any of them.

@@ -1,7 +1,7 @@
 //! The rules of one user: how each word changes them, and the words that describe them.
 
-use super::categories::{CATEGORIES, is_foreign};
-use crate::spec::{Entry, flag};
+use super::categories::{CATEGORIES, FOREIGN};
+use crate::spec::{Entry, flag, is_foreign};
 use sha2::{Digest as _, Sha256};
 use subtle::{Choice, ConstantTimeEq};
 
@@ -275,7 +275,9 @@ pub(super) fn covers(name: &str, other: &str) -> bool {
 fn check_name(rule: &str, commands: &[Entry]) -> Result<(), &'static str> {
     let find = |name: &str| commands.iter().find(|entry| entry.full_name == name);
     let name = &rule[1..];
-    let is_category = name.strip_prefix('@').is_some_and(|name| CATEGORIES.contains(&name));
+    let is_category = name
+        .strip_prefix('@')
+        .is_some_and(|name| CATEGORIES.contains(&name) || FOREIGN.contains(&name));
     if is_category || find(name).is_some() || is_foreign(name) {
         return Ok(());
     }

@@ -127,7 +127,7 @@ pub(super) fn restore(
     }
     // The value may be much larger than the payload.
     cx.keyspace.make_room(key.len() + value.bytes())?;
-    let is_replaced = is_replaced(cx, key);
+    let (is_replaced, before) = (is_replaced(cx, key), cx.keyspace.overwritten(key));
     match value {
         Decoded::Str(string) => {
             let expiry = if expires_at == 0 { Expiry::Never } else { Expiry::At(expires_at) };
@@ -138,6 +138,7 @@ pub(super) fn restore(
     cx.keyspace.note_uses(key, options.idle_s, options.frequency);
     notify_replaced(cx, is_replaced, key);
     cx.keyspace.notify(Classes::GENERIC, "restore", key);
+    cx.keyspace.notify_overwritten(before, key);
     reply.ok();
     Ok(())
 }

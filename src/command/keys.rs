@@ -67,12 +67,13 @@ pub(super) fn key_type(
 
 /// Moves a value to another key, and publishes events. Returns whether the source exists.
 fn rename_key(cx: &mut Context<'_, '_>, from: &[u8], to: &[u8]) -> Result<bool, Error> {
-    let is_replaced = is_replaced(cx, to);
+    let (is_replaced, before) = (is_replaced(cx, to), cx.keyspace.overwritten(to));
     let renamed = cx.keyspace.rename(from, to)?;
     if renamed && from != to {
         notify_replaced(cx, is_replaced, to);
         cx.keyspace.notify(Classes::GENERIC, "rename_from", from);
         cx.keyspace.notify(Classes::GENERIC, "rename_to", to);
+        cx.keyspace.notify_overwritten(before, to);
     }
     Ok(renamed)
 }
@@ -175,7 +176,7 @@ pub(super) fn copy(
         (copy, view.charged, view.expires_at)
     });
     cx.keyspace.db = target_db;
-    let is_replaced = is_replaced(cx, target);
+    let (is_replaced, before) = (is_replaced(cx, target), cx.keyspace.overwritten(target));
     let copied = match found {
         Some((value, bytes, expires_at)) => {
             let room = cx.keyspace.make_room(bytes + target.len());
@@ -195,6 +196,7 @@ pub(super) fn copy(
     if copied == Ok(true) {
         notify_replaced(cx, is_replaced, target);
         cx.keyspace.notify(Classes::GENERIC, "copy_to", target);
+        cx.keyspace.notify_overwritten(before, target);
     }
     cx.keyspace.db = source_db;
     reply.int(i64::from(copied?));

@@ -134,7 +134,10 @@ pub(super) fn put_result(
     object: Object,
 ) -> Result<(), Error> {
     cx.keyspace.make_room(key.len() + object.heap_bytes())?;
-    Ok(cx.keyspace.put_object(key, object, 0)?)
+    let before = cx.keyspace.overwritten(key);
+    cx.keyspace.put_object(key, object, 0)?;
+    cx.keyspace.notify_overwritten(before, key);
+    Ok(())
 }
 
 /// Reads a string into a value that outlives the lock. Large strings are not copied.

@@ -229,6 +229,6 @@ const OWN: &[Param] = &[
     run_time(Id::ScriptMemoryMax, "script-memory-max", Kind::Size { min: 1 << 20, max: 1 << 40 }, "256mb", Scope::Shared,
         "Memory that the scripts of one worker may use\nA script that needs more ends with an error, and so does one with a larger result."),
     run_time(Id::NotifyKeyspaceEvents, "notify-keyspace-events", Kind::Events, "", Scope::Node,
-        "Classes of keyspace notifications to publish, such as KEA; none if empty\nAs in Redis: K publishes to __keyspace@DB__:KEY, E to __keyevent@DB__:EVENT. The other letters are classes of events: g generic, $ strings, l lists, s sets, h hashes, z sorted sets, t streams, x expired, e evicted, A all of these; n new keys, m misses."),
+        "Classes of keyspace notifications to publish, such as KEA; none if empty\nAs in Redis: K publishes to __keyspace@DB__:KEY, E to __keyevent@DB__:EVENT. The other letters are classes of events: g generic, $ strings, l lists, s sets, h hashes, z sorted sets, t streams, x expired, e evicted, A all of these; n new keys, m misses, o overwritten keys, c changed types. As in Redis 8.8, S, T, I and V publish the fields of hashes to the __subkey channels."),
     Param { scope: Scope::Node, ..config(Id::TrackingTableMaxKeys, "tracking-table-max-keys", Kind::Number { min: 0, max: i64::MAX }, "1000000") },
 ];

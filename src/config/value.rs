@@ -81,9 +81,9 @@ pub(super) fn parse(kind: &Kind, text: &str) -> Result<Value, String> {
             }
             Ok(value as u64)
         }
-        Kind::Events => Classes::parse(text)
-            .map(Classes::bits)
-            .ok_or_else(|| "Invalid event class character. Use 'Ag$lshzxeKEtmdn'.".to_owned()),
+        Kind::Events => Classes::parse(text).map(Classes::bits).ok_or_else(|| {
+            "Invalid event class character. Use 'Ag$lshzxeKEtmdnocaSTIV'.".to_owned()
+        }),
         Kind::Separator if !(1..=Separator::MAX).contains(&text.len()) => {
             return Err(format!("argument must be a text of 1 to {} bytes", Separator::MAX));
         }

@@ -42,11 +42,23 @@ impl Classes {
     pub const MISS: Classes = Classes(1 << 12);
     /// A key was created.
     pub const NEW: Classes = Classes(1 << 13);
-    /// `A`: all classes except [`Classes::MISS`] and [`Classes::NEW`].
+    /// The whole value of a key was replaced, and by one of another type.
+    pub(crate) const OVERWRITTEN: Classes = Classes(1 << 14);
+    pub(crate) const TYPE_CHANGED: Classes = Classes(1 << 15);
+    /// Commands on arrays, which do not exist here.
+    const ARRAY: Classes = Classes(1 << 16);
+    /// Events of hashes are also published with their fields: to a channel for each key, each event, each field of a key,
+    /// and each event of a key.
+    const FIELDS_BY_KEY: Classes = Classes(1 << 17);
+    const FIELDS_BY_EVENT: Classes = Classes(1 << 18);
+    const BY_FIELD: Classes = Classes(1 << 19);
+    const FIELDS_BY_BOTH: Classes = Classes(1 << 20);
+    pub(super) const WITH_FIELDS: Classes = Classes(0b1111 << 17);
+    /// `A`: the classes from [`Classes::GENERIC`] to those of modules.
     const ALL: Classes = Classes((1 << 12) - (1 << 2));
 
     /// The letter of each class, in the order in which Redis shows them.
-    const LETTERS: [(char, Classes); 14] = [
+    const LETTERS: [(char, Classes); 21] = [
         ('g', Classes::GENERIC),
         ('$', Classes::STRING),
         ('l', Classes::LIST),
@@ -57,10 +69,17 @@ impl Classes {
         ('e', Classes::EVICTED),
         ('t', Classes::STREAM),
         ('d', Classes::MODULE),
+        ('a', Classes::ARRAY),
         ('n', Classes::NEW),
+        ('o', Classes::OVERWRITTEN),
+        ('c', Classes::TYPE_CHANGED),
         ('K', Classes::BY_KEY),
         ('E', Classes::BY_EVENT),
         ('m', Classes::MISS),
+        ('S', Classes::FIELDS_BY_KEY),
+        ('T', Classes::FIELDS_BY_EVENT),
+        ('I', Classes::BY_FIELD),
+        ('V', Classes::FIELDS_BY_BOTH),
     ];
 
     /// Parses classes from their letters. Returns `None` if a letter is unknown.
@@ -105,7 +124,7 @@ impl fmt::Display for Classes {
             f.write_str("A")?;
         }
         for (letter, class) in Classes::LETTERS {
-            let is_implied = all && (Classes::ALL | Classes::NEW).has(class);
+            let is_implied = all && (Classes::ALL | Classes::ARRAY | Classes::NEW).has(class);
             if self.has(class) && !is_implied {
                 write!(f, "{letter}")?;
             }
@@ -267,24 +286,60 @@ impl Events {
         }
     }
 
-    #[cold]
-    fn publish(&self, event: &str, db: u8, key: &[u8], is_loss: bool) {
-        let Some(listener) = self.listener() else { return };
-        // The node that owns the key publishes its events.
-        if self.hidden.shown().is_some_and(|shown| !shown.has(slot_of(key))) {
-            return;
-        }
-        let publish = |channel: &[u8], text: &[u8]| match tentative::is_on() && !is_loss {
+    /// Returns whether events of hashes are published with their fields.
+    #[inline]
+    pub(super) fn wants_fields(&self) -> bool {
+        self.wants(Classes::WITH_FIELDS) && self.wants(Classes::HASH)
+    }
+
+    /// Returns what publishes messages about a key. That is left to the node that owns it.
+    fn publisher(&self, key: &[u8], is_loss: bool) -> Option<impl Fn(&[u8], &[u8])> {
+        let is_own = self.hidden.shown().is_none_or(|shown| shown.has(slot_of(key)));
+        let listener = self.listener().filter(|_| is_own)?;
+        Some(move |channel: &[u8], text: &[u8]| match tentative::is_on() && !is_loss {
             true => tentative::hold_message(false, channel, text),
             false => listener.publish(channel, text),
-        };
-        let wanted = Classes(self.wanted.load(Relaxed));
-        if wanted.has(Classes::BY_KEY) {
+        })
+    }
+
+    #[cold]
+    fn publish(&self, event: &str, db: u8, key: &[u8], is_loss: bool) {
+        let Some(publish) = self.publisher(key, is_loss) else { return };
+        if self.wants(Classes::BY_KEY) {
             let channel = [format!("__keyspace@{db}__:").as_bytes(), key].concat();
             publish(&channel, event.as_bytes());
         }
-        if wanted.has(Classes::BY_EVENT) {
+        if self.wants(Classes::BY_EVENT) {
             publish(format!("__keyevent@{db}__:{event}").as_bytes(), key);
+        }
+    }
+
+    /// Publishes an event of a hash with the fields that it concerns.
+    #[cold]
+    pub(super) fn publish_fields(&self, event: &str, db: u8, key: &[u8], fields: &[&[u8]]) {
+        let Some(publish) = self.publisher(key, false).filter(|_| !fields.is_empty()) else {
+            return;
+        };
+        let sized = |name: &[u8]| [format!("{}:", name.len()).as_bytes(), name].concat();
+        let list = fields.iter().map(|field| sized(field)).collect::<Vec<_>>().join(&b',');
+        let channel = |kind: &str, rest: &[&[u8]]| {
+            [format!("__subkey{kind}@{db}__:").into_bytes(), rest.concat()].concat()
+        };
+        let event = event.as_bytes();
+        if self.wants(Classes::FIELDS_BY_KEY) {
+            publish(&channel("space", &[key]), &[event, b"|", &list].concat());
+        }
+        if self.wants(Classes::FIELDS_BY_EVENT) {
+            publish(&channel("event", &[event]), &[&sized(key)[..], b"|", &list].concat());
+        }
+        // Such a key could not be told from its field.
+        if self.wants(Classes::BY_FIELD) && !key.contains(&b'\n') {
+            fields
+                .iter()
+                .for_each(|field| publish(&channel("spaceitem", &[key, b"\n", field]), event));
+        }
+        if self.wants(Classes::FIELDS_BY_BOTH) {
+            publish(&channel("spaceevent", &[event, b"|", key]), &list);
         }
     }
 }
@@ -302,11 +357,13 @@ mod tests {
             ("K$lshzxeg", "g$lshzxeK"),
             ("lshzxeg$tdK", "AK"),
             ("mnE", "nEm"),
+            ("VITSKcoa", "aocKSTIV"),
+            ("AaoE", "AoE"),
         ] {
             let classes = Classes::parse(given).unwrap();
             assert_eq!(classes.to_string(), written);
             assert_eq!(Classes::from_bits(classes.bits()), classes);
         }
-        assert_eq!(Classes::parse("KEa"), None);
+        assert_eq!(Classes::parse("KEr"), None);
     }
 }

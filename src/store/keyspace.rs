@@ -33,6 +33,7 @@ use super::shard::changed;
 use super::usage::{Key, Use};
 use super::value::{Form, Str};
 use super::{PrefetchStage, SHARDS, Shard, Store, indexes, shard_index};
+use crate::collections::Kind;
 use atomic::Deferred;
 use bytes::BytesMut;
 use locks::MultiShardGuard;
@@ -447,7 +448,7 @@ impl<'a> Keyspace<'a> {
     /// Returns whether events of any class are published.
     #[inline]
     pub fn has_notifications(&self) -> bool {
-        self.notifies(Classes::BY_KEY) || self.notifies(Classes::BY_EVENT)
+        self.notifies(Classes::BY_KEY | Classes::BY_EVENT | Classes::WITH_FIELDS)
     }
 
     /// Publishes an event of a key, if its class is enabled.
@@ -455,6 +456,51 @@ impl<'a> Keyspace<'a> {
     pub fn notify(&self, class: Classes, event: &str, key: &[u8]) {
         if let Some(store) = self.store.filter(|_| !self.is_muted) {
             store.events.notify(class, event, self.db, key);
+        }
+    }
+
+    /// Returns whether [`Keyspace::notify_fields`] needs the fields.
+    #[inline]
+    pub(crate) fn notifies_fields(&self) -> bool {
+        self.store.is_some_and(|store| store.events.wants_fields())
+    }
+
+    /// Publishes an event of a hash's fields, and that the key was deleted if `hdel` has left none.
+    #[inline]
+    pub(crate) fn notify_fields<'f>(
+        &mut self,
+        event: &str,
+        key: &[u8],
+        fields: impl IntoIterator<Item = &'f [u8]>,
+    ) {
+        self.notify(Classes::HASH, event, key);
+        if let Some(store) = self.store.filter(|_| self.notifies_fields() && !self.is_muted) {
+            store.events.publish_fields(event, self.db, key, &Vec::from_iter(fields));
+        }
+        if event == "hdel" && self.notifies(Classes::GENERIC) && !self.contains(key) {
+            self.notify(Classes::GENERIC, "del", key);
+        }
+    }
+
+    /// Returns the type of a key whose value is about to be replaced, if [`Keyspace::notify_overwritten`] needs that.
+    #[inline]
+    pub(crate) fn overwritten(&mut self, key: &[u8]) -> Option<Kind> {
+        self.notifies(Classes::OVERWRITTEN | Classes::TYPE_CHANGED).then(|| self.kind_of(key))?
+    }
+
+    #[cold]
+    fn kind_of(&mut self, key: &[u8]) -> Option<Kind> {
+        self.view(key, Access::Measure).map(|view| view.value.kind())
+    }
+
+    /// Publishes that a value of the type `before` was replaced.
+    #[inline]
+    pub(crate) fn notify_overwritten(&mut self, before: Option<Kind>, key: &[u8]) {
+        if before.is_some() {
+            self.notify(Classes::OVERWRITTEN, "overwritten", key);
+            if self.kind_of(key) != before {
+                self.notify(Classes::TYPE_CHANGED, "type_changed", key);
+            }
         }
     }
 

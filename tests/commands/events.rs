@@ -64,9 +64,12 @@ fn classes(cx: &mut Cx) {
         let got = cx.get("CONFIG GET notify-keyspace-events").field("notify-keyspace-events");
         cx.check(got == Some(super::bulk(shown)), given, got);
     }
-    cx.error(
-        "CONFIG SET notify-keyspace-events KEq",
-        "ERR CONFIG SET failed (possibly related to argument 'notify-keyspace-events') - Invalid event class character. Use 'Ag$lshzxeKEtmdn'.",
+    // The letters that follow depend on the version.
+    let refusal = cx.get("CONFIG SET notify-keyspace-events KEq");
+    cx.check(
+        refusal.text().contains("Invalid event class character. Use 'Ag$lshzxeKEtmdn"),
+        "KEq",
+        &refusal,
     );
     if cx.role == Role::Node {
         let started = cx.fresh(&["--notify-keyspace-events", "KEA"]);

@@ -8,6 +8,7 @@ use crate::command;
 use crate::config::{Access, Effect, Kind, PARAMS, Param, Scope};
 use crate::config::{find, join_address, port_of, split_addresses};
 use crate::config_file::{Content, Directive, canonical};
+use crate::spec::is_foreign;
 use crate::store::DATABASES;
 use anyhow::{Context, Error, Result, anyhow, bail, ensure};
 use clap::{Arg, Command};
@@ -239,7 +240,7 @@ fn removed_command(words: &[Vec<u8>]) -> Result<Option<String>> {
     let name = String::from_utf8_lossy(name).to_ascii_lowercase();
     if !command::COMMANDS.iter().any(|row| row.name == name) {
         // A misspelled name would leave the command open.
-        let is_known = redis::COMMANDS.split(' ').any(|known| known == name);
+        let is_known = is_foreign(&name) && !name.contains('|');
         ensure!(is_known, "there is no such command: correct its name, or remove the line");
         return Ok(None);
     }

@@ -32,9 +32,6 @@ pub(super) const WITHOUT_EFFECT: &str = "\
     slowlog-entry-max-string-len stream-idmp-duration stream-idmp-maxsize tls-auto-reload-interval \
     vset-force-single-threaded-execution";
 
-/// Commands of Redis that Larder may lack. To remove one is no mistake.
-pub(super) const COMMANDS: &str = "bgrewriteaof commandlog failover migrate module pfdebug pfselftest psync replconf replicaof slaveof sync";
-
 /// Directives whose defaults differ, and how.
 pub(super) const DEFAULTS: [(&str, &str); 4] = [
     ("bind", "127.0.0.1 (Redis: all addresses)"),

@@ -291,8 +291,9 @@ pub(crate) fn bitop(
         }
     } else {
         cx.keyspace.make_room(result.len())?;
-        let form = Form::raw(result.len());
+        let (form, before) = (Form::raw(result.len()), cx.keyspace.overwritten(args.at(2)));
         cx.keyspace.put_as(args.at(2), (&result).into(), Expiry::Never, form)?;
+        cx.keyspace.notify_overwritten(before, args.at(2));
         cx.keyspace.notify(Classes::STRING, "set", args.at(2));
     }
     reply.int(result.len() as i64);

@@ -7,7 +7,8 @@ use crate::command::expire::Unit;
 use crate::command::options::{REPEATED_BYTES_MAX, REPLY_TOO_LARGE, int, key};
 use crate::command::row::Context;
 use crate::resp::{Args, Error, Reply};
-use crate::store::{Classes, Effect};
+use crate::store::Effect;
+use smallvec::SmallVec;
 
 /// The latest expiry time of a field, in Unix milliseconds.
 const TIME_MAX: i64 = (1 << 46) - 1;
@@ -39,6 +40,28 @@ fn fields<'a>(
 }
 
 const POSITIVE: (usize, &str) = (1, "ERR Number of fields must be a positive integer");
+
+/// Publishes an event, unless it concerns no field.
+fn notify<'a>(
+    cx: &mut Context<'_, '_>,
+    args: Args<'_>,
+    event: &str,
+    fields: impl IntoIterator<Item = &'a [u8]>,
+) {
+    let mut fields = fields.into_iter().peekable();
+    if fields.peek().is_some() {
+        cx.keyspace.notify_fields(event, key(args), fields);
+    }
+}
+
+/// Returns the fields whose reply is `code`.
+fn with_code<'a>(
+    fields: impl Iterator<Item = &'a [u8]>,
+    replies: &[i64],
+    code: i64,
+) -> impl Iterator<Item = &'a [u8]> {
+    fields.zip(replies).filter(move |&(_, &reply)| reply == code).map(|(field, _)| field)
+}
 
 /// Replies with a number for each field, which `of` computes from the entry of an existing field.
 fn for_each(
@@ -127,10 +150,8 @@ pub(crate) fn hpersist(
         (done, Effect::of(is_changed))
     };
     let done = cx.keyspace.try_update_existing(key(args), persist)?;
-    if done.iter().flatten().any(|code| *code == DONE) {
-        cx.keyspace.notify(Classes::HASH, "hpersist", key(args));
-    }
     let done = done.unwrap_or_else(|| vec![NO_FIELD; fields.len()]);
+    notify(cx, args, "hpersist", with_code(fields, &done, DONE));
     reply.array(done.len());
     done.into_iter().for_each(|code| reply.int(code));
     Ok(())
@@ -204,13 +225,9 @@ fn expire(
     };
     let done = cx.keyspace.try_update_existing(key(args), expire)?;
     explain(cx, args, (0, "HPEXPIRE"), (2, at));
-    let codes = || done.iter().flatten();
-    if codes().any(|code| *code == DELETED) {
-        cx.keyspace.notify_removed(Classes::HASH, "hdel", key(args));
-    } else if codes().any(|code| *code == DONE) {
-        cx.keyspace.notify(Classes::HASH, "hexpire", key(args));
-    }
     let done = done.unwrap_or_else(|| vec![NO_FIELD; fields.len()]);
+    notify(cx, args, "hdel", with_code(fields.clone(), &done, DELETED));
+    notify(cx, args, "hexpire", with_code(fields, &done, DONE));
     reply.array(done.len());
     done.into_iter().for_each(|code| reply.int(code));
     Ok(())
@@ -249,15 +266,15 @@ pub(crate) fn hpexpireat(
 }
 
 /// Replies with the values of fields, and applies `change` to each field that exists. `change` returns whether it has
-/// changed the hash.
+/// changed the field. Returns those fields.
 fn take<'a>(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
     fields: impl ExactSizeIterator<Item = &'a [u8]> + Clone,
     mut change: impl FnMut(&mut Hash, &[u8]) -> bool,
-) -> Result<(), Error> {
-    let (now, mut is_changed) = (cx.now(), false);
+) -> Result<SmallVec<[&'a [u8]; 4]>, Error> {
+    let (now, mut changed) = (cx.now(), SmallVec::new());
     let count = fields.len();
     let taken = cx.keyspace.try_update_existing(key(args), |hash: &mut Hash| {
         // The request may name a large field repeatedly.
@@ -274,18 +291,19 @@ fn take<'a>(
             match hash.as_ref().get(field, now) {
                 Some(entry) => {
                     reply.bulk(entry.value);
-                    is_changed |= change(hash, field);
+                    changed.extend(change(hash, field).then_some(field));
                 }
                 None => reply.null(),
             }
         }
-        (Ok(()), Effect::of(is_changed))
+        (Ok(()), Effect::of(!changed.is_empty()))
     })?;
     taken.unwrap_or_else(|| {
         reply.array(count);
         (0..count).for_each(|_| reply.null());
         Ok(())
-    })
+    })?;
+    Ok(changed)
 }
 
 pub(crate) fn hgetdel(
@@ -293,14 +311,10 @@ pub(crate) fn hgetdel(
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    let (now, mut removed) = (cx.now(), false);
-    take(cx, args, reply, fields(args, 2, POSITIVE)?, |hash, field| {
-        removed |= hash.remove(field, now);
-        removed
-    })?;
-    if removed {
-        cx.keyspace.notify_removed(Classes::HASH, "hdel", key(args));
-    }
+    let now = cx.now();
+    let removed =
+        take(cx, args, reply, fields(args, 2, POSITIVE)?, |hash, field| hash.remove(field, now))?;
+    notify(cx, args, "hdel", removed);
     Ok(())
 }
 
@@ -325,34 +339,28 @@ pub(crate) fn hgetex(
     let time = time_option(cx, args, 2, "hgetex")?;
     let persist = args.is(2, "PERSIST");
     let at = 2 + if time.is_some() { 2 } else { usize::from(persist) };
-    let mut event = None;
-    take(cx, args, reply, fields(args, at, POSITIVE)?, |hash, field| {
-        match time {
-            Some(time) if time <= now => {
-                hash.remove(field, now);
-                event = Some("hdel");
-            }
-            Some(_) => {
-                hash.set_expiry(field, time, now);
-                event = Some("hexpire");
-            }
-            None if persist => {
-                let expires = |entry: Entry<'_>| entry.expires_at.is_some();
-                if hash.as_ref().get(field, now).is_some_and(expires) {
-                    hash.set_expiry(field, None, now);
-                    event = Some("hpersist");
-                }
-            }
-            None => {}
+    let is_past = time.is_some_and(|time| time <= now);
+    let changed = take(cx, args, reply, fields(args, at, POSITIVE)?, |hash, field| {
+        if is_past {
+            return hash.remove(field, now);
         }
-        event.is_some()
+        let expires = |entry: Entry<'_>| entry.expires_at.is_some();
+        let changes =
+            time.is_some() || persist && hash.as_ref().get(field, now).is_some_and(expires);
+        if changes {
+            hash.set_expiry(field, time, now);
+        }
+        changes
     })?;
     if let Some(time) = time {
         explain(cx, args, (2, "PX"), (3, time));
     }
-    if let Some(event) = event {
-        cx.keyspace.notify_removed(Classes::HASH, event, key(args));
-    }
+    let event = match time {
+        Some(_) if is_past => "hdel",
+        Some(_) => "hexpire",
+        None => "hpersist",
+    };
+    notify(cx, args, event, changed);
     Ok(())
 }
 
@@ -379,7 +387,8 @@ pub(crate) fn hsetex(
         at += 1;
     }
     let words = fields(args, at, (2, POSITIVE.1))?;
-    let pairs = words.clone().step_by(2).zip(words.skip(1).step_by(2));
+    let names = words.clone().step_by(2);
+    let pairs = names.clone().zip(words.skip(1).step_by(2));
     let done = cx.keyspace.try_update(key(args), |hash: &mut Hash| {
         let fits =
             |field| condition.is_none_or(|there| hash.as_ref().contains(field, now) == there);
@@ -401,11 +410,9 @@ pub(crate) fn hsetex(
         explain(cx, args, (unit_at, "PX"), (unit_at + 1, time));
     }
     if done {
-        cx.keyspace.notify(Classes::HASH, "hset", key(args));
-        match time {
-            Some(at) if at <= now => cx.keyspace.notify_removed(Classes::HASH, "hdel", key(args)),
-            Some(_) => cx.keyspace.notify(Classes::HASH, "hexpire", key(args)),
-            None => {}
+        notify(cx, args, "hset", names.clone());
+        if let Some(at) = time {
+            notify(cx, args, if at <= now { "hdel" } else { "hexpire" }, names);
         }
     }
     reply.int(done.into());

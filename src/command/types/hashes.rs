@@ -8,7 +8,7 @@ use crate::command::options::{REPEATED_BYTES_MAX, REPLY_TOO_LARGE, int, key};
 use crate::command::row::Context;
 use crate::config::Id;
 use crate::resp::{Args, Error, Reply, parse_int};
-use crate::store::{Classes, Effect};
+use crate::store::Effect;
 
 /// Returns the maximum size of a hash that is stored as a listpack.
 pub(crate) fn listpack_max(cx: &Context<'_, '_>) -> ListpackMax {
@@ -33,7 +33,7 @@ fn set_pairs(cx: &mut Context<'_, '_>, args: Args<'_>, name: &str) -> Result<usi
         let pairs = args.from(2).step_by(2).zip(args.from(3).step_by(2));
         pairs.filter(|(field, value)| hash.set(entry(field, value), now, most)).count()
     })?;
-    cx.keyspace.notify(Classes::HASH, "hset", key(args));
+    cx.keyspace.notify_fields("hset", key(args), args.from(2).step_by(2));
     Ok(added)
 }
 
@@ -68,7 +68,7 @@ pub(crate) fn hsetnx(
         (is_new, Effect::of(is_new))
     })?;
     if is_new {
-        cx.keyspace.notify(Classes::HASH, "hset", key(args));
+        cx.keyspace.notify_fields("hset", key(args), [args.at(2)]);
     }
     reply.int(is_new.into());
     Ok(())
@@ -118,16 +118,17 @@ pub(crate) fn hdel(
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    let now = cx.now();
+    let (now, names_fields, mut named) = (cx.now(), cx.keyspace.notifies_fields(), Vec::new());
     let remove = |hash: &mut Hash| {
         // Fields that have expired may be removed as well: this is the last chance to notify clients of that.
         let is_due = hash.as_ref().next_expiry().is_some_and(|time| time <= now);
-        let removed = args.from(2).filter(|field| hash.remove(field, now)).count();
+        let removed = args.from(2).filter(|field| hash.remove(field, now));
+        let removed = removed.inspect(|&field| named.extend(names_fields.then_some(field))).count();
         (removed, Effect::of(removed > 0 || is_due))
     };
     let removed = cx.keyspace.try_update_existing(key(args), remove)?.unwrap_or(0);
     if removed > 0 {
-        cx.keyspace.notify_removed(Classes::HASH, "hdel", key(args));
+        cx.keyspace.notify_fields("hdel", key(args), named);
     }
     reply.int(removed as i64);
     Ok(())
@@ -252,7 +253,7 @@ pub(crate) fn hincrby(
         let new = new.ok_or(Error::new("ERR increment or decrement would overflow"))?;
         Ok((new.to_string(), new))
     })?;
-    cx.keyspace.notify(Classes::HASH, "hincrby", key(args));
+    cx.keyspace.notify_fields("hincrby", key(args), [args.at(2)]);
     reply.int(new);
     Ok(())
 }
@@ -272,7 +273,7 @@ pub(crate) fn hincrbyfloat(
         let new = new.ok_or(Error::new("ERR increment would produce NaN or Infinity"))?;
         Ok((new.clone(), new))
     })?;
-    cx.keyspace.notify(Classes::HASH, "hincrbyfloat", key(args));
+    cx.keyspace.notify_fields("hincrbyfloat", key(args), [args.at(2)]);
     reply.bulk(new.as_bytes());
     Ok(())
 }

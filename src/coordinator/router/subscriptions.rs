@@ -28,7 +28,7 @@ use crate::coordinator::backend::socket::Socket;
 use crate::resp::Proto;
 use crate::server::Server;
 use crate::state::{
-    INVALIDATIONS, Subscription, Topic, Unconfirmed, is_of_each_node, is_of_events,
+    INVALIDATIONS, Subscription, Topic, Unconfirmed, is_like_events, is_of_each_node, is_of_events,
 };
 use anyhow::{Result, bail};
 use std::cell::{Cell, RefCell};
@@ -120,7 +120,7 @@ fn close_moved(router: &Router, server: &Server, lines: &[Rc<Line>], last: &Slot
             };
             let has_moved = is_from_all(&subscription)
                 || routes.table().has_moved(slot_of(&subscription.1), last);
-            let is_hidden = hides_moves || hides_events && subscription.1.starts_with(b"__key");
+            let is_hidden = hides_moves || hides_events && is_like_events(&subscription.1);
             if is_hidden && has_moved || nodes.is_empty() || !nodes.all(is_asked) {
                 close(server, &subscription);
             }

@@ -64,7 +64,22 @@ pub type Subscription = (Topic, Vec<u8>);
 
 /// Returns whether a channel is for keyspace notifications. Each node publishes those of its own keys.
 pub(crate) fn is_of_events(channel: &[u8]) -> bool {
-    channel.starts_with(b"__keyspace@") || channel.starts_with(b"__keyevent@")
+    const KINDS: [&str; 6] = [
+        "keyspace@",
+        "keyevent@",
+        "subkeyspace@",
+        "subkeyevent@",
+        "subkeyspaceitem@",
+        "subkeyspaceevent@",
+    ];
+    channel
+        .strip_prefix(b"__")
+        .is_some_and(|rest| KINDS.iter().any(|kind| rest.starts_with(kind.as_bytes())))
+}
+
+/// Returns whether a pattern or a channel begins as those for keyspace notifications do.
+pub(crate) fn is_like_events(name: &[u8]) -> bool {
+    name.starts_with(b"__key") || name.starts_with(b"__subkey")
 }
 
 /// Returns whether a node itself publishes to a channel, about its own keys. Such a channel belongs to every node,

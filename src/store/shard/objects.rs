@@ -232,11 +232,12 @@ impl Shard {
         if let Some(db) = journaled {
             self.explain((db, name.key), None, now, budget);
         }
+        let notified = self.tags.db(name.tag).filter(|_| self.parts.events.wants_fields());
         let mut removed = Vec::new();
         let expired = self.alter(name, handle, false, now, budget, |object| {
             let Object::Hash(hash) = object else { return None };
             let fields = hash.expire_due_with(now, most, |field| {
-                removed.extend(journaled.map(|_| field.to_vec()));
+                removed.extend(journaled.or(notified).map(|_| field.to_vec()));
             });
             Some(((fields, hash.as_ref().len()), Effect::of(fields > 0)))
         });
@@ -248,6 +249,10 @@ impl Shard {
         }
         self.stats.expired_fields += fields as u64;
         self.notify(Classes::HASH, "hexpired", name.tag, name.key);
+        if let Some(db) = notified {
+            let fields: Vec<_> = removed.iter().map(Vec::as_slice).collect();
+            self.parts.events.publish_fields("hexpired", db, name.key, &fields);
+        }
         if left == 0 {
             self.notify(Classes::GENERIC, "del", name.tag, name.key);
         }

@@ -318,10 +318,12 @@ fn put(
     value: usize,
     expiry: Expiry,
 ) -> Result<(), Error> {
+    let before = cx.keyspace.overwritten(key);
     match args.share(value) {
         Some(shared) => cx.keyspace.put(key, (&shared).into(), expiry)?,
         None => cx.keyspace.put(key, args.at(value).into(), expiry)?,
     }
+    cx.keyspace.notify_overwritten(before, key);
     notify_set(cx, key, expiry);
     Ok(())
 }
