@@ -55,6 +55,7 @@ pub(crate) use keys::copy_options;
 pub use lookup::{LastCommand, all, entries, lookup};
 pub(crate) use lookup::{find, queued, remove, with_wrong_arity};
 pub(crate) use options::REPEATED_BYTES_MAX;
+pub(crate) use parcel::parcel_of;
 pub(crate) use pubsub::hand_back;
 pub(crate) use purge::PurgeOptions;
 pub(crate) use replay::Replay;
@@ -76,6 +77,7 @@ pub(crate) use types::sort::lookup as sort_lookup;
 pub(crate) use types::streams::{entry_after, group_name, settle, stream_id};
 pub(crate) use users::acl_change;
 pub(crate) use users::configured_users;
+pub(crate) use walk::scan_bytes_max;
 
 /// Applies any bytes to a small store as a block of the journal, for the fuzzer.
 #[cfg(fuzzing)]

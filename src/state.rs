@@ -2,6 +2,7 @@
 //! and the leases of coordinators. No I/O.
 
 mod access;
+mod allowance;
 mod assignment;
 mod atomicity;
 mod attend;
@@ -29,6 +30,7 @@ mod user;
 
 pub use crate::deprecated::state::*;
 pub(crate) use access::PROCESS_SECRET;
+pub(crate) use allowance::Allowance;
 pub(crate) use atomicity::Atomicity;
 pub(crate) use attend::Attend;
 pub use blocking::awaited::Awaited;

@@ -258,6 +258,20 @@ impl Server {
         self.child.id()
     }
 
+    /// Returns the processor time that it has taken, in ticks of the system's clock.
+    pub fn cpu_ticks(&self) -> u64 {
+        let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.pid())).unwrap();
+        let fields = stat.rsplit_once(") ").unwrap().1.split(' ');
+        fields.skip(11).take(2).map(|ticks| ticks.parse::<u64>().unwrap()).sum()
+    }
+
+    /// Returns the most memory that it has had, in megabytes.
+    pub fn peak_mb(&self) -> u64 {
+        let status = std::fs::read_to_string(format!("/proc/{}/status", self.pid())).unwrap();
+        let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap();
+        peak.trim_end_matches("kB").trim().parse::<u64>().unwrap() / 1000
+    }
+
     /// Sends SIGKILL, and waits until the process has ended.
     pub fn kill(&mut self) {
         // Stop the watchdog first: after the process has been reaped, its id may belong to another one.

@@ -76,7 +76,7 @@ impl Context<'_, '_> {
         self.keyspace.set_writer(actor.writer);
         let result = (found.row.run.handler)(self, args, reply);
         if found.row.has(flag::WRITE)
-            && let Some(store) = &self.server.store
+            && let Some(store) = self.keyspace.store()
             && !store.fills.is_empty()
             && result.is_ok()
         {
@@ -100,11 +100,9 @@ impl Context<'_, '_> {
         }
         let (db, now) = (self.keyspace.db, self.now());
         let dbs = if spec.has(flag::NAMES_DB) { 0..DATABASES as u8 } else { db..db + 1 };
-        let ranges = spec.keys.ranges.iter().zip(spec.touches);
-        let written = ranges.filter(|(_, touch)| !touch.flags.contains(&"RO"));
-        for at in written.flat_map(|(range, _)| spec.keys.positions_in(*range, args)) {
+        for key in spec.written_keys(args) {
             for db in dbs.clone() {
-                fills.of(db, args.at(at), now).end(|stats| stats.voided += 1);
+                fills.of(db, key, now).end(|stats| stats.voided += 1);
             }
         }
     }

@@ -220,9 +220,9 @@ pub(super) fn keys(
     at_once(keys_walk, cx, args, reply)
 }
 
-pub(super) fn scan_walk(_: &mut Context<'_, '_>, args: Args<'_>) -> Result<Box<dyn Walk>, Error> {
+pub(super) fn scan_walk(cx: &mut Context<'_, '_>, args: Args<'_>) -> Result<Box<dyn Walk>, Error> {
     let position = Position::Store(ScanCursor::of_cursor(scan_cursor(args.at(1))?));
-    Ok(Box::new(KeyScan::new(position, scan_options(args, 2)?)))
+    Ok(Box::new(KeyScan::new(position, scan_options(cx, args, 2)?)))
 }
 
 /// `LARDER SCAN cursor [option ...]`: SCAN in the order of slots, see [`SlotScan`].
@@ -231,7 +231,7 @@ pub(super) fn slot_scan_walk(
     args: Args<'_>,
 ) -> Result<Box<dyn Walk>, Error> {
     let scan = SlotScan::new(cx, scan_cursor(args.at(2))?)?;
-    Ok(Box::new(KeyScan::new(Position::Slots(scan), scan_options(args, 3)?)))
+    Ok(Box::new(KeyScan::new(Position::Slots(scan), scan_options(cx, args, 3)?)))
 }
 
 pub(super) fn slot_scan(
@@ -243,7 +243,7 @@ pub(super) fn slot_scan(
 }
 
 /// Parses the options of SCAN, which begin at index `at`.
-fn scan_options(args: Args<'_>, mut at: usize) -> Result<Collect, Error> {
+fn scan_options(cx: &Context<'_, '_>, args: Args<'_>, mut at: usize) -> Result<Collect, Error> {
     let (mut pattern, mut count, mut kind) = (None, 10, None);
     while at < args.len() {
         if args.is(at, "NOVALUES") {
@@ -264,7 +264,7 @@ fn scan_options(args: Args<'_>, mut at: usize) -> Result<Collect, Error> {
         }
         at += 2;
     }
-    Ok(Collect::scan(count as usize, pattern, kind))
+    Ok(Collect::scan(cx.server, count as usize, pattern, kind))
 }
 
 pub(super) fn scan(

@@ -40,6 +40,12 @@ fn pack(view: &View<'_>, frequency: Option<u8>, now: u64) -> Bytes {
     parcel.into()
 }
 
+/// Returns the parcel of a key, if it exists.
+pub(crate) fn parcel_of(keyspace: &mut Keyspace<'_>, key: &[u8]) -> Option<Bytes> {
+    let now = keyspace.now;
+    keyspace.view(key, Access::Measure).map(|view| pack(&view, None, now))
+}
+
 fn unpack(mut parcel: &[u8]) -> Option<(Header, &[u8])> {
     let header = Header {
         sent_at: u64::try_from(parcel.try_get_i64().ok()?).ok()?,

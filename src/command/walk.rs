@@ -5,14 +5,23 @@ use super::row::{Context, Start, Walk};
 use super::slot_scan::SlotScan;
 use crate::glob::{Pattern, Progress};
 use crate::resp::{Args, Error, Output, Reply};
+use crate::state::Server;
 use crate::store::{Keyspace, RandomKey, SHARDS, ScanCursor, Str, Visited, Visitor};
 use bytes::{BufMut, Bytes, BytesMut};
 
 /// Maximum number of pattern matching steps in one step of a walk: about 0.1 ms.
 const MATCH_STEPS: u64 = 20_000;
-/// Bytes of keys after which one step of a walk ends, and after which a call of SCAN ends.
+/// Bytes of keys after which one step of a walk ends.
 const STEP_BYTES: usize = 64 * 1024;
-const SCAN_BYTES: usize = 1 << 20;
+
+/// Returns the bytes of keys after which a call of SCAN ends whatever its COUNT is: a much larger reply would get its
+/// client closed.
+pub(crate) fn scan_bytes_max(server: &Server) -> usize {
+    match server.config.clients_limit() {
+        0 => usize::MAX,
+        limit => (limit as usize / 4).max(1 << 20),
+    }
+}
 
 /// Executes a command as a whole.
 pub(super) fn at_once(
@@ -64,6 +73,7 @@ pub(super) struct Collect {
     kind: Option<Vec<u8>>,
     /// SCAN: how many keys to visit.
     count: Option<usize>,
+    bytes_max: usize,
     visited: usize,
     passed: usize,
     /// Keys that take long to match. They are matched while no shard is locked.
@@ -118,6 +128,7 @@ impl Collect {
             pattern,
             kind: None,
             count: None,
+            bytes_max: usize::MAX,
             visited: 0,
             passed: 0,
             undecided: Vec::new(),
@@ -127,8 +138,14 @@ impl Collect {
         }
     }
 
-    pub(super) fn scan(count: usize, pattern: Option<&[u8]>, kind: Option<&[u8]>) -> Self {
+    pub(super) fn scan(
+        server: &Server,
+        count: usize,
+        pattern: Option<&[u8]>,
+        kind: Option<&[u8]>,
+    ) -> Self {
         Collect {
+            bytes_max: scan_bytes_max(server),
             count: Some(count),
             kind: kind.map(<[u8]>::to_vec),
             ..Collect::keys(pattern.unwrap_or(b"*"))
@@ -140,7 +157,7 @@ impl Collect {
         self.count.is_some_and(|count| {
             self.visited >= count
                 || self.passed >= count.saturating_mul(10).max(100)
-                || self.found.bytes() >= SCAN_BYTES
+                || self.found.bytes() >= self.bytes_max
         })
     }
 

@@ -12,6 +12,7 @@ mod lookups;
 mod order;
 mod peers;
 mod replicas;
+mod scanning;
 mod subscribing;
 mod tracking;
 mod watching;
@@ -294,6 +295,9 @@ impl Coordinator {
             Planned::Local => self.run_here(call, found, args)?,
             Planned::Parts(parts, join) if found.row.has(flag::FLUSH) && !parts.is_empty() => {
                 return Ok(self.flush(call, (found, args), parts, join));
+            }
+            Planned::Parts(parts, join) if found.row.route == Route::Cursor => {
+                return Ok(self.scan(call, (found, args), parts, join));
             }
             Planned::Parts(parts, mut join) => {
                 if let Join::Config { adds_limits, .. } = &mut join {

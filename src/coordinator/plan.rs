@@ -11,7 +11,7 @@ pub(super) mod users;
 mod walk;
 
 pub(super) use combine::{MEMORY_PER_BYTE, combine};
-pub(super) use walk::cursor;
+pub(super) use walk::{Scan, cursor};
 
 use crate::cluster::{SlotTable, slot_of};
 use crate::command::{Apart, Found, GlobPattern, KeyRange, Merge, Route, flag, slowlog_wanted};

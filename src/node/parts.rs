@@ -21,6 +21,7 @@
 //! blocked clients need not know of transactions.
 
 mod apply;
+mod condense;
 mod draft;
 mod listing;
 
@@ -30,7 +31,6 @@ use super::{Node, intake};
 use crate::cluster::commit::{Commit, Party};
 use crate::cluster::{Fence, now_ms, slot_of};
 use crate::command::{NO_PARTS, flag, lookup};
-use crate::config::Id;
 use crate::resp::{Args, Error, Output, Proto, Reply, parse_int};
 use crate::server::{Call, Outcome, Server, Session, sleep};
 use crate::state::ledger::{ABORTED, Claim, Slots, Step};
@@ -148,7 +148,7 @@ impl Node {
                 let parties = args.at(2).chunks(Party::BYTES).map(Party::decode);
                 let mut others: Vec<_> = parties.collect::<Option<_>>().ok_or(Error::SYNTAX)?;
                 others.retain(|party| party.node != cluster.id);
-                ledger.work(id, |work| match args.is(3, "1") || apply::receives_value(work) {
+                ledger.work(id, |work| match args.is(3, "1") || work.receives_value {
                     true => apply::make_room(server, &self.store, work, call.now),
                     false => Ok(()),
                 })?;
@@ -187,7 +187,7 @@ impl Node {
         }
         server.ledger.work(id, |work| {
             work.bytes += command.payload_len() + size_of::<Step>();
-            work.writes += usize::from(row.has(flag::WRITE));
+            work.receives_value |= found.full_name == "larder|put";
             work.steps.push(Step {
                 request: Some((found.id, command.to_owned())),
                 db,
@@ -195,20 +195,21 @@ impl Node {
                 is_quiet,
                 events: String::from_utf8_lossy(args.at(2)).into_owned(),
                 writer: work.tracker,
+                writes_before: work.writes,
                 is_queued,
                 reply: None,
             });
+            work.writes += usize::from(row.has(flag::WRITE));
             if is_importing || (work.now.is_none() && !is_queued) {
                 work.now = Some(call.now.min(work.now.unwrap_or(u64::MAX)));
                 server.ledger.hold_expiry(id, work.now);
             }
-            let bytes_max = server.config.number(Id::ClientQueryBufferLimit) as usize;
             if is_queued {
                 reply.ok();
-                return draft::check_size(work, bytes_max);
+                return draft::check_size(server, work);
             }
             let scratch = self.scratch.get_or_init(|| Box::new(Store::new(0, Policy::NoEviction)));
-            let mut result = Drafter { call, store: &self.store, scratch, work }.run(bytes_max)?;
+            let mut result = Drafter { call, store: &self.store, scratch, work }.run()?;
             reply.array(1);
             reply.append(&mut result);
             Ok(())

@@ -22,6 +22,7 @@ pub struct Clients {
     claims: Claims,
     /// Each running export holds a reference.
     pub(crate) exports: Arc<()>,
+    pub(crate) in_transactions: super::allowance::Held,
 }
 
 impl Clients {

@@ -20,7 +20,7 @@ const EXPIRED_MAX: usize = 64;
 type Name = (u8, Box<[u8]>);
 
 /// Counts of fill leases.
-#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct FillStats {
     pub(crate) held: u64,
@@ -54,6 +54,7 @@ impl FillStats {
 }
 
 /// The terms of a fill lease.
+#[derive(Clone)]
 pub(crate) struct FillLease {
     pub(crate) token: u128,
     pub(crate) ends_at: u64,
@@ -155,6 +156,17 @@ impl Fills {
         sum
     }
 
+    /// Returns the counts, and resets them.
+    pub(crate) fn take_stats(&self) -> FillStats {
+        let mut sum = FillStats::default();
+        self.stripes.iter().for_each(|stripe| sum.add(&std::mem::take(&mut stripe.lock().stats)));
+        sum
+    }
+
+    pub(crate) fn add_stats(&self, stats: &FillStats) {
+        self.stripes[0].lock().stats.add(stats);
+    }
+
     pub(super) fn reset_stats(&self) {
         self.stripes.iter().for_each(|stripe| stripe.lock().stats = FillStats::default());
     }
@@ -181,6 +193,10 @@ impl FillEntry<'_> {
         self.stripe.leases.get(&self.hash).is_some_and(|(_, lease)| lease.token == token)
     }
 
+    pub(crate) fn lease(&self) -> Option<FillLease> {
+        self.stripe.leases.get(&self.hash).map(|(_, lease)| lease.clone())
+    }
+
     pub(crate) fn stats(&mut self) -> &mut FillStats {
         &mut self.stripe.stats
     }
@@ -190,8 +206,15 @@ impl FillEntry<'_> {
         self.fills.end(&mut self.stripe, self.hash, count);
     }
 
-    /// Adds a lease. If the stripe is full, it displaces random ones: so abandoned leases cannot keep new ones out.
+    /// Adds a lease and counts that.
     pub(crate) fn grant(&mut self, lease: FillLease) {
+        self.stripe.stats.granted += 1;
+        self.stripe.stats.refreshes += u64::from(lease.is_refresh);
+        self.put(lease);
+    }
+
+    /// Adds a lease. If the stripe is full, it displaces random ones: so abandoned leases cannot keep new ones out.
+    pub(crate) fn put(&mut self, lease: FillLease) {
         self.end(|stats| stats.displaced += 1);
         let (stripe, bytes) = (&mut *self.stripe, LEASE_BYTES + self.key.len());
         while stripe.bytes + bytes > STRIPE_BYTES {
@@ -200,8 +223,6 @@ impl FillEntry<'_> {
             self.fills.end(stripe, hash, |stats| stats.displaced += 1);
         }
         stripe.bytes += bytes;
-        stripe.stats.granted += 1;
-        stripe.stats.refreshes += u64::from(lease.is_refresh);
         stripe.ends.insert((lease.ends_at, self.hash));
         stripe.leases.insert(self.hash, ((self.db, self.key.into()), lease));
         self.fills.held.fetch_add(1, Relaxed);

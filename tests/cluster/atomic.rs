@@ -7,6 +7,9 @@ mod colocation;
 mod commands;
 mod exec;
 mod histories;
+mod leases;
+mod listing;
+mod memory;
 mod order;
 pub mod recovery;
 mod scripts;
@@ -15,7 +18,8 @@ mod tracking;
 mod undo;
 pub mod workload;
 
-use crate::util::{Conn, Server, Value};
+use crate::util::{Conn, Server, Value, wait_for};
+use std::time::Duration;
 
 /// Starts `larder up` with three nodes. Also returns `count` unused keys of each.
 pub fn three_nodes(args: &[&str], count: usize) -> (Server, [Vec<String>; 3]) {
@@ -41,4 +45,30 @@ pub fn exec(conn: &mut Conn, commands: &str) -> Value {
         assert_eq!(conn.read().text(), "QUEUED", "{command}");
     }
     conn.read()
+}
+
+/// A script across nodes that keeps its locks until it is told to end. `busy-reply-threshold` must be 0.
+pub struct Holder(Conn);
+
+impl Holder {
+    /// Runs a script on keys of two nodes. Returns when it has also locked `last`, which is on the second node of `up`.
+    pub fn start(up: &Server, script: &str, [first, second, last]: [&str; 3]) -> Holder {
+        let mut conn = up.conn();
+        let wait = "while redis.call('PUBSUB', 'NUMPAT') == 0 do end";
+        conn.send(&format!(
+            "EVAL \"{script} redis.call('GET', '{last}') {wait}\" 2 {first} {second}"
+        ));
+        wait_for("the last key is locked", Duration::from_secs(30), || {
+            let mut probe = Conn::tcp(&up.nodes[1]);
+            probe.send(&format!("GET {last}"));
+            probe.try_read(Duration::from_secs(1)).is_none()
+        });
+        Holder(conn)
+    }
+
+    pub fn end(mut self, up: &Server) {
+        let mut subscriber = up.conn();
+        subscriber.cmd("PSUBSCRIBE end");
+        assert_eq!(self.0.read(), Value::Null);
+    }
 }

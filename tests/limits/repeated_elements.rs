@@ -70,9 +70,7 @@ fn a_part_of_a_string_does_not_keep_the_rest() {
 /// Checks that a server has never taken 150 MB.
 #[cfg(target_os = "linux")]
 fn check_peak(server: &Server) {
-    let status = std::fs::read_to_string(format!("/proc/{}/status", server.pid())).unwrap();
-    let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap();
-    assert!(peak.trim_end_matches("kB").trim().parse::<u64>().unwrap() < 150_000, "{peak}");
+    assert!(server.peak_mb() < 150, "{} MB", server.peak_mb());
 }
 
 /// Previously, HRANDFIELD gave up after a hundred draws.

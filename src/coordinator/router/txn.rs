@@ -18,8 +18,8 @@ use crate::coordinator::plan::{Part, Stop};
 use crate::resp::{Args, Error, Proto};
 use crate::server::sleep;
 use crate::slot::Rules;
-use crate::state::colocation;
 use crate::state::ledger::{ABORTED, CONFLICT, Slots};
+use crate::state::{Allowance, colocation};
 use crate::stats::CommonPrefix;
 use bytes::Bytes;
 use std::collections::BTreeMap;
@@ -121,6 +121,9 @@ pub(crate) struct Txn {
     /// The generation of the rules by which this attempt computes slots.
     rules: u64,
     prefix: CommonPrefix,
+    /// The bytes of the replies that this attempt has computed, and keeps until its commit.
+    kept: usize,
+    allowance: Allowance,
 }
 
 impl Txn {
@@ -145,6 +148,8 @@ impl Txn {
             waited: Duration::ZERO,
             rules: Rules::generation(),
             prefix: router.server().transactions.sample(),
+            kept: 0,
+            allowance: Allowance::default(),
         }
     }
 
@@ -232,6 +237,19 @@ impl Txn {
         }
         (self.writes, self.is_prepared, self.is_committing) = (false, false, false);
         (self.time, self.timed) = (None, 0);
+        (self.kept, self.allowance) = Default::default();
+    }
+
+    /// Counts a reply that is kept until the commit.
+    pub(crate) fn keep(&mut self, bytes: usize) -> Result<(), Error> {
+        self.kept += bytes;
+        self.note_fetched(0)
+    }
+
+    /// Sets how many bytes the current command has fetched.
+    pub(crate) fn note_fetched(&mut self, bytes: u64) -> Result<(), Error> {
+        let server = self.router.server();
+        self.allowance.set((&server.clients.in_transactions, &server.config), self.kept, bytes)
     }
 
     fn tell_all(&self, words: &[&[u8]], keeps: bool) {

@@ -8,7 +8,7 @@ use crate::server::{Server, Session};
 use crate::state::Tracking;
 use crate::state::ledger::{Due, Step, Work};
 use crate::stats::{Event, Timestamp, WorkerStats};
-use crate::store::{Classes, Keyspace, Store};
+use crate::store::{Classes, FillLease, FillStats, Keyspace, Store};
 
 const TOO_LARGE: Error = Error::new(
     "ERR the replies of this transaction are larger than maxmemory-clients or 1 GB; its writes were executed",
@@ -50,12 +50,9 @@ fn lock<'a>(store: &'a Store, work: &Work, now: u64) -> Keyspace<'a> {
     let keys = requests()
         .flat_map(|(found, args)| found.row.keys.positions(args).map(move |at| args.at(at)));
     let keys = keys.chain(work.reads.iter().map(|(_, key)| &key[..]));
+    let keys =
+        keys.chain(work.layers.values().flat_map(|layer| layer.leases.keys()).map(Vec::as_slice));
     store.lock_keys(0, now, keys.chain(work.originals.keys().map(|(_, key)| &key[..])))
-}
-
-/// Returns whether a whole value comes from another node. That needs room even for RENAME, which on one node does not.
-pub(super) fn receives_value(work: &Work) -> bool {
-    work.steps.iter().filter_map(request).any(|(found, _)| found.full_name == "larder|put")
 }
 
 /// Admits the writes of a part, or refuses all of them.
@@ -81,6 +78,37 @@ fn fragments(work: &Work) -> Vec<(u8, Vec<u8>)> {
     fragments
 }
 
+/// Ends the fill leases that drafts have ended or replaced. Returns those that they have granted.
+fn end_leases(store: &Store, work: &mut Work, now: u64) -> Vec<(u8, Vec<u8>, FillLease)> {
+    let mut granted = Vec::new();
+    for (&db, layer) in &mut work.layers {
+        for (key, lease) in layer.leases.drain() {
+            store.fills.of(db, &key, now).end(|_| {});
+            granted.extend(lease.map(|lease| (db, key, lease)));
+        }
+    }
+    if work.fill_stats != FillStats::default() {
+        store.fills.add_stats(&work.fill_stats);
+    }
+    granted
+}
+
+/// Grants them, after the drafted steps: those would void them, and later steps must find them.
+fn grant_leases(
+    cx: &mut Context<'_, '_>,
+    store: &Store,
+    granted: &mut Vec<(u8, Vec<u8>, FillLease)>,
+) {
+    for (db, key, lease) in granted.drain(..) {
+        let is_awaited = cx.server.waiters.contains(&key);
+        store.fills.of(db, &key, cx.now()).put(FillLease { is_awaited, ..lease });
+        if is_awaited {
+            // This withdraws the offer of the lease to clients of coordinators.
+            cx.ready.push(key);
+        }
+    }
+}
+
 /// Applies a part and unlocks its slots. Replies with the array of the queued commands' replies.
 pub(super) fn apply(
     (server, store, stats): (&Server, &Store, &WorkerStats),
@@ -89,9 +117,11 @@ pub(super) fn apply(
     bytes_max: usize,
     reply: &mut Reply<'_>,
 ) {
+    let mut keyspace = lock(store, &work, server.wall.ms(Timestamp::now()));
+    let mut granted = end_leases(store, &mut work, keyspace.now);
     // Without their clones, large values are changed in place.
     work.layers.clear();
-    let mut keyspace = lock(store, &work, server.wall.ms(Timestamp::now()));
+    work.replaced.iter().for_each(|(&id, &count)| stats.executed(id, count, 0, 0));
     keyspace.defer_eviction();
     for ((db, key), original) in work.originals.drain() {
         keyspace.db = db;
@@ -105,14 +135,16 @@ pub(super) fn apply(
     announced.inspect(|cluster| cluster.announce(client.id, epoch));
     let mut cx = Context::new(server, session, &mut keyspace);
     reply.array(work.steps.iter().filter(|step| step.is_queued).count());
-    let (mut reads, mut writes) = (work.reads.iter().peekable(), 0);
+    let mut reads = work.reads.iter().peekable();
     let reader = Tracking::number(work.tracker);
-    for mut step in work.steps {
+    for (at, mut step) in work.steps.into_iter().enumerate() {
+        if at == work.drafted {
+            grant_leases(&mut cx, store, &mut granted);
+        }
         if request(&step).is_some_and(|(found, _)| found.row.has(flag::WRITE)) {
-            while let Some((_, key)) = reads.next_if(|read| read.0 <= writes) {
+            while let Some((_, key)) = reads.next_if(|read| read.0 <= step.writes_before) {
                 cx.keyspace.add_reader(key, reader);
             }
-            writes += 1;
         }
         let has_room = reply.out.len() <= bytes_max;
         let request =
@@ -124,6 +156,7 @@ pub(super) fn apply(
             _ => reply.error(&TOO_LARGE),
         }
     }
+    grant_leases(&mut cx, store, &mut granted);
     for (db, key) in fragments {
         cx.keyspace.db = db;
         cx.keyspace.remove(&key);
@@ -152,13 +185,23 @@ fn apply_step(
         command::make_room(cx.server, cx.keyspace, found.row, args).ok();
     }
     cx.keyspace.is_muted = !step.events.is_empty();
+    // PFMERGE, unlike the others that store a whole value, counts as changing the one that is there.
+    let target = (found.full_name == "larder|put" && step.events != "$:pfadd").then(|| args.at(2));
+    let mut overwritten = target.map(|key| (cx.keyspace.overwritten(key), key));
     let output = execute(cx, (found, args), (step, step.db), Some(stats));
     cx.keyspace.is_muted = false;
     cx.signal_keys(found.row, args);
+    // RENAME and COPY report that after their own events.
+    if let Some((before, key)) = overwritten.take_if(|_| !step.events.contains("g:")) {
+        cx.keyspace.notify_overwritten(before, key);
+    }
     for (class, event) in step.events.split(' ').filter_map(|event| event.split_once(':')) {
         if let Some((class, key)) = Classes::parse(class).zip(found.row.keys.first(args)) {
             cx.keyspace.notify(class, event, key);
         }
+    }
+    if let Some((before, key)) = overwritten {
+        cx.keyspace.notify_overwritten(before, key);
     }
     output
 }

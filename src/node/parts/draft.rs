@@ -2,24 +2,30 @@
 //! keys, which are moved into a scratch store for its duration.
 
 use super::apply::{execute, request};
-use super::listing;
+use super::{condense, listing};
 use crate::cluster::slot_of;
 use crate::command::{Context, Found, Route, flag, glob_matches, lookup};
+use crate::config::Id;
 use crate::coordinator::reply::{elements, text};
 use crate::resp::{Args, ArgsBuf, Error, Output, Reply, parse_int};
-use crate::server::Call;
+use crate::server::{Call, Server};
 use crate::state::Topic;
 use crate::state::ledger::{Layer, Step, Work};
-use crate::store::{DATABASES, Keyspace, Store, Stored};
+use crate::store::{Access, DATABASES, FillLease, Keyspace, Store, Stored};
 use std::collections::BTreeSet;
 
 /// About how much memory a key takes in the tables of a part, and the most that the clone of a value takes.
 const KEY_BYTES: usize = 256;
 const CLONE_BYTES_MAX: usize = 8 << 10;
 
-pub(super) fn check_size(work: &Work, bytes_max: usize) -> Result<(), Error> {
+pub(super) fn check_size(server: &Server, work: &mut Work) -> Result<(), Error> {
+    let bytes_max = server.config.number(Id::ClientQueryBufferLimit) as usize;
     if work.bytes <= bytes_max {
-        return Ok(());
+        return work.allowance.set(
+            (&server.clients.in_transactions, &server.config),
+            work.bytes,
+            0,
+        );
     }
     Err(Error::from(format!(
         "ERR a transaction across nodes may hold {bytes_max} bytes of commands and values at each node \
@@ -30,6 +36,13 @@ pub(super) fn check_size(work: &Work, bytes_max: usize) -> Result<(), Error> {
 /// Returns whether the commit has to execute a command: a write, a message, or PFCOUNT, which stores its result.
 fn has_effect(found: Found) -> bool {
     found.row.flags & (flag::WRITE | flag::MAY_REPLICATE) != 0
+}
+
+/// A key whose lease a command may change, with the token that it had before.
+struct Loaded<'k> {
+    db: u8,
+    key: &'k [u8],
+    token: Option<u128>,
 }
 
 /// Drafts the steps of a part.
@@ -43,7 +56,7 @@ pub(super) struct Drafter<'a, 'c> {
 
 impl<'a> Drafter<'a, '_> {
     /// Returns the reply to the last step, for which it drafts those before it, too.
-    pub(super) fn run(mut self, bytes_max: usize) -> Result<Output, Error> {
+    pub(super) fn run(mut self) -> Result<Output, Error> {
         let mut last = None;
         for mut step in self.work.steps.split_off(self.work.drafted) {
             self.draft(&mut step)?;
@@ -52,7 +65,9 @@ impl<'a> Drafter<'a, '_> {
             if step.is_queued || step.request.is_some() {
                 self.work.steps.push(step);
             }
-            check_size(self.work, bytes_max)?;
+            let now = self.now();
+            condense::condense(self.work, self.store, (self.scratch, now));
+            check_size(self.call.server, self.work)?;
         }
         self.work.drafted = self.work.steps.len();
         Ok(last.unwrap_or_default())
@@ -76,7 +91,7 @@ impl<'a> Drafter<'a, '_> {
             listing::list(&mut cx, self.work.layer(step.db), request, step)
         } else if step.is_queued {
             return Ok(());
-        } else if row.route == Route::Channel {
+        } else if row.route == Route::Channel && row.has(flag::MAY_REPLICATE) {
             let topic = if row.routing_keys().is_none() { Topic::Channel } else { Topic::Shard };
             let (count, mut output) =
                 (server.channels.receivers(topic, args.at(1), glob_matches), Output::default());
@@ -86,14 +101,18 @@ impl<'a> Drafter<'a, '_> {
             let mut keyspace = self.lock(request)?;
             self.execute(&mut keyspace, request, (step, step.db))
         };
-        if !has_effect(found) {
+        // The commit takes leases from the layers, so of their commands only the write of a fill is left.
+        let is_fill = row.name == "leaseset" && output.as_bytes().starts_with(b":1");
+        if !has_effect(found) || row.has(flag::FILLS) && !is_fill {
             self.work.bytes -= args.payload_len() + size_of::<Step>();
+            if row.has(flag::WRITE) {
+                *self.work.replaced.entry(found.id).or_default() += 1;
+            }
             step.request = None;
         } else if row.name == "spop" {
             let key = args.at(1).to_vec();
             self.fix_choice(step, &key, output.as_bytes());
-        } else if row.name == "leaseset" && output.as_bytes().starts_with(b":1") {
-            // The draft has used up the lease.
+        } else if is_fill {
             let words: Vec<&[u8]> =
                 [&b"SET"[..], args.at(1)].into_iter().chain(args.from(3)).collect();
             let set = ArgsBuf::build(&words);
@@ -154,15 +173,64 @@ impl<'a> Drafter<'a, '_> {
             is_stored &= self.keep_original(&mut keyspace, db, key);
         }
         if let Some(source) = self.work.layer(step.db).source.filter(|_| is_stored) {
-            return Ok(self.execute(&mut keyspace, request, (step, source)));
+            if !found.row.has(flag::FILLS) {
+                return Ok(self.execute(&mut keyspace, request, (step, source)));
+            }
+            // LEASEGET needs the leases of the drafts, but its read counts here.
+            (keyspace.db, keyspace.is_quiet) = (source, step.is_quiet);
+            keyspace.view(args.at(1), Access::Read);
         }
         drop(keyspace);
         let mut scratch = self.scratch.lock_all(0, self.now());
         let before: usize = keys.iter().map(|&(db, key)| self.load(&mut scratch, db, key)).sum();
+        let leases = self.load_leases(found, &keys);
         let output = self.execute(&mut scratch, request, (step, step.db));
+        self.unload_leases(leases);
         let after: usize = keys.iter().map(|&(db, key)| self.unload(&mut scratch, db, key)).sum();
-        self.work.bytes += after.saturating_sub(before);
+        // A draft shares the memory of its original, so shrinking frees only what drafts have added.
+        let grown = (self.work.grown + after).saturating_sub(before);
+        self.work.bytes = self.work.bytes + grown - std::mem::replace(&mut self.work.grown, grown);
         Ok(output)
+    }
+
+    /// Puts the fill leases of keys into the scratch store. An attempt may be given up, so it changes none in the store.
+    fn load_leases<'k>(
+        &mut self,
+        found: Found,
+        keys: &BTreeSet<(u8, &'k [u8])>,
+    ) -> Vec<Loaded<'k>> {
+        let (mut loaded, now) = (Vec::new(), self.now());
+        for &(db, key) in keys {
+            let layer = self.work.layer(db);
+            let stored = || self.store.fills.of(db, key, now).lease();
+            let lease = match layer.leases.get(key) {
+                Some(lease) => lease.clone(),
+                None => (layer.has_leases && !self.store.fills.is_empty()).then(stored).flatten(),
+            };
+            if lease.is_some() || found.row.has(flag::FILLS) {
+                loaded.push(Loaded { db, key, token: lease.as_ref().map(|lease| lease.token) });
+            }
+            if let Some(lease) = lease {
+                self.scratch.fills.of(db, key, now).put(FillLease { is_awaited: false, ..lease });
+            }
+        }
+        loaded
+    }
+
+    /// Takes them out again, and keeps those that have changed.
+    fn unload_leases(&mut self, loaded: Vec<Loaded<'_>>) {
+        for &Loaded { db, key, token } in &loaded {
+            let mut entry = self.scratch.fills.of(db, key, self.now());
+            let lease = entry.lease();
+            entry.end(|_| {});
+            if lease.as_ref().map(|lease| lease.token) != token {
+                self.work.layer(db).leases.insert(key.to_vec(), lease);
+            }
+        }
+        if !loaded.is_empty() {
+            self.scratch.fills.visit_vacant(|_, _| false);
+            self.work.fill_stats.add(&self.scratch.fills.take_stats());
+        }
     }
 
     /// Remembers the value that a key has in the store. Returns whether that is what the transaction sees.
@@ -229,17 +297,16 @@ impl<'a> Drafter<'a, '_> {
             ("swapdb", Some((first, second))) => {
                 let layer = std::mem::take(self.work.layer(first));
                 *self.work.layer(first) = std::mem::replace(self.work.layer(second), layer);
+                for db in [first, second] {
+                    let layer = self.work.layer(db);
+                    (layer.leases, layer.has_leases) = Default::default();
+                }
             }
             _ => {
                 let mut scratch = self.scratch.lock_all(0, self.now());
                 return self.execute(&mut scratch, (found, args), (step, step.db));
             }
         }
-        // A later step must not fill a key of these databases.
-        let layers = &self.work.layers;
-        self.store
-            .fills
-            .void_if(|db, _| layers.get(&db).is_some_and(|layer| layer.source != Some(db)));
         let mut output = Output::default();
         Reply::new(&mut output, step.proto).ok();
         output

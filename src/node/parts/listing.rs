@@ -4,10 +4,13 @@ use super::apply::execute;
 use crate::command::{Context, Found, GlobPattern, lookup, scan_cursor};
 use crate::coordinator::reply::{elements, int, text};
 use crate::resp::{Args, ArgsBuf, Output, Reply};
-use crate::slot::SLOTS;
+use crate::slot::{SLOTS, slot_of};
 use crate::state::ledger::{Layer, Step};
 use crate::store::SlotCursor;
 use std::ops::Range;
+
+/// Maximum number of keys that RANDOMKEY looks at.
+const DRAWS_MAX: usize = 64;
 
 /// The keys that a request asks for.
 struct Filter<'a> {
@@ -38,9 +41,6 @@ impl<'a> Filter<'a> {
 
     /// Corrects an array of keys from the store.
     fn keys(&self, layer: &'a Layer, stored: &'a [u8]) -> Option<Vec<&'a [u8]>> {
-        let stored = elements(stored)?.into_iter().filter_map(|at| text(&stored[at]));
-        let stored =
-            stored.filter(|&key| layer.source.is_some() && !layer.drafts.contains_key(key));
         let pattern = GlobPattern::new(self.pattern);
         let is_wanted = |key: &&[u8]| {
             let Some(Some(draft)) = layer.drafts.get(*key) else { return false };
@@ -48,6 +48,12 @@ impl<'a> Filter<'a> {
             (pattern.is_all() || pattern.matches(key))
                 && self.kind.is_none_or(|wanted| wanted.eq_ignore_ascii_case(kind))
         };
+        let stored = elements(stored)?.into_iter().filter_map(|at| text(&stored[at]));
+        // Drafts come when their slot is finished. But that may be in a later transaction, behind the cursor.
+        let stored = stored.filter(|key| match layer.drafts.contains_key(*key) {
+            true => slot_of(key) >= self.slots.end && is_wanted(key),
+            false => layer.source.is_some(),
+        });
         let drafted = layer.present.range((self.slots.start, vec![])..(self.slots.end, vec![]));
         Some(stored.chain(drafted.map(|(_, key)| &key[..]).filter(is_wanted)).collect())
     }
@@ -64,14 +70,55 @@ pub(super) fn list(
     if layer.source.is_some() && layer.drafts.is_empty() {
         return execute(cx, request, place, None);
     }
-    let all = ArgsBuf::build(&[b"KEYS", b"*"]);
-    let keys = lookup(all.args()).ok().filter(|_| found.row.name == "randomkey");
-    let mut stored = execute(cx, keys.map_or(request, |keys| (keys, all.args())), place, None);
     let mut output = Output::default();
-    match correct(layer, request, stored.as_bytes(), &mut Reply::new(&mut output, step.proto)) {
+    let reply = &mut Reply::new(&mut output, step.proto);
+    let mut ask = |words: &[&[u8]]| {
+        let args = ArgsBuf::build(words);
+        lookup(args.args())
+            .map(|found| execute(cx, (found, args.args()), place, None))
+            .unwrap_or_default()
+    };
+    if found.row.name == "randomkey" {
+        match random_key(layer, &mut ask) {
+            Some(key) => reply.bulk(&key),
+            None => reply.null(),
+        }
+        return output;
+    }
+    let mut stored = execute(cx, request, place, None);
+    match correct(layer, request, stored.as_bytes(), reply) {
         Some(()) => output,
         None => stored,
     }
+}
+
+/// Returns the number of keys that are only in the store, given its reply to DBSIZE.
+fn count_others(layer: &Layer, stored: &[u8]) -> usize {
+    layer.source.and(int(stored)).map_or(0, |all| (all as usize).saturating_sub(layer.hidden))
+}
+
+/// Draws a key from the drafts or the store, on which `ask` executes a command.
+fn random_key(layer: &Layer, ask: &mut impl FnMut(&[&[u8]]) -> Output) -> Option<Vec<u8>> {
+    let others = count_others(layer, ask(&[b"DBSIZE"]).as_bytes());
+    let drafted = || {
+        let from = layer.present.range((fastrand::u16(..SLOTS as u16), vec![])..);
+        let near: Vec<_> =
+            from.chain(&layer.present).take(layer.present.len().min(DRAWS_MAX)).collect();
+        fastrand::choice(near).map(|(_, key)| key.clone())
+    };
+    if others == 0 || fastrand::usize(..others + layer.present.len()) >= others {
+        return drafted();
+    }
+    for _ in 0..DRAWS_MAX {
+        let mut drawn = ask(&[b"RANDOMKEY"]);
+        match text(drawn.as_bytes()) {
+            Some(key) if layer.drafts.contains_key(key) => {}
+            key => return key.map(<[u8]>::to_vec).or_else(drafted),
+        }
+    }
+    // The transaction has written nearly all keys, so listing them costs less than it has taken so far.
+    let mut all = ask(&[b"KEYS", b"*"]);
+    fastrand::choice(Filter::matching(b"*").keys(layer, all.as_bytes())?).map(<[u8]>::to_vec)
 }
 
 /// Returns `None` if the store's reply is an error.
@@ -83,15 +130,7 @@ fn correct(
 ) -> Option<()> {
     let keys = match found.row.name {
         "dbsize" => {
-            let others = layer.source.and(int(stored)).map_or(0, |all| all - layer.hidden as i64);
-            reply.int(others.max(0) + layer.present.len() as i64);
-            return Some(());
-        }
-        "randomkey" => {
-            match fastrand::choice(Filter::matching(b"*").keys(layer, stored)?) {
-                Some(key) => reply.bulk(key),
-                None => reply.null(),
-            }
+            reply.int((count_others(layer, stored) + layer.present.len()) as i64);
             return Some(());
         }
         "keys" => Filter::matching(args.at(1)).keys(layer, stored)?,

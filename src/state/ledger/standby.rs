@@ -61,6 +61,7 @@ fn decode_step(bytes: &[u8], lookup: Lookup) -> Option<Step> {
         is_quiet: is_quiet != 0,
         events: String::from_utf8_lossy(events).into_owned(),
         writer: 0,
+        writes_before: 0,
         is_queued: false,
         reply: None,
     })

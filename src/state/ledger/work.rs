@@ -1,7 +1,8 @@
 //! What a node's part of a transaction will do if it commits, and how its keys would look then.
 
 use crate::resp::{ArgsBuf, Output, Proto};
-use crate::store::Stored;
+use crate::state::Allowance;
+use crate::store::{FillLease, FillStats, Stored};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 /// A command of a transaction.
@@ -15,6 +16,8 @@ pub(crate) struct Step {
     pub(crate) events: String,
     /// The tracking link of its client, or 0.
     pub(crate) writer: u64,
+    /// The number of writes that the part had got before it.
+    pub(crate) writes_before: usize,
     /// Its reply is a part of that to the commit.
     pub(crate) is_queued: bool,
     /// Its reply, if it was drafted.
@@ -32,6 +35,10 @@ pub(crate) struct Layer {
     pub(crate) present: BTreeSet<(u16, Vec<u8>)>,
     /// How many of them exist in the source.
     pub(crate) hidden: usize,
+    /// The fill leases that it has granted or ended.
+    pub(crate) leases: HashMap<Vec<u8>, Option<FillLease>>,
+    /// Its other keys have the leases of the store. A flush or a swap voids those.
+    pub(crate) has_leases: bool,
 }
 
 /// The commands of a part, and their drafts.
@@ -49,16 +56,30 @@ pub(crate) struct Work {
     pub(crate) now: Option<u64>,
     /// The tracking link of its client, or 0.
     pub(crate) tracker: u64,
-    /// The number of steps that write.
+    /// The number of writes that it has got.
     pub(crate) writes: usize,
+    /// A whole value comes from another node. That needs room even for RENAME, which on one node does not.
+    pub(crate) receives_value: bool,
     /// The keys to track, each with the number of writes before it was read.
     pub(crate) reads: Vec<(usize, Vec<u8>)>,
     /// Its memory.
     pub(crate) bytes: usize,
+    /// The part of that by which drafts have grown.
+    pub(crate) grown: usize,
+    /// Its memory when its steps were last condensed.
+    pub(crate) condensed: usize,
+    pub(crate) allowance: Allowance,
+    /// What the statistics get at the commit: the number of condensed steps of each command, and the drafts' leases.
+    pub(crate) replaced: BTreeMap<u16, u64>,
+    pub(crate) fill_stats: FillStats,
 }
 
 impl Work {
     pub(crate) fn layer(&mut self, db: u8) -> &mut Layer {
-        self.layers.entry(db).or_insert_with(|| Layer { source: Some(db), ..Layer::default() })
+        self.layers.entry(db).or_insert_with(|| Layer {
+            source: Some(db),
+            has_leases: true,
+            ..Layer::default()
+        })
     }
 }

@@ -45,6 +45,9 @@ fn the_same_keys_are_invalidated_as_on_a_node() {
         "MULTI;MGET @a @b;INCR @a;INCR @c;GET @c;EXEC",
         "WATCH @a @c;MULTI;GET @a;INCR @b;EXEC",
         "MGET @a @b;MULTI;INCR @a;INCR @c;EXEC",
+        "MULTI;LEASEDROP @a 00000000000000000000000000000001;GET @a;INCR @a;SCAN 0 COUNT 1000;EXEC",
+        "EVAL \"for i = 1, 12 do redis.call('SET', '@a', string.rep('x', 1e5)) end redis.call('GET', '@a') \
+         for i = 1, 30 do redis.call('SET', '{@a}', string.rep('x', 1e5)) end\" 2 @a @b",
         "LCS @a @b",
         "COPY @a @b REPLACE",
         "EVAL \"redis.call('GET', '@a') redis.call('INCR', '@b') return redis.call('GET', '@b')\" 2 @a @b",

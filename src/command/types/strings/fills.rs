@@ -5,8 +5,8 @@ use crate::command::expire::{Unit, expires_at};
 use crate::command::options::{bulk, key, timeout_ms, upper};
 use crate::command::row::{Context, Waits};
 use crate::resp::{Args, ArgsBuf, Error, Reply, parse_int};
-use crate::state::{BlockingRequest, Layout, Server};
-use crate::store::{Access, Expiry, FillLease, Fills};
+use crate::state::{BlockingRequest, Layout};
+use crate::store::{Access, Expiry, FillLease, Fills, Keyspace};
 use rustix::rand::{GetRandomFlags, getrandom};
 use std::time::Duration;
 
@@ -48,9 +48,9 @@ impl Options {
     }
 }
 
-/// Returns the leases of a node. The keyspace may be a scratch store, which has none.
-fn fills(server: &Server) -> Result<&Fills, Error> {
-    server.store.as_ref().map(|store| &store.fills).ok_or(Error::new("ERR this server has no keys"))
+/// Returns the leases of the keys. Those of a draft are in its scratch store.
+fn fills<'k>(keyspace: &Keyspace<'k>) -> Result<&'k Fills, Error> {
+    keyspace.store().map(|store| &store.fills).ok_or(Error::new("ERR this server has no keys"))
 }
 
 fn new_token() -> Result<u128, Error> {
@@ -83,11 +83,11 @@ pub(crate) fn leaseget(
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
     let (key, options) = (key(args), Options::parse(args)?);
-    let (server, db, now) = (cx.server, cx.keyspace.db, cx.now());
+    let (server, fills, db, now) = (cx.server, fills(cx.keyspace)?, cx.keyspace.db, cx.now());
     // A client that has to wait asks again, so only its last attempt counts as a hit or a miss.
-    let waits = !fills(server)?.is_empty()
+    let waits = !fills.is_empty()
         && cx.keyspace.view(key, Access::Measure).is_none()
-        && fills(server)?.of(db, key, now).await_end();
+        && fills.of(db, key, now).await_end();
     let access = if waits { Access::Measure } else { Access::Read };
     let (value, is_due) = match cx.keyspace.view(key, access) {
         Some(view) => {
@@ -99,7 +99,7 @@ pub(crate) fn leaseget(
     let mut granted = None;
     if is_due {
         let is_awaited = !server.waiters.is_empty() && server.waiters.contains(key);
-        let mut entry = fills(server)?.of(db, key, now);
+        let mut entry = fills.of(db, key, now);
         if !entry.await_end() {
             let (token, ends_at) = (new_token()?, now + options.lease_ms);
             entry.grant(FillLease { token, ends_at, is_refresh: value.is_some(), is_awaited });
@@ -132,7 +132,7 @@ pub(crate) fn leaseset(
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
     let (key, token) = (key(args), parse_token(args.at(2))?);
-    let (fills, db, now) = (fills(cx.server)?, cx.keyspace.db, cx.now());
+    let (fills, db, now) = (fills(cx.keyspace)?, cx.keyspace.db, cx.now());
     let expiry = match (args.len(), args.get(4).and_then(Unit::of_option)) {
         (4, _) => Expiry::Never,
         (6, Some(unit)) => Expiry::At(expires_at(args.at(5), unit, now, "leaseset")?),
@@ -155,7 +155,7 @@ pub(crate) fn leasedrop(
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
     let token = parse_token(args.at(2))?;
-    let mut entry = fills(cx.server)?.of(cx.keyspace.db, key(args), cx.now());
+    let mut entry = fills(cx.keyspace)?.of(cx.keyspace.db, key(args), cx.now());
     let is_holder = entry.has_token(token);
     if is_holder {
         entry.end(|stats| stats.dropped += 1);

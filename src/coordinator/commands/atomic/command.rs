@@ -6,9 +6,10 @@ use crate::coordinator::backend::reply::encode_error;
 use crate::coordinator::link::class::Class;
 use crate::coordinator::plan::merge::merged;
 use crate::coordinator::plan::transaction::{Origin, Source};
-use crate::coordinator::plan::{Planned, Stop};
+use crate::coordinator::plan::{Planned, Scan, Stop};
 use crate::coordinator::router::txn::{Halt, Mode, Txn, When, slots_of};
 use crate::resp::{Args, Error};
+use bytes::Bytes;
 
 /// Adds a command to a transaction. Returns where its reply comes from: with [`When::Now`], not from the commit.
 pub(in crate::coordinator::commands) async fn submit(
@@ -17,9 +18,27 @@ pub(in crate::coordinator::commands) async fn submit(
     mode: Mode<'_>,
     when: When,
 ) -> Result<Origin, Halt> {
-    let origin = send(txn, request, mode, when).await?;
+    let origin = match request.0.row.route {
+        Route::Cursor => Origin::Known(Box::pin(scan(txn, request, mode)).await?),
+        _ => send(txn, request, mode, when).await?,
+    };
     txn.track_read(request)?;
     Ok(origin)
+}
+
+/// Executes SCAN at as many nodes as its COUNT needs.
+async fn scan(
+    txn: &mut Txn,
+    (found, args): (Found, Args<'_>),
+    mode: Mode<'_>,
+) -> Result<Bytes, Halt> {
+    let mut scan = Scan::new(txn.router.server(), args);
+    while let Origin::Known(reply) = send(txn, (found, scan.request()), mode, When::Now).await? {
+        if !scan.add(reply, txn.router.routes().table()) {
+            break;
+        }
+    }
+    Ok(scan.reply())
 }
 
 async fn send(
@@ -49,7 +68,9 @@ async fn send(
         Ok(Planned::Here(reply)) => return Ok(Origin::Known(reply)),
         Ok(Planned::Local) => return Ok(Origin::Local),
         Err(Stop::Fail(error)) if error == Error::CROSS_SLOT => {
-            return Box::pin(across::execute(txn, (found, args), mode)).await.map(Origin::Known);
+            let reply = Box::pin(across::execute(txn, (found, args), mode)).await?;
+            txn.note_fetched(0)?;
+            return Ok(Origin::Known(reply));
         }
         Err(Stop::Fail(error)) if error != Error::CLUSTER_DOWN => {
             return Ok(Origin::Known(encode_error(&error)));

@@ -7,7 +7,7 @@ use crate::command::{PredictedSession, Route, flag, queued};
 use crate::coordinator::Coordinator;
 use crate::coordinator::backend::reply::{MAY_HAVE_RUN, NodeReply};
 use crate::coordinator::plan::needs_others;
-use crate::coordinator::plan::transaction::{Step, Transaction};
+use crate::coordinator::plan::transaction::{Origin, Step, Transaction};
 use crate::coordinator::router::lane::{Lanes, answer};
 use crate::coordinator::router::txn::{Halt, Mode, Txn, When, concerns_all, slots_of};
 use crate::resp::{EXEC, Error, MULTI};
@@ -110,6 +110,9 @@ impl Exec {
                 }
                 None => command::submit(txn, (found, args), mode, When::AtCommit).await?,
             };
+            if let Origin::Known(reply) = &origin {
+                txn.keep(reply.len())?;
+            }
             steps.push(Step { found, proto: mode.proto, origin });
         }
         txn.prepare().await?;

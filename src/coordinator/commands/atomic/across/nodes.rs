@@ -139,7 +139,10 @@ impl<'t> Nodes<'t> {
     pub(super) fn count(&mut self, bytes: u64) -> Result<(), Error> {
         let bytes_max = self.setting(Id::GatherMax);
         self.gathered = self.gathered.saturating_add(bytes);
-        if self.gathered > bytes_max { Err(too_large(bytes_max as usize)) } else { Ok(()) }
+        if self.gathered > bytes_max {
+            return Err(too_large(bytes_max as usize));
+        }
+        self.txn.note_fetched(self.gathered)
     }
 
     /// Returns the contents of keys. So that the nodes never send much more than `gather-max`, each key gets an equal
