@@ -72,11 +72,17 @@ impl Index {
     /// See [`super::remove`].
     pub(super) fn remove(&self, names: &[&str]) {
         for (Numbered { row, full_name, .. }, is_removed) in self.rows.iter().zip(&self.removed) {
-            // They could do the work of a removed command. VOID cannot, and a purge needs it.
-            let is_internal = full_name.starts_with("larder|")
-                && *full_name != "larder|void"
-                && row.flags & (flag::ADMIN | flag::OPERATES) == flag::ADMIN;
-            is_removed.store(is_internal || names.contains(full_name), Relaxed);
+            // The subcommands of LARDER must not do the work of a removed command.
+            let does_its_work = match *full_name {
+                "larder|void" => false,
+                "larder|export" => names.contains(&"sync"),
+                "larder|intake" | "larder|apply" | "larder|piece" => names.contains(&"restore"),
+                name => {
+                    name.starts_with("larder|")
+                        && row.flags & (flag::ADMIN | flag::OPERATES) == flag::ADMIN
+                }
+            };
+            is_removed.store(does_its_work || names.contains(full_name), Relaxed);
         }
     }
 

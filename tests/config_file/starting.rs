@@ -110,6 +110,32 @@ fn removed_commands_are_unknown_to_clients_and_scripts() {
 }
 
 #[test]
+fn keys_move_out_and_in_unless_their_commands_are_removed() {
+    let home = Home::new("rename-command KEYS \"\"\nrename-command JSON.SET \"\"");
+    let node = home.node();
+    assert_eq!(node.conn().cmd("SET k v"), ok());
+    has(&home.output(&["export", &node.addr, "out.rdb"]), "keys       1 ");
+    has(&home.output(&["import", "out.rdb", &node.addr, "--merge"]), "Imported 1 key");
+    home.write(FILE, "rename-command SYNC \"\"\nrename-command RESTORE \"\"");
+    let node = home.node();
+    has(&home.failure(&["export", &node.addr, "out.rdb"]), "removed SYNC");
+    has(&home.failure(&["import", "out.rdb", &node.addr]), "removed RESTORE");
+}
+
+#[test]
+fn a_file_that_only_redis_would_save_by_gets_a_remark() {
+    for (text, is_remarked) in
+        [("timeout 0", true), ("dir .", false), ("save \"\"", false), ("save 60 1", false)]
+    {
+        let home = Home::new(text);
+        let (checked, logged) = (home.output(&["config", "check", FILE]), stop(home.node()));
+        for said in [checked, logged] {
+            assert_eq!(said.contains("a restart loses all keys"), is_remarked, "{text}: {said}");
+        }
+    }
+}
+
+#[test]
 fn a_fixed_list_and_up_start_from_files() {
     let nodes = [Server::node(&[]), Server::node(&[])];
     let list = format!(

@@ -187,7 +187,10 @@ impl Merger<'_> {
             !is_set && self.role.get_arguments().any(|arg| arg.get_id() == name)
         };
         let defaults = redis::DEFAULTS.iter().filter(|(name, _)| is_default(name));
-        let defaults: Vec<_> = defaults.map(|(name, text)| format!("{name} {text}")).collect();
+        let mut defaults: Vec<_> = defaults.map(|(name, text)| format!("{name} {text}")).collect();
+        if is_default("save") && !self.has("save") && self.get("snapshot-dir").is_none() {
+            defaults.insert(0, redis::NO_SNAPSHOTS.to_owned());
+        }
         let idle: Vec<_> = self.file.without_effect.iter().cloned().collect();
         for (title, list) in [("Defaults that differ", defaults), ("Without effect", idle)] {
             if !list.is_empty() {

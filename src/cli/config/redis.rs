@@ -39,3 +39,6 @@ pub(super) const DEFAULTS: [(&str, &str); 4] = [
     ("maxmemory-policy", "allkeys-lru, which evicts keys (Redis: noeviction)"),
     ("maxmemory-clients", "20 % of the memory (Redis: 0)"),
 ];
+
+/// The difference for a file that says nothing about snapshots.
+pub(super) const NO_SNAPSHOTS: &str = "save off, so a restart loses all keys: add `dir DIRECTORY` (Redis: saves to its working directory)";

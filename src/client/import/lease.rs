@@ -36,7 +36,7 @@ impl Lease {
         let reply = wire.ask(&format!("LARDER INTAKE {token} BEGIN {ms} {time}"))?;
         if reply.is_error() && text(&reply).contains("unknown") {
             bail!(
-                "{} or one of its nodes does not support imports: upgrade all of them",
+                "{} or one of its nodes runs a release without imports, or rename-command has removed RESTORE there",
                 wire.addr
             );
         }
