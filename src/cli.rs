@@ -155,8 +155,10 @@ fn export(matches: &ArgMatches) -> Result<ExitCode> {
     if target::server(target::given_addr(matches), matches)?.db.is_some_and(|db| db > 0) {
         bail!(Misuse("an export has all databases: leave the number out of the URL".to_owned()));
     }
-    let field_ttls = matches.get_one::<String>("field-ttls").map(String::as_str);
-    client::export::run(&login_options(matches)?, file, field_ttls)
+    let [field_ttls, stream_format] = ["field-ttls", "stream-format"]
+        .map(|name| matches.get_one::<String>(name).map(String::as_str));
+    let choices = client::export::Choices { field_ttls, stream_format };
+    client::export::run(&login_options(matches)?, file, &choices)
 }
 
 /// Reports invalid usage in the format in which clap reports other errors.

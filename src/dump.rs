@@ -25,6 +25,7 @@ pub(crate) use parts::{Assembly, Parts, append_part};
 pub use rdb::decode_file;
 pub(crate) use read::Refusal;
 pub use read::Unreadable;
+pub(crate) use streams::StreamFormat;
 
 use crate::collections::{Collection, Object};
 use crate::store::Value;
@@ -76,6 +77,14 @@ impl Decoded {
 pub fn encode(value: Value<'_>) -> Vec<u8> {
     let mut out = Vec::new();
     write::value(&mut out, value);
+    with_footer(out)
+}
+
+/// Encodes a value as [`encode`] does, but a stream in a chosen format.
+pub(crate) fn encode_as(value: Value<'_>, format: StreamFormat) -> Vec<u8> {
+    let Value::Collection(Collection::Stream(stream)) = value else { return encode(value) };
+    let mut out = Vec::new();
+    streams::write_spilling(&mut out, stream, (kind::STREAM_2, format), &mut |_| {});
     with_footer(out)
 }
 

@@ -4,6 +4,7 @@ use super::help::{self, flag};
 use super::{target, values, variables};
 use crate::client::{self, stats};
 use crate::config::{PARAMS, Scope};
+use crate::dump::StreamFormat;
 use crate::dump::rdb_writer::FieldTtls;
 use clap::{Arg, ArgAction, Command, value_parser};
 
@@ -361,6 +362,14 @@ fn export() -> Command {
                 .value_name("CHOICE")
                 .value_parser(FieldTtls::NAMES)
                 .hide_possible_values(true)
+                .help_heading(help::OUTPUT),
+        )
+        .arg(
+            flag("stream-format", None, "For streams with fields of a few rare lengths: old, new or refuse\nRedis 8.8 and Valkey 9.1 read only the new format of these, earlier versions only the old one. Default: the server's export-stream-format.")
+                .value_name("CHOICE")
+                .value_parser(StreamFormat::NAMES)
+                .hide_possible_values(true)
+                .hide_short_help(true)
                 .help_heading(help::OUTPUT),
         )
         .args(login())

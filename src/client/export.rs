@@ -7,6 +7,7 @@ use super::outcome::{exit_code, remark};
 use super::progress::Progress;
 use super::reply::{Reply, with_advice};
 use crate::command::Exported;
+use crate::dump::StreamFormat;
 use crate::dump::rdb_writer::FieldTtls;
 use crate::logging::print_line;
 use crate::slot::SLOTS;
@@ -23,16 +24,23 @@ use tokio::signal::unix::{SignalKind, signal};
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 const PROGRESS_PERIOD: Duration = Duration::from_millis(500);
 
-/// Exports the keys of a server. Without `field_ttls`, its setting applies.
-pub(crate) fn run(options: &Options, path: &Path, field_ttls: Option<&str>) -> Result<ExitCode> {
-    exit_code(export(options, path, field_ttls).map(|()| true))
+/// The flags about formats. Without one, the setting of the server applies.
+pub(crate) struct Choices<'a> {
+    pub(crate) field_ttls: Option<&'a str>,
+    pub(crate) stream_format: Option<&'a str>,
 }
 
-fn export(options: &Options, path: &Path, field_ttls: Option<&str>) -> Result<()> {
+/// Exports the keys of a server.
+pub(crate) fn run(options: &Options, path: &Path, choices: &Choices<'_>) -> Result<ExitCode> {
+    exit_code(export(options, path, choices).map(|()| true))
+}
+
+fn export(options: &Options, path: &Path, choices: &Choices<'_>) -> Result<()> {
     let (started, name) = (Instant::now(), path.display());
     let mut connection = Connection::open(options)?;
     let mut draft = Draft::create(path).with_context(|| format!("cannot write {name}"))?;
-    let words = ["LARDER", "EXPORT"].into_iter().chain(field_ttls);
+    let streams = choices.stream_format.into_iter().flat_map(|format| ["STREAMS", format]);
+    let words = ["LARDER", "EXPORT"].into_iter().chain(choices.field_ttls).chain(streams);
     connection.send(&words.map(Vec::from).collect::<Vec<_>>())?;
     connection.allow_silence(SILENCE_MAX)?;
     let summary = receive(&mut connection, &mut draft.file)
@@ -60,10 +68,15 @@ fn receive(connection: &mut Connection, file: &mut File) -> Result<Exported> {
             Some(Reply::Status(json)) if json.starts_with(b"{") => {
                 return Ok(serde_json::from_slice(&json)?);
             }
-            Some(Reply::Error(text)) if text.starts_with(b"ERR unknown") => {
+            Some(Reply::Error(text)) if text.starts_with(b"ERR unknown command") => {
                 bail!(
-                    "{addr} cannot export: upgrade it if it is Larder, or else use `redis-cli --rdb`"
+                    "{addr} is not Larder, or rename-command has removed LARDER: use `redis-cli --rdb`"
                 )
+            }
+            Some(Reply::Error(text))
+                if text.starts_with(b"ERR unknown") || text.starts_with(b"ERR syntax") =>
+            {
+                bail!("{addr} runs an earlier release, or rename-command has removed SYNC there")
             }
             Some(Reply::Error(text)) => {
                 let text = with_advice(&String::from_utf8_lossy(&text));
@@ -78,9 +91,15 @@ fn receive(connection: &mut Connection, file: &mut File) -> Result<Exported> {
 fn report(summary: &Exported) {
     let field_ttls = FieldTtls::named(summary.field_ttls.as_bytes());
     let (keys, expiring) = (thousands(summary.keys), thousands(summary.keys_with_ttl));
-    let readers = match field_ttls {
-        Some(FieldTtls::Redis) => "Redis 7.4 and later",
-        Some(FieldTtls::Valkey) => "Valkey 9.0 and later",
+    let readers = match (field_ttls, StreamFormat::named(summary.stream_format.as_bytes())) {
+        (Some(FieldTtls::Redis), Some(StreamFormat::Old)) => "Redis 7.4 to 8.6",
+        (Some(FieldTtls::Redis), Some(StreamFormat::New)) => "Redis 8.8 and later",
+        (Some(FieldTtls::Redis), _) => "Redis 7.4 and later",
+        (Some(FieldTtls::Valkey), Some(StreamFormat::Old)) => "Valkey 9.0",
+        (Some(FieldTtls::Valkey), Some(StreamFormat::New)) => "Valkey 9.1 and later",
+        (Some(FieldTtls::Valkey), _) => "Valkey 9.0 and later",
+        (_, Some(StreamFormat::Old)) => "Redis 7.0 to 8.6, Valkey up to 9.0",
+        (_, Some(StreamFormat::New)) => "Redis 8.8 and later, Valkey 9.1 and later",
         _ => "Redis 7.0 and later, Valkey",
     };
     print_line(&format!("  keys       {keys} ({expiring} with a TTL)"));

@@ -1,13 +1,14 @@
 //! DUMP and RESTORE: values in the format of Redis's RDB files.
 
 use super::admin::larder::number;
+use super::export::stream_format;
 use super::keys::{is_replaced, notify_replaced};
 use super::options::{int, key};
 use super::row::Context;
 use super::types::hashes::listpack_max;
 use super::types::sets::intset_max;
 use super::types::zsets;
-use crate::dump::{Decoded, Limits, Refusal, Unreadable, decode_or_explain, encode};
+use crate::dump::{Decoded, Limits, Refusal, Unreadable, decode_or_explain, encode, encode_as};
 use crate::resp::{Args, Error, Reply};
 use crate::store::{Access, Classes, Expiry};
 use bytes::Bytes;
@@ -22,8 +23,9 @@ pub(super) fn dump(
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
+    let format = stream_format(cx.server);
     match cx.keyspace.view(key(args), Access::Read) {
-        Some(view) => reply.bulk_shared(&Bytes::from(encode(view.value))),
+        Some(view) => reply.bulk_shared(&Bytes::from(encode_as(view.value, format))),
         None => reply.null(),
     }
     Ok(())

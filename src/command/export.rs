@@ -2,12 +2,14 @@
 
 use super::row::Context;
 use crate::config::Setting;
-use crate::dump::rdb_writer::FieldTtls;
+use crate::dump::StreamFormat;
+use crate::dump::rdb_writer::{Dialect, FieldTtls};
 use crate::resp::{Args, Error, Reply};
 use crate::state::{Server, Session};
 use serde::{Deserialize, Serialize};
 
 const FIELD_TTLS: Setting = Setting::named("export-field-ttls");
+const STREAM_FORMAT: Setting = Setting::named("export-stream-format");
 
 const NO_REPLICAS: Error = Error::new(
     "ERR Larder sends no changes, so a replica of it would go stale; for a copy, use `larder export` or `redis-cli --rdb`",
@@ -36,7 +38,7 @@ pub(crate) enum Framing {
 #[derive(Clone, Copy)]
 pub(crate) struct Export {
     pub(crate) framing: Framing,
-    pub(crate) field_ttls: FieldTtls,
+    pub(crate) dialect: Dialect,
     /// Otherwise it has only functions.
     pub(crate) has_keys: bool,
 }
@@ -51,31 +53,40 @@ pub(crate) struct Exported {
     pub(crate) databases: u64,
     pub(crate) libraries: u64,
     pub(crate) field_ttls: String,
+    pub(crate) stream_format: String,
     /// The number of slots of a node that has only a part of its cluster's keys.
     pub(crate) only_slots: Option<usize>,
+}
+
+pub(super) fn stream_format(server: &Server) -> StreamFormat {
+    StreamFormat::ALL[server.config.number_of(STREAM_FORMAT) as usize]
 }
 
 impl Export {
     /// Parses SYNC or `LARDER EXPORT`.
     pub(crate) fn parse(server: &Server, session: &Session, args: Args<'_>) -> Result<Self, Error> {
         let has = |option| session.sync_options & option != 0;
-        let framing = match args.len() {
+        let mut framing = match args.len() {
             1 if !has(RDB_ONLY) => return Err(NO_REPLICAS),
             1 if !has(READS_MARK) => return Err(NEEDS_MARK),
             1 => Framing::Marks,
-            2 | 3 => Framing::Replies,
-            4 if args.is(3, "FEED") && server.store.is_some() => Framing::Feed,
-            _ => return Err(Error::SYNTAX),
+            _ => Framing::Replies,
         };
-        let field_ttls = match args.get(2) {
-            Some(name) => FieldTtls::named(name).ok_or(Error::SYNTAX)?,
-            None => FieldTtls::ALL[server.config.number_of(FIELD_TTLS) as usize],
-        };
-        Ok(Export {
-            framing,
-            field_ttls,
-            has_keys: framing != Framing::Marks || !has(FUNCTIONS_ONLY),
-        })
+        let field_ttls = FieldTtls::ALL[server.config.number_of(FIELD_TTLS) as usize];
+        let mut dialect = Dialect { field_ttls, streams: stream_format(server) };
+        let mut words = args.from(args.len().min(2));
+        while let Some(word) = words.next() {
+            if word.eq_ignore_ascii_case(b"STREAMS") {
+                dialect.streams =
+                    words.next().and_then(StreamFormat::named).ok_or(Error::SYNTAX)?;
+            } else if word.eq_ignore_ascii_case(b"FEED") && server.store.is_some() {
+                // A coordinator names the format of streams only if it has one, as earlier releases do not know that.
+                (framing, dialect.streams) = (Framing::Feed, StreamFormat::Refuse);
+            } else {
+                dialect.field_ttls = FieldTtls::named(word).ok_or(Error::SYNTAX)?;
+            }
+        }
+        Ok(Export { framing, dialect, has_keys: framing != Framing::Marks || !has(FUNCTIONS_ONLY) })
     }
 }
 

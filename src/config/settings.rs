@@ -3,6 +3,7 @@
 
 use super::param::{Access, Effect, Kind, Param, Scope};
 use super::value::{save_rules, shutdown_options, zone};
+use crate::dump::StreamFormat;
 use crate::dump::rdb_writer::FieldTtls;
 use crate::slot::Prefixes;
 
@@ -68,6 +69,8 @@ pub(crate) const ROWS: &[Row] = &[
         "With nosave, SIGTERM writes no final snapshot\nThe options now and force have no effect."),
     row("Memory", ("export-field-ttls", "CHOICE"), (Kind::Choice(&FieldTtls::NAMES), "refuse"), (Scope::Server, Access::RunTime),
         "How hash fields with a TTL are exported: redis, valkey, drop or refuse\nRedis and Valkey have no common format for them. It applies to `redis-cli --rdb`, and to `larder export` without --field-ttls."),
+    row("Memory", ("export-stream-format", "CHOICE"), (Kind::Choice(&StreamFormat::NAMES), "refuse"), (Scope::Shared, Access::RunTime),
+        "For whom streams with fields of a few rare lengths are exported: old, new or refuse\nRedis 8.8 and Valkey 9.1 read only the new format of these, earlier versions only the old one. It applies to `redis-cli --rdb`, to `larder export` without --stream-format, and to DUMP, which writes the old one instead of refusing."),
     row("TLS", ("tls-port", "PORT"), (Kind::Number { min: 0, max: 65_535 }, "0"), (Scope::Server, Access::RunTime),
         "Port for connections with TLS; 0 is none\nWith it, --port 0 turns the plain port off. A change needs a restart."),
     row("TLS", ("tls-cert-file", "FILE"), (Kind::Text, ""), (Scope::Server, Access::RunTime),

@@ -2,6 +2,7 @@
 
 use super::Unreadable;
 use super::read::{Reader, Text};
+use smallvec::SmallVec;
 
 /// Ends a list of elements.
 const END: u8 = 0xff;
@@ -42,20 +43,25 @@ pub(super) fn listpack(bytes: &[u8]) -> Result<Elements<'_>, Unreadable> {
     elements(bytes, LISTPACK_HEAD, |reader| {
         let before = reader.rest.len();
         let element = listpack_element(reader)?;
-        reader.bytes(back_len(before - reader.rest.len()) as u64)?;
-        Ok(element)
+        let len = before - reader.rest.len();
+        // The old form of a length that has two begins with a superfluous zero.
+        let stated = back_length(len, reader.rest.first() == Some(&0));
+        let is_intact = reader.bytes(stated.len() as u64)? == &stated[..];
+        if is_intact { Ok(element) } else { Err(Unreadable::Content) }
     })
 }
 
-/// Returns the size of the length that follows an element of `len` bytes, for reading backwards.
-pub(super) fn back_len(len: usize) -> usize {
-    match len {
-        0..=127 => 1,
-        128..16_383 => 2,
-        16_383..2_097_151 => 3,
-        2_097_151..268_435_455 => 4,
-        _ => 5,
-    }
+/// Returns whether the back-length of an element of `len` bytes has an old and a new form. No server reads both.
+pub(super) fn has_two_forms(len: usize) -> bool {
+    matches!(len, 0x3fff | 0x1f_ffff | 0xfff_ffff)
+}
+
+/// Returns the length that follows an element of `len` bytes, for reading backwards: seven bits in each byte, of which
+/// all but the first are marked.
+pub(super) fn back_length(len: usize, is_old: bool) -> SmallVec<[u8; 8]> {
+    let bytes = len.max(1).ilog2() / 7 + 1 + u32::from(is_old && has_two_forms(len));
+    let byte = |at: u32| (len >> (7 * at)) as u8 & 0x7f | if at + 1 < bytes { 0x80 } else { 0 };
+    (0..bytes).rev().map(byte).collect()
 }
 
 fn listpack_element<'a>(reader: &mut Reader<'a>) -> Result<Text<'a>, Unreadable> {

@@ -3,7 +3,7 @@
 pub(crate) use super::rdb::END;
 use super::rdb::{DATABASE, DEADLINE_MS, FIELD, FREQUENCY, IDLE};
 use super::scalars::{number, string};
-use super::{CRC, Decoded, kind, streams, write};
+use super::{CRC, Decoded, StreamFormat, kind, streams, write};
 use crate::collections::hash::Entry;
 use crate::collections::{Collection, HashRef};
 use crate::resp::REDIS_VERSION;
@@ -42,6 +42,13 @@ impl FieldTtls {
     fn are_kept(self) -> bool {
         matches!(self, Self::Redis | Self::Valkey)
     }
+}
+
+/// How to write what not all servers read alike.
+#[derive(Clone, Copy)]
+pub(crate) struct Dialect {
+    pub(crate) field_ttls: FieldTtls,
+    pub(crate) streams: StreamFormat,
 }
 
 /// The checksum of a file so far.
@@ -121,13 +128,15 @@ impl Record {
         fields.filter(|field| field.expires_at.is_some()).count() as u64
     }
 
-    /// Encodes it, and passes it on in parts. `out` is an empty buffer, and is left so.
+    /// Encodes it, and passes it on in parts. `out` is an empty buffer, and is left so. Returns whether it is a stream
+    /// whose format matters.
     pub(crate) fn write(
         &self,
-        field_ttls: FieldTtls,
+        Dialect { field_ttls, streams: format }: Dialect,
         out: &mut Vec<u8>,
         mut emit: impl FnMut(&[u8]),
-    ) {
+    ) -> bool {
+        let mut has_mattered = false;
         if let Some(deadline) = self.expires_at {
             out.push(DEADLINE_MS);
             out.extend_from_slice(&deadline.to_le_bytes());
@@ -165,12 +174,14 @@ impl Record {
                     spill(out);
                 }
             }
-            (Value::Collection(Collection::Stream(stream)), _) if field_ttls.are_kept() => {
-                streams::write_spilling(out, stream, kind::STREAM_3, spill);
+            (Value::Collection(Collection::Stream(stream)), _) => {
+                let kind = if field_ttls.are_kept() { kind::STREAM_3 } else { kind::STREAM_2 };
+                has_mattered = streams::write_spilling(out, stream, (kind, format), spill);
             }
             (value, _) => write::value_spilling(out, value, spill),
         }
         flush(out);
+        has_mattered
     }
 }
 

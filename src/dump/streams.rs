@@ -21,20 +21,45 @@ const NACKED: Refusal =
 const IDEMPOTENT: Refusal =
     Refusal::Unsupported("ids remembered by XADD IDMP; let them expire before DUMP");
 
-/// Appends a stream in a format: [`kind::STREAM_2`] of redis-server 7.0, or [`kind::STREAM_3`], which also has the times at
-/// which consumers were last active.
-pub(super) fn write(out: &mut Vec<u8>, stream: &Stream, kind: u8) {
-    write_spilling(out, stream, kind, &mut |_| {});
+/// How a name or value of exactly 16,378, 2,097,146 or 268,435,450 bytes is written. Its listpack has two formats, and
+/// a server refuses the other one or crashes on it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum StreamFormat {
+    /// An export fails. DUMP, whose readers include earlier releases of Larder, writes the old one.
+    Refuse,
+    /// That of Redis up to 8.6 and Valkey up to 9.0.
+    Old,
+    /// That of Redis 8.8 and Valkey 9.1.
+    New,
 }
 
-/// Does the same. Now and then, `spill` may take what has been written.
+impl StreamFormat {
+    pub(crate) const ALL: [Self; 3] = [Self::Refuse, Self::Old, Self::New];
+    pub(crate) const NAMES: [&str; 3] = ["refuse", "old", "new"];
+
+    pub(crate) fn named(name: &[u8]) -> Option<Self> {
+        Self::ALL.into_iter().find(|choice| name.eq_ignore_ascii_case(choice.name().as_bytes()))
+    }
+
+    pub(crate) fn name(self) -> &'static str {
+        Self::NAMES[self as usize]
+    }
+}
+
+/// Appends a stream as [`kind::STREAM_2`] of redis-server 7.0, or as [`kind::STREAM_3`], which also has the times at
+/// which consumers were last active.
+pub(super) fn write(out: &mut Vec<u8>, stream: &Stream, kind: u8) {
+    write_spilling(out, stream, (kind, StreamFormat::Old), &mut |_| {});
+}
+
+/// Does the same. Now and then, `spill` may take what has been written. Returns whether the format has mattered.
 pub(super) fn write_spilling(
     out: &mut Vec<u8>,
     stream: &Stream,
-    kind: u8,
+    (kind, format): (u8, StreamFormat),
     spill: &mut impl FnMut(&mut Vec<u8>),
-) {
-    let log = &stream.log;
+) -> bool {
+    let (log, mut has_mattered) = (&stream.log, false);
     out.push(kind);
     number(out, log.len().div_ceil(ENTRIES) as u64);
     let mut entries = log.range(Id::ZERO, Id::MAX).peekable();
@@ -42,7 +67,7 @@ pub(super) fn write_spilling(
         let (first, shared) = (first.id, first.fields().map(|(name, _)| name).collect::<Vec<_>>());
         number(out, 16);
         raw_id(out, first);
-        let mut list = Listpack::new();
+        let mut list = Listpack::new(format);
         let count = log.range(first, Id::MAX).take(ENTRIES).count();
         list.ints([count as i64, 0, shared.len() as i64]);
         shared.iter().for_each(|name| list.text(name));
@@ -66,6 +91,7 @@ pub(super) fn write_spilling(
             }
             list.int((list.elements - before) as i64);
         }
+        has_mattered |= list.has_two_forms;
         let bytes = list.finish();
         number(out, bytes.len() as u64);
         out.extend_from_slice(&bytes);
@@ -78,6 +104,7 @@ pub(super) fn write_spilling(
     number(out, log.added() as u64);
     number(out, stream.groups_len() as u64);
     stream.groups().for_each(|one| group(out, one, kind, spill));
+    has_mattered
 }
 
 fn group(out: &mut Vec<u8>, group: GroupRef<'_>, kind: u8, spill: &mut impl FnMut(&mut Vec<u8>)) {
@@ -120,11 +147,13 @@ fn raw_id(out: &mut Vec<u8>, id: Id) {
 struct Listpack {
     bytes: Vec<u8>,
     elements: usize,
+    format: StreamFormat,
+    has_two_forms: bool,
 }
 
 impl Listpack {
-    fn new() -> Self {
-        Listpack { bytes: vec![0; 6], elements: 0 }
+    fn new(format: StreamFormat) -> Self {
+        Listpack { bytes: vec![0; 6], elements: 0, format, has_two_forms: false }
     }
 
     fn int(&mut self, value: i64) {
@@ -154,13 +183,9 @@ impl Listpack {
         self.elements += 1;
         self.bytes.extend_from_slice(head);
         self.bytes.extend_from_slice(rest);
-        // The length of the element, seven bits per byte; all but the first are marked.
         let len = head.len() + rest.len();
-        let bytes = packed::back_len(len);
-        for at in (0..bytes).rev() {
-            let marked = if at + 1 < bytes { 0x80 } else { 0 };
-            self.bytes.push((len >> (7 * at)) as u8 & 0x7f | marked);
-        }
+        self.has_two_forms |= packed::has_two_forms(len);
+        self.bytes.extend_from_slice(&packed::back_length(len, self.format != StreamFormat::New));
     }
 
     fn finish(mut self) -> Vec<u8> {
@@ -344,7 +369,7 @@ mod tests {
 
     /// Returns a stream whose entries have the same field. The payload has its name once.
     fn payload(entries: i64, name: &[u8]) -> Vec<u8> {
-        let mut list = Listpack::new();
+        let mut list = Listpack::new(StreamFormat::Old);
         [entries, 0, 1].into_iter().for_each(|number| list.int(number));
         list.text(name);
         list.int(0);
@@ -364,6 +389,37 @@ mod tests {
         number(&mut out, entries as u64);
         number(&mut out, 0);
         out
+    }
+
+    /// The bytes are those of Redis 7.0, and of Redis 8.8 and Valkey 9.1.
+    #[test]
+    fn both_forms_of_a_back_length_are_written_and_read() {
+        for (len, old, new) in [
+            (125, &b"\x7f"[..], &b"\x7f"[..]),
+            (126, b"\x01\x80", b"\x01\x80"),
+            (16_377, b"\x7f\xfe", b"\x7f\xfe"),
+            (16_378, b"\x00\xff\xff", b"\x7f\xff"),
+            (16_379, b"\x01\x80\x80", b"\x01\x80\x80"),
+            (2_097_146, b"\x00\xff\xff\xff", b"\x7f\xff\xff"),
+        ] {
+            for (format, back_length) in [(StreamFormat::Old, old), (StreamFormat::New, new)] {
+                let (mut list, text) = (Listpack::new(format), vec![b'x'; len]);
+                list.text(&text);
+                list.text(b"next");
+                assert_eq!(list.has_two_forms, old != new);
+                let mut bytes = list.finish();
+                assert!(
+                    bytes.ends_with(&[b"x", back_length, b"\x84next\x05\xff"].concat()),
+                    "{len}"
+                );
+                let read = |bytes: &[u8]| -> Result<Vec<_>, _> {
+                    packed::listpack(bytes)?.map(|text| text.map(|text| text.to_vec())).collect()
+                };
+                assert_eq!(read(&bytes), Ok(vec![text, b"next".to_vec()]));
+                *bytes.iter_mut().nth_back(7).unwrap() ^= 1;
+                assert_eq!(read(&bytes), Err(Unreadable::Content));
+            }
+        }
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Writes values in formats that every redis-server since 7.0 can read.
 
 use super::scalars::{number, string};
-use super::{kind, streams};
+use super::{StreamFormat, kind, streams};
 use crate::collections::hash::Entry;
 use crate::collections::{Collection, HashRef};
 use crate::store::Value;
@@ -40,7 +40,7 @@ pub(super) fn value_spilling(
         }
         Value::Collection(Collection::Hash(hash)) => self::hash(out, hash, spill),
         Value::Collection(Collection::Stream(stream)) => {
-            streams::write_spilling(out, stream, kind::STREAM_2, spill)
+            streams::write_spilling(out, stream, (kind::STREAM_2, StreamFormat::Old), spill);
         }
         Value::Collection(Collection::Zset(zset)) => {
             let len = begin(out, kind::ZSET_2, zset.len());

@@ -74,7 +74,7 @@ impl Job {
         match self.nodes {
             Some(mut nodes) => File::new(outlet, self.export).send(server, &mut *nodes),
             None if self.export.framing == Framing::Feed => {
-                feed::serve(outlet, &own()?, self.export.field_ttls);
+                feed::serve(outlet, &own()?, self.export.dialect);
                 Ok(())
             }
             None => File::new(outlet, self.export).send(server, &mut own()?),

@@ -13,7 +13,8 @@ use crate::coordinator::backend::handshake::within;
 use crate::coordinator::backend::libraries;
 use crate::coordinator::backend::login::{Handshake, Node, log_in};
 use crate::coordinator::backend::settings::Settings;
-use crate::dump::rdb_writer::{FieldTtls, PART_BYTES};
+use crate::dump::StreamFormat;
+use crate::dump::rdb_writer::{Dialect, FieldTtls, PART_BYTES};
 use crate::server::Server;
 use crate::server::descriptors::Purpose;
 use crate::server::export::feed::{Feed, Frame};
@@ -34,7 +35,7 @@ type Name = (String, Option<NodeId>);
 pub(super) struct Nodes {
     server: Arc<Server>,
     settings: Arc<Settings>,
-    field_ttls: FieldTtls,
+    dialect: Dialect,
     /// The table at the start.
     epoch: Epoch,
     feeds: BTreeMap<Name, Feed>,
@@ -49,7 +50,7 @@ impl Nodes {
         Nodes {
             server,
             settings,
-            field_ttls: FieldTtls::Refuse,
+            dialect: Dialect { field_ttls: FieldTtls::Refuse, streams: StreamFormat::Refuse },
             epoch: 0,
             feeds: BTreeMap::new(),
             sending: None,
@@ -122,7 +123,7 @@ impl Nodes {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let socket = runtime.block_on(within(PATIENCE, connecting));
         let socket = socket.with_context(|| format!("it has been silent for {PATIENCE:?}"))??;
-        let (feed, census) = Feed::open(socket, self.field_ttls)?;
+        let (feed, census) = Feed::open(socket, self.dialect)?;
         self.census.keys += census.keys;
         self.census.expiring_hashes += census.expiring_hashes;
         self.feeds.insert(name.clone(), feed);
@@ -169,9 +170,9 @@ impl Nodes {
 }
 
 impl Source for Nodes {
-    fn open(&mut self, field_ttls: FieldTtls) -> Result<Census> {
+    fn open(&mut self, dialect: Dialect) -> Result<Census> {
         ensure!(!self.owners().is_empty(), "no node has slots yet: see `larder cluster status`");
-        self.field_ttls = field_ttls;
+        self.dialect = dialect;
         self.epoch = self.server.cluster_handle().map_or(0, |cluster| cluster.view().table.epoch);
         self.check()?;
         Ok(std::mem::take(&mut self.census))

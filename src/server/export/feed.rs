@@ -7,7 +7,8 @@
 use super::file::{Census, Key, PATIENCE, Sink};
 use super::keys::OwnKeys;
 use super::outlet::{Blocking, Outlet, blocking, is_pause};
-use crate::dump::rdb_writer::{FieldTtls, PART_BYTES};
+use crate::dump::StreamFormat;
+use crate::dump::rdb_writer::{Dialect, PART_BYTES};
 use crate::net::Accepted;
 use crate::slot::SLOTS;
 use crate::store::DATABASES;
@@ -27,14 +28,14 @@ const FAILED: u8 = 3;
 const GARBLED: &str = "it sends something other than an export";
 
 /// Executes the orders of a coordinator, which also reports any failure.
-pub(super) fn serve(mut outlet: Outlet, keys: &OwnKeys, field_ttls: FieldTtls) {
-    if let Err(error) = execute_orders(&mut outlet, keys, field_ttls) {
+pub(super) fn serve(mut outlet: Outlet, keys: &OwnKeys, dialect: Dialect) {
+    if let Err(error) = execute_orders(&mut outlet, keys, dialect) {
         frame(&mut outlet, FAILED, &[format!("{error:#}").as_bytes()]).ok();
         outlet.flush(&mut || Ok(())).ok();
     }
 }
 
-fn execute_orders(outlet: &mut Outlet, keys: &OwnKeys, field_ttls: FieldTtls) -> Result<()> {
+fn execute_orders(outlet: &mut Outlet, keys: &OwnKeys, dialect: Dialect) -> Result<()> {
     let census = keys.census();
     write!(outlet.unsent, "+{} {}\r\n", census.keys, census.expiring_hashes)?;
     loop {
@@ -43,7 +44,7 @@ fn execute_orders(outlet: &mut Outlet, keys: &OwnKeys, field_ttls: FieldTtls) ->
         let slots = u16::from_le_bytes([a, b])..u16::from_le_bytes([c, d]);
         let exists = usize::from(db) < DATABASES && usize::from(slots.end) <= SLOTS;
         ensure!(exists && !slots.is_empty(), "there is no database {db} with the slots {slots:?}");
-        let reached = keys.walk((db, slots), field_ttls, outlet)?;
+        let reached = keys.walk((db, slots), dialect, outlet)?;
         frame(outlet, REACHED, &[&reached.to_le_bytes()])?;
     }
 }
@@ -86,13 +87,17 @@ pub(crate) struct Feed(BufReader<Blocking>);
 
 impl Feed {
     /// Begins on a connection that is logged in.
-    pub(crate) fn open(socket: Accepted, field_ttls: FieldTtls) -> Result<(Self, Census)> {
+    pub(crate) fn open(socket: Accepted, dialect: Dialect) -> Result<(Self, Census)> {
         let mut socket = blocking(socket, PATIENCE)?;
-        socket.write_all(format!("LARDER EXPORT {} FEED\r\n", field_ttls.name()).as_bytes())?;
+        let mut request = format!("LARDER EXPORT {} FEED", dialect.field_ttls.name());
+        if dialect.streams != StreamFormat::Refuse {
+            request += &format!(" STREAMS {}", dialect.streams.name());
+        }
+        socket.write_all((request + "\r\n").as_bytes())?;
         let (mut input, mut line) = (BufReader::with_capacity(PART_BYTES, socket), String::new());
         input.by_ref().take(1024).read_line(&mut line).map_err(explain)?;
-        if line.starts_with("-ERR unknown") {
-            bail!("it runs an earlier release: upgrade it");
+        if line.starts_with("-ERR unknown") || line.starts_with("-ERR syntax") {
+            bail!("it runs an earlier release, or rename-command has removed SYNC there");
         }
         let numbers = line.trim_end().strip_prefix('+').and_then(|rest| rest.split_once(' '));
         let (keys, hashes) = numbers.with_context(|| format!("it answers: {}", line.trim_end()))?;

@@ -6,7 +6,7 @@
 
 use super::outlet::{Check, Outlet};
 use crate::command::{Export, Exported, Framing};
-use crate::dump::rdb_writer::{self, Checksum, FieldTtls, PART_BYTES};
+use crate::dump::rdb_writer::{self, Checksum, Dialect, FieldTtls, PART_BYTES};
 use crate::state::Server;
 use crate::store::DATABASES;
 use anyhow::{Result, ensure};
@@ -51,7 +51,7 @@ pub(crate) trait Sink {
 
 /// Where the keys of a file come from.
 pub(crate) trait Source: Send {
-    fn open(&mut self, field_ttls: FieldTtls) -> Result<Census>;
+    fn open(&mut self, dialect: Dialect) -> Result<Census>;
 
     /// Writes each key of a database once.
     fn write(&mut self, db: u8, file: &mut File) -> Result<()>;
@@ -86,8 +86,8 @@ impl File {
         }
     }
 
-    pub(crate) fn field_ttls(&self) -> FieldTtls {
-        self.export.field_ttls
+    pub(crate) fn dialect(&self) -> Dialect {
+        self.export.dialect
     }
 
     /// Sends the whole file, or else tells the client why not, if its protocol allows that.
@@ -104,8 +104,9 @@ impl File {
     }
 
     fn write_all(&mut self, server: &Server, source: &mut dyn Source) -> Result<()> {
-        let Export { field_ttls, has_keys, .. } = self.export;
-        let Census { keys, expiring_hashes, only_slots } = source.open(field_ttls)?;
+        let Export { dialect: dialect @ Dialect { field_ttls, streams }, has_keys, .. } =
+            self.export;
+        let Census { keys, expiring_hashes, only_slots } = source.open(dialect)?;
         ensure!(
             expiring_hashes == 0 || field_ttls != FieldTtls::Refuse || !has_keys,
             "there are hashes ({expiring_hashes}) that have {CHOOSE_FIELD_TTLS}"
@@ -115,6 +116,7 @@ impl File {
         self.summary = Exported {
             libraries: libraries.len() as u64,
             field_ttls: field_ttls.name().to_owned(),
+            stream_format: streams.name().to_owned(),
             only_slots,
             ..Exported::default()
         };
@@ -140,7 +142,7 @@ impl File {
         let Exported { keys, libraries, fields_with_ttl: fields, .. } = self.summary;
         let client = self.outlet.client.addr.as_str();
         tracing::info!(client, keys, libraries, "exported an RDB file");
-        if self.field_ttls() == FieldTtls::Drop && fields > 0 {
+        if self.dialect().field_ttls == FieldTtls::Drop && fields > 0 {
             tracing::warn!(client, fields, "the export has dropped the TTLs of hash fields");
         }
         Ok(())
@@ -188,7 +190,7 @@ impl Sink for File {
 
     fn end(&mut self, key: &Key<'_>) -> Result<()> {
         ensure!(
-            key.fields_with_ttl == 0 || self.field_ttls() != FieldTtls::Refuse,
+            key.fields_with_ttl == 0 || self.dialect().field_ttls != FieldTtls::Refuse,
             "the hash \"{}\" has {CHOOSE_FIELD_TTLS}",
             key.name[..key.name.len().min(200)].escape_ascii()
         );

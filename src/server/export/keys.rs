@@ -2,7 +2,8 @@
 
 use super::file::{Census, File, Key, PATIENCE, RETRY_PAUSE, Sink, Source};
 use crate::cluster::{Fence, Fences, now_ms};
-use crate::dump::rdb_writer::{FieldTtls, PART_BYTES, Record};
+use crate::dump::StreamFormat;
+use crate::dump::rdb_writer::{Dialect, PART_BYTES, Record};
 use crate::slot::{SLOTS, SlotSet};
 use crate::state::Server;
 use crate::store::{DATABASES, Keyspace, ScanCursor, SlotCursor, Store, Visited, Visitor};
@@ -55,7 +56,7 @@ impl OwnKeys {
     pub(super) fn walk(
         &self,
         (db, slots): (u8, Range<u16>),
-        field_ttls: FieldTtls,
+        dialect: Dialect,
         sink: &mut impl Sink,
     ) -> Result<u16> {
         let mut batch = Batch::default();
@@ -67,7 +68,7 @@ impl OwnKeys {
             while has_keys && !cursor.is_end() {
                 batch
                     .fill(self.keyspace(db), |keys, to| keys.visit_slots(&mut cursor, &wanted, to));
-                batch.write(field_ttls, sink)?;
+                batch.write(dialect, sink)?;
             }
             return Ok(slots.end);
         };
@@ -84,7 +85,7 @@ impl OwnKeys {
             batch.fill(self.keyspace(db), |keys, to| keys.visit_in_slot(&mut next, to));
             if has_served(fences, &fence, slot..slot + 1) {
                 (cursor, unserved) = (next, None);
-                batch.write(field_ttls, sink)?;
+                batch.write(dialect, sink)?;
             } else {
                 let waited = unserved.get_or_insert_with(Instant::now).elapsed();
                 ensure!(waited < PATIENCE, "the node has held no lease for {PATIENCE:?}");
@@ -106,7 +107,7 @@ fn has_served(fences: &Fences, earlier: &Fence, mut slots: Range<u16>) -> bool {
 }
 
 impl Source for OwnKeys {
-    fn open(&mut self, _: FieldTtls) -> Result<Census> {
+    fn open(&mut self, _: Dialect) -> Result<Census> {
         ensure!(!self.slots.is_empty(), "this node has no slots: export at a coordinator");
         Ok(self.census())
     }
@@ -115,7 +116,7 @@ impl Source for OwnKeys {
         let view = || self.server.member().map(|cluster| cluster.view());
         let before = view();
         for run in self.slots.runs() {
-            let reached = self.walk((db, run.clone()), file.field_ttls(), file)?;
+            let reached = self.walk((db, run.clone()), file.dialect(), file)?;
             // A node that was given up may have got the same slots back, without their keys.
             let is_same = before.as_ref().zip(view()).is_none_or(|(before, after)| {
                 before.table.slots.within(run.clone()).eq(after.table.slots.within(run.clone()))
@@ -149,15 +150,22 @@ impl Batch {
         step(&mut keyspace, self);
     }
 
-    fn write(&mut self, field_ttls: FieldTtls, sink: &mut impl Sink) -> Result<()> {
+    fn write(&mut self, dialect: Dialect, sink: &mut impl Sink) -> Result<()> {
         for record in self.records.drain(..).filter(|record| !record.is_vacant()) {
             let mut written = Ok(());
-            record.write(field_ttls, &mut self.buffer, |part| {
+            let format_matters = record.write(dialect, &mut self.buffer, |part| {
                 if written.is_ok() {
                     written = sink.part(part);
                 }
             });
             written?;
+            ensure!(
+                !format_matters || dialect.streams != StreamFormat::Refuse,
+                "the stream \"{}\" has a field of a length that no format suits all servers for: choose new for Redis 8.8 \
+                 and Valkey 9.1, or old for earlier ones, with `larder export --stream-format` or CONFIG SET \
+                 export-stream-format",
+                record.key[..record.key.len().min(200)].escape_ascii()
+            );
             let (has_ttl, fields_with_ttl) =
                 (record.expires_at.is_some(), record.fields_with_ttl());
             sink.end(&Key { name: &record.key, has_ttl, fields_with_ttl })?;
