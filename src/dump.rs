@@ -4,6 +4,7 @@
 //! 7.4. All encodings of redis-server up to 8.8 and of Valkey up to 9.1 can be read. Payloads are untrusted: reading
 //! one takes no more memory than its content can need, including compressed strings.
 
+pub(crate) mod aof;
 mod kind;
 mod limits;
 mod lzf;

@@ -1,6 +1,8 @@
 //! `larder import`, from the redis-server that is first in PATH. The long tier repeats this with Redis 8.8 and Valkey 9.1.
 
+mod appended;
 mod contents;
+mod encodings;
 mod files;
 mod following;
 mod servers;

@@ -17,7 +17,7 @@ const ALL_DATABASES: &str = "an import copies all databases: leave the number ou
 pub(super) fn command() -> Command {
     let switch = |name, text| flag(name, None, text).action(ArgAction::SetTrue);
     Command::new("import")
-        .about("Load an RDB file or a snapshot, or copy or follow a running Redis or Valkey")
+        .about("Load an RDB, AOF or snapshot file, or copy or follow a running Redis or Valkey")
         .after_help(
             "Examples:\n  larder import dump.rdb 10.0.0.3:6379\n  larder import redis://10.0.0.9:6379 10.0.0.3:6379 \
              --follow\n\nADDR is a coordinator or a lone node. It refuses other writes until the import ends.\n\nExit \
@@ -29,7 +29,7 @@ pub(super) fn command() -> Command {
                 .value_name("SOURCE")
                 .required(true)
                 .value_parser(value_parser!(PathBuf))
-                .help("A file, - for standard input, or redis://USER:PASSWORD@HOST:PORT"),
+                .help("A file, an appendonlydir, - for standard input, or redis://USER:PASSWORD@HOST:PORT"),
             switch("follow", "Apply the writes of the source until Ctrl-C or SIGTERM")
                 .conflicts_with_all(["scan", "merge"]),
             switch("scan", "Copy by SCAN and DUMP, where PSYNC is refused"),

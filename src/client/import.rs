@@ -1,14 +1,17 @@
-//! `larder import`: fills a node or a cluster from an RDB file, or from a running Redis or Valkey.
+//! `larder import`: fills a node or a cluster from an RDB or append-only file, or from a running Redis or Valkey.
 //!
 //! The importer is a client of a coordinator, so it knows nothing of slots' owners. `state/intake.rs` says what the
 //! nodes do for it.
 
 mod across;
+mod aof;
 mod file;
 mod follow;
+mod input;
 mod lease;
 mod loader;
 mod position;
+mod propagated;
 mod replay;
 mod replica;
 mod scan;
@@ -28,7 +31,7 @@ use std::process::ExitCode;
 
 /// Where the keys come from.
 pub(crate) enum Source {
-    /// A file; `-` is standard input.
+    /// A file or an append-only directory; `-` is standard input.
     File(PathBuf),
     /// A snapshot that a server sends to a replica.
     Snapshot(Options),
@@ -52,6 +55,13 @@ pub(crate) fn run(source: &Source, target: &Options, rules: Rules) -> Result<Exi
 }
 
 fn import(source: &Source, target: &Options, rules: Rules) -> Result<()> {
+    // Before a target that has keys makes the user flush it.
+    if let Source::File(path) = source
+        && path.as_os_str() != "-"
+        && !path.exists()
+    {
+        input::open(path).map_err(|error| anyhow!("{error:#}. Nothing was imported"))?;
+    }
     let mut loader = Loader::connect(target, rules)?;
     let loaded = match source {
         Source::File(path) => file::load(path, &mut loader),

@@ -37,6 +37,12 @@ pub(crate) enum Record {
     Module(String),
     /// When the file was begun, in milliseconds since 1970, rounded down to a second.
     Time(u64),
+    /// The database of the commands that follow the snapshot of a replica, until they select one.
+    Selected(u64),
+    /// This begins an append-only file. If it is a base, the commands after it are in other files.
+    Preamble {
+        is_base: bool,
+    },
 }
 
 /// A key with its value.
@@ -167,9 +173,13 @@ impl<R: BufRead> Reader<R> {
                 FREQUENCY => input.pass(1)?,
                 FIELD => {
                     let (name, value) = (input.text()?, input.text()?);
-                    if let (b"ctime", Some(s @ 0..)) = (&name[..], crate::resp::parse_int(&value)) {
-                        return Ok(Some(Record::Time(s.saturating_mul(1000) as u64)));
-                    }
+                    return Ok(Some(match (&name[..], crate::resp::parse_int(&value)) {
+                        (b"ctime", Some(s @ 0..)) => Record::Time(s.saturating_mul(1000) as u64),
+                        (b"repl-stream-db", Some(db @ 0..)) => Record::Selected(db as u64),
+                        (b"aof-base", Some(1)) => Record::Preamble { is_base: true },
+                        (b"aof-preamble", Some(1)) => Record::Preamble { is_base: false },
+                        _ => continue,
+                    }));
                 }
                 SIZES => input.numbers(2)?,
                 DEADLINE_MS => expires_at = i64::from_le_bytes(input.array()?).max(1) as u64,

@@ -7,7 +7,7 @@ use crate::collections::{End, Hash, List, Object, Set, Zset, double};
 use crate::resp::parse_int;
 
 /// A list node that is a single element of any size.
-const PLAIN: u64 = 1;
+pub(super) const PLAIN: u64 = 1;
 /// A list node that is a listpack.
 const PACKED: u64 = 2;
 /// Upper bound for the expiry times of fields.

@@ -86,7 +86,7 @@ fn load(server: &Server, path: &Path, bytes: u64, maxmemory: u64) -> Result<()> 
                 .and_then(|library| server.scripts.libraries.add(vec![library], true, false))
                 .map_err(|error| anyhow!("a library of functions: {}", error.text()))?,
             Record::Module(name) => bail!("it has data of the module {name}"),
-            Record::Time(_) => {}
+            Record::Time(_) | Record::Selected(_) | Record::Preamble { .. } => {}
         }
         if logged.elapsed() >= PROGRESS_EVERY {
             logged = Instant::now();

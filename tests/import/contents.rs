@@ -62,6 +62,8 @@ pub fn assert_equal(source: &mut Conn, target: &mut Conn) {
     assert_eq!(got.keys().collect::<Vec<_>>(), wanted.keys().collect::<Vec<_>>());
     for (name, wanted) in wanted {
         let difference = got[&name].iter().zip(&wanted).find(|(got, wanted)| got != wanted);
+        let difference =
+            difference.map(|pair| format!("{pair:?}").chars().take(2000).collect::<String>());
         assert_eq!((difference, got[&name].len()), (None, wanted.len()), "{name}");
     }
 }

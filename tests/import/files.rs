@@ -56,7 +56,7 @@ fn a_bad_file_changes_nothing() {
         (b"REDIS0099\xff", "its format is REDIS0099"),
         (b"REDIS0010\x00\x03big\x81\x00\xff\xff\xff\xff\xff\xff\xffx", "in key \"big\""),
         (b"REDIS0010\x63\x03odd", "neither read nor skipped: 99"),
-        (&[&file[..], b"*2\r\n$3\r\nDEL\r\n$1\r\nk\r\n"].concat(), "append-only file"),
+        (&[&file[..], b"something else"].concat(), "goes on after its end"),
     ] {
         std::fs::write(&path, bytes).unwrap();
         import(&[&path, &target.addr], 1, &[&path, why, "Nothing was imported"]);
@@ -89,6 +89,33 @@ fn old_formats_and_modules_come_through_a_pipe() {
     let conn = &mut target.conn();
     assert_eq!((conn.cmd("DBSIZE").int(), conn.cmd("HGET h f").text()), (1, "v".to_owned()));
     assert_eq!(conn.cmd("EXPIRETIME h").int(), i64::from(i32::MAX));
+}
+
+/// Old servers could save them, and all skip them.
+#[test]
+fn empty_collections_are_skipped_in_every_encoding() {
+    let (ziplist, listpack) = (b"\x0b\x0b\0\0\0\x0a\0\0\0\0\0\xff", b"\x07\x07\0\0\0\0\0\xff");
+    let (mut bytes, file) = (b"REDIS0011".to_vec(), tempfile::NamedTempFile::new().unwrap());
+    for (kinds, value) in [
+        (&[1, 2, 3, 4, 5, 14, 18][..], b"\0".to_vec()),
+        (&[9], b"\x02\0\xff".to_vec()),
+        (&[11], b"\x08\x02\0\0\0\0\0\0\0".to_vec()),
+        (&[10, 12, 13], ziplist.to_vec()),
+        (&[16, 17, 20], listpack.to_vec()),
+        (&[14], [&b"\x02"[..], ziplist, ziplist].concat()),
+        (&[18], [&b"\x01\x02"[..], listpack].concat()),
+    ] {
+        for kind in kinds {
+            bytes.extend([b"\xfc\x01\0\0\0\0\x01\0\0", &[*kind, 1, b'e'][..], &value].concat());
+        }
+    }
+    // An element as long as an empty listpack, after one.
+    bytes.extend([&b"\x12\x01l\x02\x02"[..], listpack, b"\x01\x07element\xff", &[0; 8]].concat());
+    std::fs::write(&file, bytes).unwrap();
+    let target = Server::node(&[]);
+    import(&[file.path().to_str().unwrap(), &target.addr], 0, &["Imported 1 key "]);
+    assert_eq!(target.conn().cmd("TTL l").int(), -1);
+    assert_eq!(target.conn().cmd("LPOP l").text(), "element");
 }
 
 #[test]

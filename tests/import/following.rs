@@ -3,7 +3,7 @@
 use super::contents::{assert_equal, fill, library, noise};
 use super::{LIMIT, has_command, import, redis, run, url};
 use crate::cluster::harness::Cluster;
-use crate::util::{Conn, Server, Value, larder, ok, wait_for};
+use crate::util::{Conn, Server, Value, free_port, larder, ok, wait_for};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::mpsc::Receiver;
 use std::time::Instant;
@@ -82,10 +82,10 @@ const WRITES: &str = "MSET w1 3 w2 2 w3 1; MSETNX n1 a n2 b; DEL n1 number; RENA
     XAUTOCLAIM events g e 0 0; INCRBYFLOAT float 0.1; HINCRBYFLOAT hash2 a 0.5; SETEX relative 5000 v;
     GETEX w1 EX 7000; EXPIRE set 6000; PUBLISH channel m; MULTI; INCR a; SELECT 7; INCR b; EXEC;
     SWAPDB 7 3; SELECT 15; FLUSHDB; SELECT 0; EVAL redis.call('INCR','a')redis.call('INCR','c') 0;
-    FUNCTION DELETE first";
+    XADD events MAXLEN ~ 10 LIMIT 100 * f v; XTRIM events MINID ~ 200 LIMIT 100; FUNCTION DELETE first";
 
 /// Only newer servers have these commands or options.
-const NEWER_WRITES: [&str; 12] = [
+const NEWER_WRITES: [&str; 14] = [
     "MSETEX 2 e1 a e2 b NX EX 5000",
     "MSETEX 2 e1 c e2 d XX KEEPTTL",
     "SET e1 e IFEQ c",
@@ -95,6 +95,8 @@ const NEWER_WRITES: [&str; 12] = [
     "HSETEX fields XX FNX EX 6000 FIELDS 1 d 4",
     "HGETEX fields PERSIST FIELDS 1 a",
     "HEXPIRE fields 7000 GT FIELDS 1 b",
+    "HEXPIRE fields 9000 FIELDS 1 a NX",
+    "HSETEX fields FIELDS 1 e 5 EX 8000",
     "HGETDEL fields FIELDS 1 c",
     "BITOP DIFF bits2 w1 w2",
     "XDELEX events DELREF IDS 1 500-1",
@@ -128,6 +130,62 @@ fn contents_are_equal_once_writes_stop() {
         assert_equal(from, to);
         run(to, "SET k v");
     }
+}
+
+/// Starts a master, and a replica that is in sync.
+fn pair() -> (Server, Server) {
+    let master = redis(&["--repl-ping-replica-period", "1"]);
+    let replica = redis(&["--replicaof", "127.0.0.1", &master.port.to_string()]);
+    let conn = &mut master.conn();
+    wait_for("the replica is in sync", LIMIT, || {
+        run(conn, "SET both 0");
+        conn.cmd("WAIT 1 100") == Value::Int(1)
+    });
+    (master, replica)
+}
+
+#[test]
+fn a_replica_goes_on_in_the_database_of_its_master() {
+    let ((master, replica), target) = (pair(), Server::node(&[]));
+    let from = &mut master.conn();
+    run(from, "SELECT 2; SET both 1; WAIT 1 0");
+    let importer = Importer::start(&replica, &target, PATIENT);
+    run(from, "SET both 2; RPUSH list a");
+    importer.finish();
+    assert_equal(from, &mut target.conn());
+}
+
+#[test]
+fn a_replica_that_may_lack_writes_is_not_taken_for_complete() {
+    let ((mut master, replica), target) = (pair(), Server::node(&[]));
+    run(&mut replica.conn(), "CONFIG SET replica-read-only no");
+    import(&[&url(&replica), &target.addr, "--follow"], 1, &["follow its master", "Nothing was"]);
+    run(&mut replica.conn(), "CONFIG SET replica-read-only yes");
+    let importer = Importer::start(&replica, &target, PATIENT);
+    master.freeze();
+    importer.process.signal("INT");
+    importer.wait_line("waiting for the next PING");
+    master.kill();
+    importer.fails("does not hear its master");
+}
+
+#[test]
+fn sentinel_does_not_take_it_for_a_replica() {
+    let (source, target, folder) = (redis(&[]), Server::node(&[]), tempfile::tempdir().unwrap());
+    let _importer = Importer::start(&source, &target, PATIENT);
+    let _replica = redis(&["--replicaof", "127.0.0.1", &source.port.to_string()]);
+    wait_for("both are listed", LIMIT, || source.conn().cmd("INFO").text().contains("slave1:"));
+    let (port, file) = (free_port(), folder.path().join("sentinel.conf"));
+    let text =
+        format!("bind 127.0.0.1\nport {port}\nsentinel monitor m 127.0.0.1 {} 1\n", source.port);
+    std::fs::write(&file, text).unwrap();
+    let mut command = std::process::Command::new("redis-server");
+    command.arg(file).arg("--sentinel");
+    let sentinel = Server::program(command, &format!("127.0.0.1:{port}"));
+    let replicas = || sentinel.conn().cmd("SENTINEL REPLICAS m").items().len();
+    wait_for("Sentinel has read INFO", LIMIT, || replicas() > 0);
+    assert_eq!(replicas(), 1);
+    import(&[&url(&sentinel), &Server::node(&[]).addr], 1, &["is a Sentinel"]);
 }
 
 #[test]

@@ -1,75 +1,107 @@
-//! A file as the source.
+//! A file or a directory as the source: finds out what it is, and loads an RDB file.
 
+use super::aof;
+use super::input::{HEAD_BYTES, Input, open};
 use super::loader::Loader;
-use crate::client::socket::reason;
+use crate::client::outcome::remark;
+use crate::dump::aof::has_commands;
 use crate::dump::rdb::{Reader, Record};
 use crate::snapshot::is_snapshot;
-use anyhow::{Context, Result, anyhow, bail};
-use std::fs::File;
-use std::io::{self, BufRead, BufReader, Read, Seek};
-use std::os::fd::AsFd;
-use std::os::unix::fs::FileExt;
+use anyhow::{Context, Result, bail};
+use std::io::Read;
 use std::path::Path;
-use std::time::Duration;
 
 /// `redis-cli --rdb -` leaves the mark of the transfer after the file.
 const MARK_BYTES: usize = 40;
+/// The default of `appenddirname`.
+const APPEND_DIR: &str = "appendonlydir";
 
-/// Loads a file. Unless it is a pipe, it is checked as a whole before the target is changed.
+/// Loads a file or a directory. Unless it is a pipe, it is checked as a whole before the target is changed.
 pub(super) fn load(path: &Path, loader: &mut Loader) -> Result<()> {
-    let (name, file) = if path == Path::new("-") {
-        ("standard input".to_owned(), io::stdin().as_fd().try_clone_to_owned().map(File::from))
-    } else {
-        (path.display().to_string(), File::open(path))
-    };
-    let mut file = file.map_err(|error| {
-        let hint = if name.contains(':') { "; a server is given as redis://HOST:PORT" } else { "" };
-        anyhow!("cannot open {name}: {}{hint}", reason(&error, Duration::ZERO))
-    })?;
-    let about = file.metadata()?;
-    if about.is_dir() {
-        bail!("{name} is a directory: give a file in it, such as dump.rdb");
+    if path.is_dir() {
+        return load_directory(path, loader);
     }
-    let mut start = [0; 8];
-    if path != Path::new("-") && file.read_exact_at(&mut start, 0).is_ok() && is_snapshot(&start) {
+    if aof::is_manifest(path) {
+        return aof::load_listed(path, loader);
+    }
+    let mut input = open(path)?;
+    let (name, total, is_stdin) = (input.name.clone(), input.bytes, path == Path::new("-"));
+    if is_snapshot(input.head()) {
+        if total.is_none() || is_stdin {
+            bail!(
+                "{name} has a snapshot of Larder, which cannot be read as a stream: give the path of its file"
+            );
+        }
         return super::snapshot::load(path, loader);
     }
-    let total = about.is_file().then_some(about.len());
+    if aof::is_part(path) {
+        return aof::refuse_part(&name);
+    }
+    if input.is_aof() {
+        return aof::load_single(input, loader);
+    }
+    let beside = path.with_file_name(APPEND_DIR);
+    if !is_stdin && !aof::manifests(&beside).is_empty() {
+        remark(&format!(
+            "{} may have later writes: import that instead, if appendonly is on.",
+            beside.display()
+        ));
+    }
     if let Some(total) = total {
-        read(&file, &name, |record, position| {
+        let has_commands = read(&mut input, |record, position| {
             if loader.is_report_due() {
                 loader.progress.show_status(Some((position, total)), "checked");
             }
             loader.check(&record)
         })?;
-        file.rewind()?;
+        input.rewind()?;
+        if has_commands {
+            return aof::load_single(input, loader);
+        }
     }
-    read(&file, &name, |record, position| {
+    let has_commands = read(&mut input, |record, position| {
         loader.report(position, total);
         loader.add(record)
-    })
-}
-
-fn read(file: &File, name: &str, mut take: impl FnMut(Record, u64) -> Result<()>) -> Result<()> {
-    let (mut input, context) =
-        (BufReader::with_capacity(256 << 10, file), || format!("cannot read {name}"));
-    if is_snapshot(input.fill_buf().with_context(context)?) {
+    })?;
+    if has_commands {
         bail!(
-            "{name} has a snapshot of Larder, which cannot be read as a stream: give the path of its file"
+            "{name} is an append-only file that does not say so at its start: give its path instead of a pipe"
         );
     }
-    let mut reader = Reader::new(&mut input).with_context(context)?;
+    Ok(())
+}
+
+fn load_directory(path: &Path, loader: &mut Loader) -> Result<()> {
+    let name = path.display();
+    match &aof::manifests(path)[..] {
+        [manifest] => aof::load_listed(manifest, loader),
+        [] if path.join(APPEND_DIR).is_dir() => {
+            bail!(
+                "{name} has no manifest of append-only files: give {APPEND_DIR} in it, or a file such as dump.rdb"
+            )
+        }
+        [] => bail!(
+            "{name} is a directory without a manifest of append-only files: give a file in it, such as dump.rdb"
+        ),
+        _ => bail!("{name} has the manifests of several servers: give one of these files"),
+    }
+}
+
+/// Reads an RDB file. Returns whether commands follow it.
+fn read(input: &mut Input, mut take: impl FnMut(Record, u64) -> Result<()>) -> Result<bool> {
+    let context = || format!("cannot read {}", input.name);
+    let mut reader = Reader::new(&mut input.reader).with_context(context)?;
     while let Some(record) = reader.next().with_context(context)? {
         take(record, reader.position())?;
     }
     let (end, mut rest) = (reader.position(), Vec::new());
-    input.take(4096).read_to_end(&mut rest).with_context(context)?;
+    (&mut input.reader).take(HEAD_BYTES).read_to_end(&mut rest).with_context(context)?;
+    if has_commands(&rest) {
+        return Ok(true);
+    }
     let rest = rest.trim_ascii();
     if rest.len() > MARK_BYTES || !rest.iter().all(u8::is_ascii_hexdigit) {
-        bail!(
-            "{name} goes on after its end at byte {end}; if it is an append-only file, load it into Redis, and import \
-             from there"
-        );
+        bail!("{} goes on after its end at byte {end}: copy or save it again", input.name);
     }
-    Ok(())
+    Ok(false)
 }

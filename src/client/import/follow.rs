@@ -1,12 +1,12 @@
 //! A running server as the source: loads its snapshot, then applies its writes until a signal ends the import.
 
 use super::loader::{Loader, counted};
-use super::position::{self, Position};
+use super::position::{self, Position, Role};
 use super::replay::Replay;
 use super::replica::{self, Feed};
 use super::spool::Spool;
 use super::target::OWN_TIME;
-use super::wire::{open_source, text};
+use super::wire::{open_source, patience, text};
 use crate::client::Options;
 use crate::client::human::bytes;
 use crate::dump::rdb::{Reader, Record};
@@ -41,7 +41,7 @@ pub(super) fn follow(source: &Options, loader: &mut Loader) -> Result<()> {
     let feed = start(source, loader, true)?;
     let positions = position::watch(source)?;
     loader.target.skipped.keys = Some(BTreeMap::new());
-    let mut input = load(&feed, loader, true)?;
+    let (mut input, db) = load(&feed, loader, true)?;
     let signalled = catch_signals()?;
     loader.progress.print(&loader.summary());
     loader.progress.print(&format!(
@@ -49,11 +49,15 @@ pub(super) fn follow(source: &Options, loader: &mut Loader) -> Result<()> {
         source.addr
     ));
     let mut follower = Follower::new(&feed, loader);
+    follower.replay.db = db;
     loop {
         if !input.buffer().is_empty() || feed.spool.wait(IDLE) {
             follower.apply(&mut input)?;
         }
-        positions.try_iter().for_each(|position| follower.note(position));
+        for position in positions.try_iter() {
+            check_role(source, position.role)?;
+            follower.note(position);
+        }
         follower.advance(signalled.get().copied());
         follower.report()?;
         if let Some(&signalled) = signalled.get()
@@ -65,19 +69,43 @@ pub(super) fn follow(source: &Options, loader: &mut Loader) -> Result<()> {
 }
 
 fn start(source: &Options, loader: &mut Loader, follows: bool) -> Result<Arc<Feed>> {
-    loader.look_at_source(&text(&open_source(source)?.ask("INFO")?));
+    let info = text(&open_source(source)?.ask("INFO")?);
+    if follows {
+        check_role(source, Role::of(&info))?;
+    }
+    loader.look_at_source(&info)?;
     loader.progress.print(&format!("Waiting for a snapshot of {}.", source.addr));
     replica::start(source, follows)
 }
 
-/// Loads the snapshot. Returns what follows it.
-fn load<'a>(feed: &'a Feed, loader: &mut Loader, follows: bool) -> Result<BufReader<&'a Spool>> {
+fn check_role(source: &Options, role: Role) -> Result<()> {
+    if role == Role::Writable {
+        bail!(
+            "{} is a replica that takes writes, which it does not pass on: follow its master, or set \
+             replica-read-only there",
+            source.addr
+        );
+    }
+    Ok(())
+}
+
+/// Loads the snapshot. Returns the commands that follow it, and their database until they select one.
+fn load<'a>(
+    feed: &'a Feed,
+    loader: &mut Loader,
+    follows: bool,
+) -> Result<(BufReader<&'a Spool>, u64)> {
     const CONTEXT: &str = "cannot read the snapshot";
     let mut input = BufReader::with_capacity(256 << 10, &feed.spool);
     let mut reader = Reader::new(&mut input).context(CONTEXT)?;
+    let mut db = 0;
     while let Some(record) = reader.next().context(CONTEXT)? {
-        if let (Record::Time(time), true) = (&record, follows) {
-            loader.target.time = time.saturating_sub(SNAPSHOT_MARGIN_MS).max(1);
+        match record {
+            Record::Time(time) if follows => {
+                loader.target.time = time.saturating_sub(SNAPSHOT_MARGIN_MS).max(1);
+            }
+            Record::Selected(selected) => db = selected,
+            _ => {}
         }
         loader.report(reader.position(), feed.snapshot_bytes.get().copied());
         loader.add(record)?;
@@ -91,7 +119,7 @@ fn load<'a>(feed: &'a Feed, loader: &mut Loader, follows: bool) -> Result<BufRea
         bail!("the source cannot be followed: its snapshot does not say when it was made");
     }
     loader.target.settle()?;
-    Ok(input)
+    Ok((input, db))
 }
 
 struct Follower<'a> {
@@ -109,6 +137,12 @@ struct Follower<'a> {
     equal_at: Instant,
     /// The first such moment after the signal, and the number of updates until then.
     caught_up: Option<(Instant, u64)>,
+    /// The same for the last PING that was applied. A master sends one every ten seconds.
+    pinged: Option<(Instant, u64)>,
+    /// Whether the user has been told that the importer waits for one.
+    awaits_ping: bool,
+    /// What the source was when the target last had as much.
+    role: Role,
     status: String,
 }
 
@@ -125,6 +159,9 @@ impl<'a> Follower<'a> {
             heard: Instant::now(),
             equal_at: Instant::now(),
             caught_up: None,
+            role: Role::Master,
+            pinged: None,
+            awaits_ping: false,
             status: String::new(),
         }
     }
@@ -145,8 +182,11 @@ impl<'a> Follower<'a> {
                 )
             })?;
             let Some(decoded) = decoded else { break };
-            self.replay
-                .apply(&mut self.loader.target, self.decoder.args(&self.unread, &decoded))?;
+            let args = self.decoder.args(&self.unread, &decoded);
+            self.replay.apply(&mut self.loader.target, args)?;
+            if args.is(0, "PING") {
+                self.pinged = Some((Instant::now(), self.replay.updates));
+            }
             self.decoder.forget();
             self.unread.advance(decoded.length);
             self.offset += decoded.length as u64;
@@ -172,7 +212,7 @@ impl<'a> Follower<'a> {
         {
             let time = position.time.unwrap_or(0).saturating_sub(MARGIN_MS);
             self.loader.target.time = self.loader.target.time.max(time);
-            self.equal_at = position.asked;
+            (self.equal_at, self.role) = (position.asked, position.role);
             if signalled.is_some_and(|signalled| position.asked > signalled) {
                 self.caught_up.get_or_insert((Instant::now(), self.replay.updates));
             }
@@ -188,6 +228,8 @@ impl<'a> Follower<'a> {
         let behind = latest.max(self.feed.received.load(Relaxed)).saturating_sub(self.offset);
         let lag = if self.feed.is_broken.load(Relaxed) || self.heard.elapsed().as_secs() >= 2 {
             "unknown: the source does not answer".to_owned()
+        } else if self.role == Role::CutOff {
+            "unknown: the source has lost its master".to_owned()
         } else if behind == 0 {
             "0".to_owned()
         } else {
@@ -202,6 +244,28 @@ impl<'a> Follower<'a> {
         Ok(())
     }
 
+    /// Returns the moment after which no update may come, and their number until then. A replica may lag itself, so
+    /// its master must have been heard since the target has caught up.
+    fn quiet_since(&mut self, source: &Options) -> Result<Option<(Instant, u64)>> {
+        let Some((caught_up, _)) = self.caught_up.filter(|_| self.role != Role::Master) else {
+            return Ok(self.caught_up);
+        };
+        let pinged = self.pinged.filter(|&(pinged, _)| pinged > caught_up);
+        if self.role == Role::CutOff || pinged.is_none() && caught_up.elapsed() > patience(source) {
+            bail!(
+                "{} is a replica that does not hear its master, so any writes after offset {} are missing",
+                source.addr,
+                self.offset
+            );
+        }
+        if pinged.is_none() && !std::mem::replace(&mut self.awaits_ping, true) {
+            self.loader
+                .progress
+                .print("The source is a replica: waiting for the next PING of its master.");
+        }
+        Ok(pinged)
+    }
+
     /// Returns whether the target is known to have all writes.
     fn is_done(&mut self, source: &Options, signalled: Instant) -> Result<bool> {
         let (addr, offset) = (&source.addr, self.offset);
@@ -209,7 +273,7 @@ impl<'a> Follower<'a> {
         if is_drained && self.heard.max(signalled).elapsed() > source.timeout.max(REPEAT) {
             bail!("{addr} does not answer, so any writes after offset {offset} are missing");
         }
-        let Some((since, updates)) = self.caught_up else { return Ok(false) };
+        let Some((since, updates)) = self.quiet_since(source)? else { return Ok(false) };
         if self.replay.updates > updates {
             bail!("{addr} is still written to, so the writes after offset {offset} are missing");
         }

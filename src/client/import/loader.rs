@@ -1,6 +1,7 @@
 //! Stores the records of any source in the target, and reports progress and the result.
 
 use super::Rules;
+use super::position::Role;
 use super::skipped::Skipped;
 use super::target::{Stored, Target};
 use super::wire::field;
@@ -10,7 +11,7 @@ use crate::client::outcome::remark;
 use crate::client::progress::Progress;
 use crate::dump::rdb::{Key, Record};
 use crate::store::DATABASES;
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail};
 use std::time::{Duration, Instant};
 
 const REPORT_EVERY: Duration = Duration::from_millis(500);
@@ -46,10 +47,20 @@ impl Loader {
     }
 
     /// Warns of what the INFO of a source shows.
-    pub(super) fn look_at_source(&self, info: &str) {
+    pub(super) fn look_at_source(&self, info: &str) -> Result<()> {
+        if field(info, "sentinel_masters").is_some() {
+            bail!(
+                "the source is a Sentinel: give the master that SENTINEL GET-MASTER-ADDR-BY-NAME names"
+            );
+        }
         if field(info, "cluster_enabled") == Some("1") {
             remark(
                 "The source is one node of a cluster: import each of the other masters with --merge.",
+            );
+        }
+        if Role::of(info) == Role::CutOff {
+            remark(
+                "The source is a replica that has lost its master, so it may lack the latest writes.",
             );
         }
         let us = field(info, "server_time_usec").and_then(|us| us.parse::<u64>().ok());
@@ -60,6 +71,7 @@ impl Loader {
                 "The clocks of source and target differ by {skew}, and so will the TTLs."
             ));
         }
+        Ok(())
     }
 
     fn has_expired(&self, record: &Record) -> bool {

@@ -15,6 +15,30 @@ pub(super) struct Position {
     pub(super) offset: Option<u64>,
     /// Commands after the offset ran after this time. A replica does not know that: it may lag itself.
     pub(super) time: Option<u64>,
+    pub(super) role: Role,
+}
+
+/// What a source is.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Role {
+    /// A master, or a server that refuses INFO.
+    Master,
+    Replica,
+    /// A replica that has lost its master.
+    CutOff,
+    /// A replica that takes writes of its own clients, which it passes on to nobody.
+    Writable,
+}
+
+impl Role {
+    pub(super) fn of(info: &str) -> Self {
+        match (field(info, "master_link_status"), field(info, "slave_read_only")) {
+            (None, _) => Role::Master,
+            (_, Some("0")) => Role::Writable,
+            (Some("up"), _) => Role::Replica,
+            _ => Role::CutOff,
+        }
+    }
 }
 
 /// Starts a thread that asks again and again.
@@ -42,5 +66,6 @@ fn ask(wire: &mut Wire) -> Result<Position> {
     let (asked, info) = (Instant::now(), text(&wire.ask("INFO server replication")?));
     let number = |name| field(&info, name)?.parse::<u64>().ok();
     let time = number("server_time_usec").filter(|_| field(&info, "role") == Some("master"));
-    Ok(Position { asked, offset: number("master_repl_offset"), time: time.map(|us| us / 1000) })
+    let (offset, role) = (number("master_repl_offset"), Role::of(&info));
+    Ok(Position { asked, offset, time: time.map(|us| us / 1000), role })
 }

@@ -1,22 +1,20 @@
 //! Applies the commands that a source sends to its replicas.
 
 use super::across;
+use super::propagated::{self, number};
 use super::scratch::Scratch;
 use super::skipped::name_key;
 use super::target::Target;
-use crate::command::{Found, flag, lookup};
-use crate::resp::{Args, parse_int};
+use crate::command::Found;
+use crate::resp::{Args, ArgsBuf};
 use crate::slot::slot_of;
 use crate::store::DATABASES;
 use anyhow::{Context, Result, bail};
 use smallvec::SmallVec;
 
-/// Commands that change no data. A transaction needs no isolation while nobody else writes.
-const IGNORED: [&str; 7] = ["PING", "REPLCONF", "MULTI", "EXEC", "PUBLISH", "SPUBLISH", "SCRIPT"];
-
 #[derive(Default)]
 pub(super) struct Replay {
-    db: u64,
+    pub(super) db: u64,
     scratch: Scratch,
     pub(super) writes: u64,
     /// The number of writes that cannot be due to expiry.
@@ -25,22 +23,15 @@ pub(super) struct Replay {
 
 impl Replay {
     pub(super) fn apply(&mut self, target: &mut Target, args: Args<'_>) -> Result<()> {
-        if args.is_empty() || IGNORED.iter().any(|name| args.is(0, name)) {
+        if !propagated::is_write(&mut self.db, args)? {
             return Ok(());
         }
-        if args.is(0, "SELECT") {
-            self.db = number(args, 1).context("the source selects no valid database")?;
-            return Ok(());
-        }
-        let name = || args.at(0).to_ascii_uppercase().escape_ascii().to_string();
-        let is_write = |found: &Found| found.row.flags & (flag::WRITE | flag::MAY_REPLICATE) != 0;
-        let Some(found) = lookup(args).ok().filter(is_write) else {
-            let key = args.get(1).map(|key| format!(" on {}", name_key(self.db, key)));
-            bail!(
-                "the source has run {}{}, which Larder does not support",
-                name(),
-                key.unwrap_or_default()
-            );
+        let ordinary = propagated::ordinary(args);
+        let args = ordinary.as_ref().map_or(args, ArgsBuf::args);
+        let name = || propagated::name(args);
+        let Some(found) = propagated::find(args) else {
+            let command = propagated::name_with_key(self.db, args);
+            bail!("the source has run {command}, which Larder does not support");
         };
         self.writes += 1;
         self.updates += u64::from(!matches!(found.full_name, "del" | "unlink" | "hdel"));
@@ -120,8 +111,4 @@ fn fits(target: &Target, found: Found, args: Args<'_>, first: &[u8]) -> bool {
             && found.row.run.check_slots.is_none_or(|check| check(args).is_ok())
     };
     args.from(0).all(|arg| arg.len() <= target.bulk_max) && (!target.has_slots || is_in_slot())
-}
-
-fn number(args: Args<'_>, at: usize) -> Option<u64> {
-    u64::try_from(parse_int(args.get(at)?)?).ok()
 }

@@ -75,9 +75,11 @@ impl Link {
     fn open(source: &Options) -> Result<Self> {
         let socket = BufReader::with_capacity(256 << 10, connect(source)?);
         let mut link = Link { socket, source: source.clone() };
-        // Both may be refused. Without a version, Valkey sends no hash whose fields have TTLs.
+        // Each may be refused. Without a version, Valkey sends no hash whose fields have TTLs.
         link.ask("REPLCONF capa eof capa psync2")?;
         link.ask("REPLCONF version 9.0.0")?;
+        // Sentinel watches the replicas in its master's INFO, except those with an invalid port.
+        link.ask("REPLCONF listening-port -1")?;
         Ok(link)
     }
 
@@ -217,7 +219,8 @@ impl Replica {
                     return Ok(());
                 }
                 Ok((reply, _)) if reply.starts_with("+FULLRESYNC") => bail!(
-                    "{} no longer has the writes that were missed: it has restarted, or its repl-backlog-size is too small",
+                    "{} no longer has the writes that were missed: it has restarted or become a replica, or its \
+                     repl-backlog-size is too small",
                     source.addr
                 ),
                 Ok((reply, _)) => reply,

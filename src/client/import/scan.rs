@@ -22,7 +22,7 @@ pub(super) fn copy(source: &Options, loader: &mut Loader) -> Result<()> {
     if info.starts_with("NOAUTH") {
         return Err(no_password(&source.addr));
     }
-    loader.look_at_source(&info);
+    loader.look_at_source(&info)?;
     copy_libraries(&mut wire, loader)?;
     let total = databases(&info).map(|(_, keys)| keys).reduce(u64::saturating_add);
     let has_deadlines = !wire.ask("PEXPIRETIME key")?.is_error();

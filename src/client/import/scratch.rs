@@ -1,10 +1,14 @@
 //! How the importer uses its scratch store.
 
+use super::loader::Loader;
 use super::target::dumped;
 use super::wire::text;
 use crate::client::reply::{Received, Reply};
 pub(super) use crate::command::Scratch;
+use crate::dump::encode_whole;
+use crate::dump::rdb::{Key, Record};
 use crate::resp::{ArgsBuf, Proto};
+use crate::store::{DATABASES, ScanCursor, Visited, Visitor};
 use anyhow::{Context as _, Result, bail};
 use bytes::Bytes;
 
@@ -26,5 +30,51 @@ impl Scratch {
             dumped(self.call(db, &[b"DUMP", key])?, &self.call(db, &[b"PEXPIRETIME", key])?);
         self.call(db, &[b"DEL", key])?;
         Ok(value)
+    }
+
+    /// Passes its libraries and keys to the target. `has_idle_times` says whether those of the keys mean anything.
+    pub(super) fn send(&self, loader: &mut Loader, has_idle_times: bool) -> Result<()> {
+        for library in self.server.scripts.libraries.all().iter() {
+            loader.add(Record::Library(library.code.to_vec()))?;
+        }
+        let (now, mut done) = (self.server.now_us() / 1000, 0);
+        let sizes = self.store.lock_none(0, now).db_stats();
+        let total: u64 = sizes.iter().map(|size| size.keys).sum();
+        for db in (0..DATABASES as u8).filter(|&db| sizes[usize::from(db)].keys > 0) {
+            let (mut cursor, mut keys) = (ScanCursor::default(), Keys { db, found: Vec::new() });
+            while !cursor.is_end() {
+                self.store.lock_none(db, now).visit(&mut cursor, &mut keys);
+                for key in keys.found.drain(..) {
+                    done += 1;
+                    loader.report(done, Some(total.max(done)));
+                    let idle_s = key.idle_s.filter(|_| has_idle_times);
+                    loader.add(Record::Key(Key { idle_s, ..key }))?;
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The keys of a bucket.
+struct Keys {
+    db: u8,
+    found: Vec<Key>,
+}
+
+impl Visitor for Keys {
+    fn visit(&mut self, visited: Visited<'_>) {
+        let view = visited.view();
+        self.found.push(Key {
+            db: self.db.into(),
+            name: visited.key.to_vec(),
+            expires_at: view.expires_at.unwrap_or(0),
+            idle_s: Some(view.idle_s),
+            payload: Ok(encode_whole(view.value)),
+        });
+    }
+
+    fn continues(&mut self, _: usize) -> bool {
+        self.found.is_empty()
     }
 }

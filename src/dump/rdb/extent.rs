@@ -3,11 +3,17 @@
 use super::Fault;
 use super::input::Input;
 use crate::dump::kind::*;
+use crate::dump::values::PLAIN;
 use std::io::BufRead;
 
 /// Sizes of a time or a double, and of the id of a stream's entry.
 const WORD: u64 = 8;
 const ID: u64 = 16;
+/// Sizes of the packed encodings without elements.
+const EMPTY_ZIPMAP: u64 = 2;
+const EMPTY_LISTPACK: u64 = 7;
+const EMPTY_INTSET: u64 = 8;
+const EMPTY_ZIPLIST: u64 = 11;
 
 /// What has been read.
 pub(super) enum Extent {
@@ -33,20 +39,26 @@ pub(super) fn value<R: BufRead>(
             input.each(|input| pair(input).and_then(|()| input.pass(WORD)))?
         }
         _ if is_valkey && kind > STREAM_3 => return Err(Fault::Type(kind)),
-        STRING
-        | HASH_ZIPMAP
-        | LIST_ZIPLIST
-        | SET_INTSET
-        | ZSET_ZIPLIST
-        | HASH_ZIPLIST
-        | HASH_LISTPACK
-        | ZSET_LISTPACK
-        | SET_LISTPACK
-        | HASH_LISTPACK_EXPIRING => {
-            return input.string().map(|()| Extent::Value);
+        STRING => return input.string().map(|()| Extent::Value),
+        HASH_ZIPMAP => filled(input, EMPTY_ZIPMAP)?,
+        SET_INTSET => filled(input, EMPTY_INTSET)?,
+        LIST_ZIPLIST | ZSET_ZIPLIST | HASH_ZIPLIST => filled(input, EMPTY_ZIPLIST)?,
+        HASH_LISTPACK | ZSET_LISTPACK | SET_LISTPACK | HASH_LISTPACK_EXPIRING => {
+            filled(input, EMPTY_LISTPACK)?
         }
-        LIST | SET | LIST_QUICKLIST => input.each(Input::string)?,
-        LIST_QUICKLIST_2 => input.each(|input| input.number().and_then(|_| input.string()))?,
+        LIST | SET => input.each(Input::string)?,
+        LIST_QUICKLIST | LIST_QUICKLIST_2 => {
+            let mut nodes = 0;
+            input.each(|input| {
+                nodes += match kind {
+                    LIST_QUICKLIST => filled(input, EMPTY_ZIPLIST)?,
+                    _ if input.number()? == PLAIN => input.string().map(|()| 1)?,
+                    _ => filled(input, EMPTY_LISTPACK)?,
+                };
+                Ok(())
+            })?;
+            nodes
+        }
         HASH => input.each(pair)?,
         HASH_EXPIRING => input.each(|input| input.number().and_then(|_| pair(input)))?,
         ZSET_2 => input.each(|input| input.string().and_then(|()| input.pass(WORD)))?,
@@ -66,6 +78,11 @@ pub(super) fn value<R: BufRead>(
         _ => return Err(Fault::Type(kind)),
     };
     Ok(if count == 0 { Extent::Empty } else { Extent::Value })
+}
+
+/// Reads a packed encoding. Returns 1 if it has elements, and else 0.
+fn filled<R: BufRead>(input: &mut Input<R>, empty_bytes: u64) -> Result<u64, Fault> {
+    Ok(u64::from(input.string_len()? != Some(empty_bytes)))
 }
 
 /// `dump/streams.rs` says what these numbers and strings mean.

@@ -99,13 +99,18 @@ impl<R: BufRead> Input<R> {
 
     /// Reads a string without decoding it.
     pub(super) fn string(&mut self) -> Result<(), Fault> {
-        let len = match self.byte()? {
-            integer @ 0xc0..=0xc2 => 1 << (integer & 3),
-            // The lengths with and without compression.
-            0xc3 => (self.number()?, self.number()?).0,
-            first => self.number_after(first)?,
+        self.string_len().map(drop)
+    }
+
+    /// Does the same. Returns its length, unless it is an integer.
+    pub(super) fn string_len(&mut self) -> Result<Option<u64>, Fault> {
+        let (stored, len) = match self.byte()? {
+            integer @ 0xc0..=0xc2 => (1 << (integer & 3), None),
+            // It is compressed.
+            0xc3 => (self.number()?, Some(self.number()?)),
+            first => self.number_after(first).map(|len| (len, Some(len)))?,
         };
-        self.pass(len)
+        self.pass(stored).map(|()| len)
     }
 
     /// Reads a string and decodes it.

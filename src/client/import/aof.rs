@@ -1,0 +1,298 @@
+//! Append-only files as the source. Their keys are known only at the end, so their commands run on a store of the
+//! importer first. A damaged file therefore changes nothing, and its FLUSHALL cannot remove keys of the target.
+
+use super::input::{Input, open};
+use super::loader::Loader;
+use super::propagated::{self, number};
+use super::scratch::Scratch;
+use super::skipped::name_key;
+use crate::command::{Found, Group, flag};
+use crate::config::read_text;
+use crate::dump::aof::{listed, read_commands};
+use crate::dump::rdb::{Key, Reader, Record};
+use crate::resp::{Args, ArgsBuf};
+use crate::store::{Access, DATABASES};
+use anyhow::{Context, Result, bail, ensure};
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+/// The time of most commands. Nothing may expire while the files are read: a later command may extend its TTL.
+const DAWN: u64 = 1;
+const MANIFEST_BYTES_MAX: u64 = 1 << 20;
+
+/// Returns the manifests in a directory.
+pub(super) fn manifests(directory: &Path) -> Vec<PathBuf> {
+    let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
+    // Redis writes the next one under a temporary name, and macOS puts hidden twins into archives.
+    let is_stray = |name: &str| name.starts_with("temp-") || name.starts_with("._");
+    let entries = entries.filter(|entry| !is_stray(&entry.file_name().to_string_lossy()));
+    entries.map(|entry| entry.path()).filter(|path| is_manifest(path)).collect()
+}
+
+pub(super) fn is_manifest(path: &Path) -> bool {
+    path.extension().is_some_and(|extension| extension == "manifest")
+}
+
+/// Returns the paths of the files that a manifest lists.
+fn files(manifest: &Path) -> Result<Vec<PathBuf>> {
+    let read = || {
+        ensure!(manifest.metadata()?.len() <= MANIFEST_BYTES_MAX, "it is larger than 1 MB");
+        listed(&read_text(&manifest.to_string_lossy())?)
+    };
+    let names = read().with_context(|| format!("cannot read {}", manifest.display()))?;
+    Ok(names.iter().map(|name| manifest.with_file_name(name)).collect())
+}
+
+/// Returns whether a file is one of several, by a manifest beside it or by its name: `appendonly.aof.1.base.rdb`.
+pub(super) fn is_part(path: &Path) -> bool {
+    let name = path.file_name().unwrap_or_default();
+    let is_named = matches!(
+        name.to_string_lossy().split('.').collect::<Vec<_>>()[..],
+        [_, .., sequence, "base" | "incr", "rdb" | "aof"] if sequence.parse::<u64>().is_ok()
+    );
+    let beside = manifests(&path.with_file_name("."));
+    let mut listed = beside.iter().flat_map(|manifest| files(manifest).unwrap_or_default());
+    is_named || listed.any(|file| file.file_name() == Some(name))
+}
+
+pub(super) fn refuse_part(name: &str) -> Result<()> {
+    bail!(
+        "{name} is one of several append-only files, and has only some of the writes: give their directory \
+         (appendonlydir), with its manifest"
+    )
+}
+
+/// Loads the files of a manifest.
+pub(super) fn load_listed(manifest: &Path, loader: &mut Loader) -> Result<()> {
+    // All are opened first, since a rewrite removes them.
+    let inputs = files(manifest)?.iter().map(|path| open(path)).collect::<Result<Vec<_>>>()?;
+    let mut state = State::new(inputs.iter().map(|input| input.bytes).sum());
+    for input in inputs {
+        state.read(input, loader)?;
+    }
+    state.send(loader)
+}
+
+/// Loads a file that has all writes.
+pub(super) fn load_single(input: Input, loader: &mut Loader) -> Result<()> {
+    let (mut state, name) = (State::new(input.bytes), input.name.clone());
+    state.read(input, loader)?;
+    if state.is_bare_base {
+        return refuse_part(&name);
+    }
+    state.send(loader)
+}
+
+/// The result of the commands so far.
+struct State {
+    scratch: Scratch,
+    /// The keys that Larder cannot hold, by database, each with the reason. They are not in the store.
+    missing: BTreeMap<u64, BTreeMap<Vec<u8>, String>>,
+    /// The bytes of the earlier files, and of all.
+    done: u64,
+    total: Option<u64>,
+    /// No command has followed a base.
+    is_bare_base: bool,
+}
+
+impl State {
+    fn new(total: Option<u64>) -> Self {
+        let (scratch, missing) = Default::default();
+        State { scratch, missing, done: 0, total, is_bare_base: false }
+    }
+
+    fn read(&mut self, mut input: Input, loader: &mut Loader) -> Result<()> {
+        let mut read = || {
+            let (mut start, mut db) = (0, 0);
+            if input.has_rdb() {
+                let mut reader = Reader::new(&mut input.reader)?;
+                while let Some(record) = reader.next()? {
+                    self.report(loader, reader.position());
+                    self.add(record, loader)?;
+                }
+                start = reader.position();
+            }
+            read_commands(&mut input.reader, start, |args, position| {
+                self.report(loader, position);
+                self.is_bare_base = false;
+                if propagated::is_write(&mut db, args)? { self.apply(db, args) } else { Ok(()) }
+            })
+        };
+        read().with_context(|| format!("cannot read {}", input.name))?;
+        self.done += input.bytes.unwrap_or(0);
+        Ok(())
+    }
+
+    fn report(&self, loader: &mut Loader, position: u64) {
+        if loader.is_report_due() {
+            let done = self.done + position;
+            loader.progress.show_status(self.total.map(|total| (done, total.max(done))), "read");
+        }
+    }
+
+    /// Takes a record of the RDB file at the beginning.
+    fn add(&mut self, record: Record, loader: &mut Loader) -> Result<()> {
+        self.scratch.now = DAWN;
+        match record {
+            Record::Key(Key { db, name, .. }) if db >= DATABASES as u64 => {
+                self.leave_out(db, &name, "a database above 15");
+            }
+            Record::Key(Key { db, name, payload: Err(what), .. }) => {
+                self.leave_out(db, &name, what)
+            }
+            Record::Key(Key { db, name, expires_at, payload: Ok(payload), .. }) => {
+                ensure!(
+                    name.len() + payload.len() < 4_000_000_000,
+                    "{} has 4 GB or more",
+                    name_key(db, &name)
+                );
+                let deadline = expires_at.to_string();
+                self.scratch
+                    .call(db, &[b"RESTORE", &name, deadline.as_bytes(), &payload, b"ABSTTL"])
+                    .with_context(|| name_key(db, &name))?;
+            }
+            Record::Library(code) => _ = self.scratch.call(0, &[b"FUNCTION", b"LOAD", &code])?,
+            Record::Preamble { is_base } => self.is_bare_base = is_base,
+            other => loader.add(other)?,
+        }
+        Ok(())
+    }
+
+    fn apply(&mut self, db: u64, args: Args<'_>) -> Result<()> {
+        let ordinary = propagated::ordinary(args);
+        let args = ordinary.as_ref().map_or(args, ArgsBuf::args);
+        let name = || propagated::name(args);
+        ensure!(
+            !args.is(0, "EVAL") && !args.is(0, "EVALSHA"),
+            "it has a script instead of its writes: run BGREWRITEAOF"
+        );
+        let Some(found) = propagated::find(args) else {
+            let key = args.get(1).with_context(|| format!("Larder does not support {}", name()))?;
+            self.leave_out(db, key, &format!("a write by {}", name()));
+            return Ok(());
+        };
+        let Some(key) = found.row.keys.first(args) else { return self.apply_to_all(db, args) };
+        let written = || found.row.written_keys(args);
+        let to = destination(found, args).unwrap_or(db);
+        if let Some(missing) = self.missing.get_mut(&db).filter(|_| replaces_keys(found, args)) {
+            written().for_each(|key| _ = missing.remove(key));
+        }
+        let mut keys = found.row.keys.positions(args).map(|at| args.at(at));
+        let why = match keys.find_map(|key| self.missing.get(&db)?.get(key)) {
+            _ if matches!(found.full_name, "del" | "unlink") && db >= DATABASES as u64 => {
+                return Ok(());
+            }
+            _ if db.max(to) >= DATABASES as u64 => "a database above 15".to_owned(),
+            Some(why) => why.clone(),
+            None => {
+                self.scratch.now = self.time_of(db, found, args, key);
+                match self.scratch.call(db, &args.from(0).collect::<Vec<_>>()) {
+                    Ok(_) => return Ok(()),
+                    // A source records only what has succeeded, so Larder lacks an option.
+                    Err(error) => format!("a write by {} that fails here ({error})", name()),
+                }
+            }
+        };
+        written().for_each(|key| self.leave_out(to, key, &why));
+        if matches!(found.full_name, "move" | "rename" | "renamenx") {
+            self.remove(db, key);
+        }
+        Ok(())
+    }
+
+    fn apply_to_all(&mut self, db: u64, args: Args<'_>) -> Result<()> {
+        let mut selected = 0;
+        if args.is(0, "FLUSHALL") {
+            self.missing.clear();
+        } else if args.is(0, "FLUSHDB") {
+            self.missing.remove(&db);
+            selected = db;
+        } else if let (true, Some(a), Some(b)) =
+            (args.is(0, "SWAPDB"), number(args, 1), number(args, 2))
+        {
+            let swapped = [(b, self.missing.remove(&a)), (a, self.missing.remove(&b))];
+            self.missing.extend(swapped.into_iter().filter_map(|(db, keys)| Some((db, keys?))));
+        }
+        if selected < DATABASES as u64 {
+            self.scratch.now = DAWN;
+            let applied = self.scratch.call(selected, &args.from(0).collect::<Vec<_>>());
+            applied.with_context(|| format!("cannot apply {}", propagated::name(args)))?;
+        }
+        Ok(())
+    }
+
+    /// Returns the time at which a command runs.
+    fn time_of(&self, db: u64, found: Found, args: Args<'_>, key: &[u8]) -> u64 {
+        let now = || self.scratch.server.now_us() / 1000;
+        if has_relative_ttl(found, args) {
+            return now();
+        }
+        if found.row.group != Group::Stream {
+            return DAWN;
+        }
+        // XCLAIM takes no time of delivery that is in the future.
+        let mut keyspace = self.scratch.store.lock_keys(db as u8, DAWN, std::iter::once(key));
+        let deadline = keyspace.view(key, Access::Measure).and_then(|view| view.expires_at);
+        now().min(deadline.map_or(u64::MAX, |deadline| deadline - 1))
+    }
+
+    fn remove(&mut self, db: u64, key: &[u8]) {
+        self.missing.get_mut(&db).and_then(|missing| missing.remove(key));
+        if db < DATABASES as u64 {
+            self.scratch.store.lock_keys(db as u8, DAWN, std::iter::once(key)).remove(key);
+        }
+    }
+
+    fn leave_out(&mut self, db: u64, key: &[u8], why: &str) {
+        let earlier = self.missing.get_mut(&db).and_then(|missing| missing.remove(key));
+        self.remove(db, key);
+        self.missing
+            .entry(db)
+            .or_default()
+            .insert(key.to_vec(), earlier.unwrap_or_else(|| why.to_owned()));
+    }
+
+    fn send(self, loader: &mut Loader) -> Result<()> {
+        for (&db, keys) in &self.missing {
+            keys.iter().try_for_each(|(key, why)| loader.target.skipped.add_key(db, key, why))?;
+        }
+        self.scratch.send(loader, false)
+    }
+}
+
+/// Returns the other database that MOVE or COPY names.
+fn destination(found: Found, args: Args<'_>) -> Option<u64> {
+    if !found.row.has(flag::NAMES_DB) {
+        return None;
+    }
+    let at = if found.full_name == "move" {
+        1
+    } else {
+        (3..args.len()).rfind(|&at| args.is(at, "DB"))?
+    };
+    number(args, at + 1)
+}
+
+/// Returns whether the result of a write does not depend on what its keys had.
+fn replaces_keys(found: Found, args: Args<'_>) -> bool {
+    match found.full_name {
+        "del" | "unlink" | "mset" | "restore" => true,
+        "set" => args.len() == 3 || args.len() == 5 && args.is(3, "PXAT"),
+        _ => false,
+    }
+}
+
+/// Returns whether a TTL counts from now. Servers before 6.2 record some that way, as do people who write such files.
+fn has_relative_ttl(found: Found, args: Args<'_>) -> bool {
+    let options = |from: u64| (from as usize..args.len()).take_while(|&at| !args.is(at, "FIELDS"));
+    let has_duration = |from| options(from).any(|at| args.is(at, "EX") || args.is(at, "PX"));
+    match found.full_name {
+        "setex" | "psetex" | "expire" | "pexpire" | "hexpire" | "hpexpire" => true,
+        "set" => has_duration(3),
+        "getex" | "hgetex" | "hsetex" => has_duration(2),
+        "msetex" => number(args, 1)
+            .is_some_and(|keys| has_duration(keys.saturating_add(1).saturating_mul(2))),
+        "restore" => args.at(2) != b"0" && !options(4).any(|at| args.is(at, "ABSTTL")),
+        _ => false,
+    }
+}
