@@ -101,12 +101,16 @@ fn the_progress_of_a_move_is_shown() {
     assert_eq!(sample("larder_cluster_copied_ratio"), None);
 
     // The owner's shards are nearly always locked, so the move takes long.
-    let (mut owner, (release, released)) =
-        (cluster.nodes[0].server.conn(), mpsc::sync_channel::<()>(0));
+    let (mut owners, (release, released)) =
+        ([(); 2].map(|()| cluster.nodes[0].server.conn()), mpsc::sync_channel::<()>(0));
     let sleeper = std::thread::spawn(move || {
         let mut held = Instant::now();
+        // One request always waits, in case this thread is late.
+        owners[0].send("DEBUG SLEEP 0.05");
         while held.elapsed() < Duration::from_secs(3) {
-            assert_eq!(owner.cmd("DEBUG SLEEP 0.05").text(), "OK");
+            owners[1].send("DEBUG SLEEP 0.05");
+            assert_eq!(owners[0].read().text(), "OK");
+            owners.swap(0, 1);
             if released.try_recv() == Err(mpsc::TryRecvError::Empty) {
                 held = Instant::now();
             }

@@ -202,6 +202,8 @@ fn config_set_takes_what_redis_takes() {
                 let [ours, theirs] = [&mut conn, &mut other].map(|conn| set(conn, name, value));
                 // Redis 7.4 has one more level.
                 let ours = ours.replace("warning, nothing", "warning");
+                // Redis 8.8 has more classes of events.
+                let ours = ours.replace("dnocaSTIV'", "dn'");
                 let why = match row(name).effect {
                     Effect::Refused(why) => why,
                     // These parameters can have several values.
@@ -212,6 +214,10 @@ fn config_set_takes_what_redis_takes() {
                 };
                 if !why.is_empty() && ours.ends_with(why) {
                     refused += 1;
+                    continue;
+                }
+                if name == "notify-keyspace-events" && value == "no" {
+                    assert_eq!(ours, "OK", "these are two classes in Redis 8.8");
                     continue;
                 }
                 // Debian's redis-server does not support defragmentation. Here the parameter has no effect.

@@ -75,6 +75,11 @@ def stream(ask):
     return about[b"entries"], about[b"last-generated-id"], about[b"entries-added"], groups
 
 
+def groups_of(value):
+    kind, _, content = value
+    return content[-1] if kind == "stream" else []
+
+
 def value(connection, key, has_field_ttls):
     def ask(*words):
         return connection.ask(*(key if word == "@" else word for word in words))
@@ -213,9 +218,14 @@ class Round:
         has_field_ttls = not isinstance(self.client.ask("COMMAND", "INFO", "HPEXPIRETIME")[0], Typed)
         wanted, got = (contents(server.port, has_field_ttls) for server in (self.oracle, self.target))
         if self.oracle not in (self.master, self.replica):
+            original = contents(self.master.port, has_field_ttls)
             # Redis 8.8 drops a field whose TTL was removed later in the files, if that has run out when it loads them.
             wanted = {name: value for name, value in wanted.items() if value[0] != "hash"}
-            wanted |= {name: value for name, value in contents(self.master.port, has_field_ttls).items() if value[0] == "hash"}
+            wanted |= {name: value for name, value in original.items() if value[0] == "hash"}
+            # Redis 7.0 drops a consumer whose pending entries are all deleted.
+            for name in wanted.keys() & got.keys() & original.keys():
+                for (*_, expected), (*_, found), (*_, real) in zip(*(groups_of(one[name]) for one in (wanted, got, original)), strict=False):
+                    expected[:] = sorted({*expected} | {*found} & {*real})
         names = sorted(name for name in {*wanted, *got} if wanted.get(name) != got.get(name))
         return [f"{show(key)} of database {db}\n    redis  {wanted.get((db, key))}\n    larder {got.get((db, key))}" for db, key in names], len(wanted)
 

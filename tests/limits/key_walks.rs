@@ -92,7 +92,8 @@ fn others_are_served_during_a_scan_of_everything() {
     let (reply, had_turns) = with_others(&node, &mut conn, 0, &words, |_| ());
     assert!(had_turns);
     assert_eq!(reply, Value::Array(vec![Value::Bulk(b"0".to_vec()), Value::Array(vec![])]));
-    // A long result is returned in parts, and no key may be missing.
+    // A result that would get its client closed is returned in parts, and no key may be missing.
+    assert_eq!(conn.cmd("CONFIG SET maxmemory-clients 4mb"), ok());
     let (mut cursor, mut found, mut calls) = ("0".to_owned(), HashSet::new(), 0);
     loop {
         let Value::Array(parts) = conn.cmd(&format!("SCAN {cursor} COUNT 1000000000")) else {
