@@ -29,6 +29,9 @@ def unsigned(reply):
     if isinstance(reply, Typed):
         if reply[0] == "-" and b" Unbalanced " in reply[1]:
             return "the error of XREAD that has another text since Redis 7.2"
+        if reply[0] == "-" and reply[1].endswith(b" command from script"):
+            # Valkey leaves the name out.
+            return Typed(("-", reply[1].replace(b" Redis ", b" ")))
         return Typed((reply[0], unsigned(reply[1])))
     if isinstance(reply, bytes) and DOUBLE.fullmatch(reply):
         return float(reply)
