@@ -15,8 +15,10 @@
 //! - A leader that restarts has to be elected again (`group/log.rs`).
 //! - A confirmation or a committed table is valid only for the leader that requested it, in the same term. openraft
 //!   allows two leaders in one term, so [`Leader`] includes the voter's id.
+//! - Confirming a leader waits for no disk (`group/allegiance.rs`).
 //! - A frame names the group and the voter that it is meant for, so it cannot reach a successor at the same address.
 
+mod allegiance;
 mod directory;
 mod leading;
 mod log;
@@ -40,6 +42,7 @@ use crate::cluster::metadata::Metadata;
 use crate::cluster::{ClusterId, GroupRule, Mark, NodeId, Table, Voter, VoterId, holds, now_ms};
 use anyhow::Result;
 use directory::{Opened, VoterDir};
+use log::Log;
 use openraft::metrics::RaftServerMetrics;
 use openraft::{Config, SnapshotPolicy};
 use recall::Recall;
@@ -102,6 +105,7 @@ enum TaskEvent {
 /// A running Raft node.
 struct Running {
     raft: Raft,
+    log: Log,
     tables: watch::Receiver<Arc<Table>>,
     metadata: watch::Receiver<Arc<Metadata>>,
     metrics: watch::Receiver<RaftServerMetrics<VoterId, VoterAddress>>,
@@ -131,6 +135,8 @@ pub(super) struct Group {
     /// Each request that is being executed has a clone.
     executing: Arc<()>,
     next_ms: u64,
+    /// Until then, it starts no election, as its leader is alive.
+    loyal_until_ms: u64,
     is_changing: bool,
     /// The last change of the voters has failed.
     is_blocked: bool,
@@ -173,6 +179,7 @@ impl Group {
             number: 0,
             executing: Arc::default(),
             next_ms: 0,
+            loyal_until_ms: 0,
             is_changing: false,
             is_blocked: false,
             is_removed: false,
@@ -275,9 +282,9 @@ impl Group {
         self.spawn(async move {
             let Opened { log, machine, .. } = opened;
             let (tables, metadata) = (machine.tables(), machine.metadata());
-            let raft = Raft::new(id, Arc::new(config), rpc, log, machine).await;
+            let raft = Raft::new(id, Arc::new(config), rpc, log.clone(), machine).await;
             let running =
-                |raft: Raft| Running { metrics: raft.server_metrics(), tables, metadata, raft };
+                |raft: Raft| Running { metrics: raft.server_metrics(), log, tables, metadata, raft };
             Some(TaskEvent::Opened(raft.map(running).map_err(|error| error.to_string())))
         });
     }
@@ -417,7 +424,11 @@ impl Group {
         if let (Phase::Recalling(recall), Some(_)) = (&mut self.phase, &call) {
             recall.note_sender(from, member);
         }
-        let logged = matches!(call, Some(Call::Voters)).then(|| self.logged_voters()).flatten();
+        let known = match call {
+            Some(Call::Voters) => self.logged_voters().map(Return::Voters),
+            Some(Call::Follows { leader, is_stuck }) => self.pledge(leader, is_stuck),
+            _ => None,
+        };
         let is_free = Arc::strong_count(&self.executing) <= EXECUTING_MAX;
         let (raft, marks) = (self.raft().filter(|_| is_free), self.marks.clone());
         let turn = self.executing.clone();
@@ -425,7 +436,7 @@ impl Group {
             let _turn = turn;
             let answer = match (call, raft) {
                 (Some(Call::Recall), _) => Some(Return::Recall(marks.get(from))),
-                (Some(Call::Voters), _) => logged.map(Return::Voters),
+                (Some(Call::Voters | Call::Follows { .. }), _) => known,
                 (Some(call), Some(raft)) => execute(&raft, call, from, &marks).await,
                 _ => None,
             };

@@ -46,9 +46,12 @@ impl Group {
     /// Starts to confirm the leadership. [`Event::Confirmed`] follows.
     pub(in crate::membership) fn confirm(&self, leader: Leader, number: u64) {
         let Phase::Running(Running { raft, .. }) = &self.phase else { return };
-        let raft = raft.clone();
+        let (raft, is_followed) = (raft.clone(), self.ask_voters(leader));
         self.spawn(async move {
-            let is_sure = !holds(GroupRule::Confirm) || confirm(&raft, leader).await == Some(true);
+            // Voters of release 6f48ed63 answer only openraft, which also learns of a later leader that way.
+            let is_sure = !holds(GroupRule::Confirm)
+                || is_followed.await
+                || confirm(&raft, leader).await == Some(true);
             if !is_sure {
                 sleep(AGAIN).await;
             }
@@ -179,13 +182,6 @@ impl Group {
     pub(in crate::membership) fn keep_quiet(&self, is_quiet: bool) {
         if let Phase::Running(running) = &self.phase {
             running.raft.runtime_config().heartbeat(!is_quiet);
-        }
-    }
-
-    /// Allows this voter to start elections, or forbids it. [`Group::promote`] works nevertheless.
-    pub(in crate::membership) fn let_elect(&self, is_allowed: bool) {
-        if let Phase::Running(running) = &self.phase {
-            running.raft.runtime_config().elect(is_allowed);
         }
     }
 

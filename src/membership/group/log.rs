@@ -8,8 +8,8 @@
 
 use super::super::{disk, tasks};
 use super::machine::Snapshots;
-use super::types::{BATCH_BYTES, Entry, LogId, StorageError, Tables, Vote, weight};
-use crate::cluster::{GroupRule, VoterId, holds};
+use super::types::{BATCH_BYTES, Entry, Leader, LogId, StorageError, Tables, Vote, weight};
+use crate::cluster::{GroupRule, VoterId, holds, now_ms};
 use anyhow::{Context, Result, bail};
 use openraft::storage::{LogFlushed, RaftLogStorage};
 use openraft::{LogState, OptionalSend, RaftLogReader, StorageIOError};
@@ -32,6 +32,10 @@ const PREFIX: usize = 9;
 const SLACK: u64 = 1 << 20;
 /// A write that takes this long is logged.
 const SLOW: Duration = Duration::from_millis(200);
+/// The syncs that follow each other between a vote and the first request of the elected leader.
+const ELECTION_SYNCS: u64 = 4;
+/// The longest sync that elections allow for.
+const SYNC_MAX_MS: u64 = 3000;
 
 /// A line of the file.
 #[derive(Serialize, Deserialize)]
@@ -165,12 +169,22 @@ impl Sink {
     }
 }
 
+/// What the speed of the disk means for elections.
+#[derive(Default)]
+struct Pace {
+    /// When the current write began.
+    writing_ms: Option<u64>,
+    /// Until then, the election of the last vote may go on, if other disks are as slow.
+    election_end_ms: u64,
+}
+
 /// A voter's log. Clones share it.
 #[derive(Clone)]
 pub(super) struct Log {
     path: PathBuf,
     content: Arc<Mutex<Content>>,
     sink: Arc<Mutex<Sink>>,
+    pace: Arc<Mutex<Pace>>,
     snapshots: Snapshots,
 }
 
@@ -215,13 +229,28 @@ impl Log {
             content.go_on_from(last);
         }
         let (content, sink) = (Arc::new(Mutex::new(content)), Arc::new(Mutex::new(sink)));
-        Ok(Log { path: path.to_owned(), content, sink, snapshots })
+        Ok(Log { path: path.to_owned(), content, sink, pace: Arc::default(), snapshots })
     }
 
     /// Returns the last vote and the id of the last entry.
     pub(super) fn end(&self) -> (Vote, Option<LogId>) {
         let content = lock(&self.content);
         (content.vote.unwrap_or_default(), content.last())
+    }
+
+    /// Returns for whom the last vote on disk is.
+    pub(super) fn leader(&self) -> Leader {
+        *lock(&self.content).vote.unwrap_or_default().leader_id()
+    }
+
+    /// Returns how long the current write has lasted; 0 if there is none.
+    pub(super) fn writing_for_ms(&self, now_ms: u64) -> u64 {
+        lock(&self.pace).writing_ms.map_or(0, |began_ms| now_ms.saturating_sub(began_ms))
+    }
+
+    /// Returns whether another election now would only interrupt one that waits for disks.
+    pub(super) fn awaits_election(&self, now_ms: u64) -> bool {
+        now_ms < lock(&self.pace).election_end_ms
     }
 
     /// Returns all entries.
@@ -253,7 +282,10 @@ impl Log {
             records.into_iter().for_each(|record| content.add(record));
             Ok(())
         };
-        tasks::blocking(write).await
+        lock(&self.pace).writing_ms = Some(now_ms());
+        let done = tasks::blocking(write).await;
+        lock(&self.pace).writing_ms = None;
+        done
     }
 
     /// Returns whether most records of the file may be outdated, and can be removed. Until the last snapshot is on disk,
@@ -320,7 +352,12 @@ impl RaftLogStorage<Tables> for Log {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), StorageError> {
+        let began_ms = now_ms();
+        lock(&self.pace).election_end_ms = u64::MAX;
         let mut done = self.write(vec![Record::Vote(*vote)]).await;
+        // A write that has hung says nothing about the next ones.
+        let took_ms = now_ms().saturating_sub(began_ms).min(SYNC_MAX_MS);
+        lock(&self.pace).election_end_ms = now_ms() + ELECTION_SYNCS * took_ms;
         // Without a majority, no entry is added and no snapshot made, but each election adds a vote.
         if done.is_ok() && self.is_too_long() {
             done = self.shorten().await;

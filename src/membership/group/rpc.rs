@@ -5,7 +5,7 @@ use super::super::tasks::{now, timeout};
 use super::types::{
     BATCH_BYTES, Call, LogId, Raft, Return, Tables, Vote, VoterAddress, mark, weight,
 };
-use super::{Frame, TaskEvent};
+use super::{ANSWER, Frame, TaskEvent};
 use crate::cluster::{Mark, NodeId, VoterId};
 use openraft::error::{Fatal, RPCError, RaftError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, RPCOption, RaftNetwork, RaftNetworkFactory};
@@ -191,7 +191,14 @@ impl RaftNetwork<Tables> for RpcClient {
         request: VoteRequest<VoterId>,
         _: RPCOption,
     ) -> Result<VoteResponse<VoterId>, RpcError> {
-        match self.ask(&Call::Vote(request)).await? {
+        // A slow disk takes longer for a vote than the network waits for an answer. A vote is stored only once.
+        let call = Call::Vote(request);
+        let answer = loop {
+            if let Ok(answer) = timeout(ANSWER, self.ask(&call)).await {
+                break answer;
+            }
+        };
+        match answer? {
             Return::Vote(answer) => {
                 self.note(&answer.vote, answer.last_log_id.as_ref());
                 Ok(answer)
@@ -257,7 +264,7 @@ pub(super) async fn execute(
             let snapshot = Snapshot { meta, snapshot: Box::new((table, metadata)) };
             raft.install_full_snapshot(vote, snapshot).await.ok().map(Return::Snapshot)
         }
-        Call::Recall | Call::Voters => None,
+        Call::Recall | Call::Voters | Call::Follows { .. } => None,
         Call::Elect => {
             raft.trigger().elect().await.ok()?;
             Some(Return::Elect)

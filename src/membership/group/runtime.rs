@@ -15,6 +15,8 @@ use std::time::Duration;
 
 /// Minimum timeout. It is shorter than a lease.
 const PATIENCE: Duration = Duration::from_secs(1);
+/// Timeout for a vote, which may wait for a slow disk. openraft asks for the shorter time of an election.
+const VOTE_PATIENCE: Duration = Duration::from_secs(8);
 /// After a longer gap between two clock readings, this process was paused. openraft reads the clock several times as
 /// often. A shorter pause causes no election.
 const GAP_MAX: Duration = Duration::from_millis(750);
@@ -130,7 +132,8 @@ impl AsyncRuntime for PausableRuntime {
         duration: Duration,
         future: F,
     ) -> Self::Timeout<R, F> {
-        tasks::timeout(duration.max(PATIENCE), future)
+        let is_vote = duration == Duration::from_millis(super::ELECTION_MS.0);
+        tasks::timeout(if is_vote { VOTE_PATIENCE } else { duration.max(PATIENCE) }, future)
     }
 
     fn timeout_at<R, F: Future<Output = R> + OptionalSend>(

@@ -92,6 +92,11 @@ pub(super) enum Call {
     Voters,
     /// Asks the receiver to start an election.
     Elect,
+    /// Asks whether the receiver has stored no vote for a later leader. `is_stuck`: the sender's disk does not respond.
+    Follows {
+        leader: Leader,
+        is_stuck: bool,
+    },
 }
 
 /// Requests with this or a later term are refused. Real terms are smaller, since each election adds 1.
@@ -128,6 +133,7 @@ impl Call {
                     && meta.last_log_id.is_some()
                     && is_possible(meta.last_membership.membership())
             }
+            Call::Follows { leader, .. } => leader.node_id == from,
             Call::Recall | Call::Voters | Call::Elect => true,
         }
     }
@@ -141,6 +147,7 @@ pub(super) enum Return {
     Snapshot(SnapshotResponse<VoterId>),
     Recall(Option<Mark>),
     Voters(LoggedVoters),
+    Follows(bool),
     Elect,
 }
 

@@ -395,12 +395,41 @@ fn a_leader_whose_disk_hangs_shows_the_next_one() {
     executor::slow(world.process(last).unwrap(), 0, 1 << 40);
     // The leader has to write this change.
     world.resize(COORDINATORS, 4 << 30);
-    executor::run(executor::now_us() + 8_000_000);
+    executor::run(executor::now_us() + 16_000_000);
     let (next, group) = (world.leader(), world.group(last));
     executor::end();
     let leaders = group.voters.iter().filter(|voter| voter.is_leader);
     let leaders: Vec<_> = leaders.map(|voter| voter.member).collect();
     assert!(next != last && leaders == [World::id(next)], "{last}, {next}, {leaders:?}");
+}
+
+#[test]
+fn slow_disks_interrupt_no_lease_and_start_no_election() {
+    for seed in 0..20 {
+        let dir = directory();
+        executor::begin(seed);
+        let world = World::start(dir.path().to_owned(), 2);
+        form(&world);
+        executor::run(executor::now_us() + 3_000_000);
+        let leaders = || world.net.borrow().led_us.len();
+        let before = (leaders(), world.audit.borrow().tables());
+        world.slow_down(0, 2_500_000);
+        world.resize(COORDINATORS, 4 << 30);
+        let mut shortest_ms = u64::MAX;
+        for _ in 0..600 {
+            executor::run(executor::now_us() + CHECK_INTERVAL_US);
+            shortest_ms = shortest_ms.min(world.audit.borrow().shortest_lease_ms());
+        }
+        let after = (leaders(), world.audit.borrow().tables());
+        // An election waits for several syncs in a row.
+        world.kill(world.leader());
+        executor::run(executor::now_us() + 60_000_000);
+        let is_served = world.audit.borrow().is_served();
+        executor::end();
+        assert!(shortest_ms > LEASE_MS / 3, "seed {seed}: {shortest_ms} ms of a lease were left");
+        assert!(after.0 == before.0 && after.1 > before.1, "seed {seed}: {before:?}, {after:?}");
+        assert!(is_served, "seed {seed}: nobody was elected");
+    }
 }
 
 #[test]
