@@ -17,6 +17,11 @@ groups:
         for: 30s
         annotations:
           summary: "node {{ $labels.node }} is down"
+      - alert: LarderSlotsWait
+        expr: max(larder_warning{kind="slots_wait"}) == 1
+        for: 30s
+        annotations:
+          summary: "slots are not served, as they wait for a node: see `larder cluster status`"
       - alert: LarderVoterDown
         expr: max(larder_warning{kind="voter_down"}) == 1
         for: 1m

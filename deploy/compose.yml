@@ -22,14 +22,14 @@ x-node: &node
   <<: *member
   # It sets the default maxmemory, too.
   mem_limit: 1g
-  # A node hands its keys to the others first, for which it needs the coordinators.
+  # A node hands its keys to the others first, or saves them if all stop.
   stop_grace_period: 1h
   depends_on: [coordinator-1, coordinator-2, coordinator-3]
 
 services:
   coordinator-1:
     <<: *member
-    command: coordinator 0.0.0.0:6379 --cluster-announce coordinator-1:6379 --authority
+    command: coordinator 0.0.0.0:6379 --cluster-announce coordinator-1:6379
     ports: ["127.0.0.1:6379:6379"]
     volumes: ["coordinator-1:/data"]
   coordinator-2:

@@ -5,9 +5,6 @@ kind: ConfigMap
 metadata:
   name: larder
 data:
-  # The coordinator that founds the cluster. Make this empty once the cluster has formed, so that it joins the others
-  # if it ever loses its volume.
-  FOUNDER: larder-coordinator-0
   LARDER_JOIN: larder-coordinator-0.larder-members:16379,larder-coordinator-1.larder-members:16379,larder-coordinator-2.larder-members:16379
   LARDER_CLUSTER_KEY_FILE: /etc/larder/larder.key
   LARDER_REQUIREPASS_FILE: /etc/larder/client.pass
@@ -73,12 +70,7 @@ spec:
         - name: larder
           image: larder
           imagePullPolicy: IfNotPresent
-          command:
-            - sh
-            - -c
-            - |
-              if [ "$POD" = "$FOUNDER" ]; then set -- --authority; fi
-              exec larder coordinator 0.0.0.0:6379 "$@"
+          args: [coordinator, "0.0.0.0:6379"]
           envFrom:
             - configMapRef: {name: larder}
           env:

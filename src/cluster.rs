@@ -28,8 +28,8 @@
 //! too few: all that are copied by then, in one step. One table takes them from their owners. Each owner stops serving
 //! them, waits for requests in flight, and confirms this by the epoch of its next heartbeat. Another table assigns them
 //! to their new owners, which drop any keys that they have from an earlier time, and serve the slots. Coordinators hold
-//! requests back meanwhile, for some ten milliseconds, or longer if the authority's disk is slow. If a node is silent
-//! until its lease has certainly expired, a single table assigns its slots to others.
+//! requests back meanwhile, for some ten milliseconds, or longer if the authority's disk is slow. If a node is given up,
+//! a single table assigns its slots to others.
 //!
 //! A coordinator's link announces the epoch of its table before the first request that was routed by it. A node with an
 //! older table asks the authority for the new one at once. A coordinator sends no request for a slot until the owner
@@ -47,8 +47,9 @@
 //!
 //! With the first table, an authority founds a cluster and gives it a random id ([`ClusterId`]). A member without a
 //! table belongs to no cluster. It joins that of the first authority that grants it something and has a table. From
-//! then on, it exchanges no messages with members of other clusters (`membership/network/affiliation.rs`). Only a node or a
-//! coordinator that has no table on disk can change to another cluster, by a restart.
+//! then on, it exchanges no messages with members of other clusters (`membership/network/affiliation.rs`), even after a
+//! restart, unless all addresses that it knows lead to one. `membership/coordinator/founding.rs` chooses the first
+//! authority.
 //!
 //! # Status for users
 //!
@@ -82,8 +83,6 @@
 //!    nothing for 1.7 s. It stops if any member knows a table that it does not know, because its file must then be
 //!    outdated. It cannot detect this if no reachable member has a newer table.
 //!
-//! A snapshot is subject to one more rule, *parked* (`cluster/parked.rs`).
-//!
 //! Without *settle*, no read is stale as long as moved slots start empty, but acknowledged writes are lost.
 //!
 //! # Why a takeover loses no write
@@ -108,10 +107,30 @@
 //! 8. *back*, *inherit*: an owner keeps the keys of a handover that was not confirmed, and gets the slots back. So does
 //!    a standby that takes over during one. No slot between two owners is assigned before it has reported.
 //!
-//! The table remembers the roles that a takeover has swapped, so both nodes may return with their old flags. Parking
-//! revokes all streams.
+//! The table remembers the roles that a takeover has swapped, so both nodes may return with their old flags. A standby
+//! that was dropped keeps its keys, and a stream with a new number sends it what it lacks (`membership/standby/backlog.rs`).
 //!
-//! # Why a pause loses no keys
+//! # Why a stop loses no write
+//!
+//! A node that stops with keys *seals*: it stops serving, and writes a final snapshot with all that a standby inherits.
+//! Loading that is a takeover, so the rules above apply. It needs no authority until the next start.
+//!
+//! 1. *tenure*: a table names the one process of a member that may get leases (`cluster/tenures.rs`). Another one is
+//!    admitted by a new table, which revokes the member's stream.
+//! 2. *seal*: a process that has sealed serves again only as a new incarnation.
+//! 3. *exact*: a snapshot is loaded only while the table names its process as the owner, or as the standby in sync. So
+//!    the table that admits its loader makes every copy of the file void.
+//! 4. *lineage*: a process that is admitted anew forgets its slots and their tickets, as another one may have served them in between.
+//!
+//! Below feature level 2, a cluster parks its slots instead (`cluster/parked.rs`).
+//!
+//! # Why silence loses no keys
+//!
+//! A silent owner loses its lease, but not its slots (`authority/patience.rs`):
+//!
+//! 1. *patience*: they wait while a process or a final snapshot may have their keys: for `cluster-node-timeout`, or
+//!    `resume-timeout`. Only a port that refuses, or another process in the owner's place, proves that none has.
+//! 2. *taker*: this time counts only while the authority grants leases to a node that could take them.
 //!
 //! Any process may pause: stopped, swapped out, or on a machine that sleeps. Leases expire in real time regardless, so
 //! nothing stale is served. But a paused process does not blame others for the time in which it did not run
@@ -154,6 +173,7 @@ mod slots;
 mod status;
 pub(crate) mod stop;
 mod table;
+pub(crate) mod tenures;
 mod transfers;
 mod versions;
 mod voters;
@@ -174,6 +194,7 @@ pub use fences::{Entered, Fences};
 #[cfg(test)]
 use follower::Retry;
 pub use follower::{Follower, Route};
+pub(crate) use handle::Errand;
 pub use handle::{ClusterHandle, Contact, INTERNAL_USER, Order};
 pub use imports::{Imports, Incomplete, Outdated};
 pub use lease::{Action as NodeAction, Identity, Lease, capacity};
@@ -194,7 +215,7 @@ pub use runs::Runs;
 pub(crate) use service::JoinFailure;
 pub use service::{Change, Monitor, Service, Situation, Unreachable};
 pub use slots::{NODES_MAX, Owner, SlotTable};
-pub(crate) use status::Description;
+pub(crate) use status::{Description, MERGE_ADVICE};
 pub use status::{MemberState, MemberStatus, Overview, Status, View};
 pub use table::{ClusterId, Epoch, Loss, Member, NodeId, Slot, Table, Update};
 pub(crate) use transfers::{LostKeys, Transfers};

@@ -29,6 +29,8 @@ mod coordinator;
 mod departure;
 mod disk;
 mod duplicate;
+mod enrolment;
+mod final_file;
 mod group;
 mod journal;
 mod key;
@@ -49,6 +51,7 @@ mod wire;
 
 pub use crate::deprecated::membership::*;
 pub use disk::DataDir;
+pub(crate) use final_file::read_note;
 pub use key::ClusterKey;
 pub use node::LINKS_MS;
 pub use settings::{Kind, Settings};
@@ -121,7 +124,13 @@ impl Member {
         let group = self.settings.data.as_ref().filter(|_| self.settings.kind.coordinates());
         let group = group.map(|data| Group::new(data, endpoint, is_alone)).transpose()?;
         let cluster = table.cluster.or_else(|| group.as_ref().and_then(Group::cluster));
+        let belonging = self.settings.data.as_ref().map(DataDir::belonging).transpose()?;
+        // A node of `up` goes where its coordinator does.
+        let is_bound =
+            !(is_alone || self.settings.kind == Kind::Node && self.settings.expected_nodes > 0);
+        let remembered = belonging.and_then(|it| it.cluster).filter(|_| is_bound);
         let parking = parking::Parking::new(server.clone(), handle.clone())?;
+        let file = final_file::FinalFile::open(server.clone())?;
         let (started, wait) = sync_channel(1);
         let thread = std::thread::Builder::new().name("membership".to_owned()).spawn(move || {
             let options = LocalOptions::default();
@@ -140,6 +149,7 @@ impl Member {
                 let hosts = addresses.flatten().map(|addr: SocketAddr| addr.ip()).collect();
                 let listening = async {
                     let mut network = Network::start(&settings, pair, known, hosts)?;
+                    remembered.into_iter().for_each(|cluster| network.remember(cluster));
                     network.belong(cluster);
                     let addr = network.listening().await?;
                     Ok((network, addr))
@@ -162,7 +172,7 @@ impl Member {
                             handle,
                             orders,
                             settings.data,
-                            parking,
+                            (parking, file),
                             replica,
                         ) {
                             driver.run().await;

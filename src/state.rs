@@ -62,7 +62,7 @@ pub(crate) use tracking::INVALIDATIONS;
 pub use tracking::{Caching, CachingMode, Follower, Tracking};
 pub use user::User;
 
-use crate::cluster::{ClusterHandle, Order};
+use crate::cluster::ClusterHandle;
 use crate::config::{Config, Id};
 use crate::resp::{Args, Error};
 use crate::script::Scripts;
@@ -460,10 +460,7 @@ impl Server {
     pub fn leave(&self) -> bool {
         let cluster =
             self.cluster_handle().filter(|_| self.role == Role::Node && !self.is_stopping());
-        cluster.is_some_and(|cluster| {
-            cluster.is_ending.store(true, std::sync::atomic::Ordering::Relaxed);
-            cluster.order(Order::Leave(cluster.id))
-        })
+        cluster.is_some_and(|cluster| cluster.end())
     }
 
     /// Sends the tickets of imported slots to the standby, if they have changed or the stream is new.
@@ -475,16 +472,19 @@ impl Server {
         });
     }
 
-    /// Begins to save the nodes of `up`, after which all its servers stop. Returns false if this is not its coordinator,
-    /// or nothing is to be saved.
+    /// Begins to save the nodes of `up`, or to hand their keys to other processes, after which all its servers stop.
+    /// Returns false if this is not its coordinator, or nothing is to be kept.
     pub(crate) fn stop_with_nodes(&self, is_forced: bool) -> bool {
         let Some(cluster) = self.cluster_handle() else { return false };
-        let saves =
-            cluster.stop.own_nodes.get().is_some() && self.saves.at_stop() != AtStop::NoSave;
-        if saves {
+        let keeps = cluster
+            .own_nodes
+            .get()
+            .is_some_and(|(_, saves)| *saves || cluster.has_other_processes())
+            && self.saves.at_stop() != AtStop::NoSave;
+        if keeps {
             cluster.stop.order(is_forced, true);
         }
-        saves
+        keeps
     }
 
     /// Starts to stop: accepts no new connections, sends the replies to requests in flight, and closes connections.

@@ -112,8 +112,8 @@ fn coordinator() -> Command {
             flag(
                 "authority",
                 None,
-                "Start a new cluster, even if --join is given\nWithout --join, a coordinator does so by default. It is then the \
-                 authority, which assigns slots to nodes, until three coordinators with a --data-dir decide together.",
+                "Found a cluster at once, even if --join is given\nWithout --join, a coordinator does so by default. Remove the \
+                 flag afterwards: with an empty --data-dir, it would found a second cluster.",
             )
             .action(ArgAction::SetTrue)
             .help_heading(help::CLUSTER)
@@ -149,7 +149,7 @@ fn cluster() -> Command {
         .after_help(
             "Exit code:\n  0  the member serves requests\n  1  it cannot be reached, or is not a cluster member\n  2  the \
              command line is wrong\n  3  it does not serve, has not heard from the authority for 1.5 s, cannot connect to a \
-             node that is up, or too few voters are up to decide; the first line says why",
+             node that is up, slots wait for a node, or too few voters are up to decide; the output says why",
         )
         .arg(server())
         .arg(
@@ -176,7 +176,7 @@ fn cluster() -> Command {
             flag("no-wait", None, "Do not wait until the node has left").action(ArgAction::SetTrue),
         )
         .arg(
-            flag("force", None, "Remove it even if keys are lost\nThey are if it is the last node, if no slot can move, or if the others have no room.")
+            flag("force", None, "Remove it even if keys are lost\nThey are if it is the last node, if it is down and its slots wait for it, or if the others have no room.")
                 .action(ArgAction::SetTrue),
         )
         .args(login());

@@ -28,8 +28,8 @@ const BAR: (usize, usize) = (8, 24);
 const NOT_SERVING: u8 = 3;
 
 /// Shows the members of a cluster and ongoing changes. The exit code is 3 if the queried server does not serve
-/// requests, cannot reach a node with slots that is up, has no contact with the authority, or too few voters are up to
-/// decide.
+/// requests, cannot reach a node with slots that is up, has no contact with the authority, too few voters are up to
+/// decide, or slots wait for a node.
 ///
 /// # Errors
 ///
@@ -42,8 +42,11 @@ pub fn status(options: &Options, as_json: bool) -> Result<ExitCode> {
         let Description { overview, warnings, atomicity, colocate, standbys, .. } =
             serde_json::from_str(&body).context(not_understood)?;
         let rescue = overview.status.as_ref().and_then(Status::rescue);
-        is_well =
-            overview.service.serves_all() && overview.service.authority_heard && rescue.is_none();
+        let waits = warnings.iter().any(|warning| warning.kind == Warning::SLOTS_WAIT);
+        is_well = overview.service.serves_all()
+            && overview.service.authority_heard
+            && rescue.is_none()
+            && !waits;
         if as_json {
             writeln!(io::stdout(), "{}", json::pretty(&serde_json::from_str(&body)?))?;
         } else {

@@ -8,8 +8,9 @@ use super::members::announced;
 use super::overview::{ask, description, node_reports};
 use super::progress::Progress;
 use super::rebalance::{failure, is_stuck};
-use crate::cluster::{Description, MemberState, NodeId, Overview};
+use crate::cluster::{Description, MemberState, NodeId, Overview, Warning};
 use crate::logging::print_line;
+use crate::report::Standbys;
 use anyhow::{Result, bail};
 use std::collections::BTreeSet;
 use std::process::ExitCode;
@@ -21,6 +22,9 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 const GONE: Duration = Duration::from_secs(1);
 /// A heartbeat that arrives this long after the request must say that the node is leaving.
 const DELIVERED: Duration = Duration::from_secs(3);
+
+/// Maximum time for the authority to give up a node that is down.
+const ABANDONED: Duration = Duration::from_secs(15);
 
 /// The outcome of a departure.
 #[derive(Debug, Default, PartialEq)]
@@ -67,8 +71,13 @@ impl Departure {
 /// The server cannot be reached or refuses, the keys do not fit, or the node does not stop.
 pub fn leave(options: &Options, node: &str, wait: bool, force: bool) -> Result<ExitCode> {
     super::exit_code(Connection::open(options).and_then(|mut connection| {
-        let Description { overview: before, lost_keys, standbys, .. } = description(&mut connection)?;
+        let Description { overview: before, lost_keys, standbys, warnings, .. } = description(&mut connection)?;
         let node = &*announced(&before, node)?;
+        let waits = warnings.iter().any(|it| it.kind == Warning::SLOTS_WAIT) || find(&before, node).is_none();
+        if let Some(owner) = awaited(&before, standbys.as_ref(), node).filter(|_| force && waits) {
+            ask(&mut connection, &["LARDER", "LEAVE", node, "FORCE"])?;
+            return watch_abandoned(&mut connection, &owner, wait);
+        }
         let mut pairs = standbys.iter().flat_map(|all| &all.pairs);
         // A node knows standbys only from its table.
         let id = find(&before, node).or_else(|| pairs.find(|it| it.standby == node).map(|it| it.standby_id.clone()));
@@ -118,6 +127,59 @@ pub fn leave(options: &Options, node: &str, wait: bool, force: bool) -> Result<E
         }
         Ok(is_whole)
     }))
+}
+
+/// An owner that is down.
+struct Awaited {
+    id: NodeId,
+    slots: u16,
+    standby_id: Option<String>,
+}
+
+/// Returns the owner that is down, if it or its standby has this name.
+fn awaited(overview: &Overview, standbys: Option<&Standbys>, name: &str) -> Option<Awaited> {
+    let mut down = overview.nodes.iter().filter(|(owner, _)| overview.down.contains(&owner.id));
+    down.find_map(|(owner, slots)| {
+        let pair = standbys.iter().flat_map(|all| &all.pairs).find(|it| it.owner == owner.address);
+        let is_meant =
+            owner.id.is_meant(&owner.address, name) || pair.is_some_and(|it| it.standby == name);
+        is_meant.then(|| Awaited {
+            id: owner.id,
+            slots: *slots,
+            standby_id: pair.map(|it| it.standby_id.clone()),
+        })
+    })
+}
+
+/// Waits until the slots of an owner that is down no longer wait for it. Returns whether no key is lost.
+fn watch_abandoned(connection: &mut Connection, owner: &Awaited, wait: bool) -> Result<bool> {
+    print_line("The node is down: the cluster stops waiting for it.");
+    if !wait {
+        return Ok(true);
+    }
+    let asked = Instant::now();
+    let nodes = loop {
+        let overview = description(connection)?.overview;
+        if !overview.down.contains(&owner.id) {
+            break overview.nodes;
+        }
+        if asked.elapsed() >= ABANDONED {
+            bail!("its slots still wait; `larder cluster status` shows why");
+        }
+        std::thread::sleep(CHECK_INTERVAL);
+    };
+    if nodes.iter().any(|(node, _)| node.id == owner.id) {
+        bail!(
+            "the node is running again, and keeps its slots; repeat the command to make it leave"
+        );
+    }
+    let has_heir = nodes.iter().any(|(node, _)| Some(node.id.to_string()) == owner.standby_id);
+    print_line(&match owner.slots {
+        _ if has_heir => "Done: its standby has taken over.".to_owned(),
+        0 => "Done: the node has left the cluster.".to_owned(),
+        slots => format!("The keys of its {} slots are lost.", human::thousands(slots.into())),
+    });
+    Ok(has_heir || owner.slots == 0)
 }
 
 /// Waits until the node has left. If it is the queried server itself (`is_asked`), it then closes the connection.

@@ -1,16 +1,36 @@
-//! The part of a table that concerns standbys. `cluster/pairs.rs` reads and changes it.
+//! The part of a table that concerns processes and standbys. `cluster/pairs.rs` and `cluster/tenures.rs` read and change
+//! it.
 
 use super::member::{Epoch, Member, NodeId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use std::ops::Range;
 
-/// It is empty, and neither stored nor sent, in a cluster that has never had a standby.
+/// Below feature level 2, it is neither stored nor sent in a cluster that has never had a standby.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Annex {
     /// By the number of the member.
     pub(super) pairs: BTreeMap<u16, Pair>,
     /// The oldest is first.
     pub(super) roles: Vec<KeptRole>,
+    /// By the number of the member.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) tenures: BTreeMap<u16, Tenure>,
+    /// The slots between two owners, with the number of the member that had them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) givers: Vec<(Range<u16>, u16)>,
+}
+
+/// The one process of a member that may get leases.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Tenure {
+    pub(crate) incarnation: u64,
+    /// The epoch of the table that admitted or promoted it.
+    pub(super) since: Epoch,
+    /// The tenure or the stream whose keys it has begun with; 0 for none.
+    pub(super) heir_of: Epoch,
+    /// It has a directory for snapshots.
+    pub(super) saves: bool,
 }
 
 /// A member that has or had a standby.
@@ -38,6 +58,9 @@ pub(crate) struct Stream {
     pub(crate) is_switching: bool,
     pub(super) owner_incarnation: u64,
     pub(super) standby_incarnation: u64,
+    /// The standby has a directory for snapshots.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) standby_saves: bool,
 }
 
 /// A standby has taken the place of its owner.

@@ -3,6 +3,7 @@
 //! Its decisions rest on one number per node, [`Peer::lease_end_ms`]: until then, the node may serve any slot that a
 //! table has assigned to it so far, except those that it has confirmed to have given up.
 
+mod admissions;
 mod departures;
 mod detours;
 mod file;
@@ -13,6 +14,7 @@ mod matching;
 mod moves;
 mod pairing;
 mod parking;
+mod patience;
 mod pause;
 mod peer;
 mod plan;
@@ -39,6 +41,7 @@ use super::table::{ClusterId, Epoch, Member, NodeId, Table};
 use super::transfers::Transfers;
 use crate::slot::SlotSet;
 use moves::Moves;
+use patience::Fate;
 use pause::Pause;
 use plan::{Plan, Release, Situation, plan};
 use std::collections::BTreeMap;
@@ -99,6 +102,9 @@ pub struct Authority<T> {
     refused: Option<(NodeId, Epoch)>,
     /// Whether nodes that want to join can be reached. `None`: not checked.
     ports: Option<Ports>,
+    /// The cluster's feature level.
+    level: u16,
+    patience: patience::Patience,
     pairing: pairing::Pairing,
     parking: parking::Parking,
     stop: Option<stop::Stop>,
@@ -117,7 +123,7 @@ impl<T: TableAuthority> Authority<T> {
     pub fn of_new_cluster(decider: T, step_slots: u16, now_ms: u64) -> Self {
         let mut authority = Self::new(decider, step_slots, now_ms);
         (authority.begin_ms, authority.lease_from_ms) = (0, 0);
-        if authority.decider.table().is_parked() {
+        if authority.decider.table().is_parked() || authority.decider.table().has_tenures() {
             authority.peers.values_mut().for_each(|peer| peer.lease_end_ms = 0);
         }
         authority
@@ -178,6 +184,8 @@ impl<T: TableAuthority> Authority<T> {
             down: Vec::new(),
             refused: None,
             ports: None,
+            level: 0,
+            patience: patience::Patience::default(),
             parking: parking::Parking::default(),
             pairing: pairing::Pairing::default(),
             stop: None,
@@ -254,7 +262,8 @@ impl<T: TableAuthority> Authority<T> {
         }
         let table = self.decider.table();
         let is_old = |peer: &Peer| now_ms.saturating_sub(peer.quiet_from_ms) >= FORGET_MS;
-        self.peers.retain(|&id, peer| !is_old(peer) || table.number(id).is_some());
+        let is_named = |id| table.number(id).is_some() || table.stream_to(id).is_some();
+        self.peers.retain(|&id, peer| !is_old(peer) || is_named(id));
         self.run(now_ms, true)
     }
 
@@ -266,8 +275,11 @@ impl<T: TableAuthority> Authority<T> {
             // It has left, after giving up all slots.
             self.peers.remove(&id);
         } else if let Some(peer) = self.peers.get_mut(&id) {
-            peer.is_connected = false;
             peer.is_gone = self.pause.is_over(now_ms);
+            if std::mem::take(&mut peer.is_connected) {
+                peer.absence.is_sudden = peer.is_gone && !peer.is_silent(now_ms);
+                peer.absence.closed_ms = now_ms;
+            }
         }
         self.run(now_ms, true)
     }
@@ -316,16 +328,18 @@ impl<T: TableAuthority> Authority<T> {
         if has_copied {
             self.copied_ms.get_or_insert(now_ms);
         }
-        let has_pairs = self.decider.table().has_pairs();
         let is_news = |peer: &Peer| {
             peer.heartbeat.epoch != heartbeat.epoch || peer.report.as_ref() != Some(&report)
         };
-        let is_news = has_pairs && self.peers.get(&id).is_some_and(is_news);
+        let is_news = self.decider.table().gives_back() && self.peers.get(&id).is_some_and(is_news);
         let check_ms =
             was_down || is_news || has_copied || heartbeat.leaving || !self.releases.is_empty();
         if self.refused.is_none() && self.record_heartbeat(now_ms, heartbeat) {
             self.waiting.insert(id, number);
-            self.peers.entry(id).and_modify(|peer| peer.report = Some(report));
+            let absence = self.patience.heard(now_ms, report.leaves_file());
+            self.peers
+                .entry(id)
+                .and_modify(|peer| (peer.report, peer.absence) = (Some(report), absence));
         }
         self.run(now_ms, check_ms)
     }
@@ -406,6 +420,10 @@ impl<T: TableAuthority> Authority<T> {
     /// still have to hand over their keys, unless it is lost or was restarted.
     fn is_over(&self, release: &Release, now_ms: u64) -> bool {
         let Some(peer) = self.peers.get(&release.from) else { return true };
+        if self.decider.table().has_tenures() {
+            return peer.heartbeat.epoch >= release.epoch
+                || self.decider.table().number(release.from).is_none();
+        }
         let is_empty = peer.was_heard() && peer.heartbeat.epoch == 0;
         let has_no_keys = !self.rules.wait || is_empty || self.is_lost(release.from, now_ms);
         let has_no_keys = has_no_keys && !self.has_heir(release.from, now_ms);
@@ -419,7 +437,9 @@ impl<T: TableAuthority> Authority<T> {
         let is_early = now_ms < self.retry_ms.max(self.lease_from_ms);
         if self.proposal.is_some()
             || is_early
+            || self.is_sealing()
             || self.plan_streams(now_ms)
+            || self.plan_admissions(now_ms)
             || !self.knows_members(now_ms)
         {
             return;
@@ -432,19 +452,20 @@ impl<T: TableAuthority> Authority<T> {
         }
         let table = self.decider.table();
         let members = table.members.values().map(|member| member.id);
-        let is_lost = |&id: &NodeId| self.is_lost(id, now_ms) && !self.has_heir(id, now_ms);
-        let lost: Vec<NodeId> = members.filter(|id| !is_new && is_lost(id)).collect();
+        let lost: Vec<NodeId> =
+            members.filter(|&id| !is_new && self.is_given_up(id, now_ms)).collect();
         let awaited = self.awaited(&lost);
         if self.give_back(now_ms, &awaited, &lost) {
             return;
         }
         let leaving = self.leaving(now_ms);
-        self.plan_moves(now_ms, &leaving);
+        let absent = self.absent(now_ms);
+        self.plan_moves(now_ms, &leaving, &absent);
         let table = self.decider.table();
+        let (unready, gives_back) = (self.unready(now_ms, &absent), table.gives_back());
         let is_copied = |slot: u16, from: NodeId| {
             let peer = self.peers.get(&from).filter(|_| self.rules.copies);
-            let to = self.moves.next_owner(slot).and_then(|id| self.peers.get(&id));
-            let can_receive = to.is_none_or(|to| to.can_receive(now_ms));
+            let can_receive = self.moves.next_owner(slot).is_none_or(|to| !unready.contains(&to));
             // Its standby must know that it has held the slot. And a switchover goes first.
             let has_served = |peer: &Peer| {
                 let slot = table.served(table.slots.get(slot));
@@ -452,8 +473,9 @@ impl<T: TableAuthority> Authority<T> {
             };
             peer.is_none_or(|peer| {
                 can_receive
-                    && (!table.has_pairs() || has_served(peer))
+                    && !absent.contains(&from)
                     && self.moves.is_copied(slot, peer, now_ms)
+                    && (!gives_back || has_served(peer))
             })
         };
         // Clients wait in each step, so members that finish copying at about the same time lose their slots together.
@@ -466,6 +488,7 @@ impl<T: TableAuthority> Authority<T> {
             epoch: self.decider.next_epoch(),
             lost: &lost,
             leaving: &leaving,
+            absent: &absent,
             joining: if is_new { Vec::new() } else { self.joining(now_ms, &leaving) },
             releases: &awaited,
             step: if may_step { self.step_slots } else { 0 },
@@ -487,7 +510,31 @@ impl<T: TableAuthority> Authority<T> {
         self.propose_table(table, releases, lost);
     }
 
-    fn propose_table(&mut self, next: Table, releases: Vec<Release>, lost: Vec<NodeId>) {
+    /// Returns the members that can neither give nor take slots now, but keep theirs.
+    fn absent(&self, now_ms: u64) -> Vec<NodeId> {
+        let members = self.decider.table().members.values().map(|member| member.id);
+        members.filter(|&id| self.records_tenures() && !self.is_present(id, now_ms)).collect()
+    }
+
+    /// Returns the members that cannot be handed slots now.
+    fn unready(&self, now_ms: u64, absent: &[NodeId]) -> Vec<NodeId> {
+        let table = self.decider.table();
+        let is_ready = |peer: &Peer| {
+            // Without its tenure, it could not save the keys.
+            peer.can_receive(now_ms) && (!table.has_tenures() || self.is_in_charge(peer))
+        };
+        let is_unready =
+            |id: &NodeId| absent.contains(id) || self.peers.get(id).is_some_and(|it| !is_ready(it));
+        table.members.values().map(|member| member.id).filter(is_unready).collect()
+    }
+
+    /// Returns a copy of the table, with the next epoch.
+    fn next_table(&self) -> Table {
+        Table { epoch: self.decider.next_epoch(), ..self.decider.table().clone() }
+    }
+
+    fn propose_table(&mut self, mut next: Table, releases: Vec<Release>, lost: Vec<NodeId>) {
+        self.complete(&mut next);
         self.concerned = takeovers::concerned(self.decider.table(), &next);
         if self.decider.propose(self.decider.table().epoch, next).is_ok() {
             self.proposal = Some((releases, lost));
@@ -495,9 +542,12 @@ impl<T: TableAuthority> Authority<T> {
     }
 
     /// Plans where slots will go, and informs their owners of changes, so that they copy the keys first.
-    fn plan_moves(&mut self, now_ms: u64, leaving: &[NodeId]) {
+    fn plan_moves(&mut self, now_ms: u64, leaving: &[NodeId], absent: &[NodeId]) {
         let table = self.decider.table();
-        let moves = detours::replan(&self.moves, table, leaving, &self.peers);
+        let moves = match table.has_tenures() && !self.does_any_stay(now_ms) {
+            true => Moves::begun(table),
+            false => detours::replan(&self.moves, table, (leaving, absent), &self.peers),
+        };
         let concerned = moves.changed(&self.moves, table);
         self.moves = moves;
         if self.moves.is_empty() {
@@ -535,9 +585,20 @@ impl<T: TableAuthority> Authority<T> {
 
     /// Informs coordinators when the set of unavailable members changes.
     fn mark_down(&mut self, now_ms: u64) {
-        let members = self.decider.table().members.values().map(|member| member.id);
-        let is_down = |id: &NodeId| self.peers.get(id).is_none_or(|peer| peer.is_down(now_ms));
-        let down: Vec<NodeId> = members.filter(is_down).collect();
+        let table = self.decider.table();
+        let is_down = |&id: &NodeId| match table.has_tenures() {
+            true => !self.is_present(id, now_ms),
+            false => self.peers.get(&id).is_none_or(|peer| peer.is_down(now_ms)),
+        };
+        let mut down: Vec<NodeId> =
+            table.members.values().map(|it| it.id).filter(is_down).collect();
+        if table.has_tenures() {
+            // Requests would wait for their takeover.
+            let heirs = table.streams().filter(|(owner, it)| {
+                down.contains(&owner.id) && self.standby_fate(it, now_ms) != Fate::Present
+            });
+            down.extend(heirs.map(|(_, stream)| stream.standby.id).collect::<Vec<_>>());
+        }
         if down != self.down {
             self.down = down;
             self.news_to(|peer| peer.heartbeat.role == Role::Coordinator);

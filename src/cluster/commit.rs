@@ -23,14 +23,18 @@
 //! 9. *inherit*: that state includes the parties which it ignores.
 //! 10. *succeed*: a party with a successor is not lost. Questions go to the successor.
 //! 11. *deny*: a process reports a party as lost only if no other one has taken over from it, or still may.
+//!
+//! So is a process that loads a final snapshot:
+//!
+//! 12. *freeze*: a party takes no commit and answers nobody once it has begun to write that.
 
 use super::table::{Epoch, NodeId};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The rules as switches, so that the simulation can show what each prevents. The ledger and the driver apply some of them.
+/// The rules as switches, so that `state/ledger/simulation.rs` can show what each prevents. The ledger and the driver apply some of them.
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Rule {
+pub(crate) enum Rule {
     Seal,
     All,
     Ignore,
@@ -47,6 +51,8 @@ enum Rule {
     Stay,
     #[cfg(test)]
     Current,
+    #[cfg(test)]
+    Freeze,
 }
 
 #[cfg(not(test))]
@@ -56,11 +62,11 @@ fn holds(_: Rule) -> bool {
 
 #[cfg(test)]
 thread_local! {
-    static TAKEN_OUT: std::cell::Cell<Option<Rule>> = const { std::cell::Cell::new(None) };
+    pub(crate) static TAKEN_OUT: std::cell::Cell<Option<Rule>> = const { std::cell::Cell::new(None) };
 }
 
 #[cfg(test)]
-fn holds(rule: Rule) -> bool {
+pub(crate) fn holds(rule: Rule) -> bool {
     TAKEN_OUT.get() != Some(rule)
 }
 
@@ -266,6 +272,3 @@ impl Commit {
         self.is_sealed && (self.awaited().next().is_none() || is_hasty)
     }
 }
-
-#[cfg(test)]
-mod simulation;

@@ -50,7 +50,7 @@ impl Fence {
     }
 
     /// Creates a fence without slots.
-    pub(super) fn none() -> Self {
+    pub(crate) fn none() -> Self {
         Fence::new(0, std::iter::empty(), Rules::ALL)
     }
 

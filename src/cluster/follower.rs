@@ -104,19 +104,31 @@ impl Follower {
 
     /// Returns where to send a request for a slot.
     pub fn route(&self, slot: u16) -> Route {
+        let giver = || {
+            let (_, number) = self.table.givers().iter().find(|(run, _)| run.contains(&slot))?;
+            self.table.members.get(number)
+        };
         let slot = self.table.served(self.table.slots.get(slot));
         let Some(number) = slot.owner else {
-            let is_down = self.table.members.is_empty() || self.table.is_parked();
+            let is_down = self.table.members.is_empty()
+                || self.table.is_parked()
+                || giver().is_some_and(|it| self.is_down(it.id) && !self.has_heir(it.id));
             return if is_down { Route::Down } else { Route::Wait };
         };
         match self.table.members.get(&number) {
             Some(member) if !self.is_down(member.id) => {
-                let is_ready = self.is_ready(member.id, slot.since);
+                let admitted = self.table.tenure_at(number).map_or(0, |tenure| tenure.since);
+                let is_ready = self.is_ready(member.id, slot.since.max(admitted));
                 if is_ready { Route::To(number) } else { Route::Wait }
             }
-            Some(member) if self.table.is_protected(member.id) => Route::Wait,
+            Some(member) if self.has_heir(member.id) => Route::Wait,
             _ => Route::Down,
         }
+    }
+
+    /// Returns whether a member has a standby that can take over now.
+    fn has_heir(&self, id: NodeId) -> bool {
+        self.table.stream_from(id).is_some_and(|it| it.is_in_sync && !self.is_down(it.standby.id))
     }
 
     /// Returns whether a member has confirmed the table of this epoch. Before that, it would refuse requests for slots

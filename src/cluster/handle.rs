@@ -21,8 +21,8 @@ use super::warnings::{Profile, Warning};
 use crate::report::{ClusterReport, Standbys};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, OnceLock};
 use tokio::sync::{Notify, mpsc, watch};
 
 /// Maximum number of orders in the queue to the membership.
@@ -44,6 +44,15 @@ pub enum Order {
     Rebalance(bool),
     /// Change the voters, or the leader.
     Voters(VoterOrder),
+}
+
+/// An order that concerns one node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Errand {
+    /// This owner has to swap roles with its standby.
+    Failover(NodeId),
+    /// The slots of this node are not to wait for it any longer.
+    Abandon(NodeId),
 }
 
 /// A connection to another member.
@@ -89,15 +98,20 @@ pub struct ClusterHandle {
     pub(crate) stop: stop::Handle,
     /// What the authority advises about the feature level.
     pub(crate) level_advice: Mutex<Option<String>>,
+    /// Whom slots wait for, as the authority describes it.
+    pub(crate) waits: Mutex<Vec<String>>,
+    /// The nodes in this process, if this is the coordinator of `up`, and whether they have directories for snapshots.
+    pub(crate) own_nodes: OnceLock<(Vec<Arc<ClusterHandle>>, bool)>,
+    /// This coordinator has `--authority`.
+    pub(crate) is_told_to_found: AtomicBool,
     /// The process of this node is to end, so its standby may take its place.
     pub(crate) is_ending: AtomicBool,
     /// A switchover has stopped this node. Its standby might miss a flush, which no fence checks.
     pub(crate) is_halted: AtomicBool,
     pub(crate) outages: Outages,
     orders: mpsc::Sender<Order>,
-    /// The owners that are to swap roles with their standbys.
-    failovers: Mutex<BTreeSet<NodeId>>,
-    has_failovers: Notify,
+    errands: Mutex<BTreeSet<Errand>>,
+    has_errands: Notify,
     links: Links,
     /// The nodes to which a coordinator's links cannot connect, each with its client address, and why.
     failures: Mutex<BTreeMap<(NodeId, String), Arc<str>>>,
@@ -135,12 +149,15 @@ impl ClusterHandle {
             stop: stop::Handle::default(),
             orders,
             level_advice: Mutex::default(),
-            failovers: Mutex::default(),
-            has_failovers: Notify::new(),
+            waits: Mutex::default(),
+            own_nodes: OnceLock::new(),
+            errands: Mutex::default(),
+            has_errands: Notify::new(),
             outages: Outages::default(),
             links: Links::default(),
             failures: Mutex::default(),
             profiles: Mutex::default(),
+            is_told_to_found: AtomicBool::new(false),
             is_ending: AtomicBool::new(false),
             is_halted: AtomicBool::new(false),
             is_draining: AtomicBool::new(false),
@@ -201,7 +218,9 @@ impl ClusterHandle {
             report.slots_to_move = status.planned.into();
             report.copied_percent = status.copied_percent();
         }
-        if view.table.is_parked() && report.authority_heard && !has_own_problem {
+        let is_stopping =
+            self.stop.phase().is_some_and(|it| it >= Phase::Saving && it != Phase::Failed);
+        if (view.table.is_parked() || is_stopping) && report.authority_heard && !has_own_problem {
             (report.serving, report.problem) = (false, self.why_parked(&view));
         }
         report
@@ -223,19 +242,19 @@ impl ClusterHandle {
         }
     }
 
-    /// Orders an owner to swap roles with its standby. The table shows the result.
-    pub(crate) fn failover(&self, owner: NodeId) {
-        self.failovers.lock().insert(owner);
-        self.has_failovers.notify_one();
+    /// Sends an errand to the membership. The table shows the result.
+    pub(crate) fn send(&self, errand: Errand) {
+        self.errands.lock().insert(errand);
+        self.has_errands.notify_one();
     }
 
-    /// Waits for the next such order. Cancelling this call loses nothing.
-    pub(crate) async fn next_failover(&self) -> NodeId {
+    /// Waits for the next errand. Cancelling this call loses nothing.
+    pub(crate) async fn next_errand(&self) -> Errand {
         loop {
-            if let Some(owner) = self.failovers.lock().pop_first() {
-                return owner;
+            if let Some(errand) = self.errands.lock().pop_first() {
+                return errand;
             }
-            self.has_failovers.notified().await;
+            self.has_errands.notified().await;
         }
     }
 
@@ -244,8 +263,29 @@ impl ClusterHandle {
         *self.profiles.lock() = profiles.into_iter().collect();
     }
 
-    pub(crate) fn set_draining(&self) {
-        self.is_draining.store(true, Relaxed);
+    /// Tells this node to stop, after it has handed its slots over. Returns false if the queue of orders is full.
+    pub(crate) fn end(&self) -> bool {
+        self.is_ending.store(true, Relaxed);
+        self.order(Order::Leave(self.id))
+    }
+
+    /// Returns whether the cluster of this coordinator of `up` has members in other processes, apart from lost ones.
+    pub(crate) fn has_other_processes(&self) -> bool {
+        let own = self.own_nodes.get().map_or(&[][..], |(nodes, _)| nodes);
+        let is_other = |id: NodeId| id != self.id && own.iter().all(|node| node.id != id);
+        let view = self.view();
+        let members = view.status.iter().flat_map(|status| &status.members);
+        let up = members.filter(|member| member.state != MemberState::Down).map(|it| it.id);
+        up.chain(view.table.members.values().map(|member| member.id)).any(is_other)
+    }
+
+    /// Returns whether the membership has ended.
+    pub(crate) fn has_ended(&self) -> bool {
+        self.orders.is_closed()
+    }
+
+    pub(crate) fn set_draining(&self, is_draining: bool) {
+        self.is_draining.store(is_draining, Relaxed);
     }
 
     /// Returns whether this node is handing its slots over in order to leave.
@@ -280,6 +320,10 @@ impl ClusterHandle {
         warnings.extend(
             self.level_advice.lock().clone().map(|text| Warning::new(Warning::FEATURE_LEVEL, text)),
         );
+        if self.service.borrow().is_authority_heard() {
+            let waits = self.waits.lock().clone().into_iter();
+            warnings.extend(waits.map(|text| Warning::new(Warning::SLOTS_WAIT, text)));
+        }
         let down = status.rescue().or_else(|| outage(&status.group.as_ref()?.voters));
         warnings.extend(down.map(|text| Warning::new(Warning::VOTER_DOWN, text)));
         let profiles = self.profiles.lock();

@@ -175,10 +175,14 @@ impl Imports {
         Ok(())
     }
 
-    /// Keeps this node's own keys of slots that the table of this epoch has parked, like a complete copy.
+    /// Keeps this node's own keys of slots that the table of this epoch has taken from it, like a complete copy.
     pub(crate) fn keep(&self, slots: &SlotSet, epoch: Epoch) {
         let mut state = self.state();
         slots.runs().into_iter().for_each(|run| state.complete.set(run, epoch));
+    }
+
+    pub(crate) fn tickets(&self) -> Runs<Epoch> {
+        self.state().complete.clone()
     }
 
     /// Replaces the tickets, as a standby does with those of its owner.
@@ -285,6 +289,14 @@ impl Imports {
         state.stop(&given);
         state.forget(&rest);
         unwanted
+    }
+
+    /// Stops all connections from writing keys. Complete slots remain recorded.
+    pub(crate) fn halt(&self) {
+        let mut state = self.state();
+        state.admitted.clear();
+        state.open.clear();
+        state.replaced = SlotSet::default();
     }
 
     /// Records that the node serves slots, so their keys are its own.

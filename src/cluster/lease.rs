@@ -6,11 +6,12 @@
 //! heartbeats name the new table, which tells the authority that the node has given up the slots that this table took.
 
 mod pairing;
+mod tenure;
 
 use super::fence::Fence;
 use super::message::{Copied, Grant, Heartbeat, Move, Role};
 use super::pairs::Report;
-use super::rules::{HEARTBEAT_GAP_MS, HEARTBEAT_MS, LEASE_MS, Rules};
+use super::rules::{ENDING_MS, HEARTBEAT_GAP_MS, HEARTBEAT_MS, LEASE_MS, Rules};
 use super::runs::Runs;
 use super::table::{Epoch, NodeId, Slot, Table};
 use crate::slot::SLOTS;
@@ -78,6 +79,12 @@ pub struct Lease {
     stall: Option<(u64, u64)>,
     /// The stream from whose owner the node has to take over. Until it has, tables have no effect.
     promotion: Option<u64>,
+    /// The epoch that began the tenure of this process; 0 if it has none.
+    basis: Epoch,
+    /// The same, if it has had one before. Another process may have used the tickets of older slots.
+    readmitted: Epoch,
+    /// Whether the final snapshot that it has begun with is exact, or why not, once a table has told.
+    verdict: Option<Result<(), &'static str>>,
 }
 
 impl Lease {
@@ -106,6 +113,9 @@ impl Lease {
             report: Report::default(),
             stall: None,
             promotion: None,
+            basis: 0,
+            readmitted: 0,
+            verdict: None,
         }
     }
 
@@ -131,7 +141,7 @@ impl Lease {
         }
         self.beat += 1;
         self.sent_ms = now_ms;
-        self.next_ms = now_ms + HEARTBEAT_MS;
+        self.next_ms = now_ms + if self.report.is_ending { ENDING_MS } else { HEARTBEAT_MS };
         let Identity { id, ref address, .. } = self.identity;
         // This keeps even an authority that knows no standbys from giving it slots.
         let is_standby = self.table.is_standby(id, address, self.report.is_standby);
@@ -215,8 +225,8 @@ impl Lease {
         let is_mine = grant.incarnation == self.identity.incarnation && grant.sent_ms <= now_ms;
         let start_ms = if self.rules.from_send { grant.sent_ms } else { now_ms };
         let until_ms = start_ms.saturating_add(grant.lease_ms.min(LEASE_MS));
-        // A table without a lease has no effect, whoever sent it.
-        if !is_mine || until_ms <= now_ms {
+        // A table without a lease has no other effect, whoever sent it.
+        if !is_mine || !self.may_adopt(grant) || until_ms <= now_ms {
             return Vec::new();
         }
         self.seen = self.seen.max(grant.epoch);
@@ -270,6 +280,7 @@ impl Lease {
         let duty = self.duty();
         let last = std::mem::replace(&mut self.table, table);
         self.follow_pairs(&last, &duty);
+        self.follow_tenure();
         if self.promotion.is_some() {
             return;
         }
@@ -332,7 +343,8 @@ impl Lease {
         let mut gained = Vec::new();
         for (run, slot) in self.slots_of(&self.table) {
             let foreign = self.held.within(run).filter(|&(_, last)| last != slot.since);
-            gained.extend(foreign.map(|(run, _)| (run, slot.after)));
+            let after = if slot.since < self.readmitted { 0 } else { slot.after };
+            gained.extend(foreign.map(|(run, _)| (run, after)));
         }
         gained
     }

@@ -13,8 +13,9 @@ use crate::acl;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The highest feature level that this release supports. At level 0, a cluster has no metadata.
-pub(crate) const LEVEL: u16 = 1;
+/// The highest feature level that this release supports. At level 0, a cluster has no metadata. From level 2 on, its
+/// tables have tenures.
+pub(crate) const LEVEL: u16 = 2;
 
 /// Identifies a state of the metadata.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -4,6 +4,8 @@ use super::annex::{Annex, KeptRole, Pair};
 pub(crate) use super::annex::{Stream, Takeover};
 use super::runs::Runs;
 use super::table::{Epoch, Member, NodeId, Slot, Table};
+use super::tenures::Provenance;
+use crate::slot::SlotSet;
 use serde::{Deserialize, Serialize};
 use std::ops::Range;
 
@@ -12,7 +14,7 @@ const TAKEOVERS_MAX: usize = 16;
 /// How many roles it remembers of nodes that are neither members nor their standbys.
 const ABSENT_ROLES_MAX: usize = 256;
 
-/// What a node says about pairs with each heartbeat. Streams are named by their numbers.
+/// What a node says about pairs and its final snapshot with each heartbeat. Streams are named by their numbers.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Report {
@@ -26,20 +28,44 @@ pub(crate) struct Report {
     pub(super) yields: Option<u64>,
     /// Slots that it could not hand over, with the epoch in which it lost them. It has their keys.
     pub(super) kept: Vec<(Range<u16>, Epoch)>,
+    /// The owner whose keys it has as a standby, even if it was dropped.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) follows: Option<NodeId>,
+    /// It writes a final snapshot if it has to stop with keys.
+    pub(super) saves: bool,
+    /// It was told to stop.
+    pub(crate) is_ending: bool,
+    /// It has stopped serving for good.
+    pub(super) is_sealed: bool,
+    /// The final snapshot that it has begun with, until it is admitted or gives that up.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) provenance: Option<Provenance>,
+    pub(super) is_loaded: bool,
 }
 
-/// What a node has to do about streams.
+impl Report {
+    /// Returns whether a final snapshot is to be expected if the process ends now.
+    pub(crate) fn leaves_file(&self) -> bool {
+        self.saves && (self.is_ending || self.is_sealed || self.provenance.is_some())
+    }
+}
+
+/// What a node has to do about streams and its final snapshot.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Duty {
+    /// Load the final snapshot, and call [`super::Lease::loaded`].
+    Load,
+    /// It is not exact, for this reason. Remove what was loaded of it, and call [`super::Lease::renounce`].
+    Discard(&'static str),
     /// It is neither a member nor a member's standby. Output that it still holds must be discarded.
     Idle,
     /// It is a member without a standby, and holds no output.
     Serve,
     /// Fill the standby, once, and then hold output for it.
     Send { stream: u64, to: Member },
-    /// Discard held output and all keys, and apply this stream.
+    /// Discard held output, and apply this stream.
     Receive { stream: u64, from: Member },
-    /// Close the stream, and call [`super::Lease::promote`].
+    /// Close the stream, unless the keys are from a final snapshot, and call [`super::Lease::promote`].
     Promote { stream: u64 },
 }
 
@@ -53,6 +79,15 @@ pub(crate) struct Heritage {
 impl Default for Heritage {
     fn default() -> Self {
         Heritage { held: Runs::new(0), kept: Vec::new() }
+    }
+}
+
+impl Heritage {
+    /// Returns the slots whose keys may be valid.
+    pub(crate) fn slots(&self) -> SlotSet {
+        let mut slots = SlotSet::default();
+        self.held.iter().filter(|&(_, epoch)| epoch > 0).for_each(|(run, _)| slots.insert(run));
+        slots
     }
 }
 
@@ -150,7 +185,7 @@ impl Table {
         Slot { owner, since: pair.since, after: pair.after.max(slot.since), next: None }
     }
 
-    fn annex_mut(&mut self) -> &mut Annex {
+    pub(super) fn annex_mut(&mut self) -> &mut Annex {
         self.slots.annex.get_or_insert_default()
     }
 
@@ -209,6 +244,7 @@ impl Table {
         self.members.remove(&number);
         if let Some(annex) = &mut self.slots.annex {
             annex.pairs.remove(&number);
+            annex.tenures.remove(&number);
         }
     }
 }

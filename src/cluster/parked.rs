@@ -1,4 +1,4 @@
-//! Parked slots: a handover from a node to itself, which may lead through a file.
+//! Parked slots, by which a cluster below feature level 2 stops: a handover from a node to itself, which may lead through a file.
 //!
 //! One table parks all slots. They have no owner in it, so no release serves them. The next table gives them back,
 //! and the rule *ticket* lets each node keep its keys.
@@ -7,6 +7,7 @@
 //! nobody has served the slots since. That table is replaced before anybody does, so no copy of the file loads again.
 
 use super::table::{ClusterId, Epoch, NodeId, Slot, Table};
+use super::tenures::why_void;
 use crate::slot::SlotSet;
 use serde::{Deserialize, Serialize};
 
@@ -75,12 +76,6 @@ impl Claim {
 
     /// Explains why it is not that one.
     pub(crate) fn why_void(&self, table: &Table, node: NodeId) -> &'static str {
-        if self.cluster != table.cluster {
-            "it is from another cluster, or the coordinators have lost their --data-dir"
-        } else if self.node != node {
-            "it is from another node, or this one has a new id since --data-dir or --join has changed"
-        } else {
-            "the cluster has served its slots since it was saved"
-        }
+        why_void((self.cluster, self.node), table, node)
     }
 }

@@ -45,6 +45,10 @@ pub const STEP_SLOTS: u16 = SLOTS as u16;
 /// Slots are taken from an owner that makes no progress with copying them for this long. Scripts can keep the next
 /// owner from replying for some seconds.
 pub(super) const COPY_STALL_MS: u64 = 6000;
+/// The port of a node is tried this long after its connection has closed: a dying process closes one after the other.
+pub(super) const PROBE_AFTER_MS: u64 = 100;
+/// Interval between heartbeats of a node that was told to stop.
+pub(super) const ENDING_MS: u64 = 100;
 /// Processes that are not members and have been silent for this long are forgotten.
 pub const FORGET_MS: u64 = 60_000;
 /// Maximum number of members that an authority knows. Heartbeats of others are ignored.
@@ -95,6 +99,16 @@ pub(super) struct Rules {
     pub(super) back: bool,
     /// Slots between two owners wait until a promoted standby has said whether it has their keys.
     pub(super) inherit: bool,
+    /// Only the process that the table names gets leases.
+    pub(super) tenure: bool,
+    /// A final snapshot counts only while the table names its process.
+    pub(super) exact: bool,
+    /// A process that is admitted anew forgets under which epochs it held its slots.
+    pub(super) lineage: bool,
+    /// Slots wait while a process or a file may have their keys.
+    pub(super) patience: bool,
+    /// That time counts only while a node is heard that could take them.
+    pub(super) taker: bool,
 }
 
 impl Rules {
@@ -121,6 +135,11 @@ impl Rules {
         halt: true,
         back: true,
         inherit: true,
+        tenure: true,
+        exact: true,
+        lineage: true,
+        patience: true,
+        taker: true,
     };
 }
 

@@ -119,7 +119,7 @@ impl Service {
             Some(_) => Some(Cause::GrantsNothing),
         };
         // An expired lease tells when serving stopped, even if it was granted and ended between two checks.
-        let changed_ms = if is_serving { now_ms } else { lease_end_ms };
+        let changed_ms = if is_serving || lease_end_ms == 0 { now_ms } else { lease_end_ms };
         self.set(is_serving, changed_ms, cause);
     }
 
@@ -134,6 +134,10 @@ impl Service {
     /// Returns whether no authority answers this member's heartbeats with grants.
     pub(crate) fn lacks_authority(&self) -> bool {
         matches!(self.cause, Some(Cause::Unheard | Cause::Silent | Cause::GrantsNothing))
+    }
+
+    pub(super) fn is_authority_heard(&self) -> bool {
+        !matches!(self.cause, Some(Cause::Unheard | Cause::Silent))
     }
 
     /// Describes the addresses that this member dials with a wrong key, or that have a wrong port.
@@ -230,7 +234,7 @@ impl Service {
             serving: self.is_serving,
             for_s: now_ms.saturating_sub(self.since_ms) / 1000,
             authority: self.authority.clone(),
-            authority_heard: !matches!(self.cause, Some(Cause::Unheard | Cause::Silent)),
+            authority_heard: self.is_authority_heard(),
             authority_silent_s: silent_ms.map(|silent_ms| silent_ms / 1000),
             unreachable: self.unreachable.iter().map(|node| node.address.clone()).collect(),
             problem: self.problem(now_ms, unix_s),

@@ -3,9 +3,10 @@
 //!
 //! It runs the real state machines of several nodes, two coordinators and one authority, and clients that write unique
 //! values. Network, clocks and disk fail in every way that real ones do. A history depends only on its seed:
-//! `LARDER_SIMULATION_SEED=7 cargo test --lib no_read_is_stale` runs a single one. `LARDER_SIMULATION_COUNT` sets the
+//! `LARDER_SIMULATION_SEED=7 cargo test --lib no_read_is_stale` runs a single one, and prints its events. `LARDER_SIMULATION_COUNT` sets the
 //! number of histories, and the minimum number for each removed rule (`every_rule_is_needed` prints the figures with
-//! `--nocapture`). `no_write_is_lost` does the same with standbys.
+//! `--nocapture`). `no_write_is_lost` does the same with standbys, and `no_key_is_thrown_away` while any members pause,
+//! are cut off or stop.
 //!
 //! The simulator does not deliver a request twice (nothing sends one twice), let clocks differ by more than
 //! [`super::MARGIN_MS`] allows for, or restore an old epoch file while no reachable member knows a newer one. There is
@@ -19,6 +20,7 @@ mod liveness;
 mod loss;
 mod node;
 mod safety;
+mod stops;
 mod stream;
 mod takeovers;
 mod world;

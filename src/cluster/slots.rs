@@ -120,6 +120,12 @@ impl SlotTable {
         self.slots.get(0).parked_for().is_some()
     }
 
+    /// Returns whether there are nodes, but none serves. They may return with what they had.
+    pub(crate) fn awaits_all(&self) -> bool {
+        !self.nodes.is_empty()
+            && self.owners.iter().all(|owner| [NOBODY, UNASSIGNED].contains(owner))
+    }
+
     /// Returns whether any slot is between two owners.
     pub fn has_unassigned(&self) -> bool {
         self.owners.contains(&UNASSIGNED)

@@ -257,13 +257,16 @@ pub struct Overview {
     pub strangers: Vec<String>,
 }
 
+/// What to do about two clusters with the same key. Neither knows which of them matters.
+pub(crate) const MERGE_ADVICE: &str = "To have only one, leave the cluster that has your keys running, and start the members \
+     of the other again with --join to it, an empty --data-dir and no --authority";
+
 impl Overview {
     /// Returns why this server does not talk to some members, a sentence each.
     pub(crate) fn refused_members(&self) -> impl Iterator<Item = String> {
         let strangers = self.strangers.iter().map(|address| {
             format!(
-                "The member at {address} belongs to another cluster, which has the same key. To have both in one \
-                 cluster, restart one of them with --join to the other; a coordinator also needs an empty --data-dir"
+                "The member at {address} belongs to another cluster, which has the same key. {MERGE_ADVICE}"
             )
         });
         self.incompatible.iter().map(|member| format!("The member at {member}")).chain(strangers)

@@ -1,12 +1,11 @@
 //! The stop of a whole cluster: its messages, and what a server and its membership share of it.
 //!
 //! The authority leads it (`authority/stop.rs`). It repeats its [`Progress`] to all members, and each answers with a
-//! [`Readiness`]. None of this is stored: an authority that finds parked slots and leads no stop gives them back.
+//! [`Readiness`]. None of this is stored: nodes that hear no more of a stop go on, as if they had restarted.
 
-use super::table::{Epoch, NodeId};
+use super::table::Epoch;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 use tokio::sync::Notify;
 
@@ -23,9 +22,9 @@ pub(crate) struct Order {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Phase {
-    /// Members are asked whether they can take part, and handovers end.
+    /// Members are asked whether they can take part, and departures end.
     Preparing,
-    /// The slots are parked, and the nodes write their snapshots.
+    /// The nodes stop serving, and write their snapshots.
     Saving,
     /// The stop is called off.
     Failed,
@@ -49,6 +48,9 @@ pub(crate) struct Progress {
     pub(crate) saved_keys: u64,
     /// Why it has failed, or what a forced stop has passed over.
     pub(crate) problems: Vec<String>,
+    /// The nodes seal, as the slots are not parked.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_sealing: bool,
 }
 
 impl Progress {
@@ -61,6 +63,7 @@ impl Progress {
             keys: 0,
             saved_keys: 0,
             problems: Vec::new(),
+            is_sealing: false,
         }
     }
 }
@@ -71,7 +74,7 @@ impl Progress {
 pub(crate) struct Readiness {
     /// A node has a directory for snapshots.
     pub(crate) can_save: bool,
-    /// The table that the next four fields are about.
+    /// What the next four fields are about: the number of the stop, or the table that has parked the slots.
     pub(crate) epoch: Epoch,
     pub(crate) is_saved: bool,
     pub(crate) keys: u64,
@@ -92,11 +95,12 @@ pub(crate) struct Handle {
     ordered: Notify,
     /// A client has been told that the cluster has stopped.
     is_reported: AtomicBool,
+    is_parked: AtomicBool,
     is_sealed: AtomicBool,
+    /// This node has ended with all its keys in a final snapshot.
+    pub(crate) has_saved: AtomicBool,
     /// The flushes and swaps under way. No fence waits for them, so a final snapshot has to.
     pub(crate) flushes: AtomicUsize,
-    /// The nodes in this process, if this is the coordinator of `up` and they are to be saved at its shutdown.
-    pub(crate) own_nodes: OnceLock<Vec<NodeId>>,
 }
 
 impl Handle {
@@ -138,7 +142,11 @@ impl Handle {
     /// Returns whether a snapshot may stand for this node's contents. The fence keeps single keys from changing, but
     /// not whole databases or functions.
     pub(crate) fn is_sealed(&self) -> bool {
-        self.is_sealed.load(SeqCst)
+        self.is_sealed.load(SeqCst) || self.is_parked.load(SeqCst)
+    }
+
+    pub(crate) fn set_parked(&self, is_parked: bool) {
+        self.is_parked.store(is_parked, SeqCst);
     }
 
     pub(crate) fn set_sealed(&self, is_sealed: bool) {

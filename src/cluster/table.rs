@@ -152,6 +152,11 @@ impl Update {
     pub fn epoch(&self) -> Epoch {
         self.epoch
     }
+
+    /// Returns the cluster of the resulting table.
+    pub(crate) fn cluster(&self) -> Option<ClusterId> {
+        self.cluster
+    }
 }
 
 impl Table {

@@ -50,7 +50,8 @@ impl Warning {
     pub(super) const FEATURE_LEVEL: &str = "feature_level";
     const NO_STANDBY: &str = "no_standby";
     const SAME_ZONE: &str = "same_zone";
-    pub(crate) const KINDS: [&str; 8] = [
+    pub(crate) const SLOTS_WAIT: &str = "slots_wait";
+    pub(crate) const KINDS: [&str; 9] = [
         Self::VOTER_DOWN,
         Self::WRONG_JOIN,
         Self::MIXED_POLICIES,
@@ -59,6 +60,7 @@ impl Warning {
         Self::FEATURE_LEVEL,
         Self::NO_STANDBY,
         Self::SAME_ZONE,
+        Self::SLOTS_WAIT,
     ];
 
     pub(super) fn new(kind: &str, text: String) -> Self {

@@ -94,6 +94,7 @@ pub(crate) const ACL_PUBSUB_DEFAULT: Setting = Setting::named("acl-pubsub-defaul
 pub(crate) const SNAPSHOT_DIR: Setting = Setting::named("snapshot-dir");
 pub(crate) const ATOMICITY: Setting = Setting::named("atomicity");
 pub(crate) const COLOCATE: Setting = Setting::named("colocate");
+pub(crate) const NODE_TIMEOUT: Setting = Setting::named("cluster-node-timeout");
 pub(crate) const STANDBY: Setting = Setting::named("standby");
 pub(crate) const ZONE: Setting = Setting::named("zone");
 pub(crate) const SAVE: Setting = Setting::named("save");
@@ -159,7 +160,7 @@ const OWN: &[Param] = &[
     start(Id::Metrics, "metrics", Kind::Text, "", Scope::Server,
         "Serve the live page and metrics for Prometheus on this address\nThe page is at /. These paths need no password: /metrics, /stats.json, /healthz, /dashboard.json. With `up` this is the coordinator's address, and the nodes use the following ports. By default, `up` serves the page on 127.0.0.1:8379, where its login also covers /metrics and /stats.json; `no` turns that off."),
     start(Id::Join, "join", Kind::Text, "", Scope::Server,
-        "Join a cluster through the --cluster-addr of any member\nSeveral addresses can be given, separated by commas; one that answers is enough. Without --join and with an empty --data-dir, a coordinator starts a new cluster."),
+        "Join a cluster through the --cluster-addr of any member\nSeveral addresses can be given, separated by commas; one that answers is enough. Coordinators that all have the same list of them all found a cluster together. Without --join and with an empty --data-dir, a coordinator founds one alone."),
     start(Id::ClusterKeyFile, "cluster-key-file", Kind::Text, "", Scope::Server,
         "File with the cluster's key: makes this server a member\n`larder cluster keygen` makes the key. All members need the same one."),
     start(Id::ClusterAddr, "cluster-addr", Kind::Text, "", Scope::Server,

@@ -2,7 +2,7 @@
 //! with the types, bounds and errors of Redis. A value that would enable a missing feature is refused with the reason.
 
 use super::param::{Access, Effect, Kind, Param, Scope};
-use super::value::{backlog_size, hostname, oom_score_values, title_template};
+use super::value::{hostname, oom_score_values, title_template};
 
 const INT: i64 = i32::MAX as i64;
 const LONG: u64 = i64::MAX as u64;
@@ -123,7 +123,6 @@ pub(super) const WITHOUT_EFFECT: &[Param] = &[
     fixed("cluster-config-file", Kind::Text, "nodes.conf", CLUSTER),
     kept("cluster-link-sendbuf-limit", size(0, u64::MAX), "0", CLUSTER),
     kept("cluster-migration-barrier", number(0, INT), "1", REPLICAS),
-    kept("cluster-node-timeout", COUNT, "15000", CLUSTER),
     fixed("cluster-port", PORT, "0", CLUSTER),
     kept("cluster-preferred-endpoint-type", Kind::Choice(&["ip", "hostname", "unknown-endpoint"]), "ip", CLUSTER),
     alias("cluster-slave-no-failover", kept("cluster-replica-no-failover", Kind::Bool, "no", REPLICAS)),
@@ -167,7 +166,6 @@ pub(super) const WITHOUT_EFFECT: &[Param] = &[
     kept("rdb-save-incremental-fsync", Kind::Bool, "yes", DISK),
     fixed("rdbchecksum", Kind::Bool, "yes", DISK),
     kept("rdbcompression", Kind::Bool, "yes", DISK),
-    kept("repl-backlog-size", Kind::Form(backlog_size), "1048576", REPLICAS),
     kept("repl-backlog-ttl", COUNT, "3600", REPLICAS),
     kept("repl-disable-tcp-nodelay", Kind::Bool, "no", REPLICAS),
     kept("repl-diskless-load", Kind::Choice(&["disabled", "on-empty-db", "swapdb"]), "disabled", REPLICAS),

@@ -2,7 +2,7 @@
 //! parameter its flag, variable, help, CONFIG and documentation. Code reads it through a `Setting`.
 
 use super::param::{Access, Effect, Kind, Param, Scope};
-use super::value::{save_rules, shutdown_options, zone};
+use super::value::{backlog_size, save_rules, shutdown_options, zone};
 use crate::dump::StreamFormat;
 use crate::dump::rdb_writer::FieldTtls;
 use crate::slot::Prefixes;
@@ -59,8 +59,14 @@ pub(crate) const ROWS: &[Row] = &[
         "Mirror another node, and take over if it fails\nNeeds --join, and as much --maxmemory as that node. The cluster chooses the node, and remembers when the two have changed roles.")),
     row("Cluster", ("zone", "NAME"), (Kind::Form(zone), ""), (Scope::Node, Access::Start),
         "Name for the nodes that may fail together, such as eu-west-1a\nA node gets its standby from another zone if there is one, and otherwise from another host. Needs --join."),
+    row("Cluster", ("standby-timeout", "MS"), (Kind::Number { min: 50, max: 60_000 }, "250"), (Scope::Node, Access::RunTime),
+        "How many milliseconds a node's replies wait for a standby that makes no progress\nThen it goes on without a standby, until that has caught up. A higher value keeps a standby in sync through longer pauses, and makes clients wait for as long."),
+    row("Cluster", ("repl-backlog-size", "SIZE"), (Kind::Form(backlog_size), "33554432"), (Scope::Node, Access::RunTime),
+        "Memory for the changes that a dropped standby lacks\nWhile they fit, it catches up from them; otherwise it is filled anew. The memory is used only meanwhile, and is not a part of --maxmemory."),
+    row("Cluster", ("cluster-node-timeout", "MS"), (Kind::Number { min: 0, max: i64::MAX }, "15000"), (Scope::Shared, Access::RunTime),
+        "How many milliseconds the slots of a silent node wait for it\nThey are not served meanwhile, and then start empty on other nodes. A standby in sync takes over without this wait, and a node whose port refuses connections is not waited for."),
     row("Cluster", ("resume-timeout", "SECONDS"), (Kind::Number { min: 0, max: 31_536_000 }, "60"), (Scope::Coordinator, Access::RunTime),
-        "How many seconds a cluster that was stopped waits for missing nodes\nIt serves nothing meanwhile, and then goes on without their keys. The time starts anew with each node that returns, and stands still while one loads. The authority's value counts."),
+        "How many seconds the slots of a stopped node wait for it and its snapshot\nThey are not served meanwhile, and then start empty on other nodes. The time starts anew with each node that returns. The authority's value counts."),
     row("Cluster", ("sentinel-master-name", "NAMES"), (Kind::Text, "mymaster"), (Scope::Coordinator, Access::RunTime),
         "Names, separated by spaces, under which clients of Redis Sentinel find this coordinator\nWithout any, it refuses SENTINEL."),
     row("Memory", ("shutdown-on-sigint", "OPTIONS"), (Kind::Form(shutdown_options), "default"), (Scope::Server, Access::RunTime),

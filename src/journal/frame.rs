@@ -14,6 +14,8 @@ pub(crate) const COMPLETE: u8 = b'C';
 
 /// The reply of a former owner to LARDER STREAM, if it need not be filled.
 pub(crate) const KEPT: &[u8] = b"+OK KEPT\r\n";
+/// How the reply begins if the standby can go on from the owner's backlog. The number of its rounds follows.
+pub(crate) const FROM: &str = "+OK FROM ";
 /// The standby has applied a round.
 pub(crate) const APPLIED: u8 = b'+';
 /// It is still receiving or applying one.

@@ -36,9 +36,11 @@ pub(super) enum Item {
 #[derive(Default)]
 pub(super) struct Round {
     pub(super) items: VecDeque<Item>,
-    /// The positions of the clones, by database and name, with the database that they were recorded in.
-    clones: HashMap<(u8, Vec<u8>), (usize, u8)>,
+    /// The positions of the clones, by database and name, with the database that they were recorded in, and their sizes.
+    clones: HashMap<(u8, Vec<u8>), (usize, u8, usize)>,
     bytes: usize,
+    /// The size of the clones. They take that much memory once the store has changed its own values.
+    cloned_bytes: usize,
     /// The size of the changes, without what the walk has found.
     pub(super) changed_bytes: usize,
     /// The databases that were flushed or swapped, as a bit set, unless they had no records.
@@ -78,7 +80,8 @@ impl Round {
             let mut block = Vec::new();
             head.append(&mut block);
             self.bytes += 2 * (block.len() + size_of::<Item>());
-            self.clones.insert((key.db, key.name.to_vec()), (self.items.len(), key.db));
+            self.clones.insert((key.db, key.name.to_vec()), (self.items.len(), key.db, size));
+            self.cloned_bytes += size;
             self.items.push_back(Item::Clone(block, frozen(view.value)));
             return size;
         }
@@ -98,8 +101,9 @@ impl Round {
     /// Replaces the clone of a key's old value by a removal, so that clones keep no memory that the store has given up.
     fn supersede(&mut self, key: Key<'_>) {
         if !self.clones.is_empty()
-            && let Some((at, db)) = self.clones.remove(&(key.db, key.name.to_vec()))
+            && let Some((at, db, size)) = self.clones.remove(&(key.db, key.name.to_vec()))
         {
+            self.cloned_bytes -= size;
             self.items[at] = removal(Key { db, ..key });
         }
     }
@@ -127,6 +131,8 @@ pub(super) struct State {
     pub(super) brake: Duration,
     /// Each key is recorded as removed, which tells only its name.
     pub(super) has_names_only: bool,
+    /// Set while nobody reads: writers do not pause, and the records may take this many bytes.
+    pub(super) backlog: Option<usize>,
     pub(super) rounds: Option<Arc<Rounds>>,
     pub(super) has_ended: bool,
     pub(super) has_overflowed: bool,
@@ -138,7 +144,10 @@ impl State {
         if let Some(rounds) = &self.rounds {
             rounds.mark();
         }
-        if !self.has_ended && self.round.bytes > BYTES_MAX {
+        let Round { bytes, cloned_bytes, .. } = self.round;
+        let is_full =
+            bytes > BYTES_MAX || self.backlog.is_some_and(|most| bytes + cloned_bytes > most);
+        if !self.has_ended && is_full {
             (self.round, self.has_ended, self.has_overflowed) = (Round::default(), true, true);
         }
         (!self.has_ended).then_some(&mut self.round)
@@ -153,6 +162,7 @@ impl Recorder for Queue {
     fn key(&self, db: u8, name: &[u8], change: Change<'_>) -> Duration {
         let (mut state, key) = (self.0.lock(), Key { db, name });
         let (brake, has_names_only) = (state.brake, state.has_names_only);
+        let pause_max = if state.backlog.is_some() { Duration::ZERO } else { PAUSE_MAX };
         let Some(round) = state.open() else { return Duration::ZERO };
         round.used |= 1 << db;
         let (before, mut cloned) = (round.bytes, 0);
@@ -175,14 +185,15 @@ impl Recorder for Queue {
             round.changed_bytes += round.bytes - before + cloned;
         }
         let excess_mb = round.changed_bytes.saturating_sub(LAG_BYTES) >> 20;
-        Duration::from_millis(excess_mb as u64).max(brake).min(PAUSE_MAX)
+        Duration::from_millis(excess_mb as u64).max(brake).min(pause_max)
     }
 
     fn flush(&self, db: Option<u8>) {
         if let Some(round) = self.0.lock().open() {
             let flushed = round.clones.extract_if(|(of, _), _| db.is_none_or(|db| db == *of));
-            flushed.for_each(|((_, name), (at, db))| {
-                round.items[at] = removal(Key { db, name: &name })
+            flushed.for_each(|((_, name), (at, db, size))| {
+                round.cloned_bytes -= size;
+                round.items[at] = removal(Key { db, name: &name });
             });
             round.replaced |= db.map_or(u16::MAX, |db| 1 << db) & round.used;
             round.push(&Record::Flush(db));

@@ -174,6 +174,15 @@ impl Reader {
         self.feed.keep(slots);
     }
 
+    /// Lets this many bytes of changes wait without slowing writers, or ends that.
+    pub(crate) fn set_backlog(&self, bytes: Option<usize>) {
+        self.queue.0.lock().backlog = bytes;
+    }
+
+    pub(crate) fn has_overflowed(&self) -> bool {
+        self.queue.0.lock().has_overflowed
+    }
+
     /// Makes connections pause at least this long after they have written to the reader's keys.
     pub(crate) fn brake(&self, pause: Duration) {
         self.queue.0.lock().brake = pause;

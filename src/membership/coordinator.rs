@@ -5,6 +5,7 @@
 mod authority;
 mod cluster_stop;
 mod editing;
+mod founding;
 mod promotion;
 mod sightings;
 mod stopping;
@@ -12,6 +13,7 @@ mod voting;
 
 use super::disk::DataDir;
 use super::duplicate::Duplicate;
+use super::enrolment::Enrolment;
 use super::group::{Group, Leader};
 use super::journal::LossLog;
 use super::metadata::replica::Replica;
@@ -23,13 +25,13 @@ use super::tasks::{JoinHandle, sleep, timeout};
 use super::wire::{Answer, Origin, Request};
 use crate::cluster::commit::Inquiry;
 use crate::cluster::{
-    ClusterHandle, Epoch, Follower, Grant, Heartbeat, Identity, LostKeys, Monitor, NodeId, Order,
-    PendingOrders, Ports, Role, Situation, SlotTable, Status, Table, View, now_ms,
+    ClusterHandle, Epoch, Errand, Follower, Grant, Heartbeat, Identity, LostKeys, Monitor, NodeId,
+    Order, PendingOrders, Ports, Role, Situation, SlotTable, Status, Table, View, now_ms,
 };
-use crate::config::Setting;
 use crate::server::Server;
 use authority::{AuthorityState, written};
 use cluster_stop::ClusterStop;
+use founding::Founding;
 use promotion::Promotion;
 use sightings::Sightings;
 use std::collections::BTreeMap;
@@ -38,7 +40,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc::Receiver, watch};
 
-const RESUME_TIMEOUT: Setting = Setting::named("resume-timeout");
 /// How long a stopping coordinator waits until the others have acknowledged that.
 const DEPARTURE_TIMEOUT: Duration = Duration::from_millis(300);
 
@@ -78,6 +79,8 @@ pub(super) struct Driver<N> {
     ports: watch::Receiver<Option<Ports>>,
     duplicate: Duplicate,
     data: Option<Arc<DataDir>>,
+    enrolment: Enrolment,
+    founding: Founding,
     monitor: Monitor,
     /// The last status from the authority, and when it arrived.
     status: Option<(Status, u64)>,
@@ -103,11 +106,14 @@ impl<N: Connections> Driver<N> {
     ) -> Self {
         let now = now_ms();
         let decides = matches!(settings.kind, Kind::Authority);
+        let decides = decides
+            .then(|| AuthorityState::alone(&settings, table, &server.metadata.current(), now));
+        let (duplicate, data) =
+            (Duplicate::new(settings.data.as_ref()), settings.data.map(Arc::new));
         Driver {
             network,
             follower: Follower::new(identity, now),
-            decides: decides
-                .then(|| AuthorityState::alone(&settings, table, &server.metadata.current(), now)),
+            decides,
             losses: LossLog::default(),
             replica,
             must_confirm: false,
@@ -128,8 +134,10 @@ impl<N: Connections> Driver<N> {
             ports: cluster.ports.subscribe(),
             cluster,
             orders,
-            duplicate: Duplicate::new(settings.data.as_ref()),
-            data: settings.data.map(Arc::new),
+            duplicate,
+            enrolment: Enrolment::new(data.clone()),
+            founding: Founding::default(),
+            data,
             monitor: Monitor::new(now),
             status: None,
             others_decide: None,
@@ -140,13 +148,26 @@ impl<N: Connections> Driver<N> {
     /// Runs until the server stops.
     pub(super) async fn run(mut self) {
         let server = self.server.clone();
+        let belonging =
+            self.data.as_ref().and_then(|data| data.belonging().ok()).unwrap_or_default();
+        if belonging.is_second
+            && self.decides.as_ref().is_some_and(|it| it.authority.cluster() == belonging.cluster)
+        {
+            self.refuse_as_second();
+        }
         while !server.is_stopping() {
             self.turn(server.stopped()).await;
+        }
+        if self.founding.is_second {
+            return server.fail();
         }
         // If all stop, all stay voters, so that any majority of them can start the cluster again.
         let is_leaving = self.stop.end_ms.is_none();
         if is_leaving && self.is_in_group() {
             self.leave_group().await;
+        }
+        if is_leaving {
+            self.outlast_nodes().await;
         }
         if is_leaving && (self.decides.is_none() || self.is_in_group()) {
             // Without an answer the authority notices by itself that this coordinator is gone.
@@ -175,10 +196,17 @@ impl<N: Connections> Driver<N> {
             () = sleep(Duration::from_millis(pause)) => self.tick(),
             outcome = written(&mut self.decides), if self.is_writing() => self.written(outcome),
             outcome = editing::stored(&mut self.storing) => self.edit_stored(outcome),
+            () = self.enrolment.stored() => self.news(0),
             () = self.server.metadata.submitted.notified() => {}
             Some(order) = self.orders.recv() => self.execute_order(order),
             order = self.cluster.stop.next_order() => self.order_stop(order),
-            owner = self.cluster.next_failover() => self.network.ask(owner, Request::Failover),
+            errand = self.cluster.next_errand() => match errand {
+                Errand::Failover(owner) => self.network.ask(owner, Request::Failover),
+                Errand::Abandon(id) => {
+                    self.network.ask_coordinators(&Request::Abandon(id));
+                    self.abandon(id);
+                }
+            },
             Ok(()) = self.ports.changed() => {
                 self.decides.iter_mut().for_each(|decides| decides.next_ms = 0);
                 self.tick();
@@ -221,10 +249,12 @@ impl<N: Connections> Driver<N> {
             decides.next_ms = u64::MAX;
             decides.check_ports(now, &self.cluster);
             decides.journal.check_coordinators(now, self.cluster.id, decides.authority.peers());
-            let timeout_s = self.server.config.number_of(RESUME_TIMEOUT);
-            decides.authority.set_resume_timeout(timeout_s * 1000);
-            decides.authority.allow_standbys(decides.editor.metadata.stamp.level > 0);
+            decides.configure(&self.server.config);
+            for (id, address) in decides.authority.suspects(now) {
+                self.network.probe(id, address);
+            }
             let actions = decides.authority.tick(now);
+            decides.check_waits(now);
             self.act(actions);
         }
         if let Some(heartbeat) = self.follower.tick(now_ms()) {
@@ -258,6 +288,11 @@ impl<N: Connections> Driver<N> {
                 let readiness = self.follow_stop(progress);
                 self.network.answer(channel, Answer::Readiness(readiness));
             }
+            Event::Asked(_, Request::Founding, channel) => {
+                let answer = self.answer_founding();
+                self.network.answer(channel, answer);
+            }
+            Event::Answered(id, Answer::Unfounded(list)) => self.note_unfounded(now_ms(), id, list),
             Event::Answered(id, Answer::Readiness(readiness)) => {
                 if let Some(decides) = &mut self.decides {
                     decides.authority.note_readiness(id, readiness);
@@ -271,6 +306,7 @@ impl<N: Connections> Driver<N> {
                     Request::Edit(number, edit) => self.queue_edit(id, number, edit),
                     Request::Edited(number, result) => self.replica.answered(number, result),
                     Request::Voters(order) => self.queue_order(order),
+                    Request::Abandon(node) => self.abandon(node),
                     Request::Stop(order) => self.lead_stop(order),
                     Request::Inquiries(epoch, inquiries) => self.relay(epoch, inquiries),
                     _ => {}
@@ -280,7 +316,7 @@ impl<N: Connections> Driver<N> {
                 let now = now_ms();
                 self.check_origin(now, &origin);
                 self.step_down_if_superseded(&origin);
-                if !self.take_offer(id, &grant, &origin.offer) {
+                if !self.take_offer(id, &grant, &origin.offer) || !self.enrolment.admits(&grant) {
                     return;
                 }
                 self.monitor.granted(now, id, &origin.address);
@@ -306,9 +342,15 @@ impl<N: Connections> Driver<N> {
                 self.news(0);
             }
             Event::Rival(id) => self.challenge(id),
+            Event::Probed(id, refuses) => {
+                if let Some(decides) = &mut self.decides {
+                    let actions = decides.authority.probed(now_ms(), id, refuses);
+                    self.act(actions);
+                }
+            }
             Event::Closed(id) => {
                 self.monitor.closed(id);
-                self.sightings.closed(id);
+                self.sightings.closed(now_ms(), id);
                 self.roll.closed(id);
                 if let Some(group) = &mut self.group {
                     group.closed(id);
@@ -321,12 +363,20 @@ impl<N: Connections> Driver<N> {
                 if self.follower.closed(now_ms(), id) {
                     if self.follower.table().is_protected(id) {
                         tracing::warn!(node = %id, "the connection of a node is closed: requests for its keys wait for its standby");
-                    } else if !self.follower.table().is_parked() {
+                    } else if !self.follower.table().is_parked() && self.stop.next_ms.is_none() {
                         tracing::warn!(node = %id, "the connection of a node is closed: requests for its keys fail");
                     }
                     self.publish();
                 }
             }
+        }
+    }
+
+    /// Ends the wait for a node, if this coordinator is the authority.
+    fn abandon(&mut self, id: NodeId) {
+        if let Some(decides) = &mut self.decides {
+            let actions = decides.authority.abandon(now_ms(), id);
+            self.act(actions);
         }
     }
 
@@ -358,10 +408,13 @@ impl<N: Connections> Driver<N> {
         let has_lost = self.count_lost_keys(id, transfers.lost);
         let is_news = self.follower.heard(now, &heartbeat) || has_lost;
         self.monitor.sighted(now, &heartbeat);
+        let report =
+            self.network.profile(id).map(|profile| profile.pairing.clone()).unwrap_or_default();
         if let Some(group) = &self.group {
             heartbeat.voter.iter().for_each(|voter| group.heard(voter));
-            self.sightings.record_heartbeat(now_ms(), &heartbeat);
         }
+        self.sightings.record_heartbeat(now_ms(), &heartbeat);
+        self.sightings.record_report(id, &report);
         let Some(decides) = &mut self.decides else {
             self.network.answer(channel, Answer::Noted);
             if is_news {
@@ -382,9 +435,7 @@ impl<N: Connections> Driver<N> {
             self.network.answer(unanswered, Answer::Noted);
         }
         decides.authority.set_transfers(id, transfers);
-        let report = self.network.profile(id).map(|profile| profile.pairing.clone());
-        let actions =
-            decides.authority.heartbeat_with(now_ms(), heartbeat, report.unwrap_or_default());
+        let actions = decides.authority.heartbeat_with(now_ms(), heartbeat, report);
         if is_new {
             // `larder up` is not ready before its nodes have joined.
             decides.check_ports(now, &self.cluster);
@@ -468,7 +519,8 @@ impl<N: Connections> Driver<N> {
             }
         });
         self.network.set_missing(self.monitor.service().lacks_authority() || self.misses_voter());
-        self.monitor.set_join_failures(self.network.join_failures());
+        let failures = self.founding_failure(now).into_iter().chain(self.network.join_failures());
+        self.monitor.set_join_failures(failures.collect());
         publish_service(&self.cluster, &self.monitor, change);
         publish_versions(&self.cluster, self.network.spoken());
     }
@@ -487,6 +539,7 @@ impl<N: Connections> Driver<N> {
         let status = self.status_now();
         let follower = &self.follower;
         let table = match follower.awaits_table() {
+            _ if self.founding.is_second => SlotTable::nothing(),
             true => SlotTable::awaited(),
             false => SlotTable::of(
                 follower.table(),

@@ -9,11 +9,6 @@ const STALL_MS: u64 = 40_000;
 const TELL_MS: u64 = 1000;
 /// Time for the remaining slots to move.
 const LEAVE_MS: u64 = 5000;
-/// How long a leaving node that has slots, but has lost its lease, waits for a new one. The only coordinator may be
-/// restarting.
-const UNLEASED_MS: u64 = 5000;
-/// The same for a node without slots.
-const EMPTY_MS: u64 = 2000;
 
 /// The time that a leaving node has left.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -74,13 +69,13 @@ impl Departure {
         self.unleased_ms = None;
     }
 
-    /// Returns the time left. A period without a lease is forgotten when the node has one again.
-    pub(super) fn time_left(&mut self, now_ms: u64, has_lease: bool, has_slots: bool) -> Time {
+    /// Returns the time left. The node may be without a lease for `patience_ms` in a row.
+    pub(super) fn time_left(&mut self, now_ms: u64, has_lease: bool, patience_ms: u64) -> Time {
         if has_lease {
             self.unleased_ms = None;
         } else {
             let since = *self.unleased_ms.get_or_insert(now_ms);
-            if now_ms >= since + if has_slots { UNLEASED_MS } else { EMPTY_MS } {
+            if now_ms >= since.saturating_add(patience_ms) {
                 return Time::Over;
             }
         }
@@ -104,6 +99,9 @@ pub(super) fn outcome(table: &Table, own: NodeId, has_asked: bool) -> &'static s
     let is_last = table.epoch > 0 && table.members.values().all(|member| member.id == own);
     match is_last {
         true => "the last node of the cluster stops: its keys are gone",
+        false if table.has_slots(own) && table.has_tenures() => {
+            "all nodes stop, and this one saves no snapshot: its keys are gone"
+        }
         false if table.has_slots(own) => "stopping: the slots of this node have no keys",
         false if has_asked => "the cluster has taken over all slots",
         false => "stopping: this node has no slots",
@@ -113,6 +111,8 @@ pub(super) fn outcome(table: &Table, own: NodeId, has_asked: bool) -> &'static s
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    const UNLEASED_MS: u64 = 5000;
 
     #[test]
     fn a_cluster_without_nodes_takes_over_no_slots() {
@@ -128,15 +128,15 @@ mod tests {
         // The lease lapses twice: the only coordinator is restarted.
         for lapse in [10_000, 20_000] {
             for now in (lapse..lapse + UNLEASED_MS).step_by(500) {
-                assert_eq!(departure.time_left(now, false, true), Time::Enough, "{now}");
+                assert_eq!(departure.time_left(now, false, UNLEASED_MS), Time::Enough, "{now}");
             }
-            assert_eq!(departure.time_left(lapse + UNLEASED_MS, true, true), Time::Enough);
+            assert_eq!(departure.time_left(lapse + UNLEASED_MS, true, UNLEASED_MS), Time::Enough);
         }
-        assert_eq!(departure.time_left(59_999, true, true), Time::Enough);
-        assert_eq!(departure.time_left(60_000, true, true), Time::Short);
+        assert_eq!(departure.time_left(59_999, true, UNLEASED_MS), Time::Enough);
+        assert_eq!(departure.time_left(60_000, true, UNLEASED_MS), Time::Short);
         departure.note_pause(2000);
-        assert_eq!(departure.time_left(61_999, true, true), Time::Enough);
-        assert_eq!(departure.time_left(67_000, true, true), Time::Over);
+        assert_eq!(departure.time_left(61_999, true, UNLEASED_MS), Time::Enough);
+        assert_eq!(departure.time_left(67_000, true, UNLEASED_MS), Time::Over);
     }
 
     #[test]
@@ -144,18 +144,18 @@ mod tests {
         for (drain_s, end_ms) in [(0, 50_000 + STALL_MS), (60, 60_000)] {
             let mut departure = Departure::new(0, drain_s, 0);
             departure.note_progress(50_000);
-            assert_eq!(departure.time_left(end_ms - 1, true, true), Time::Enough);
-            assert_eq!(departure.time_left(end_ms, true, true), Time::Short);
+            assert_eq!(departure.time_left(end_ms - 1, true, UNLEASED_MS), Time::Enough);
+            assert_eq!(departure.time_left(end_ms, true, UNLEASED_MS), Time::Short);
         }
     }
 
     #[test]
     fn a_node_without_a_lease_does_not_wait_for_long() {
-        for (has_slots, most) in [(true, UNLEASED_MS), (false, EMPTY_MS)] {
+        for most in [UNLEASED_MS, 2000] {
             let mut departure = Departure::new(0, 0, 0);
-            assert_eq!(departure.time_left(100, false, has_slots), Time::Enough);
-            assert_eq!(departure.time_left(99 + most, false, has_slots), Time::Enough);
-            assert_eq!(departure.time_left(100 + most, false, has_slots), Time::Over);
+            assert_eq!(departure.time_left(100, false, most), Time::Enough);
+            assert_eq!(departure.time_left(99 + most, false, most), Time::Enough);
+            assert_eq!(departure.time_left(100 + most, false, most), Time::Over);
         }
     }
 }

@@ -1,11 +1,11 @@
-//! The files of a member in `--data-dir`: its identity, the number of its incarnation, the members that it was to join,
-//! known coordinators, the cluster's metadata and, on the authority, the slot table.
+//! The files of a member in `--data-dir`: its identity, the number of its incarnation, its cluster, the members that it was
+//! to join, known coordinators, the cluster's metadata and, on the authority, the slot table.
 
 pub(super) mod format;
 
 use super::tasks::spawn_blocking;
-use crate::cluster::Table;
 use crate::cluster::metadata::Metadata;
+use crate::cluster::{ClusterId, Table};
 use crate::durable::create_directory;
 use anyhow::{Context, Result, anyhow};
 use libp2p::identity::Keypair;
@@ -23,6 +23,7 @@ const IDENTITY: &str = "identity";
 const INCARNATION: &str = "boot.json";
 const TABLE: &str = "table.json";
 const COORDINATORS: &str = "coordinators.json";
+const CLUSTER: &str = "cluster.json";
 const JOIN: &str = "join.json";
 const METADATA: &str = "metadata.json";
 const GROUP: &str = "group";
@@ -46,6 +47,15 @@ enum Incarnation {
 struct Superseded {
     #[serde(default)]
     superseded: bool,
+}
+
+/// The cluster in which a member has served.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Belonging {
+    pub(super) cluster: Option<ClusterId>,
+    /// This coordinator has founded it, although the members that it was to join have another one.
+    pub(super) is_second: bool,
 }
 
 /// The directory of a member. Only one process can use it at a time.
@@ -186,6 +196,16 @@ impl DataDir {
         }
     }
 
+    pub(super) fn belonging(&self) -> Result<Belonging> {
+        Ok(self
+            .read(CLUSTER, "remove it, and this member joins the first cluster that it finds")?
+            .unwrap_or_default())
+    }
+
+    pub(super) fn write_belonging(&self, belonging: &Belonging) -> Result<()> {
+        self.write(CLUSTER, belonging)
+    }
+
     /// Returns the last known addresses of coordinators.
     ///
     /// # Errors
@@ -210,7 +230,8 @@ impl DataDir {
             tracing::info!(
                 "--join names other members than at the last start: forgetting the former cluster"
             );
-            let files = [Some(COORDINATORS), Some(METADATA), is_node.then_some(IDENTITY)];
+            let files =
+                [Some(CLUSTER), Some(COORDINATORS), Some(METADATA), is_node.then_some(IDENTITY)];
             for path in files.into_iter().flatten().map(|name| self.path.join(name)) {
                 match std::fs::remove_file(&path) {
                     Err(error) if error.kind() != std::io::ErrorKind::NotFound => {

@@ -283,8 +283,13 @@ impl Group {
             let Opened { log, machine, .. } = opened;
             let (tables, metadata) = (machine.tables(), machine.metadata());
             let raft = Raft::new(id, Arc::new(config), rpc, log.clone(), machine).await;
-            let running =
-                |raft: Raft| Running { metrics: raft.server_metrics(), log, tables, metadata, raft };
+            let running = |raft: Raft| Running {
+                metrics: raft.server_metrics(),
+                log,
+                tables,
+                metadata,
+                raft,
+            };
             Some(TaskEvent::Opened(raft.map(running).map_err(|error| error.to_string())))
         });
     }

@@ -9,18 +9,19 @@ mod drivers;
 mod failure_log;
 mod muxer;
 mod preface;
+mod probes;
 mod seeds;
 mod socket;
 mod transport;
 
 use super::settings::{Kind, Settings};
 use super::wire::{Holding, Request, SentAnswer, SentRequest, is_credible, node_id};
-use crate::cluster::{self, NodeId, Profile};
+use crate::cluster::{self, ClusterId, NodeId, Profile};
 use crate::server::{Pending, PendingLimits};
 use address::{host_and_port, in_words, multiaddr, socket_addr};
 use affiliation::{Affiliation, Own};
 use anyhow::{Context, Result};
-use connections::{Channel, Connections, Event};
+use connections::{Channel, Connections, Event, Seat};
 use discovery::Discovery;
 use failure_log::FailureLog;
 use libp2p::core::transport::ListenerId;
@@ -31,7 +32,7 @@ use libp2p::swarm::dial_opts::{DialOpts, PeerCondition};
 use libp2p::swarm::{DialError, ListenError, SwarmEvent};
 use libp2p::{Multiaddr, PeerId, Swarm, identify, kad};
 use preface::Failure;
-use seeds::Outcome;
+use seeds::{Outcome, Seed};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::time::{Duration, Instant};
@@ -83,10 +84,13 @@ pub(super) struct Network {
     looked_up: BTreeSet<PeerId>,
     kind: Kind,
     affiliation: Own,
+    /// That is the cluster of an earlier incarnation, of which this one has no table yet.
+    is_from_memory: bool,
     /// The settings that this node sends with its heartbeats.
     pub(super) profile: Option<Profile>,
     holding: Option<Holding>,
     failure_log: FailureLog,
+    probes: probes::Probes,
     pending: Pending,
     /// When evicted connections were last counted.
     counted: Instant,
@@ -142,9 +146,11 @@ impl Network {
             looked_up: BTreeSet::new(),
             kind,
             affiliation,
+            is_from_memory: false,
             profile: None,
             holding: None,
             failure_log: FailureLog::new(settings.key.fingerprint()),
+            probes: probes::Probes::default(),
             pending,
             counted: Instant::now(),
             provided: None,
@@ -174,6 +180,37 @@ impl Network {
                 }
                 _ => {}
             }
+        }
+    }
+
+    /// Refuses members of other clusters than that of an earlier incarnation.
+    pub(super) fn remember(&mut self, cluster: ClusterId) {
+        self.affiliation.set(Affiliation::In(cluster));
+        self.is_from_memory = true;
+    }
+
+    fn seat(&self, seed: &Seed) -> Seat {
+        seed.seat(|address| {
+            Some(*self.contacts.iter().find(|(_, it)| it.dialled.contains(address))?.0)
+        })
+    }
+
+    /// Forgets that cluster if it cannot be found any more: all addresses that this member knows lead to another one. If
+    /// `--join` has several, those that it merely remembers may lead nowhere.
+    fn check_memory(&mut self) {
+        let seeds = self.discovery.seeds();
+        let has_several = seeds.iter().filter(|seed| seed.is_given).count() > 1;
+        let is_elsewhere = |seed: &Seed| match self.seat(seed) {
+            Seat::Own | Seat::Stranger => true,
+            Seat::Empty => has_several && !seed.is_given,
+            Seat::Member(_) => false,
+        };
+        if self.is_from_memory && seeds.iter().all(is_elsewhere) {
+            tracing::warn!(
+                "all coordinators that this member knows have another cluster than before: joining that"
+            );
+            self.affiliation.set(Affiliation::Free);
+            self.is_from_memory = false;
         }
     }
 
@@ -375,6 +412,9 @@ impl Network {
                 None => Outcome::Error(words.clone()),
             };
             self.discovery.dialled(at, &outcome);
+        }
+        if failure == Some(Failure::OtherCluster) {
+            self.check_memory();
         }
         if failure == Some(Failure::Oneself)
             && let Some(at) = at

@@ -2,13 +2,17 @@
 
 mod bequest;
 mod cluster_stop;
+mod leaving;
 mod pairing;
 mod recovery;
+mod sealing;
 mod switchover;
 
-use super::departure::{Departure, Time, outcome};
+use super::departure::Departure;
 use super::disk::DataDir;
 use super::duplicate::Duplicate;
+use super::enrolment::Enrolment;
+use super::final_file::FinalFile;
 use super::metadata::replica::{Replica, Taken};
 use super::network::Network;
 use super::network::connections::{Connections, Event};
@@ -23,8 +27,8 @@ use super::transfer::{self, among};
 use super::wire::{Answer, Origin, Request};
 use crate::cluster::metadata::EditId;
 use crate::cluster::{
-    ClusterHandle, Epoch, Fence, Grant, Identity, LEASE_MS, Lease, Monitor, NodeAction, NodeId,
-    Order, SlotSet, Transfers, capacity, now_ms,
+    ClusterHandle, Epoch, Fence, Grant, Identity, Lease, Monitor, NodeAction, NodeId, Order,
+    SILENT_MS, SlotSet, Transfers, capacity, now_ms,
 };
 use crate::config::{Id, STANDBY, ZONE};
 use crate::net::reachable;
@@ -33,7 +37,8 @@ use crate::server::Server;
 use crate::slot::slot_of;
 use crate::store::Store;
 use pairing::Pairing;
-use recovery::Recovery;
+use recovery::{RETRY_MS, Recovery};
+use sealing::Seal;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -60,8 +65,18 @@ pub(super) struct Driver {
     duplicate: Duplicate,
     replica: Replica,
     data: Option<Arc<DataDir>>,
+    enrolment: Enrolment,
     /// The authority that granted the last lease: its id, its group and its term.
     authority: Option<(NodeId, u64, u64)>,
+    /// When it last got a grant, and any answer.
+    granted_ms: u64,
+    answered_ms: u64,
+    /// The members that were down then.
+    down: Vec<NodeId>,
+    /// All coordinators have closed their connections while they were heard: they have ended.
+    is_deserted: bool,
+    /// So it was when the node was told to stop.
+    was_deserted: bool,
     monitor: Monitor,
     lapse: LeaseTimeout,
     steps: VecDeque<Step>,
@@ -94,6 +109,13 @@ pub(super) struct Driver {
     /// When it began to switch over in order to stop. `drain-timeout` counts from then.
     ending_ms: Option<u64>,
     parking: Parking,
+    file: FinalFile,
+    /// Set once it has stopped serving in order to save.
+    seal: Option<Seal>,
+    /// The seal that waits for transactions: its stop of the cluster, if any, and its deadline.
+    due_seal: Option<(Option<u32>, u64)>,
+    /// It leaves for good, so nobody is to wait for its keys.
+    is_retired: bool,
     recovery: Recovery,
     /// It was told to stop while its parked keys were not saved.
     is_stop_deferred: bool,
@@ -111,7 +133,7 @@ impl Driver {
         cluster: Arc<ClusterHandle>,
         orders: Receiver<Order>,
         data: Option<DataDir>,
-        parking: Parking,
+        (parking, file): (Parking, FinalFile),
         replica: Replica,
     ) -> Option<Self> {
         let (store, published) = (server.store.clone()?, cluster.fences.as_ref()?.current());
@@ -120,8 +142,19 @@ impl Driver {
         let mut lease =
             Lease::new(identity, capacity(server.config.number(Id::Maxmemory)), now_ms());
         lease.offer(server.config.number_of(STANDBY) != 0, server.config.text_of(ZONE));
+        file.found().into_iter().for_each(|provenance| lease.bring(provenance.clone()));
+        let (duplicate, data) = (Duplicate::new(data.as_ref()), data.map(Arc::new));
         Some(Driver {
-            pairing: Pairing::new(&server),
+            pairing: Pairing::new(&server, file.found().is_some()),
+            file,
+            seal: None,
+            due_seal: None,
+            is_retired: false,
+            granted_ms: 0,
+            answered_ms: 0,
+            down: Vec::new(),
+            is_deserted: false,
+            was_deserted: false,
             switchover: None,
             ending_ms: None,
             resting: SlotSet::default(),
@@ -131,8 +164,9 @@ impl Driver {
             cluster,
             orders,
             store,
-            duplicate: Duplicate::new(data.as_ref()),
-            data: data.map(Arc::new),
+            duplicate,
+            enrolment: Enrolment::new(data.clone()),
+            data,
             replica,
             authority: None,
             monitor: Monitor::new(now_ms()),
@@ -159,7 +193,8 @@ impl Driver {
     /// Runs until the server stops.
     pub(super) async fn run(mut self) {
         let (server, cluster) = (self.server.clone(), self.cluster.clone());
-        while !server.is_stopping() {
+        while !self.has_ended() {
+            let was_stopping = server.is_stopping();
             self.advance();
             self.publish_status();
             if let Some((id, edit)) = self.replica.due_edit(now_ms()) {
@@ -169,6 +204,7 @@ impl Driver {
             // The copier does nothing before the links are ready.
             let next = links.map_or_else(|| self.copier.next_ms(), |(_, deadline)| deadline);
             let end = self.departure.as_ref().map_or(u64::MAX, Departure::end_ms);
+            let end = if self.due_seal.is_some() { now + RETRY_MS } else { end };
             let next = next.min(self.lease.next_ms()).min(end).min(self.recovery.next_ms(now));
             tokio::select! {
                 event = self.network.next() => self.take(event),
@@ -197,7 +233,7 @@ impl Driver {
                     let actions = self.take_change(change);
                     self.act(actions);
                 }
-                _ = cluster.next_failover() => {
+                _ = cluster.next_errand() => {
                     let actions = self.lease.switch_over(now_ms());
                     self.act(actions);
                 }
@@ -205,17 +241,29 @@ impl Driver {
                     let actions = self.lease.news(now_ms(), 0);
                     self.act(actions);
                 }
+                () = self.enrolment.stored() => {
+                    let actions = self.lease.news(now_ms(), 0);
+                    self.act(actions);
+                }
+                done = self.file.done() => {
+                    let actions = self.take_file(done);
+                    self.act(actions);
+                }
                 swept = ended(&mut self.sweep), if self.sweep.is_some() => self.swept(swept),
                 () = server.metadata.submitted.notified() => {}
                 () = server.ledger.in_doubt.notified(), if self.recovery.may_ask(now) => self.ask_parties(),
                 Some(answers) = self.recovery.held.join_next() => self.send_inquiries(answers.unwrap_or_default()),
-                () = server.stopped() => {}
+                () = server.stopped(), if !was_stopping => {}
             }
         }
+        self.conclude_seal();
     }
 
     fn take(&mut self, event: Event) {
         let now = now_ms();
+        if let Event::Answered(..) = event {
+            self.answered_ms = now;
+        }
         let actions = match event {
             Event::Asked(id, Request::Stopping(progress), channel) => {
                 return self.follow_stop(id, &progress, channel);
@@ -249,12 +297,18 @@ impl Driver {
             }
             Event::Coordinator(id) => {
                 tracing::info!(coordinator = %id, "found a coordinator");
+                self.is_deserted = false;
                 if let Some(data) = &self.data {
                     data.note_coordinators_later(self.network.coordinator_addresses());
                 }
                 self.lease.news(now, 0)
             }
-            Event::Closed(_) | Event::Rival(_) => Vec::new(),
+            Event::Closed(_) => {
+                self.is_deserted |=
+                    self.network.coordinators().is_empty() && now < self.answered_ms + SILENT_MS;
+                Vec::new()
+            }
+            Event::Rival(_) | Event::Probed(..) => Vec::new(),
         };
         self.act(actions);
     }
@@ -270,6 +324,9 @@ impl Driver {
             tracing::warn!(coordinator = %from, "ignored a coordinator that grants leases: another one does already");
             return Vec::new();
         }
+        if !self.enrolment.admits(grant) {
+            return Vec::new();
+        }
         let is_new = match self.replica.take(grant, &origin.offer, self.data.as_ref()) {
             Taken::Behind(edit) => {
                 self.network.ask(from, Request::Edit(EditId::default(), edit));
@@ -279,7 +336,15 @@ impl Driver {
             taken => taken == Taken::New,
         };
         self.authority = Some((from, origin.group, origin.term));
-        self.monitor.granted(now, from, &origin.address);
+        self.granted_ms = now;
+        self.down.clone_from(&grant.down);
+        match grant.lease_ms {
+            0 => self.monitor.answered(now, from),
+            _ => self.monitor.granted(now, from, &origin.address),
+        }
+        if self.seal.is_some() {
+            return Vec::new();
+        }
         let was_member = self.lease.table().member(self.cluster.id).is_some();
         let epoch = self.lease.table().epoch;
         let mut actions = self.lease.grant(now, grant);
@@ -314,117 +379,11 @@ impl Driver {
         self.act(actions);
     }
 
-    /// Starts to leave the cluster. Stops the server at once if there is nothing to wait for.
-    fn leave(&mut self) -> Vec<NodeAction> {
-        if self.stop_if_parked() {
-            return Vec::new();
-        }
-        let now = now_ms();
-        // The authority knows whether another node is about to join. If not, it lets the last one go at once.
-        let is_alone = self.departure.is_none() && self.network.coordinators().is_empty();
-        if is_alone && (self.is_last() || !self.has_slots()) {
-            self.stop();
-            return Vec::new();
-        }
-        if self.departure.is_none() {
-            let drain_s = self.server.config.number(Id::DrainTimeout);
-            let since = self.ending_ms.filter(|_| drain_s > 0).unwrap_or(now);
-            let departure = Departure::new(since, drain_s, self.copier.lost().keys.total());
-            tracing::info!(
-                at_most_s = (drain_s > 0).then_some(drain_s),
-                "leaving the cluster: other nodes get its slots and keys first, if there are any"
-            );
-            self.departure = Some(departure);
-            self.copier.leave(now);
-        }
-        self.lease.leave(now)
-    }
-
-    /// Stops the server, as it has no slots or nobody can take them over.
-    fn stop(&self) {
-        let has_asked = self.departure.is_some();
-        tracing::info!("{}", outcome(self.lease.table(), self.cluster.id, has_asked));
-        self.server.stop();
-    }
-
-    fn is_last(&self) -> bool {
-        self.lease.table().members.values().map(|one| one.id).eq([self.cluster.id])
-    }
-
-    /// Returns whether the node owns slots in the last table, or has the keys of some that are between two owners.
-    fn has_slots(&self) -> bool {
-        self.lease.table().has_slots(self.cluster.id)
-            || self.cluster.imports.has_complete()
-            || self.steps.iter().any(|step| matches!(step, Step::HandOver(_)))
-    }
-
-    /// Stops the server when the time has expired in which other nodes could take over the slots.
-    fn check_departure(&mut self, now: u64, gap: u64) {
-        let (has_lease, has_slots) = (self.lease.fence().holds(now), self.has_slots());
-        let Some(departure) = &mut self.departure else { return };
-        if departure.is_finished() {
-            return self.finish_departure(now);
-        }
-        if gap >= LEASE_MS || self.lease.table().is_parked() {
-            departure.note_pause(gap);
-        }
-        departure.note_progress(self.copier.progress_ms(now, self.lease.table()));
-        // The departure ends by itself when it stalls.
-        crate::stats::progress::note("handing the keys to other nodes");
-        self.copier.check_room(now, has_lease);
-        let time = departure.time_left(now, has_lease, has_slots);
-        self.copier.set_urgent(time != Time::Enough);
-        if time == Time::Over && !self.server.is_stopping() {
-            if has_slots && self.server.replication.is_protected() {
-                tracing::warn!("stopping with slots: the standby takes over as after a failure");
-                return self.server.stop();
-            }
-            if has_slots {
-                tracing::warn!(
-                    has_lease,
-                    "leaving though the cluster has not taken over all slots: their keys are lost"
-                );
-                if !self.is_last() {
-                    self.copier.abandon(self.remaining_slots());
-                }
-            }
-            self.finish_departure(now);
-        }
-    }
-
-    /// Returns the slots whose keys only this node has.
-    fn remaining_slots(&self) -> SlotSet {
-        let mut slots = self.last.slots().clone();
-        slots.add(&self.cluster.imports.complete_slots());
-        for step in &self.steps {
-            if let Step::HandOver(taken) = step {
-                taken.iter().for_each(|(run, _)| slots.insert(run.clone()));
-            }
-        }
-        slots
-    }
-
-    /// Stops the server: at once if no key was lost, otherwise as a failure, once others have heard of it.
-    fn finish_departure(&mut self, now: u64) {
-        let Some(departure) = &mut self.departure else { return self.stop() };
-        departure.finish(now);
-        let lost = self.copier.lost();
-        let keys = departure.lost_of(lost.keys.total());
-        if self.server.is_stopping() {
-            return;
-        }
-        if keys == 0 && lost.pending == 0 {
-            self.stop();
-        } else if now >= departure.end_ms() {
-            let keys = (lost.pending == 0).then_some(keys);
-            tracing::error!(keys, "the node has left, but keys were lost");
-            self.server.fail();
-        }
-    }
-
     fn act(&mut self, actions: Vec<NodeAction>) {
         for action in actions {
             match action {
+                // An earlier action has sealed the node.
+                _ if self.seal.is_some() && !matches!(action, NodeAction::Send(_)) => {}
                 NodeAction::Send(mut heartbeat) => {
                     if self.parking.is_loading() {
                         // The authority waits for this node until it confirms the table.
@@ -475,8 +434,16 @@ impl Driver {
         let now = now_ms();
         // Other nodes could not take over slots while this process was paused, so that time does not count.
         let gap = now.saturating_sub(std::mem::replace(&mut self.last_ms, now));
+        self.announce_intent(now);
         self.advance_switchover(now);
         self.check_departure(now, gap);
+        if let Some((stop, _)) = self.due_seal {
+            self.begin_seal(stop);
+        }
+        if self.seal.is_some() {
+            self.advance_seal(now);
+            return self.hide();
+        }
         self.advance_parking();
         self.advance_pairing();
         if self.parking.is_loading() || self.pairing.is_taking_over(&self.server) {
@@ -496,35 +463,15 @@ impl Driver {
                 Step::Publish(_) if self.publishing.is_some() => break,
                 Step::Publish(fence) => {
                     let fence = fence.clone();
-                    let loses = self.published.has_more_than(&fence);
-                    self.recovery.delays_fence = !self.server.ledger.admits(&fence, loses);
-                    if self.recovery.delays_fence {
-                        break;
+                    if !self.is_delayed(&fence, now) {
+                        self.publish(fence);
                     }
-                    self.resting.add(self.published.slots());
-                    let unserved = self.resting.without(fence.slots());
-                    self.resting = unserved.and(&self.lease.retained());
-                    self.dirty.add(&unserved.without(&self.resting));
-                    // The keys must be hidden before other nodes can own the slots.
-                    self.hide();
-                    // From now on, other nodes change the keys of these slots. Clients that track them here must forget
-                    // them.
-                    self.server.tracking.note_flush();
-                    let (cluster, store) = (self.cluster.clone(), self.store.clone());
-                    self.publishing = Some(spawn_blocking(move || {
-                        if let Some(fences) = &cluster.fences {
-                            fences.publish(&fence);
-                        }
-                        if loses {
-                            // Their next owner changes the keys.
-                            store.touch_watches();
-                            store.fills.void_if(|_, key| !fence.slots().has(slot_of(key)));
-                        }
-                    }));
                     break;
                 }
                 Step::Replicate if self.pairing.replicate(&self.server) => break,
                 Step::Replicate => {}
+                // The final snapshot will have the keys.
+                Step::HandOver(_) if self.due_seal.is_some() => break,
                 // The keys have been counted as lost.
                 Step::Copy(_) | Step::HandOver(_)
                     if self.departure.as_ref().is_some_and(Departure::is_finished) => {}
@@ -539,6 +486,9 @@ impl Driver {
                 Step::HandOver(taken) => {
                     self.copier.follow_table(taken, self.lease.table());
                     self.copier.give_up_lost(self.lease.table());
+                    if self.lease.table().has_tenures() {
+                        self.copier.withhold(&self.down, || self.server.ledger.pinned(false));
+                    }
                     if self.copier.hand_over(taken, now) {
                         break;
                     }
@@ -593,6 +543,30 @@ impl Driver {
         self.begin_sweep();
     }
 
+    /// Begins to publish the fence of the first step.
+    fn publish(&mut self, fence: Arc<Fence>) {
+        let loses = self.published.has_more_than(&fence);
+        self.resting.add(self.published.slots());
+        let unserved = self.resting.without(fence.slots());
+        self.resting = unserved.and(&self.lease.retained());
+        self.dirty.add(&unserved.without(&self.resting));
+        // The keys must be hidden before other nodes can own the slots.
+        self.hide();
+        // From now on, other nodes change the keys of these slots. Clients that track them here must forget them.
+        self.server.tracking.note_flush();
+        let (cluster, store) = (self.cluster.clone(), self.store.clone());
+        self.publishing = Some(spawn_blocking(move || {
+            if let Some(fences) = &cluster.fences {
+                fences.publish(&fence);
+            }
+            if loses {
+                // Their next owner changes the keys.
+                store.touch_watches();
+                store.fills.void_if(|_, key| !fence.slots().has(slot_of(key)));
+            }
+        }));
+    }
+
     /// Keeps the keys of slots that could not be handed over, if the authority will give them back.
     fn end_handover(&mut self, taken: &transfer::Taken) {
         let kept = self.copier.take_kept();
@@ -613,6 +587,10 @@ impl Driver {
             if let Step::HandOver(taken) = step {
                 taken.iter().for_each(|(run, _)| slots.remove(run.clone()));
             }
+        }
+        if !slots.is_empty() {
+            // A transaction may still write to them.
+            slots = slots.without(&self.server.ledger.pinned(false));
         }
         // Requests under the older fence still need the keys, and so does a count of lost ones.
         let is_needed = self.publishing.is_some() || self.copier.lost().pending > 0;
@@ -680,6 +658,8 @@ impl Driver {
         if let Some(fences) = &self.cluster.fences {
             let now = now_ms();
             let change = self.monitor.check_as_node(now, fences.current().until_ms());
+            // A node that has sealed says so itself.
+            let change = change.filter(|_| self.seal.is_none());
             self.lapse.check(now, change.as_ref(), &self.server);
             self.network.set_missing(self.monitor.service().lacks_authority());
             self.monitor.set_join_failures(self.network.join_failures());
@@ -688,7 +668,8 @@ impl Driver {
         }
         let table = self.lease.table();
         let before = self.cluster.view();
-        if table.epoch == before.table.epoch {
+        // A new incarnation begins without a table.
+        if [0, before.table.epoch].contains(&table.epoch) {
             return;
         }
         let share = |table: &crate::cluster::Table| {

@@ -1,6 +1,7 @@
-//! A node's final snapshot: saved when its slots are parked, loaded if they still are after a restart, and retired when
+//! A node's final snapshot below feature level 2: saved when its slots are parked, loaded if they still are after a restart, and retired when
 //! they no longer are. `cluster/parked.rs` has the rule.
 
+use super::final_file::{await_flushes, read_note, save, warn_of_void};
 use super::transfer::Taken;
 use crate::cluster::stop::Readiness;
 use crate::cluster::{Claim, ClusterHandle, SlotSet, Table};
@@ -9,7 +10,6 @@ use crate::snapshot;
 use anyhow::{Context, Result};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
-use std::time::Duration;
 use tokio::task::{JoinHandle, spawn_blocking};
 
 /// The state of the final snapshot.
@@ -48,6 +48,7 @@ impl Parking {
         let (mut file, mut keys) = (File::None, 0);
         if let Some(directory) = server.saves.directory()
             && let Some(summary) = snapshot::inspect_final(directory)?
+            && read_note(&summary.note).is_none()
         {
             let claim = serde_json::from_slice(&summary.note).ok().with_context(|| {
                 format!(
@@ -58,7 +59,7 @@ impl Parking {
             })?;
             (file, keys) = (File::Found(claim), summary.keys);
         }
-        cluster.stop.set_sealed(file != File::None);
+        cluster.stop.set_parked(file != File::None);
         let keys = Arc::new(AtomicU64::new(keys));
         Ok(Parking {
             server,
@@ -119,7 +120,7 @@ impl Parking {
         if table.epoch == 0 {
             return;
         }
-        self.cluster.stop.set_sealed(table.is_parked() || self.is_loading());
+        self.cluster.stop.set_parked(table.is_parked() || self.is_loading());
         let id = self.cluster.id;
         match (self.file, Claim::of(table, id)) {
             (File::Found(claim), Some(valid)) if claim == valid => {
@@ -127,30 +128,17 @@ impl Parking {
                 self.begin(File::Loading(claim), |server| Ok(snapshot::load_final(server)?.keys));
             }
             (File::Found(claim), _) => {
-                tracing::warn!(
-                    keys = self.keys.load(SeqCst),
-                    "the final snapshot is not loaded, as its values may be outdated: {}. It becomes unloaded.snapshot, \
-                     which `larder import` can load",
-                    claim.why_void(table, id)
-                );
+                warn_of_void(self.keys.load(SeqCst), claim.why_void(table, id));
                 self.begin(File::Retiring, |server| snapshot::set_final_aside(server).map(|()| 0));
             }
             (File::Saved(claim), valid) if Some(claim) != valid => self.retire(),
             (File::None, Some(claim)) if self.is_due && self.served == Some(claim) => {
                 self.is_due = false;
-                let (slots, cluster) = (table.parked_slots(id), self.cluster.clone());
-                let keys = self.keys.clone();
+                let (slots, keys) = (table.parked_slots(id), self.keys.clone());
                 self.begin(File::Saving(claim), move |server| {
-                    while cluster.stop.flushes.load(SeqCst) > 0 {
-                        std::thread::sleep(Duration::from_millis(1));
-                    }
-                    if let Some(store) = &server.store {
-                        keys.store(
-                            store.lock_none(0, server.now_us() / 1000).keys_of(&slots),
-                            SeqCst,
-                        );
-                    }
-                    Ok(snapshot::save_final(server, slots, &serde_json::to_vec(&claim)?)?.keys)
+                    await_flushes(server);
+                    save(server, slots, &serde_json::to_vec(&claim)?, &keys)?;
+                    Ok(keys.load(SeqCst))
                 });
             }
             _ => {}

@@ -6,10 +6,12 @@
 //! log. `LARDER_GROUP_COUNT=10000` sets the number of histories, as in the gate; these take four minutes on two cores.
 //!
 //! Coordinators are killed, frozen, cut off, stopped in order, promoted and slowed down. One may lose its directory, or
-//! start with an older copy of it. Nodes restart, freeze and offer more memory, so that slots move. Meanwhile:
+//! start with an older copy of it. Nodes restart, freeze and offer more memory, so that slots move; one has a standby.
+//! Meanwhile:
 //!
 //! - no two nodes may serve the same slot;
 //! - no node may have an overwritten value in a slot that it serves, although keys move with their slots;
+//! - no node may be given up while its process runs, unless `cluster-node-timeout` has passed;
 //! - no table may be used before a majority of the voters has it, be forgotten, or differ between members;
 //! - no leader may grant a lease for a heartbeat that was sent after the next leader's first grant;
 //! - no log may be used that was lost or is an older copy.
@@ -28,6 +30,7 @@ mod losses;
 mod network;
 mod operator;
 mod recovery;
+mod standbys;
 pub(super) mod tasks;
 mod terms;
 mod world;

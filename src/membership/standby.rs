@@ -2,9 +2,13 @@
 //!
 //! One round is in flight at a time, so rounds grow with the load, and their cost is shared by more writes. When the
 //! walk has ended, output begins to wait for the standby. The next round has all that was answered without waiting:
-//! with it, the standby is in sync. After a switchover there is no walk, if the former owner has kept its keys.
+//! with it, the standby is in sync. There is no walk if the standby has kept its keys: as the former owner after a
+//! switchover, or after it was dropped.
 
+mod backlog;
 mod line;
+
+pub(super) use backlog::Retained;
 
 use super::transfer::pace::Pace;
 use crate::cluster::Member;
@@ -14,8 +18,9 @@ use crate::state::Server;
 use crate::state::replication::{Outflow, Phase, Verdict};
 use crate::stats::now_us;
 use crate::store::{Hold, Store};
-use anyhow::{Context, Result};
-use line::Line;
+use anyhow::{Context, Result, bail};
+use backlog::{Backlog, Claim};
+use line::{Line, Offer, Start};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
@@ -24,8 +29,6 @@ use tokio::runtime::Builder;
 use tokio::sync::oneshot;
 use tokio::time::sleep;
 
-/// Frames are written when they have this many bytes.
-const WRITE_BYTES: usize = 128 << 10;
 /// Maximum number of steps of the walk in a round.
 const STEPS_MAX: usize = 16;
 /// How long output waits for a stalled stream while the node has no lease. An election takes less.
@@ -66,6 +69,7 @@ pub(super) struct Sender {
     server: Arc<Server>,
     outflow: Arc<Outflow>,
     verdict: Verdict,
+    retained: Option<Retained>,
     _running: oneshot::Sender<()>,
 }
 
@@ -75,28 +79,31 @@ impl Sender {
         server: &Arc<Server>,
         stream: u64,
         to: Member,
-        reversal: Option<Reversal>,
+        (reversal, earlier): (Option<Reversal>, Option<Retained>),
         report: impl Fn(Report) + Send + 'static,
     ) -> Self {
         let outflow = server.replication.begin_sending(stream);
         let (running, ended) = oneshot::channel();
+        let (retained, claim) = Retained::new();
         let report = parking_lot::Mutex::new(report);
         let report = Box::new(move |news: Report| (*report.lock())(news));
         let task = Arc::new(Task { server: server.clone(), outflow: outflow.clone(), to, report });
         let own = task.clone();
         let run = move || match Builder::new_current_thread().enable_all().build() {
-            Ok(runtime) => runtime.block_on(own.run(ended, reversal)),
+            Ok(runtime) => runtime.block_on(own.run((ended, claim), reversal, earlier)),
             Err(error) => own.stall(&error.into()),
         };
         if let Err(error) = std::thread::Builder::new().name("stream".to_owned()).spawn(run) {
             task.stall(&error.into());
         }
-        Sender { server: server.clone(), outflow, verdict: Verdict::Lost, _running: running }
+        let (verdict, retained) = (Verdict::Lost, Some(retained));
+        Sender { server: server.clone(), outflow, verdict, retained, _running: running }
     }
 
     /// Releases the output: a table has revoked the stream, and left the slots with this node.
-    pub(super) fn revoke(mut self) {
+    pub(super) fn revoke(mut self) -> Option<Retained> {
         self.verdict = Verdict::Revoked;
+        self.retained.take()
     }
 
     /// Releases the output after a switchover: the node has served no key since the stream was flushed.
@@ -119,12 +126,21 @@ struct Task {
 }
 
 impl Task {
-    async fn run(&self, ended: oneshot::Receiver<()>, reversal: Option<Reversal>) {
-        let mut journal = None;
+    async fn run(
+        &self,
+        (ended, claim): (oneshot::Receiver<()>, Claim),
+        reversal: Option<Reversal>,
+        earlier: Option<Retained>,
+    ) {
+        let mut backlog = match earlier {
+            Some(earlier) => earlier.take().await,
+            None => None,
+        };
         let work = async {
-            let Err(error) = self.send(&mut journal, reversal).await;
+            let Err(error) = self.send(&mut backlog, reversal).await;
             self.stall(&error);
-            journal = None;
+            backlog.take_if(|it| it.reach().is_none());
+            backlog.iter().for_each(|it| it.suspend(&self.server));
             self.watch_lease().await;
         };
         tokio::select! {
@@ -133,15 +149,28 @@ impl Task {
             () = work => {}
         }
         self.outflow.rounds.mark();
-        drop(journal);
-        sleep(AFTERMATH).await;
-        if !self.server.is_stopping() {
-            self.server.replication.end_holding(&self.outflow);
-        }
+        let keep = async {
+            if let Some(backlog) = backlog {
+                backlog.suspend(&self.server);
+                backlog.await_claim(claim).await;
+            }
+        };
+        let aftermath = async {
+            sleep(AFTERMATH).await;
+            // The lease of a node that has sealed may last longer, and its standby's snapshot counts as exact.
+            let is_sealed = || self.server.member().is_some_and(|it| it.stop.is_sealed());
+            while is_sealed() && !self.server.is_stopping() {
+                sleep(LAPSE_CHECK).await;
+            }
+            if !self.server.is_stopping() {
+                self.server.replication.end_holding(&self.outflow);
+            }
+        };
+        tokio::join!(keep, aftermath);
     }
 
     fn stall(&self, error: &anyhow::Error) {
-        // Changes are no longer recorded, so all output must wait.
+        // The backlog may overflow, so all output must wait.
         self.outflow.rounds.mark();
         self.server.replication.enter(self.outflow.number, Phase::Stalled);
         (self.report)(Report::Stalled(format!("{error:#}")));
@@ -160,34 +189,53 @@ impl Task {
         }
     }
 
-    /// Sends rounds until that fails. The caller keeps the reader, so that no change goes unnoticed meanwhile.
+    /// Sends rounds until that fails. The caller keeps the backlog, so that no change goes unnoticed meanwhile.
     async fn send(
         &self,
-        journal: &mut Option<Reader>,
+        kept: &mut Option<Backlog>,
         reversal: Option<Reversal>,
     ) -> Result<Infallible> {
         let (server, replication) = (&*self.server, &self.server.replication);
         let store = server.store.clone().context("this server has no keys")?;
-        let reverses = reversal.as_ref().map(|reversal| reversal.stream);
-        let (ref mut line, has_keys) =
-            Line::open(server, &self.outflow, &self.to, reverses).await?;
-        let changes = reversal.filter(|_| has_keys).map(|reversal| reversal.changes);
-        let needs_walk = changes.is_none();
-        let journal = journal.insert(changes.unwrap_or_else(|| Reader::new(store, SlotSet::all())));
-        journal.mark_changes(self.outflow.rounds.clone());
+        let offer = Offer {
+            reverses: reversal.as_ref().map(|reversal| reversal.stream),
+            continues: kept.as_ref().and_then(|it| Some((it.confirmed.first_stream, it.reach()?))),
+        };
+        let (ref mut line, start) = Line::open(server, &self.outflow, &self.to, offer).await?;
+        let backlog = match (start, kept.take(), reversal) {
+            (Start::From(rounds), Some(mut backlog), _) => {
+                tracing::info!(
+                    stream = self.outflow.number,
+                    "the standby continues from the backlog"
+                );
+                backlog.resume(rounds);
+                backlog
+            }
+            (Start::Kept, _, Some(reversal)) => Backlog::new(reversal.changes, self.outflow.number),
+            (Start::Empty, ..) => {
+                Backlog::new(Reader::new(store, SlotSet::all()), self.outflow.number)
+            }
+            _ => bail!("it has kept keys that this node cannot continue"),
+        };
+        let backlog = kept.insert(backlog);
+        backlog.journal.mark_changes(self.outflow.rounds.clone());
         replication.enter(self.outflow.number, Phase::Filling);
         server.notes.kinds().values().for_each(|kind| kind.note_all(server));
-        let out = &mut Vec::new();
-        if needs_walk {
-            self.fill(journal, line, out).await?;
+        if start == Start::Empty {
+            self.fill(backlog, line).await?;
+        }
+        if start != Start::Kept {
+            // Nobody should wait for what has piled up in the backlog, or behind a large value.
+            self.send_round(backlog, line, frame::PARTIAL).await?;
         }
         replication.begin_holding(&self.outflow);
-        self.send_round(journal, line, out, frame::COMPLETE).await?;
+        backlog.note_filled(server);
+        self.send_round(backlog, line, frame::COMPLETE).await?;
         replication.enter(self.outflow.number, Phase::InSync);
         (self.report)(Report::InSync);
         loop {
             line.rest().await;
-            self.send_round(journal, line, out, frame::COMPLETE).await?;
+            self.send_round(backlog, line, frame::COMPLETE).await?;
         }
     }
 
@@ -201,57 +249,39 @@ impl Task {
         Some(store.lock_all(0, now).stats().changes)
     }
 
-    async fn fill(
-        &self,
-        journal: &mut Reader,
-        line: &mut Line<'_>,
-        out: &mut Vec<u8>,
-    ) -> Result<()> {
+    async fn fill(&self, backlog: &mut Backlog, line: &mut Line<'_>) -> Result<()> {
         let (mut pace, mut has_more) = (Pace::new(Instant::now()), true);
         while has_more {
             let mut pauses = false;
             for _ in 0..STEPS_MAX {
-                has_more = journal.fill(now_us() / 1000);
+                has_more = backlog.journal.fill(now_us() / 1000);
                 pauses = pace.is_pause_due(&self.server.stats, Instant::now());
                 if pauses || !has_more {
                     break;
                 }
             }
-            self.send_round(journal, line, out, frame::PARTIAL).await?;
+            self.send_round(backlog, line, frame::PARTIAL).await?;
             if pauses {
                 pace.pause().await;
             }
         }
-        // Nobody should wait for what has piled up behind a large value.
-        self.send_round(journal, line, out, frame::PARTIAL).await
+        Ok(())
     }
 
     /// Sends what has changed, and waits until it is applied.
-    async fn send_round(
-        &self,
-        journal: &mut Reader,
-        line: &mut Line<'_>,
-        out: &mut Vec<u8>,
-        end: u8,
-    ) -> Result<()> {
+    async fn send_round(&self, backlog: &mut Backlog, line: &mut Line<'_>, end: u8) -> Result<()> {
         let changes = self.stand_still().filter(|_| end == frame::COMPLETE);
-        let (round, notes) = journal.cut(|| self.outflow.cut())?;
-        while frame::append(out, frame::RECORDS, |out| journal.read(out))? {
-            if out.len() >= WRITE_BYTES {
-                line.send(out, false).await?;
-                out.clear();
-            }
-        }
-        out.extend(notes);
-        frame::append(out, end, |out| out.extend((now_us() / 1000).to_le_bytes()));
-        line.send(out, true).await?;
+        let (round, notes) = backlog.journal.cut(|| self.outflow.cut())?;
+        let end = |out: &mut Vec<u8>| {
+            out.extend(notes);
+            frame::append(out, end, |out| out.extend((now_us() / 1000).to_le_bytes()));
+        };
+        backlog.send(line, end).await?;
         if let Some(changes) = changes {
             *self.server.replication.delivered.lock() = Some((self.outflow.number, changes));
         }
         self.outflow.acknowledge(round);
-        self.server.replication.count_applied(self.outflow.number, journal.visited());
-        out.clear();
-        out.shrink_to(4 * WRITE_BYTES);
+        self.server.replication.count_applied(self.outflow.number, backlog.journal.visited());
         Ok(())
     }
 }

@@ -44,7 +44,7 @@ pub(super) struct Holding {
     pub(super) vote: Option<Vote>,
 }
 
-/// What a grant says about metadata.
+/// What a grant says about metadata, and to operators.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Offer {
@@ -53,6 +53,9 @@ pub(super) struct Offer {
     pub(super) metadata: Option<Metadata>,
     /// What an operator should do about the feature level.
     pub(super) advice: Option<String>,
+    /// Whom slots wait for.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) waits: Vec<String>,
 }
 
 /// A request.
@@ -72,6 +75,10 @@ pub(super) enum Request {
     /// From a coordinator, on behalf of an operator: retry failed copies of keys to the next owners of their slots.
     /// `true`: if that fails again, give the slots up without them.
     Rebalance(bool),
+    /// From a coordinator to the authority, on behalf of an operator: do not wait for this node any longer.
+    Abandon(NodeId),
+    /// Between coordinators: asks whether the receiver has no cluster yet.
+    Founding,
     /// Between voters.
     Group(Frame),
     /// From a coordinator to the leader, on behalf of an operator.
@@ -111,6 +118,10 @@ struct RequestFields {
     #[serde(skip_serializing_if = "Option::is_none")]
     rebalance: Option<Rebalance>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    abandon: Option<NodeId>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    founding: Option<Founding>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     group: Option<Frame>,
     #[serde(skip_serializing_if = "Option::is_none")]
     voters: Option<VoterOrder>,
@@ -147,6 +158,9 @@ struct Leave {}
 
 #[derive(Serialize, Deserialize)]
 struct Failover {}
+
+#[derive(Serialize, Deserialize)]
+struct Founding {}
 
 #[derive(Serialize, Deserialize)]
 struct Rebalance {
@@ -188,6 +202,8 @@ impl From<SentRequest> for RequestFields {
             Request::Leave => fields.leave = Some(Leave {}),
             Request::Failover => fields.failover = Some(Failover {}),
             Request::Rebalance(force) => fields.rebalance = Some(Rebalance { force }),
+            Request::Abandon(id) => fields.abandon = Some(id),
+            Request::Founding => fields.founding = Some(Founding {}),
             Request::Group(frame) => fields.group = Some(frame),
             Request::Voters(order) => fields.voters = Some(order),
             Request::Stop(order) => fields.stop = Some(order),
@@ -213,6 +229,8 @@ impl From<RequestFields> for SentRequest {
             RequestFields { leave: Some(Leave {}), .. } => Request::Leave,
             RequestFields { failover: Some(Failover {}), .. } => Request::Failover,
             RequestFields { rebalance: Some(Rebalance { force }), .. } => Request::Rebalance(force),
+            RequestFields { abandon: Some(id), .. } => Request::Abandon(id),
+            RequestFields { founding: Some(Founding {}), .. } => Request::Founding,
             RequestFields { group: Some(frame), .. } => Request::Group(frame),
             RequestFields { voters: Some(order), .. } => Request::Voters(order),
             RequestFields { stop: Some(order), .. } => Request::Stop(order),
@@ -246,6 +264,8 @@ pub(super) enum Answer {
     Duplicate(String),
     /// To [`Request::Stopping`].
     Readiness(Readiness),
+    /// To [`Request::Founding`], if so: the addresses that its `--join` names.
+    Unfounded(Vec<String>),
     /// The request was received.
     Noted,
 }
@@ -266,6 +286,8 @@ struct AnswerFields {
     duplicate: Option<Duplicate>,
     #[serde(skip_serializing_if = "Option::is_none")]
     readiness: Option<Readiness>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    unfounded: Option<Vec<String>>,
     /// A field that the next release might add.
     #[cfg(feature = "next-protocol")]
     next: u64,
@@ -281,6 +303,7 @@ impl From<SentAnswer> for AnswerFields {
             Answer::Group(number, text) => fields.group = Some(Reply { number, text }),
             Answer::Duplicate(address) => fields.duplicate = Some(Duplicate { address }),
             Answer::Readiness(readiness) => fields.readiness = Some(readiness),
+            Answer::Unfounded(list) => fields.unfounded = Some(list),
             Answer::Noted => {}
         }
         fields
@@ -299,6 +322,7 @@ impl From<AnswerFields> for SentAnswer {
                 Answer::Duplicate(address)
             }
             AnswerFields { readiness: Some(readiness), .. } => Answer::Readiness(readiness),
+            AnswerFields { unfounded: Some(list), .. } => Answer::Unfounded(list),
             // This includes answers that only newer releases know.
             _ => Answer::Noted,
         };

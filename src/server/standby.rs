@@ -10,7 +10,7 @@ use crate::journal::{self, Damaged, frame, shifted};
 use crate::logging::is_exiting;
 use crate::net::{Accepted, Stream};
 use crate::resp::{Args, Error, parse_int};
-use crate::state::replication::{Copied, Noted, Phase};
+use crate::state::replication::{Copied, Noted, Phase, Position};
 use crate::state::{Server, Session, colocation};
 use crate::stats::now_us;
 use crate::store::Store;
@@ -39,10 +39,12 @@ pub(super) struct Inflow {
     shift_ms: i64,
     /// The stream of this node from which the sender has its keys.
     reverses: Option<u64>,
+    /// The stream whose copy the sender's backlog continues, if that has this many rounds at least, and at most.
+    continues: Option<[u64; 3]>,
 }
 
 impl Inflow {
-    /// Accepts `LARDER STREAM number version shift [reversed-number]`.
+    /// Accepts `LARDER STREAM number version shift [reversed-number [first-number least-rounds most-rounds]]`.
     pub(super) fn accept(server: &Server, args: Args<'_>) -> Result<Self, Error> {
         let int = |at| parse_int(args.at(at)).ok_or(Error::NOT_INTEGER);
         let stream = |at| str::from_utf8(args.get(at)?).ok()?.parse().ok();
@@ -50,6 +52,7 @@ impl Inflow {
             number: stream(2).ok_or(Error::NOT_INTEGER)?,
             shift_ms: int(4)?,
             reverses: stream(5),
+            continues: stream(6).zip(stream(7)).zip(stream(8)).map(|((a, b), c)| [a, b, c]),
         };
         if !(1..=i64::from(journal::VERSION)).contains(&int(3)?) {
             return Err(Error::new(
@@ -83,8 +86,12 @@ impl Inflow {
         inlet::serve(server, self.number, socket, |inlet, pulse| {
             let replay = Replay::new(server).shifted(self.shift_ms);
             let kinds = server.notes.kinds();
-            Standby { inflow: self, server, store, pulse, replay, kinds, bytes_max: 0 }
-                .follow(inlet)
+            let mut standby =
+                Standby { inflow: self, server, store, pulse, replay, kinds, bytes_max: 0 };
+            let ended = standby.follow(inlet);
+            // Its own hold ends with it.
+            server.replication.hold_copy(self.number, true);
+            ended
         })
     }
 }
@@ -101,24 +108,45 @@ struct Standby<'a> {
 }
 
 impl Standby<'_> {
-    fn follow(&mut self, inlet: &mut Inlet<'_>) -> Result<Infallible> {
-        let (server, Inflow { number, shift_ms, reverses }) = (self.server, self.inflow);
-        let mut has_keys = false;
-        self.change(|standby, _| {
+    /// Keeps what the owner need not send again, and removes the rest. Returns the position, if the copy goes on.
+    fn begin(&mut self, inlet: &mut Inlet<'_>) -> Result<Option<Position>> {
+        let (server, Inflow { number, reverses, continues, .. }) = (self.server, self.inflow);
+        let (mut has_keys, mut kept) = (false, None);
+        self.change(|standby, copied| {
             standby.store.budget.keep_all(true);
+            server.replication.hold_copy(number, true);
+            let is_continued = |at: &Position| {
+                continues.is_some_and(|[first, least, most]| {
+                    first == at.first_stream && (least..=most).contains(&at.rounds)
+                })
+            };
+            let is_spoilt = server.replication.take_spoilt();
+            kept = copied.position.take().filter(|at| is_continued(at) && !is_spoilt);
             let mut keyspace = standby.store.lock_all(0, now_us() / 1000);
             let delivered = server.replication.delivered.lock().take();
             has_keys = reverses
                 .is_some_and(|stream| delivered == Some((stream, keyspace.stats().changes)));
-            if !has_keys {
+            if !has_keys && kept.is_none() {
                 keyspace.try_flush(None);
             }
             drop(keyspace);
             standby.kinds.values().for_each(|kind| kind.reset(server));
+            copied.position = kept;
             Ok(())
         })?;
-        inlet.send(if has_keys { frame::KEPT } else { b"+OK\r\n" })?;
-        let (mut round, mut bytes, mut is_filled) = (Vec::new(), 0_u64, false);
+        match kept {
+            Some(at) => inlet.send(format!("{}{}\r\n", frame::FROM, at.rounds).as_bytes())?,
+            None => inlet.send(if has_keys { frame::KEPT } else { b"+OK\r\n" })?,
+        }
+        Ok(kept)
+    }
+
+    fn follow(&mut self, inlet: &mut Inlet<'_>) -> Result<Infallible> {
+        let (server, Inflow { number, shift_ms, .. }) = (self.server, self.inflow);
+        let kept = self.begin(inlet)?;
+        let first = kept.unwrap_or(Position { first_stream: number, rounds: 0 });
+        let (mut at, mut is_filled, mut is_in_sync) = (first, kept.is_some(), false);
+        let (mut round, mut bytes) = (Vec::new(), 0_u64);
         loop {
             let (kind, len) = inlet.head()?;
             bytes = bytes.saturating_add(len);
@@ -129,6 +157,8 @@ impl Standby<'_> {
                 let time = u64::from_le_bytes(content.try_into().map_err(|_| Damaged)?);
                 let lag_ms = shifted(time, shift_ms).saturating_sub(now_us() / 1000);
                 clock_lag = Some(Duration::from_millis(lag_ms.min(CLOCK_LAG_MAX_MS)));
+                at.rounds += 1;
+                is_filled |= kind == frame::COMPLETE;
             } else {
                 round.push((kind, content));
                 if is_filled {
@@ -137,13 +167,17 @@ impl Standby<'_> {
             }
             self.await_rules();
             self.change(|standby, copied| {
+                copied.position = None;
                 round.drain(..).try_for_each(|(kind, content)| standby.apply(kind, &content))?;
                 copied.complete = (kind == frame::COMPLETE).then_some(number);
                 copied.clock_lag = clock_lag.unwrap_or_default();
-                standby.check_room()
+                standby.check_room()?;
+                copied.position = is_filled.then_some(at);
+                Ok(())
             })?;
             bytes = 0;
-            if kind == frame::COMPLETE && !std::mem::replace(&mut is_filled, true) {
+            if kind == frame::COMPLETE && !std::mem::replace(&mut is_in_sync, true) {
+                server.replication.hold_copy(number, false);
                 server.replication.enter(number, Phase::InSync);
             }
             if clock_lag.is_some() {
@@ -174,10 +208,7 @@ impl Standby<'_> {
         copied.complete = None;
         let changed = change(self, &mut copied);
         self.pulse.rest();
-        if !server.replication.is_receiving(number) {
-            self.store.budget.keep_all(false);
-            anyhow::bail!(inlet::CLOSED);
-        }
+        ensure!(server.replication.is_receiving(number), inlet::CLOSED);
         changed
     }
 

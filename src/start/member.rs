@@ -6,15 +6,16 @@ use crate::config::{Config, Id, Misuse, SNAPSHOT_DIR, check_address, split_addre
 use crate::durable::create_directory;
 use crate::logging::say;
 use crate::membership::{ClusterKey, DataDir, Kind, Member, Settings};
-use crate::net::reachable;
+use crate::net::{Accepted, reachable};
 use crate::node::direct::OwnNodes;
 use crate::server::{Role, Running, Server};
 use anyhow::{Context, Result, bail};
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::mpsc::Receiver;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 
 /// The default distance between the port for clients and the port for members, as in Redis Cluster.
 const CONTROL_PORT_OFFSET: u16 = 10_000;
@@ -136,6 +137,13 @@ impl Part {
                  DIR{joins}"
             )));
         }
+        if is_authority && !join.is_empty() {
+            tracing::warn!(
+                "with --authority, this coordinator founds a second cluster if it ever starts with an empty --data-dir \
+                 while the others are out of reach. Leave the flag out, and give all coordinators the same --join, with \
+                 the addresses of all"
+            );
+        }
         let kind = match role {
             Role::Node => Kind::Node,
             Role::Coordinator if decides => Kind::Authority,
@@ -149,6 +157,7 @@ impl Part {
         let member = Member::new(settings)?;
         let workers = (role == Role::Node).then_some(workers);
         let (cluster, orders) = ClusterHandle::new(member.id(), address, secret, workers);
+        cluster.is_told_to_found.store(is_authority, std::sync::atomic::Ordering::Relaxed);
         let is_printed = up.is_none_or(|up| !up.is_new && up.number == 0);
         Ok(Some(Part { member, cluster, orders, fingerprint, is_printed }))
     }
@@ -248,6 +257,25 @@ pub(super) async fn formed(coordinator: &Server, nodes: &[Running]) {
                 );
                 next += STILL_WAITING;
             }
+        }
+    }
+}
+
+/// Waits until the coordinator of `up` has connected to nodes that were not listening yet when it read its table.
+pub(super) async fn reconnected(coordinator: &Running) {
+    let is_refused = async || {
+        let mut stream = Accepted::Unix(coordinator.loopback.connect()?).register()?;
+        let mut reply = Vec::new();
+        stream.write_all(b"DBSIZE\r\n").await?;
+        stream.shutdown().await?;
+        stream.read_to_end(&mut reply).await?;
+        std::io::Result::Ok(reply.starts_with(b"-CLUSTERDOWN"))
+    };
+    let has_restarted = |cluster: &Arc<ClusterHandle>| cluster.view().table.has_readmitted();
+    if coordinator.server.cluster_handle().is_some_and(has_restarted) {
+        let deadline = Instant::now() + STILL_WAITING;
+        while Instant::now() < deadline && is_refused().await.unwrap_or(false) {
+            sleep(Duration::from_millis(2)).await;
         }
     }
 }

@@ -3,14 +3,15 @@
 use super::reload::{Reread, reload};
 use super::systemd::Systemd;
 use super::{member, snapshots, uniform, warm};
+use crate::cluster::ClusterHandle;
 use crate::cluster::stop::Phase;
 use crate::config::{SHUTDOWN_ON_SIGINT, SHUTDOWN_ON_SIGTERM};
 use crate::logging::say;
-use crate::server::{Running, Server};
+use crate::server::Running;
 use anyhow::{Context, Result};
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::pin::pin;
-use std::sync::Arc;
+use std::sync::atomic::Ordering::SeqCst;
 use std::time::{Duration, Instant};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
@@ -71,9 +72,9 @@ impl Signals {
         reread: Reread<'_>,
         systemd: &Systemd,
     ) -> bool {
-        let mut is_well = true;
+        let mut is_cut_short = false;
         self.runtime.block_on(async {
-            let mut ready = pin!(announce_ready(role, &main.server, &others));
+            let mut ready = pin!(announce_ready(role, &main, &others));
             let (mut is_ready, mut is_leaving) = (false, false);
             loop {
                 let (cause, options) = tokio::select! {
@@ -103,10 +104,7 @@ impl Signals {
                     is_leaving = true;
                     continue;
                 }
-                if is_leaving {
-                    tracing::warn!("second signal: keys that are not handed over yet are lost");
-                    is_well = false;
-                }
+                is_cut_short = is_leaving;
                 if is_leaving || !main.server.leave() {
                     break;
                 }
@@ -117,9 +115,16 @@ impl Signals {
         drop(std::thread::Builder::new().spawn(move || self.exit_if_interrupted()));
         let at_stop = main.server.saves.at_stop();
         crate::logging::note_exit();
+        let (mut is_well, mut is_kept) = (true, true);
         // The coordinator is stopped first, because its requests in flight still need the nodes.
         for running in std::iter::once(main).chain(others) {
+            let node = running.server.member().cloned();
             is_well &= snapshots::stop(running, at_stop);
+            is_kept &= node.is_none_or(|node| has_kept_keys(&node));
+        }
+        if is_cut_short && !is_kept {
+            tracing::warn!("second signal: keys that are not handed over yet are lost");
+            is_well = false;
         }
         tracing::info!("stopped");
         is_well
@@ -133,13 +138,21 @@ impl Signals {
     }
 }
 
+/// Returns whether a node that has ended has saved its keys, or had none of its own.
+fn has_kept_keys(node: &ClusterHandle) -> bool {
+    node.stop.has_saved.load(SeqCst) || node.view().table.number(node.id).is_none()
+}
+
 /// Reports that a server is ready. `up` waits until all its nodes have their slots. A single member does not wait for
 /// that, because other members may not have been started yet.
-async fn announce_ready(role: &str, main: &Arc<Server>, others: &[Running]) {
-    let mut ready = "Ready.";
+async fn announce_ready(role: &str, running: &Running, others: &[Running]) {
+    let (main, mut ready) = (&running.server, "Ready.");
     if role == "up" {
         tokio::select! {
-            () = member::formed(main, others) => warm::functions_known(main, others).await,
+            () = member::formed(main, others) => {
+                member::reconnected(running).await;
+                warm::functions_known(main, others).await;
+            }
             () = warm::watch_loads(main, others) => {}
         }
         let flags = tokio::spawn(uniform::submit(main.clone()));

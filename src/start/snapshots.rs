@@ -1,5 +1,5 @@
-//! `--snapshot-dir` at the start and at the stop. Nodes outside a cluster load and save here; members need the
-//! authority for that.
+//! `--snapshot-dir` at the start and at the stop. Nodes outside a cluster load and save here; members do so in
+//! their membership.
 
 use super::standbys::{NODE_DIR, STANDBY_DIR};
 use crate::cluster::SlotTable;
@@ -117,10 +117,12 @@ pub(super) fn note_signal(server: &Server, options: Setting) {
 /// not to. Returns whether nothing has failed.
 pub(super) fn stop(running: Running, process: AtStop) -> bool {
     let server = running.server.clone();
+    if process == AtStop::NoSave {
+        server.saves.set_at_stop(process);
+    }
     server.stop();
     running.join();
-    let is_declined = [process, server.saves.at_stop()].contains(&AtStop::NoSave);
-    let saves = server.saves.directory().is_some() && !is_declined;
+    let saves = server.saves.directory().is_some() && server.saves.at_stop() != AtStop::NoSave;
     let save = || match server.member() {
         Some(_) => snapshot::save_stranded(&server),
         None => snapshot::save_final(&server, SlotSet::all(), &[]).map(drop),

@@ -38,7 +38,11 @@ pub(super) async fn submit(server: Arc<Server>) {
     let Some(cluster) = server.cluster_handle() else { return };
     let (metadata, flags) = (&server.metadata, server.metadata.flags.lock().clone());
     for (name, value) in flags {
-        while !metadata.was_granted() || metadata.level() == 0 || cluster.view().table.is_parked() {
+        let is_starting = || {
+            let view = cluster.view();
+            view.table.is_parked() || !view.down.is_empty()
+        };
+        while !metadata.was_granted() || metadata.level() == 0 || is_starting() {
             sleep(CHECK_INTERVAL).await;
         }
         if metadata.current().settings.get(&name).is_some_and(|stored| stored.value == value) {

@@ -1,7 +1,8 @@
-//! The warm restart of `up`. Its shutdown is a stop of the whole cluster.
+//! The warm restart of `up`. Unless others have joined, its shutdown is a stop of the whole cluster.
 
 use super::standbys::{NODE_DIR, STANDBY_DIR};
 use crate::config::Misuse;
+use crate::membership::read_note;
 use crate::server::{Running, Server};
 use crate::snapshot;
 use anyhow::{Result, bail};
@@ -32,13 +33,14 @@ pub(super) fn check_nodes(directory: &str, count: u16, standbys: u16) -> Result<
     Ok(())
 }
 
-/// Returns the highest number of a subdirectory with a final snapshot, or `last` if that is higher.
+/// Returns the highest number of a subdirectory with the final snapshot of an owner, or `last` if that is higher.
 fn last_saved(directory: &str, prefix: &str, mut last: u16) -> Result<u16> {
     for entry in Path::new(directory).read_dir().into_iter().flatten().flatten() {
         let name = entry.file_name();
         let number = name.to_str().and_then(|name| name.strip_prefix(prefix)?.parse().ok());
         if let Some(number) = number.filter(|&number| number > last)
-            && snapshot::inspect_final(&entry.path())?.is_some()
+            && let Some(summary) = snapshot::inspect_final(&entry.path())?
+            && read_note(&summary.note).is_none_or(|(provenance, _)| !provenance.is_copy)
         {
             last = number;
         }
@@ -46,12 +48,12 @@ fn last_saved(directory: &str, prefix: &str, mut last: u16) -> Result<u16> {
     Ok(last)
 }
 
-/// Makes the coordinator's shutdown save these nodes, if they have directories.
+/// Makes the coordinator's shutdown keep the keys of these nodes, if it can.
 pub(super) fn save_at_shutdown(coordinator: &Server, nodes: &[Running]) {
-    let saving = nodes.iter().filter(|node| node.server.saves.directory().is_some());
-    let ids: Vec<_> = saving.filter_map(|node| Some(node.server.member()?.id)).collect();
-    if let Some(cluster) = coordinator.cluster_handle().filter(|_| !ids.is_empty()) {
-        cluster.stop.own_nodes.get_or_init(|| ids);
+    let saves = nodes.iter().any(|node| node.server.saves.directory().is_some());
+    let handles = nodes.iter().filter_map(|node| node.server.member().cloned()).collect();
+    if let Some(cluster) = coordinator.cluster_handle() {
+        cluster.own_nodes.get_or_init(|| (handles, saves));
     }
 }
 

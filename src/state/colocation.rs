@@ -147,6 +147,7 @@ impl Process {
                 && store.has_name(|key| change.affect(key))
             {
                 store.lock_none(0, server.now_us() / 1000).try_flush(None);
+                server.replication.spoil_copy();
             }
             if is_awaited(&server, &change) {
                 server.relayed.close_all();

@@ -86,6 +86,13 @@ pub struct LeaseGate {
 }
 
 impl LeaseGate {
+    /// Returns a gate whose lease never ends.
+    #[cfg(test)]
+    pub(crate) fn for_tests() -> Arc<LeaseGate> {
+        let lease = Arc::new(Lease { term: AtomicU64::new(0), until_ms: AtomicU64::new(u64::MAX) });
+        Arc::new(LeaseGate { state: AtomicU8::new(0), lease, term: 0, names: Default::default() })
+    }
+
     /// Starts a batch, whose requests must all have been read. Returns false if it must not be executed.
     pub(crate) fn enter(&self) -> bool {
         // Either the thread that ends the lease sees that a batch is running, or this one sees that the lease has

@@ -4,6 +4,8 @@
 
 mod census;
 mod locks;
+#[cfg(test)]
+mod simulation;
 mod standby;
 mod work;
 
@@ -13,7 +15,7 @@ pub(crate) use work::{Layer, Step, Work};
 use super::client::Client;
 use super::leases::LeaseGate;
 use crate::cluster::commit::{Commit, Inquiry, Stage};
-use crate::cluster::{Epoch, Fence, NodeId, Table, now_ms};
+use crate::cluster::{Epoch, Fence, NodeId, now_ms};
 use crate::config::{Config, Id};
 use crate::resp::Error;
 use crate::store::{Hold, Store};
@@ -130,6 +132,8 @@ struct State {
     upcoming: Option<Arc<Fence>>,
     /// It waits for prepared parts.
     is_fence_delayed: bool,
+    /// No further part is applied, as the node has sealed.
+    is_frozen: bool,
     /// The parts that have just ended, to be freed outside the lock.
     ended: Vec<(u64, Part)>,
     /// The runs that it answers for: its own, then those of the owners that it has taken over from.
@@ -444,7 +448,8 @@ impl Ledger {
             if state.parts.values().any(|part| part.sealed_ms.is_some()) {
                 self.in_doubt.notify_one();
             }
-            let due = state.parts.iter_mut().filter(|(_, part)| part.is_applying());
+            let is_frozen = state.is_frozen;
+            let due = state.parts.iter_mut().filter(|(_, part)| part.is_applying() && !is_frozen);
             due.filter_map(|(&id, part)| part.take_due(id)).collect()
         })
     }
@@ -466,12 +471,32 @@ impl Ledger {
         })
     }
 
-    /// Returns the open questions of this node to other parties.
-    pub(crate) fn questions(&self, own: NodeId, table: &Table) -> Vec<Inquiry> {
+    /// Goes on without coordinators, and applies no further part, so that a final snapshot can have the prepared ones.
+    pub(crate) fn freeze(&self) {
+        self.change(|state| {
+            state.is_frozen = true;
+            state.links.drain().for_each(|(_, link)| link.client.kill());
+            for id in state.select(|_| true) {
+                state.seal(id);
+            }
+        });
+    }
+
+    pub(crate) fn thaw(&self) {
+        self.state.lock().is_frozen = false;
+    }
+
+    /// Returns the open questions of this node to other parties. See [`Commit::follow`] for the table of `epoch`.
+    pub(crate) fn questions(
+        &self,
+        own: NodeId,
+        epoch: Epoch,
+        successor: impl Fn(NodeId, Epoch) -> Option<NodeId>,
+    ) -> Vec<Inquiry> {
         let mut questions = Vec::new();
         for (&id, part) in &mut self.state.lock().parts {
             if let Some(commit) = &mut part.commit {
-                commit.follow(table.epoch, |node, epoch| Some(table.successor(node, epoch)?.id));
+                commit.follow(epoch, &successor);
                 questions.append(&mut commit.questions(id, own));
             }
         }

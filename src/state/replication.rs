@@ -10,8 +10,9 @@ pub(crate) use outflow::{Outflow, Verdict};
 pub(crate) use status::{Phase, Status};
 
 use crate::cluster::now_ms;
+use crate::journal::Overflow;
 use crate::resp::Error;
-use crate::store::Store;
+use crate::store::{Hold, Store};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
@@ -20,11 +21,24 @@ use std::time::Duration;
 const NO_REPLICAS: Error = Error::new("NOREPLICAS Not enough good replicas to write.");
 const READ_ONLY: Error = Error::new("READONLY You can't write against a read only replica.");
 
+/// The id of the hold by which nothing expires in a copy between two streams: a PERSIST may be in the backlog.
+const COPY_HOLD: u64 = 3 << 62;
+
+/// How far a copy has come.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) struct Position {
+    /// The stream that has filled it. Those that continue from a backlog count on.
+    pub(crate) first_stream: u64,
+    pub(crate) rounds: u64,
+}
+
 /// What the store of a standby has. It is locked while a stream changes the store.
 #[derive(Default)]
 pub(crate) struct Copied {
     /// The stream of which it has a complete state.
     pub(crate) complete: Option<u64>,
+    /// Set while it has a state that the owner had between two requests.
+    pub(crate) position: Option<Position>,
     /// How far its clock is behind the owner's.
     pub(crate) clock_lag: Duration,
 }
@@ -38,6 +52,12 @@ struct State {
     outflow: Option<Arc<Outflow>>,
     /// The stream that output waits for.
     awaited: Option<Arc<Outflow>>,
+    /// Gets the notes for a final snapshot.
+    captured: Option<Arc<Outflow>>,
+    /// The store has the keys of another node, with a stream or between two.
+    has_copy: bool,
+    /// Something else than a stream has changed it since the last one began.
+    is_spoilt: bool,
 }
 
 impl State {
@@ -84,10 +104,10 @@ impl Replication {
         let result = change(&mut state);
         let Status { phase, is_standby, .. } = state.status;
         let is_sending = !is_standby && matches!(phase, Phase::Filling | Phase::InSync);
-        self.is_sending.store(is_sending, SeqCst);
+        self.is_sending.store(is_sending || state.captured.is_some(), SeqCst);
         self.is_holding.store(state.awaited.is_some(), SeqCst);
         self.is_protected.store(is_sending && phase == Phase::InSync && state.is_recorded, SeqCst);
-        self.is_standby.store(is_standby, SeqCst);
+        self.is_standby.store(is_standby || state.has_copy, SeqCst);
         result
     }
 
@@ -165,10 +185,22 @@ impl Replication {
 
     /// Adds state to the stream. All that is noted and changed while a shard stays locked is in the same round.
     pub(crate) fn note(&self, kind: Kind, bytes: &[u8]) {
-        let outflow = self.is_sending().then(|| self.state.lock().outflow.clone());
+        let outflow = self.is_sending().then(|| {
+            let state = self.state.lock();
+            state.captured.clone().or_else(|| state.outflow.clone())
+        });
         if let Some(outflow) = outflow.flatten() {
             outflow.note(kind as u8, bytes);
         }
+    }
+
+    /// Returns the frames of what is noted during a call. There must be no stream.
+    pub(crate) fn capture(&self, note_all: impl FnOnce()) -> Result<Vec<u8>, Overflow> {
+        let outflow = Arc::new(Outflow::new(0));
+        self.change(|state| state.captured = Some(outflow.clone()));
+        note_all();
+        self.change(|state| state.captured = None);
+        Ok(outflow.cut()?.1)
     }
 
     /// Returns the stream that output waits for.
@@ -242,6 +274,7 @@ impl Replication {
             if !state.has(stream) {
                 state.begin(stream, true);
             }
+            state.has_copy = true;
         });
     }
 
@@ -267,29 +300,69 @@ impl Replication {
         self.state.lock().has(stream)
     }
 
-    /// Ends the stream. The result is ready when it changes nothing any more, and tells whether the store is complete.
-    pub(crate) fn close(&self) -> impl Future<Output = bool> + Send + use<> {
+    /// Keeps keys from expiring until the next round, unless the copy was released or a later stream is applied.
+    pub(crate) fn hold_copy(&self, stream: u64, is_held: bool) {
+        let state = self.state.lock();
+        let is_latest = state.status.stream == stream
+            || matches!(state.status.phase, Phase::None | Phase::Connecting);
+        if let Some(store) = self.store.as_ref().filter(|_| state.has_copy && is_latest) {
+            store
+                .budget
+                .horizon
+                .set(COPY_HOLD, is_held.then_some(Hold { until: 0, lapses_at: u64::MAX }));
+        }
+    }
+
+    /// Records that no stream can continue the copy.
+    pub(crate) fn spoil_copy(&self) {
+        self.state.lock().is_spoilt = true;
+    }
+
+    /// Returns whether that has happened since the last call.
+    pub(crate) fn take_spoilt(&self) -> bool {
+        std::mem::take(&mut self.state.lock().is_spoilt)
+    }
+
+    /// Makes the keys this node's own, to serve or to remove. The stream must be closed.
+    pub(crate) fn release_copy(&self) {
+        self.change(|state| (state.has_copy, state.is_spoilt) = (false, true));
+        if let Some(store) = &self.store {
+            store.budget.keep_all(false);
+            store.budget.horizon.set(COPY_HOLD, None);
+        }
+    }
+
+    /// Ends the stream. The result is ready when it changes nothing any more, and tells what the store has.
+    pub(crate) fn close(&self) -> impl Future<Output = Remains> + Send + use<> {
         let stream = self.change(|state| {
             let stream = state.status.is_standby.then_some(state.status.stream);
             stream.inspect(|_| state.end())
         });
-        let (copied, store) = (self.copied.clone(), self.store.clone());
-        let release = move || store.iter().for_each(|store| store.budget.keep_all(false));
-        // Otherwise, the receiver does so after its round.
-        if let Ok(_idle) = copied.try_lock() {
-            release();
-        }
+        let copied = self.copied.clone();
         async move {
             let copied = copied.lock().await;
-            let is_complete = stream.is_some() && copied.complete == stream;
-            if is_complete {
-                release();
-                if !copied.clock_lag.is_zero() {
-                    // What a client has seen expire at the owner must not come back.
-                    tokio::time::sleep(copied.clock_lag).await;
-                }
+            if stream.is_none() || copied.complete != stream {
+                return if copied.position.is_some() {
+                    Remains::Behind
+                } else {
+                    Remains::Fragments
+                };
             }
-            is_complete
+            if !copied.clock_lag.is_zero() {
+                // What a client has seen expire at the owner must not come back.
+                tokio::time::sleep(copied.clock_lag).await;
+            }
+            Remains::Complete
         }
     }
+}
+
+/// What a stream has left in the store of its standby.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum Remains {
+    /// All that it has acknowledged since the owner's output began to wait for it.
+    Complete,
+    /// An earlier state of the owner, which a backlog can continue.
+    Behind,
+    Fragments,
 }

@@ -145,7 +145,7 @@ fn two_that_decide_are_one_too_many() {
     let second = cluster.home.coordinator(&[&join], &["--authority"]);
     second.wait_logged(&["ERROR"]);
     assert!(is_down(&second.server.conn().cmd("GET k")));
-    assert!(second.overview()["status"]["refused"].is_string(), "{:#}", second.overview());
+    wait_for("its status says so", AGREE, || second.overview()["status"]["refused"].is_string());
     // The first one continues unaffected.
     let mut conn = cluster.conn();
     for key in &keys {

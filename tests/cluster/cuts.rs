@@ -10,7 +10,7 @@ use super::group::voters_in;
 use super::harness::{AGREE, Home, overview, wait_settled};
 use super::history::{Loss, Time, now};
 use super::load::{KEYS, Load, Target, seed_and_seconds};
-use super::losses::{Losses, unserved};
+use super::losses::{Losses, TIMEOUT_MS, unserved};
 use super::partition::{NOBODY, Side, enter, networks};
 use crate::tools::run as run_command;
 use crate::util::{Server, wait_for};
@@ -108,7 +108,9 @@ impl Cuts {
         let join = others.collect::<Vec<&str>>().join(",");
         // Without any address, the first one is the authority.
         let join = (number > 0).then_some(join.as_str());
-        self.sides[side].member(&self.home, role, number, join)
+        let timeout = ["--cluster-node-timeout", &TIMEOUT_MS.to_string()];
+        let flags = if role == "coordinator" { &timeout[..] } else { &[] };
+        self.sides[side].member_with(&self.home, role, number, join, flags)
     }
 
     fn say(&self, what: &str) {

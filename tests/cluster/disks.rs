@@ -1,10 +1,13 @@
-//! A leader whose disk is full, under load: another voter takes over, and no write is lost.
+//! Voters whose disks are full or slow.
 
 use super::group::wait_voters;
 use super::harness::{Cluster, Home, cluster_command};
 use super::load::{Load, Target};
 use super::losses::Losses;
+use super::standbys::{add_standby, wait_in_sync};
 use crate::util::wait_for;
+use std::os::unix::fs::PermissionsExt;
+use std::process::Command;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -50,4 +53,57 @@ fn a_leader_with_a_full_disk_costs_no_write() {
     std::fs::remove_file(filler).unwrap();
     wait_voters(&cluster, 3, None);
     load.stop().check(6, &Losses::default());
+}
+
+/// Returns a program that starts members with `slow_sync.c`.
+fn slow_program(home: &Home) -> String {
+    let [library, flag, program] = ["slow_sync.so", "slow", "larder"].map(|name| home.path(name));
+    let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cluster/slow_sync.c");
+    let built = Command::new("cc").args(["-shared", "-fPIC", "-o", &library, source]).output();
+    assert!(built.as_ref().unwrap().status.success(), "{built:?}");
+    let line = format!("LD_PRELOAD={library} TEST_SLOW_SYNC={flag} exec {} \"$@\"", home.program);
+    std::fs::write(&program, format!("#!/bin/sh\n{line}\n")).unwrap();
+    std::fs::set_permissions(&program, PermissionsExt::from_mode(0o755)).unwrap();
+    program
+}
+
+#[test]
+fn slow_disks_stop_only_changes() {
+    let mut home = Home::new();
+    let slow = slow_program(&home);
+    let usual = std::mem::replace(&mut home.program, slow);
+    let mut coordinators = vec![home.coordinator(&[], &[])];
+    let join = coordinators[0].control.clone();
+    coordinators.extend([0; 2].map(|_| home.coordinator(&[&join], &[])));
+    home.program = usual;
+    let mut cluster = Cluster { coordinators, nodes: Vec::new(), home };
+    (0..2).for_each(|_| cluster.add_node());
+    cluster.wait_settled(2);
+    let leader = wait_voters(&cluster, 3, None);
+    (0..2).for_each(|_| _ = add_standby(&mut cluster, &[]));
+    let [(_, restarted), (other, _)] = wait_in_sync(&cluster, 2)[..] else { unreachable!() };
+    cluster.store_small_keys(100);
+    let key = cluster.nodes[other].server.conn().cmd("RANDOMKEY").text();
+
+    std::fs::write(cluster.home.path("slow"), "").unwrap();
+    cluster.nodes[restarted].server.kill();
+    cluster.nodes[restarted].restart();
+    let (mut conn, standby) = (cluster.conn(), cluster.nodes[restarted].server.addr.clone());
+    wait_for("the standby is in sync again", Duration::from_secs(60), || {
+        assert_eq!(
+            conn.cmd(&format!("APPEND {key} \"\"")).int() as usize,
+            key.len() - "small:".len()
+        );
+        let mut restarted = crate::util::Conn::tcp(&standby);
+        super::standbys::in_sync(&mut restarted).iter().any(|pair| pair.1 == standby)
+    });
+    assert_eq!(wait_voters(&cluster, 3, None), leader);
+    for node in &cluster.nodes[..2] {
+        assert!(
+            !node.server.stderr().contains("nothing has been served"),
+            "{}",
+            node.server.stderr()
+        );
+    }
+    cluster.assert_small_keys(100);
 }

@@ -123,6 +123,7 @@ fn ask_directly(addr: &str, keys: &[String], stop: &Stop) -> JoinHandle<Vec<Valu
 #[test]
 fn a_thawed_node_serves_nothing_that_was_overwritten() {
     let cluster = Cluster::start(3);
+    cluster.wait_for_silent_nodes(0);
     let keys = cluster.owned_keys("key", 60);
     let others = keys[1..].iter().flatten().cloned();
     let watch = Watch::start(&cluster.authority().server.addr, others);

@@ -1,5 +1,5 @@
 //! Random faults under load, reproducible by a seed: no read returns a value that was overwritten before the read
-//! began, and no acknowledged write is lost, except on nodes that died or were given up. One cluster has a
+//! began, and no acknowledged write is lost, except on nodes that died or were silent for too long. One cluster has a
 //! single coordinator that decides, the other one a group of three, whose members also change. The disks of
 //! coordinators run full, if this system permits mounting small ones.
 //!
@@ -10,7 +10,7 @@ use super::group::{knows_voters, wait_voters};
 use super::harness::{AGREE, Cluster, Home, Member, wait_settled_for};
 use super::history::{Loss, now};
 use super::load::{KEYS, List, Load, Target, seed_and_seconds};
-use super::losses::{Losses, unserved};
+use super::losses::{Losses, TIMEOUT_MS, unserved};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -78,6 +78,7 @@ impl Faults {
         // Where mounts are not permitted, the history has all other faults.
         let has_small_disks = home.use_small_disks();
         let mut cluster = Cluster::start_in(home, 3, coordinators - 1);
+        cluster.wait_for_silent_nodes(TIMEOUT_MS);
         let is_group = coordinators >= VOTERS;
         if is_group {
             wait_voters(&cluster, VOTERS, None);

@@ -1,6 +1,6 @@
 //! Starts members of a cluster, each a process with its own directory, and waits until they agree on a state.
 
-use crate::util::{Conn, Server, Value, free_addr, larder, larder_of};
+use crate::util::{Conn, Server, Value, free_addr, larder, larder_of, wait_for};
 use serde_json::Value as Json;
 use std::io::{Read, Write};
 use std::path::PathBuf;
@@ -93,6 +93,24 @@ impl Home {
     /// Starts a coordinator that joins at these addresses. Without any, it is the authority.
     pub fn coordinator(&self, join: &[&str], extra: &[&str]) -> Member {
         Member::start(&self.program, self.args("coordinator", join, extra))
+    }
+
+    /// Starts a coordinator that listens for members at an address which `join` may name.
+    pub fn coordinator_at(&self, control: &str, join: &[&str], extra: &[&str]) -> Member {
+        let mut args = self.args("coordinator", join, extra);
+        control.clone_into(&mut args[3]);
+        Member::start(&self.program, args)
+    }
+
+    /// Starts the authority of a cluster at the feature level of release 6f48ed63.
+    pub fn coordinator_at_level_1(&self) -> Member {
+        let mut authority = self.coordinator(&[], &[]);
+        authority.server.kill();
+        let path = format!("{}/metadata.json", authority.data);
+        let stored = std::fs::read_to_string(&path).unwrap();
+        std::fs::write(&path, stored.replace("\"level\":2", "\"level\":1")).unwrap();
+        authority.restart();
+        authority
     }
 
     pub fn node(&self, join: &[&str], extra: &[&str]) -> Member {
@@ -282,6 +300,12 @@ impl Cluster {
     /// Returns a connection to the authority.
     pub fn conn(&self) -> Conn {
         self.authority().server.conn()
+    }
+
+    /// Sets `cluster-node-timeout`.
+    pub fn wait_for_silent_nodes(&self, ms: u64) {
+        let (mut conn, request) = (self.conn(), format!("CONFIG SET cluster-node-timeout {ms}"));
+        wait_for("it is set", AGREE, || conn.cmd(&request) == Value::Simple("OK".into()));
     }
 
     /// Starts another node, which joins at the authority.

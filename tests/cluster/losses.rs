@@ -1,8 +1,8 @@
-//! Finds out which keys a cluster may have lost, and when: those in the slots of a node that was killed, that the
-//! authority has given up, or that had to stop with nobody to take over. Slots on their way from or to it count as its.
+//! Finds out which keys a cluster may have lost, and when: those in the slots of a node that was killed, that was silent
+//! for `cluster-node-timeout`, or that had to stop with nobody to take over and nowhere to save. Slots on their way from
+//! or to it count as its.
 //!
-//! The check of [`super::history`] allows no other losses. So a node that stays a member must keep its keys, even if
-//! it is frozen or cut off, and whatever happens to other members.
+//! The check of [`super::history`] allows no other losses, whatever the authority has decided.
 
 use super::history::{Loss, Time, now};
 use super::load::KEYS;
@@ -19,15 +19,20 @@ const LATE: Time = 1000 * MILLISECOND;
 const EARLY: Time = 2000 * MILLISECOND;
 /// A node may be given up this long after a fault has ended: it first has to reconnect.
 const AFTERWARDS: Time = 3000 * MILLISECOND;
+/// The `cluster-node-timeout` of histories in which nodes are given up. Some of their faults last longer.
+pub const TIMEOUT_MS: u64 = 3000;
+/// The last heartbeat before a fault may be this old.
+const HEARTBEAT: Time = 600 * MILLISECOND;
 /// The log line of coordinators about a node that is lost.
 const LOST: &str = "a node is lost: its slots go to others, empty";
 /// How long a handover may wait for a node that is lost.
 const HANDOVER: Time = 12_000 * MILLISECOND;
 /// Log lines of a node that stops although it has keys.
-const STOPS: [&str; 3] = [
+const STOPS: [&str; 4] = [
     "leaving though the cluster has not taken over all slots",
     "the last node of the cluster stops",
     "stopping: the slots of this node have no keys",
+    "this one saves no snapshot: its keys are gone",
 ];
 /// The log line of a node whose handover has failed.
 const COLD: &str = "slots have moved to other nodes without their keys";
@@ -111,11 +116,32 @@ impl Losses {
         slots
     }
 
+    /// Returns when the fault began for which the authority may give a node up at a time.
+    fn cause(&self, node: &str, at: Time) -> Option<Time> {
+        let has_ended = |since: Time| {
+            let mut serves = self.lines(OWNS).filter(|line| line.1 == node);
+            since <= at
+                && !serves.any(|(then, ..)| (since + LATE..at.saturating_sub(LATE)).contains(&then))
+        };
+        let faults = self.faults.iter().filter(|fault| fault.addr == node);
+        let faults = faults.filter(|fault| match fault.is_killed {
+            true => at + LATE >= fault.loss.began && has_ended(fault.loss.ended.min(at)),
+            false => {
+                fault.has_effect(at)
+                    && at + HEARTBEAT >= fault.loss.began + TIMEOUT_MS * MILLISECOND
+            }
+        });
+        let stops = STOPS.iter().flat_map(|words| self.lines(words));
+        let stops = stops.filter(|&(then, by, _)| by == node && has_ended(then));
+        faults.map(|fault| fault.loss.began).chain(stops.map(|(then, ..)| then)).max()
+    }
+
     /// Returns all losses that the check must allow.
     pub fn all(&self) -> Vec<Loss> {
         let killed = || self.faults.iter().filter(|fault| fault.is_killed);
         let stopped = || STOPS.iter().flat_map(|words| self.lines(words));
-        let ends = stopped().chain(self.given_up()).map(|(at, node, _)| (at, node));
+        let given_up = || self.given_up().filter(|&(at, node, _)| self.cause(node, at).is_some());
+        let ends = stopped().chain(given_up()).map(|(at, node, _)| (at, node));
         let ends: Vec<_> =
             ends.chain(killed().map(|fault| (fault.loss.ended, &*fault.addr))).collect();
         let around = |at: Time, slots: SlotSet| Loss {
@@ -131,15 +157,10 @@ impl Losses {
         losses.extend(
             stopped().map(|(at, node, _)| around(at, self.slots_at_stake(node, at, &ends))),
         );
-        for (at, node, line) in self.given_up() {
-            // On a busy machine, a node may be given up without any fault.
-            let mut loss = around(at, ranges(line));
-            if let Some(fault) =
-                self.faults.iter().rfind(|fault| fault.addr == node && fault.has_effect(at))
-            {
-                loss.began = loss.began.min(fault.loss.began);
-            }
-            losses.push(loss);
+        for (at, node, line) in given_up() {
+            let loss = around(at, ranges(line));
+            let began = self.cause(node, at).map_or(loss.began, |began| began.min(loss.began));
+            losses.push(Loss { began, ..loss });
         }
         for (at, _, line) in self.lines(COLD) {
             let during = at.saturating_sub(HANDOVER)..at + AFTERWARDS;
@@ -210,6 +231,13 @@ mod tests {
         Losses { faults: Vec::new(), logged: logged.collect() }
     }
 
+    /// Lets a:1 freeze at this second.
+    fn frozen(mut losses: Losses, second: Time) -> Losses {
+        let (began, ended) = (second * SECOND, second * SECOND);
+        losses.node_fails("a:1", false, Loss { keys: Vec::new(), began, ended });
+        losses
+    }
+
     fn lost(at: Time, slots: &str) -> (Time, String) {
         (at, format!("c:1 {LOST} node=a address=\"a:1\" epoch=5 {slots}"))
     }
@@ -230,11 +258,17 @@ mod tests {
 
     #[test]
     fn a_lost_node_excuses_its_own_slots_once() {
-        let losses = with(&[lost(10, LOWER), lost(20, ALL)]);
+        let losses = frozen(with(&[lost(10, LOWER), lost(20, ALL)]), 7);
         for (second, slots) in [(5, NONE), (10, LOWER), (15, NONE), (20, NONE)] {
             assert_excused(&losses, second, slots);
         }
         assert_excused(&with(&[(10, format!("b:1 {}", STOPS[0]))]), 10, UPPER);
+    }
+
+    #[test]
+    fn a_node_that_is_given_up_too_early_or_without_a_fault_excuses_nothing() {
+        assert_excused(&with(&[lost(10, LOWER)]), 10, NONE);
+        assert_excused(&frozen(with(&[lost(10, LOWER)]), 8), 10, NONE);
     }
 
     #[test]
@@ -252,7 +286,7 @@ mod tests {
     fn a_failed_handover_is_no_excuse_without_a_lost_node() {
         let cold = (10, format!("b:1 {COLD} {UPPER}"));
         assert_excused(&with(std::slice::from_ref(&cold)), 10, NONE);
-        assert_excused(&with(&[lost(5, LOWER), cold]), 10, UPPER);
+        assert_excused(&frozen(with(&[lost(5, LOWER), cold]), 1), 10, UPPER);
     }
 
     #[test]

@@ -200,7 +200,7 @@ impl Application {
 #[test]
 #[ignore = "needs a second build: tests/mixed"]
 fn a_node_that_cannot_save_is_stopped_only_by_force() {
-    let mut cluster = super::warm::start(1, 0);
+    let mut cluster = super::warm::start_at_level_1(1);
     // Only feature level 0 admits the previous release.
     let authority = &mut cluster.coordinators[0];
     authority.server.kill();

@@ -152,7 +152,8 @@ pub fn networks() -> (Side, Side) {
 fn the_side_without_the_authority_stops() {
     let (here, there) = networks();
     let home = Home::new();
-    let authority = here.member(&home, "coordinator", 0, None);
+    let authority =
+        here.member_with(&home, "coordinator", 0, None, &["--cluster-node-timeout", "3000"]);
     let join = Some("10.77.0.1:17000");
     let near = here.member(&home, "node", 1, join);
     let far = there.member(&home, "node", 2, join);

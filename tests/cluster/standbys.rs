@@ -1,5 +1,7 @@
 //! Nodes with standbys.
 
+mod backlog;
+mod blips;
 mod contents;
 mod counters;
 mod faults;

@@ -1,5 +1,6 @@
 //! `larder cluster stop`, and the start after it.
 
+mod signals;
 mod up;
 
 use super::group::wait_voters;
@@ -14,7 +15,16 @@ const DEADLINE: i64 = 4_000_000_000_123;
 
 pub fn start(nodes: usize, followers: usize) -> Cluster {
     let home = Home::new();
-    let authority = home.coordinator(&[], &[]);
+    start_under(home.coordinator(&[], &[]), home, nodes, followers)
+}
+
+/// Starts a cluster that parks its slots when it stops.
+pub fn start_at_level_1(nodes: usize) -> Cluster {
+    let home = Home::new();
+    start_under(home.coordinator_at_level_1(), home, nodes, 0)
+}
+
+fn start_under(authority: Member, home: Home, nodes: usize, followers: usize) -> Cluster {
     let join = authority.control.clone();
     let mut coordinators = vec![authority];
     coordinators.extend((0..followers).map(|_| home.coordinator(&[&join], &[])));
@@ -26,8 +36,13 @@ pub fn start(nodes: usize, followers: usize) -> Cluster {
 }
 
 fn add_node(cluster: &mut Cluster) {
+    add_with(cluster, &[]);
+}
+
+pub fn add_with(cluster: &mut Cluster, flags: &[&str]) {
     let directory = file(cluster, cluster.nodes.len(), "");
-    let node = cluster.home.node(&[&cluster.authority().control], &["--snapshot-dir", &directory]);
+    let join: Vec<&str> = cluster.coordinators.iter().map(|one| one.control.as_str()).collect();
+    let node = cluster.home.node(&join, &[&["--snapshot-dir", &directory], flags].concat());
     cluster.nodes.push(node);
 }
 
@@ -57,7 +72,7 @@ fn fill(conn: &mut Conn) {
 }
 
 #[track_caller]
-fn check(conn: &mut Conn) {
+pub fn check(conn: &mut Conn) {
     assert_eq!(count(conn, "old"), KEYS);
     assert_eq!(conn.cmd("PEXPIRETIME expiring").int(), DEADLINE);
     assert_eq!(conn.cmd("ZCARD big").int(), 5000);
@@ -88,7 +103,7 @@ fn check_counter(conn: &mut Conn, acknowledged: i64) {
 }
 
 #[track_caller]
-fn wait_ended(cluster: &mut Cluster) {
+pub fn wait_ended(cluster: &mut Cluster) {
     for member in cluster.nodes.iter_mut().chain(&mut cluster.coordinators) {
         assert!(member.server.wait_exit(AGREE).success(), "{}", member.server.stderr());
     }
@@ -112,8 +127,12 @@ pub fn stop_fails(cluster: &Cluster, flags: &[&str], words: &[&str]) {
 }
 
 pub fn restart(cluster: &mut Cluster) {
+    restart_with(cluster, cluster.nodes.len());
+}
+
+pub fn restart_with(cluster: &mut Cluster, owners: usize) {
     cluster.coordinators.iter_mut().chain(&mut cluster.nodes).for_each(Member::restart);
-    cluster.wait_settled(cluster.nodes.len());
+    cluster.wait_settled(owners);
 }
 
 #[test]
@@ -147,8 +166,8 @@ fn a_stop_during_a_move_loses_nothing() {
 }
 
 #[test]
-fn a_late_node_is_awaited_and_then_brings_no_old_value() {
-    let mut cluster = start(2, 0);
+fn parked_slots_await_a_late_node_which_then_brings_no_old_value() {
+    let mut cluster = start_at_level_1(2);
     let kept = cluster.nodes[0].server.conn().cmd("KEYS key:*").items().len();
     stop(&mut cluster);
     // A crash after loading costs nothing.
@@ -188,6 +207,60 @@ fn a_late_node_is_awaited_and_then_brings_no_old_value() {
 }
 
 #[test]
+fn a_parked_cluster_starts_and_is_upgraded() {
+    let mut cluster = start_at_level_1(2);
+    for level in [1, 2] {
+        stop(&mut cluster);
+        restart(&mut cluster);
+        check(&mut cluster.conn());
+        assert_eq!(cluster.authority().overview()["feature_level"], level);
+        cluster_command(&["upgrade", &cluster.authority().server.addr]);
+    }
+}
+
+#[test]
+fn a_late_node_is_awaited_and_then_brings_no_old_value() {
+    let mut cluster = start(2, 0);
+    let kept = cluster.nodes[0].server.conn().cmd("KEYS key:*").items().to_vec();
+    stop(&mut cluster);
+    cluster.coordinators[0].restart();
+    assert_ne!(cluster.conn().cmd("FUNCTION FLUSH"), ok());
+    cluster.nodes[0].restart();
+    let (late, mut conn) = (cluster.nodes[1].server.addr.clone(), cluster.conn());
+    wait_for("the status names the node", AGREE, || {
+        let (code, said) = cluster_status(&cluster.authority().server.addr);
+        code == Some(3) && said.replace('\n', " ").contains(&format!("{late}, which may return"))
+    });
+    let request = format!("GET {}", kept[0].text());
+    wait_for("the other one serves", AGREE, || conn.cmd(&request).text() == "old");
+    assert_ne!(conn.cmd("FLUSHALL"), ok());
+    assert_eq!(conn.cmd("CONFIG SET resume-timeout 0"), ok());
+    cluster.wait_settled(1);
+    assert_eq!(count(&mut conn, "old"), kept.len());
+    assert_eq!(conn.cmd("FCALL seven 1 big").int(), 7);
+    cluster.nodes[1].restart();
+    cluster.nodes[1].wait_logged(&["not loaded", "has served its slots since"]);
+    cluster.wait_settled(2);
+    assert_eq!(count(&mut conn, "old"), kept.len());
+    assert_eq!(saved(&cluster, "unloaded.snapshot"), KEYS - kept.len());
+}
+
+#[test]
+fn a_library_that_is_deleted_while_a_node_is_away_does_not_return() {
+    let mut cluster = start(2, 0);
+    stop(&mut cluster);
+    cluster.coordinators[0].restart();
+    cluster.nodes[0].restart();
+    let mut conn = cluster.conn();
+    wait_for("it is deleted", AGREE, || conn.cmd("FUNCTION DELETE lib") == ok());
+    cluster.nodes[1].restart();
+    cluster.wait_settled(2);
+    for mut conn in cluster.nodes.iter().map(|node| node.server.conn()).chain([conn]) {
+        wait_for("nobody has it", AGREE, || conn.cmd("FUNCTION LIST").items().is_empty());
+    }
+}
+
+#[test]
 fn the_cluster_goes_on_unless_all_can_save_or_it_is_forced() {
     let mut cluster = start(2, 0);
     let blocked = file(&cluster, 1, "");
@@ -221,8 +294,8 @@ fn saved(cluster: &Cluster, name: &str) -> usize {
 }
 
 #[test]
-fn a_node_that_stops_with_nobody_to_take_its_keys_saves_them() {
-    let mut cluster = start(2, 0);
+fn at_level_1_a_node_with_nobody_to_take_its_keys_sets_them_aside() {
+    let mut cluster = start_at_level_1(2);
     cluster.coordinators[0].server.kill();
     cluster.nodes.iter().for_each(|node| node.server.signal("TERM"));
     for node in &mut cluster.nodes {

@@ -168,6 +168,7 @@ fn each_kind_raises_its_alert() {
         ("wrong_join", "LarderCannotJoin"),
         ("clock_skew", "LarderClocksDiffer"),
         ("no_standby", "LarderNoStandby"),
+        ("slots_wait", "LarderSlotsWait"),
         ("same_zone", "LarderStandbyInSameZone"),
     ];
     let file = tempfile::NamedTempFile::new().unwrap();

@@ -197,13 +197,19 @@ def check_cluster(title, members, restarts_always):
         member.create()
     settle()
 
-    print(f"{title}: the founder crashes")
+    print(f"{title}: all members are told to stop at once")
+    with ThreadPoolExecutor(len(members)) as pool:
+        list(pool.map(Container.stop, members))
+    for member in members:
+        member.create()
+    settle()
+    first.check_keys()
+
+    print(f"{title}: the founder crashes, and loses its volume")
     first.process.kill()
     first.process.wait()
     second.check_keys()
-    if "FOUNDER" in first.variables:
-        first.variables["FOUNDER"] = ""
-        first.mounts["/data"] = volume("empty")
+    first.mounts["/data"] = volume(f"empty-{title}")
     first.create()
     settle()
     first.check_keys()

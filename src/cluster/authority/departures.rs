@@ -1,8 +1,10 @@
 //! Determines which nodes hand over their slots because they want to leave, and when they may go.
 
 use super::super::message::Role;
+use super::super::pairs::Stream;
 use super::super::rules::{DEBOUNCE_MAX_MS, LAST_NODE_MS};
 use super::super::table::{Loss, Member, NodeId, Table};
+use super::patience::Fate;
 use super::{Authority, Peer, TableAuthority};
 
 impl<T: TableAuthority> Authority<T> {
@@ -12,10 +14,75 @@ impl<T: TableAuthority> Authority<T> {
         let wants_to = |peer: &&Peer| peer.heartbeat.leaving && peer.heartbeat.role == Role::Node;
         let leaving: Vec<NodeId> =
             self.peers.values().filter(wants_to).map(|peer| peer.heartbeat.id).collect();
+        if self.decider.table().has_tenures() {
+            return if self.does_any_stay(now_ms) { leaving } else { Vec::new() };
+        }
         let members = &self.decider.table().members;
         let is_any_staying = members.values().any(|member| !leaving.contains(&member.id));
         let must_wait = || members.len() == 1 || self.may_any_join(now_ms);
         if !is_any_staying && must_wait() { Vec::new() } else { leaving }
+    }
+
+    /// Returns whether a member can take keys now, and is not about to stop with them.
+    pub(super) fn does_any_stay(&self, now_ms: u64) -> bool {
+        self.decider.table().members.values().any(|member| {
+            let stays = self.peers.get(&member.id).is_some_and(|peer| !peer.wants_to_go());
+            stays && self.is_present(member.id, now_ms)
+        })
+    }
+
+    /// Returns whether a member wants to go, and has nobody to give its keys to.
+    pub(super) fn is_stranded(&self, id: NodeId, now_ms: u64) -> bool {
+        let table = self.decider.table();
+        let Some(own) = self.peers.get(&id).filter(|it| it.wants_to_go() && table.has_tenures())
+        else {
+            return false;
+        };
+        let is_about_to_take_over = |(owner, stream): (&Member, &Stream)| {
+            let leaves = |id| self.peers.get(&id).is_some_and(|peer| peer.heartbeat.leaving);
+            let is_present = self.is_present(owner.id, now_ms);
+            self.standby_fate(stream, now_ms) == Fate::Present
+                && !leaves(stream.standby.id)
+                && if is_present { !leaves(owner.id) } else { stream.is_in_sync }
+        };
+        // A node that can save does not wait for the silent. One that only leaves also waits for those that stop.
+        let is_worth_a_wait = |member: &Member| {
+            let peer = self.peers.get(&member.id);
+            match self.owner_fate(member.id, now_ms) {
+                Fate::Gone => false,
+                Fate::Present if own.is_ending() => false,
+                Fate::Present => peer.is_some_and(Peer::is_ending),
+                Fate::Saving | Fate::Stopped(_) => !own.is_ending(),
+                Fate::Silent(_) if peer.is_some_and(|it| it.may_go) => false,
+                _ => !(own.is_ending() && own.saves()),
+            }
+        };
+        !self.does_any_stay(now_ms)
+            && self.waiting_nodes(now_ms).next().is_none()
+            && !table.streams().any(is_about_to_take_over)
+            && !table.members.values().any(|it| it.id != id && is_worth_a_wait(it))
+    }
+
+    /// Returns whether a node that wants to go may do so although the table names it: nobody can take its place.
+    pub(super) fn may_stop_with_keys(&self, id: NodeId, now_ms: u64) -> bool {
+        let table = self.decider.table();
+        if !table.has_tenures() {
+            return self.is_last_node(id, now_ms);
+        }
+        let owner = table.stream_to(id).map_or(id, |(owner, _)| owner.id);
+        // A node that was started just before may not have been heard yet.
+        let has_waited = |id| {
+            let peer = self.peers.get(&id);
+            peer.is_some_and(|it| it.wants_to_go() && now_ms >= it.leaving_ms + LAST_NODE_MS)
+        };
+        self.wants_to_go(id)
+            && table.number(owner).is_some()
+            && has_waited(owner)
+            && self.is_stranded(owner, now_ms)
+    }
+
+    fn wants_to_go(&self, id: NodeId) -> bool {
+        self.peers.get(&id).is_some_and(Peer::wants_to_go)
     }
 
     /// Returns whether a node is about to join, or may be: the first heartbeat of one that was started just before a
@@ -66,7 +133,7 @@ impl<T: TableAuthority> Authority<T> {
     }
 
     /// Returns whether a node that wants to leave is the only one, so that nobody can take over its slots.
-    pub(super) fn is_last_node(&self, id: NodeId, now_ms: u64) -> bool {
+    fn is_last_node(&self, id: NodeId, now_ms: u64) -> bool {
         let table = self.decider.table();
         let is_only_member = table.members.len() == 1 && table.number(id).is_some();
         is_only_member && self.wants_to_leave(id) && !self.may_any_join(now_ms)
@@ -82,7 +149,11 @@ impl<T: TableAuthority> Authority<T> {
             // The last node stays in the table when it stops. An earlier leader may have let it go.
             let is_last =
                 table.members.len() == 1 || self.peers.get(&id).is_some_and(|it| it.may_go);
-            let has_left = self.wants_to_leave(id) && (is_last || slots == 0 && is_whole);
+            // Those of a node that has saved them are lost only now.
+            let has_saved =
+                self.peers.get(&id).is_some_and(|it| it.is_ending() && it.saves()) && slots > 0;
+            let has_left =
+                self.wants_to_leave(id) && !has_saved && (is_last || slots == 0 && is_whole);
             (!has_left).then_some(Loss { id, address, slots, epoch: next.epoch })
         };
         let losses: Vec<Loss> = lost.iter().filter_map(loss).collect();

@@ -10,11 +10,11 @@ use crate::slot::SlotSet;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-/// Plans the moves for a table, considering what the owners report about their transfers.
+/// Plans the moves for a table, considering what the owners report about their transfers, and who is `absent`.
 pub(super) fn replan(
     last: &Moves,
     table: &Table,
-    leaving: &[NodeId],
+    (leaving, absent): (&[NodeId], &[NodeId]),
     peers: &BTreeMap<NodeId, Peer>,
 ) -> Moves {
     let members = table.members.values().filter_map(|member| peers.get(&member.id));
@@ -41,8 +41,9 @@ pub(super) fn replan(
         if !aborted.is_empty() {
             avoid_newcomers(&mut moves, table, from, &staying, &aborted);
         }
-        if !from.transfers.refused.is_empty() || !from.transfers.failing.is_empty() {
-            avoid_obstacles(&mut moves, table, from, &staying);
+        let failing = [&from.transfers.failing, absent].concat();
+        if !from.transfers.refused.is_empty() || !failing.is_empty() {
+            avoid_obstacles(&mut moves, table, from, (&staying, &failing));
         }
     }
     moves
@@ -67,22 +68,26 @@ fn avoid_newcomers(
 
 /// Finds other next owners for slots that do not fit into the planned ones, or cannot be copied there. A slot that fits
 /// nowhere goes to the largest node, which can evict the most.
-fn avoid_obstacles(moves: &mut Moves, table: &Table, from: &Peer, staying: &[&Peer]) {
+fn avoid_obstacles(
+    moves: &mut Moves,
+    table: &Table,
+    from: &Peer,
+    (staying, failing): (&[&Peer], &[NodeId]),
+) {
     let transfers = &from.transfers;
     let (mut blocked, mut refused) = (SlotSet::default(), SlotSet::default());
     let planned = moves.of(table, from.heartbeat.id);
     for id in staying.iter().map(|peer| peer.heartbeat.id) {
         let slots = slots_of(planned.iter().filter(|Move { to, .. }| *to == id));
         refused.add(&slots.and(&transfers.refused_by(id)));
-        if transfers.failing.contains(&id) {
+        if failing.contains(&id) {
             blocked.add(&slots);
         }
     }
     blocked.add(&refused);
     let mut able: Vec<_> = staying.iter().map(|peer| &peer.heartbeat).collect();
     able.sort_by_key(|node| Reverse(node.capacity));
-    let failing: Vec<_> =
-        able.extract_if(.., |node| transfers.failing.contains(&node.id)).collect();
+    let failing: Vec<_> = able.extract_if(.., |node| failing.contains(&node.id)).collect();
     for node in &able {
         let slots = blocked.without(&transfers.refused_by(node.id));
         moves.pin(&slots, node.id);

@@ -1,9 +1,9 @@
 //! Answers heartbeats with leases, after a confirmation of the leadership.
 
-use super::super::message::{Grant, Role};
+use super::super::message::Grant;
 use super::super::rules::{GroupRule, LEASE_MS, MARGIN_MS, holds};
 use super::super::table::NodeId;
-use super::{Action, Authority, Release, TableAuthority};
+use super::{Action, Authority, Peer, Release, TableAuthority};
 use std::mem::take;
 
 impl<T: TableAuthority> Authority<T> {
@@ -43,21 +43,29 @@ impl<T: TableAuthority> Authority<T> {
 
     /// Answers a heartbeat, unless its sender has sent a newer one.
     fn grant(&mut self, now_ms: u64, id: NodeId, number: (u64, u64)) {
-        if self.is_restarted(id) {
+        let is_current = |it: &&Peer| number == (it.heartbeat.incarnation, it.heartbeat.beat);
+        let Some(peer) = self.peers.get(&id).filter(is_current) else { return };
+        let table = self.decider.table();
+        // Such a node gets no lease, but the table, which tells it whether to load its snapshot.
+        let is_unadmitted = match table.number(id) {
+            Some(_) => self.is_restarted(id),
+            None => self.brings_exact_snapshot(peer),
+        };
+        let is_node = peer.is_node() && !is_unadmitted && !peer.is_sealed();
+        let could_take = self.could_take(peer);
+        if is_unadmitted && !table.has_tenures() {
             return;
         }
-        let may_go = self.has_left(id, now_ms) || self.is_last_node(id, now_ms);
-        let table = self.decider.table();
+        let may_go = self.has_left(id, now_ms) || self.may_stop_with_keys(id, now_ms);
         let Some(peer) = self.peers.get_mut(&id) else { return };
         let heartbeat = &peer.heartbeat;
-        if number != (heartbeat.incarnation, heartbeat.beat) {
-            return;
-        }
-        let is_node = heartbeat.role == Role::Node;
         let is_losing = |(_, losing): &(Vec<Release>, Vec<NodeId>)| losing.contains(&id);
         let is_withheld = self.rules.withhold && self.proposal.as_ref().is_some_and(is_losing);
         if is_node && (is_withheld || now_ms < peer.grant_from_ms.max(self.lease_from_ms)) {
             return;
+        }
+        if could_take {
+            self.patience.advance(now_ms);
         }
         let is_ours = self.rules.floor && heartbeat.epoch >= self.first;
         let base = if is_ours { heartbeat.epoch } else { 0 };
@@ -67,7 +75,7 @@ impl<T: TableAuthority> Authority<T> {
             lease_ms: if is_node { LEASE_MS } else { 0 },
             epoch: table.epoch,
             update: (base != table.epoch || !self.rules.floor).then(|| table.update_since(base)),
-            down: if is_node { Vec::new() } else { self.down.clone() },
+            down: if is_node && !table.has_tenures() { Vec::new() } else { self.down.clone() },
             left: may_go,
             moves: if is_node { self.moves.of(table, id) } else { Vec::new() },
         };

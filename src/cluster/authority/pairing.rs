@@ -1,7 +1,7 @@
 //! Determines which nodes are standbys, and when their streams begin.
 
 use super::super::message::Heartbeat;
-use super::super::pairs::Stream;
+use super::super::pairs::{Report, Stream};
 use super::super::rules::{DEBOUNCE_MAX_MS, HEARTBEAT_MS, RETURN_MS};
 use super::super::table::{Epoch, Member, NodeId, Table};
 use super::matching::{Market, Site};
@@ -9,6 +9,8 @@ use super::{Authority, Peer, TableAuthority};
 
 /// The longest pause before a standby is filled again. It doubles with each stream that fails before it is in sync.
 const REFILL_MAX_MS: u64 = 16_000;
+/// A standby that is dropped for the third time within this time pauses, too: each time, its owner's clients wait.
+const FLAPPING_MS: u64 = 10_000;
 /// After this many such failures, other standbys are preferred.
 const FAILURES_MAX: u32 = 2;
 /// In a cluster without members, former owners wait this long for those that had taken over.
@@ -17,7 +19,6 @@ const ORPHANED_MS: u64 = 2 * DEBOUNCE_MAX_MS;
 /// The search for standbys.
 #[derive(Default)]
 pub(super) struct Pairing {
-    is_allowed: bool,
     /// No pair is broken up before this time: an owner may have failed together with another one's standby.
     calm_ms: u64,
     /// The last search, and its result.
@@ -26,11 +27,6 @@ pub(super) struct Pairing {
 }
 
 impl<T: TableAuthority> Authority<T> {
-    /// Sets whether the cluster's feature level allows standbys.
-    pub(crate) fn allow_standbys(&mut self, is_allowed: bool) {
-        self.pairing.is_allowed = is_allowed;
-    }
-
     pub(super) fn is_standby(&self, peer: &Peer) -> bool {
         let Heartbeat { id, ref address, .. } = peer.heartbeat;
         peer.is_node()
@@ -49,18 +45,21 @@ impl<T: TableAuthority> Authority<T> {
     /// Delays the next stream to the standby of one that is revoked.
     pub(super) fn note_revoked(&mut self, now_ms: u64, stream: &Stream) {
         self.pairing.calm_ms = now_ms + RETURN_MS;
+        let has_backlog = self.decider.table().has_tenures() && stream.is_in_sync;
         let peer = self.peers.get_mut(&stream.standby.id);
         if let Some(peer) = peer.filter(|it| it.heartbeat.incarnation == stream.standby_incarnation)
         {
             peer.failed_fills = if stream.is_in_sync { 0 } else { peer.failed_fills + 1 };
-            peer.fill_from_ms =
-                now_ms + (HEARTBEAT_MS << peer.failed_fills.min(16)).min(REFILL_MAX_MS);
+            let is_flapping = peer.dropped_ms[1].is_some_and(|at_ms| now_ms < at_ms + FLAPPING_MS);
+            peer.dropped_ms = [Some(now_ms), peer.dropped_ms[0]];
+            let pause_ms = (HEARTBEAT_MS << peer.failed_fills.min(16)).min(REFILL_MAX_MS);
+            peer.fill_from_ms = now_ms + if has_backlog && !is_flapping { 1 } else { pause_ms };
         }
     }
 
     /// Returns the next table, if owners should get standbys, or better ones.
     pub(super) fn paired(&mut self, now_ms: u64) -> Option<Table> {
-        let is_wanted = self.pairing.is_allowed && !self.is_stopping();
+        let is_wanted = self.level > 0 && !self.is_stopping();
         if !is_wanted || !self.peers.values().any(|peer| self.is_standby(peer)) {
             return None;
         }
@@ -71,16 +70,26 @@ impl<T: TableAuthority> Authority<T> {
         if self.decider.table().members.is_empty() {
             return self.without_roles(now_ms);
         }
-        let (market, owners, standbys) = self.market(now_ms);
+        let (mut market, owners, standbys) = self.market(now_ms);
+        let current = &market.current.clone();
+        // A standby that was dropped needs only the backlog, so it counts as the current one.
+        for (owner, &id) in owners.iter().enumerate().filter(|&(at, _)| current[at].is_none()) {
+            let follows =
+                |at: &usize| self.peers.get(&standbys[*at]).is_some_and(|it| it.follows(id));
+            let mut idle = (0..standbys.len()).filter(|&at| !current.contains(&Some(at)));
+            market.current[owner] = idle.find(follows);
+        }
         if market != self.pairing.market {
             (self.pairing.matched, self.pairing.market) = (market.matched(), market);
         }
-        let Pairing { market: Market { current, .. }, matched, calm_ms, .. } = &self.pairing;
+        let Pairing { matched, calm_ms, .. } = &self.pairing;
         let table = self.decider.table();
         let standby = |at: usize| self.peers.get(&standbys[matched[at]?]);
         let is_ready = |&at: &usize| {
             standby(at).is_none_or(|peer| {
-                let is_open = current.contains(&matched[at]) || self.can_connect(peer);
+                let is_open = current.contains(&matched[at])
+                    || peer.follows(owners[at])
+                    || self.can_connect(peer);
                 is_open && peer.heard_ms >= peer.fill_from_ms && peer.heartbeat.epoch > 0
             })
         };
@@ -94,7 +103,7 @@ impl<T: TableAuthority> Authority<T> {
         if changed.is_empty() {
             return None;
         }
-        let mut next = Table { epoch: self.decider.next_epoch(), ..table.clone() };
+        let mut next = self.next_table();
         for at in changed {
             let owner = self.peers.get(&owners[at])?;
             let stream = standby(at).map(|standby| new_stream(next.epoch, owner, standby));
@@ -106,8 +115,11 @@ impl<T: TableAuthority> Authority<T> {
     /// Returns the nodes whose pairs may change now, and the ids of the owners and the standbys among them.
     fn market(&self, now_ms: u64) -> (Market, Vec<NodeId>, Vec<NodeId>) {
         let table = self.decider.table();
-        let able =
-            |id| self.up(id, now_ms).filter(|it| it.report.is_some() && !it.heartbeat.leaving);
+        let is_settled = |report: &Report| !report.is_sealed && report.provenance.is_none();
+        let able = |id| {
+            self.up(id, now_ms)
+                .filter(|it| it.report.as_ref().is_some_and(is_settled) && !it.heartbeat.leaving)
+        };
         let (mut market, mut owners, mut standbys) = (Market::default(), Vec::new(), Vec::new());
         for (&number, member) in &table.members {
             let Some(owner) = able(member.id).filter(|it| self.is_in_charge(it)) else { continue };
@@ -130,7 +142,9 @@ impl<T: TableAuthority> Authority<T> {
             let Heartbeat { id, ref address, .. } = peer.heartbeat;
             let is_taken = || table.members.values().any(|member| member.address == *address);
             let is_idle = table.stream_to(id).is_none() && self.is_standby(peer);
-            if is_idle && self.closed_port(peer).is_none() && !is_taken() {
+            let is_open =
+                self.closed_port(peer).is_none() || owners.iter().any(|&it| peer.follows(it));
+            if is_idle && is_open && !is_taken() {
                 market.standbys.push(site(peer));
                 standbys.push(id);
             }
@@ -144,8 +158,7 @@ impl<T: TableAuthority> Authority<T> {
         let is_former =
             |peer: &Peer| self.is_standby(peer) && peer.has_standby_flag() == Some(false);
         up.any(|peer| is_former(peer) && now_ms >= peer.changed_ms + ORPHANED_MS).then(|| {
-            let mut next =
-                Table { epoch: self.decider.next_epoch(), ..self.decider.table().clone() };
+            let mut next = self.next_table();
             next.slots.annex = None;
             next
         })
@@ -169,5 +182,6 @@ pub(super) fn new_stream(epoch: Epoch, owner: &Peer, standby: &Peer) -> Stream {
         is_switching: false,
         owner_incarnation: owner.heartbeat.incarnation,
         standby_incarnation: standby.heartbeat.incarnation,
+        standby_saves: standby.saves(),
     }
 }

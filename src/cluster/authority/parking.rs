@@ -1,4 +1,4 @@
-//! Determines when the slots are parked, and when they are given back. No other table is decided in between.
+//! Below feature level 2: determines when the slots are parked, and when they are given back. No other table is decided in between.
 
 use super::super::rules::STALL_MS;
 use super::super::table::{Member, NodeId};
@@ -8,8 +8,6 @@ use std::collections::BTreeSet;
 /// The wait for the nodes of parked slots.
 #[derive(Default)]
 pub(super) struct Parking {
-    /// How long missing nodes are waited for. `None`: for ever.
-    timeout_ms: Option<u64>,
     /// The nodes that have been up, and the time since the last of them came, except while one was loading.
     seen: BTreeSet<NodeId>,
     waited_ms: u64,
@@ -19,11 +17,6 @@ pub(super) struct Parking {
 }
 
 impl<T: TableAuthority> Authority<T> {
-    /// Sets how long parked slots wait for missing nodes.
-    pub(crate) fn set_resume_timeout(&mut self, ms: u64) {
-        self.parking.timeout_ms = Some(ms);
-    }
-
     /// Proposes to park the slots or to give them back, if it is time. Returns whether other changes have to wait.
     pub(super) fn plan_parking(&mut self, now_ms: u64) -> bool {
         if self.decider.table().is_parked() {
@@ -33,7 +26,7 @@ impl<T: TableAuthority> Authority<T> {
             }
             return true;
         }
-        self.parking = Parking { timeout_ms: self.parking.timeout_ms, ..Parking::default() };
+        self.parking = Parking::default();
         if !self.is_ready_to_park() {
             return false;
         }
@@ -88,9 +81,7 @@ impl<T: TableAuthority> Authority<T> {
         }
         // A pause of this process does not count.
         parking.waited_ms += gap_ms.min(STALL_MS);
-        // With a key that has just been generated, none but the expected nodes can come.
-        let is_complete = self.lease_from_ms == 0 && (1..=up.len()).contains(&self.expected);
-        let is_over = is_complete || parking.timeout_ms.is_some_and(|ms| parking.waited_ms >= ms);
+        let is_over = parking.waited_ms >= self.patience.resume_ms || self.are_all_here(now_ms);
         let is_given_up = |id: &NodeId| is_over || self.parking.unsaved.contains(id);
         missing.iter().all(|id| is_given_up(id) && self.is_lost(*id, now_ms))
     }

@@ -3,7 +3,7 @@
 use super::super::message::{Heartbeat, Role};
 use super::super::pairs::{Report, Stream};
 use super::super::rules::{HEARTBEAT_MS, SILENT_MS};
-use super::super::table::Member;
+use super::super::table::{Member, NodeId};
 use super::super::transfers::Transfers;
 
 /// A process that sends heartbeats.
@@ -39,6 +39,25 @@ pub struct Peer {
     /// How many streams to it have failed in a row before they were in sync, and when the next may begin.
     pub(super) failed_fills: u32,
     pub(super) fill_from_ms: u64,
+    /// When it was dropped as a standby in sync, the last two times.
+    pub(super) dropped_ms: [Option<u64>; 2],
+    pub(super) absence: Absence,
+}
+
+/// What is known of a process since its last heartbeat.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Absence {
+    /// By the clock that runs only while a node could take its slots.
+    pub(super) since_ms: u64,
+    /// What it said last. `None` if this coordinator has never heard it.
+    pub(super) leaves_file: Option<bool>,
+    pub(super) closed_ms: u64,
+    /// It was heard until its connection closed, and not found alive afterwards. So it had no time to save.
+    pub(super) is_sudden: bool,
+    /// Nobody listens on its port.
+    pub(super) refuses: bool,
+    /// An operator has given it up.
+    pub(super) is_abandoned: bool,
 }
 
 impl Peer {
@@ -60,12 +79,14 @@ impl Peer {
             report: None,
             failed_fills: 0,
             fill_from_ms: 0,
+            dropped_ms: [None; 2],
+            absence: Absence::default(),
         }
     }
 
     /// Records a heartbeat that has just arrived.
     pub(super) fn record_heartbeat(&mut self, now_ms: u64, heartbeat: Heartbeat) {
-        if !self.heartbeat.leaving {
+        if !self.wants_to_go() {
             self.leaving_ms = now_ms;
         }
         if heartbeat.incarnation != self.heartbeat.incarnation {
@@ -122,6 +143,28 @@ impl Peer {
     /// Returns whether it is known to be another process than that of this incarnation.
     pub(super) fn is_not(&self, incarnation: u64) -> bool {
         self.report.is_some() && self.heartbeat.incarnation != incarnation
+    }
+
+    /// Returns whether it leaves, or was told to stop and tries a switchover first.
+    pub(super) fn wants_to_go(&self) -> bool {
+        self.heartbeat.leaving || self.is_ending()
+    }
+
+    pub(super) fn is_ending(&self) -> bool {
+        self.report.as_ref().is_some_and(|report| report.is_ending)
+    }
+
+    pub(super) fn is_sealed(&self) -> bool {
+        self.report.as_ref().is_some_and(|report| report.is_sealed)
+    }
+
+    pub(super) fn saves(&self) -> bool {
+        self.report.as_ref().is_some_and(|report| report.saves)
+    }
+
+    /// Returns whether it has the keys of an owner, as its standby now or before.
+    pub(super) fn follows(&self, owner: NodeId) -> bool {
+        self.report.as_ref().is_some_and(|report| report.follows == Some(owner))
     }
 
     pub(super) fn has_standby_flag(&self) -> Option<bool> {

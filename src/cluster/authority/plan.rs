@@ -25,6 +25,8 @@ pub(super) struct Situation<'a> {
     pub(super) lost: &'a [NodeId],
     /// Members that want to leave.
     pub(super) leaving: &'a [NodeId],
+    /// Members that keep their slots, but do not serve them now.
+    pub(super) absent: &'a [NodeId],
     /// New members, and members whose entries have changed.
     pub(super) joining: Vec<Member>,
     /// Slots that have not been given up yet.
@@ -53,8 +55,18 @@ pub(super) struct Plan {
 /// Slots of lost members get their next owner in one step. Slots of live members need two tables: in the first, nobody
 /// owns them; the second assigns them to their next owner after the last one has given them up.
 pub(super) fn plan(situation: Situation<'_>) -> Option<Plan> {
-    let Situation { table, epoch, lost, leaving, joining, releases, step, moves, is_copied } =
-        situation;
+    let Situation {
+        table,
+        epoch,
+        lost,
+        leaving,
+        absent,
+        joining,
+        releases,
+        step,
+        moves,
+        is_copied,
+    } = situation;
     let mut next = Table { epoch, ..table.clone() };
     for number in lost.iter().filter_map(|&id| table.number(id)) {
         table.owned_by(number).for_each(|(run, _)| next.set_owner(run, None));
@@ -66,7 +78,10 @@ pub(super) fn plan(situation: Situation<'_>) -> Option<Plan> {
         let mut slots = table.slots.iter().map(|(_, slot)| slot);
         let has_slots = slots.any(|slot| [slot.owner, slot.next].contains(&Some(number)));
         // A handover that a takeover interrupts may end with the slots given back to it.
-        let is_awaited = releases.iter().any(|release| release.from == id || table.has_pairs());
+        let is_awaited = match table.has_tenures() {
+            true => table.givers().iter().any(|&(_, giver)| giver == number),
+            false => releases.iter().any(|release| release.from == id || table.has_pairs()),
+        };
         if !has_slots && !is_awaited {
             next.dismiss(number);
         }
@@ -80,10 +95,17 @@ pub(super) fn plan(situation: Situation<'_>) -> Option<Plan> {
     let quotas = shares_wanted(&next, leaving);
     let mut gives = false;
     for (run, to) in moves.give(&free(&next, releases), &next) {
-        next.set_owner(run, Some(to));
-        gives = true;
+        // An absent member gets only the slots whose keys it has.
+        let is_absent = next.members.get(&to).is_some_and(|member| absent.contains(&member.id));
+        let its = table.slots.within(run).filter(|(_, slot)| !is_absent || slot.next == Some(to));
+        for (run, _) in its {
+            next.set_owner(run, Some(to));
+            gives = true;
+        }
     }
-    for (run, to) in give(&free(&next, releases), &next.shares(), &quotas) {
+    let of_present = shares_wanted(&next, &[leaving, absent].concat());
+    let wanted = if of_present.is_empty() { &quotas } else { &of_present };
+    for (run, to) in give(&free(&next, releases), &next.shares(), wanted) {
         next.set_owner(run, Some(to));
         gives = true;
     }
@@ -144,6 +166,7 @@ mod tests {
             table,
             epoch,
             lost: &[],
+            absent: &[],
             leaving: &[],
             joining: vec![],
             releases: &[],

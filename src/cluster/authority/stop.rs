@@ -90,6 +90,11 @@ impl<T: TableAuthority> Authority<T> {
         self.is_stopping() && self.stop.as_ref().is_some_and(|stop| stop.is_checked)
     }
 
+    /// Returns whether the nodes seal for a stop. No table changes meanwhile, so that all snapshots stay exact.
+    pub(super) fn is_sealing(&self) -> bool {
+        self.is_ready_to_park() && self.decider.table().has_tenures()
+    }
+
     /// Advances the stop. Returns what to tell all members, if there is one.
     pub(crate) fn advance_stop(&mut self, now_ms: u64) -> Option<Progress> {
         self.catch_up(now_ms);
@@ -110,7 +115,7 @@ impl<T: TableAuthority> Authority<T> {
         Some(self.stop.insert(stop).progress.clone())
     }
 
-    /// Checks that all members can take part, and then waits until the slots are parked.
+    /// Checks that all members can take part, and then waits for the last table.
     fn check_members(&self, stop: &mut Stop, now_ms: u64) {
         if self.refused.is_some() {
             return stop.fail("the authority refuses to decide".to_owned());
@@ -119,7 +124,8 @@ impl<T: TableAuthority> Authority<T> {
         stop.is_checked = true;
         for (&id, peer) in &self.peers {
             let (address, is_member) = (&peer.heartbeat.address, table.number(id).is_some());
-            let is_leaving = peer.heartbeat.leaving;
+            let is_leaving =
+                peer.heartbeat.leaving && (!table.has_tenures() || self.does_any_stay(now_ms));
             if peer.is_down(now_ms) {
                 if is_member {
                     stop.object(format!("the node at {address} is down"));
@@ -131,6 +137,9 @@ impl<T: TableAuthority> Authority<T> {
                 if is_member && !answer.can_save {
                     stop.object(format!("the node at {address} has no --snapshot-dir"));
                 }
+                // It can save only once it knows of its tenure.
+                let is_new = is_member && self.is_present(id, now_ms) && !self.is_in_charge(peer);
+                stop.is_checked &= !(is_new && table.has_tenures());
             } else if is_older(stop, peer, now_ms) {
                 stop.object(match peer.heartbeat.role {
                     Role::Node => {
@@ -144,9 +153,13 @@ impl<T: TableAuthority> Authority<T> {
                 stop.is_checked = false;
             }
         }
-        let is_parked = self.proposal.is_none() && (table.is_parked() || table.members.is_empty());
-        if stop.progress.phase == Phase::Preparing && stop.is_checked && is_parked {
-            stop.progress.phase = Phase::Saving;
+        let is_final = table.has_tenures() || table.is_parked() || table.members.is_empty();
+        if stop.progress.phase == Phase::Preparing
+            && stop.is_checked
+            && is_final
+            && self.proposal.is_none()
+        {
+            (stop.progress.phase, stop.progress.is_sealing) = (Phase::Saving, table.has_tenures());
         } else if stop.idle_ms >= STUCK_MS {
             stop.fail("slots are still between two owners, or no table can be decided".to_owned());
         }
@@ -154,12 +167,30 @@ impl<T: TableAuthority> Authority<T> {
 
     /// Waits until all snapshots are on disk.
     fn check_saves(&mut self, stop: &mut Stop, now_ms: u64) {
-        let epoch = self.decider.table().epoch;
-        let holders: Vec<Member> = self.holders().into_iter().cloned().collect();
+        let table = self.decider.table();
+        let epoch = if table.has_tenures() { stop.progress.number.into() } else { table.epoch };
+        let has_saved =
+            |id| stop.answers.get(&id).is_some_and(|it| it.epoch == epoch && it.is_saved);
+        let is_saving = |id| {
+            let is_done = |it: &Readiness| {
+                !it.can_save || it.epoch == epoch && (it.is_saved || it.failure.is_some())
+            };
+            self.up(id, now_ms).is_some() && stop.answers.get(&id).is_some_and(|it| !is_done(it))
+        };
+        let heirs = || table.streams().filter(|(_, stream)| stream.is_in_sync);
+        let mut is_done =
+            stop.idle_ms >= STUCK_MS || !heirs().any(|(_, it)| is_saving(it.standby.id));
+        // The snapshot of a standby stands in for that of an owner that has failed.
+        let stand_in = |owner: &Member| {
+            let has_failed = !has_saved(owner.id) && !is_saving(owner.id);
+            let (_, stream) = heirs().find(|(it, _)| it.id == owner.id && has_failed)?;
+            Some(&stream.standby).filter(|it| has_saved(it.id) || is_saving(it.id))
+        };
+        let holders: Vec<Member> =
+            self.holders().into_iter().map(|it| stand_in(it).unwrap_or(it).clone()).collect();
         let progress = &mut stop.progress;
         (progress.nodes, progress.saved_nodes) = (holders.len(), 0);
         (progress.keys, progress.saved_keys) = (0, 0);
-        let mut is_done = true;
         for Member { id, address, .. } in holders {
             // The others were passed over by force.
             let Some(answer) = stop.answers.get(&id) else { continue };

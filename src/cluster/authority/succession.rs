@@ -52,10 +52,13 @@ impl<T: TableAuthority> Authority<T> {
         std::mem::take(&mut self.actions)
     }
 
-    /// Returns the slots between two owners. The table does not say who had them, so every member has to confirm the
+    /// Returns the slots between two owners. If the table does not say who had them, every member has to confirm the
     /// table that took them.
     pub(super) fn unsettled(&self) -> Vec<Release> {
         let table = self.decider.table();
+        if table.has_tenures() {
+            return self.unconfirmed_gifts();
+        }
         let mut releases = Vec::new();
         for (slots, slot) in table.slots.iter().filter(|(_, slot)| slot.owner.is_none()) {
             for member in table.members.values() {

@@ -1,9 +1,10 @@
 //! Determines what becomes of streams: they get in sync, are revoked, or end with a takeover.
 
 use super::super::pairs::Stream;
-use super::super::rules::STEP_MS;
+use super::super::rules::{HEARTBEAT_MS, LAST_NODE_MS, STEP_MS};
 use super::super::table::{Member, NodeId, Table};
 use super::pairing::new_stream;
+use super::patience::Fate;
 use super::plan::free;
 use super::{Authority, Peer, Release, TableAuthority};
 
@@ -11,6 +12,8 @@ use super::{Authority, Peer, Release, TableAuthority};
 #[derive(Clone, Copy, PartialEq)]
 enum Change {
     InSync,
+    /// The standby has a directory for snapshots, which an earlier release has not recorded.
+    Saves,
     Revoke,
     /// The owner is lost.
     Promote,
@@ -31,12 +34,15 @@ impl<T: TableAuthority> Authority<T> {
         if changes.is_empty() {
             return false;
         }
-        let mut next = Table { epoch: self.decider.next_epoch(), ..table.clone() };
+        let mut next = self.next_table();
         let mut lost = Vec::new();
         for (change, number, owner, stream) in changes {
             match change {
                 Change::InSync => {
                     next.set_stream(number, Some(Stream { is_in_sync: true, ..stream }))
+                }
+                Change::Saves => {
+                    next.set_stream(number, Some(Stream { standby_saves: true, ..stream }))
                 }
                 Change::Halt => {
                     next.set_stream(number, Some(Stream { is_switching: true, ..stream }))
@@ -56,20 +62,28 @@ impl<T: TableAuthority> Authority<T> {
     }
 
     fn change(&self, now_ms: u64, id: NodeId, stream: &Stream) -> Option<Change> {
-        let standby = self.up(stream.standby.id, now_ms).filter(|peer| peer.report.is_some());
-        let is_restarted = self.is_restarted(id);
-        if is_restarted || self.is_lost(id, now_ms) {
-            if !self.has_heir(id, now_ms) {
-                return is_restarted.then_some(Change::Revoke);
-            }
-            let is_ended = self.is_ended(id, now_ms) || !self.rules.outlast;
-            return (is_ended && standby.is_some()).then_some(Change::Promote);
+        let is_sealed = self.peers.get(&id).is_some_and(Peer::is_sealed);
+        if self.is_restarted(id) || is_sealed || self.is_lost(id, now_ms) {
+            return self.change_without_owner(now_ms, id, stream);
         }
         // An owner that is down may need its standby soon.
         let owner = self.up(id, now_ms)?;
         let report = owner.report.as_ref()?;
-        let is_leaving = standby.is_some_and(|peer| peer.heartbeat.leaving);
-        if report.stalled == Some(stream.number) || is_leaving || self.is_void(stream, now_ms) {
+        if self.is_stranded(id, now_ms) {
+            // Both save their keys, and either snapshot will do.
+            return None;
+        }
+        let fate = self.standby_fate(stream, now_ms);
+        let standby = self.peers.get(&stream.standby.id).filter(|_| fate == Fate::Present);
+        // Its owner may be told to stop in a moment, too.
+        let wait_ms = if stream.standby_saves && stream.is_in_sync { LAST_NODE_MS } else { 0 };
+        let is_leaving =
+            standby.is_some_and(|it| it.heartbeat.leaving && now_ms >= it.leaving_ms + wait_ms);
+        let has_ended = !matches!(fate, Fate::Present | Fate::Silent(_));
+        // A standby that this authority has not heard yet may be running.
+        let is_unheard = fate != Fate::Gone
+            && self.peers.get(&stream.standby.id).is_some_and(|peer| peer.report.is_none());
+        if report.stalled == Some(stream.number) || is_leaving || has_ended && !is_unheard {
             Some(Change::Revoke)
         } else if !stream.is_in_sync {
             let is_current = |number| number == stream.number || !self.rules.number;
@@ -77,12 +91,41 @@ impl<T: TableAuthority> Authority<T> {
         } else if stream.is_switching {
             let has_halted = self.is_in_charge(owner) || !self.rules.halt;
             if standby.is_some() { has_halted.then_some(Change::Swap) } else { None }
+        } else if !stream.standby_saves
+            && self.records_tenures()
+            && standby.is_some_and(Peer::saves)
+        {
+            Some(Change::Saves)
         } else {
             // Handovers end first: they would have to be repeated.
             let is_whole =
                 || self.decider.table().slots.iter().all(|(_, slot)| slot.owner.is_some());
-            (owner.yields(stream) && standby.is_some() && is_whole()).then_some(Change::Halt)
+            let stays = standby.is_some_and(|peer| !peer.heartbeat.leaving);
+            (owner.yields(stream) && stays && is_whole()).then_some(Change::Halt)
         }
+    }
+
+    /// Returns the change of a stream whose owner is lost, has sealed, or has restarted.
+    fn change_without_owner(&self, now_ms: u64, id: NodeId, stream: &Stream) -> Option<Change> {
+        let standby = self.peers.get(&stream.standby.id);
+        let owner = self.owner_fate(id, now_ms);
+        if !self.has_heir(id, now_ms) {
+            let is_leaving = standby.is_some_and(|it| it.heartbeat.leaving && !it.is_down(now_ms));
+            let is_free = self.is_restarted(id) || self.records_tenures() && is_leaving;
+            return is_free.then_some(Change::Revoke);
+        }
+        let is_ready = match self.standby_fate(stream, now_ms) {
+            // If both were silent, both may be back in a moment.
+            Fate::Present => {
+                let returned_ms = standby.and_then(|peer| peer.returned_ms);
+                owner == Fate::Gone
+                    || returned_ms.is_none_or(|at_ms| now_ms >= at_ms + HEARTBEAT_MS)
+            }
+            // An owner that is back keeps its role.
+            Fate::Loaded => matches!(owner, Fate::Silent(_) | Fate::Stopped(_) | Fate::Gone),
+            _ => false,
+        };
+        (is_ready && (self.is_ended(id, now_ms) || !self.rules.outlast)).then_some(Change::Promote)
     }
 
     fn promote(
@@ -95,6 +138,14 @@ impl<T: TableAuthority> Authority<T> {
     ) {
         let Some(standby) = self.peers.get(&stream.standby.id) else { return };
         next.promote(number, standby.member(), is_planned);
+        if next.has_tenures() {
+            next.begin_tenure(
+                number,
+                standby.heartbeat.incarnation,
+                stream.number,
+                standby.saves(),
+            );
+        }
         if let Some(former) = self.peers.get(&owner.id).filter(|_| is_planned) {
             let reverse = new_stream(next.epoch, standby, former);
             next.set_stream(number, Some(reverse));
@@ -105,37 +156,30 @@ impl<T: TableAuthority> Authority<T> {
         }
     }
 
-    /// Returns whether the table names an earlier process of an owner in its stream. The new one gets no lease then.
-    pub(super) fn is_restarted(&self, id: NodeId) -> bool {
-        let stream = self.decider.table().stream_from(id).filter(|_| self.rules.reborn);
-        stream.is_some_and(|it| {
-            self.peers.get(&id).is_some_and(|peer| peer.is_not(it.owner_incarnation))
-        })
-    }
-
-    /// Returns whether the process that received a stream is lost.
-    fn is_void(&self, stream: &Stream, now_ms: u64) -> bool {
-        let peer = self.peers.get(&stream.standby.id);
-        self.is_lost(stream.standby.id, now_ms)
-            || peer.is_some_and(|peer| peer.is_not(stream.standby_incarnation))
-    }
-
     /// Returns whether a member's standby can take over, now or when it is heard again.
     pub(super) fn has_heir(&self, id: NodeId, now_ms: u64) -> bool {
         let stream = self.decider.table().stream_from(id);
-        stream.is_some_and(|it| (it.is_in_sync || !self.rules.sync) && !self.is_void(it, now_ms))
+        let is_there = |stream| self.standby_fate(stream, now_ms) != Fate::Gone;
+        stream.is_some_and(|it| (it.is_in_sync || !self.rules.sync) && is_there(it))
     }
 
     /// Returns whether the last heartbeat of a member tells what it has done with the slots of its number.
     pub(super) fn is_in_charge(&self, peer: &Peer) -> bool {
         let id = peer.heartbeat.id;
-        let since = self.decider.table().pair_of(id).map_or(0, |pair| pair.since);
+        let table = self.decider.table();
+        let since = table.pair_of(id).map_or(0, |pair| pair.since);
+        let since = since.max(table.tenure_of(id).map_or(0, |tenure| tenure.since));
         peer.report.is_some() && peer.heartbeat.epoch >= since && !self.is_restarted(id)
     }
 
     /// Returns what slots between two owners wait for: any member that is not in charge yet may have their keys.
     pub(super) fn awaited(&self, lost: &[NodeId]) -> Vec<Release> {
         let (table, mut releases) = (self.decider.table(), self.releases.clone());
+        if table.has_tenures() {
+            releases = self.unconfirmed_gifts();
+            releases.retain(|release| !lost.contains(&release.from));
+            return releases;
+        }
         if !table.has_pairs() || !self.rules.inherit {
             return releases;
         }
@@ -147,6 +191,22 @@ impl<T: TableAuthority> Authority<T> {
                     from,
                     epoch: slot.since,
                 }));
+            }
+        }
+        releases
+    }
+
+    /// Returns the slots between two owners whose last one has not said what has become of their keys.
+    pub(super) fn unconfirmed_gifts(&self) -> Vec<Release> {
+        let (table, mut releases) = (self.decider.table(), Vec::new());
+        for (run, number) in table.givers() {
+            let Some(&Member { id: from, .. }) = table.members.get(number) else { continue };
+            let peer =
+                self.peers.get(&from).filter(|it| self.is_in_charge(it) || !self.rules.inherit);
+            for (slots, slot) in table.slots.within(run.clone()) {
+                if peer.is_none_or(|peer| peer.heartbeat.epoch < slot.since) {
+                    releases.push(Release { slots, from, epoch: slot.since });
+                }
             }
         }
         releases
@@ -165,8 +225,7 @@ impl<T: TableAuthority> Authority<T> {
                 let kept = report.kept.iter().filter(|(_, epoch)| *epoch == since);
                 let kept = kept.map(|(kept, _)| kept.start.max(run.start)..kept.end.min(run.end));
                 for slots in kept.filter(|slots| !slots.is_empty()) {
-                    let new = || Table { epoch: self.decider.next_epoch(), ..table.clone() };
-                    next.get_or_insert_with(new).set_owner(slots, Some(number));
+                    next.get_or_insert_with(|| self.next_table()).set_owner(slots, Some(number));
                 }
             }
         }
@@ -190,9 +249,11 @@ impl<T: TableAuthority> Authority<T> {
     }
 }
 
-/// Returns the nodes of the streams that differ between two tables.
+/// Returns the nodes of the streams and tenures that differ between two tables.
 pub(super) fn concerned(last: &Table, next: &Table) -> Vec<NodeId> {
-    let mut nodes = Vec::new();
+    let members = next.members.values().map(|member| member.id);
+    let mut nodes: Vec<NodeId> =
+        members.filter(|&id| last.tenure_of(id) != next.tenure_of(id)).collect();
     for (one, other) in [(last, next), (next, last)] {
         let changed = one.streams().filter(|&(owner, it)| other.stream_from(owner.id) != Some(it));
         nodes.extend(changed.flat_map(|(owner, stream)| [owner.id, stream.standby.id]));

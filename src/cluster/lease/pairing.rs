@@ -23,7 +23,9 @@ impl Lease {
         let received = self.table.stream_to(self.identity.id);
         let received =
             received.filter(|(_, it)| it.standby_incarnation == self.identity.incarnation);
-        if let Some(stream) = self.promotion {
+        if let Some(duty) = self.duty_to_snapshot() {
+            duty
+        } else if let Some(stream) = self.promotion {
             Duty::Promote { stream }
         } else if let Some(stream) = self.sent() {
             Duty::Send { stream: stream.number, to: stream.standby.clone() }
@@ -134,7 +136,9 @@ impl Lease {
         match *duty {
             Duty::Receive { stream, .. } | Duty::Promote { stream } => {
                 let takeover = table.number(id).and_then(|number| table.takeovers(number).last());
-                self.promotion = takeover.map(|it| it.stream).filter(|&number| number == stream);
+                let is_heir =
+                    takeover.is_some_and(|it| it.stream == stream) || self.is_heir(table, stream);
+                self.promotion = is_heir.then_some(stream);
             }
             // Its standby may have changed the keys, under the same `since`.
             Duty::Send { .. } if self.rules.depose && table.number(id) != last.number(id) => {

@@ -26,6 +26,12 @@ pub(super) struct Config {
     pub(super) disk_us: u64,
     /// Whether requests may stall within a node.
     pub(super) stalls: bool,
+    /// The cluster's feature level.
+    pub(super) level: u16,
+    /// `cluster-node-timeout` and `resume-timeout`.
+    pub(super) timeouts_us: (u64, u64),
+    /// Whether nodes have directories for snapshots.
+    pub(super) saves: bool,
     pub(super) pairs: Pairs,
     pub(super) rules: Rules,
     /// Rule of the node's server: check the lease again before a reply.
@@ -34,6 +40,15 @@ pub(super) struct Config {
     pub(super) ticket: bool,
     /// Rule of the authority's driver: a table is on disk before it takes effect.
     pub(super) durable: bool,
+    /// Rule of the node's driver: it stops serving before it writes its final snapshot.
+    pub(super) seal: bool,
+}
+
+impl Config {
+    /// Returns whether handovers are confirmed, and slots come back otherwise.
+    pub(super) fn gives_back(&self) -> bool {
+        self.pairs.standbys > 0 || self.level >= 2
+    }
 }
 
 /// The standbys of a world, and the rules that the drivers of nodes apply for them.

@@ -2,7 +2,7 @@
 
 use super::super::{
     Authority, AuthorityAction, Epoch, FileAuthority, Follower, Heartbeat, Identity, Retry, Role,
-    Route, TableAuthority,
+    Route, Slot, Table, TableAuthority,
 };
 use super::Message;
 use super::history::{Kind, Op, Outcome};
@@ -53,6 +53,18 @@ impl World {
             self.send_to_authority(process, heartbeat);
         }
         self.with_authority(process, |authority, now_ms| authority.tick(now_ms));
+        let authority = self.coordinator(process).authority.as_ref();
+        for (id, _) in authority.map(|authority| authority.suspects(now_ms)).unwrap_or_default() {
+            self.after(self.config.hop_us, Event::Probed { process, host: self.host(id) });
+        }
+    }
+
+    /// Tells the authority whether a host refuses connections.
+    pub(super) fn probed(&mut self, process: usize, host: usize) {
+        let is_cut = |between| self.cuts.get(&between).is_some_and(|&until| until > self.now);
+        let id = self.id(host);
+        let refuses = self.processes_of(id).is_empty() && !is_cut((0, host)) && !is_cut((host, 0));
+        self.with_authority(process, |authority, now_ms| authority.probed(now_ms, id, refuses));
     }
 
     fn send_to_authority(&mut self, process: usize, heartbeat: Heartbeat) {
@@ -77,12 +89,19 @@ impl World {
         let unwritten = authority.decider().take_unwritten().cloned();
         if let Some(next) = &unwritten {
             let before = authority.decider().table().clone();
+            self.trace(|| describe(next, &self.slots));
             self.note_losses(&before, next);
-            self.note_unprotected(&before, next);
+            match before.has_tenures() {
+                true => self.note_ended_tenures(&before, next),
+                false => self.note_unprotected(&before, next),
+            }
         }
         for action in actions {
             let (to, message) = match action {
-                AuthorityAction::Grant(to, grant) => (to, Message::Grant(grant)),
+                AuthorityAction::Grant(to, grant) => {
+                    self.hearing.answered(self.now, self.host(to));
+                    (to, Message::Grant(grant))
+                }
                 AuthorityAction::News(to, epoch) => (to, Message::News(epoch)),
                 AuthorityAction::Refuse(_, _) => {
                     self.refused_at = Some(self.now);
@@ -289,4 +308,21 @@ impl World {
         let lost: Vec<usize> = self.coordinator(process).pending.keys().copied().collect();
         lost.into_iter().for_each(|op| self.answer(process, op, Outcome::Unknown));
     }
+}
+
+/// Describes a table by hosts: the members with their tenures and standbys, and the owner of each key.
+fn describe(table: &Table, slots: &[u16]) -> String {
+    let host = |number: Option<u16>| Some(table.members.get(&number?)?.id.0[0]);
+    let member = |&number: &u16| {
+        let tenure = table.tenure_at(number).map(|it| (it.incarnation, it.heir_of % 1000));
+        let stream = table.stream(number).map(|it| (it.standby.id.0[0], it.is_in_sync));
+        format!("{:?} {tenure:?} {stream:?}", host(Some(number)))
+    };
+    let owner = |&slot: &u16| match table.slots.get(slot) {
+        Slot { owner: None, next, .. } => format!(">{}", host(next).unwrap_or(0)),
+        Slot { owner, .. } => format!("{}", host(owner).unwrap_or(0)),
+    };
+    let members: Vec<String> = table.members.keys().map(member).collect();
+    let owners: Vec<String> = slots.iter().map(owner).collect();
+    format!("table {}: {}; {}", table.epoch % 1000, members.join(", "), owners.join(" "))
 }

@@ -39,6 +39,12 @@ pub(super) enum Fault {
     SwitchOver { host: usize },
     /// After so many steps of moves and takeovers, the node that takes the next one fails for this long.
     Ambush { steps: u8, us: u64 },
+    /// SIGTERM to a node with a directory for snapshots. If it `stays`, it is a stop of the cluster that is called off.
+    Stop { host: usize, stays: bool },
+    /// Starts another process while the old one is frozen, and ends it before that thaws.
+    Usurp { host: usize, us: u64 },
+    /// The end of that.
+    Reinstate { process: usize },
     /// Checks whether a node may leave.
     Exit { process: usize, deadline: u64 },
     /// Ends a process that was replaced by another one.
@@ -180,6 +186,7 @@ impl World {
     }
 
     pub(super) fn fault(&mut self, fault: Fault) {
+        self.trace(|| format!("{fault:?}"));
         match fault {
             Fault::Freeze { host, us } => {
                 if let Some(process) = self.current[host] {
@@ -255,6 +262,20 @@ impl World {
                 if let Some(process) = self.current[host] {
                     self.with_lease(process, |lease, now_ms| lease.switch_over(now_ms));
                 }
+            }
+            Fault::Stop { host, stays } => self.stop(host, stays),
+            Fault::Usurp { host, us } => {
+                if let Some(process) = self.current[host] {
+                    self.freeze(process, us);
+                    self.start(host);
+                    self.close_connections(host);
+                    self.after(us - 1000, Event::Fault(Fault::Reinstate { process }));
+                }
+            }
+            Fault::Reinstate { process } => {
+                let host = self.processes[process].host;
+                self.kill(host);
+                self.current[host] = self.current[host].or(Some(process));
             }
             Fault::Ambush { steps, us } => self.ambush = Some((steps, us)),
             Fault::End { process } => {

@@ -27,6 +27,10 @@ fn config() -> Config {
         restart_us: 4 * SECOND,
         faults: false,
         stalls: false,
+        level: 2,
+        timeouts_us: (15 * SECOND, 60 * SECOND),
+        saves: false,
+        seal: true,
         pairs: super::config::Pairs::NONE,
         rules: Rules::ALL,
         recheck: true,
@@ -87,7 +91,8 @@ fn worst(name: &str, config: &Config, happens: &[(u64, Fault)], look: impl Fn(u6
 
 fn no_slot_moved(_: u64, world: &World) {
     let table = world.files.last().unwrap();
-    assert!(table.slots.iter().all(|(_, slot)| slot.since == table.epoch), "a slot moved");
+    let first = world.files.iter().find(|table| !table.members.is_empty()).unwrap();
+    assert!(table.slots.iter().all(|(_, slot)| slot.since == first.epoch), "a slot moved");
 }
 
 #[test]
@@ -115,9 +120,18 @@ fn a_killed_nodes_slots_are_served_within_2500_ms() {
 }
 
 #[test]
-fn a_frozen_nodes_slots_are_served_within_3000_ms() {
+fn only_a_frozen_nodes_slots_wait_for_it() {
     let freeze = [(0, Fault::Freeze { host: 2, us: 5 * SECOND })];
-    assert!(worst("node frozen", &config(), &freeze, |_, _| ()) < 3000);
+    let last = worst("node frozen for 5 s", &config(), &freeze, |seed, world| {
+        no_slot_moved(seed, world);
+        let table = world.files.last().unwrap();
+        let is_its = |op: &Op| table.owner(world.slots[op.key]).unwrap().id == world.id(2);
+        let mut during = answered(world, then(seed) + 2_100_000..then(seed) + 4 * SECOND);
+        assert!(during.all(|op| is_served(op) != is_its(op) && op.end - op.begin < 20_000));
+    });
+    assert!(last < 5100);
+    let impatient = Config { timeouts_us: (3 * SECOND, 60 * SECOND), ..config() };
+    assert!(worst("the same, with a timeout of 3 s", &impatient, &freeze, |_, _| ()) < 3600);
 }
 
 #[test]
@@ -189,7 +203,9 @@ fn the_side_without_the_authority_stops() {
         let (cut_off, others): (Vec<&Op>, Vec<&Op>) =
             answered(world, during).partition(|op| op.coordinator == 1);
         assert!(!cut_off.is_empty() && cut_off.iter().all(|op| !is_served(op)));
-        assert!(!others.is_empty() && others.iter().all(|op| is_served(op)));
+        let table = world.files.last().unwrap();
+        let is_cut_off = |op: &Op| table.owner(world.slots[op.key]).unwrap().id == world.id(2);
+        assert!(!others.is_empty() && others.iter().all(|op| is_served(op) != is_cut_off(op)));
     });
     // After the partition, both coordinators serve everything.
     assert!(last < 5500);

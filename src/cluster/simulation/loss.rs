@@ -1,11 +1,12 @@
 //! Detects avoidable losses: the authority declared a node lost, and with it the keys of its slots, although the node
 //! had no fault; or it gave slots to another node than the one that already had their keys.
 //!
-//! The authority may take a node's slots if it was killed, frozen, cut off or asked to leave. It must not if only the
-//! authority itself was paused, for however long: the node's lease then ended because nobody renewed it.
+//! With tenures, the authority may give up keys only if every process and exact snapshot that had them is gone, or the
+//! timeout has passed. Below feature level 2, it may if their node was killed, frozen, cut off or asked to leave; but not
+//! if only the authority itself was paused.
 
-use super::super::Table;
-use super::world::World;
+use super::super::{NodeId, Slot, Table};
+use super::world::{Process, World};
 
 /// A fault that ended this long ago has no effect any more, because three heartbeats have arrived since.
 const FORGIVEN_US: u64 = 2_500_000;
@@ -38,7 +39,11 @@ impl World {
     /// Excuses the loss of a member's keys, and of those that may be on their way from or to it.
     fn excuse(&mut self, table: &Table, number: u16) {
         for (key, &slot) in self.slots.iter().enumerate() {
-            if table.slots.get(slot).owner.is_none_or(|owner| owner == number) {
+            let Slot { owner, next, .. } = table.slots.get(slot);
+            let gives = table.givers().iter().any(|(run, by)| run.contains(&slot) && *by == number);
+            if owner.map_or(!table.has_tenures() || gives || next == Some(number), |owner| {
+                owner == number
+            }) {
                 self.excuses.push((key, self.now));
             }
         }
@@ -72,6 +77,53 @@ impl World {
         }
     }
 
+    /// Records the members whose keys the next table gives up, and whether it may.
+    pub(super) fn note_ended_tenures(&mut self, before: &Table, next: &Table) {
+        for (&number, member) in &before.members {
+            let Some(tenure) = before.tenure_of(member.id) else { continue };
+            let successor =
+                next.members.get(&number).and_then(|it| Some((it.id, next.tenure_of(it.id)?)));
+            if successor.is_some_and(|(id, it)| (id, it) == (member.id, tenure) || it.heir_of > 0) {
+                continue;
+            }
+            let is_concerned = |slot: Slot| [slot.owner, slot.next].contains(&Some(number));
+            let has_keys = before.slots.iter().any(|(_, slot)| is_concerned(slot))
+                || before.givers().iter().any(|&(_, by)| by == number);
+            let standby = before.stream(number).filter(|it| it.is_in_sync);
+            let standby = standby.map(|it| (it.standby.id, it.standby_incarnation));
+            for (id, incarnation) in [(member.id, tenure.incarnation)].into_iter().chain(standby) {
+                if has_keys && self.must_wait_for(before, id, incarnation) {
+                    self.needless.push((self.now, self.host(id)));
+                }
+            }
+            self.excuse(before, number);
+        }
+    }
+
+    /// Returns whether a process, or its snapshot, has keys that the authority has not waited for long enough.
+    fn must_wait_for(&self, table: &Table, id: NodeId, incarnation: u64) -> bool {
+        let host = self.host(id);
+        let later =
+            self.processes.iter().filter(|it| it.host == host && it.incarnation > incarnation);
+        let is_without_keys = |it: &Process| {
+            let found = it.node.as_ref().and_then(|node| node.found.as_ref());
+            !found.is_some_and(|it| it.provenance.is_exact(table, id))
+        };
+        // Another process in its place proves that it is gone, for all that the authority can know.
+        let is_twin = self.processes.iter().any(|it| it.incarnation == incarnation && it.is_twin);
+        if is_twin || later.clone().any(is_without_keys) {
+            return false;
+        }
+        let runs = self
+            .processes
+            .iter()
+            .any(|it| it.is_alive && it.incarnation >= incarnation && it.host == host);
+        let is_saved =
+            self.disks[host].last.as_ref().is_some_and(|it| it.provenance.is_exact(table, id));
+        // The authority may not have heard that it was stopped. Its clock may be fast.
+        (runs || is_saved) && self.hearing.waited_us(host) < self.config.timeouts_us.0 * 9 / 10
+    }
+
     fn is_well(&self, host: usize) -> bool {
         self.troubled_until[host] + FORGIVEN_US <= self.now && self.current[host].is_some()
     }
@@ -80,13 +132,16 @@ impl World {
     pub(super) fn note_losses(&mut self, before: &Table, next: &Table) {
         let given_up = before.members.values().filter(|member| next.number(member.id).is_none());
         let mut hosts: Vec<usize> = given_up.map(|member| self.host(member.id)).collect();
-        hosts.retain(|&host| !self.is_leaving[host]);
+        hosts.retain(|&host| !self.is_leaving[host] && !before.has_tenures());
         for (run, slot) in before.slots.iter() {
             let Some(heir) = slot.next.and_then(|number| before.members.get(&number)) else {
                 continue;
             };
-            let mut owners = run.filter_map(|slot| next.owner(slot));
-            if owners.any(|owner| owner.id != heir.id) {
+            // Its giver gets a slot back whose handover has failed.
+            let givers = before.givers().iter().filter(|(its, _)| its.contains(&run.start));
+            let entitled: Vec<u16> = givers.map(|&(_, by)| by).chain(slot.next).collect();
+            let mut owners = next.slots.within(run).filter_map(|(_, slot)| slot.owner);
+            if owners.any(|owner| !entitled.contains(&owner)) {
                 hosts.push(self.host(heir.id));
             }
         }

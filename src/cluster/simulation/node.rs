@@ -1,12 +1,14 @@
 //! A node's process: its lease, its store, and requests that may stall between any two steps.
 
 use super::super::rules::Rules;
-use super::super::{Copied, Identity, Lease, Move, NodeAction, Refusal};
+use super::super::{Copied, Identity, Lease, Move, NodeAction, Refusal, Slot};
 use super::config::Pairs;
 use super::history::Kind;
+use super::stops::Snapshot;
 use super::stream::{Output, Replication};
 use super::world::{Event, Packet, World};
 use crate::cluster::Fence;
+use crate::cluster::tenures::Provenance;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
@@ -54,7 +56,7 @@ pub(super) struct Node {
     pub(super) store: BTreeMap<usize, usize>,
     under_way: BTreeMap<usize, UnderWay>,
     /// The epoch of the table that is to take effect, the slots to empty for it, and the requests to wait for.
-    settling: Option<(u64, Taken, Vec<usize>)>,
+    pub(super) settling: Option<(u64, Taken, Vec<usize>)>,
     /// Slots that were taken from the node. Without standbys, it sends their keys to all other nodes, as if it did not
     /// know the next owner.
     pub(super) leaving: Taken,
@@ -63,6 +65,10 @@ pub(super) struct Node {
     /// Freezes the process at the next request, before its execution or before its reply, for this long.
     pub(super) trap: Option<(bool, u64)>,
     pub(super) has_left: bool,
+    /// Set once it has sealed: what its final snapshot will be.
+    pub(super) sealed: Option<Option<Provenance>>,
+    /// The snapshot that it has begun with.
+    pub(super) found: Option<Snapshot>,
     /// A clock reading from before the process froze. Requests that are read right after may use it.
     pub(super) old_clock_ms: Option<u64>,
 }
@@ -82,8 +88,14 @@ impl Node {
             replication: Replication::default(),
             trap: None,
             has_left: false,
+            sealed: None,
+            found: None,
             old_clock_ms: None,
         }
+    }
+
+    pub(super) fn is_idle(&self) -> bool {
+        self.under_way.is_empty()
     }
 }
 
@@ -100,7 +112,7 @@ impl World {
     ) {
         let now_ms = self.local_ms(process);
         let actions = act(&mut self.node(process).lease, now_ms);
-        if self.config.pairs.standbys > 0 {
+        if self.config.gives_back() && self.node(process).sealed.is_none() {
             self.follow_duty(process);
         }
         for action in actions {
@@ -155,7 +167,7 @@ impl World {
         let settling = self.node(process).settling.as_ref();
         let is_due =
             settling.is_some_and(|(wanted, _, begun)| *wanted == epoch && begun.is_empty());
-        if !is_due || self.config.pairs.standbys > 0 && self.hand_over(process) {
+        if !is_due || self.config.gives_back() && self.hand_over(process) {
             return;
         }
         let node = self.node(process);
@@ -222,7 +234,9 @@ impl World {
         }
         let (op, trap) = (request.op, node.trap.take());
         let table = node.lease.table();
-        let turn = table.served(table.slots.get(slot)).since;
+        let Slot { owner, since, .. } = table.slots.get(slot);
+        let takeover = owner.and_then(|number| table.takeovers(number).last());
+        let turn = since.max(takeover.map_or(0, |it| it.epoch));
         node.under_way.insert(op, UnderWay { request, fence, turn, found: None });
         // Most requests are executed without a stall.
         let held_up = self.config.stalls && self.rng.u8(..) < 8;

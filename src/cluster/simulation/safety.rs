@@ -18,6 +18,10 @@ pub(super) fn config(seed: u64) -> Config {
         restart_us: 300_000,
         faults: true,
         stalls: true,
+        level: if seed % 4 == 3 { 1 } else { 2 },
+        timeouts_us: (3_000_000, 6_000_000),
+        saves: false,
+        seal: true,
         pairs: super::config::Pairs::NONE,
         rules: Rules::ALL,
         recheck: true,
@@ -171,7 +175,11 @@ fn assert_needed(name: &str, what: For, change: impl Fn(&mut Config) + Sync) {
         For::NoNeedlessLoss => tally.wrong_loss,
     };
     while tally.histories < least || tally.histories < 4000 && wrong(&tally) == 0 {
-        tally.merge(histories(tally.histories, 100, &change));
+        // At feature level 2, some rules stand in for others.
+        tally.merge(histories(tally.histories, 100, |config| {
+            config.level = 1;
+            change(config);
+        }));
     }
     println!("{}", tally.line(name));
     assert!(wrong(&tally) > 0, "nothing shows what the rule \"{name}\" is for");

@@ -47,9 +47,9 @@ pub(super) struct Replication {
     duty: Option<Duty>,
     sender: Sender,
     received: u64,
-    heritage: Heritage,
+    pub(super) heritage: Heritage,
     /// The slots that are being handed over, those of them that are not confirmed, and when to give up.
-    handover: Option<(Taken, Taken, u64)>,
+    pub(super) handover: Option<(Taken, Taken, u64)>,
 }
 
 impl World {
@@ -69,6 +69,10 @@ impl World {
         if last.as_ref() == Some(&duty) {
             return;
         }
+        let host = self.processes[process].host;
+        self.trace(|| format!("host {host}: {duty:?}").chars().take(60).collect());
+        let node = self.node(process);
+        let had_copy = node.replication.received > 0;
         let mut held = std::mem::take(&mut node.replication.sender).held;
         let is_owner = matches!(duty, Duty::Serve | Duty::Send { .. });
         if !is_owner && matches!(last, Some(Duty::Send { .. })) {
@@ -88,12 +92,29 @@ impl World {
                     ..Sender::default()
                 };
             }
-            Duty::Receive { .. } => {
+            Duty::Receive { ref from, .. } => {
+                let has_backlog = self.config.level >= 2;
                 let node = self.node(process);
-                (node.store, node.copies, node.leaving) = Default::default();
+                node.lease.set_followed(has_backlog.then_some(from.id));
+                if !(has_backlog && had_copy) {
+                    (node.store, node.copies) = Default::default();
+                }
+                node.leaving.clear();
                 node.replication = Replication { duty: Some(duty), ..Replication::default() };
             }
+            Duty::Load => {
+                let us = 1 << self.rng.u32(10..21);
+                self.after(us, Event::Loaded { process });
+            }
+            Duty::Discard(_) => {
+                self.retire_snapshot(process);
+                let node = self.node(process);
+                (node.store, node.copies, node.replication.heritage) = Default::default();
+                self.with_lease(process, |lease, now_ms| lease.renounce(now_ms));
+            }
             Duty::Promote { .. } => {
+                self.retire_snapshot(process);
+                self.node(process).lease.set_followed(None);
                 let heritage = std::mem::take(&mut self.replication(process).heritage);
                 self.with_lease(process, |lease, now_ms| lease.promote(now_ms, heritage));
                 // It has no transfers.
@@ -124,7 +145,7 @@ impl World {
         let node = self.node(process);
         let Some(Duty::Send { stream, to }) = &node.replication.duty else { return };
         let Sender { round, acked, filled_us, .. } = node.replication.sender;
-        if now < filled_us || acked == round {
+        if now < filled_us || acked == round || node.sealed.is_some() {
             return;
         }
         let state = Box::new((node.store.clone(), node.copies.clone(), node.lease.heritage()));
@@ -192,6 +213,7 @@ impl World {
         let now = self.now;
         let node = self.node(process);
         match (data, node.lease.duty()) {
+            _ if node.sealed.is_some() => {}
             (Data::Round(number, round, state), Duty::Receive { stream, .. })
                 if number == stream =>
             {

@@ -12,7 +12,7 @@ const SECOND: u64 = 1_000_000;
 const BEGIN: u64 = 4 * SECOND;
 
 /// Returns a world in which each machine has an owner and a standby.
-fn config(seed: u64) -> Config {
+pub(super) fn config(seed: u64) -> Config {
     let nodes = 2 + (seed % 2) as usize;
     let lag_us = [1000, 30_000, 200_000][(seed % 3) as usize];
     let pairs = Pairs { standbys: nodes, lag_us, fill_us: SECOND, ..Pairs::NONE };
@@ -25,7 +25,7 @@ fn calm(seed: u64) -> Config {
 }
 
 impl World {
-    fn plan(&mut self, time: u64, fault: Fault) {
+    pub(super) fn plan(&mut self, time: u64, fault: Fault) {
         self.at(time, Event::Fault(fault));
     }
 
@@ -76,7 +76,7 @@ impl World {
         self.plan(BEGIN, Fault::Cut { from: 2, to: 1, us: 100_000 });
     }
 
-    fn plan_mixed_faults(&mut self) {
+    pub(super) fn plan_mixed_faults(&mut self) {
         for _ in 0..self.rng.u8(2..7) {
             let time = self.rng.u64(BEGIN - SECOND..10 * SECOND);
             let host = self.rng.usize(2..self.current.len());
@@ -93,17 +93,26 @@ impl World {
     }
 
     /// Describes what is wrong with the history.
-    fn violation(&self, excuses: &[(usize, u64)]) -> Option<String> {
+    pub(super) fn violation(&self, excuses: &[(usize, u64)]) -> Option<String> {
         let (ops, keys) = (&self.ops, self.slots.len());
-        let stale = stale_reads(ops, keys).first().map(|stale| format!("{stale:?}"));
+        let stale = stale_reads(ops, keys);
+        let stale = stale
+            .first()
+            .map(|it| format!("{:?} is stale: {:?}", ops[it.read], ops[it.replaced_by]));
         let lost = lost_writes(ops, keys, excuses);
         let lost =
             lost.first().map(|&(write, read)| format!("{:?} misses {:?}", ops[read], ops[write]));
-        stale.or(lost).or(out_of_turn(ops, keys).first().map(|op| format!("{op} is out of turn")))
+        let needless = self.needless.first().filter(|_| self.config.level >= 2);
+        let needless = needless
+            .map(|(time, host)| format!("host {host} is given up at {time} us, without need"));
+        stale
+            .or(lost)
+            .or(needless)
+            .or(out_of_turn(ops, keys).first().map(|&op| format!("{:?} is out of turn", ops[op])))
     }
 
     /// Asserts that each owner has a standby in sync on another machine.
-    fn assert_protected(&self, seed: u64) {
+    pub(super) fn assert_protected(&self, seed: u64) {
         let is_good = self.table().streams().filter(|(owner, stream)| {
             stream.is_in_sync && owner.host_and_port().0 != stream.standby.host_and_port().0
         });
@@ -146,7 +155,14 @@ fn no_write_is_lost() {
 fn every_rule_is_needed() {
     // To save time, the search begins at a seed that is known to show it.
     let assert_needed = |name: &str, first: u64, remove: fn(&mut Config)| {
-        let found = (first..first + 4000).find(|&seed| violation(seed, remove).is_some());
+        let found = (first..first + 4000).find(|&seed| {
+            // At feature level 2, some rules stand in for others.
+            let change = |config: &mut Config| {
+                config.level = 1;
+                remove(config);
+            };
+            violation(seed, change).is_some()
+        });
         println!("{name}: seed {found:?}");
         assert!(found.is_some(), "nothing shows what the rule \"{name}\" is for");
     };

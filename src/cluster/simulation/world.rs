@@ -10,9 +10,11 @@ use super::coordinator::Coordinator;
 use super::fault::Fault;
 use super::history::Op;
 use super::node::{Node, Reply, Request};
+use super::stops::{Disk, Hearing};
 use super::stream::{Data, Output};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
+use std::sync::LazyLock;
 
 /// A packet on the network.
 #[derive(Clone, Debug)]
@@ -72,6 +74,19 @@ pub(super) enum Event {
     Written {
         process: usize,
     },
+    Probed {
+        process: usize,
+        host: usize,
+    },
+    Loaded {
+        process: usize,
+    },
+    /// A node that was told to stop checks whether to seal, or to save. It serves again afterwards, if it `stays`.
+    Stopping {
+        process: usize,
+        stays: bool,
+        deadline: u64,
+    },
     Route {
         process: usize,
         op: usize,
@@ -100,6 +115,9 @@ impl Event {
             | Event::Send { process, .. }
             | Event::Release { process, .. }
             | Event::Written { process }
+            | Event::Probed { process, .. }
+            | Event::Loaded { process }
+            | Event::Stopping { process, .. }
             | Event::Route { process, .. } => Some(process),
             Event::Timeout { .. } | Event::Ask { .. } | Event::Fault(_) => None,
         }
@@ -109,6 +127,9 @@ impl Event {
 /// A process of a node or a coordinator.
 pub(super) struct Process {
     pub(super) host: usize,
+    pub(super) incarnation: u64,
+    /// Another process with its id was running when it started.
+    pub(super) is_twin: bool,
     pub(super) is_alive: bool,
     pub(super) frozen_until: u64,
     pub(super) node: Option<Node>,
@@ -129,7 +150,10 @@ pub(super) struct World {
     pub(super) current: Vec<Option<usize>>,
     /// For each host, the rate of its clock in parts per million, and the initial time.
     clocks: Vec<(u64, u64)>,
-    incarnations: u64,
+    pub(super) incarnations: u64,
+    /// The snapshots on each host.
+    pub(super) disks: Vec<Disk>,
+    pub(super) hearing: Hearing,
     /// Until when messages from one host to another are cut off.
     pub(super) cuts: BTreeMap<(usize, usize), u64>,
     /// Until when messages between members are delayed, and the maximum delay.
@@ -182,6 +206,8 @@ impl World {
             current: vec![None; hosts],
             clocks,
             incarnations: 0,
+            disks: vec![Disk::default(); hosts],
+            hearing: Hearing::new(hosts),
             cuts: BTreeMap::new(),
             slow: (0, 1),
             disk_max_us: config.disk_us,
@@ -278,6 +304,11 @@ impl World {
             Event::Release { process, output } => self.release(process, output),
             Event::Copied { process, moves } => self.copied(process, moves),
             Event::Written { process } => self.written(process),
+            Event::Probed { process, host } => self.probed(process, host),
+            Event::Loaded { process } => self.loaded(process),
+            Event::Stopping { process, stays, deadline } => {
+                self.go_on_stopping(process, stays, deadline)
+            }
             Event::Route { process, op } => self.route(process, op),
             Event::Timeout { process, op } => self.timeout(process, op),
             Event::Ask { client } => self.ask(client),
@@ -326,6 +357,15 @@ impl World {
     fn lose(&mut self, packet: &Packet) {
         if let Packet::Request(request) = packet {
             self.over(request.op);
+        }
+    }
+
+    /// Prints an event, if a single history was asked for.
+    pub(super) fn trace(&self, describe: impl FnOnce() -> String) {
+        static IS_SINGLE: LazyLock<bool> =
+            LazyLock::new(|| std::env::var_os("LARDER_SIMULATION_SEED").is_some());
+        if *IS_SINGLE {
+            println!("{:8} {}", self.now, describe());
         }
     }
 
@@ -423,10 +463,13 @@ impl World {
     /// Starts a process on a host.
     pub(super) fn start(&mut self, host: usize) {
         self.incarnations += 1;
+        self.trace(|| format!("host {host} starts as {}", self.incarnations));
         let (incarnation, rules, at) = (self.incarnations, self.config.rules, self.processes.len());
         let (frozen_until, is_alive) = (0, true);
         self.processes.push(Process {
             host,
+            incarnation,
+            is_twin: !self.processes_of(self.id(host)).is_empty(),
             is_alive,
             frozen_until,
             node: None,
@@ -439,7 +482,9 @@ impl World {
             let mut node =
                 Node::new(Identity { id: self.id(host), incarnation, address }, now_ms, rules);
             node.lease.offer(host >= 2 + self.config.nodes, String::new());
+            node.lease.intend(now_ms, self.config.saves, false);
             self.processes[at].node = Some(node);
+            self.find_snapshot(at);
         } else {
             let identity =
                 Identity { id: self.id(host), incarnation, address: "coordinator".to_owned() };
@@ -447,7 +492,11 @@ impl World {
                 let file = self.files.last().cloned().unwrap_or_default();
                 let decider = FileAuthority::new(file, self.rng.u64(..));
                 let mut authority = Authority::with_rules(decider, self.step_slots, now_ms, rules);
-                authority.allow_standbys(true);
+                authority.set_level(self.config.level);
+                authority.set_timeouts(
+                    self.config.timeouts_us.0 / 1000,
+                    self.config.timeouts_us.1 / 1000,
+                );
                 authority
             });
             self.processes[at].coordinator = Some(Coordinator::new(identity, now_ms, authority));

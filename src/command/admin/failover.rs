@@ -20,7 +20,7 @@ pub(crate) fn failover(
     if cx.server.role == Role::Node && id != cluster.id {
         return Err(Error::new("ERR a node can only hand over its own slots: ask a coordinator"));
     }
-    cluster.failover(id);
+    cluster.send(crate::cluster::Errand::Failover(id));
     reply.bulk(standby.to_string().as_bytes());
     Ok(())
 }

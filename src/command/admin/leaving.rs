@@ -3,7 +3,9 @@
 //! In a cluster the authority decides, which knows all nodes that are leaving (`coordinator/commands/leaving.rs`).
 
 use super::NO_MEMBER;
-use crate::cluster::{ClusterHandle, MemberState, NodeId, Order, View, capacity, now_ms};
+use crate::cluster::{
+    ClusterHandle, Errand, Member, MemberState, NodeId, Order, View, capacity, now_ms,
+};
 use crate::command::row::Context;
 use crate::config::format_size;
 use crate::report::Cache;
@@ -13,6 +15,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 const UNDECIDED: Error = Error::new(
     "TRYAGAIN the authority could not be asked whether the keys of this node fit into the others",
+);
+
+const AWAITED: Error = Error::new(
+    "ERR that node is down, and its slots wait for it. FORCE (--force) gives their keys up, and ends the wait",
 );
 
 /// The eviction policy that keeps all keys.
@@ -78,7 +84,15 @@ pub(crate) fn remove_node(
     if view.table.is_parked() {
         return Err(Error::new("ERR no node can leave while the cluster stops or starts"));
     }
-    let id = find_node(&view, &String::from_utf8_lossy(args.at(2)))?;
+    let name = String::from_utf8_lossy(args.at(2));
+    let found = find_node(&view, &name);
+    // While slots wait for a node, a new one at its address must not leave in its place.
+    if let Some(id) =
+        awaited(&view, &name).filter(|_| found.is_err() || !cluster.waits.lock().is_empty())
+    {
+        return is_forced.then(|| cluster.send(Errand::Abandon(id))).ok_or(AWAITED);
+    }
+    let id = found?;
     if server.role == Role::Node && id != cluster.id {
         return Err(Error::new("ERR a node can only remove itself: ask a coordinator"));
     }
@@ -106,7 +120,7 @@ pub(crate) fn remove_node(
     let may_lose_keys = !is_forced && view.table.has_slots(id);
     if let Some(reason) = obstacle(cluster, &view).filter(|_| may_lose_keys) {
         return Err(Error::from(format!(
-            "ERR no slot can move now, so the keys of this node would be lost: {reason}. FORCE (--force) removes it all the \
+            "ERR no slot can move now, so this node cannot hand its keys over: {reason}. FORCE (--force) asks it all the \
              same"
         )));
     }
@@ -176,6 +190,20 @@ fn without_room(caches: &Caches, leaving: &BTreeSet<NodeId>) -> Option<Full> {
         Full { id, part, free: free(cache) }
     });
     full.find(|full| full.part > full.free)
+}
+
+/// Finds the one node of this name for which slots may wait: an owner that is down, or its standby.
+fn awaited(view: &View, wanted: &str) -> Option<NodeId> {
+    let down = view.table.members.values().filter(|owner| view.down.contains(&owner.id));
+    let is_meant = |owner: &&Member| {
+        let standby = view.table.stream_from(owner.id).map(|stream| &stream.standby);
+        [*owner].into_iter().chain(standby).any(|node| node.id.is_meant(&node.address, wanted))
+    };
+    let found: Vec<_> = down.filter(is_meant).collect();
+    match found[..] {
+        [owner] if view.table.has_tenures() => Some(owner.id),
+        _ => None,
+    }
 }
 
 /// Finds a node by its address or an id prefix.

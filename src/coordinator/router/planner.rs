@@ -29,8 +29,10 @@ impl Router {
             Route::LocalAndNodes(merge) => plan::needs_all(merge, args),
             _ => all,
         };
+        let is_for_nodes = all || matches!(found.row.route, Route::LocalAndNodes(_));
+        let writes_all = is_for_nodes && found.row.has(flag::WRITE);
         // Requests about all keys must not overtake those that wait for a slot.
-        if all && self.waiting.has_any() || (any || needs_all) && table.is_awaited() {
+        if all && self.waiting.has_any() || (any || needs_all || writes_all) && table.is_awaited() {
             return Err(Stop::Wait);
         }
         if needs_all && routes.awaits_any_takeover() {
@@ -41,9 +43,12 @@ impl Router {
             return Err(Stop::Wait);
         }
         // A snapshot would undo a flush or a change of functions, even if no node is up to refuse it.
-        let is_for_nodes = all || matches!(found.row.route, Route::LocalAndNodes(_));
-        if is_for_nodes && found.row.has(flag::WRITE) && table.is_parked() {
-            return Err(Stop::Fail(Error::CLUSTER_DOWN));
+        if writes_all && table.awaits_all() {
+            return Err(if table.has_unassigned() {
+                Stop::Wait
+            } else {
+                Stop::Fail(Error::CLUSTER_DOWN)
+            });
         }
         let planned = match found.row.route {
             Route::Local

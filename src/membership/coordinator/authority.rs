@@ -13,10 +13,16 @@ use crate::cluster::{
     Authority, AuthorityAction, ClusterHandle, Decider, Epoch, FileAuthority, Grant, HEARTBEAT_MS,
     MemberState, NodeId, Roster, SILENT_MS, STEP_SLOTS, Status, Table, TableAuthority, now_ms,
 };
-use crate::config::Id;
+use crate::config::{Config, Id, NODE_TIMEOUT, Setting};
 use crate::membership::network::connections::{Channel, Connections};
 use std::collections::BTreeMap;
 
+/// Why the authority of a second cluster refuses to decide.
+pub(super) const SECOND: &str = "this coordinator has founded a second cluster, as it has --authority and had an empty \
+     --data-dir: most members that --join names belong to the first. Leave those running. Stop this coordinator and \
+     the nodes that it shows, empty their --data-dir, and start them again without --authority";
+
+const RESUME_TIMEOUT: Setting = Setting::named("resume-timeout");
 /// What a group sends in place of the start time of a single authority. It is the earliest time, so a group always
 /// wins.
 const GROUP: u64 = 0;
@@ -35,6 +41,9 @@ pub(super) struct AuthorityState {
     since: u64,
     /// Logs changes of the cluster.
     pub(super) journal: Journal,
+    /// The members for which slots wait, each with a description.
+    pub(super) waits: BTreeMap<NodeId, String>,
+    began_ms: u64,
     /// The channels for the answers to pending heartbeats.
     pub(super) channels: BTreeMap<NodeId, Channel>,
     pub(super) writing: Option<JoinHandle<Result<(), String>>>,
@@ -55,11 +64,27 @@ impl AuthorityState {
         metadata: &Metadata,
         now_ms: u64,
     ) -> Self {
+        let new = if settings.is_new_cluster { Authority::of_new_cluster } else { Authority::new };
+        let mut state = Self::with_file(new, table, metadata, now_ms);
+        state.authority.expect(settings.expected_nodes);
+        state
+    }
+
+    /// Creates the state of a coordinator that founds a cluster while it runs.
+    pub(super) fn founding(metadata: &Metadata, now_ms: u64) -> Self {
+        Self::with_file(Authority::new, Table::default(), metadata, now_ms)
+    }
+
+    fn with_file(
+        new: fn(Decider, u16, u64) -> Authority<Decider>,
+        table: Table,
+        metadata: &Metadata,
+        now_ms: u64,
+    ) -> Self {
         let journal = Journal::new(table.clone());
         let file = Decider::File(FileAuthority::new(table, fastrand::u64(..)));
-        let new = if settings.is_new_cluster { Authority::of_new_cluster } else { Authority::new };
         let mut authority = new(file, STEP_SLOTS, now_ms);
-        authority.expect(settings.expected_nodes);
+        authority.set_level(metadata.stamp.level);
         let editor = Editor::new(metadata.clone(), now_ms, authority.lease_from_ms());
         let since = crate::server::now_us() / 1000;
         AuthorityState {
@@ -85,6 +110,8 @@ impl AuthorityState {
             roster: Roster::default(),
             since: GROUP,
             journal,
+            waits: BTreeMap::new(),
+            began_ms: now_ms,
             channels: BTreeMap::new(),
             writing: None,
             is_check: false,
@@ -92,6 +119,24 @@ impl AuthorityState {
             unwritable: None,
             next_ms: now_ms,
         }
+    }
+
+    /// Tells the authority the settings in force.
+    pub(super) fn configure(&mut self, config: &Config) {
+        let resume_ms = config.number_of(RESUME_TIMEOUT) * 1000;
+        self.authority.set_timeouts(config.number_of(NODE_TIMEOUT), resume_ms);
+        self.authority.set_level(self.editor.metadata.stamp.level);
+    }
+
+    /// Finds out whom slots wait for, and logs when that begins.
+    pub(super) fn check_waits(&mut self, now_ms: u64) {
+        let waits: BTreeMap<_, _> = self.authority.waits(now_ms).into_iter().collect();
+        // After a start, members need a moment to connect.
+        let is_due = now_ms >= self.authority.lease_from_ms().max(self.began_ms + SILENT_MS);
+        for (id, text) in waits.iter().filter(|(id, _)| is_due && !self.waits.contains_key(id)) {
+            tracing::warn!(node = %id, "{text}");
+        }
+        self.waits = if is_due { waits } else { BTreeMap::new() };
     }
 
     /// Has a worker connect to the nodes that want to join, and tells the authority the results so far.
@@ -188,7 +233,10 @@ impl<N: Connections> Driver<N> {
         status.unwritable.clone_from(&decides.unwritable);
         status.group = group;
         if let Some((id, epoch)) = decides.authority.refused() {
-            status.refused = Some(format!("{} (member {id})", refusal(epoch)));
+            status.refused = Some(match self.founding.is_second {
+                true => SECOND.to_owned(),
+                false => format!("{} (member {id})", refusal(epoch)),
+            });
             // The authority does not accept heartbeats any more.
             self.monitor.amend(now, own, &mut status);
         }
@@ -325,7 +373,9 @@ impl<N: Connections> Driver<N> {
 fn refusal(epoch: Epoch) -> String {
     format!(
         "members know a slot table of epoch {epoch} that this coordinator never decided on: its --data-dir is empty or out \
-         of date. Restore the newest directory; if it is lost, stop all nodes and coordinators, and start this one first"
+         of date. If other coordinators decide, leave them running, and start this one with --join, an empty --data-dir \
+         and no --authority. If none does, restore the newest directory; if that is lost, stop all nodes and \
+         coordinators, and start this one first"
     )
 }
 

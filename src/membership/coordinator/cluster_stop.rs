@@ -4,7 +4,7 @@
 use super::super::wire::Request;
 use super::Driver;
 use crate::cluster::stop::{Order, Phase, Progress, Readiness};
-use crate::cluster::{NodeId, Role, now_ms};
+use crate::cluster::{Role, now_ms};
 use crate::membership::network::connections::Connections;
 
 /// Interval at which the authority repeats the progress.
@@ -24,6 +24,8 @@ pub(super) struct ClusterStop {
     has_client: bool,
     /// The order, if it is for the shutdown of `up`.
     shutdown: Option<Order>,
+    /// It is that of an `up` which others have joined, and ends after its own nodes.
+    follows_nodes: bool,
     /// When this coordinator ends at the latest, once the nodes have.
     pub(super) end_ms: Option<u64>,
 }
@@ -32,23 +34,25 @@ impl<N: Connections> Driver<N> {
     /// Handles an order that was given at this coordinator.
     pub(super) fn order_stop(&mut self, (order, is_shutdown): (Order, bool)) {
         (self.stop.heard_ms, self.stop.next_ms) = (now_ms(), Some(0));
+        if is_shutdown && (self.decides.is_none() || self.cluster.has_other_processes()) {
+            return self.stop_own_nodes(order);
+        }
         self.stop.has_client |= !is_shutdown;
         self.stop.shutdown = is_shutdown.then_some(order);
-        if is_shutdown && self.has_other_members() {
-            return self.fail_stop(
-                "the cluster has members in other processes: use `larder cluster stop`",
-            );
-        }
         self.network.ask_coordinators(&Request::Stop(order));
         self.lead_stop(order);
     }
 
-    fn has_other_members(&self) -> bool {
-        let own = self.cluster.stop.own_nodes.get();
-        let is_own = |id: &NodeId| *id == self.cluster.id || own.is_some_and(|it| it.contains(id));
-        self.decides.as_ref().is_none_or(|decides| {
-            decides.authority.peers().keys().any(|id| !is_own(id) && self.network.reaches(*id))
-        })
+    /// Stops the nodes of `up` like any members, while the rest of the cluster goes on.
+    fn stop_own_nodes(&mut self, order: Order) {
+        self.cluster.stop.progress.lock().take_if(|it| it.number == order.number);
+        if order.is_forced && self.stop.follows_nodes {
+            return self.server.stop();
+        }
+        self.stop.follows_nodes = true;
+        for node in self.cluster.own_nodes.get().into_iter().flat_map(|(nodes, _)| nodes) {
+            node.end();
+        }
     }
 
     /// Begins the stop, if this coordinator is the authority.
@@ -66,6 +70,18 @@ impl<N: Connections> Driver<N> {
             return;
         }
         self.announce_stop(now);
+        if self.stop.follows_nodes {
+            self.stop.next_ms = Some(now + INTERVAL_MS);
+            if self
+                .cluster
+                .own_nodes
+                .get()
+                .is_none_or(|(nodes, _)| nodes.iter().all(|it| it.has_ended()))
+            {
+                self.server.stop();
+            }
+            return;
+        }
         if let Some(end_ms) = self.stop.end_ms {
             if now >= end_ms || self.may_end() {
                 self.end();

@@ -101,7 +101,12 @@ impl<N: Connections> Driver<N> {
         };
         // Operators ask coordinators.
         let advice = (grant.lease_ms == 0).then(|| self.advice(stamp.level)).flatten();
-        Offer { stamp, metadata: (held != stamp).then(|| metadata.clone()), advice }
+        let waits = if grant.lease_ms == 0 {
+            decides.waits.values().cloned().collect()
+        } else {
+            Vec::new()
+        };
+        Offer { stamp, metadata: (held != stamp).then(|| metadata.clone()), advice, waits }
     }
 
     fn advice(&self, level: u16) -> Option<String> {
@@ -111,10 +116,14 @@ impl<N: Connections> Driver<N> {
                 "members of an earlier release are refused at feature level {level}: upgrade {refused}"
             ));
         }
+        let needs = match level {
+            0 => "which users, stored settings, standbys and transactions across nodes need",
+            _ => "at which silent or stopped nodes keep their keys",
+        };
         (level < LEVEL && self.blockers().is_empty()).then(|| {
             format!(
-                "all members support feature level {LEVEL}, which users, stored settings and transactions across nodes \
-                 need: raise it by `larder cluster upgrade`. Earlier releases are refused from then on"
+                "all members support feature level {LEVEL}, {needs}: raise it by `larder cluster upgrade`. Earlier \
+                 releases are refused from then on"
             )
         })
     }
@@ -137,6 +146,7 @@ impl<N: Connections> Driver<N> {
     /// Applies the metadata of a grant. Returns false if the grant must be ignored.
     pub(super) fn take_offer(&mut self, from: NodeId, grant: &Grant, offer: &Offer) -> bool {
         self.cluster.level_advice.lock().clone_from(&offer.advice);
+        self.cluster.waits.lock().clone_from(&offer.waits);
         match self.replica.take(grant, offer, self.data.as_ref()) {
             Taken::Same => return true,
             Taken::New => {
@@ -237,7 +247,8 @@ impl<N: Connections> Driver<N> {
     /// Takes the first edit of the queue, or a step that must precede it. Returns `None` while members vote.
     fn take_edit(&mut self, now: u64) -> Option<(NodeId, EditId, Made)> {
         let blockers = self.blockers();
-        let editor = &mut self.decides.as_mut()?.editor;
+        let decides = self.decides.as_mut()?;
+        let (editor, is_whole) = (&mut decides.editor, decides.authority.has_all_processes());
         let ((member, id, edit, _), current) = (editor.queue.front()?.clone(), &editor.metadata);
         let is_made = current
             .receipts
@@ -252,8 +263,12 @@ impl<N: Connections> Driver<N> {
             && let Ok(Some(wanted)) = &next
         {
             let age_ms = now.saturating_sub(editor.since_ms);
-            match ballot::step((current, age_ms), wanted.rules(), &self.roll, self.follower.table())
-            {
+            match ballot::step(
+                (current, age_ms),
+                wanted.rules(),
+                &self.roll,
+                (self.follower.table(), is_whole),
+            ) {
                 Step::Make => {}
                 Step::Wait => return None,
                 Step::Propose(proposal) => {

@@ -1,5 +1,6 @@
 //! The members whose heartbeats a coordinator receives. It needs them when it becomes the leader.
 
+use crate::cluster::pairs::Report;
 use crate::cluster::{
     Candidate, FORGET_MS, Heartbeat, NodeId, PEERS_MAX, RaftMember, Role, SILENT_MS, STALL_MS,
     VoterId,
@@ -20,6 +21,11 @@ struct Sighting {
     /// Since when its heartbeats have arrived without a gap.
     since_ms: u64,
     is_connected: bool,
+    /// It was heard until its connection closed.
+    is_sudden: bool,
+    /// What a node has said about its end.
+    is_ending: bool,
+    leaves_file: bool,
 }
 
 impl Sighting {
@@ -65,14 +71,41 @@ impl Sightings {
         let last = self.members.get(&heartbeat.id).filter(|last| last.is_up(now_ms));
         let since_ms = last.map_or(now_ms, |last| last.since_ms);
         let heartbeat = heartbeat.clone();
-        let sighting = Sighting { heard_ms: now_ms, since_ms, is_connected: true, heartbeat };
+        let sighting = Sighting {
+            heard_ms: now_ms,
+            since_ms,
+            is_connected: true,
+            heartbeat,
+            is_sudden: false,
+            is_ending: false,
+            leaves_file: false,
+        };
         self.members.insert(sighting.heartbeat.id, sighting);
     }
 
-    pub(super) fn closed(&mut self, id: NodeId) {
+    /// Records what came with the last heartbeat.
+    pub(super) fn record_report(&mut self, id: NodeId, report: &Report) {
         if let Some(sighting) = self.members.get_mut(&id) {
-            sighting.is_connected = false;
+            (sighting.is_ending, sighting.leaves_file) = (report.is_ending, report.leaves_file());
         }
+    }
+
+    pub(super) fn closed(&mut self, now_ms: u64, id: NodeId) {
+        let has_run = now_ms < self.last_ms + PAUSE_MS;
+        if let Some(sighting) = self.members.get_mut(&id).filter(|it| it.is_connected) {
+            (sighting.is_sudden, sighting.is_connected) =
+                (has_run && sighting.is_up(now_ms), false);
+        }
+    }
+
+    /// Returns for each member whether it would leave a final snapshot, and whether its connection closed suddenly.
+    pub(super) fn last_words(&self) -> impl Iterator<Item = (NodeId, bool, bool)> + '_ {
+        self.members.iter().map(|(&id, sighting)| (id, sighting.leaves_file, sighting.is_sudden))
+    }
+
+    /// Returns whether a node that was told to stop is still running.
+    pub(super) fn has_ending_node(&self, now_ms: u64) -> bool {
+        self.members.values().any(|sighting| sighting.is_ending && sighting.is_up(now_ms))
     }
 
     /// Returns the last heartbeats and the times of their arrival.

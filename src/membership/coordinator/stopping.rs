@@ -1,4 +1,5 @@
-//! A voter that is shut down stays until the others can decide without it, also if several are shut down together.
+//! A voter that is shut down stays until the others can decide without it, also if several are shut down together. Any
+//! coordinator stays a moment for nodes that are shut down with it.
 
 use super::super::group::Group;
 use super::super::tasks::sleep;
@@ -14,6 +15,8 @@ const HEAR_MS: u64 = 100;
 /// Maximum time for which it waits until the others can decide without it. It is twice as long if a leader may
 /// have to be elected first.
 const LEAVE_MS: u64 = 2500;
+/// Maximum time for which a coordinator stays for nodes. The authority needs half of it to tell them that all stop.
+const OUTLAST_MS: u64 = 1000;
 /// Interval between its checks of the voters meanwhile.
 const CHECK_INTERVAL_MS: u64 = 20;
 
@@ -50,6 +53,19 @@ impl<N: Connections> Driver<N> {
             while now_ms() < until {
                 self.turn(sleep(Duration::from_millis(10))).await;
             }
+        }
+    }
+
+    /// Waits for nodes that are stopping. Without an authority, they would wait for one.
+    pub(super) async fn outlast_nodes(&mut self) {
+        let began = now_ms();
+        // A voter has listened already.
+        let heard_ms =
+            if self.is_leaving || self.decides.is_none() { began } else { began + HEAR_MS };
+        while now_ms() < heard_ms
+            || now_ms() < began + OUTLAST_MS && self.sightings.has_ending_node(now_ms())
+        {
+            self.turn(sleep(Duration::from_millis(CHECK_INTERVAL_MS))).await;
         }
     }
 

@@ -222,6 +222,10 @@ impl<N: Connections> Driver<N> {
         let gone = self.sightings.gone();
         let mut actions: Vec<_> =
             gone.into_iter().flat_map(|id| decides.authority.closed(now, id)).collect();
+        for (id, leaves_file, is_sudden) in self.sightings.last_words() {
+            decides.authority.recall(id, leaves_file, is_sudden);
+        }
+        decides.configure(&self.server.config);
         actions.extend(decides.authority.tick(now));
         self.act(actions);
         // One of them may have been started without its directory while there was no leader.
@@ -237,6 +241,7 @@ impl<N: Connections> Driver<N> {
             return;
         }
         self.voters_ms = (now + 1).next_multiple_of(CHECK_INTERVAL_MS);
+        self.check_founding(now);
         self.check_leader();
         self.let_elect(now);
         self.promote(now);

@@ -10,7 +10,11 @@ use crate::cluster::{
 use openraft::error::{CheckIsLeaderError, RaftError};
 use openraft::{ChangeMembers, ServerState};
 use std::collections::BTreeSet;
+use std::pin::pin;
 use std::time::Duration;
+
+/// openraft is asked, too, if the voters have not confirmed a leadership within this time.
+const HEAD_START: Duration = Duration::from_millis(50);
 
 /// Pause before a failed confirmation is repeated. Without a majority, a confirmation fails at once.
 const AGAIN: Duration = Duration::from_millis(20);
@@ -49,9 +53,17 @@ impl Group {
         let (raft, is_followed) = (raft.clone(), self.ask_voters(leader));
         self.spawn(async move {
             // Voters of release 6f48ed63 answer only openraft, which also learns of a later leader that way.
+            let by_raft = async || confirm(&raft, leader).await == Some(true);
+            let (mut is_followed, late) = (pin!(is_followed), async {
+                sleep(HEAD_START).await;
+                by_raft().await
+            });
             let is_sure = !holds(GroupRule::Confirm)
-                || is_followed.await
-                || confirm(&raft, leader).await == Some(true);
+                || tokio::select! {
+                    biased;
+                    is_sure = &mut is_followed => is_sure || by_raft().await,
+                    is_sure = late => is_sure || is_followed.await,
+                };
             if !is_sure {
                 sleep(AGAIN).await;
             }

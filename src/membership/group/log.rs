@@ -282,8 +282,13 @@ impl Log {
             records.into_iter().for_each(|record| content.add(record));
             Ok(())
         };
+        self.timed(tasks::blocking(write)).await
+    }
+
+    /// Records how long openraft waits for the disk.
+    async fn timed<T>(&self, write: impl Future<Output = T>) -> T {
         lock(&self.pace).writing_ms = Some(now_ms());
-        let done = tasks::blocking(write).await;
+        let done = write.await;
         lock(&self.pace).writing_ms = None;
         done
     }
@@ -311,7 +316,7 @@ impl Log {
             *sink = Sink { shortened: length, ..Sink::open(&log.path, length)? };
             Ok(())
         };
-        tasks::blocking(write).await
+        self.timed(tasks::blocking(write)).await
     }
 }
 

@@ -14,12 +14,13 @@ pub(crate) enum Step {
     Refuse(String),
 }
 
-/// Returns the next step towards the `wanted` rules. Grants have carried `current` for `age_ms`.
+/// Returns the next step towards the `wanted` rules. Grants have carried `current` for `age_ms`. `is_whole`: the
+/// nodes that vote have all keys in memory.
 pub(crate) fn step(
     (current, age_ms): (&Metadata, u64),
     wanted: &str,
     roll: &Roll,
-    table: &Table,
+    (table, is_whole): (&Table, bool),
 ) -> Step {
     let later = |why: &str| {
         Step::Refuse(format!("TRYAGAIN colocate cannot change now, as {why}; nothing was changed"))
@@ -27,7 +28,7 @@ pub(crate) fn step(
     let proposal = match &current.proposal {
         Some(proposal) if proposal.rules != wanted => return Step::Propose(None),
         None if wanted == current.rules() => return Step::Make,
-        _ if table.is_parked() => return later("the cluster is stopping or starting"),
+        _ if table.is_parked() || !is_whole => return later("nodes are stopping or starting"),
         Some(proposal) => proposal,
         None => {
             let (id, rules) = (fastrand::u32(..), wanted.to_owned());

@@ -36,6 +36,17 @@ pub(crate) enum Taken {
     Behind(Edit),
 }
 
+/// Returns the metadata of a new cluster, with the flags of its founder.
+fn first_metadata(server: &Server) -> Metadata {
+    let mut metadata = Metadata::default();
+    metadata.stamp.level = LEVEL;
+    for (name, value) in server.metadata.flags.lock().iter().cloned() {
+        metadata.settings.insert(name, Setting { value, version: 0 });
+        metadata.stamp.seed = Some(fastrand::u32(..));
+    }
+    metadata
+}
+
 /// The metadata at a member.
 pub(crate) struct Replica {
     server: Arc<Server>,
@@ -82,11 +93,7 @@ impl Replica {
         let data = settings.data.as_ref();
         let mut metadata = data.map(DataDir::metadata).transpose()?.unwrap_or_default();
         if settings.kind == Kind::Authority && table.epoch == 0 && metadata.stamp.level == 0 {
-            metadata.stamp.level = LEVEL;
-            for (name, value) in server.metadata.flags.lock().iter().cloned() {
-                metadata.settings.insert(name, Setting { value, version: 0 });
-                metadata.stamp.seed = Some(fastrand::u32(..));
-            }
+            metadata = first_metadata(&server);
             data.map(|data| data.write_metadata(&metadata)).transpose()?;
         }
         server.metadata.is_transient.store(settings.is_new_cluster && data.is_none(), Relaxed);
@@ -94,6 +101,13 @@ impl Replica {
         replica.is_node_of_up = settings.kind == Kind::Node && settings.expected_nodes > 0;
         replica.apply(Arc::new(metadata)).context("metadata.json in --data-dir")?;
         Ok(replica)
+    }
+
+    /// Stores and applies the metadata of a cluster that this coordinator founds while it runs.
+    pub(crate) fn found(&mut self, data: &DataDir) -> Result<()> {
+        let metadata = first_metadata(&self.server);
+        data.write_metadata(&metadata)?;
+        self.apply(Arc::new(metadata))
     }
 
     /// Returns what heartbeats say.

@@ -24,6 +24,18 @@ pub(crate) enum Event {
     Rival(NodeId),
     /// The last connection to a member is closed.
     Closed(NodeId),
+    /// The result of [`Connections::probe`]: whether the connection was refused.
+    Probed(NodeId, bool),
+}
+
+/// Who is at an address that `--join` names.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Seat {
+    Own,
+    Member(NodeId),
+    /// A member of another cluster.
+    Stranger,
+    Empty,
 }
 
 /// The connections to other members.
@@ -47,6 +59,9 @@ pub(crate) trait Connections {
     /// Returns why the addresses with which this member has started lead to no other one.
     fn join_failures(&self) -> Vec<JoinFailure>;
 
+    /// Returns the addresses that `--join` names, sorted.
+    fn seats(&self) -> Vec<(String, Seat)>;
+
     /// Returns the settings of the connected nodes, as far as their releases send them.
     fn profiles(&self) -> Vec<(NodeId, Profile)>;
 
@@ -64,6 +79,9 @@ pub(crate) trait Connections {
 
     /// Returns whether another process claims to be the only authority.
     fn is_authority(&self, id: NodeId) -> bool;
+
+    /// Tries to connect to a node's port for clients, unless that was done a moment ago.
+    fn probe(&mut self, id: NodeId, address: String);
 
     /// Sends a request. It is lost if there is no connection.
     fn ask(&mut self, id: NodeId, request: Request);

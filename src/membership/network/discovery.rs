@@ -188,6 +188,10 @@ impl Discovery {
         needed.filter_map(|seed| seed.failure(fingerprint)).collect()
     }
 
+    pub(super) fn seeds(&self) -> &[Seed] {
+        &self.seeds
+    }
+
     /// Returns whether an address is only that of a seed, and has failed before, while nobody is missing.
     pub(crate) fn is_spare(&self, address: SocketAddr) -> bool {
         !self.is_missing

@@ -3,10 +3,11 @@
 use super::super::settings::Kind;
 use super::super::wire::{Answer, Holding, Request, SentAnswer, SentRequest};
 use super::affiliation::Affiliation;
-use super::connections::{Channel, Connections, Event};
+use super::connections::{Channel, Connections, Event, Seat};
 use super::{Contact, EVICTIONS_EVERY, Network};
 use crate::cluster::{ClusterId, JoinFailure, NegotiatedVersions, NodeId, Profile};
 use libp2p::futures::StreamExt;
+use std::collections::BTreeMap;
 use std::time::Instant;
 
 impl Connections for Network {
@@ -20,6 +21,7 @@ impl Connections for Network {
     }
 
     fn belong(&mut self, cluster: Option<ClusterId>) {
+        self.is_from_memory &= cluster.is_none();
         let Some(cluster) = cluster.filter(|_| self.affiliation.cluster() != cluster) else {
             return;
         };
@@ -45,6 +47,13 @@ impl Connections for Network {
         self.discovery.failures(&self.failure_log.fingerprint)
     }
 
+    fn seats(&self) -> Vec<(String, Seat)> {
+        let given = self.discovery.seeds().iter().filter(|seed| seed.is_given);
+        let seats: BTreeMap<_, _> =
+            given.map(|seed| (seed.name.clone(), self.seat(seed))).collect();
+        seats.into_iter().collect()
+    }
+
     fn profile(&self, id: NodeId) -> Option<&Profile> {
         self.contacts.get(&id)?.profile.as_ref()
     }
@@ -67,6 +76,10 @@ impl Connections for Network {
 
     fn is_authority(&self, id: NodeId) -> bool {
         self.contacts.get(&id).is_some_and(|contact| contact.kind == Some(Kind::Authority))
+    }
+
+    fn probe(&mut self, id: NodeId, address: String) {
+        self.probes.begin(id, address);
     }
 
     fn ask(&mut self, id: NodeId, request: Request) {
@@ -110,6 +123,7 @@ impl Connections for Network {
                         return event;
                     }
                 }
+                Some((id, refuses)) = self.probes.next() => return Event::Probed(id, refuses),
                 found = self.discovery.resolved() => self.dial_all(found),
                 () = tokio::time::sleep(pause) => self.discover(),
                 () = tokio::time::sleep_until(alone_at.into()) => {}

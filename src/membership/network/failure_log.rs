@@ -61,8 +61,8 @@ impl FailureLog {
         if self.refuse(address, Failure::OtherCluster) {
             tracing::warn!(
                 address,
-                "ignoring a member of another cluster that has the same key. To have both in one cluster, restart one of them with \
-                 --join to the other; a coordinator also needs an empty --data-dir"
+                "ignoring a member of another cluster that has the same key. {}",
+                crate::cluster::MERGE_ADVICE
             );
         }
     }

@@ -1,7 +1,8 @@
 //! The addresses with which a member starts to look for others, and why they lead to none.
 
+use super::connections::Seat;
 use super::preface::Failure;
-use crate::cluster::JoinFailure;
+use crate::cluster::{JoinFailure, NodeId};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
@@ -65,6 +66,18 @@ impl Seed {
     /// Returns whether this is one of its addresses, and the last attempt there has failed.
     pub(super) fn has_failed_at(&self, address: SocketAddr) -> bool {
         matches!(self.addresses.get(&address), Some(Some(last)) if *last != Outcome::Connected)
+    }
+
+    /// Returns who is there. `member` finds the one that is connected at an address.
+    pub(super) fn seat(&self, member: impl Fn(&SocketAddr) -> Option<NodeId>) -> Seat {
+        let has =
+            |failure| self.addresses.values().flatten().any(|it| *it == Outcome::Failed(failure));
+        match self.addresses.keys().find_map(member) {
+            Some(id) => Seat::Member(id),
+            None if has(Failure::OtherCluster) => Seat::Stranger,
+            None if has(Failure::Oneself) => Seat::Own,
+            None => Seat::Empty,
+        }
     }
 
     /// Returns whether it leads only to this member itself.

@@ -41,6 +41,12 @@ impl Bequest {
         }
     }
 
+    /// Keeps the state of a node that has sealed, as if it had been received.
+    pub(super) fn put(&self, heritage: Heritage, tickets: Runs<Epoch>) {
+        *self.held.0.lock() = heritage;
+        *self.tickets.0.lock() = Some(tickets);
+    }
+
     /// Removes what was received, and returns it.
     pub(super) fn take(&self) -> (Heritage, Runs<Epoch>) {
         let tickets = self.tickets.0.lock().take().unwrap_or_else(|| Runs::new(0));

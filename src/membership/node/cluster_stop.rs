@@ -1,22 +1,70 @@
-//! When a node ends whose slots are parked. It does not leave the cluster: they wait for its return.
+//! A node's part in the stop of the whole cluster. It does not leave: its slots wait for its return.
 
 use super::Driver;
-use crate::cluster::stop::{Phase, Progress};
-use crate::cluster::{NodeId, now_ms};
+use super::sealing::Stage;
+use crate::cluster::stop::{Phase, Progress, Readiness};
+use crate::cluster::{LEASE_MS, NodeId, now_ms};
 use crate::membership::network::connections::{Channel, Connections};
 use crate::membership::wire::Answer;
 
 impl Driver {
     /// Answers a coordinator that leads the stop of the cluster, and ends when all nodes have saved.
     pub(super) fn follow_stop(&mut self, from: NodeId, progress: &Progress, channel: Channel) {
-        let table = self.lease.table();
-        self.network.answer(channel, Answer::Readiness(self.parking.readiness(table)));
+        let now = now_ms();
         // The successor of a deposed leader calls the stop off.
         let is_authority =
-            self.authority.is_some_and(|(id, ..)| id == from) && self.lease.fence().holds(now_ms());
-        if progress.phase >= Phase::Closing && is_authority && !table.has_slots(self.cluster.id) {
-            tracing::info!(is_saved = self.parking.is_saved(table), "stopping with the cluster");
+            self.authority.is_some_and(|(id, ..)| id == from) && now < self.granted_ms + LEASE_MS;
+        if is_authority && progress.is_sealing {
+            self.seal_for(progress, now);
+        }
+        let table = self.lease.table();
+        let readiness = match progress.is_sealing {
+            true => self.readiness(progress.number),
+            false => self.parking.readiness(table),
+        };
+        let is_saved = readiness.is_saved;
+        self.network.answer(channel, Answer::Readiness(readiness));
+        let may_end = progress.is_sealing || !table.has_slots(self.cluster.id);
+        if progress.phase >= Phase::Closing && is_authority && may_end && !self.server.is_stopping()
+        {
+            tracing::info!(is_saved, "stopping with the cluster");
             self.server.stop();
+        }
+    }
+
+    /// Returns whether the node has a final snapshot that it has not loaded. That stays as it is.
+    fn has_unloaded_snapshot(&self) -> bool {
+        self.seal.is_none() && self.pairing.has_snapshot() && self.lease.provenance().is_none()
+    }
+
+    fn seal_for(&mut self, &Progress { number, phase, .. }: &Progress, now: u64) {
+        let has_unloaded = self.has_unloaded_snapshot();
+        match (&mut self.seal, phase) {
+            (None, Phase::Saving) if !has_unloaded => self.begin_seal(Some(number)),
+            (Some(seal), Phase::Saving) => seal.stop = Some((number, now)),
+            (Some(seal), Phase::Failed) if seal.stop.is_some_and(|(own, _)| own == number) => {
+                seal.stop = Some((number, 0));
+            }
+            _ => {}
+        }
+    }
+
+    /// Returns the answer to a stop with this number, for which nodes seal.
+    fn readiness(&self, number: u32) -> Readiness {
+        let stage = self.seal.as_ref().map(|seal| &seal.stage);
+        let (is_saved, failure) = match stage {
+            Some(Stage::Done(_, failure)) => (failure.is_none(), failure.clone()),
+            _ => (self.has_unloaded_snapshot(), None),
+        };
+        let is_saving = stage == Some(&Stage::Saving);
+        Readiness {
+            can_save: self.server.saves.directory().is_some(),
+            epoch: number.into(),
+            is_saved,
+            keys: if is_saved || is_saving { self.file.keys() } else { 0 },
+            saved_keys: if is_saving { self.server.saves.visited() } else { 0 },
+            failure,
+            is_ending: false,
         }
     }
 

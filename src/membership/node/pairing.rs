@@ -4,10 +4,11 @@ use super::bequest::Bequest;
 use super::{Driver, ended};
 use crate::cluster::pairs::Duty;
 use crate::cluster::{NodeAction, NodeId, SLOTS, SlotSet, now_ms};
-use crate::membership::standby::{Report, Reversal, Sender};
+use crate::membership::standby::{Report, Retained, Reversal, Sender};
 use crate::membership::steps::Step;
 use crate::node::inheritance;
 use crate::server::Server;
+use crate::state::replication::Remains;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use tokio::sync::mpsc::{Receiver, channel};
 use tokio::task::JoinHandle;
@@ -26,11 +27,16 @@ enum Writer {
     Stream(u64),
     /// That stream, until it is closed.
     Closing(u64),
+    /// Nobody: it has the keys of this owner, which has dropped it as its standby.
+    Dropped(NodeId),
+    /// Nobody: it has the keys of a final snapshot, or loads them.
+    Snapshot,
 }
 
 /// A stream to the standby.
 struct Sending {
     stream: u64,
+    to: NodeId,
     sender: Sender,
     reports: Receiver<Report>,
 }
@@ -38,8 +44,8 @@ struct Sending {
 /// What [`Pairing::changed`] has waited for.
 pub(super) enum Change {
     Reported(u64, Report),
-    /// The incoming stream is closed; true if the store has its whole state.
-    Closed(bool),
+    /// The incoming stream is closed.
+    Closed(Remains),
     /// [`Step::Replicate`] has ended; false if the stream was abandoned.
     Replicated(bool),
 }
@@ -49,7 +55,11 @@ pub(super) struct Pairing {
     duty: Duty,
     writer: Writer,
     sending: Option<Sending>,
-    closing: Option<JoinHandle<bool>>,
+    /// What a standby that was dropped lacks.
+    backlog: Option<(NodeId, Retained)>,
+    /// The owner whose keys the last incoming stream has brought.
+    followed: Option<NodeId>,
+    closing: Option<JoinHandle<Remains>>,
     replicating: Option<JoinHandle<bool>>,
     bequest: Bequest,
     /// During a switchover to this node, until it sends: the former owner, and what that lacks.
@@ -59,11 +69,14 @@ pub(super) struct Pairing {
 }
 
 impl Pairing {
-    pub(super) fn new(server: &Server) -> Self {
+    /// `has_snapshot`: the node begins with a final snapshot.
+    pub(super) fn new(server: &Server, has_snapshot: bool) -> Self {
         Pairing {
             duty: Duty::Idle,
-            writer: Writer::Own,
+            writer: if has_snapshot { Writer::Snapshot } else { Writer::Own },
             sending: None,
+            backlog: None,
+            followed: None,
             closing: None,
             replicating: None,
             bequest: Bequest::register(server),
@@ -76,6 +89,15 @@ impl Pairing {
     /// swept or imported.
     pub(super) fn is_mirror(&self) -> bool {
         self.writer != Writer::Own
+    }
+
+    /// Returns whether it has the keys of a final snapshot, and is not admitted yet.
+    pub(super) fn has_snapshot(&self) -> bool {
+        self.writer == Writer::Snapshot
+    }
+
+    pub(super) fn is_closing(&self) -> bool {
+        self.closing.is_some()
     }
 
     /// While this holds, the node takes no step.
@@ -101,7 +123,7 @@ impl Pairing {
         };
         tokio::select! {
             Some(change) = reported => change,
-            is_whole = ended(closing) => Change::Closed(is_whole == Some(true)),
+            remains = ended(closing) => Change::Closed(remains.unwrap_or(Remains::Fragments)),
             is_done = ended(replicating) => Change::Replicated(is_done == Some(true)),
         }
     }
@@ -126,11 +148,13 @@ impl Driver {
             }
             if is_owner {
                 tracing::info!(stream = sending.stream, "the stream to the standby has ended");
-                sending.sender.revoke();
+                let retained = sending.sender.revoke().filter(|_| self.lease.table().has_tenures());
+                self.pairing.backlog = retained.map(|retained| (sending.to, retained));
             } else if self.has_switched_over(self.cluster.id, sending.stream) {
                 sending.sender.finish();
             }
         }
+        self.pairing.backlog.take_if(|_| !is_owner);
         self.server.replication.set_recorded(self.lease.table().is_protected(self.cluster.id));
         match self.pairing.writer {
             Writer::Own if is_deposed => self.depose(),
@@ -177,38 +201,118 @@ impl Driver {
             }
             self.forget_state();
         }
+        if matches!(self.pairing.writer, Writer::Dropped(owner) if !self.may_continue(owner)) {
+            self.forget_state();
+        }
         let reversal = self.pairing.reversal.take_if(|_| self.pairing.closing.is_none());
         match (self.pairing.writer, self.pairing.duty.clone()) {
             (Writer::Closing(_), _) => {}
+            (Writer::Snapshot, _) if self.file.is_busy() => {}
+            (Writer::Snapshot, Duty::Load) => self.file.load(),
+            (Writer::Snapshot, Duty::Discard(why)) => {
+                self.file.retire(Some(why));
+                self.forget_state();
+                let actions = self.lease.renounce(now_ms());
+                self.follow_duty();
+                self.act(actions);
+            }
+            (Writer::Snapshot, Duty::Promote { .. }) => {
+                self.file.retire(None);
+                self.promote(true);
+            }
             (writer, Duty::Receive { stream, from }) if writer != Writer::Stream(stream) => {
                 tracing::info!(owner = from.address, stream, "this node is a standby");
                 (self.pairing.writer, self.dirty) = (Writer::Stream(stream), SlotSet::default());
+                self.set_followed(Some(from.id));
                 self.hide();
                 self.server.replication.expect(stream);
             }
             (Writer::Own, Duty::Promote { .. }) => self.promote(false),
             (Writer::Own, Duty::Send { stream, to }) if self.pairing.sending.is_none() => {
-                tracing::info!(standby = to.address, stream, "filling the standby");
+                tracing::info!(standby = to.address, stream, "this node gets a standby");
                 self.bequeath();
                 // A stream has two reports at most.
                 let (report, reports) = channel(2);
                 let report = move |one: Report| drop(report.try_send(one));
                 let reversal = reversal.filter(|(from, _)| *from == to.id).map(|(_, it)| it);
                 self.pairing.reversed_ms = reversal.as_ref().map_or(0, |_| now_ms() + REVERSAL_MS);
-                let sender = Sender::start(&self.server, stream, to, reversal, report);
-                self.pairing.sending = Some(Sending { stream, sender, reports });
+                let backlog = self.pairing.backlog.take().filter(|(of, _)| *of == to.id);
+                let (id, kept) = (to.id, (reversal, backlog.map(|(_, it)| it)));
+                let sender = Sender::start(&self.server, stream, to, kept, report);
+                self.pairing.sending = Some(Sending { stream, to: id, sender, reports });
             }
             _ => {}
         }
     }
 
-    /// Declares void all that the node has, as a former owner or as a standby.
-    fn forget_state(&mut self) {
+    /// Returns whether the backlog of an owner may yet bring this node's copy up to date.
+    fn may_continue(&self, owner: NodeId) -> bool {
+        let table = self.lease.table();
+        let is_replaced =
+            table.stream_from(owner).is_some_and(|it| it.standby.id != self.cluster.id);
+        let is_free = matches!(self.pairing.duty, Duty::Idle | Duty::Receive { .. });
+        is_free && table.tenure_of(owner).is_some() && !is_replaced
+    }
+
+    fn set_followed(&mut self, owner: Option<NodeId>) {
+        self.pairing.followed = owner;
+        self.lease.set_followed(owner.filter(|_| self.lease.table().has_tenures()));
+    }
+
+    /// Lets this node write to the store again.
+    fn own_store(&mut self) {
         self.pairing.writer = Writer::Own;
+        self.set_followed(None);
+        self.server.replication.release_copy();
+        self.cluster.stop.set_sealed(false);
+    }
+
+    /// Ends both kinds of streams, as the node seals. Held output is never sent.
+    pub(super) fn end_streams(&mut self) {
+        let pairing = &mut self.pairing;
+        (pairing.sending, pairing.backlog, pairing.reversal) = (None, None, None);
+        if let Some(task) = pairing.replicating.take() {
+            task.abort();
+        }
+        if let Writer::Stream(of) = pairing.writer {
+            pairing.closing = Some(tokio::spawn(self.server.replication.close()));
+            pairing.writer = Writer::Closing(of);
+        }
+    }
+
+    /// Gathers what a final snapshot needs, once nothing changes it. Returns the slots, unless the node has no valid keys.
+    /// Afterwards, it is as if it had loaded that snapshot.
+    pub(super) fn gather_estate(&mut self, is_complete: bool) -> Option<SlotSet> {
+        let (heritage, tickets) = match (self.pairing.writer, &self.pairing.duty) {
+            (Writer::Own, Duty::Serve | Duty::Send { .. }) => {
+                (self.lease.heritage(), self.cluster.imports.tickets())
+            }
+            (Writer::Closing(of), Duty::Receive { stream, .. } | Duty::Promote { stream })
+                if is_complete && of == *stream =>
+            {
+                self.pairing.bequest.take()
+            }
+            (Writer::Snapshot, _) => self.pairing.bequest.take(),
+            _ => return None,
+        };
+        inheritance::take_over(&self.server);
+        self.cluster.imports.restore(tickets.clone());
+        let mut slots = heritage.slots();
+        slots.add(&self.cluster.imports.complete_slots());
+        self.pairing.bequest.put(heritage, tickets);
+        self.pairing.writer = Writer::Snapshot;
+        Some(slots)
+    }
+
+    /// Declares void all that the node has, as a former owner, as a standby, or from a snapshot.
+    pub(super) fn forget_state(&mut self) {
+        self.own_store();
+        self.cluster.imports.close(0..SLOTS as u16, 0);
         (self.dirty, self.resting) = (SlotSet::all(), SlotSet::default());
         self.pairing.bequest.take();
         self.pairing.reversal = None;
         inheritance::abdicate(&self.server);
+        self.server.ledger.thaw();
     }
 
     /// Takes the owner's place. `is_whole` says whether the store has its state.
@@ -219,8 +323,10 @@ impl Driver {
             );
             self.forget_state();
         }
-        self.pairing.writer = Writer::Own;
+        let is_standby = !self.pairing.has_snapshot();
+        self.own_store();
         inheritance::take_over(&self.server);
+        self.server.ledger.thaw();
         let (heritage, tickets) = self.pairing.bequest.take();
         self.cluster.imports.restore(tickets);
         let actions = self.lease.promote(now_ms(), heritage);
@@ -228,7 +334,9 @@ impl Driver {
         // The stream may have ended between the held epochs and the end of their tickets.
         self.resting.runs().into_iter().for_each(|run| self.cluster.imports.settle(run));
         self.dirty = SlotSet::all().without(&self.resting).without(&self.cluster.imports.slots());
-        tracing::info!(slots = self.resting.len(), "this standby takes over");
+        let event =
+            if is_standby { "this standby takes over" } else { "this node is back with its keys" };
+        tracing::info!(slots = self.resting.len(), "{event}");
         self.follow_duty();
         self.act(actions);
     }
@@ -253,11 +361,24 @@ impl Driver {
                 }
                 return self.lease.stalled(now_ms(), stream);
             }
-            Change::Closed(is_whole) => {
+            Change::Closed(remains) => {
                 self.pairing.closing = None;
-                match self.pairing.duty {
-                    Duty::Promote { stream } => {
-                        self.promote(is_whole && self.pairing.writer == Writer::Closing(stream));
+                let is_complete = remains == Remains::Complete;
+                if let Some(seal) = &mut self.seal {
+                    seal.is_copy_complete = is_complete;
+                    return Vec::new();
+                }
+                match (&self.pairing.duty, self.pairing.followed) {
+                    (&Duty::Promote { stream }, _) => {
+                        self.promote(is_complete && self.pairing.writer == Writer::Closing(stream));
+                    }
+                    (_, Some(owner))
+                        if remains != Remains::Fragments && self.may_continue(owner) =>
+                    {
+                        // The next stream notes all else again.
+                        self.pairing.writer = Writer::Dropped(owner);
+                        self.pairing.bequest.take();
+                        inheritance::abdicate(&self.server);
                     }
                     _ => self.forget_state(),
                 }

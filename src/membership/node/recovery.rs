@@ -4,10 +4,12 @@
 use super::Driver;
 use crate::cluster::commit::{Inquiry, Stage};
 use crate::cluster::pairs::Duty;
-use crate::cluster::{Epoch, NodeAction, Table, now_ms};
+use crate::cluster::{Epoch, Fence, NodeAction, Table, now_ms};
 use crate::membership::network::connections::Connections;
+use crate::membership::steps::Step;
 use crate::membership::transfer::Taken;
 use crate::membership::wire::Request;
+use std::sync::Arc;
 use tokio::task::JoinSet;
 
 /// Interval at which open questions are repeated.
@@ -17,7 +19,9 @@ const QUESTIONS_MAX: usize = 2000;
 /// The most messages that wait for the standby. Further questions will be repeated.
 const HELD_MAX: usize = 64;
 /// Interval at which a fence that waits for transactions is tried again.
-const RETRY_MS: u64 = 5;
+pub(super) const RETRY_MS: u64 = 5;
+/// After this long, it goes ahead, and their slots stay out of the handover.
+pub(super) const DELAY_MAX_MS: u64 = 300;
 
 /// What a driver knows of the node's transactions.
 #[derive(Default)]
@@ -27,6 +31,7 @@ pub(super) struct Recovery {
     heard: Epoch,
     /// The next fence waits for prepared transactions.
     pub(super) delays_fence: bool,
+    delayed_ms: u64,
     /// Answers that wait for the standby.
     pub(super) held: JoinSet<Vec<Inquiry>>,
 }
@@ -52,13 +57,50 @@ impl Recovery {
 }
 
 impl Driver {
+    /// Returns whether a fence has to wait for prepared transactions.
+    pub(super) fn is_delayed(&mut self, fence: &Arc<Fence>, now: u64) -> bool {
+        let mut lost = self.published.slots().without(fence.slots());
+        let mut is_delayed = !self.server.ledger.admits(fence, !lost.is_empty());
+        if !self.recovery.delays_fence {
+            self.recovery.delayed_ms = now;
+        }
+        if is_delayed
+            && now >= self.recovery.delayed_ms + DELAY_MAX_MS
+            && self.lease.table().has_tenures()
+        {
+            // A party is silent. The other slots of this move need not wait for it.
+            for step in &self.steps {
+                if let Step::HandOver(taken) = step {
+                    taken.iter().for_each(|(run, _)| lost.remove(run.clone()));
+                }
+            }
+            // Nor need those of a switchover, which is called off.
+            lost = lost.without(self.last.slots());
+            is_delayed = !(lost.is_empty() && self.server.ledger.admits(fence, false));
+            if let Duty::Send { stream, .. } = self.lease.duty()
+                && self.lease.is_switching()
+                && !self.server.ledger.pinned(true).is_empty()
+            {
+                let actions = self.lease.stalled(now, stream);
+                self.act(actions);
+            }
+        }
+        self.recovery.delays_fence = is_delayed;
+        is_delayed
+    }
+
     /// Sends the open questions, after a heartbeat that is due.
     pub(super) fn ask_parties(&mut self) {
         let now = now_ms();
         let actions = self.lease.tick(now);
         self.act(actions);
         self.recovery.asks_from_ms = now + ASK_MS;
-        let mut questions = self.server.ledger.questions(self.cluster.id, self.lease.table());
+        if self.seal.is_some() || self.pairing.has_snapshot() {
+            return;
+        }
+        let table = self.lease.table();
+        let successor = |node, epoch| Some(table.successor(node, epoch)?.id);
+        let mut questions = self.server.ledger.questions(self.cluster.id, table.epoch, successor);
         // Those to a silent node must not crowd out the others.
         fastrand::shuffle(&mut questions);
         questions.truncate(QUESTIONS_MAX);
@@ -68,6 +110,10 @@ impl Driver {
     /// Takes inquiries from a node that has the table of `epoch`.
     pub(super) fn take_inquiries(&mut self, epoch: Epoch, all: Vec<Inquiry>) -> Vec<NodeAction> {
         // That table may have removed this node. And a second process with its id, which gets none, must not answer.
+        if self.seal.is_some() || self.pairing.has_snapshot() {
+            // An answer would be missing from the final snapshot.
+            return Vec::new();
+        }
         if epoch > self.lease.table().epoch {
             return self.lease.linked(now_ms(), epoch);
         }

@@ -18,8 +18,10 @@ pub(super) struct Switchover {
 impl Driver {
     /// Handles a signal, or SHUTDOWN.
     pub(super) fn end(&mut self, now: u64) -> Vec<NodeAction> {
+        self.was_deserted = self.is_deserted;
         let stream = self.lease.table().stream_from(self.cluster.id);
-        let Some(stream) = stream.filter(|_| self.departure.is_none()) else { return self.leave() };
+        let stream = stream.filter(|_| self.departure.is_none() && self.seal.is_none());
+        let Some(stream) = stream else { return self.leave() };
         tracing::info!(standby = stream.standby.address, "stopping: the standby takes over first");
         // The other half is for copying.
         let most_s = self.server.config.number(Id::DrainTimeout).div_ceil(2);
@@ -36,6 +38,10 @@ impl Driver {
 
     /// Asks for the switchover once the standby is in sync, and leaves when it is done or has failed.
     pub(super) fn advance_switchover(&mut self, now: u64) {
+        if self.switchover.is_none() {
+            return;
+        }
+        let ((has_lease, patience_ms), can_seal) = (self.patience(now, true), self.can_seal());
         let Some(attempt) = &mut self.switchover else { return };
         let stream = self.lease.table().stream_from(self.cluster.id);
         let is_in_sync = stream.filter(|it| it.number == attempt.stream).map(|it| it.is_in_sync);
@@ -46,20 +52,21 @@ impl Driver {
             attempt.limits.note_progress(now);
         }
         crate::stats::progress::note("handing the slots to the standby");
-        let time = attempt.limits.time_left(now, self.lease.fence().holds(now), true);
+        let time = attempt.limits.time_left(now, has_lease, patience_ms);
         let actions = match (is_in_sync, time) {
-            (Some(true), Time::Over) => {
+            (_, Time::Over) if can_seal => return self.begin_seal(None),
+            (Some(true), Time::Over) if self.server.replication.is_protected() => {
                 // All that was acknowledged is at the standby.
                 tracing::warn!(
                     "stopping without a switchover: the standby takes over as after a failure"
                 );
                 return self.server.stop();
             }
-            (Some(true), _) if !attempt.is_asked => {
+            (Some(true), Time::Enough | Time::Short) if !attempt.is_asked => {
                 attempt.is_asked = true;
                 self.lease.switch_over(now)
             }
-            (Some(true), _) if self.lease.is_switching() => return,
+            (Some(true), Time::Enough | Time::Short) if self.lease.is_switching() => return,
             (Some(false), Time::Enough) => return,
             _ => {
                 self.switchover = None;

@@ -2,7 +2,8 @@
 
 use super::executor::{self, Process};
 use super::keys::Keys;
-use crate::cluster::{ClusterId, Epoch, Fence, Grant, Table};
+use super::standbys::Streams;
+use crate::cluster::{ClusterId, Epoch, Fence, Grant, NodeId, Table};
 use crate::membership::group::{self, Stored};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -10,6 +11,9 @@ use std::sync::Arc;
 
 /// After a directory was lost, stored tables are not checked for this long.
 const LOST_US: u64 = 5_000_000;
+
+/// The default of `cluster-node-timeout`, less the errors of clocks and the delays of grants.
+const PATIENCE_US: u64 = 12_000_000;
 
 /// What members have done, and the first violation.
 #[derive(Default)]
@@ -19,6 +23,10 @@ pub(super) struct Audit {
     /// The fence of each node's process.
     pub(super) fences: BTreeMap<Process, Arc<Fence>>,
     pub(super) keys: Keys,
+    pub(super) streams: Streams,
+    pub(super) takeovers: usize,
+    /// The process of each incarnation of a node, and when it last got a grant.
+    pub(super) heard: BTreeMap<(NodeId, u64), (Process, u64)>,
     /// When heartbeats were sent, by sender and its own clock.
     sent: BTreeMap<(Process, u64), u64>,
     tables: BTreeMap<Epoch, Table>,
@@ -89,10 +97,27 @@ impl Audit {
 
     /// Records the table that a node uses.
     pub(super) fn adopted(&mut self, table: &Table) {
+        if !self.tables.contains_key(&table.epoch) {
+            self.check_losses(table);
+        }
         let known = self.tables.entry(table.epoch).or_insert_with(|| table.clone());
         if known != table {
             let epoch = table.epoch;
             self.note(|| format!("there are two tables of epoch {epoch}"));
+        }
+    }
+
+    /// Checks that a new table has not given up a node whose process runs, and was heard not long ago.
+    fn check_losses(&mut self, table: &Table) {
+        for loss in table.losses.iter().filter(|loss| loss.epoch == table.epoch) {
+            let before = self.tables.range(..table.epoch).next_back();
+            let tenure = before.and_then(|(_, before)| before.tenure_of(loss.id));
+            let heard = tenure.and_then(|tenure| self.heard.get(&(loss.id, tenure.incarnation)));
+            if heard.is_some_and(|&(process, at)| {
+                executor::is_alive(process) && executor::now_us() < at + PATIENCE_US
+            }) {
+                self.note(|| format!("{} is given up, although it runs", loss.address));
+            }
         }
     }
 

@@ -36,6 +36,7 @@ struct History {
     leaders: usize,
     /// Keys that moved with their slots, and those of them whose move saw an election.
     moved: (usize, usize),
+    takeovers: usize,
     trace: u64,
 }
 
@@ -61,9 +62,10 @@ fn happen(seed: u64, dir: &Path, plan: Plan) -> History {
     let nodes = 2 + (seed % 2) as usize;
     let mut history = History::default();
     let world = World::start(dir.clone(), nodes);
+    world.add_standby();
     let run = || {
         form(&world);
-        let quiet_us = plan(&world, nodes);
+        let quiet_us = plan(&world, nodes + 1);
         executor::run(quiet_us);
         let (mut now, mut since) = (quiet_us, None);
         while now < quiet_us + SETTLED_US && world.audit.borrow().wrong.is_none() {
@@ -85,7 +87,7 @@ fn happen(seed: u64, dir: &Path, plan: Plan) -> History {
     }
     if let Ok(audit) = world.audit.try_borrow() {
         history.wrong = history.wrong.or(audit.wrong.clone());
-        history.tables = audit.tables();
+        (history.tables, history.takeovers) = (audit.tables(), audit.takeovers);
         history.moved = (audit.keys.moved, audit.keys.moved_through_election);
     }
     if let Ok(net) = world.net.try_borrow() {
@@ -107,6 +109,7 @@ pub(super) struct Tally {
     leaders: usize,
     /// Keys that moved with their slots, and those of them whose move saw an election.
     moved: (usize, usize),
+    takeovers: usize,
     settled_us: Vec<u64>,
 }
 
@@ -155,6 +158,7 @@ fn histories(from: u64, count: u64, without: Option<GroupRule>, plan: Plan) -> T
         tally.histories += 1;
         tally.tables += history.tables;
         tally.moved = (tally.moved.0 + history.moved.0, tally.moved.1 + history.moved.1);
+        tally.takeovers += history.takeovers;
         tally.leaders += history.leaders;
         tally.settled_us.push(history.settled_us);
         tally.wrong.extend(history.wrong.map(|wrong| (seed, wrong)));
@@ -202,7 +206,8 @@ fn coordinators_decide_as_one() {
     let tally = check_histories(300, World::plan);
     let count = tally.histories;
     assert!(tally.leaders as u64 > count, "leaders change");
-    assert!(count < 300 || tally.moved.1 > 0, "keys move while leaders change");
+    assert!(count < 300 || tally.moved.0 > 0, "keys move");
+    assert!(count < 300 || tally.takeovers > 0, "standbys take over");
 }
 
 /// A move is short, so random faults seldom interrupt one.

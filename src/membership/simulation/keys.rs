@@ -22,7 +22,7 @@ struct Handover {
 }
 
 /// The keys of a node's process.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Node {
     values: BTreeMap<u16, u64>,
     copies: BTreeMap<u16, Handover>,

@@ -1,8 +1,9 @@
 //! The network between simulated members: connections that are opened, cut off and closed, and messages with latency.
 
 use super::executor::{self, Process};
+use crate::cluster::pairs::Report;
 use crate::cluster::{ClusterId, JoinFailure, NegotiatedVersions, NodeId, Profile};
-use crate::membership::network::connections::{Channel, Connections, Event};
+use crate::membership::network::connections::{Channel, Connections, Event, Seat};
 use crate::membership::settings::Kind;
 use crate::membership::wire::{Answer, Frame, Holding, Request};
 use std::cell::RefCell;
@@ -57,6 +58,8 @@ pub(super) struct Net {
     /// Until when messages from one member to another are cut off.
     cuts: BTreeMap<(NodeId, NodeId), u64>,
     lines: u64,
+    /// What nodes have sent with their heartbeats, by incarnation and number.
+    pub(super) reports: BTreeMap<(u64, u64), Report>,
     /// Until when messages are delayed, and the maximum delay.
     late: (u64, u64),
     /// A coordinator that freezes for this long when it next sends a request to a voter.
@@ -111,7 +114,7 @@ pub(super) fn join(net: &Shared, process: Process, id: NodeId, kind: Kind) -> En
         let soon = executor::random(1000..100_000);
         dial(net, process, other, soon);
     }
-    Endpoint { net: net.clone(), process, id }
+    Endpoint { net: net.clone(), process, id, profiles: BTreeMap::new() }
 }
 
 /// Removes the member of a process that has ended. The others notice, unless they are cut off.
@@ -186,6 +189,7 @@ pub(super) struct Endpoint {
     net: Shared,
     process: Process,
     id: NodeId,
+    profiles: BTreeMap<NodeId, Profile>,
 }
 
 impl Endpoint {
@@ -277,8 +281,8 @@ impl Connections for Endpoint {
         Vec::new()
     }
 
-    fn profile(&self, _: NodeId) -> Option<&Profile> {
-        None
+    fn profile(&self, id: NodeId) -> Option<&Profile> {
+        self.profiles.get(&id)
     }
 
     fn profiles(&self) -> Vec<(NodeId, Profile)> {
@@ -298,6 +302,22 @@ impl Connections for Endpoint {
     fn is_authority(&self, id: NodeId) -> bool {
         let kind = |contact: &Contact, all: &Net| Some(all.members.get(&contact.process)?.kind);
         self.contact(id, kind).flatten() == Some(Kind::Authority)
+    }
+
+    fn probe(&mut self, id: NodeId, _: String) {
+        let (net, own, process) = (self.net.clone(), self.id, self.process);
+        executor::after(0, executor::random(100..2000), move || {
+            let mut all = net.borrow_mut();
+            let is_cut = all.is_cut(own, id) || all.is_cut(id, own);
+            let refuses = !is_cut && all.members.values().all(|member| member.id != id);
+            if let Some(member) = all.members.get_mut(&process) {
+                member.take(None, Event::Probed(id, refuses));
+            }
+        });
+    }
+
+    fn seats(&self) -> Vec<(String, Seat)> {
+        Vec::new()
     }
 
     fn ask(&mut self, id: NodeId, request: Request) {
@@ -362,6 +382,12 @@ impl Connections for Endpoint {
             };
             if let Some(contact) = from.and_then(|from| own.contacts.get_mut(&from)) {
                 contact.heard_us = executor::now_us();
+            }
+            if let Event::Asked(id, Request::Heartbeat(heartbeat), _) = &event
+                && let Some(pairing) =
+                    all.reports.get(&(heartbeat.incarnation, heartbeat.beat)).cloned()
+            {
+                self.profiles.insert(*id, Profile { pairing, ..Profile::default() });
             }
             Poll::Ready(event)
         })

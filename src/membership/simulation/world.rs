@@ -5,11 +5,12 @@ use super::executor::{self, Process};
 use super::network::{self, Endpoint, Shared};
 use crate::cluster::{
     ClusterHandle, Copied, GroupStatus, Heartbeat, Identity, Lease, Move, NodeAction, NodeId,
-    Order, Secret, now_ms,
+    Order, Secret, SlotSet, now_ms,
 };
 use crate::config::Config as Parameters;
 use crate::membership::coordinator::Driver;
 use crate::membership::group::{self, Group, VoterAddress};
+use crate::membership::metadata::replica::Replica;
 use crate::membership::network::connections::{Connections, Event};
 use crate::membership::settings::{Kind, Settings};
 use crate::membership::tasks::sleep;
@@ -30,6 +31,7 @@ pub(super) const COORDINATORS: usize = 3;
 struct Host {
     address: String,
     is_coordinator: bool,
+    is_standby: bool,
     process: Option<Process>,
     server: Option<Arc<Server>>,
     cluster: Option<Arc<ClusterHandle>>,
@@ -97,6 +99,13 @@ impl World {
         let host = self.hosts.borrow().len();
         self.hosts.borrow_mut().push(Host::new(host, true));
         self.audit.borrow_mut().dirs.insert(address(host), self.path(host));
+        self.begin(host);
+    }
+
+    /// Starts a standby, on a new host.
+    pub(super) fn add_standby(self: &Rc<Self>) {
+        let host = self.hosts.borrow().len();
+        self.hosts.borrow_mut().push(Host { is_standby: true, ..Host::new(host, false) });
         self.begin(host);
     }
 
@@ -271,7 +280,7 @@ impl World {
                 (Some(server.clone()), Some(cluster.clone()));
         }
         let (table, group) = (table.unwrap_or_default(), Some(group));
-        let replica = crate::membership::metadata::replica::Replica::new(server.clone());
+        let replica = Replica::open(server.clone(), &settings, &table).unwrap();
         Driver::new(network, identity, server, cluster, orders, settings, table, group, replica)
             .run()
             .await;
@@ -292,7 +301,9 @@ impl World {
         mut network: Endpoint,
     ) {
         let capacity = self.hosts.borrow()[host].capacity.clone();
+        let own = (identity.id, identity.incarnation);
         let mut lease = Lease::new(identity, capacity.get(), now_ms());
+        lease.offer(self.hosts.borrow()[host].is_standby, String::new());
         let mut later: Vec<(u64, Later)> = Vec::new();
         let (mut steps, mut epoch, mut authority) = (0, 0, None);
         loop {
@@ -302,7 +313,9 @@ impl World {
                 steps += 1;
                 actions.extend(match later.remove(at).1 {
                     Later::Settled(epoch) => {
+                        let leaving = self.audit.borrow_mut().keys.of(process).leaving.clone();
                         self.audit.borrow_mut().keys.settle(process, epoch, self.term());
+                        lease.handed_over(&leaving, &SlotSet::default());
                         lease.settled(now, epoch)
                     }
                     Later::Copied(slots) => {
@@ -332,6 +345,7 @@ impl World {
                             if !origin.is_accepted(from, authority) && lease.is_bound(now) {
                                 continue;
                             }
+                            self.audit.borrow_mut().heard.insert(own, (process, executor::now_us()));
                             authority = Some((from, origin.group, origin.term));
                             self.audit.borrow_mut().keys.offer(process, &lease.closed_to_imports());
                             lease.grant(now, &grant)
@@ -343,9 +357,16 @@ impl World {
                 };
             }
             let now = now_ms();
-            for action in actions {
+            let (more, is_answering) = self.follow_duty(process, &mut lease);
+            for action in actions.into_iter().chain(more) {
                 match action {
-                    NodeAction::Send(heartbeat) => self.send(process, &mut network, heartbeat),
+                    NodeAction::Send(heartbeat) => {
+                        self.net
+                            .borrow_mut()
+                            .reports
+                            .insert((own.1, heartbeat.beat), lease.report());
+                        self.send(process, &mut network, heartbeat);
+                    }
                     NodeAction::Settle(epoch, emptied) => {
                         self.audit.borrow_mut().keys.of(process).settling = Some((epoch, emptied));
                         later.push((now + executor::random(0..4), Later::Settled(epoch)));
@@ -374,7 +395,11 @@ impl World {
                 }
             }
             audit.check_owners();
-            audit.use_keys(process);
+            if is_answering {
+                audit.use_keys(process);
+                drop(audit);
+                self.replicate(process, &lease);
+            }
         }
     }
 

@@ -1,6 +1,7 @@
 //! The connection of an owner to its standby, which fails if the standby makes no progress.
 
 use crate::cluster;
+use crate::config::Setting;
 use crate::coordinator::{Member, Socket, connect_member};
 use crate::journal::{self, frame};
 use crate::membership::clocks::measure_shift;
@@ -18,12 +19,31 @@ use tokio::time::{Interval, MissedTickBehavior, interval, sleep, timeout};
 
 /// Silence is counted in ticks, so a pause of this thread or process counts as only one.
 const TICK: Duration = Duration::from_millis(50);
-/// How long the standby may be silent while output waits for it, while none does, and until it is filled.
-const STALL: Duration = Duration::from_millis(250);
+/// How long the standby may be silent while output waits for it; and at least while none does, and until it is filled.
+const STALL: Setting = Setting::named("standby-timeout");
 const IDLE_STALL: Duration = Duration::from_secs(1);
 const FILL_STALL: Duration = Duration::from_secs(5);
 /// Pause between attempts to begin. The standby may get its table later than the owner.
 const RETRY: Duration = Duration::from_millis(20);
+
+/// What an owner can send instead of all keys.
+#[derive(Clone, Copy)]
+pub(super) struct Offer {
+    /// The changes since the end of this stream from the standby.
+    pub(super) reverses: Option<u64>,
+    /// The backlog of a copy that this stream has filled, if it has so many rounds at least and at most.
+    pub(super) continues: Option<(u64, [u64; 2])>,
+}
+
+/// What a standby has at the beginning of a stream.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Start {
+    Empty,
+    /// The keys that it had as the owner.
+    Kept,
+    /// Its copy, with this many rounds.
+    From(u64),
+}
 
 pub(super) struct Line<'a> {
     server: &'a Server,
@@ -37,16 +57,15 @@ pub(super) struct Line<'a> {
 }
 
 impl<'a> Line<'a> {
-    /// Connects. Also returns whether the standby has kept the keys that it has sent in the stream `reverses`.
     pub(super) async fn open(
         server: &'a Server,
         outflow: &'a Outflow,
         to: &cluster::Member,
-        reverses: Option<u64>,
-    ) -> Result<(Self, bool)> {
+        offer: Offer,
+    ) -> Result<(Self, Start)> {
         let start = Instant::now();
-        let (stream, has_keys) = loop {
-            let attempt = timeout(FILL_STALL, connect(server, outflow.number, to, reverses));
+        let (stream, kept) = loop {
+            let attempt = timeout(FILL_STALL, connect(server, outflow.number, to, offer));
             match attempt.await.context("it does not answer")? {
                 Err(_) if start.elapsed() < FILL_STALL => sleep(RETRY + start.elapsed() / 4).await,
                 connected => break connected?,
@@ -55,7 +74,7 @@ impl<'a> Line<'a> {
         let (input, mut ticks) = (Vec::with_capacity(1024), interval(TICK));
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let silence = Duration::ZERO;
-        Ok((Line { server, outflow, stream, input, ticks, silence, is_due: false }, has_keys))
+        Ok((Line { server, outflow, stream, input, ticks, silence, is_due: false }, kept))
     }
 
     /// Waits until a round is wanted, or it is time to check that the standby is alive.
@@ -118,11 +137,12 @@ impl<'a> Line<'a> {
 
     fn count_silence(&mut self, cx: &mut task::Context<'_>) -> Result<()> {
         while self.ticks.poll_tick(cx).is_ready() {
-            let patience = match self.server.replication.is_holding() {
-                true if self.outflow.is_behind() => STALL,
+            let least = match self.server.replication.is_holding() {
+                true if self.outflow.is_behind() => Duration::ZERO,
                 true => IDLE_STALL,
                 false => FILL_STALL,
             };
+            let patience = least.max(Duration::from_millis(self.server.config.number_of(STALL)));
             ensure!(self.silence < patience, "it made no progress for {patience:?}");
             self.silence += TICK;
         }
@@ -134,8 +154,8 @@ async fn connect(
     server: &Server,
     number: u64,
     to: &cluster::Member,
-    reverses: Option<u64>,
-) -> Result<(Stream, bool)> {
+    Offer { reverses, continues }: Offer,
+) -> Result<(Stream, Start)> {
     let cluster = server.member().context("this node is in no cluster")?;
     let member = Member { addr: &to.address, id: to.id, secret: &cluster.secret, own: cluster.id };
     let mut stream = connect_member(member).await?;
@@ -143,13 +163,23 @@ async fn connect(
     let shift = measure_shift(&mut socket).await?.to_string();
     let (number, version) = (number.to_string(), journal::VERSION.to_string());
     let mut request = BytesMut::new();
-    let reverses = reverses.map(|number| number.to_string());
+    let more: Vec<u64> = match continues {
+        Some((first, [least, most])) => vec![0, first, least, most],
+        None => reverses.into_iter().collect(),
+    };
+    let more: Vec<String> = more.iter().map(u64::to_string).collect();
     let mut words = vec!["LARDER", "STREAM", &number, &version, &shift];
-    words.extend(reverses.as_deref());
+    words.extend(more.iter().map(String::as_str));
     encode(&mut request, words.into_iter().map(str::as_bytes));
     socket.send(&request).await?;
     let reply = socket.replies(1).await?.swap_remove(0);
     ensure!(reply.starts_with(b"+OK"), "it replied {}", String::from_utf8_lossy(&reply).trim_end());
     drop(socket);
-    Ok((stream, reply == frame::KEPT))
+    let from = reply.strip_prefix(frame::FROM.as_bytes());
+    let start = match from.map(|rounds| String::from_utf8_lossy(rounds).trim_end().parse()) {
+        Some(rounds) => Start::From(rounds?),
+        None if reply == frame::KEPT => Start::Kept,
+        None => Start::Empty,
+    };
+    Ok((stream, start))
 }

@@ -137,8 +137,10 @@ pub(crate) struct Copier {
     is_urgent: bool,
     /// For the transfers: slots stay if there is no memory for their keys.
     must_fit: Arc<AtomicBool>,
-    /// In a cluster with standbys, slots come back if their handover fails. These are those of the current one.
+    /// The slots of the current handover that have failed, if the table gives such slots back.
     kept: Option<SlotSet>,
+    /// Those that must come back in any case.
+    withheld: SlotSet,
     /// The number of reports for heartbeats.
     reports: u64,
     lost: Arc<Mutex<Lost>>,
@@ -164,6 +166,7 @@ impl Copier {
             is_urgent: false,
             must_fit: Arc::default(),
             kept: None,
+            withheld: SlotSet::default(),
             reports: 0,
             lost: Arc::default(),
             news: Arc::default(),
@@ -222,8 +225,7 @@ impl Copier {
 
     /// Returns whether slots move without keys that do not fit.
     fn is_forced(&self) -> bool {
-        let is_out_of_room = self.drain.as_ref().is_some_and(|drain| drain.is_out_of_room);
-        is_out_of_room || self.is_urgent || self.forced_ms.is_some()
+        self.is_out_of_room() || self.is_urgent || self.forced_ms.is_some()
     }
 
     /// Returns whether the slots for a destination may move without their keys.
@@ -489,6 +491,9 @@ impl Copier {
 
     /// Returns the progress, for heartbeats.
     pub(crate) fn copied(&mut self) -> Copied {
+        // A transaction in doubt keeps its slots here.
+        let pinned =
+            if self.has_moves() { self.server.ledger.pinned(true) } else { SlotSet::default() };
         let (mut slots, is_forced) = (Vec::new(), self.is_forced());
         for (&to, destination) in &self.destinations {
             let mut done = SlotSet::default();
@@ -503,7 +508,7 @@ impl Copier {
                     done.add(&running.slots.without(&progress.too_long));
                 }
             }
-            slots.extend(moves(&done, to));
+            slots.extend(moves(&done.without(&pinned), to));
         }
         // The authority takes slots without their keys from an owner whose steps stand still. But it is for this node to
         // give them up, which knows what it waits for.
@@ -548,7 +553,7 @@ impl Copier {
 
     /// Directs taken slots to the next owners that the table names. The plan may have changed since the last grant.
     pub(crate) fn follow_table(&mut self, taken: &Taken, table: &Table) {
-        self.kept = table.has_pairs().then(SlotSet::default);
+        self.kept = table.gives_back().then(SlotSet::default);
         for (run, slot) in taken.iter().flat_map(|(run, _)| table.slots.within(run.clone())) {
             let Some(next) = slot.next.and_then(|number| table.members.get(&number)) else {
                 continue;
@@ -560,6 +565,24 @@ impl Copier {
             destination.addr.clone_from(&next.address);
             destination.slots.insert(run);
         }
+    }
+
+    /// Ends the transfers to nodes that are down, so that their slots come back at once. Does so for `pinned` slots, too,
+    /// before a handover begins.
+    pub(crate) fn withhold(&mut self, down: &[NodeId], pinned: impl FnOnce() -> SlotSet) {
+        self.transfers.retain(|running| !down.contains(&running.to));
+        if !self.is_handing_over() {
+            self.withheld = pinned();
+            let withheld = &self.withheld;
+            self.transfers
+                .iter_mut()
+                .for_each(|running| running.slots = running.slots.without(withheld));
+        }
+    }
+
+    /// Returns whether any slot has a next owner.
+    pub(crate) fn has_moves(&self) -> bool {
+        self.destinations.values().any(|destination| !destination.slots.is_empty())
     }
 
     pub(crate) fn is_handing_over(&self) -> bool {
@@ -635,11 +658,13 @@ impl Copier {
 
     /// Returns those of the slots without a complete copy that will come back, and remembers them.
     fn keep(&mut self, cold: &SlotSet) -> SlotSet {
-        if self.kept.is_none() || self.is_urgent {
+        if self.kept.is_none() {
             return SlotSet::default();
         }
         let given_up = self.destinations.values().filter(|to| self.gives_up(to));
-        let kept = given_up.fold(cold.clone(), |rest, to| rest.without(&to.slots));
+        let wanted = if self.is_urgent { SlotSet::default() } else { cold.clone() };
+        let mut kept = given_up.fold(wanted, |rest, to| rest.without(&to.slots));
+        kept.add(&cold.and(&self.withheld));
         if !kept.is_empty() {
             tracing::warn!(
                 ranges = kept.ranges(),

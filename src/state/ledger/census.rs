@@ -1,12 +1,27 @@
 //! What a ledger holds at the moment.
 
-use super::{Ledger, Part};
+use super::{Ledger, Part, Slots};
+use crate::slot::SlotSet;
 use std::collections::HashSet;
 
 impl Ledger {
     /// Returns the transactions that may still write here.
     pub(crate) fn unapplied(&self) -> HashSet<u64> {
         self.state.lock().select(|part| !part.is_applied).into_iter().collect()
+    }
+
+    /// Returns the slots of prepared parts, or only of those that have lost their coordinator. They must stay here.
+    pub(crate) fn pinned(&self, is_in_doubt: bool) -> SlotSet {
+        let (state, mut pinned) = (self.state.lock(), SlotSet::default());
+        let pins =
+            |part: &&Part| part.commit.is_some() && (part.sealed_ms.is_some() || !is_in_doubt);
+        for part in state.parts.values().filter(pins) {
+            match &part.slots {
+                Slots::All => return SlotSet::all(),
+                Slots::These(slots) => slots.iter().for_each(|&slot| pinned.insert(slot..slot + 1)),
+            }
+        }
+        pinned
     }
 
     /// Returns how many parts hold locks, and how many of those have lost their coordinator.

@@ -1,7 +1,7 @@
 //! Members fail at each step of a commit. The test is the coordinator, so it can stop between any two steps.
 
 use super::super::harness::{AGREE, Cluster, Member};
-use super::super::warm;
+use super::super::{standbys, warm};
 use crate::util::{Conn, Value, ok, prove, wait_for};
 use larder::cluster::{Secret, slot_of};
 use larder::membership::ClusterKey;
@@ -165,10 +165,109 @@ fn a_node_restarts_or_dies_at_each_step() {
 #[test]
 fn a_frozen_node_returns_without_its_parts() {
     let mut cluster = Cluster::start(3);
+    cluster.wait_for_silent_nodes(0);
     let keys = lose_a_party(&mut cluster, |node| node.server.freeze());
     cluster.nodes[2].server.thaw();
     cluster.wait_settled(3);
     assert_eq!(cluster.conn().cmd(&format!("EXISTS {}", keys.join(" "))).int(), 0);
+}
+
+/// Leaves a transaction over two nodes at each step. Returns their keys, and whether any node has committed them.
+fn leave_in_doubt(cluster: &Cluster) -> (Coordinator, Vec<(Vec<String>, bool)>) {
+    let steps: [(usize, &[usize]); 4] = [(1, &[]), (2, &[]), (2, &[0]), (2, &[1])];
+    let mut coordinator = Coordinator::new(cluster, PATIENT_MS);
+    let begin = |(keys, (prepared, committed)): (Vec<String>, (usize, &[usize]))| {
+        coordinator.write(&keys, prepared, committed);
+        (keys, !committed.is_empty())
+    };
+    let sets = key_sets::<4>(cluster).into_iter().zip(steps).map(begin).collect();
+    (coordinator, sets)
+}
+
+#[test]
+fn a_silent_party_is_awaited() {
+    let cluster = Cluster::start(2);
+    let (coordinator, sets) = leave_in_doubt(&cluster);
+    let free = cluster.owned_keys("free", 1).remove(0);
+    cluster.nodes[1].server.freeze();
+    drop(coordinator);
+    std::thread::sleep(Duration::from_secs(3));
+    check(&cluster, &free, false);
+    cluster.nodes[1].server.thaw();
+    sets.iter().for_each(|(keys, is_committed)| check(&cluster, keys, *is_committed));
+}
+
+#[test]
+fn a_node_that_stops_saves_the_slots_that_a_stopped_party_locks() {
+    let mut cluster = warm::start(2, 0);
+    let (coordinator, sets) = leave_in_doubt(&cluster);
+    cluster.nodes[1].server.freeze();
+    drop(coordinator);
+    warm::add_with(&mut cluster, &[]);
+    assert_eq!(cluster.conn().cmd("CONFIG SET cluster-node-timeout 600000"), ok());
+    assert!(cluster.nodes[0].server.terminate().success(), "{}", cluster.nodes[0].server.stderr());
+    cluster.nodes[1].server.thaw();
+    cluster.nodes[0].restart();
+    sets.iter().for_each(|(keys, is_committed)| check(&cluster, keys, *is_committed));
+    cluster.wait_settled(3);
+    warm::check(&mut cluster.conn());
+}
+
+#[test]
+fn a_switchover_does_not_wait_for_a_silent_party() {
+    let mut cluster = Cluster::start(2);
+    cluster.wait_for_silent_nodes(600_000);
+    let free = cluster.owned_keys("free", 1);
+    let (coordinator, sets) = leave_in_doubt(&cluster);
+    standbys::add_standby(&mut cluster, &[]);
+    let (owner, _) = standbys::wait_in_sync(&cluster, 1)[0];
+    cluster.nodes[1 - owner].server.freeze();
+    drop(coordinator);
+    let [node, door] = [&cluster.nodes[owner], cluster.authority()].map(|it| &it.server.addr);
+    crate::util::larder(&["cluster", "failover", node, door]).output().unwrap();
+    check(&cluster, &free[owner], false);
+    cluster.nodes[1 - owner].server.thaw();
+    sets.iter().for_each(|(keys, is_committed)| check(&cluster, keys, *is_committed));
+}
+
+#[test]
+fn final_snapshots_have_the_transactions_in_doubt() {
+    for is_ordered in [true, false] {
+        let mut cluster = warm::start(2, 0);
+        let (coordinator, sets) = leave_in_doubt(&cluster);
+        if is_ordered {
+            warm::stop(&mut cluster);
+        } else {
+            cluster
+                .nodes
+                .iter()
+                .chain(&cluster.coordinators)
+                .for_each(|it| it.server.signal("TERM"));
+            warm::wait_ended(&mut cluster);
+        }
+        drop(coordinator);
+        cluster.coordinators.iter_mut().chain(&mut cluster.nodes).for_each(Member::restart);
+        sets.iter().for_each(|(keys, is_committed)| check(&cluster, keys, *is_committed));
+    }
+}
+
+#[test]
+fn a_party_that_dies_during_a_forced_stop_costs_the_others_no_key() {
+    let mut cluster = warm::start(2, 0);
+    let (coordinator, sets) = leave_in_doubt(&cluster);
+    let held = cluster.nodes[0].server.conn().cmd("DBSIZE");
+    cluster.nodes[1].server.kill();
+    warm::stop_fails(&cluster, &["--force"], &["has stopped, but", "are lost"]);
+    for member in [&mut cluster.nodes[0], &mut cluster.coordinators[0]] {
+        assert!(member.server.wait_exit(AGREE).success(), "{}", member.server.stderr());
+    }
+    drop(coordinator);
+    cluster.coordinators.iter_mut().chain(&mut cluster.nodes).for_each(Member::restart);
+    for (at, (keys, _)) in sets.iter().enumerate() {
+        check(&cluster, &keys[..1], at == 2);
+    }
+    cluster.wait_settled(2);
+    assert_eq!(cluster.conn().cmd("DBSIZE"), held);
 }
 
 #[test]
@@ -225,8 +324,13 @@ fn a_leaving_node_waits_for_the_outcome() {
 }
 
 #[test]
-fn final_snapshots_wait_for_a_prepared_flush() {
-    let mut cluster = warm::start(2, 0);
+fn a_prepared_flush_outlasts_a_stop() {
+    flush_during_a_stop(warm::start(2, 0), false);
+    flush_during_a_stop(warm::start_at_level_1(2), true);
+}
+
+/// Slots are parked only when the transaction has ended, so its coordinator `dies` then.
+fn flush_during_a_stop(mut cluster: Cluster, dies: bool) {
     let [keys] = key_sets(&cluster);
     let (mut coordinator, id) = (Coordinator::new(&cluster, PATIENT_MS), unique());
     for node in 0..2 {
@@ -234,16 +338,18 @@ fn final_snapshots_wait_for_a_prepared_flush() {
         assert_eq!(coordinator.prepare(node, id), ok());
     }
     assert_eq!(coordinator.commit(0, id).items(), [ok()]);
-    let dies = std::thread::spawn(move || wait_taken(&mut coordinator, 1, &keys[1]));
+    let coordinator = std::thread::spawn(move || {
+        dies.then(|| wait_taken(&mut coordinator, 1, &keys[1])).is_none().then_some(coordinator)
+    });
     warm::stop(&mut cluster);
-    dies.join().unwrap();
+    coordinator.join().unwrap();
     warm::restart(&mut cluster);
     assert_eq!(cluster.conn().cmd("DBSIZE").int(), 0);
 }
 
 #[test]
 fn a_party_that_dies_while_slots_are_parked_blocks_nobody() {
-    let cluster = warm::start(2, 0);
+    let cluster = warm::start_at_level_1(2);
     let [keys] = key_sets(&cluster);
     let mut coordinator = Coordinator::new(&cluster, PATIENT_MS);
     coordinator.write(&keys, 2, &[]);

@@ -12,7 +12,7 @@ fn upgrade(cluster: &Cluster) {
         cluster_status(&coordinator.server.addr)
             .1
             .replace('\n', " ")
-            .contains("support feature level 1")
+            .contains("support feature level 2")
     };
     wait_for("the status says so", AGREE, is_advised);
     refused(&coordinator.server, &["ACL SETUSER app on nopass"], "larder cluster upgrade");
@@ -21,7 +21,7 @@ fn upgrade(cluster: &Cluster) {
     assert!(served(&coordinator.server, &["LARDER SETTINGS"]).items().is_empty());
     assert_eq!(parameter(&coordinator.server, "atomicity"), "node");
     refused(&coordinator.server, &["CONFIG SET atomicity strict"], "larder cluster upgrade");
-    assert!(cluster_command(&["upgrade", &coordinator.server.addr]).contains("feature level 1"));
+    assert!(cluster_command(&["upgrade", &coordinator.server.addr]).contains("feature level 2"));
     assert_eq!(parameter(&coordinator.server, "atomicity"), "transactions");
     wait_for("the advice is gone", AGREE, || !is_advised());
     done(&coordinator.server, &["ACL SETUSER app on nopass"]);
@@ -31,7 +31,7 @@ fn upgrade(cluster: &Cluster) {
 #[test]
 fn a_directory_without_metadata_has_level_0_until_it_is_raised() {
     let mut cluster = Cluster::start(1);
-    assert_eq!(cluster.nodes[0].overview()["feature_level"], 1);
+    assert_eq!(cluster.nodes[0].overview()["feature_level"], 2);
     let authority = &mut cluster.coordinators[0];
     authority.server.kill();
     std::fs::remove_file(format!("{}/metadata.json", authority.data)).unwrap();

@@ -124,11 +124,14 @@ pub fn inflict(
     let logs = machines.logs();
     let owners = pairs.iter().filter(|pair| victims.contains(&pair.0));
     let owners: Vec<&str> = owners.map(|pair| addresses[pair.0].as_str()).collect();
-    let is_harmless = matches!(harm, Harm::Stop | Harm::Switch | Harm::CutStream);
-    let exposed = owners.iter().find(|it| !is_harmless && !was_in_sync(&logs, it, checked, caused));
-    let other = logs.given_up().find(|(at, node, _)| *at > checked && !owners.contains(node));
-    (exposed.map(|owner| format!("{owner} had just dropped its standby")))
-        .or(other.map(|(_, node, _)| format!("{node} was given up, too")))
+    // An owner that only pauses keeps its keys, unless the fault has lasted for `cluster-node-timeout`.
+    let is_fatal = match harm {
+        Harm::Kill | Harm::Restart | Harm::KillInSwitch => true,
+        Harm::Stop | Harm::Switch | Harm::CutStream => false,
+        Harm::Freeze | Harm::Isolate | Harm::Mute | Harm::Deafen => length.is_none(),
+    };
+    let exposed = owners.iter().find(|it| is_fatal && !was_in_sync(&logs, it, checked, caused));
+    exposed.map(|owner| format!("{owner} had just dropped its standby"))
 }
 
 /// Returns whether an owner has had a standby in sync from one time to another.

@@ -62,9 +62,34 @@ fn no_write_is_lost() {
 
 fn run() {
     let (seed, seconds) = seed_and_seconds(0);
-    let (began, origin) = (Instant::now(), now());
-    let mut machines = Machines::start();
+    let machines = Machines::start();
     machines.wait_protected();
+    let mut random = fastrand::Rng::with_seed(!seed);
+    check(machines, seed, |machines, advance| {
+        let mut excused = Vec::new();
+        for_each_fault(seed, seconds, |fault, length| {
+            for _ in 0..ATTEMPTS {
+                let began = now();
+                advance();
+                let Some(why) = faults::inflict(machines, fault, length, &mut random) else {
+                    return;
+                };
+                println!("excused, and repeated: {why}");
+                excused.push(Loss { keys: (0..KEYS).collect(), began, ended: now() });
+            }
+            panic!("{fault:?} never comes alone");
+        });
+        excused
+    });
+}
+
+/// Runs all clients, and checks what they have seen. `harm` gets a way to let them advance, and returns what is excused.
+pub fn check(
+    mut machines: Machines,
+    seed: u64,
+    harm: impl FnOnce(&mut Machines, &dyn Fn()) -> Vec<Loss>,
+) {
+    let (began, origin) = (Instant::now(), now());
     let doors = [0, 1, 2].map(|at: usize| machines.sides[at].door());
     let lists = [0, 1, 2].map(|at: usize| list(&machines.all[at].server));
     let places = (0..3).map(|at: usize| (lists[at].clone(), Some(doors[at].clone())));
@@ -75,20 +100,9 @@ fn run() {
     let addresses: Vec<String> =
         machines.all[..3].iter().map(|it| it.server.addr.clone()).collect();
 
-    let (mut random, mut excused) = (fastrand::Rng::with_seed(!seed), Vec::<Loss>::new());
+    let mut excused = Vec::new();
     let queued = queues::record(&addresses, began, seed, || {
-        for_each_fault(seed, seconds, |fault, length| {
-            for _ in 0..ATTEMPTS {
-                let began = now();
-                advance(&strings, &transactions);
-                let Some(why) = faults::inflict(&mut machines, fault, length, &mut random) else {
-                    return;
-                };
-                println!("excused, and repeated: {why}");
-                excused.push(Loss { keys: (0..KEYS).collect(), began, ended: now() });
-            }
-            panic!("{fault:?} never comes alone");
-        });
+        excused = harm(&mut machines, &|| advance(&strings, &transactions));
         advance(&strings, &transactions);
         let death =
             |began: Time, ended: Time| Death { queues: (0..QUEUES).collect(), began, ended };

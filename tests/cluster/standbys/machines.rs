@@ -8,7 +8,7 @@ use crate::cluster::history::now;
 use crate::cluster::load::List;
 use crate::cluster::losses::Losses;
 use crate::cluster::partition::{NOBODY, Side, enter};
-use crate::util::{Conn, Server};
+use crate::util::{Conn, Server, wait_for};
 use std::time::{Duration, Instant};
 
 pub const HOSTS: [&str; 3] = ["10.77.0.1", "10.77.0.2", "10.77.0.3"];
@@ -28,6 +28,8 @@ pub struct Machines {
     pub nodes: [List; 3],
     pub sides: [Side; 3],
     home: Home,
+    /// Whether nodes have directories for snapshots.
+    saves: bool,
     started: usize,
     /// The address and the log of each process that has ended.
     ended: Vec<(String, String)>,
@@ -64,26 +66,35 @@ fn role(number: usize) -> &'static str {
 impl Machines {
     /// Starts the members, and moves this thread to the first machine.
     pub fn start() -> Machines {
+        Machines::start_with(3, false)
+    }
+
+    /// The same with this many standbys, and perhaps with directories for snapshots.
+    pub fn start_with(standbys: usize, saves: bool) -> Machines {
         let mut machines = Machines {
             all: Vec::new(),
             nodes: Default::default(),
             sides: network(),
             home: Home::new(),
+            saves,
             started: 0,
             ended: Vec::new(),
             rules: Vec::new(),
         };
         enter(&machines.sides[0].door());
         (0..6).for_each(|_| machines.add(&[]));
-        (0..3).for_each(|_| machines.add(&["--standby"]));
+        (0..standbys).for_each(|_| machines.add(&["--standby"]));
         machines
     }
 
     fn spawn(&self, machine: usize, number: usize, flags: &[&str]) -> Server {
-        let others = (0..3).filter(|&at| at != number).map(|at| self.sides[at].control(at));
-        let join = others.collect::<Vec<String>>().join(",");
-        let join = (number > 0).then_some(join.as_str());
-        self.sides[machine].member_with(&self.home, role(number), number, join, flags)
+        let join = [0, 1, 2].map(|at: usize| self.sides[at].control(at)).join(",");
+        let (directory, mut flags) =
+            (self.home.path(&format!("snapshots-{number}")), flags.to_vec());
+        if self.saves && role(number) == "node" {
+            flags.extend(["--snapshot-dir", &directory]);
+        }
+        self.sides[machine].member_with(&self.home, role(number), number, Some(&join), &flags)
     }
 
     /// Starts a member on the machine that has the fewest.
@@ -171,6 +182,17 @@ impl Machines {
             }
             assert!(Instant::now() < deadline, "not in sync: {}", overview(&mut self.conn(0)));
             std::thread::sleep(Duration::from_millis(50));
+        }
+    }
+
+    /// Waits until all coordinators agree that this many owners have equal shares, and three coordinators vote.
+    pub fn wait_settled(&self, owners: usize) {
+        for machine in 0..3 {
+            let mut conn = self.conn(machine);
+            wait_for("the cluster has settled", PROGRESS, || {
+                let state = overview(&mut conn);
+                voters_in(&state).len() == 3 && is_settled(&state, owners)
+            });
         }
     }
 

@@ -81,7 +81,7 @@ fn a_failed_save_or_load_can_be_repeated() {
     fill(&mut up.conn());
     fs::rename(&node, &away).unwrap();
     up.signal("TERM");
-    wait_for("it goes on", AGREE, || up.stderr().contains("have their slots again"));
+    wait_for("it goes on", AGREE, || up.stderr().contains("this node goes on"));
     fs::rename(&away, &node).unwrap();
     shut_down(up, "SHUTDOWN");
     let file = node.join("final.snapshot");

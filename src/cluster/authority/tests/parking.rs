@@ -39,7 +39,7 @@ impl Scene {
     fn restart(&mut self) {
         let file = serde_json::to_string(self.tester.table()).unwrap();
         (self.tester, self.now) = (Tester::new(serde_json::from_str(&file).unwrap()), 0);
-        self.tester.authority.set_resume_timeout(TIMEOUT_MS);
+        self.tester.authority.set_timeouts(0, TIMEOUT_MS);
     }
 
     /// Lets time pass. Returns whether the slots are parked then.

@@ -15,7 +15,7 @@ struct Scene(Tester, u64);
 impl Scene {
     fn of(table: Table) -> Self {
         let mut tester = Tester::new(table);
-        tester.authority.allow_standbys(true);
+        tester.authority.set_level(1);
         Scene(tester, 0)
     }
 
@@ -51,7 +51,7 @@ fn a_standby_waits_for_the_feature_level_and_for_its_port() {
     let mut scene = Scene(Tester::new(Table::default()), 0);
     assert_eq!(scene.run(4000, &[OWNER, STANDBY]), [(1, None)]);
     assert!(!serde_json::to_string(scene.0.table()).unwrap().contains("standbys"));
-    scene.0.authority.allow_standbys(true);
+    scene.0.authority.set_level(1);
     let mut ports = Ports::default();
     ports.set_nodes(scene.0.authority.newcomers(scene.1));
     for (port, standby) in [(Port::Closed("refused".into()), None), (Port::Open, Some(2))] {
@@ -132,6 +132,7 @@ fn a_leaving_node_stays_until_an_interrupted_handover_is_settled() {
             table: &table,
             epoch: table.epoch + 1,
             lost: &[],
+            absent: &[],
             leaving: &[id(3)],
             joining: Vec::new(),
             releases,

@@ -26,9 +26,14 @@ impl Copier {
     /// Called when the node is leaving: all of its slots must move.
     pub(crate) fn leave(&mut self, now_ms: u64) {
         self.drain = Some(Drain::default());
-        self.cluster.set_draining();
+        self.cluster.set_draining(true);
         self.progress_ms = now_ms;
         self.retry(now_ms, false);
+    }
+
+    /// Returns whether no node has room for the remaining slots.
+    pub(crate) fn is_out_of_room(&self) -> bool {
+        self.drain.as_ref().is_some_and(|drain| drain.is_out_of_room)
     }
 
     /// Returns when the drain last made progress.

@@ -1,12 +1,26 @@
-//! Random histories of one transaction, with the real [`Commit`] in a model of the ledger and the driver.
+//! Random histories of one transaction, with the real [`Ledger`] of each party in a model of the driver.
 //!
 //! Inquiries are lost, delayed and duplicated. Links break. Nodes freeze, die, restart, hand their keys over, and are
-//! removed from the table, even while they run, and admitted again. Standbys lag, are lost, and take over.
+//! removed from the table, even while they run, and admitted again. They stop with a final snapshot, and return. Standbys
+//! lag, are lost, and take over.
 //! `LARDER_COMMIT_COUNT` sets the number of histories, and `LARDER_TEST_SEED` the first seed.
 
-use super::{Commit, Epoch, Inquiry, NodeId, Party, Rule, Stage, TAKEN_OUT, holds};
+use super::{Claim, Ledger, Slots};
+use crate::cluster::commit::{Commit, Inquiry, Party, Rule, Stage, TAKEN_OUT, holds};
+use crate::cluster::{Epoch, Fence, NodeId};
+use crate::config::Config;
+use crate::state::client::Client;
+use crate::state::leases::LeaseGate;
 use fastrand::Rng;
+use parking_lot::Mutex;
 use std::collections::VecDeque;
+use std::sync::{Arc, LazyLock};
+
+const TRANSACTION: u64 = 1;
+static CONFIG: LazyLock<Config> = LazyLock::new(Config::default);
+/// A fence with the transaction's slot, and one without.
+static FENCES: LazyLock<[Arc<Fence>; 2]> =
+    LazyLock::new(|| [0..1, 1..2].map(|slots| Arc::new(Fence::for_tests(0, slots, 0))));
 
 #[derive(Clone, Copy, PartialEq)]
 enum Verb {
@@ -15,14 +29,31 @@ enum Verb {
     End,
 }
 
-#[derive(Default)]
+/// The state of a party in one process.
+struct State {
+    ledger: Ledger,
+    /// The transaction is in its keys.
+    is_applied: bool,
+}
+
+impl State {
+    fn new() -> Self {
+        State { ledger: Ledger::new(None), is_applied: false }
+    }
+
+    fn take_notes(&self, notes: &Mutex<Vec<Vec<u8>>>) {
+        for note in notes.lock().drain(..) {
+            self.ledger.apply_note(&note, 0, |_| None).expect("it is valid");
+        }
+    }
+}
+
 struct Node {
-    /// The coordinator's requests that are on their way, and the last one that was confirmed.
+    own: State,
+    /// The coordinator's connection, its requests that are on their way, and the last one that was confirmed.
+    client: Arc<Client>,
     link: VecDeque<Verb>,
     confirmed: Option<Verb>,
-    commit: Option<Commit>,
-    refuses_to_prepare: bool,
-    is_applied: bool,
     /// Whether the transaction is in the keys that it has handed over.
     handed_over: Option<bool>,
     epoch: usize,
@@ -31,85 +62,131 @@ struct Node {
     is_frozen: bool,
     is_dead: bool,
     has_restarted: bool,
-    standby: Option<Standby>,
+    /// A standby in sync, and the notes that it has not received.
+    standby: Option<State>,
+    notes: Arc<Mutex<Vec<Vec<u8>>>>,
+    /// Its final snapshot, as the next process has loaded it.
+    saved: Option<State>,
     /// How often a standby has taken over.
     generation: u8,
 }
 
-/// What a standby in sync has received.
-#[derive(Default)]
-struct Standby {
-    commit: Option<Vec<u8>>,
-    is_applied: bool,
-}
-
 impl Node {
+    fn new(own: State, has_standby: bool) -> Self {
+        let mut node = Node {
+            own,
+            client: Client::inner(0),
+            link: VecDeque::new(),
+            confirmed: None,
+            handed_over: None,
+            epoch: 0,
+            removed: None,
+            is_frozen: false,
+            is_dead: false,
+            has_restarted: false,
+            standby: None,
+            notes: Arc::default(),
+            saved: None,
+            generation: 0,
+        };
+        node.standby = has_standby.then(|| node.copy());
+        node
+    }
+
+    /// Returns what a new stream carries to another process.
+    fn copy(&mut self) -> State {
+        self.notes = Arc::default();
+        let notes = self.notes.clone();
+        self.own.ledger.note_all(Box::new(move |encode| notes.lock().push(encode())));
+        let copy = State { is_applied: self.own.is_applied, ..State::new() };
+        copy.take_notes(&self.notes);
+        copy
+    }
+
     /// Lets the standby catch up.
     fn replicate(&mut self) {
-        if let Some(standby) = self.standby.as_mut().filter(|_| !self.has_restarted) {
-            let commit = self.commit.as_ref().map(Commit::encode);
-            *standby = Standby { commit, is_applied: self.is_applied };
+        if let Some(standby) =
+            self.standby.as_mut().filter(|_| !self.has_restarted && self.saved.is_none())
+        {
+            standby.take_notes(&self.notes);
+            standby.is_applied = self.own.is_applied;
         }
     }
 
     fn execute(&mut self, others: Vec<Party>) {
-        let verb = self.link.pop_front();
-        match verb {
-            Some(Verb::Prepare) if !self.refuses_to_prepare => {
-                (self.commit, self.confirmed) = (Some(Commit::prepare(0, others)), verb);
+        let (verb, ledger) = (self.link.pop_front(), &self.own.ledger);
+        let is_done = match verb {
+            Some(Verb::Prepare) => {
+                let claim =
+                    Claim { slots: Slots::from_iter([0]), epoch: 0, begins: true, waits: false };
+                ledger.lock((TRANSACTION, &self.client), claim, (&FENCES[0], &CONFIG, 0)).is_ok()
+                    && ledger.prepare(TRANSACTION, Commit::prepare(0, others)).is_ok()
             }
-            Some(Verb::Commit) if self.commit.as_mut().is_some_and(Commit::commit) => {
-                self.confirmed = verb;
-            }
-            Some(Verb::End) => self.commit = None,
-            _ => {}
+            Some(Verb::Commit) => ledger.commit(TRANSACTION).is_ok(),
+            Some(Verb::End) => return ledger.end(TRANSACTION),
+            None => false,
+        };
+        if is_done && verb == Some(Verb::Commit) {
+            self.apply();
         }
-        if verb.is_some() && self.confirmed == verb && holds(Rule::Confirm) {
-            self.replicate();
+        // Output that waits for a standby is not sent once the node has sealed.
+        if is_done && (self.saved.is_none() || self.standby.is_none()) {
+            self.confirmed = verb;
+            if holds(Rule::Confirm) {
+                self.replicate();
+            }
         }
     }
 
-    fn seal(&mut self) {
-        self.refuses_to_prepare = true;
-        self.commit.iter_mut().for_each(Commit::seal);
+    fn apply(&mut self) {
+        self.own.is_applied = true;
+        self.own.ledger.applied(TRANSACTION);
     }
 
     fn review(&mut self) {
-        self.is_applied |= self.commit.as_ref().is_some_and(Commit::is_committed);
-        self.commit.take_if(|commit| commit.is_settled());
+        while !self.own.ledger.review(&CONFIG).is_empty() {
+            self.apply();
+        }
     }
 
     fn inquire(&mut self, inquiry: Inquiry) -> Option<Inquiry> {
-        if inquiry.answer.is_some() {
-            self.commit.as_mut()?.answered(&inquiry);
-            return None;
-        }
-        if self.has_restarted && !inquiry.may_deny(Some(inquiry.holder), self.standby.is_some()) {
-            return None;
-        }
-        self.seal();
-        let unknown = if self.has_restarted { Stage::Lost } else { Stage::Absent };
-        let stage = self.commit.as_mut().map_or(unknown, |commit| commit.asked(&inquiry));
+        let answer = self.own.ledger.inquire(inquiry)?;
         if holds(Rule::Answer) {
             self.replicate();
         }
-        Some(Inquiry { answer: Some(stage), ..inquiry })
+        let is_denial = answer.answer == Some(Stage::Lost);
+        (!is_denial || answer.may_deny(Some(answer.holder), self.standby.is_some()))
+            .then_some(answer)
     }
 
     /// The next owner may be behind, too, and accept the keys of a removed node.
     fn hand_over(&mut self) {
         let has_keys = !self.has_restarted && self.removed.is_none_or(|epoch| self.epoch < epoch);
-        if has_keys && (self.commit.is_none() || !holds(Rule::Stay)) {
-            self.refuses_to_prepare = true;
+        if has_keys && (self.own.ledger.admits(&FENCES[1], true) || !holds(Rule::Stay)) {
             self.replicate();
-            self.handed_over.get_or_insert(self.is_applied);
+            self.handed_over.get_or_insert(self.own.is_applied);
+        }
+    }
+
+    fn save(&mut self) {
+        if holds(Rule::Freeze) {
+            self.own.ledger.freeze();
+        }
+        self.saved = Some(self.copy());
+    }
+
+    /// Replaces the process by one that has loaded its snapshot. That revokes the stream.
+    fn resume(&mut self) {
+        if let Some(saved) = self.saved.take() {
+            saved.ledger.take_over();
+            (self.own, self.standby) = (saved, None);
         }
     }
 
     /// Returns whether the transaction is in its keys, unless they are lost.
     fn outcome(&self) -> Option<bool> {
         let survives = self.removed.is_none() && !self.has_restarted;
-        self.handed_over.or(survives.then_some(self.is_applied))
+        self.handed_over.or(survives.then_some(self.own.is_applied))
     }
 }
 
@@ -119,10 +196,6 @@ fn process(at: usize, generation: u8) -> NodeId {
     NodeId(id)
 }
 
-fn party(at: usize) -> Party {
-    Party { node: process(at, 0), run: 0, link: 0 }
-}
-
 fn index(node: NodeId) -> usize {
     node.0[0].into()
 }
@@ -130,6 +203,7 @@ fn index(node: NodeId) -> usize {
 struct World {
     random: Rng,
     nodes: Vec<Node>,
+    parties: Vec<Party>,
     /// By epoch: the members that stand for the parties.
     tables: Vec<Vec<Option<NodeId>>>,
     /// With the epochs of their senders.
@@ -149,7 +223,10 @@ impl World {
     }
 
     fn coordinate(&mut self, at: usize) {
-        let others = (0..self.nodes.len()).filter(|&other| other != at).map(party).collect();
+        let others = (0..self.nodes.len())
+            .filter(|&other| other != at)
+            .map(|other| self.parties[other])
+            .collect();
         self.nodes[at].execute(others);
         self.nodes[at].review();
         let is_confirmed = self.nodes.iter().all(|node| node.confirmed == Some(self.sent));
@@ -162,12 +239,10 @@ impl World {
     }
 
     fn ask(&mut self, at: usize) {
-        let Node { commit: Some(commit), epoch, generation, .. } = &mut self.nodes[at] else {
-            return;
-        };
-        commit.follow(*epoch as Epoch, |node, _| self.tables[*epoch][index(node)]);
-        let questions = commit.questions(1, process(at, *generation));
-        self.inquiries.extend(questions.into_iter().map(|question| (*epoch, question)));
+        let Node { ref own, epoch, generation, .. } = self.nodes[at];
+        let successor = |node, _| self.tables[epoch][index(node)];
+        let questions = own.ledger.questions(process(at, generation), epoch as Epoch, successor);
+        self.inquiries.extend(questions.into_iter().map(|question| (epoch, question)));
         self.nodes[at].review();
     }
 
@@ -179,7 +254,7 @@ impl World {
             if inquiry.answer.is_none() && inquiry.may_deny(self.tables[newest][at], false) {
                 self.inquiries.push((newest, Inquiry { answer: Some(Stage::Lost), ..inquiry }));
             }
-        } else if node.is_frozen {
+        } else if node.is_frozen || node.saved.is_some() {
             self.inquiries.push((epoch, inquiry));
         } else if !node.is_dead && (epoch <= node.epoch || !holds(Rule::Current)) {
             self.inquiries.extend(node.inquire(inquiry).map(|answer| (node.epoch, answer)));
@@ -191,6 +266,7 @@ impl World {
         let mut table = self.tables[self.tables.len() - 1].clone();
         let member = is_member.then(|| process(at, self.nodes[at].generation));
         if std::mem::replace(&mut table[at], member) != member {
+            self.nodes[at].resume();
             self.nodes[at].standby = None;
             self.nodes[at].removed.get_or_insert(self.tables.len());
             self.tables.push(table);
@@ -200,16 +276,13 @@ impl World {
     fn take_over(&mut self, at: usize) {
         let node = &mut self.nodes[at];
         let Some(standby) = node.standby.take() else { return };
+        standby.ledger.take_over();
         *node = Node {
-            commit: standby.commit.as_deref().map(|bytes| Commit::decode(bytes).unwrap()),
-            is_applied: standby.is_applied,
-            standby: self.random.bool().then_some(standby),
             confirmed: node.confirmed,
             handed_over: node.handed_over,
-            refuses_to_prepare: true,
             epoch: self.tables.len(),
             generation: node.generation + 1,
-            ..Node::default()
+            ..Node::new(standby, self.random.bool())
         };
         node.review();
         let mut table = self.tables[self.tables.len() - 1].clone();
@@ -239,15 +312,21 @@ impl World {
             110..114 => self.set_member(at, false),
             114 => self.set_member(at, true),
             115..117 => {
-                (node.commit, node.is_dead) = (None, self.random.bool());
-                (node.has_restarted, node.refuses_to_prepare) = (true, true);
+                (node.own, node.saved) = (State::new(), None);
+                (node.has_restarted, node.is_dead) = (true, self.random.bool());
             }
             117..123 => node.is_frozen = self.random.u8(..4) == 0,
             _ if node.is_frozen || node.is_dead => {}
+            160..165 => self.coordinate(at),
+            165..180 if node.saved.is_some() => node.resume(),
+            _ if node.saved.is_some() => {}
+            165..168 if !node.has_restarted => node.save(),
             123..128 => node.hand_over(),
             128..145 => node.epoch = self.tables.len() - 1,
-            145..160 => node.seal(),
-            160..165 => self.coordinate(at),
+            145..160 => {
+                node.client.kill();
+                node.review();
+            }
             _ => self.ask(at),
         }
     }
@@ -256,6 +335,7 @@ impl World {
     fn heal(&mut self) {
         let all = 0..self.nodes.len();
         for at in all.clone() {
+            self.nodes[at].resume();
             if self.nodes[at].has_restarted {
                 self.take_over(at);
             }
@@ -263,7 +343,8 @@ impl World {
         }
         for node in &mut self.nodes {
             (node.is_frozen, node.epoch) = (false, self.tables.len() - 1);
-            node.seal();
+            node.client.kill();
+            node.review();
         }
         for at in all.cycle().take(4 * self.nodes.len()) {
             self.ask(at);
@@ -278,10 +359,15 @@ impl World {
 fn history(seed: u64) -> Result<bool, &'static str> {
     let mut random = Rng::with_seed(seed);
     let count = random.usize(2..=4);
-    let node = |_| Node { standby: random.bool().then(Standby::default), ..Node::default() };
-    let nodes = (0..count).map(node).collect();
-    let tables = vec![(0..count).map(|at| Some(party(at).node)).collect()];
-    let mut world = World { random, nodes, tables, inquiries: Vec::new(), sent: Verb::Prepare };
+    let nodes: Vec<Node> = (0..count).map(|_| Node::new(State::new(), random.bool())).collect();
+    let party = |(at, node): (usize, &Node)| {
+        let run = node.own.ledger.open(node.client.clone(), LeaseGate::for_tests());
+        Party { node: process(at, 0), run, link: node.client.id }
+    };
+    let parties: Vec<Party> = nodes.iter().enumerate().map(party).collect();
+    let tables = vec![parties.iter().map(|party| Some(party.node)).collect()];
+    let mut world =
+        World { random, nodes, parties, tables, inquiries: Vec::new(), sent: Verb::Prepare };
     world.send(Verb::Prepare);
     (0..world.random.usize(..3 * count)).for_each(|at| world.coordinate(at % count));
     (0..world.random.usize(..150)).for_each(|_| world.step());
@@ -290,7 +376,7 @@ fn history(seed: u64) -> Result<bool, &'static str> {
     if has(true) && has(false) {
         return Err(PARTIAL);
     }
-    if world.nodes.iter().any(|node| node.commit.is_some()) {
+    if world.nodes.iter().any(|node| !node.own.ledger.is_empty()) {
         return Err("a part is left behind");
     }
     Ok(has(true))
@@ -312,11 +398,25 @@ fn survivors_agree_and_keep_no_lock() {
 #[test]
 fn every_rule_is_needed() {
     use Rule::*;
-    for rule in
-        [Seal, All, Ignore, Round, Remember, Stay, Current, Confirm, Answer, Succeed, Deny, Inherit]
-    {
+    // To save time, the search begins at a seed that is known to show it.
+    let rules = [
+        (Seal, 1042),
+        (All, 69),
+        (Ignore, 11),
+        (Round, 1175),
+        (Remember, 94),
+        (Stay, 27),
+        (Current, 8089),
+        (Confirm, 22),
+        (Answer, 2028),
+        (Succeed, 36),
+        (Deny, 101),
+        (Inherit, 11),
+        (Freeze, 184_389),
+    ];
+    for (rule, first) in rules {
         TAKEN_OUT.set(Some(rule));
-        let seed = (0..3_000_000).find(|&seed| history(seed) == Err(PARTIAL));
+        let seed = (first..first + 3_000_000).find(|&seed| history(seed) == Err(PARTIAL));
         TAKEN_OUT.set(None);
         println!("{rule:?}: {seed:?}");
         assert!(seed.is_some(), "no history needs {rule:?}");

@@ -1,0 +1,268 @@
+//! What has become of the processes that a table names, and how long their slots wait for them.
+
+use super::super::pairs::Stream;
+use super::super::rules::{LEASE_MS, PROBE_AFTER_MS, SILENT_MS};
+use super::super::table::NodeId;
+use super::peer::Absence;
+use super::{Action, Authority, Peer, TableAuthority};
+
+/// The limits, and a clock that runs only while a node is heard that could take slots.
+pub(super) struct Patience {
+    /// `cluster-node-timeout` and `resume-timeout`.
+    silent_ms: u64,
+    pub(super) resume_ms: u64,
+    clock_ms: u64,
+    /// When the clock last advanced.
+    advanced_ms: Option<u64>,
+    /// Its reading when the last node returned with its keys.
+    returned_ms: u64,
+}
+
+impl Default for Patience {
+    fn default() -> Self {
+        let (silent_ms, resume_ms) = (u64::MAX, u64::MAX);
+        Patience { silent_ms, resume_ms, clock_ms: 0, advanced_ms: None, returned_ms: 0 }
+    }
+}
+
+impl Patience {
+    /// Returns the time since the clock last advanced, if it runs.
+    fn lag_ms(&self, now_ms: u64) -> Option<u64> {
+        self.advanced_ms.map(|at_ms| now_ms.saturating_sub(at_ms)).filter(|&ms| ms <= LEASE_MS)
+    }
+
+    /// Records that a node which could take slots gets an answer. That proves the leadership, too.
+    pub(super) fn advance(&mut self, now_ms: u64) {
+        self.clock_ms += self.lag_ms(now_ms).unwrap_or(0);
+        self.advanced_ms = Some(now_ms);
+    }
+
+    /// Records that a node has returned with its keys, so others may be about to.
+    pub(super) fn note_return(&mut self) {
+        self.returned_ms = self.clock_ms;
+    }
+
+    /// Returns what is known of a process whose heartbeat has just arrived.
+    pub(super) fn heard(&self, now_ms: u64, leaves_file: bool) -> Absence {
+        let since_ms = self.clock_ms + self.lag_ms(now_ms).unwrap_or(0);
+        Absence { since_ms, leaves_file: Some(leaves_file), ..Absence::default() }
+    }
+}
+
+/// The state of the keys of a process.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum Fate {
+    /// It runs.
+    Present,
+    /// It has sealed.
+    Saving,
+    /// Its next process runs, with an exact snapshot.
+    Loading,
+    Loaded,
+    /// It may still have them, or may have saved them. With the time that is left.
+    Silent(u64),
+    Stopped(u64),
+    /// Nothing is known to have them, or the time is over.
+    Gone,
+}
+
+impl<T: TableAuthority> Authority<T> {
+    /// Sets `cluster-node-timeout` and `resume-timeout`.
+    pub(crate) fn set_timeouts(&mut self, silent_ms: u64, resume_ms: u64) {
+        (self.patience.silent_ms, self.patience.resume_ms) = (silent_ms, resume_ms);
+    }
+
+    pub(super) fn owner_fate(&self, id: NodeId, now_ms: u64) -> Fate {
+        let table = self.decider.table();
+        let tenure = self.tenure(id);
+        let in_stream = table.stream_from(id).filter(|_| self.rules.reborn);
+        let incarnation =
+            tenure.map(|it| it.incarnation).or(in_stream.map(|it| it.owner_incarnation));
+        self.fate(id, incarnation, tenure.is_some_and(|it| it.saves), now_ms)
+    }
+
+    pub(super) fn standby_fate(&self, stream: &Stream, now_ms: u64) -> Fate {
+        self.fate(stream.standby.id, Some(stream.standby_incarnation), stream.standby_saves, now_ms)
+    }
+
+    /// `saves`: the process has a directory for snapshots.
+    fn fate(&self, id: NodeId, incarnation: Option<u64>, saves: bool, now_ms: u64) -> Fate {
+        let Some(peer) = self.peers.get(&id) else { return Fate::Gone };
+        let is_next = incarnation.is_some_and(|incarnation| peer.is_not(incarnation));
+        // Heartbeats of an earlier process may arrive after its end. Only a series of them shows that it runs.
+        let is_echo = incarnation.is_some_and(|it| is_next && peer.heartbeat.incarnation < it)
+            && peer.returned_ms.is_some_and(|at_ms| peer.heard_ms < at_ms + LEASE_MS);
+        if is_next && !is_echo && !self.brings_exact_snapshot(peer) {
+            return Fate::Gone;
+        }
+        match &peer.report {
+            Some(_) if peer.is_down(now_ms) || is_echo => {}
+            Some(report) if report.is_sealed => return Fate::Saving,
+            Some(report) if is_next && report.is_loaded => return Fate::Loaded,
+            Some(_) if is_next => return Fate::Loading,
+            Some(_) => return Fate::Present,
+            None => {}
+        }
+        let Absence { since_ms, leaves_file, is_sudden, refuses, is_abandoned, .. } = peer.absence;
+        let Patience { silent_ms, resume_ms, clock_ms, returned_ms, .. } = self.patience;
+        let has_ended = refuses || self.is_displaced(peer);
+        let may_have_saved = leaves_file.unwrap_or(saves) || saves && has_ended && !is_sudden;
+        let left_ms = |limit_ms: u64, since_ms: u64| {
+            // It never shortens a lease, and ends only while the clock runs.
+            let left_ms = limit_ms.max(SILENT_MS).saturating_sub(clock_ms.saturating_sub(since_ms));
+            left_ms.max(self.patience.lag_ms(now_ms).is_none().into())
+        };
+        let fate = match may_have_saved {
+            true => Fate::Stopped(left_ms(resume_ms, since_ms.max(returned_ms))),
+            false => Fate::Silent(if has_ended { 0 } else { left_ms(silent_ms, since_ms) }),
+        };
+        let is_over = matches!(fate, Fate::Silent(0) | Fate::Stopped(0))
+            || is_abandoned
+            || !(self.records_tenures() && self.rules.patience)
+            || self.are_all_here(now_ms);
+        if is_over && self.is_lost(id, now_ms) { Fate::Gone } else { fate }
+    }
+
+    pub(super) fn brings_exact_snapshot(&self, peer: &Peer) -> bool {
+        let brought = peer.report.as_ref().and_then(|report| report.provenance.as_ref());
+        brought.is_some_and(|it| {
+            it.is_exact(self.decider.table(), peer.heartbeat.id) || !self.rules.exact
+        })
+    }
+
+    /// Returns whether another node has been heard at the address of one since.
+    fn is_displaced(&self, peer: &Peer) -> bool {
+        self.peers.values().any(|other| {
+            other.heard_ms > peer.heard_ms
+                && other.was_heard()
+                && other.is_node()
+                && other.heartbeat.address == peer.heartbeat.address
+        })
+    }
+
+    /// Returns whether the key has just been generated, so that none but the expected nodes can come, and these have.
+    pub(super) fn are_all_here(&self, now_ms: u64) -> bool {
+        let up = self.peers.keys().filter_map(|&id| self.up(id, now_ms));
+        let nodes = up.filter(|peer| peer.is_node() && !self.is_standby(peer));
+        self.lease_from_ms == 0 && self.expected > 0 && nodes.count() >= self.expected
+    }
+
+    /// Returns whether a member serves its slots, or is about to.
+    pub(super) fn is_present(&self, id: NodeId, now_ms: u64) -> bool {
+        let is_up = |peer: &Peer| !peer.is_down(now_ms) && !peer.is_sealed();
+        self.peers.get(&id).is_some_and(is_up) && !self.is_restarted(id)
+    }
+
+    /// Returns whether the slots of a member go to others, empty.
+    pub(super) fn is_given_up(&self, id: NodeId, now_ms: u64) -> bool {
+        self.is_lost(id, now_ms)
+            && !self.has_heir(id, now_ms)
+            && self.owner_fate(id, now_ms) == Fate::Gone
+    }
+
+    /// Returns whether a node that is being answered could get the slots of another one.
+    pub(super) fn could_take(&self, peer: &Peer) -> bool {
+        let is_member = self.decider.table().number(peer.heartbeat.id).is_some();
+        // A former owner becomes one again if no other is left.
+        let is_able = is_member || peer.has_standby_flag() == Some(false) && self.can_connect(peer);
+        let is_busy = peer.wants_to_go() || peer.is_sealed() || self.brings_exact_snapshot(peer);
+        peer.is_node() && is_able && !is_busy || !self.rules.taker
+    }
+
+    /// Returns the nodes of the table that are down, and their client addresses. The caller tries to connect to them.
+    pub(crate) fn suspects(&self, now_ms: u64) -> Vec<(NodeId, String)> {
+        let table = self.decider.table();
+        let nodes = table.members.values().chain(table.streams().map(|(_, it)| &it.standby));
+        let peers = nodes.filter_map(|node| self.peers.get(&node.id));
+        let down = peers.filter(|peer| {
+            self.records_tenures()
+                && (peer.is_down(now_ms) || !peer.was_heard())
+                && now_ms >= peer.absence.closed_ms + PROBE_AFTER_MS
+        });
+        down.map(|peer| (peer.heartbeat.id, peer.heartbeat.address.clone())).collect()
+    }
+
+    /// Records whether the port of one of them has refused a connection.
+    pub(crate) fn probed(&mut self, now_ms: u64, id: NodeId, refuses: bool) -> Vec<Action> {
+        self.catch_up(now_ms);
+        let peer = self.peers.get_mut(&id).filter(|it| it.is_down(now_ms) || !it.was_heard());
+        if let Some(Peer { absence, .. }) = peer {
+            absence.refuses = refuses;
+            absence.is_sudden &= refuses;
+        }
+        self.run(now_ms, true)
+    }
+
+    /// Records what this coordinator has seen of a node before it became the leader.
+    pub(crate) fn recall(&mut self, id: NodeId, leaves_file: bool, is_sudden: bool) {
+        if let Some(Peer { absence, .. }) = self.peers.get_mut(&id) {
+            (absence.leaves_file, absence.is_sudden) = (Some(leaves_file), is_sudden);
+        }
+    }
+
+    /// Ends the wait for an owner, and for its standby.
+    pub(crate) fn abandon(&mut self, now_ms: u64, id: NodeId) -> Vec<Action> {
+        self.catch_up(now_ms);
+        let standby = self.decider.table().stream_from(id).map(|stream| stream.standby.id);
+        for id in standby.into_iter().chain([id]) {
+            if let Some(peer) = self.peers.get_mut(&id) {
+                peer.absence.is_abandoned = true;
+            }
+        }
+        self.run(now_ms, true)
+    }
+
+    /// Describes whom slots wait for, and how long, a sentence each.
+    pub(crate) fn waits(&self, now_ms: u64) -> Vec<(NodeId, String)> {
+        let table = self.decider.table();
+        if !table.has_tenures() || self.is_stopping() {
+            return Vec::new();
+        }
+        let wait = |(number, slots): (u16, u16)| {
+            let member = table.members.get(&number)?;
+            let standby = table.stream(number).filter(|it| it.is_in_sync);
+            let standby = standby.map(|it| (&it.standby.address, self.standby_fate(it, now_ms)));
+            let owner = (&member.address, self.owner_fate(member.id, now_ms));
+            let awaited: Vec<_> =
+                [owner].into_iter().chain(standby).filter(|it| it.1 != Fate::Gone).collect();
+            // Until then, it may only have missed a heartbeat.
+            let is_early = matches!(owner.1, Fate::Silent(_)) && !self.is_lost(member.id, now_ms);
+            let is_over = awaited.iter().any(|it| matches!(it.1, Fate::Present | Fate::Loaded));
+            let is_running = self.patience.lag_ms(now_ms).is_some();
+            let text = describe(&awaited, slots, is_running).filter(|_| !is_early && !is_over)?;
+            Some((member.id, text))
+        };
+        table.shares().into_iter().filter_map(wait).collect()
+    }
+}
+
+/// Describes the wait of some slots for an owner or its standby. `is_running`: the time counts.
+fn describe(awaited: &[(&String, Fate)], slots: u16, is_running: bool) -> Option<String> {
+    let (first, _) = awaited.first()?;
+    let name = |&(address, fate): &(&String, Fate)| {
+        let state = match fate {
+            Fate::Saving => "is saving its keys",
+            Fate::Loading => "is loading its snapshot",
+            Fate::Stopped(_) => "may return with its snapshot",
+            _ => "is silent",
+        };
+        format!("{address}, which {state}")
+    };
+    let left_ms = |&(_, fate): &(&String, Fate)| match fate {
+        Fate::Silent(ms) | Fate::Stopped(ms) => Some(ms),
+        _ => None,
+    };
+    let names = awaited.iter().map(name).collect::<Vec<_>>().join(", or ");
+    let limit = match awaited.iter().map(left_ms).collect::<Option<Vec<u64>>>() {
+        None => return Some(format!("{slots} slots wait for the node at {names}")),
+        Some(all) if is_running => {
+            let left_s = all.into_iter().max().unwrap_or(0).div_ceil(1000);
+            format!("In {left_s} s they start empty on other nodes")
+        }
+        Some(_) => "They wait without limit while no other node could take them".to_owned(),
+    };
+    Some(format!(
+        "{slots} slots wait for the node at {names}. {limit}. To give their keys up now: larder cluster leave {first} \
+         --force"
+    ))
+}
