@@ -40,6 +40,7 @@ class Machines:
         self.stack, self.folder = stack, folder
         self.namespaces: list[int] = []
         self.processes: dict[str, subprocess.Popen[bytes]] = {}
+        self.commands: dict[str, tuple[int, list[str]]] = {}
         for _ in HOSTS:
             with visit(None):
                 self.namespaces.append(stack.enter_context(OWN.open()).fileno())
@@ -61,10 +62,16 @@ class Machines:
     def start(self, machine: int, port: int, *argv: object) -> None:
         """Starts the server for a port, in a folder of its own."""
         address = f"{HOSTS[machine]}:{port}"
-        (folder := self.folder / address).mkdir()
+        (self.folder / address).mkdir()
+        self.commands[address] = machine, [str(word) for word in argv]
+        self.restart(address)
+
+    def restart(self, address: str) -> None:
+        """Starts a server with its old command line and folder."""
+        folder, (machine, argv) = self.folder / address, self.commands[address]
         env = {name: value for name, value in os.environ.items() if not name.startswith("LARDER_")}
-        with self.on(machine), (folder / "log").open("wb") as log:
-            process = subprocess.Popen([str(word) for word in argv], cwd=folder, env=env, stdout=log, stderr=log)
+        with self.on(machine), (folder / "log").open("ab") as log:
+            process = subprocess.Popen(argv, cwd=folder, env=env, stdout=log, stderr=log)
         self.processes[address] = self.stack.enter_context(process)
         self.stack.callback(process.kill)
 

@@ -96,8 +96,7 @@ def start_larder(larder: Path, machines: Machines) -> tuple[int, Callable[[], bo
     flags = [*cluster_key(larder, machines.folder), "--protected-mode", "no", "--data-dir", "data"]
     flags += ["--join", ",".join(f"{host}:{COORDINATOR + 10000}" for host in HOSTS)]
     for at, host in enumerate(HOSTS):
-        first = [] if at else ["--authority"]
-        machines.start(at, COORDINATOR, larder, "coordinator", f"{host}:{COORDINATOR}", *flags, *first)
+        machines.start(at, COORDINATOR, larder, "coordinator", f"{host}:{COORDINATOR}", *flags)
         for port, role in ((OWNER, []), (STANDBY, ["--standby"])):
             machines.start(at, port, larder, "node", f"{host}:{port}", *flags, "--maxmemory", "100mb", *role)
 
@@ -112,10 +111,10 @@ def start_larder(larder: Path, machines: Machines) -> tuple[int, Callable[[], bo
     return COORDINATOR, lambda: bool(leader()), HOSTS.index(until("voters and standbys", leader))
 
 
-def start_redis(flags: list[str], machines: Machines) -> tuple[int, Callable[[], bool], int]:
+def start_redis(flags: list[str], machines: Machines, has_replicas: bool = True) -> tuple[int, Callable[[], bool], int]:
     """A `Start`."""
-    flags = [*flags, "--save", "", *"--cluster-enabled yes --protected-mode no --repl-diskless-sync-delay 0".split()]
-    for (at, host), port in itertools.product(enumerate(HOSTS), (OWNER, STANDBY)):
+    flags = [*flags, *"--cluster-enabled yes --protected-mode no --repl-diskless-sync-delay 0".split()]
+    for (at, host), port in itertools.product(enumerate(HOSTS), (OWNER, STANDBY)[: 1 + has_replicas]):
         machines.start(at, port, tool("redis-server"), "--port", port, "--bind", host, *flags)
 
     def order(address: str, line: str) -> Any:
@@ -126,11 +125,12 @@ def start_redis(flags: list[str], machines: Machines) -> tuple[int, Callable[[],
         order(f"{host}:{OWNER}", f"CLUSTER ADDSLOTSRANGE {16384 * at // 3} {16384 * (at + 1) // 3 - 1}")
     for one, other in itertools.combinations(machines.processes, 2):
         order(other, f"CLUSTER MEET {one.replace(':', ' ')}")
-    for at, host in enumerate(HOSTS):
+    for at, host in enumerate(HOSTS if has_replicas else ()):
         order(f"{HOSTS[at - 1]}:{STANDBY}", "CLUSTER REPLICATE " + order(f"{host}:{OWNER}", "CLUSTER MYID"))
 
     def is_ready(address: str) -> bool:
-        is_formed = "cluster_state:ok" in ask(address, "CLUSTER INFO") and ask(address, "CLUSTER NODES").count("slave") == 3
+        replicas = ask(address, "CLUSTER NODES").count("slave")
+        is_formed = "cluster_state:ok" in ask(address, "CLUSTER INFO") and replicas == 3 * has_replicas
         return is_formed and "master_link_status:down" not in ask(address, "INFO replication")
 
     return STANDBY, lambda: all(map(is_ready, machines.processes)), 0
@@ -226,9 +226,10 @@ def compare_failovers(job: Job) -> None:
         peers["with its default, 15 s"] = []
     print(f"\n| acknowledged writes lost, time without service | Larder | {' | '.join(peers)} |")
     print("| --- | ---: |" + " ---: |" * len(peers))
+    starts = [functools.partial(start_redis, [*flags, "--save", ""]) for flags in peers.values()]
     for fault in FAULTS:
         ours = trial(functools.partial(start_larder, job.larder), fault)
-        theirs = ["" if fault == WITH_LEADER else trial(functools.partial(start_redis, it), fault) for it in peers.values()]
+        theirs = ["" if fault == WITH_LEADER else trial(start, fault) for start in starts]
         print(f"| {fault} | {ours} | {' | '.join(theirs)} |", flush=True)
 
 
