@@ -2,7 +2,7 @@
 
 use super::Options;
 use super::connection::Connection;
-use super::overview::ask;
+use super::overview::{ask, description};
 use crate::cluster::Description;
 use crate::logging::print_line;
 use anyhow::{Context, Result, bail};
@@ -15,6 +15,7 @@ use std::process::ExitCode;
 /// The server cannot be reached, or not all members support the level.
 pub(crate) fn upgrade(options: &Options) -> Result<ExitCode> {
     super::exit_code(Connection::open(options).and_then(|mut connection| {
+        let had_atomicity = description(&mut connection).is_ok_and(|it| it.feature_level > 0);
         match ask(&mut connection, &["LARDER", "UPGRADE"]) {
             Err(error) if error.to_string().contains("unknown subcommand") => {
                 bail!("{} runs an earlier release: upgrade all members first", connection.addr())
@@ -25,7 +26,7 @@ pub(crate) fn upgrade(options: &Options) -> Result<ExitCode> {
         let Description { feature_level, atomicity, .. } = serde_json::from_str(&text)
             .context("this version of larder does not understand its reply")?;
         print_line(&format!("Done: the cluster has feature level {feature_level}."));
-        if matches!(atomicity.as_str(), "transactions" | "strict") {
+        if !had_atomicity && matches!(atomicity.as_str(), "transactions" | "strict") {
             print_line("Transactions and scripts are atomic across nodes; CONFIG SET atomicity node turns that off.");
         }
         Ok(true)

@@ -26,11 +26,11 @@ pub(super) struct Annex {
 pub(crate) struct Tenure {
     pub(crate) incarnation: u64,
     /// The epoch of the table that admitted or promoted it.
-    pub(super) since: Epoch,
+    pub(crate) since: Epoch,
     /// The tenure or the stream whose keys it has begun with; 0 for none.
-    pub(super) heir_of: Epoch,
+    pub(crate) heir_of: Epoch,
     /// It has a directory for snapshots.
-    pub(super) saves: bool,
+    pub(crate) saves: bool,
 }
 
 /// A member that has or had a standby.

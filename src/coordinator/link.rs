@@ -31,6 +31,7 @@ use super::backend::handshake::{Backend, Databases, Opening, connect};
 use super::backend::reply::MAY_HAVE_RUN;
 use super::plan::Envelope;
 use crate::cluster::Epoch;
+use crate::cluster::stop::Phase;
 use crate::net::Stream;
 use crate::resp::{Error, Output, Proto};
 use crate::server::descriptors::Purpose;
@@ -542,8 +543,12 @@ impl Link {
         let holds = self.hold();
         self.fail(!holds, reason);
         // While the whole cluster stops or starts, its status names the missing nodes.
-        let is_expected =
-            self.control.server.cluster_handle().is_some_and(|it| it.routes.borrow().is_parked());
+        let server = &self.control.server;
+        let is_expected = server.cluster_handle().is_some_and(|cluster| {
+            cluster.routes.borrow().is_parked()
+                || cluster.stop.phase().is_some_and(|it| it >= Phase::Saving && it != Phase::Failed)
+                || server.now_us() / 1_000_000 <= server.started_unix + 1
+        });
         if !is_expected && !std::mem::replace(complained, true) && self.speaks() {
             let fate = if holds { "wait for a takeover" } else { "fail" };
             tracing::warn!(

@@ -154,6 +154,6 @@ pub(super) fn warn_of_void(keys: u64, why: &str) {
     tracing::warn!(
         keys,
         "the final snapshot is not loaded, as its values may be outdated: {why}. It becomes unloaded.snapshot, which \
-         `larder import` can load"
+         `larder import --merge` can load"
     );
 }

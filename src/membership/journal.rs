@@ -1,6 +1,7 @@
 //! Logs changes of the cluster. The authority logs members that join and leave, and slots that have moved. Every
 //! coordinator logs nodes that are lost.
 
+use crate::cluster::tenures::Tenure;
 use crate::cluster::{Epoch, Loss, Member, NodeId, Peer, Role, SLOTS, SlotSet, Table};
 use std::collections::BTreeMap;
 
@@ -9,6 +10,8 @@ use std::collections::BTreeMap;
 pub(super) struct LossLog {
     /// The epoch of the newest table so far; 0 if there was none.
     epoch: Epoch,
+    /// Its members with a tenure.
+    admitted: Vec<NodeId>,
 }
 
 impl LossLog {
@@ -24,7 +27,24 @@ impl LossLog {
             let ranges = affected.ranges();
             tracing::info!(node = %id, address, slots, epoch, ranges, "a node is lost: its slots go to others, empty");
         }
+        if table.epoch > self.epoch {
+            self.note_restarts(table);
+        }
         self.epoch = self.epoch.max(table.epoch);
+    }
+
+    /// Logs the members whose next process was admitted without their keys.
+    fn note_restarts(&mut self, table: &Table) {
+        let before = std::mem::take(&mut self.admitted);
+        for (&number, Member { id, address, .. }) in &table.members {
+            let Some(Tenure { since: epoch, heir_of, .. }) = table.tenure_of(*id) else { continue };
+            self.admitted.push(*id);
+            let older = table.owned_by(number).filter(|(_, slot)| slot.since < epoch);
+            let slots: usize = older.map(|(run, _)| run.len()).sum();
+            if before.contains(id) && epoch > self.epoch && heir_of == 0 && slots > 0 {
+                tracing::warn!(node = %id, address, slots, epoch, "a node has restarted without its keys: its slots start empty");
+            }
+        }
     }
 
     /// Does the same for the table of a new leader. Nobody may have seen it yet, even if this process has just started.

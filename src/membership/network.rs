@@ -421,7 +421,7 @@ impl Network {
         {
             self.discovery.is_own(at);
             // All members may be started with the same list of addresses.
-            if !self.contacts.is_empty() {
+            if !self.contacts.is_empty() || self.discovery.seeds().iter().any(|it| !it.is_own()) {
                 return;
             }
         }

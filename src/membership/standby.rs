@@ -132,10 +132,15 @@ impl Task {
         reversal: Option<Reversal>,
         earlier: Option<Retained>,
     ) {
-        let mut backlog = match earlier {
-            Some(earlier) => earlier.take().await,
-            None => None,
-        };
+        let mut backlog = None;
+        if let Some(earlier) = earlier {
+            backlog = earlier.take().await.filter(|it| it.reach().is_some());
+            if backlog.is_none() {
+                tracing::info!(
+                    "the standby is filled from the start: it was not filled yet, or lacks more than repl-backlog-size"
+                );
+            }
+        }
         let work = async {
             let Err(error) = self.send(&mut backlog, reversal).await;
             self.stall(&error);

@@ -54,7 +54,7 @@ fn nothing_is_founded_before_all_agree() {
     let node = home.node(&join, &[]);
     let [second, first] = [1, 0].map(|at| home.coordinator_at(join[at], &join, &[]));
     let other_list = home.coordinator_at(join[2], &[join[0], join[2]], &[]);
-    let why = format!("founds no new cluster before {} run", join[2]);
+    let why = format!("waits for the coordinators at {}:", join[2]);
     wait_for("the status says why", AGREE, || {
         cluster_status(&first.server.addr).1.replace('\n', " ").contains(&why)
     });

@@ -263,6 +263,6 @@ fn describe(awaited: &[(&String, Fate)], slots: u16, is_running: bool) -> Option
     };
     Some(format!(
         "{slots} slots wait for the node at {names}. {limit}. To give their keys up now: larder cluster leave {first} \
-         --force"
+         COORDINATOR --force"
     ))
 }

@@ -77,9 +77,16 @@ impl<T: TableAuthority> Authority<T> {
         let standby = self.peers.get(&stream.standby.id).filter(|_| fate == Fate::Present);
         // Its owner may be told to stop in a moment, too.
         let wait_ms = if stream.standby_saves && stream.is_in_sync { LAST_NODE_MS } else { 0 };
-        let is_leaving =
-            standby.is_some_and(|it| it.heartbeat.leaving && now_ms >= it.leaving_ms + wait_ms);
-        let has_ended = !matches!(fate, Fate::Present | Fate::Silent(_));
+        // Only a later heartbeat shows that the owner has not failed, and has the keys without it.
+        let is_leaving = standby
+            .is_some_and(|it| it.heartbeat.leaving && owner.heard_ms >= it.leaving_ms + wait_ms);
+        let is_outlived =
+            self.peers.get(&stream.standby.id).is_none_or(|it| owner.heard_ms > it.heard_ms);
+        let has_ended = match fate {
+            Fate::Present | Fate::Silent(_) => false,
+            Fate::Gone => true,
+            _ => is_outlived,
+        };
         // A standby that this authority has not heard yet may be running.
         let is_unheard = fate != Fate::Gone
             && self.peers.get(&stream.standby.id).is_some_and(|peer| peer.report.is_none());

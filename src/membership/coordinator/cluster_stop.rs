@@ -46,7 +46,11 @@ impl<N: Connections> Driver<N> {
     /// Stops the nodes of `up` like any members, while the rest of the cluster goes on.
     fn stop_own_nodes(&mut self, order: Order) {
         self.cluster.stop.progress.lock().take_if(|it| it.number == order.number);
-        if order.is_forced && self.stop.follows_nodes {
+        // Without another coordinator, the nodes that got the keys could neither serve them, nor hand them on.
+        let saves = self.cluster.own_nodes.get().is_some_and(|(_, saves)| *saves);
+        let has_tenures = self.follower.table().has_tenures();
+        let is_last = saves && has_tenures && self.network.coordinators().is_empty();
+        if is_last || order.is_forced && self.stop.follows_nodes {
             return self.server.stop();
         }
         self.stop.follows_nodes = true;

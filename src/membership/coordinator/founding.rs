@@ -69,8 +69,8 @@ impl<N: Connections> Driver<N> {
         let seats = self.seats_to_found()?;
         let missing = self.dissenters(now, &seats).filter(|all| !all.is_empty())?.join(", ");
         let text = format!(
-            "founds no new cluster before {missing} run coordinators with a --data-dir, the same --join and no cluster; \
-             to begin without them, start one coordinator with --authority"
+            "waits for the coordinators at {missing}: it joins their cluster, or founds one with them if they are new, \
+             and have a --data-dir and the same --join. Only if this cluster has never run, --authority founds it without them"
         );
         Some(JoinFailure { text, is_mistake: false })
     }

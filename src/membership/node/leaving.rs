@@ -51,7 +51,18 @@ impl Driver {
             return self.begin_seal(None);
         }
         let has_asked = self.departure.is_some();
-        tracing::info!("{}", outcome(self.lease.table(), self.cluster.id, has_asked));
+        let (table, own) = (self.lease.table(), self.cluster.id);
+        let outcome = outcome(table, own, has_asked);
+        let keys = self.store.lock_none(0, 0).keys_of(&self.remaining_slots());
+        let saves = |id| id != own && table.tenure_of(id).is_some_and(|it| it.saves);
+        if keys == 0 {
+            tracing::info!("{outcome}");
+        } else if table.members.values().any(|member| saves(member.id)) {
+            tracing::error!(keys, "{outcome}, but those of other nodes are saved");
+            self.server.fail();
+        } else {
+            tracing::warn!(keys, "{outcome}");
+        }
         self.server.stop();
     }
 

@@ -82,6 +82,40 @@ fn the_snapshot_of_a_standby_stands_in_for_a_lost_one() {
 }
 
 #[test]
+fn a_standby_that_stops_keeps_its_copy_for_an_owner_that_has_just_failed() {
+    for stops_all in [false, true] {
+        let mut cluster = start(1, 0);
+        add_with(&mut cluster, &["--standby"]);
+        wait_in_sync(&cluster, 1);
+        cluster.nodes[0].server.freeze();
+        cluster.nodes[1].server.signal("TERM");
+        if stops_all {
+            assert!(cluster.coordinators[0].server.terminate().success());
+            cluster.coordinators[0].restart();
+        }
+        assert!(cluster.nodes[1].server.wait_exit(AGREE).success());
+        cluster.nodes[0].server.kill();
+        cluster.nodes[1].restart();
+        cluster.wait_settled(1);
+        check(&mut cluster.conn());
+    }
+}
+
+#[test]
+fn a_node_without_a_directory_fails_if_the_others_save() {
+    let mut cluster = start(1, 0);
+    cluster.add_node();
+    cluster.wait_settled(2);
+    // Otherwise, one might hand all its keys to the other.
+    cluster.coordinators[0].server.freeze();
+    cluster.nodes.iter().for_each(|node| node.server.signal("TERM"));
+    cluster.nodes[1].wait_logged(&["leaving the cluster"]);
+    cluster.coordinators[0].server.thaw();
+    let codes = [0, 1].map(|node| cluster.nodes[node].server.wait_exit(AGREE).code());
+    assert_eq!(codes, [Some(0), Some(1)], "{}", logs(&cluster));
+}
+
+#[test]
 fn a_copy_of_a_snapshot_that_was_loaded_brings_nothing_back() {
     let mut cluster = start(1, 0);
     let path = file(&cluster, 0, "final.snapshot");
@@ -94,6 +128,7 @@ fn a_copy_of_a_snapshot_that_was_loaded_brings_nothing_back() {
     std::fs::write(&path, copy).unwrap();
     cluster.nodes[0].restart();
     cluster.nodes[0].wait_logged(&["not loaded", "has served its slots since"]);
+    cluster.authority().wait_logged(&["WARN", "restarted without its keys", "slots=16384"]);
     cluster.wait_settled(1);
     assert_eq!(count(&mut cluster.conn(), "old"), 0);
 }
@@ -161,7 +196,7 @@ fn up_that_others_have_joined_stops_like_any_member() {
             assert!(node.server.wait_exit(AGREE).success(), "{}", node.server.stderr());
             node.restart();
         }
-        assert!(node.server.alive());
+        assert!(node.server.alive() && up.last_words().contains("wait for its return"));
         up = start_up();
         wait_settled(&up, 2);
         assert_eq!(count(&mut up.conn(), "old"), KEYS);
