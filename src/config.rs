@@ -19,9 +19,11 @@ pub(crate) use address::{
 pub(crate) use misuse::Misuse;
 pub use param::{Access, BULK_BYTES_MAX, Effect, Id, Kind, Param, REQUEST_BYTES_MAX, Scope};
 pub(crate) use params::{ACL_PUBSUB_DEFAULT, ACLFILE, ACLLOG_MAX_LEN, ATOMICITY, COLOCATE};
+pub(crate) use params::{
+    APPENDONLY, SAVE, SHUTDOWN_ON_SIGINT, SHUTDOWN_ON_SIGTERM, SNAPSHOT_DIR, Setting,
+};
 pub use params::{DEBUG_LOCAL, DEBUG_YES, PARAMS};
 pub(crate) use params::{NODE_TIMEOUT, STANDBY, ZONE};
-pub(crate) use params::{SAVE, SHUTDOWN_ON_SIGINT, SHUTDOWN_ON_SIGTERM, SNAPSHOT_DIR, Setting};
 pub use secret::read_secret;
 pub(crate) use secret::{BOM, SavedPassword, decode_text, read_text};
 pub(crate) use settings::ROWS;
@@ -37,6 +39,15 @@ use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{LazyLock, Mutex, PoisonError};
 use subtle::ConstantTimeEq;
+
+/// Why `appendonly yes` is refused in a cluster.
+pub(crate) const NO_LOG_IN_CLUSTER: &str =
+    "the nodes of a cluster keep no log: use standbys and snapshots, or a node on its own";
+
+/// Returns whether a value turns the log on.
+pub(crate) fn asks_for_log(param: &Param, text: &str) -> bool {
+    APPENDONLY.is(param) && text.eq_ignore_ascii_case("yes")
+}
 
 /// A larger `maxmemory` is reduced to this, a petabyte.
 const MAXMEMORY_MOST: u64 = 1 << 50;
@@ -140,7 +151,11 @@ impl Config {
     /// Returns whether a value asks for snapshots, although there is no directory for them.
     pub(crate) fn lacks_snapshot_dir(&self, param: &Param, text: &str) -> bool {
         let is_of_stop = SHUTDOWN_ON_SIGINT.is(param) || SHUTDOWN_ON_SIGTERM.is(param);
-        let asks = |word: &str| SAVE.is(param) || is_of_stop && word.eq_ignore_ascii_case("save");
+        let asks = |word: &str| {
+            SAVE.is(param)
+                || asks_for_log(param, word)
+                || is_of_stop && word.eq_ignore_ascii_case("save")
+        };
         text.split_whitespace().any(asks) && self.text_of(SNAPSHOT_DIR).is_empty()
     }
 

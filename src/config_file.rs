@@ -12,11 +12,12 @@ pub(crate) use syntax::{canonical, line_of};
 
 use crate::acl;
 use crate::config::Param;
+use crate::dump::aof::RedisFiles;
 use anyhow::{Context, Result, bail, ensure};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::OnceLock;
 
 /// The file that this process was started with.
@@ -37,7 +38,7 @@ pub(crate) struct Content {
     pub(crate) overridden: BTreeSet<String>,
     pub(crate) users: Vec<acl::Line>,
     /// Where Redis would keep its keys.
-    pub(crate) dump: Option<PathBuf>,
+    pub(crate) dump: Option<RedisFiles>,
     /// `port 0`, and no `tls-port`.
     pub(crate) is_unix_only: bool,
     pub(crate) has_password_file: bool,

@@ -4,12 +4,15 @@
 //! A *final* snapshot is written after the node has stopped serving, and is renamed before it serves again. So loading
 //! it never brings back an overwritten value, as any other one may.
 //!
+//! A node outside a cluster may also keep a log, which it loads unless it has a final snapshot.
+//!
 //! All functions block, and their callers must hold no shard.
 
 mod background;
 mod directory;
 mod format;
 mod load;
+mod log;
 mod rdb;
 mod save;
 
@@ -17,14 +20,15 @@ pub(crate) use directory::is_used;
 #[cfg(fuzzing)]
 pub use format::fuzz;
 pub(crate) use format::{Summary, is_snapshot};
-pub(crate) use load::load;
-pub(crate) use rdb::load_dump_once;
+pub(crate) use load::{Loaded, load};
+pub(crate) use log::finish_log;
+pub(crate) use rdb::{Take, load_redis_files_once};
 
 use crate::config::SAVE;
 use crate::slot::SlotSet;
 use crate::state::Server;
 use anyhow::{Result, anyhow, ensure};
-use directory::{FINAL, LATEST, UNLOADED};
+use directory::{FINAL, LATEST, LOG, UNLOADED, UNLOADED_LOG};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -34,7 +38,15 @@ pub(crate) fn open(server: &Arc<Server>, path: &Path) -> Result<()> {
     let lock = directory::lock(path)?;
     server.saves.set_directory(path.to_owned(), lock);
     let has_final = has_final(path)?;
-    let loads_latest = server.member().is_none() && !server.config.text_of(SAVE).is_empty();
+    let is_alone = server.member().is_none();
+    if !is_alone && directory::rename(path, LOG, UNLOADED_LOG)? {
+        tracing::warn!(
+            file = %path.join(UNLOADED_LOG).display(),
+            "a member of a cluster loads no log: `larder import FILE ADDR --merge` restores its keys"
+        );
+    }
+    let has_rules = !server.config.text_of(SAVE).is_empty() || log::is_wanted(server);
+    let loads_latest = is_alone && (has_rules || directory::has(path, LOG)?);
     server.saves.is_suspended.store(has_final || loads_latest, Relaxed);
     // The next save of the empty node would replace it before anybody could restore it.
     if !has_final && !loads_latest && set_aside(path)? {
@@ -83,9 +95,11 @@ pub(crate) fn save_stranded(server: &Server) -> Result<()> {
     Ok(())
 }
 
-/// Returns whether a directory has a snapshot that a node might load.
+/// Returns whether a directory has a file that a node might load.
 pub(crate) fn has_any(directory: &Path) -> Result<bool> {
-    Ok(has_final(directory)? || directory::has(directory, LATEST)?)
+    Ok(has_final(directory)?
+        || directory::has(directory, LATEST)?
+        || directory::has(directory, LOG)?)
 }
 
 fn has_final(directory: &Path) -> Result<bool> {
@@ -107,7 +121,7 @@ pub(crate) fn inspect_final(directory: &Path) -> Result<Option<Summary>> {
 
 /// Loads the final snapshot into an empty node that does not serve yet. After an error, the node is still empty.
 pub(crate) fn load_final(server: &Server) -> Result<Summary> {
-    load::logged(server, &directory::of(server)?.join(FINAL))
+    Ok(load::logged(server, &directory::of(server)?.join(FINAL))?.summary)
 }
 
 /// Durably turns the final snapshot, if there is one, into an ordinary one. The node may serve afterwards.
@@ -117,8 +131,8 @@ pub(crate) fn consume_final(server: &Server) -> Result<()> {
     Ok(())
 }
 
-/// Loads what a node outside a cluster starts with. [`consume_final`] must follow.
-pub(crate) fn load_alone(server: &Server) -> Result<()> {
+/// Loads what a node outside a cluster starts with. Returns its log, if that was it. [`serve_alone`] must follow.
+pub(crate) fn load_alone(server: &Server) -> Result<Option<Loaded>> {
     let path = directory::of(server)?;
     let load = || {
         if let Some(summary) = inspect_final(path)? {
@@ -128,11 +142,26 @@ pub(crate) fn load_alone(server: &Server) -> Result<()> {
                 path.join(FINAL).display()
             );
             load_final(server)?;
+        } else if directory::has(path, LOG)? {
+            return load::logged(server, &path.join(LOG)).map(Some);
         } else if directory::has(path, LATEST)? {
             load::logged(server, &path.join(LATEST))?;
             tracing::warn!("the last run left no final snapshot: its later changes are lost");
         }
-        Ok(())
+        Ok(None)
     };
     load().map_err(|error| anyhow!("{error:#}. The file is kept: move it away to start without it"))
+}
+
+/// Makes the directory of such a node ready for its changes.
+pub(crate) fn serve_alone(server: &Arc<Server>, loaded: Option<Loaded>) -> Result<()> {
+    let path = directory::of(server)?;
+    let rounds = loaded.and_then(|loaded| loaded.rounds);
+    let rounds = if has_final(path)? { None } else { rounds };
+    if rounds.is_none() && !log::is_wanted(server) {
+        // A final snapshot supersedes it, or it has the name of a log that was loaded in part, too.
+        directory::remove(path, LOG)?;
+    }
+    log::start(server, rounds)?;
+    consume_final(server)
 }

@@ -17,6 +17,7 @@ pub(crate) mod fields;
 mod intake;
 mod leases;
 pub(crate) mod ledger;
+mod log;
 mod logins;
 mod memory;
 mod metadata;
@@ -47,6 +48,7 @@ pub(crate) use clients::TOO_MANY_CLIENTS;
 pub(crate) use intake::{Arriving, NO_INTAKE};
 pub use leases::{Coordinators, LeaseGate};
 pub(crate) use leases::{LANE, TRACKING_LINK};
+pub(crate) use log::{LogFailure, SyncPolicy};
 pub(crate) use logins::Logins;
 pub use memory::ClientMemory;
 pub(crate) use metadata::{IN_DOUBT, Submitted};
@@ -144,6 +146,7 @@ pub struct Server {
     pub(crate) notes: replication::Notes<Server>,
     /// Its snapshots.
     pub(crate) saves: saves::Saves,
+    pub(crate) log: Arc<log::Log>,
     /// The known scripts.
     pub scripts: Scripts,
     /// Serves clients while a script takes too long. Set before the server listens.
@@ -234,6 +237,7 @@ impl Server {
             mirror: Default::default(),
             waiters: Arc::default(),
             saves: saves::Saves::default(),
+            log: Arc::default(),
             scripts: Scripts::default(),
             attendant: OnceLock::new(),
             coordinators: Coordinators::default(),
@@ -272,10 +276,22 @@ impl Server {
         self.in_use.load(Relaxed)
     }
 
-    /// Checks that this node is no standby, and has those that `min-replicas-to-write` asks for.
+    /// Checks that this node is no standby, has those that `min-replicas-to-write` asks for, and can write its log.
     #[inline(always)]
     pub(crate) fn check_writable(&self) -> Result<(), Error> {
+        self.log.check_writable()?;
         self.replication.check_writable(self.config.min_replicas_to_write())
+    }
+
+    /// Makes output wait for the log, or not.
+    pub(crate) fn regulate_log(&self) {
+        self.log.regulate(SyncPolicy::of(&self.config), &self.replication);
+    }
+
+    /// Applies the settings of the log.
+    pub(crate) fn reconsider_log(&self) {
+        self.regulate_log();
+        self.log.changed.notify_one();
     }
 
     /// Returns how often keys and functions have changed.

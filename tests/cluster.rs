@@ -30,7 +30,7 @@ mod kinds;
 mod large_keys;
 mod leaving;
 mod libraries;
-mod load;
+pub mod load;
 mod losses;
 mod lost_nodes;
 mod metadata;

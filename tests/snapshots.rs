@@ -1,7 +1,9 @@
-//! Snapshots of real processes: restarts, saves while serving, and faults of files and disks.
+//! Snapshots and logs of real processes: restarts, saves while serving, and faults of files and disks.
 
 mod directories;
 mod faults;
+mod logs;
+mod power;
 mod restarts;
 mod saving;
 
@@ -11,6 +13,7 @@ use std::time::Duration;
 
 const LIMIT: Duration = Duration::from_secs(60);
 const FINAL: &str = "final.snapshot";
+const LOG: &str = "append.log";
 const LATEST: &str = "latest.snapshot";
 
 /// A `--snapshot-dir`, which the first server creates.

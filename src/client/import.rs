@@ -16,11 +16,14 @@ mod replay;
 mod replica;
 mod scan;
 mod scratch;
+mod sink;
 mod skipped;
 mod snapshot;
 mod spool;
 mod target;
 mod wire;
+
+pub(crate) use aof::read_appended;
 
 use super::Options;
 use super::outcome::exit_code;

@@ -4,6 +4,7 @@
 use super::Context;
 use super::options::{int, timeout_ms};
 use crate::cluster::now_ms;
+use crate::config::APPENDONLY;
 use crate::inspect::replication::{Pairing, is_standby};
 use crate::resp::{Args, Error, Reply};
 use crate::state::Server;
@@ -15,6 +16,10 @@ pub(crate) struct ReplicaWait {
     pub(crate) timeout: Option<Duration>,
     /// It is WAITAOF.
     pub(crate) is_for_disks: bool,
+    /// It has a log to wait for.
+    pub(crate) has_log: bool,
+    /// It does not end before that is synced.
+    pub(crate) needs_log: bool,
 }
 
 impl ReplicaWait {
@@ -29,7 +34,8 @@ impl ReplicaWait {
             |arg| timeout_ms(arg, now).map(|ms| (ms > 0).then(|| Duration::from_millis(ms)));
         if !is_for_disks {
             let replicas = int(args.at(1))?;
-            return Ok(ReplicaWait { replicas, timeout: timeout(args.at(2))?, is_for_disks });
+            let (timeout, has_log, needs_log) = (timeout(args.at(2))?, false, false);
+            return Ok(ReplicaWait { replicas, timeout, is_for_disks, has_log, needs_log });
         }
         let local = int(args.at(1))?;
         if !(0..=1).contains(&local) {
@@ -40,20 +46,22 @@ impl ReplicaWait {
             return Err(Error::new("ERR value is out of range, must be positive"));
         }
         let timeout = timeout(args.at(3))?;
-        if local == 1 {
+        let (has_log, needs_log) = (server.config.number_of(APPENDONLY) != 0, local == 1);
+        if needs_log && !has_log {
             let text =
                 "ERR WAITAOF cannot be used when numlocal is set but appendonly is disabled.";
             return Err(Error::new(text));
         }
-        Ok(ReplicaWait { replicas, timeout, is_for_disks })
+        Ok(ReplicaWait { replicas, timeout, is_for_disks, has_log, needs_log })
     }
 
-    pub(crate) fn answer(&self, replicas: i64, reply: &mut Reply<'_>) {
+    /// `copies` counts the standbys for WAIT, and the logs for WAITAOF.
+    pub(crate) fn answer(&self, copies: i64, reply: &mut Reply<'_>) {
         if self.is_for_disks {
             reply.array(2);
-            reply.int(0);
+            reply.int(copies);
         }
-        reply.int(replicas);
+        reply.int(if self.is_for_disks { 0 } else { copies });
     }
 }
 
@@ -62,7 +70,10 @@ pub(super) fn wait(
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    ReplicaWait::parse(cx.server, args)?.answer(0, reply);
+    let request = ReplicaWait::parse(cx.server, args)?;
+    // The writes of a transaction or script reach the log only at its end.
+    let is_alone = !cx.session.in_exec && !cx.server.scripts.running.is_on();
+    request.answer((request.has_log && is_alone && cx.server.log.is_synced()).into(), reply);
     Ok(())
 }
 

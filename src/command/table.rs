@@ -545,7 +545,7 @@ pub static COMMANDS: &[Command] = &[
     on(&[LOOK], keyed(("type", 2, READ, "1.0.0", "key", "Returns the type of a value."), Group::Generic, Keys::ONE, keys::key_type)),
     on(&[REMOVE], split(("unlink", -2, WRITE | FAST | BY_KEY | AGG_SUM, "4.0.0", "key [key ...]", "Deletes keys; their memory is freed in the background."), Group::Generic, Keys::ALL, Merge::Sum, keys::del)),
     local(("wait", 3, CONNECTION | BLOCKING | REPLICAS | TO_SHARDS | AGG_MIN, "3.0.0", "numreplicas timeout", "Waits until a standby has the earlier writes of this connection. Returns 1 if so, otherwise 0."), Group::Generic, replicas::wait),
-    local(("waitaof", 4, CONNECTION | BLOCKING | REPLICAS | TO_SHARDS | AGG_MIN, "7.2.0", "numlocal numreplicas timeout", "Returns how many copies of the data are on disk, here and at replicas: none."), Group::Generic, replicas::wait),
+    local(("waitaof", 4, CONNECTION | BLOCKING | REPLICAS | TO_SHARDS | AGG_MIN, "7.2.0", "numlocal numreplicas timeout", "Returns how many copies of the data are on disk: here, and none at replicas."), Group::Generic, replicas::wait),
 
     local(("auth", -2, SESSION | NO_AUTH | NO_SCRIPT | ALLOW_BUSY | ANYTIME, "1.0.0", "[username] password", "Authenticates the connection."), Group::Connection, connection::auth),
     container(("client", -2, 0, "2.4.0", "subcommand", "Shows and controls client connections."), Group::Connection, introspect::help, &[
@@ -651,6 +651,7 @@ pub static COMMANDS: &[Command] = &[
     local(("role", 1, FAST | ACL_ADMIN | NO_SCRIPT | ANYTIME, "2.8.12", "", "Returns the replication role: a master with its standby, or a standby with its owner."), Group::Server, replicas::role),
     row(("save", 1, ADMIN | NO_ASYNC_LOADING | DANGEROUS | NO_MULTI | NO_SCRIPT | BARRIER | SAVES, "1.0.0", "", "Saves a snapshot and waits for it, while other clients are served."), Group::Server, Keys::NONE, Route::AllNodes(Merge::AllOk), Lock::None, saving::save),
     row(("bgsave", -1, ADMIN | NO_ASYNC_LOADING | DANGEROUS | NO_SCRIPT, "1.0.0", "[SCHEDULE]", "Saves a snapshot in the background."), Group::Server, Keys::NONE, Route::AllNodes(Merge::AllOk), Lock::None, saving::bgsave),
+    row(("bgrewriteaof", 1, ADMIN | NO_ASYNC_LOADING | DANGEROUS | NO_SCRIPT, "1.0.0", "", "Rewrites the log in the background."), Group::Server, Keys::NONE, Route::AllNodes(Merge::AllOk), Lock::None, saving::bgrewriteaof),
     row(("lastsave", 1, FAST | ACL_ADMIN | DANGEROUS | ANYTIME | ANY_OUTPUT, "1.0.0", "", "Returns the Unix time of the latest snapshot, or else of the start."), Group::Server, Keys::NONE, Route::AllNodes(Merge::AllOk), Lock::None, saving::lastsave),
     local(("shutdown", -1, ADMIN | NO_MULTI | DANGEROUS | BARRIER | NO_SCRIPT | ALLOW_BUSY | ANYTIME, "1.0.0", "[NOSAVE | SAVE] [NOW] [FORCE] [ABORT]", "Stops the server after pending replies have been sent."), Group::Server, server::shutdown),
     container(("sentinel", -2, 0, "2.8.4", "subcommand", "Finds a coordinator that serves, for clients of Redis Sentinel."), Group::Server, introspect::help, &[

@@ -97,6 +97,7 @@ pub(crate) const COLOCATE: Setting = Setting::named("colocate");
 pub(crate) const NODE_TIMEOUT: Setting = Setting::named("cluster-node-timeout");
 pub(crate) const STANDBY: Setting = Setting::named("standby");
 pub(crate) const ZONE: Setting = Setting::named("zone");
+pub(crate) const APPENDONLY: Setting = Setting::named("appendonly");
 pub(crate) const SAVE: Setting = Setting::named("save");
 pub(crate) const SHUTDOWN_ON_SIGINT: Setting = Setting::named("shutdown-on-sigint");
 pub(crate) const SHUTDOWN_ON_SIGTERM: Setting = Setting::named("shutdown-on-sigterm");

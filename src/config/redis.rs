@@ -12,7 +12,7 @@ const PERCENT: Kind = number(1, 99);
 const SIZE: Kind = size(0, LONG);
 
 // Why a parameter has no effect.
-const AOF: &str = "there is no append-only file";
+const AOF: &str = "the log has a format of its own, and is kept in `snapshot-dir`";
 const CLUSTER: &str = "the cluster does not use Redis Cluster's own protocol";
 const CRASH: &str = "there is no crash report";
 const DEFRAG: &str = "the store always defragments, a few entries at a time";
@@ -27,7 +27,6 @@ const TIMERS: &str = "timers drive expiry and maintenance";
 const SESSIONS: &str = "a server keeps up to 256 sessions, until it reloads its certificates";
 
 // Why a value is refused.
-const NO_AOF: &str = "this cache keeps nothing on disk but snapshots";
 const NO_REPLICAS: &str = "standbys log in with the cluster key";
 const NO_PASSPHRASE: &str = "keys with a passphrase are not supported: remove it with openssl pkey";
 
@@ -102,12 +101,8 @@ pub(super) const WITHOUT_EFFECT: &[Param] = &[
     kept("aof-rewrite-incremental-fsync", Kind::Bool, "yes", AOF),
     kept("aof-timestamp-enabled", Kind::Bool, "no", AOF),
     kept("aof-use-rdb-preamble", Kind::Bool, "yes", AOF),
-    fixed("appenddirname", Kind::Text, "appendonlydir", AOF),
-    fixed("appendfilename", Kind::Text, "appendonly.aof", AOF),
-    kept("appendfsync", Kind::Choice(&["everysec", "always", "no"]), "everysec", AOF),
-    refused("appendonly", Kind::Bool, "no", NO_AOF),
-    kept("auto-aof-rewrite-min-size", SIZE, "67108864", AOF),
-    kept("auto-aof-rewrite-percentage", number(0, INT), "100", AOF),
+    of_file("appenddirname", "appendonlydir", Access::Fixed),
+    of_file("appendfilename", "appendonly.aof", Access::Fixed),
     alias("bgsave_cpulist", fixed("bgsave-cpulist", Kind::Text, "", SYSTEM)),
     kept("bind-source-addr", Kind::Text, "", SYSTEM),
     alias("bio_cpulist", fixed("bio-cpulist", Kind::Text, "", SYSTEM)),

@@ -5,7 +5,10 @@
 use crate::resp::{Args, Decoder, Limits, split_inline};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use bytes::{Buf, BytesMut};
-use std::io::BufRead;
+use std::fs::Metadata;
+use std::io::{self, BufRead};
+use std::path::{Path, PathBuf};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 /// Returns the names of the files in a manifest, in the order in which they are loaded.
 pub(crate) fn listed(manifest: &str) -> Result<Vec<String>> {
@@ -109,6 +112,45 @@ pub(crate) fn read_commands(
          that off with `redis-check-aof --fix`"
     );
     Ok(())
+}
+
+/// What a Redis has left in its `dir`.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum RedisFiles {
+    Dump(PathBuf),
+    /// A manifest, or the single file of a server before Redis 7.
+    Appended(PathBuf),
+}
+
+impl RedisFiles {
+    /// Chooses between a dump and the first of the `logs` that exists. If that `is_in_use`, it has all that the dump has.
+    pub(crate) fn choose(dump: PathBuf, logs: [PathBuf; 2], is_in_use: bool) -> Self {
+        let dump = RedisFiles::Dump(dump);
+        let log = logs.into_iter().find(|path| path.is_file()).map(RedisFiles::Appended);
+        let modified = |files: &RedisFiles| files.size_and_time().ok().map(|(_, time)| time);
+        log.filter(|log| is_in_use || modified(log) > modified(&dump)).unwrap_or(dump)
+    }
+
+    pub(crate) fn path(&self) -> &Path {
+        let (RedisFiles::Dump(path) | RedisFiles::Appended(path)) = self;
+        path
+    }
+
+    /// Returns the size of all the files, and when one was last modified.
+    pub(crate) fn size_and_time(&self) -> io::Result<(u64, SystemTime)> {
+        let path = self.path();
+        let mut all = vec![path.metadata()?];
+        if matches!(self, RedisFiles::Appended(_)) && is_manifest(path) {
+            let beside = path.with_file_name(".").read_dir()?;
+            all = beside.map(|entry| entry?.metadata()).collect::<io::Result<_>>()?;
+        }
+        let times = all.iter().filter_map(|about| about.modified().ok());
+        Ok((all.iter().map(Metadata::len).sum(), times.max().unwrap_or(UNIX_EPOCH)))
+    }
+}
+
+pub(crate) fn is_manifest(path: &Path) -> bool {
+    path.extension().is_some_and(|extension| extension == "manifest")
 }
 
 #[cfg(test)]

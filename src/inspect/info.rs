@@ -1,5 +1,6 @@
 //! The text of INFO, with the sections and fields that tools read.
 
+use crate::config::APPENDONLY;
 use crate::config::Id;
 use crate::resp::REDIS_VERSION;
 use crate::state::{Client, Server, Topic};
@@ -76,12 +77,10 @@ pub fn render(server: &Server, keyspace: &Keyspace<'_>, sections: &[&str]) -> St
     out
 }
 
-/// Constant fields, as there is no fork and no append-only file.
-const NO_FORK_OR_AOF: &str = "current_cow_peak:0\r\ncurrent_cow_size_age:0\r\ncurrent_fork_perc:0.00\r\n\
-    rdb_last_load_keys_expired:0\r\naof_rewrites_consecutive_failures:0\r\nrdb_last_cow_size:0\r\naof_enabled:0\r\n\
-    aof_rewrite_in_progress:0\r\naof_rewrite_scheduled:0\r\naof_last_rewrite_time_sec:-1\r\n\
-    aof_current_rewrite_time_sec:-1\r\naof_last_bgrewrite_status:ok\r\naof_rewrites:0\r\n\
-    aof_last_write_status:ok\r\naof_last_cow_size:0\r\nmodule_fork_in_progress:0\r\nmodule_fork_last_cow_size:0\r\n";
+/// Constant fields, as there is no fork.
+const NO_FORK: &str = "current_cow_peak:0\r\ncurrent_cow_size_age:0\r\ncurrent_fork_perc:0.00\r\n\
+    rdb_last_load_keys_expired:0\r\nrdb_last_cow_size:0\r\naof_last_cow_size:0\r\n\
+    module_fork_in_progress:0\r\nmodule_fork_last_cow_size:0\r\n";
 
 type Written = std::fmt::Result;
 
@@ -246,7 +245,42 @@ fn persistence_section(server: &Server, keyspace: &Keyspace<'_>, out: &mut Strin
     writeln!(out, "current_save_keys_processed:{visited}\r\ncurrent_save_keys_total:{keys}\r")?;
     writeln!(out, "rdb_saves:{}\r", status.saves)?;
     writeln!(out, "rdb_last_load_keys_loaded:{}\r", status.loaded_keys)?;
-    out.push_str(NO_FORK_OR_AOF);
+    out.push_str(NO_FORK);
+    log_fields(server, out)
+}
+
+fn log_fields(server: &Server, out: &mut String) -> Written {
+    let (status, is_on) = (server.log.status(), server.config.number_of(APPENDONLY) != 0);
+    let running = status.rewriting_since.map(|since| since.elapsed());
+    // Scripts wait for the end of a rewrite as soon as they have asked for it.
+    let is_due = status.is_rewrite_requested || !status.is_open && status.failed_rewrites == 0;
+    let is_in_progress = running.is_some() || is_on && is_due;
+    let is_scheduled = is_on && !is_in_progress && !status.is_open;
+    for (name, number) in [
+        ("enabled", is_on.into()),
+        ("rewrite_in_progress", is_in_progress.into()),
+        ("rewrite_scheduled", is_scheduled.into()),
+        ("rewrites", status.rewrites),
+        ("rewrites_consecutive_failures", status.failed_rewrites),
+    ] {
+        writeln!(out, "aof_{name}:{number}\r")?;
+    }
+    for (name, time) in [("last", status.rewrite_duration), ("current", running)] {
+        let seconds = time.map_or(-1, |time| time.as_secs() as i64);
+        writeln!(out, "aof_{name}_rewrite_time_sec:{seconds}\r")?;
+    }
+    let failures = [("bgrewrite", status.failed_rewrites > 0), ("write", status.failure.is_some())];
+    for (name, has_failed) in failures {
+        writeln!(out, "aof_last_{name}_status:{}\r", if has_failed { "err" } else { "ok" })?;
+    }
+    if is_on {
+        writeln!(
+            out,
+            "aof_current_size:{}\r\naof_base_size:{}\r",
+            status.bytes, status.base_bytes
+        )?;
+        writeln!(out, "aof_delayed_fsync:{}\r", status.delays)?;
+    }
     Ok(())
 }
 

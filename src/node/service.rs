@@ -225,7 +225,7 @@ impl Node {
         let (server, now) = (call.server, call.now);
         if found.row.has(flag::WRITE)
             && let Err(error) = server.check_writable()
-            && !call.session.is_import()
+            && (!call.session.is_import() || error.code() == "MISCONF")
         {
             return call.reject_request(error);
         }

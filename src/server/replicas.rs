@@ -1,4 +1,4 @@
-//! Clients that wait for replicas (WAIT and WAITAOF). A slot has at most one, its standby, which writes nothing to disk.
+//! Clients that wait for replicas (WAIT and WAITAOF). A slot has at most one, its standby, which keeps no log.
 
 use super::replies::Replies;
 use super::timers::sleep;
@@ -27,17 +27,25 @@ pub(super) fn wait<F: Future<Output = bool> + 'static>(
 ) -> bool {
     let Ok(request) = ReplicaWait::parse(server, args) else { return false };
     let cluster = server.cluster_handle().filter(|_| !request.is_for_disks).cloned();
-    if request.replicas <= 0 && cluster.is_none() {
+    if request.replicas <= 0 && cluster.is_none() && !request.needs_log {
         return false;
     }
     let ends_at = request.timeout.and_then(|timeout| Instant::now().checked_add(timeout));
-    let ticket = Arc::<Ticket>::default();
+    let (ticket, log) = (Arc::<Ticket>::default(), server.log.clone());
     server.block(client, &ticket);
     let place = replies.borrow_mut().reserve(args.payload_len(), true);
     let (client, replies, stats) = (client.clone(), Rc::downgrade(replies), stats.clone());
     tokio::task::spawn_local(async move {
         let mut count = 0;
         let counting = async {
+            while request.has_log && count == 0 {
+                count = i64::from(log.sync().await);
+                match count {
+                    0 => sleep(PAUSE).await,
+                    _ if request.replicas == 0 => return,
+                    _ => {}
+                }
+            }
             let Some(cluster) = &cluster else { return std::future::pending().await };
             loop {
                 count = i64::from(is_copied().await);

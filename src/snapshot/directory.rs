@@ -15,6 +15,10 @@ pub(super) const FINAL: &str = "final.snapshot";
 pub(super) const LATEST: &str = "latest.snapshot";
 /// What was the latest one when the node started without it, or with only a part of it.
 pub(super) const UNLOADED: &str = "unloaded.snapshot";
+/// The log. Unless there is a final snapshot, no file is newer.
+pub(super) const LOG: &str = "append.log";
+/// What was the log when the node started without it, or with only a part of it.
+pub(super) const UNLOADED_LOG: &str = "unloaded.log";
 const LOCK: &str = "snapshot.lock";
 
 /// How long another process may take to begin its final snapshot, or to exit after it.
@@ -68,7 +72,7 @@ pub(super) fn lock(directory: &Path) -> Result<File> {
         std::thread::sleep(Duration::from_millis(20));
     }
     // This also finds a directory that cannot be written now, and not at the stop.
-    for name in [FINAL, LATEST] {
+    for name in [FINAL, LATEST, LOG] {
         Draft::create(directory, name).with_context(unusable)?;
     }
     Ok(file)
@@ -84,9 +88,22 @@ pub(super) fn rename(directory: &Path, from: &str, to: &str) -> Result<bool> {
     }
 }
 
+/// Removes a file durably, if it exists.
+pub(super) fn remove(directory: &Path, name: &str) -> Result<()> {
+    let path = directory.join(name);
+    match fs::remove_file(&path).and_then(|()| sync(directory)) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        done => done.with_context(|| format!("cannot remove {}", path.display())),
+    }
+}
+
+pub(super) fn is_log(path: &Path) -> bool {
+    path.extension().is_some_and(|extension| extension == "log")
+}
+
 /// Gives a file of the directory a second name, which no save replaces.
 pub(super) fn keep_unloaded(path: &Path) -> io::Result<PathBuf> {
-    let kept = path.with_file_name(UNLOADED);
+    let kept = path.with_file_name(if is_log(path) { UNLOADED_LOG } else { UNLOADED });
     // If one stays, the next line fails.
     drop(fs::remove_file(&kept));
     fs::hard_link(path, &kept).map(|()| kept)

@@ -1,5 +1,5 @@
 //! The layout of a snapshot file, which `docs/snapshots.md` describes: a header, frames, and the offset of the last
-//! frame, the end mark.
+//! frame, the end mark. A log is such a file without an end mark, in which rounds end with a [`Mark`].
 
 use crate::journal;
 use crate::script::Notice;
@@ -10,12 +10,18 @@ use twox_hash::XxHash3_64;
 
 const MAGIC: &[u8; 8] = b"LARDSNAP";
 const VERSION: u16 = 1;
+/// That of files which may have marks.
+const LOG_VERSION: u16 = 2;
 
 /// The kinds of frames. The first frame has the versions, in every version of the format.
 const VERSIONS: u8 = 0;
 pub(super) const RECORDS: u8 = 1;
 const LIBRARY: u8 = 2;
 const END: u8 = 3;
+const MARK: u8 = 4;
+const MARK_BYTES: u64 = 40;
+/// The search for marks behind damage reads so many bytes at a time.
+const WINDOW_BYTES: u64 = 1 << 20;
 /// The bytes of a frame besides its content: kind, length and checksum.
 const FRAMING: u64 = 17;
 
@@ -30,6 +36,27 @@ pub(crate) struct Summary {
     pub(crate) maxmemory: u64,
     /// For the next process of a member.
     pub(crate) note: Vec<u8>,
+}
+
+/// The end of a round of a log. The records before it give a state that the node had between two requests.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub(super) struct Mark {
+    /// Random, and the same in the whole file. After a power cut, its end may have blocks of a deleted one.
+    pub(super) log: u64,
+    /// How many bytes of the file had been synced before it was written.
+    pub(super) synced: u64,
+    pub(super) unix_ms: u64,
+    pub(super) used_memory: u64,
+    pub(super) maxmemory: u64,
+}
+
+/// The rounds of a log that are whole.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) struct Rounds {
+    pub(super) last: Mark,
+    /// Where the first one ends, which has all keys, and where the last one does.
+    pub(super) base_bytes: u64,
+    pub(super) bytes: u64,
 }
 
 /// Returns whether a file that begins with these bytes is a snapshot.
@@ -48,10 +75,28 @@ pub(super) struct Writer<W> {
 }
 
 impl<W: Write> Writer<W> {
-    pub(super) fn new(mut out: W) -> io::Result<Self> {
+    pub(super) fn new(out: W) -> io::Result<Self> {
+        Self::begin(out, VERSION)
+    }
+
+    pub(super) fn of_log(out: W) -> io::Result<Self> {
+        Self::begin(out, LOG_VERSION)
+    }
+
+    /// Continues a log of this size.
+    pub(super) fn behind(out: W, offset: u64) -> Self {
+        Writer { out, offset }
+    }
+
+    /// Returns the size of the file.
+    pub(super) fn offset(&self) -> u64 {
+        self.offset
+    }
+
+    fn begin(mut out: W, version: u16) -> io::Result<Self> {
         out.write_all(MAGIC)?;
         let mut writer = Writer { out, offset: MAGIC.len() as u64 };
-        writer.frame(VERSIONS, [VERSION, journal::VERSION].map(u16::to_le_bytes).as_flattened())?;
+        writer.frame(VERSIONS, [version, journal::VERSION].map(u16::to_le_bytes).as_flattened())?;
         Ok(writer)
     }
 
@@ -71,6 +116,13 @@ impl<W: Write> Writer<W> {
         self.frame(LIBRARY, &[numbers.as_flattened(), name.as_bytes(), code].concat())
     }
 
+    /// Ends a round, and passes it to the system.
+    pub(super) fn mark(&mut self, mark: Mark) -> io::Result<()> {
+        let numbers = [mark.log, mark.synced, mark.unix_ms, mark.used_memory, mark.maxmemory];
+        self.frame(MARK, numbers.map(u64::to_le_bytes).as_flattened())?;
+        self.out.flush()
+    }
+
     /// Writes the end mark. Returns the size of the file.
     pub(super) fn end(mut self, summary: &Summary) -> io::Result<u64> {
         let numbers = [summary.unix_ms, summary.keys, summary.used_memory, summary.maxmemory];
@@ -87,6 +139,7 @@ pub(super) enum Frame<'a> {
     Records(&'a [u8]),
     /// A library of functions, or the removal of one.
     Library(Notice),
+    Mark,
 }
 
 pub(super) struct Reader<R> {
@@ -99,17 +152,12 @@ pub(super) struct Reader<R> {
 
 impl<R: Read + Seek> Reader<R> {
     /// Checks the versions and the end mark.
-    pub(super) fn open(mut input: R) -> Result<(Self, Summary)> {
-        let mut magic = Vec::new();
-        input.by_ref().take(MAGIC.len() as u64).read_to_end(&mut magic)?;
-        ensure!(!magic.starts_with(b"REDIS"), "it is an RDB file, which `larder import` reads");
-        ensure!(is_snapshot(&magic), "it is damaged, or no snapshot of Larder");
-        let end = input.seek(SeekFrom::End(-8))?;
-        let mut reader = Reader { input, offset: 0, end, content: Vec::new() };
+    pub(super) fn open(input: R) -> Result<(Self, Summary)> {
+        let mut reader = Self::begin(input)?;
+        let (first, end) = (reader.offset, reader.end - 8);
+        reader.seek(end)?;
+        reader.end = end;
         let mark = u64::from_le_bytes(reader.bytes()?);
-        reader.seek(MAGIC.len() as u64)?;
-        reader.check_versions()?;
-        let first = reader.offset;
         let no_end = "it is damaged or cut short: its end mark is missing";
         ensure!((first..end).contains(&mark), no_end);
         reader.seek(mark)?;
@@ -120,13 +168,71 @@ impl<R: Read + Seek> Reader<R> {
         Ok((reader, summary))
     }
 
+    /// Checks a whole log. What follows its last whole round is left out, unless it had been synced.
+    pub(super) fn open_log(input: R, mut progress: impl FnMut()) -> Result<(Self, Rounds)> {
+        let mut reader = Self::begin(input)?;
+        let (first, mut rounds) = (reader.offset, None::<Rounds>);
+        let valid = loop {
+            let offset = reader.offset;
+            match reader.frame() {
+                Ok(MARK) => {
+                    let is_own = |mark: &Mark| rounds.is_none_or(|it| it.last.log == mark.log);
+                    let Some(last) = mark(&reader.content).filter(is_own) else { break offset };
+                    let base_bytes = rounds.map_or(reader.offset, |it| it.base_bytes);
+                    rounds = Some(Rounds { last, base_bytes, bytes: reader.offset });
+                }
+                Ok(_) => progress(),
+                Err(error) if error.is::<io::Error>() => return Err(error),
+                Err(_) => break offset,
+            }
+        };
+        // A log gets its name only when its first round is synced.
+        let rounds = rounds.with_context(|| damaged(valid))?;
+        ensure!(!reader.was_synced(valid, rounds.last.log)?, damaged(valid));
+        reader.seek(first)?;
+        reader.end = rounds.bytes;
+        Ok((reader, rounds))
+    }
+
+    /// Returns whether a later mark says that the byte at an offset had been synced.
+    fn was_synced(&mut self, offset: u64, log: u64) -> Result<bool> {
+        let head = [&[MARK][..], &MARK_BYTES.to_le_bytes(), &log.to_le_bytes()].concat();
+        let mut window = Vec::new();
+        for start in (offset..self.end).step_by(WINDOW_BYTES as usize) {
+            self.seek(start)?;
+            window.clear();
+            self.input.by_ref().take(WINDOW_BYTES + head.len() as u64).read_to_end(&mut window)?;
+            for at in memchr::memmem::find_iter(&window, &head) {
+                self.seek(start + at as u64)?;
+                if self.frame().is_ok() && mark(&self.content).is_some_and(|it| it.synced > offset)
+                {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
+    }
+
+    /// Checks the header.
+    fn begin(mut input: R) -> Result<Self> {
+        let mut magic = Vec::new();
+        input.by_ref().take(MAGIC.len() as u64).read_to_end(&mut magic)?;
+        ensure!(!magic.starts_with(b"REDIS"), "it is an RDB file, which `larder import` reads");
+        ensure!(is_snapshot(&magic), "it is damaged, or no snapshot of Larder");
+        let end = input.seek(SeekFrom::End(0))?;
+        let mut reader = Reader { input, offset: 0, end, content: Vec::new() };
+        reader.seek(MAGIC.len() as u64)?;
+        reader.check_versions()?;
+        Ok(reader)
+    }
+
     fn check_versions(&mut self) -> Result<()> {
         ensure!(self.frame()? == VERSIONS && self.content.len() >= 4, damaged(0));
         let mut content = &self.content[..];
         let (file, records) = (content.get_u16_le(), content.get_u16_le());
         ensure!(
-            file <= VERSION && records <= journal::VERSION,
-            "a newer release of Larder has written it, in format {file}.{records}; this one reads up to {VERSION}.{}",
+            file <= LOG_VERSION && records <= journal::VERSION,
+            "a newer release of Larder has written it, in format {file}.{records}; this one reads up to {LOG_VERSION}.{}",
             journal::VERSION
         );
         Ok(())
@@ -141,6 +247,7 @@ impl<R: Read + Seek> Reader<R> {
         let frame = match self.frame()? {
             RECORDS => Some(Frame::Records(&self.content)),
             LIBRARY => notice(&self.content).map(Frame::Library),
+            MARK => Some(Frame::Mark),
             _ => None,
         };
         frame.map(Some).with_context(|| damaged(offset))
@@ -181,6 +288,12 @@ fn summary(mut content: &[u8]) -> Option<Summary> {
     Some(Summary { unix_ms, keys, used_memory, maxmemory, note: content.to_vec() })
 }
 
+fn mark(mut content: &[u8]) -> Option<Mark> {
+    let mut next = || content.try_get_u64_le().ok();
+    let (log, synced, unix_ms) = (next()?, next()?, next()?);
+    Some(Mark { log, synced, unix_ms, used_memory: next()?, maxmemory: next()? })
+}
+
 fn notice(mut content: &[u8]) -> Option<Notice> {
     let (stamp, length) = (content.try_get_u64_le().ok()?, content.try_get_u64_le().ok()?);
     let (name, code) = content.split_at_checked(length.try_into().ok()?)?;
@@ -193,6 +306,7 @@ fn notice(mut content: &[u8]) -> Option<Notice> {
 #[cfg_attr(not(fuzzing), allow(unreachable_pub))]
 pub fn fuzz(bytes: &[u8]) {
     drop(count_frames(bytes));
+    drop(Reader::open_log(io::Cursor::new(bytes), || ()));
     let [kind, content @ ..] = bytes else { return };
     drop(summary(content));
     let mut file = Vec::new();
@@ -205,6 +319,11 @@ pub fn fuzz(bytes: &[u8]) {
     // The same bytes behind a valid header.
     file.truncate(MAGIC.len() + FRAMING as usize + 4);
     drop(count_frames(&[&file, bytes].concat()));
+    // Behind a synced round, they are cut off.
+    let offset = file.len() as u64;
+    assert!(Writer::behind(&mut file, offset).mark(Mark { log: 7, ..Mark::default() }).is_ok());
+    let log = Reader::open_log(io::Cursor::new([&file, bytes].concat()), || ());
+    assert!(log.is_ok_and(|(_, rounds)| rounds.bytes == file.len() as u64));
 }
 
 #[cfg(any(test, fuzzing))]
@@ -223,6 +342,42 @@ fn count_frames(file: &[u8]) -> Result<usize> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Returns a log of four rounds, of which two are known to be synced, and where each ends.
+    fn log() -> (Vec<u8>, Vec<u64>) {
+        let (mut file, mut ends) = (Vec::new(), Vec::new());
+        let mut writer = Writer::of_log(&mut file).unwrap();
+        for round in 0..4 {
+            writer.frame(RECORDS, b"records").unwrap();
+            let synced = ends.get(round.clamp(1, 2) - 1).copied().unwrap_or(0);
+            writer.mark(Mark { log: 7, synced, ..Mark::default() }).unwrap();
+            ends.push(writer.offset());
+        }
+        (file, ends)
+    }
+
+    #[test]
+    fn damage_to_a_log_is_cut_off_only_where_it_was_not_synced() {
+        let (file, ends) = log();
+        let open =
+            |file: &[u8]| Reader::open_log(io::Cursor::new(file), || ()).ok().map(|it| it.1.bytes);
+        assert_eq!(open(&file), Some(ends[3]));
+        for at in 0..file.len() {
+            let whole = ends.iter().copied().rfind(|&end| end <= at as u64);
+            assert_eq!(open(&file[..at]), whole, "cut at {at}");
+            let mut flipped = file.clone();
+            flipped[at] ^= 4;
+            assert_eq!(open(&flipped), whole.filter(|&end| end >= ends[1]), "byte {at}");
+        }
+    }
+
+    #[test]
+    fn a_round_of_another_log_is_cut_off() {
+        let (mut file, ends) = log();
+        let other = Mark { log: 8, synced: u64::MAX, ..Mark::default() };
+        Writer::behind(&mut file, ends[3]).mark(other).unwrap();
+        assert_eq!(Reader::open_log(io::Cursor::new(&file), || ()).unwrap().1.bytes, ends[3]);
+    }
 
     #[test]
     fn every_flipped_bit_and_every_cut_is_noticed() {

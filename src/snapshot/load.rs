@@ -1,7 +1,7 @@
-//! Loads a snapshot, whole or not at all.
+//! Loads a snapshot or a log, whole or not at all.
 
-use super::directory::keep_unloaded;
-use super::format::{Frame, Reader, Summary, damaged};
+use super::directory::{is_log, keep_unloaded};
+use super::format::{Frame, Mark, Reader, Rounds, Summary, damaged};
 use crate::command::Replay;
 use crate::command::scripting::library;
 use crate::config::format_size;
@@ -19,22 +19,52 @@ fn failed(path: &Path) -> String {
     format!("cannot load {}", path.display())
 }
 
-fn open(path: &Path) -> Result<(Reader<BufReader<File>>, Summary)> {
-    let open = || Reader::open(BufReader::with_capacity(BUFFER_BYTES, File::open(path)?));
+/// What a file has said of itself.
+pub(crate) struct Loaded {
+    pub(crate) summary: Summary,
+    /// Set if it is a log, and the node has all its keys.
+    pub(super) rounds: Option<Rounds>,
+}
+
+fn open(path: &Path) -> Result<(Reader<BufReader<File>>, Loaded)> {
+    let open = || {
+        let input = BufReader::with_capacity(BUFFER_BYTES, File::open(path)?);
+        if !is_log(path) {
+            let (reader, summary) = Reader::open(input)?;
+            return anyhow::Ok((reader, Loaded { summary, rounds: None }));
+        }
+        let (reader, rounds) =
+            Reader::open_log(input, || crate::stats::progress::note("checking the log"))?;
+        let bytes = path.metadata()?.len().saturating_sub(rounds.bytes);
+        if bytes > 0 {
+            tracing::warn!(
+                bytes,
+                "the end of the log was not synced, and is incomplete: it is left out"
+            );
+        }
+        let Mark { unix_ms, used_memory, maxmemory, .. } = rounds.last;
+        let summary = Summary { unix_ms, used_memory, maxmemory, ..Summary::default() };
+        Ok((reader, Loaded { summary, rounds: Some(rounds) }))
+    };
     open().with_context(|| failed(path))
 }
 
+/// Returns what messages call a file.
+fn kind_of(path: &Path) -> &'static str {
+    if is_log(path) { "log" } else { "snapshot" }
+}
+
 pub(super) fn inspect(path: &Path) -> Result<Summary> {
-    Ok(open(path)?.1)
+    Ok(open(path)?.1.summary)
 }
 
 /// Loads a file, with progress in the log.
-pub(super) fn logged(server: &Server, path: &Path) -> Result<Summary> {
+pub(super) fn logged(server: &Server, path: &Path) -> Result<Loaded> {
     let mut logged = Instant::now();
     load(server, path, &mut |done, total| {
         if logged.elapsed() >= PROGRESS_EVERY {
             logged = Instant::now();
-            tracing::info!(percent = done * 100 / total, "loading the snapshot");
+            tracing::info!(percent = done * 100 / total, "loading the {}", kind_of(path));
         }
     })
 }
@@ -44,12 +74,12 @@ pub(crate) fn load(
     server: &Server,
     path: &Path,
     progress: &mut dyn FnMut(u64, u64),
-) -> Result<Summary> {
+) -> Result<Loaded> {
     let store = server.store.as_ref().context("a coordinator has no keys")?;
-    let ((reader, summary), began) = (open(path)?, Instant::now());
-    let (file, now) = (path.display(), || server.now_us() / 1000);
+    let (began, (reader, Loaded { summary, rounds })) = (Instant::now(), open(path)?);
+    let (file, kind, now) = (path.display(), kind_of(path), || server.now_us() / 1000);
     let age_s = now().saturating_sub(summary.unix_ms) / 1000;
-    tracing::info!(%file, keys = summary.keys, age_s, "loading the snapshot");
+    tracing::info!(%file, keys = rounds.is_none().then_some(summary.keys), age_s, "loading the {kind}");
     let limit = store.budget.limit();
     // What a full node held must load under the same limit, even if it takes a few bytes more this time.
     if summary.used_memory <= limit || (1..=limit).contains(&summary.maxmemory) {
@@ -68,16 +98,16 @@ pub(crate) fn load(
     server.saves.note_load(keys, server.change_count(&keyspace));
     let evicted = keyspace.stats().evicted;
     if evicted > 0 {
-        tracing::warn!(%file, evicted, "keys of the snapshot were evicted: {no_room}");
+        tracing::warn!(%file, evicted, "keys of the {kind} were evicted: {no_room}");
         match keep_unloaded(path) {
-            Ok(kept) => tracing::warn!(file = %kept.display(), "the whole snapshot is kept"),
+            Ok(kept) => tracing::warn!(file = %kept.display(), "the whole {kind} is kept"),
             Err(error) => {
-                tracing::warn!(%error, "cannot keep the whole snapshot: the next one replaces it")
+                tracing::warn!(%error, "cannot keep the whole {kind}: the next one replaces it")
             }
         }
     }
-    tracing::info!(%file, keys, ms = began.elapsed().as_millis() as u64, "snapshot loaded");
-    Ok(summary)
+    tracing::info!(%file, keys, ms = began.elapsed().as_millis() as u64, "{kind} loaded");
+    Ok(Loaded { summary, rounds: rounds.filter(|_| evicted == 0) })
 }
 
 fn replay(
@@ -100,6 +130,7 @@ fn replay(
                     .map_err(|error| anyhow!("its library {}: {}", notice.name, error.text()))?;
                 libraries.push((notice, loaded));
             }
+            Some(Frame::Mark) => {}
             None => break,
         }
         crate::stats::progress::note("loading the snapshot");

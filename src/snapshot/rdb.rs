@@ -1,4 +1,4 @@
-//! Takes over the dump.rdb of the Redis that a node replaces.
+//! Takes over the dump.rdb, or the append-only files, of the Redis that a node replaces.
 //!
 //! The keys become a final snapshot, then a mark records the dump, and only then the node serves. After a crash before
 //! the snapshot, the dump is loaded again; after a later one, the snapshot has its keys.
@@ -8,6 +8,7 @@ use super::save::save;
 use crate::command::Replay;
 use crate::command::scripting::library;
 use crate::config::format_size;
+use crate::dump::aof::RedisFiles;
 use crate::dump::rdb::{Key, Reader, Record};
 use crate::slot::SlotSet;
 use crate::state::Server;
@@ -15,26 +16,37 @@ use crate::store::{DATABASES, Policy};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use std::fs::{self, File};
 use std::io::{BufReader, ErrorKind, Write};
-use std::os::unix::fs::MetadataExt;
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 /// Has the size and time of the dump. No dump is loaded while it exists.
 const MARK: &str = "rdb.seen";
 const PROGRESS_EVERY: Duration = Duration::from_secs(2);
 
+/// Takes a record. The reader is this many percent through.
+pub(crate) type Take<'a> = &'a mut dyn FnMut(Record, u64) -> Result<()>;
+
 /// Loads a dump into a node that has loaded its own snapshot but not consumed it, if the node is empty and has never
-/// seen one. After an error, the process must end without saving.
-pub(crate) fn load_dump_once(server: &Server, path: &Path) -> Result<()> {
-    let (directory, file) = (directory::of(server)?, path.display());
-    let about = match fs::metadata(path) {
+/// seen one. `read_appended` gives the keys of append-only files. After an error, the process must end without saving.
+pub(crate) fn load_redis_files_once(
+    server: &Server,
+    files: &RedisFiles,
+    read_appended: fn(&Path, Take<'_>) -> Result<()>,
+) -> Result<()> {
+    let (directory, file) = (directory::of(server)?, files.path().display());
+    let (read, kind): (fn(&Path, Take<'_>) -> Result<()>, _) = match files {
+        RedisFiles::Dump(_) => (read_dump, "dump"),
+        RedisFiles::Appended(_) => (read_appended, "append-only file"),
+    };
+    let (bytes, modified) = match files.size_and_time() {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
         about => about.with_context(|| format!("cannot read {file}"))?,
     };
-    let mark = format!("{} bytes, modified at {}\n", about.len(), about.mtime());
+    let modified = modified.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+    let mark = format!("{bytes} bytes, modified at {modified}\n");
     if directory::has(directory, MARK)? {
         if !fs::read_to_string(directory.join(MARK)).is_ok_and(|known| known == mark) {
-            tracing::warn!(%file, "the dump has changed, but is loaded only once: `larder import` loads it");
+            tracing::warn!(%file, "the {kind} has changed, but is loaded only once: `larder import` loads it");
         }
         return Ok(());
     }
@@ -42,11 +54,11 @@ pub(crate) fn load_dump_once(server: &Server, path: &Path) -> Result<()> {
     let keyspace = || store.lock_none(0, server.now_us() / 1000);
     let keys = || keyspace().db_stats().iter().map(|db| db.keys).sum::<u64>();
     if keys() > 0 || !server.scripts.libraries.all().is_empty() {
-        tracing::warn!(%file, "the node has a snapshot, which wins over the dump: `larder import` loads that");
+        tracing::warn!(%file, "the node has a snapshot, which wins over the {kind}: `larder import` loads that");
     } else {
-        tracing::info!(%file, "loading the dump");
+        tracing::info!(%file, "loading the {kind}");
         store.budget.configure(store.budget.limit(), Policy::NoEviction);
-        load(server, path, about.len(), store.budget.limit()).map_err(|error| {
+        load(server, |take| read(files.path(), take), store.budget.limit()).map_err(|error| {
             anyhow!(
                 "cannot load {file}: {error:#}. The file is kept: move it away to start without it; `larder import` \
                  can skip what is unsupported"
@@ -55,7 +67,7 @@ pub(crate) fn load_dump_once(server: &Server, path: &Path) -> Result<()> {
         save(server, FINAL, SlotSet::all(), &[], &|| Ok(()))?;
         server.config.apply_to(store);
         server.saves.note_load(keys(), server.change_count(&keyspace()));
-        tracing::info!(%file, keys = keys(), "dump loaded; it is neither read again nor updated");
+        tracing::info!(%file, keys = keys(), "{kind} loaded; it is neither read again nor updated");
     }
     let write = || {
         let mut draft = Draft::create(directory, MARK)?;
@@ -65,12 +77,20 @@ pub(crate) fn load_dump_once(server: &Server, path: &Path) -> Result<()> {
     write().with_context(|| format!("cannot write {}", directory.join(MARK).display()))
 }
 
-fn load(server: &Server, path: &Path, bytes: u64, maxmemory: u64) -> Result<()> {
-    let mut reader = Reader::new(BufReader::with_capacity(256 << 10, File::open(path)?))?;
-    let (mut replay, mut logged) = (Replay::new(server), Instant::now());
+fn read_dump(path: &Path, take: Take<'_>) -> Result<()> {
+    let file = File::open(path)?;
+    let bytes = file.metadata()?.len();
+    let mut reader = Reader::new(BufReader::with_capacity(256 << 10, file))?;
     while let Some(record) = reader.next()? {
-        crate::stats::progress::note("loading the dump");
-        let percent = reader.position() * 100 / bytes.max(1);
+        take(record, reader.position() * 100 / bytes.max(1))?;
+    }
+    Ok(())
+}
+
+fn load(server: &Server, read: impl FnOnce(Take<'_>) -> Result<()>, maxmemory: u64) -> Result<()> {
+    let (mut replay, mut logged) = (Replay::new(server), Instant::now());
+    read(&mut |record, percent| {
+        crate::stats::progress::note("loading the keys of Redis");
         match record {
             Record::Key(key) => {
                 let name = key.name[..key.name.len().min(200)].escape_ascii();
@@ -90,10 +110,10 @@ fn load(server: &Server, path: &Path, bytes: u64, maxmemory: u64) -> Result<()> 
         }
         if logged.elapsed() >= PROGRESS_EVERY {
             logged = Instant::now();
-            tracing::info!(percent, "loading the dump");
+            tracing::info!(percent, "loading the keys of Redis");
         }
-    }
-    Ok(())
+        Ok(())
+    })
 }
 
 /// Stores a key, unless it has expired. Returns false if there is no room.

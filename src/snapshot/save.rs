@@ -11,7 +11,7 @@ use std::sync::PoisonError;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 
-const BUFFER_BYTES: usize = 256 << 10;
+pub(super) const BUFFER_BYTES: usize = 256 << 10;
 
 /// Saves the keys of some slots under a name in the node's directory. An error of `check` cancels that.
 pub(super) fn save(
@@ -37,6 +37,30 @@ pub(super) fn save(
     Ok((summary, saved))
 }
 
+/// Writes a round of a reader.
+pub(super) fn drain(
+    reader: &mut journal::Reader,
+    block: &mut Vec<u8>,
+    writer: &mut Writer<impl Write>,
+    check: &dyn Fn() -> Result<()>,
+) -> Result<()> {
+    loop {
+        check()?;
+        block.clear();
+        if !reader.read(block)? {
+            return Ok(());
+        }
+        writer.frame(RECORDS, block)?;
+    }
+}
+
+/// Fails if the store has a part of a script's writes.
+pub(super) fn check_whole(server: &Server) -> Result<()> {
+    let is_torn = server.saves.is_torn.load(Relaxed);
+    ensure!(!is_torn, "the stop has interrupted a script that had written");
+    Ok(())
+}
+
 fn write(
     server: &Server,
     mut writer: Writer<impl Write>,
@@ -46,16 +70,12 @@ fn write(
 ) -> Result<(Summary, Saved)> {
     let store = server.store.as_ref().context("a coordinator has no keys")?;
     let now = || server.now_us() / 1000;
-    let mut block = Vec::new();
-    let mut drain = |reader: &mut journal::Reader| loop {
-        check()?;
+    let check = || {
         crate::stats::progress::note("saving a snapshot");
-        block.clear();
-        if !reader.read(&mut block)? {
-            return anyhow::Ok(());
-        }
-        writer.frame(RECORDS, &block)?;
+        check()
     };
+    let mut block = Vec::new();
+    let mut drain = |reader: &mut journal::Reader| drain(reader, &mut block, &mut writer, &check);
     let mut reader = journal::Reader::new(store.clone(), slots.clone());
     while reader.fill(now()) {
         server.saves.set_visited(reader.visited());
@@ -65,10 +85,7 @@ fn write(
     // Counted before the end, so that no change passes as saved that is not.
     let changes = server.change_count(&store.lock_none(0, now()));
     reader.end();
-    ensure!(
-        !server.saves.is_torn.load(Relaxed),
-        "the stop has interrupted a script that had written"
-    );
+    check_whole(server)?;
     let (unix_ms, libraries) = (now(), server.scripts.libraries.notices());
     let (used_memory, maxmemory) = (store.budget.used() as u64, store.budget.limit());
     let keys = store.lock_none(0, unix_ms).keys_of(&slots);

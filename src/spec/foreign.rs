@@ -3,7 +3,7 @@
 const COMMANDS: &str = "\
     arcount ardel ardelrange arget argetrange argrep arinfo arinsert arlastitems arlen armget armset arnext arop \
     arring arscan arseek arset vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr \
-    vsim bgrewriteaof clusterscan commandlog failover hotkeys increx lolwut migrate replicaof restore-asking sentinel \
+    vsim clusterscan commandlog failover hotkeys increx lolwut migrate replicaof restore-asking sentinel \
     slaveof trimslots xcfgset xidmprecord xnack";
 
 /// Each container with subcommands.

@@ -1,7 +1,9 @@
 //! What a configuration file does besides giving flags.
 
 use super::addresses;
+use crate::client::import::read_appended;
 use crate::config::{ACLFILE, Config, Id, PARAMS, Param, SavedPassword, read_text};
+use crate::config::{APPENDONLY, NO_LOG_IN_CLUSTER};
 use crate::config_file::{Content, FILE, File, Location, Saved, Values, has_open_default};
 use crate::logging::{self, LEVELS};
 use crate::membership::ClusterKey;
@@ -100,6 +102,11 @@ pub(crate) fn check(role: &str, loaded: &Loaded) -> Result<()> {
     {
         bail!("{} needs dir or snapshot-dir", param.name);
     }
+    let is_member = loaded.flag("cluster-key-file").is_some()
+        || role == "up" && !loaded.matches.get_flag("fixed");
+    if is_member && config.number_of(APPENDONLY) != 0 {
+        bail!("appendonly: {NO_LOG_IN_CLUSTER}");
+    }
     for path in
         ["requirepass-file", "node-password-file"].iter().filter_map(|name| loaded.flag(name))
     {
@@ -154,10 +161,10 @@ pub(super) fn configure(config: &Config) -> Result<()> {
     Ok(())
 }
 
-/// Loads the dump of Redis into a lone node, if it is due.
+/// Loads the files of Redis into a lone node, if it is due.
 pub(super) fn load_dump(server: &Server) -> Result<()> {
-    let dump = FILE.get().and_then(|file| file.at_start.dump.as_deref());
-    dump.map_or(Ok(()), |path| snapshot::load_dump_once(server, path))
+    let dump = FILE.get().and_then(|file| file.at_start.dump.as_ref());
+    dump.map_or(Ok(()), |files| snapshot::load_redis_files_once(server, files, read_appended))
 }
 
 /// Applies `rename-command`. Snapshots must be loaded before, as they may need the commands.

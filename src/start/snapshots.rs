@@ -3,7 +3,7 @@
 
 use super::standbys::{NODE_DIR, STANDBY_DIR};
 use crate::cluster::SlotTable;
-use crate::config::{Config, Misuse, PARAMS, SNAPSHOT_DIR, Setting};
+use crate::config::{APPENDONLY, Config, Misuse, NO_LOG_IN_CLUSTER, PARAMS, SNAPSHOT_DIR, Setting};
 use crate::server::{Running, Server};
 use crate::slot::SlotSet;
 use crate::snapshot;
@@ -58,6 +58,9 @@ fn check_layout(root: &Path, own: Option<&str>) -> Result<()> {
 /// Prepares a node that does not listen yet. `number` is its number in `up`, and `inner` its subdirectory there.
 pub(super) fn open(server: &Arc<Server>, number: Option<u16>, inner: Option<String>) -> Result<()> {
     let Some(path) = directory(&server.config) else { return Ok(()) };
+    if server.member().is_some() && server.config.number_of(APPENDONLY) != 0 {
+        bail!(Misuse(format!("--appendonly: {NO_LOG_IN_CLUSTER}")));
+    }
     check_layout(&path, number.map(|_| if server.member().is_some() { NODE_DIR } else { SLOTS }))?;
     match (server.member(), number) {
         (Some(_), _) => snapshot::open(server, &inner.map_or(path.clone(), |it| path.join(it))),
@@ -68,9 +71,9 @@ pub(super) fn open(server: &Arc<Server>, number: Option<u16>, inner: Option<Stri
         }
         (None, None) => {
             snapshot::open(server, &path)?;
-            snapshot::load_alone(server)?;
+            let log = snapshot::load_alone(server)?;
             super::file::load_dump(server)?;
-            snapshot::consume_final(server)
+            snapshot::serve_alone(server, log)
         }
     }
 }
@@ -95,12 +98,13 @@ pub(super) fn restore_fixed(nodes: &[Running], addrs: &[String]) -> Result<()> {
             );
         }
     }
+    let mut logs = Vec::new();
     for (node, path) in nodes.iter().zip(&paths) {
         snapshot::open(&node.server, path)?;
-        snapshot::load_alone(&node.server)?;
+        logs.push(snapshot::load_alone(&node.server)?);
     }
-    for node in nodes {
-        snapshot::consume_final(&node.server)?;
+    for (node, log) in nodes.iter().zip(logs) {
+        snapshot::serve_alone(&node.server, log)?;
         node.server.end_pause();
     }
     Ok(())
@@ -113,8 +117,8 @@ pub(super) fn note_signal(server: &Server, options: Setting) {
     server.saves.set_at_stop(AtStop::of(is_given));
 }
 
-/// Stops a server. A node then saves the keys that it still has, unless it or the whole `process` was told
-/// not to. Returns whether nothing has failed.
+/// Stops a server. A node then saves the keys that it still has, unless its log has them, or it or the whole
+/// `process` was told not to. Returns whether nothing has failed.
 pub(super) fn stop(running: Running, process: AtStop) -> bool {
     let server = running.server.clone();
     if process == AtStop::NoSave {
@@ -123,6 +127,7 @@ pub(super) fn stop(running: Running, process: AtStop) -> bool {
     server.stop();
     running.join();
     let saves = server.saves.directory().is_some() && server.saves.at_stop() != AtStop::NoSave;
+    let saves = !snapshot::finish_log(&server) && saves;
     let save = || match server.member() {
         Some(_) => snapshot::save_stranded(&server),
         None => snapshot::save_final(&server, SlotSet::all(), &[]).map(drop),

@@ -22,17 +22,21 @@ pub struct Home {
     disks: Option<Mutex<Vec<SmallDisk>>>,
 }
 
-/// A file system of 1 MB. It is mounted in the namespace of a process that ends with the test, and outlives members.
-struct SmallDisk {
+/// A small file system. It is mounted in the namespace of a process that ends with the test, and outlives members.
+pub struct SmallDisk {
     holder: Child,
-    path: String,
+    pub path: String,
 }
 
 impl SmallDisk {
     fn mount(directory: &str) -> Option<SmallDisk> {
-        let script = "mount -t tmpfs -o size=1m tmpfs \"$0\" && echo && exec cat";
+        SmallDisk::mount_sized(directory, "1m")
+    }
+
+    pub fn mount_sized(directory: &str, size: &str) -> Option<SmallDisk> {
+        let script = "mount -t tmpfs -o size=$1 tmpfs \"$0\" && echo && exec cat";
         let mut command = Command::new("unshare");
-        command.args(["--mount", "sh", "-c", script, directory]);
+        command.args(["--mount", "sh", "-c", script, directory, size]);
         let holder = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().ok()?;
         let mut disk = SmallDisk { path: format!("/proc/{}/root{directory}", holder.id()), holder };
         disk.holder.stdout.take()?.read_exact(&mut [0]).ok()?;

@@ -252,7 +252,7 @@ fn what_is_not_there_is_not_promised() {
     on_both(|server| {
         let mut conn = server.conn();
         for (name, value, reason) in [
-            ("appendonly", "yes", "this cache keeps nothing on disk but snapshots"),
+            ("appendonly", "yes", "this cache keeps nothing on disk without --snapshot-dir"),
             ("save", "3600 1", "this cache keeps nothing on disk without --snapshot-dir"),
             ("replicaof", "127.0.0.1 6379", "can't set immutable config"),
             ("masteruser", "app", "standbys log in with the cluster key"),

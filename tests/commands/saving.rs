@@ -1,4 +1,4 @@
-//! Cases of SAVE, BGSAVE and LASTSAVE that need no directory. `tests/snapshots/` has the others.
+//! Cases of SAVE, BGSAVE, LASTSAVE and BGREWRITEAOF that need no directory. `tests/snapshots/` has the others.
 
 use super::{Cx, SYNTAX, cases};
 use std::time::UNIX_EPOCH;
@@ -7,6 +7,7 @@ cases!(run_shared: refusals, lastsave);
 
 fn refusals(cx: &mut Cx) {
     cx.arity("save", &["SAVE NOW"]);
+    cx.arity("bgrewriteaof", &["BGREWRITEAOF NOW"]);
     cx.errors(SYNTAX, &["BGSAVE NOW", "BGSAVE SCHEDULE SCHEDULE"]);
     cx.ok("MULTI");
     cx.error("SAVE", "ERR Command not allowed inside a transaction");

@@ -45,7 +45,7 @@ fn a_reload_applies_what_has_changed_or_nothing() {
     let conn = &mut node.conn();
     assert_eq!([conn.cmd("AUTH old"), conn.cmd("CONFIG SET hz 20")], [ok(), ok()]);
     for (rest, why) in
-        [("appendonly yes", "main.conf:2"), ("user a +nothing", "main.conf:2"), ("", "password")]
+        [("replicaof a 1", "main.conf:2"), ("user a +nothing", "main.conf:2"), ("", "password")]
     {
         has(&home.reload(&node, &format!("timeout 200\n{rest}")), why);
         assert_eq!([get(conn, "timeout"), get(conn, "maxmemory-policy")], ["100", "noeviction"]);

@@ -1,4 +1,4 @@
-//! `dir`, `save`, and the dump.rdb that Redis has left.
+//! `dir`, `save`, and the files that Redis has left.
 
 use super::*;
 
@@ -45,6 +45,53 @@ fn a_dump_survives_crashes_and_never_replaces_newer_data() {
     stop(node);
     assert_eq!(home.node().conn().cmd("DBSIZE").int(), 0);
     assert_eq!(fs::read(home.path("dump.rdb")).unwrap(), dump);
+}
+
+#[test]
+fn append_only_files_are_loaded_once_and_win_over_an_older_dump() {
+    for (text, is_single) in [("appendonly yes", false), ("dir .", false), ("appendonly yes", true)]
+    {
+        let (home, dump) = after_redis(text);
+        let redis = Server::redis(&["--dir", home.0.path().to_str().unwrap()]);
+        let mut conn = redis.conn();
+        let preamble =
+            format!("CONFIG SET aof-use-rdb-preamble {}", if is_single { "no" } else { "yes" });
+        assert_eq!([conn.cmd(&preamble), conn.cmd("CONFIG SET appendonly yes")], [ok(), ok()]);
+        wait_for("the rewrite", LIMIT, || {
+            conn.cmd("INFO persistence").text().contains("aof_rewrite_in_progress:0")
+        });
+        assert_eq!(conn.cmd("SET later 1"), ok());
+        drop(redis);
+        let files = || {
+            let all = fs::read_dir(home.path("appendonlydir")).unwrap();
+            let mut paths: Vec<PathBuf> = all.map(|entry| entry.unwrap().path()).collect();
+            paths.sort();
+            paths.iter().map(|path| fs::read(path).unwrap()).collect::<Vec<_>>()
+        };
+        let before = files();
+        if is_single {
+            home.write("appendonly.aof", before[..2].concat());
+            fs::rename(home.path("appendonlydir"), home.path("away")).unwrap();
+        }
+        let node = home.node();
+        check_loaded(&node);
+        assert_eq!(node.conn().cmd("INCR later").int(), 2, "{text}");
+        stop(node);
+        assert_eq!(home.node().conn().cmd("GET later").text(), "2");
+        assert!(
+            (is_single || files() == before) && fs::read(home.path("dump.rdb")).unwrap() == dump
+        );
+    }
+}
+
+#[test]
+fn a_damaged_append_only_file_stops_the_start() {
+    let home = Home::new("appendonly yes");
+    home.write("appendonly.aof", "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n*3\r\n$3\r\nSE");
+    has(&home.failure(&["node", FILE, "--port", "0"]), "redis-check-aof --fix");
+    home.write("appendonly.aof", "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n");
+    assert_eq!(home.node().conn().cmd("GET k").text(), "v");
+    has(&home.failure(&["config", "check", FILE, "--role", "up"]), "keep no log");
 }
 
 #[test]

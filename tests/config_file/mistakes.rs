@@ -5,7 +5,6 @@ use super::*;
 #[test]
 fn a_mistake_has_its_place_and_remedy_and_shows_no_secret() {
     for (lines, remedy) in [
-        ("appendonly yes", "appendonly no"),
         ("slaveof localhost 1", "larder import"),
         ("loadmodule x.so hunter2", "remove the line"),
         ("cluster-enabled yes", "cluster-key-file"),
@@ -49,9 +48,9 @@ fn a_mistake_has_its_place_and_remedy_and_shows_no_secret() {
 
 #[test]
 fn a_server_reports_several_mistakes_and_does_not_start() {
-    let home = Home::new("appendonly yes\nhz x\n");
+    let home = Home::new("replicaof a 1\nhz x\n");
     let message = home.failure(&["node", FILE, "--port", "0"]);
-    has(&message, "main.conf:1: appendonly");
+    has(&message, "main.conf:1: replicaof");
     has(&message, "main.conf:2: hz");
     has(&home.failure(&["node", "missing.conf"]), "cannot read");
 }

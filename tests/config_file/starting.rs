@@ -24,8 +24,8 @@ fn flags_win_over_variables_and_these_over_the_last_line() {
         "port 1\nrequirepass-file missing\ntimeout 101\nmaxclients 101\nhz 11\ndir data\nsave 9 9\ninclude d/*.conf\n\
          include none/*\n",
     );
-    home.write("data/d/1.conf", "hz 12\nsave \"\"\nsave 100 1\nappendonly yes");
-    home.write("data/d/2.conf", "hz 13\nsave 200 2\nappendonly no");
+    home.write("data/d/1.conf", "hz 12\nsave \"\"\nsave 100 1\ncluster-enabled yes");
+    home.write("data/d/2.conf", "hz 13\nsave 200 2\ncluster-enabled no");
     home.write("data/d/.hidden.conf", "nonsense");
     let mut command =
         home.command(&["node", "127.0.0.1:0", "--timeout", "103", "--requirepass", "p"]);

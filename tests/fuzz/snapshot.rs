@@ -1,4 +1,4 @@
-//! Any bytes as a snapshot file: the reader does not panic, and allocates nothing for a length that is only announced.
+//! Any bytes as a snapshot or a log: the reader does not panic, and allocates nothing for a length that is only announced.
 
 #![no_main]
 

@@ -4,6 +4,7 @@ use super::directives::{Meaning, name_of};
 use super::redis;
 use crate::config::find;
 use crate::config_file::Location;
+use crate::dump::aof::RedisFiles;
 use crate::snapshot;
 use crate::start::file::Loaded;
 use crate::start::has_address_flags;
@@ -156,9 +157,15 @@ impl Merger<'_> {
         let named = self.get("dir").or(self.get("snapshot-dir"));
         let dir = named.map_or(base.to_owned(), |dir| base.join(dir));
         let dump: PathBuf = dir.join(self.get("dbfilename").unwrap_or("dump.rdb"));
+        let has_log = self.get("appendonly").is_some_and(|it| it.eq_ignore_ascii_case("yes"));
+        let name = self.get("appendfilename").unwrap_or("appendonly.aof");
+        let parts = dir.join(self.get("appenddirname").unwrap_or("appendonlydir"));
+        let logs = [parts.join(format!("{name}.manifest")), dir.join(name)];
+        let dump = RedisFiles::choose(dump, logs, has_log);
         let wants_snapshots = match self.get("save").map(str::trim) {
+            _ if has_log => true,
             // Redis loads what is there even without rules.
-            Some("") => self.has("dir") && (dump.is_file() || snapshot::is_used(&dir)),
+            Some("") => self.has("dir") && (dump.path().is_file() || snapshot::is_used(&dir)),
             Some(_) => true,
             None => self.has("dir"),
         };
@@ -175,8 +182,9 @@ impl Merger<'_> {
         }
         if self.is_lone_node() && self.has("snapshot-dir") {
             self.file.content.dump = Some(dump);
-        } else if dump.is_file() {
-            remarks.push(format!("{} is not loaded: `larder import` does that.", dump.display()));
+        } else if dump.path().is_file() {
+            let path = dump.path().display();
+            remarks.push(format!("{path} is not loaded: `larder import` does that."));
         }
         self.file.content.remarks.extend(remarks);
     }

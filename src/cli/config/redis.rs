@@ -5,8 +5,7 @@ pub(super) const SAVE: &str = "3600 1 300 100 60 10000";
 
 /// Directives that would promise what Larder does not do: the name, the only harmless value, and the remedy.
 #[rustfmt::skip]
-pub(super) const REFUSED: [(&str, &str, &str); 8] = [
-    ("appendonly", "no", "there is no append-only file, so a crash loses the writes since the last snapshot. If that is acceptable, run SAVE in Redis and write `appendonly no`"),
+pub(super) const REFUSED: [(&str, &str, &str); 7] = [
     ("cluster-enabled", "no", "Larder forms clusters by `cluster-key-file` and `join`: use these, and `cluster-mode yes` at coordinators for clients of Redis Cluster"),
     ("import-mode", "no", "remove the line: `larder import` holds back expiry by itself"),
     ("loadmodule", "", "there are no modules: remove the line if no application needs this one"),

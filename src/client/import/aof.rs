@@ -2,15 +2,16 @@
 //! importer first. A damaged file therefore changes nothing, and its FLUSHALL cannot remove keys of the target.
 
 use super::input::{Input, open};
-use super::loader::Loader;
 use super::propagated::{self, number};
 use super::scratch::Scratch;
+use super::sink::{Node, Sink};
 use super::skipped::name_key;
 use crate::command::{Found, Group, flag};
 use crate::config::read_text;
-use crate::dump::aof::{listed, read_commands};
+use crate::dump::aof::{is_manifest, listed, read_commands};
 use crate::dump::rdb::{Key, Reader, Record};
 use crate::resp::{Args, ArgsBuf};
+use crate::snapshot::Take;
 use crate::store::{Access, DATABASES};
 use anyhow::{Context, Result, bail, ensure};
 use std::collections::BTreeMap;
@@ -27,10 +28,6 @@ pub(super) fn manifests(directory: &Path) -> Vec<PathBuf> {
     let is_stray = |name: &str| name.starts_with("temp-") || name.starts_with("._");
     let entries = entries.filter(|entry| !is_stray(&entry.file_name().to_string_lossy()));
     entries.map(|entry| entry.path()).filter(|path| is_manifest(path)).collect()
-}
-
-pub(super) fn is_manifest(path: &Path) -> bool {
-    path.extension().is_some_and(|extension| extension == "manifest")
 }
 
 /// Returns the paths of the files that a manifest lists.
@@ -62,25 +59,31 @@ pub(super) fn refuse_part(name: &str) -> Result<()> {
     )
 }
 
+/// Gives a node that is starting the keys of a manifest's files, or of a single one.
+pub(crate) fn read_appended(path: &Path, take: Take<'_>) -> Result<()> {
+    let node = &mut Node { take, percent: 0 };
+    if is_manifest(path) { load_listed(path, node) } else { load_single(open(path)?, node) }
+}
+
 /// Loads the files of a manifest.
-pub(super) fn load_listed(manifest: &Path, loader: &mut Loader) -> Result<()> {
+pub(super) fn load_listed(manifest: &Path, sink: &mut dyn Sink) -> Result<()> {
     // All are opened first, since a rewrite removes them.
     let inputs = files(manifest)?.iter().map(|path| open(path)).collect::<Result<Vec<_>>>()?;
     let mut state = State::new(inputs.iter().map(|input| input.bytes).sum());
     for input in inputs {
-        state.read(input, loader)?;
+        state.read(input, sink)?;
     }
-    state.send(loader)
+    state.send(sink)
 }
 
 /// Loads a file that has all writes.
-pub(super) fn load_single(input: Input, loader: &mut Loader) -> Result<()> {
+pub(super) fn load_single(input: Input, sink: &mut dyn Sink) -> Result<()> {
     let (mut state, name) = (State::new(input.bytes), input.name.clone());
-    state.read(input, loader)?;
+    state.read(input, sink)?;
     if state.is_bare_base {
         return refuse_part(&name);
     }
-    state.send(loader)
+    state.send(sink)
 }
 
 /// The result of the commands so far.
@@ -101,19 +104,19 @@ impl State {
         State { scratch, missing, done: 0, total, is_bare_base: false }
     }
 
-    fn read(&mut self, mut input: Input, loader: &mut Loader) -> Result<()> {
+    fn read(&mut self, mut input: Input, sink: &mut dyn Sink) -> Result<()> {
         let mut read = || {
             let (mut start, mut db) = (0, 0);
             if input.has_rdb() {
                 let mut reader = Reader::new(&mut input.reader)?;
                 while let Some(record) = reader.next()? {
-                    self.report(loader, reader.position());
-                    self.add(record, loader)?;
+                    sink.show_read(self.done + reader.position(), self.total)?;
+                    self.add(record, sink)?;
                 }
                 start = reader.position();
             }
             read_commands(&mut input.reader, start, |args, position| {
-                self.report(loader, position);
+                sink.show_read(self.done + position, self.total)?;
                 self.is_bare_base = false;
                 if propagated::is_write(&mut db, args)? { self.apply(db, args) } else { Ok(()) }
             })
@@ -123,15 +126,8 @@ impl State {
         Ok(())
     }
 
-    fn report(&self, loader: &mut Loader, position: u64) {
-        if loader.is_report_due() {
-            let done = self.done + position;
-            loader.progress.show_status(self.total.map(|total| (done, total.max(done))), "read");
-        }
-    }
-
     /// Takes a record of the RDB file at the beginning.
-    fn add(&mut self, record: Record, loader: &mut Loader) -> Result<()> {
+    fn add(&mut self, record: Record, sink: &mut dyn Sink) -> Result<()> {
         self.scratch.now = DAWN;
         match record {
             Record::Key(Key { db, name, .. }) if db >= DATABASES as u64 => {
@@ -153,7 +149,7 @@ impl State {
             }
             Record::Library(code) => _ = self.scratch.call(0, &[b"FUNCTION", b"LOAD", &code])?,
             Record::Preamble { is_base } => self.is_bare_base = is_base,
-            other => loader.add(other)?,
+            other => sink.add(other)?,
         }
         Ok(())
     }
@@ -252,11 +248,11 @@ impl State {
             .insert(key.to_vec(), earlier.unwrap_or_else(|| why.to_owned()));
     }
 
-    fn send(self, loader: &mut Loader) -> Result<()> {
+    fn send(self, sink: &mut dyn Sink) -> Result<()> {
         for (&db, keys) in &self.missing {
-            keys.iter().try_for_each(|(key, why)| loader.target.skipped.add_key(db, key, why))?;
+            keys.iter().try_for_each(|(key, why)| sink.skip(db, key, why))?;
         }
-        self.scratch.send(loader, false)
+        self.scratch.send(sink, false)
     }
 }
 

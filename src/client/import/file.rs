@@ -4,7 +4,7 @@ use super::aof;
 use super::input::{HEAD_BYTES, Input, open};
 use super::loader::Loader;
 use crate::client::outcome::remark;
-use crate::dump::aof::has_commands;
+use crate::dump::aof::{has_commands, is_manifest};
 use crate::dump::rdb::{Reader, Record};
 use crate::snapshot::is_snapshot;
 use anyhow::{Context, Result, bail};
@@ -21,7 +21,7 @@ pub(super) fn load(path: &Path, loader: &mut Loader) -> Result<()> {
     if path.is_dir() {
         return load_directory(path, loader);
     }
-    if aof::is_manifest(path) {
+    if is_manifest(path) {
         return aof::load_listed(path, loader);
     }
     let mut input = open(path)?;

@@ -1,6 +1,6 @@
 //! How the importer uses its scratch store.
 
-use super::loader::Loader;
+use super::sink::Sink;
 use super::target::dumped;
 use super::wire::text;
 use crate::client::reply::{Received, Reply};
@@ -32,10 +32,10 @@ impl Scratch {
         Ok(value)
     }
 
-    /// Passes its libraries and keys to the target. `has_idle_times` says whether those of the keys mean anything.
-    pub(super) fn send(&self, loader: &mut Loader, has_idle_times: bool) -> Result<()> {
+    /// Moves its libraries and keys to the target. `has_idle_times` says whether those of the keys mean anything.
+    pub(super) fn send(&self, sink: &mut dyn Sink, has_idle_times: bool) -> Result<()> {
         for library in self.server.scripts.libraries.all().iter() {
-            loader.add(Record::Library(library.code.to_vec()))?;
+            sink.add(Record::Library(library.code.to_vec()))?;
         }
         let (now, mut done) = (self.server.now_us() / 1000, 0);
         let sizes = self.store.lock_none(0, now).db_stats();
@@ -46,9 +46,11 @@ impl Scratch {
                 self.store.lock_none(db, now).visit(&mut cursor, &mut keys);
                 for key in keys.found.drain(..) {
                     done += 1;
-                    loader.report(done, Some(total.max(done)));
+                    sink.show_added(done, total);
+                    // The target may be in this process, and need the memory.
+                    self.store.lock_keys(db, now, std::iter::once(&key.name[..])).remove(&key.name);
                     let idle_s = key.idle_s.filter(|_| has_idle_times);
-                    loader.add(Record::Key(Key { idle_s, ..key }))?;
+                    sink.add(Record::Key(Key { idle_s, ..key }))?;
                 }
             }
         }

@@ -3,7 +3,8 @@
 use crate::command::row::Context;
 use crate::command::users::{replace, require_password};
 use crate::config::{
-    ACLFILE, Access, Config, Effect, Id, Kind, PARAMS, Param, SAVE, Scope, find_named,
+    ACLFILE, APPENDONLY, Access, Config, Effect, Id, Kind, NO_LOG_IN_CLUSTER, PARAMS, Param, SAVE,
+    Scope, asks_for_log, find_named,
 };
 use crate::config_file::FILE;
 use crate::glob::Pattern;
@@ -16,9 +17,13 @@ use std::sync::atomic::Ordering::Relaxed;
 pub(crate) fn is_own(server: &Server, param: &Param) -> bool {
     match server.role {
         Role::Node => param.scope != Scope::Coordinator,
-        // Tools expect a value for `save`, even if no node is up.
-        Role::Coordinator => param.scope != Scope::Node || SAVE.is(param),
+        // Tools expect a value for these, even if no node is up.
+        Role::Coordinator => param.scope != Scope::Node || needs_disk(param),
     }
+}
+
+fn needs_disk(param: &Param) -> bool {
+    SAVE.is(param) || APPENDONLY.is(param)
 }
 
 pub(crate) fn get(
@@ -129,8 +134,12 @@ fn apply(
 ) -> Result<(), Error> {
     let config = &server.config;
     let level = config.number(Id::Loglevel);
+    let logs = changes.iter().find(|(param, value)| asks_for_log(param, value));
+    if let Some((param, _)) = logs.filter(|_| server.cluster_handle().is_some()) {
+        return Err(failed(param.name, NO_LOG_IN_CLUSTER));
+    }
     // Only the nodes know whether they can save.
-    changes.retain(|(param, _)| server.role == Role::Node || !SAVE.is(param));
+    changes.retain(|(param, _)| server.role == Role::Node || !needs_disk(param));
     if let Some((param, _)) =
         changes.iter().find(|(param, value)| config.lacks_snapshot_dir(param, value))
     {
@@ -166,6 +175,7 @@ fn apply(
         logging::set_level(config.number(Id::Loglevel));
     }
     server.limit_clients();
+    server.reconsider_log();
     Ok(())
 }
 

@@ -1,6 +1,7 @@
-//! SAVE, BGSAVE and LASTSAVE.
+//! SAVE, BGSAVE, LASTSAVE and BGREWRITEAOF.
 
 use crate::command::row::Context;
+use crate::config::APPENDONLY;
 use crate::resp::{Args, Error, Reply};
 
 const NO_DIRECTORY: Error =
@@ -30,6 +31,29 @@ pub(crate) fn bgsave(
     reply.simple(match is_in_progress || cx.session.in_exec {
         true => "Background saving scheduled",
         false => "Background saving started",
+    });
+    Ok(())
+}
+
+pub(crate) fn bgrewriteaof(
+    cx: &mut Context<'_, '_>,
+    _: Args<'_>,
+    reply: &mut Reply<'_>,
+) -> Result<(), Error> {
+    if cx.server.config.number_of(APPENDONLY) == 0 {
+        return Err(Error::new("ERR there is no log to rewrite, as appendonly is off"));
+    }
+    let is_in_progress = cx.server.log.update(|status| {
+        status.rewriting_since.is_some()
+            || std::mem::replace(&mut status.is_rewrite_requested, true)
+    });
+    if is_in_progress {
+        return Err(Error::new("ERR Background append only file rewriting already in progress"));
+    }
+    cx.server.log.changed.notify_one();
+    reply.simple(match cx.session.in_exec {
+        true => "Background append only file rewriting scheduled",
+        false => "Background append only file rewriting started",
     });
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Tells a standby of scripts and function libraries (`node/inheritance.rs`).
+//! Tells a standby of scripts and function libraries (`node/inheritance.rs`), and the log of libraries.
 
 use crate::script::Script;
 use crate::state::Server;
@@ -18,6 +18,7 @@ pub(super) fn note_script_flush(server: &Server) {
 
 /// Notes all libraries. Their stamps make the order of such notes irrelevant.
 pub(crate) fn note_libraries(server: &Server) {
+    server.log.mark();
     if server.replication.is_sending() {
         let mut notices = server.scripts.libraries.notices();
         notices.sort_by_key(|notice| notice.stamp);

@@ -2,7 +2,7 @@
 
 use super::roll::Roll;
 use crate::cluster::metadata::{Edit, EditId, Metadata, Receipt, Setting};
-use crate::config::{SAVE, find, format_size};
+use crate::config::{NO_LOG_IN_CLUSTER, SAVE, asks_for_log, find, format_size};
 use crate::server::now_us;
 
 /// Maximum size of the text of all users. Each change sends it to all members.
@@ -108,6 +108,9 @@ fn set_users(metadata: &mut Metadata, text: &str) -> Result<(), String> {
 fn check(name: &str, value: &str, roll: &Roll) -> Result<(), String> {
     if value.len() > VALUE_BYTES_MAX {
         return Err(format!("argument must be at most {VALUE_BYTES_MAX} bytes"));
+    }
+    if find(name.as_bytes()).is_some_and(|param| asks_for_log(param, value)) {
+        return Err(NO_LOG_IN_CLUSTER.to_owned());
     }
     let saves = find(name.as_bytes()).is_some_and(|param| SAVE.is(param)) && !value.is_empty();
     match roll.node_without_snapshots().filter(|_| saves) {

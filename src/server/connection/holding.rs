@@ -1,4 +1,4 @@
-//! Holds the output of a node until its standby has all that the output may reveal. Requests are executed meanwhile.
+//! Holds the output of a node until its standby, or its log, has all that the output may reveal. Requests are executed meanwhile.
 //!
 //! Output is tagged with a round of the journal before its first write. It stays among the ready replies, so it counts as
 //! memory of its client, and the connection neither moves nor lets the attendant reply.
@@ -63,7 +63,7 @@ impl Holds {
 }
 
 fn unconfirmed() -> io::Error {
-    io::Error::other("the standby has not confirmed what the replies reveal")
+    io::Error::other("the standby or the disk has not confirmed what the replies reveal")
 }
 
 /// The connections of a worker that wait for a round.
@@ -165,7 +165,12 @@ impl<S: Service> Connection<S> {
     #[inline(never)]
     fn tag(&mut self, ready: usize, exposed: u8, waker: &Waker) -> io::Result<usize> {
         let (client, mut released) = (&self.session.client, 0);
-        if let Some(mut holds) = self.holds.take_if(|holds| holds.outflow.is_over()) {
+        let is_holding = self.worker.server.replication.is_holding();
+        // A log goes on when output no longer has to wait for it.
+        let is_done = |holds: &mut Box<Holds>| {
+            holds.outflow.is_over() || !is_holding && holds.queue.is_empty()
+        };
+        if let Some(mut holds) = self.holds.take_if(is_done) {
             holds.release()?;
             released = holds.released;
             client.connection_state.note_holding(false);

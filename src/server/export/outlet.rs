@@ -54,7 +54,10 @@ impl Outlet {
             self.check_open()?;
             std::thread::sleep(STANDBY_PAUSE);
         }
-        ensure!(outflow.verdict(round) != Some(Verdict::Lost), "the standby may have taken over");
+        ensure!(
+            outflow.verdict(round) != Some(Verdict::Lost),
+            "the standby may have taken over, or the log has failed"
+        );
         Ok(())
     }
 

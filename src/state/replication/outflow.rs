@@ -1,4 +1,5 @@
-//! A stream at its owner: which rounds the standby has, and what becomes of output that waits for the others.
+//! A stream at its owner: which rounds the standby has, and what becomes of output that waits for the others. For a log,
+//! the disk takes the place of the standby.
 
 use crate::journal::{Overflow, Rounds, frame};
 use parking_lot::Mutex;
@@ -35,7 +36,7 @@ pub(crate) struct Outflow {
 }
 
 impl Outflow {
-    pub(super) fn new(number: u64) -> Self {
+    pub(in crate::state) fn new(number: u64) -> Self {
         Outflow {
             number,
             rounds: Arc::default(),

@@ -146,11 +146,21 @@ fn own_sections(own: &str, nodes: &[(&String, Fields)]) -> String {
         let or_own =
             |number: Option<i64>| number.map_or(value.trim().to_owned(), |n| n.to_string());
         let value = match name {
-            "rdb_last_save_time" => or_own(numbers().min()),
+            "rdb_last_save_time" | "aof_enabled" => or_own(numbers().min()),
             "rdb_bgsave_in_progress"
+            | "aof_rewrite_in_progress"
+            | "aof_rewrite_scheduled"
+            | "aof_rewrites"
+            | "aof_rewrites_consecutive_failures"
+            | "aof_last_rewrite_time_sec"
+            | "aof_current_rewrite_time_sec"
             | "rdb_last_bgsave_time_sec"
             | "rdb_current_bgsave_time_sec" => or_own(numbers().max()),
-            "rdb_last_bgsave_status" if values().any(|status| status == "err") => "err".to_owned(),
+            "rdb_last_bgsave_status" | "aof_last_bgrewrite_status" | "aof_last_write_status"
+                if values().any(|status| status == "err") =>
+            {
+                "err".to_owned()
+            }
             "maxmemory_policy" => common(nodes, name),
             // Its own clients plus those of the nodes, which include this server.
             "mem_clients_normal" | "evicted_clients" => {

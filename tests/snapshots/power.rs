@@ -1,0 +1,276 @@
+//! Power cuts, and disks that are slow, full or failing. A kill leaves the page cache, so `power.c` records what was synced.
+//!
+//! `LARDER_HISTORY_SECONDS=180 LARDER_HISTORY_SEED=7 tests/run snapshots::power::` runs longer.
+
+use super::*;
+use crate::cluster::harness::SmallDisk;
+use crate::cluster::load::seed_and_seconds;
+use std::collections::BTreeMap;
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::process::Command;
+use std::time::Instant;
+
+const PAGE: usize = 4096;
+const CLIENTS: usize = 3;
+
+/// The directory of a node, and what it has on disk.
+struct Disk {
+    directory: Directory,
+    home: tempfile::TempDir,
+}
+
+impl Disk {
+    fn new() -> Self {
+        let disk = Disk { directory: Directory::new(), home: tempfile::tempdir().unwrap() };
+        let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/snapshots/power.c");
+        let mut cc = Command::new("cc");
+        let built = cc.args(["-shared", "-fPIC", "-o", "power.so", source]).current_dir(&disk.home);
+        assert!(built.status().unwrap().success());
+        fs::create_dir(&disk.directory.path).unwrap();
+        disk
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.home.path().join(name)
+    }
+
+    fn set(&self, switch: &str, is_on: bool) {
+        if is_on { fs::write(self.path(switch), "") } else { fs::remove_file(self.path(switch)) }
+            .unwrap();
+    }
+
+    fn command(&self, policy: &str) -> Command {
+        let flags = [
+            "--appendonly",
+            "yes",
+            "--appendfsync",
+            policy,
+            "--auto-aof-rewrite-min-size",
+            "100kb",
+        ];
+        let mut command =
+            larder(&[&["node", &free_addr()], &self.directory.flags(&flags)[..]].concat());
+        command.env("LD_PRELOAD", self.path("power.so")).env("TEST_DISK", self.home.path());
+        command
+    }
+
+    /// Kills a node, and leaves it what was synced. Of the rest, any pages may have landed, and any rename.
+    fn cut(&self, mut node: Server, random: &mut fastrand::Rng) {
+        node.kill();
+        let (notes, mut sizes, mut names) = (self.path("synced"), BTreeMap::new(), BTreeMap::new());
+        for line in fs::read_to_string(&notes).unwrap_or_default().lines() {
+            match line.split(' ').collect::<Vec<_>>()[..] {
+                ["file", inode, size] => _ = sizes.insert(inode.to_owned(), size.parse().unwrap()),
+                ["directory", ref all @ ..] => {
+                    let all = all.iter().map(|entry| entry.split_once(':').unwrap());
+                    names = all.map(|(name, inode)| (name.to_owned(), inode.to_owned())).collect();
+                }
+                _ => panic!("{line}"),
+            }
+        }
+        if let Some(about) =
+            self.directory.file(LOG).metadata().ok().filter(|_| random.u8(..4) == 0)
+        {
+            names.insert(LOG.to_owned(), about.ino().to_string());
+        }
+        let left = |(name, inode): (String, String)| {
+            let mut content = fs::read(self.path(&inode)).unwrap_or_default();
+            let synced: usize =
+                sizes.get(&inode).map_or(0, |&size: &usize| size.min(content.len()));
+            content.truncate(if random.bool() {
+                synced
+            } else {
+                random.usize(synced..=content.len())
+            });
+            for page in
+                (synced / PAGE * PAGE..content.len()).step_by(PAGE).filter(|_| random.bool())
+            {
+                let end = content.len().min(page + PAGE);
+                content[page.max(synced)..end].fill(0);
+            }
+            (name, content)
+        };
+        let files: Vec<(String, Vec<u8>)> = names.into_iter().map(left).collect();
+        sizes.keys().for_each(|inode| _ = fs::remove_file(self.path(inode)));
+        fs::remove_dir_all(&self.directory.path).unwrap();
+        fs::create_dir(&self.directory.path).unwrap();
+        let (mut lines, mut listed) = (String::new(), "directory".to_owned());
+        for (name, content) in files {
+            let path = self.directory.file(&name);
+            fs::write(&path, &content).unwrap();
+            let inode = path.metadata().unwrap().ino();
+            fs::hard_link(&path, self.path(&inode.to_string())).unwrap();
+            lines += &format!("file {inode} {}\n", content.len());
+            listed += &format!(" {name}:{inode}");
+        }
+        fs::write(notes, format!("{lines}{listed}\n")).unwrap();
+    }
+}
+
+/// Sends a request until the node is gone. Returns the last number of each reply, and when it came.
+fn repeat(mut conn: Conn, request: &str, replies: usize) -> Vec<(i64, Instant)> {
+    let mut seen = Vec::new();
+    loop {
+        conn.send_raw(request.as_bytes());
+        let last = std::iter::from_fn(|| conn.try_read(LIMIT)).nth(replies - 1);
+        match last {
+            Some(Value::Array(all)) => seen.push((all[0].int(), Instant::now())),
+            Some(Value::Int(number)) => seen.push((number, Instant::now())),
+            Some(other) => panic!("{other:?}"),
+            None => return seen,
+        }
+    }
+}
+
+/// Cuts the power again and again while clients count in transactions, another one reads, and the log is rewritten. Returns
+/// the first thing that is wrong. The last `window` of what clients have seen may be lost.
+fn history(
+    disk: &Disk,
+    policy: &str,
+    window: Duration,
+    rounds: impl Fn(u64) -> bool,
+    seed: u64,
+) -> Option<String> {
+    let (mut random, mut least) = (fastrand::Rng::with_seed(seed), [0; CLIENTS]);
+    for round in 0.. {
+        let node = Server::spawn_command(disk.command(policy));
+        let mut conn = node.conn();
+        for (client, least) in least.iter().enumerate() {
+            let [count, twin] = [format!("INCRBY count:{client} 0"), format!("LLEN list:{client}")]
+                .map(|line| conn.cmd(&line).int());
+            if count < *least || count != twin {
+                return Some(format!("round {round}: {count} and {twin}, after {least} was seen"));
+            }
+        }
+        if !rounds(round) {
+            break;
+        }
+        let filler = "x".repeat(1 << random.u32(4..13));
+        let write = |client| {
+            let lines =
+                format!("INCR count:{client}\r\nSET filler {filler}\r\nRPUSH list:{client} 1");
+            (client, format!("MULTI\r\n{lines}\r\nEXEC\r\n"), 5)
+        };
+        let requests = (0..CLIENTS).map(write).chain([(0, "LLEN list:0\r\n".to_owned(), 1)]);
+        let clients: Vec<_> = requests
+            .map(|(client, request, replies)| {
+                let conn = node.conn();
+                std::thread::spawn(move || (client, repeat(conn, &request, replies)))
+            })
+            .collect();
+        std::thread::sleep(window + Duration::from_millis(random.u64(20..300)));
+        // Clients must not go on while the disk hangs.
+        let hangs = round % 3 == 1;
+        if hangs {
+            disk.set("slow", true);
+            std::thread::sleep(2 * window + Duration::from_millis(50));
+        }
+        disk.cut(node, &mut random);
+        if hangs {
+            disk.set("slow", false);
+        }
+        let seen: Vec<_> = clients.into_iter().map(|client| client.join().unwrap()).collect();
+        // Readers go on when nothing is left to confirm, so only writes tell the time.
+        let last = seen[..CLIENTS].iter().filter_map(|(_, all)| Some(all.last()?.1)).max();
+        least = [0; CLIENTS];
+        for (client, all) in seen {
+            let due = all.iter().filter(|(_, at)| window.is_zero() || Some(*at + window) <= last);
+            least[client] = due.map(|(number, _)| *number).fold(least[client], i64::max);
+        }
+    }
+    None
+}
+
+fn run(policy: &str, window: Duration, rounds: u64) {
+    let (seed, seconds) = seed_and_seconds(0);
+    let end = Instant::now() + Duration::from_secs(seconds);
+    let goes_on = |round| round < rounds || Instant::now() < end;
+    assert_eq!(history(&Disk::new(), policy, window, goes_on, seed), None);
+}
+
+#[test]
+fn with_always_nothing_is_lost_that_was_acknowledged_or_read() {
+    run("always", Duration::ZERO, 15);
+}
+
+#[test]
+fn with_everysec_two_seconds_are_lost_at_most() {
+    run("everysec", Duration::from_secs(2), 2);
+}
+
+#[test]
+fn the_check_fails_without_syncs() {
+    for switch in ["no-directory", "no-fdatasync"] {
+        let disk = Disk::new();
+        disk.set(switch, true);
+        let wrong = history(&disk, "always", Duration::ZERO, |round| round < 40, 1);
+        assert!(wrong.is_some(), "{switch}");
+    }
+}
+
+#[test]
+fn a_failed_sync_is_never_acknowledged_and_a_rewrite_mends_it() {
+    for policy in ["always", "everysec"] {
+        let disk = Disk::new();
+        let node = Server::spawn_command(disk.command(policy));
+        let (mut conn, mut other) = (node.conn(), node.conn());
+        assert_eq!(conn.cmd("SET k old"), ok());
+        assert_eq!(conn.cmd("WAITAOF 1 0 0").items()[0].int(), 1);
+        disk.set("failing", true);
+        conn.send("SET k new");
+        assert_eq!(conn.try_read(LIMIT), (policy == "everysec").then(ok));
+        await_info(&mut other, "aof_last_write_status", "err");
+        let refusal = other.cmd("SET k newer").text();
+        assert!(refusal.starts_with("MISCONF") && refusal.contains("Input/output"), "{refusal}");
+        let mut reader = node.conn();
+        reader.send("GET k");
+        assert_eq!(
+            reader.try_read(LIMIT).map(|it| it.text()),
+            (policy == "everysec").then(|| "new".into())
+        );
+        if policy == "everysec" {
+            assert_eq!(reader.cmd("WAITAOF 1 0 200").items()[0].int(), 0);
+        }
+        disk.set("failing", false);
+        await_info(&mut other, "aof_last_write_status", "ok");
+        assert_eq!(other.cmd("APPEND k er").int(), 5);
+        assert_eq!(other.cmd("WAITAOF 1 0 0").items()[0].int(), 1);
+        disk.cut(node, &mut fastrand::Rng::with_seed(1));
+        assert_eq!(Server::spawn_command(disk.command(policy)).conn().cmd("GET k").text(), "newer");
+    }
+}
+
+#[test]
+#[ignore = "needs mounts: tests/run"]
+fn a_full_disk_refuses_writes_and_serves_reads() {
+    let parent = tempfile::tempdir().unwrap();
+    let small = SmallDisk::mount_sized(parent.path().to_str().unwrap(), "64m")
+        .expect("mounts are permitted");
+    let (directory, filler) = (format!("{}/node", small.path), format!("{}/filler", small.path));
+    fs::write(&filler, vec![0; 32 << 20]).unwrap();
+    let start = || {
+        Server::node(&[
+            "--snapshot-dir",
+            &directory,
+            "--appendonly",
+            "yes",
+            "--appendfsync",
+            "always",
+        ])
+    };
+    let mut node = start();
+    let (mut conn, value) = (node.conn(), vec![b'x'; 100_000]);
+    let set = |conn: &mut Conn, number: usize| {
+        conn.args(&[b"SET", number.to_string().as_bytes(), &value])
+    };
+    let stored = (0..1000).take_while(|&number| set(&mut conn, number) == ok()).count();
+    assert!(set(&mut conn, stored).text().contains("No space left"), "{stored}");
+    assert_eq!((conn.cmd("STRLEN 0").int(), conn.cmd("DBSIZE").int()), (100_000, stored as i64));
+    node.kill();
+    node = start();
+    conn = node.conn();
+    assert_eq!(conn.cmd("DBSIZE").int(), stored as i64);
+    fs::remove_file(filler).unwrap();
+    wait_for("writes are accepted", LIMIT, || set(&mut conn, stored) == ok());
+}
