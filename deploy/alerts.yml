@@ -80,10 +80,10 @@ groups:
         annotations:
           summary: "hit ratio below 0.8: see `larder stats` for what more memory would gain"
       - alert: LarderSnapshotFailing
-        expr: larder_snapshot_failing == 1
+        expr: larder_snapshot_failing == 1 or larder_log_failing == 1
         for: 5m
         annotations:
-          summary: "{{ $labels.instance }} cannot save its snapshot: see its log"
+          summary: "{{ $labels.instance }} cannot write its snapshot or append-only log: see its messages"
       - alert: LarderErrors
         # Nodes also count the errors of their coordinators' clients, so their counts are used only if there is no coordinator.
         expr: |

@@ -1,6 +1,7 @@
 //! The command line: `larder up | node | coordinator | cluster | client | stats`. The flags of a server are its
 //! parameters in [`crate::config::PARAMS`].
 
+mod backup;
 mod commands;
 mod config;
 mod failure;
@@ -66,6 +67,8 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode> {
         Some(("client", matches)) => client::run(target::client_options(matches)?),
         Some(("config", matches)) => config::run(&command, matches),
         Some(("import", matches)) => import::run(matches),
+        Some(("backup", matches)) => backup::backup(matches),
+        Some(("restore", matches)) => backup::restore(matches),
         Some(("purge", matches)) => purge(matches),
         Some(("export", matches)) => export(matches),
         Some(("stats", matches)) => {

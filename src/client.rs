@@ -1,5 +1,6 @@
 //! `larder client` (a single command, a script from standard input, or a prompt) and `larder stats`.
 
+pub(crate) mod backup;
 pub mod cluster;
 mod complete;
 mod connection;

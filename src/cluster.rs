@@ -124,6 +124,18 @@
 //!
 //! Below feature level 2, a cluster parks its slots instead (`cluster/parked.rs`).
 //!
+//! # After a crash
+//!
+//! A log or a periodic snapshot has what a final snapshot has. A log for which all replies wait is exact like one. Other
+//! copies, also that of a dropped standby, are used only if `recovery` allows it (`authority/recoveries.rs`):
+//!
+//! 1. *origin*: a copy belongs to the lineage of a member, which ends when that starts empty.
+//! 2. *newest*: of the copies of a lineage, the one with the highest position is used.
+//! 3. *outdated*: a copy of the current tenure or stream waits only briefly for the other one. Any other copy waits for
+//!    both as long as their slots would.
+//! 4. *sync*: whatever its policy, a log is synced before its node serves under a new tenure, confirms a table that gives
+//!    it slots, a handover or a step of a transaction. So is the log of its standby.
+//!
 //! # Why silence loses no keys
 //!
 //! A silent owner loses its lease, but not its slots (`authority/patience.rs`):
@@ -131,6 +143,7 @@
 //! 1. *patience*: they wait while a process or a final snapshot may have their keys: for `cluster-node-timeout`, or
 //!    `resume-timeout`. Only a port that refuses, or another process in the owner's place, proves that none has.
 //! 2. *taker*: this time counts only while the authority grants leases to a node that could take them.
+//! 3. *logs*: they wait for a log without limit.
 //!
 //! Any process may pause: stopped, swapped out, or on a machine that sleeps. Leases expire in real time regardless, so
 //! nothing stale is served. But a paused process does not blame others for the time in which it did not run
@@ -218,6 +231,7 @@ pub use slots::{NODES_MAX, Owner, SlotTable};
 pub(crate) use status::{Description, MERGE_ADVICE};
 pub use status::{MemberState, MemberStatus, Overview, Status, View};
 pub use table::{ClusterId, Epoch, Loss, Member, NodeId, Slot, Table, Update};
+pub(crate) use tenures::Recovery;
 pub(crate) use transfers::{LostKeys, Transfers};
 pub use versions::{Incompatible, LINK_PROTOCOL, MEMBER_PROTOCOL, NegotiatedVersions, Versions};
 pub(crate) use voters::outage;

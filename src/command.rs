@@ -59,7 +59,7 @@ pub(crate) use parcel::parcel_of;
 pub(crate) use pubsub::hand_back;
 pub(crate) use purge::PurgeOptions;
 pub(crate) use replay::Replay;
-pub(crate) use replicas::ReplicaWait;
+pub(crate) use replicas::{Copies, NO_LOG, ReplicaWait, has_standby_log, is_logging};
 pub(crate) use room::{adds_elements, freed_bytes, make_room, stored_bytes};
 pub use row::{
     Burst, Check, Combine, Command, Context, Follow, Growth, Handler, PredictedSession, Run, Runs,

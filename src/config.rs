@@ -40,9 +40,9 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{LazyLock, Mutex, PoisonError};
 use subtle::ConstantTimeEq;
 
-/// Why `appendonly yes` is refused in a cluster.
-pub(crate) const NO_LOG_IN_CLUSTER: &str =
-    "the nodes of a cluster keep no log: use standbys and snapshots, or a node on its own";
+/// Why `appendonly yes` is refused in an upgraded cluster.
+pub(crate) const LOG_NEEDS_LEVEL: &str =
+    "a log needs feature level 2: upgrade all members, and run `larder cluster upgrade` first";
 
 /// Returns whether a value turns the log on.
 pub(crate) fn asks_for_log(param: &Param, text: &str) -> bool {

@@ -16,7 +16,7 @@ mod rounds;
 pub(crate) use queue::frozen;
 pub(crate) use reader::{Overflow, Reader};
 pub(crate) use receiver::{Applied, Receiver, shifted};
-pub(crate) use record::{Damaged, Edit, Key, Record, Records};
+pub(crate) use record::{Damaged, Edit, Key, Metadata, Record, Records};
 pub(crate) use rounds::Rounds;
 
 /// The version of the records. It rises if they change, and if a command in them is new or gets another effect.

@@ -80,8 +80,8 @@
 //! - [`membership`]: a thread that finds the other members and exchanges messages with them. The only module that uses
 //!   libp2p.
 //! - [`node`], [`coordinator`]: the two roles, each a [`server::Service`].
-//! - `snapshot`: a node's keys and functions in a file: a snapshot, or a log.
 //! - [`server`]: listener, workers, connections, drain.
+//! - `snapshot`: a node's keys and functions in a file: a snapshot, or a log.
 //! - [`command`]: the table with one row per command ([`command::COMMANDS`]), and the handlers by family.
 //! - [`inspect`]: what a server reports about itself: INFO, its report, diagnoses.
 //! - [`state`]: state that the workers of a server share, and that of its connections: clients, sessions, leases.

@@ -30,10 +30,10 @@ mod departure;
 mod disk;
 mod duplicate;
 mod enrolment;
-mod final_file;
 mod group;
 mod journal;
 mod key;
+mod member_file;
 mod metadata;
 mod network;
 mod node;
@@ -51,7 +51,6 @@ mod wire;
 
 pub use crate::deprecated::membership::*;
 pub use disk::DataDir;
-pub(crate) use final_file::read_note;
 pub use key::ClusterKey;
 pub use node::LINKS_MS;
 pub use settings::{Kind, Settings};
@@ -130,7 +129,7 @@ impl Member {
             !(is_alone || self.settings.kind == Kind::Node && self.settings.expected_nodes > 0);
         let remembered = belonging.and_then(|it| it.cluster).filter(|_| is_bound);
         let parking = parking::Parking::new(server.clone(), handle.clone())?;
-        let file = final_file::FinalFile::open(server.clone())?;
+        let file = member_file::MemberFile::open(server.clone())?;
         let (started, wait) = sync_channel(1);
         let thread = std::thread::Builder::new().name("membership".to_owned()).spawn(move || {
             let options = LocalOptions::default();

@@ -310,6 +310,7 @@ impl Source {
             fills: self.server.store.as_ref().map(|store| store.fills.stats()),
             has_keys,
             saves,
+            log: self.server.log.outflow().map(|_| self.server.log.status()),
             table: self.table_state(),
             warnings,
         };

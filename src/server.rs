@@ -19,7 +19,7 @@ mod listener;
 mod metadata;
 mod moderation;
 mod pending;
-mod replicas;
+pub(crate) mod replicas;
 mod replies;
 mod saving;
 mod standby;

@@ -4,15 +4,21 @@
 //! A *final* snapshot is written after the node has stopped serving, and is renamed before it serves again. So loading
 //! it never brings back an overwritten value, as any other one may.
 //!
-//! A node outside a cluster may also keep a log, which it loads unless it has a final snapshot.
+//! A node outside a cluster loads its log unless it has a final snapshot. A member offers its newest file to the cluster
+//! (`membership/member_file.rs`).
 //!
 //! All functions block, and their callers must hold no shard.
 
 mod background;
+pub(crate) mod backup;
 mod directory;
 mod format;
+mod inspect;
+mod kept;
 mod load;
 mod log;
+mod member;
+mod note;
 mod rdb;
 mod save;
 
@@ -20,16 +26,20 @@ pub(crate) use directory::is_used;
 #[cfg(fuzzing)]
 pub use format::fuzz;
 pub(crate) use format::{Summary, is_snapshot};
-pub(crate) use load::{Loaded, load};
+pub(crate) use inspect::{Inspected, inspect, verify};
+pub(crate) use load::load;
 pub(crate) use log::finish_log;
+pub(crate) use member::{Found, begin_member, find, load_found, save_estate, set_all_aside};
+pub(crate) use note::Note;
 pub(crate) use rdb::{Take, load_redis_files_once};
 
 use crate::config::SAVE;
 use crate::slot::SlotSet;
 use crate::state::Server;
 use anyhow::{Result, anyhow, ensure};
-use directory::{FINAL, LATEST, LOG, UNLOADED, UNLOADED_LOG};
-use std::path::Path;
+use directory::{FINAL, LATEST, LOG};
+use save::Content;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -39,19 +49,18 @@ pub(crate) fn open(server: &Arc<Server>, path: &Path) -> Result<()> {
     server.saves.set_directory(path.to_owned(), lock);
     let has_final = has_final(path)?;
     let is_alone = server.member().is_none();
-    if !is_alone && directory::rename(path, LOG, UNLOADED_LOG)? {
-        tracing::warn!(
-            file = %path.join(UNLOADED_LOG).display(),
-            "a member of a cluster loads no log: `larder import FILE ADDR --merge` restores its keys"
-        );
-    }
     let has_rules = !server.config.text_of(SAVE).is_empty() || log::is_wanted(server);
     let loads_latest = is_alone && (has_rules || directory::has(path, LOG)?);
     server.saves.is_suspended.store(has_final || loads_latest, Relaxed);
-    // The next save of the empty node would replace it before anybody could restore it.
-    if !has_final && !loads_latest && set_aside(path)? {
+    // The cluster decides on a member's file. The next save of the empty node would replace any other one.
+    let is_of_member = |file: Inspected| !is_alone && Note::read(&file.summary.note).is_some();
+    if !has_final
+        && !loads_latest
+        && !inspect(&path.join(LATEST)).is_ok_and(is_of_member)
+        && let Some(file) = kept::set_aside(path, LATEST)?
+    {
         tracing::warn!(
-            file = %path.join(UNLOADED).display(),
+            file = %file.display(),
             "the last run left no final snapshot. An earlier one is kept but not loaded, as it may have overwritten \
              values: `larder import FILE ADDR` restores it"
         );
@@ -59,22 +68,12 @@ pub(crate) fn open(server: &Arc<Server>, path: &Path) -> Result<()> {
     background::start(server.clone())
 }
 
-/// Gives the latest snapshot a name that no save uses, and returns whether it has. An empty one replaces no other.
-fn set_aside(directory: &Path) -> Result<bool> {
-    if load::inspect(&directory.join(LATEST)).is_ok_and(|summary| summary.keys == 0)
-        && directory::has(directory, UNLOADED)?
-    {
-        return Ok(false);
-    }
-    directory::rename(directory, LATEST, UNLOADED)
-}
-
 /// Keeps a final snapshot that must not be loaded for `larder import`. The node may serve afterwards.
 pub(crate) fn set_final_aside(server: &Server) -> Result<()> {
     let directory = directory::of(server)?;
     // An older snapshot must not take its place after a crash.
-    directory::rename(directory, FINAL, LATEST)?;
-    set_aside(directory)?;
+    replace_latest(directory)?;
+    kept::set_aside(directory, LATEST)?;
     consume_final(server)
 }
 
@@ -84,15 +83,28 @@ pub(crate) fn save_stranded(server: &Server) -> Result<()> {
     let Some((fences, store)) = fences.zip(server.store.as_ref()) else { return Ok(()) };
     let (slots, directory) = (fences.current().slots().clone(), directory::of(server)?);
     if store.lock_none(0, 0).keys_of(&slots) > 0 && !has_final(directory)? {
-        save::save(server, LATEST, slots, &[], &|| Ok(()))?;
-        set_aside(directory)?;
+        save::save(server, LATEST, Content::Slots(&slots, &[]), &|| Ok(()))?;
+        let file = kept::set_aside(directory, LATEST)?.unwrap_or_default();
         tracing::warn!(
-            file = %directory.join(UNLOADED).display(),
+            file = %file.display(),
             "keys that no other node has taken are saved: `larder import FILE ADDR --merge` restores them. After \
              `larder cluster stop`, they would come back by themselves"
         );
     }
     Ok(())
+}
+
+/// Returns the files of a directory that a node may load, the one first that it would if it were alone; or else those that it
+/// has set aside, the newest first.
+pub(crate) fn files(directory: &Path, are_set_aside: bool) -> Vec<PathBuf> {
+    if are_set_aside {
+        return kept::list(directory).into_iter().map(|(path, _)| path).collect();
+    }
+    [FINAL, LOG, LATEST]
+        .into_iter()
+        .map(|name| directory.join(name))
+        .filter(|it| it.is_file())
+        .collect()
 }
 
 /// Returns whether a directory has a file that a node might load.
@@ -109,43 +121,62 @@ fn has_final(directory: &Path) -> Result<bool> {
 /// Writes the final snapshot of slots that the node no longer serves, with a note for the next process. No other
 /// snapshot is saved until [`consume_final`].
 pub(crate) fn save_final(server: &Server, slots: SlotSet, note: &[u8]) -> Result<Summary> {
+    write_final(server, Content::Slots(&slots, note))
+}
+
+fn write_final(server: &Server, content: Content<'_>) -> Result<Summary> {
     server.saves.is_suspended.store(true, Relaxed);
     tracing::info!("saving the final snapshot");
-    Ok(save::save(server, FINAL, slots, note, &|| Ok(()))?.0)
+    Ok(save::save(server, FINAL, content, &|| Ok(()))?.0)
 }
 
 /// Describes the final snapshot of a directory, without reading its keys.
 pub(crate) fn inspect_final(directory: &Path) -> Result<Option<Summary>> {
-    has_final(directory)?.then(|| load::inspect(&directory.join(FINAL))).transpose()
+    has_final(directory)?.then(|| Ok(inspect(&directory.join(FINAL))?.summary)).transpose()
 }
 
 /// Loads the final snapshot into an empty node that does not serve yet. After an error, the node is still empty.
 pub(crate) fn load_final(server: &Server) -> Result<Summary> {
-    Ok(load::logged(server, &directory::of(server)?.join(FINAL))?.summary)
+    Ok(load::logged(server, inspect(&directory::of(server)?.join(FINAL))?)?.summary)
 }
 
 /// Durably turns the final snapshot, if there is one, into an ordinary one. The node may serve afterwards.
 pub(crate) fn consume_final(server: &Server) -> Result<()> {
-    directory::rename(directory::of(server)?, FINAL, LATEST)?;
+    replace_latest(directory::of(server)?)?;
     server.saves.is_suspended.store(false, Relaxed);
     Ok(())
 }
 
+fn replace_latest(directory: &Path) -> Result<()> {
+    if let Some(summary) = inspect_final(directory)? {
+        kept::make_way(directory, &summary.note)?;
+        directory::rename(directory, FINAL, LATEST)?;
+    }
+    Ok(())
+}
+
 /// Loads what a node outside a cluster starts with. Returns its log, if that was it. [`serve_alone`] must follow.
-pub(crate) fn load_alone(server: &Server) -> Result<Option<Loaded>> {
+pub(crate) fn load_alone(server: &Server) -> Result<Option<Inspected>> {
     let path = directory::of(server)?;
+    let load = |name| {
+        let file = inspect(&path.join(name))?;
+        // The keys of its slots may have changed elsewhere, and it may have a part of others.
+        let is_of_member = Note::read(&file.summary.note).is_some()
+            || name == FINAL && !file.summary.note.is_empty();
+        ensure!(
+            !is_of_member,
+            "{} belongs to a member of a cluster, which this node is not",
+            file.path.display()
+        );
+        load::logged(server, file)
+    };
     let load = || {
-        if let Some(summary) = inspect_final(path)? {
-            ensure!(
-                summary.note.is_empty(),
-                "{} belongs to a member of a cluster, which this node is not",
-                path.join(FINAL).display()
-            );
-            load_final(server)?;
+        if has_final(path)? {
+            load(FINAL)?;
         } else if directory::has(path, LOG)? {
-            return load::logged(server, &path.join(LOG)).map(Some);
+            return load(LOG).map(Some);
         } else if directory::has(path, LATEST)? {
-            load::logged(server, &path.join(LATEST))?;
+            load(LATEST)?;
             tracing::warn!("the last run left no final snapshot: its later changes are lost");
         }
         Ok(None)
@@ -154,13 +185,19 @@ pub(crate) fn load_alone(server: &Server) -> Result<Option<Loaded>> {
 }
 
 /// Makes the directory of such a node ready for its changes.
-pub(crate) fn serve_alone(server: &Arc<Server>, loaded: Option<Loaded>) -> Result<()> {
-    let path = directory::of(server)?;
-    let rounds = loaded.and_then(|loaded| loaded.rounds);
-    let rounds = if has_final(path)? { None } else { rounds };
+pub(crate) fn serve_alone(server: &Arc<Server>, log: Option<Inspected>) -> Result<()> {
+    let (path, has_log) = (directory::of(server)?, log.is_some());
+    let has_final = has_final(path)?;
+    let rounds = log.and_then(|log| log.rounds).filter(|_| !has_final);
     if rounds.is_none() && !log::is_wanted(server) {
-        // A final snapshot supersedes it, or it has the name of a log that was loaded in part, too.
+        if has_log && !has_final {
+            // It was loaded in part. An older snapshot must not take its place after a crash.
+            save_final(server, SlotSet::all(), &[])?;
+        }
         directory::remove(path, LOG)?;
+    }
+    if has_log && !log::is_wanted(server) {
+        tracing::warn!("the log is loaded, but not continued: that needs --appendonly yes");
     }
     log::start(server, rounds)?;
     consume_final(server)

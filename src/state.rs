@@ -48,7 +48,7 @@ pub(crate) use clients::TOO_MANY_CLIENTS;
 pub(crate) use intake::{Arriving, NO_INTAKE};
 pub use leases::{Coordinators, LeaseGate};
 pub(crate) use leases::{LANE, TRACKING_LINK};
-pub(crate) use log::{LogFailure, SyncPolicy};
+pub(crate) use log::{Log, LogFailure, LogStatus, SyncPolicy};
 pub(crate) use logins::Logins;
 pub use memory::ClientMemory;
 pub(crate) use metadata::{IN_DOUBT, Submitted};
@@ -146,7 +146,7 @@ pub struct Server {
     pub(crate) notes: replication::Notes<Server>,
     /// Its snapshots.
     pub(crate) saves: saves::Saves,
-    pub(crate) log: Arc<log::Log>,
+    pub(crate) log: Arc<Log>,
     /// The known scripts.
     pub scripts: Scripts,
     /// Serves clients while a script takes too long. Set before the server listens.
@@ -213,12 +213,15 @@ impl Server {
             Role::Coordinator => relayed.clone(),
         };
         let workers_min = workers.min(config.number(Id::WorkersMin) as usize);
+        let log = Arc::<Log>::default();
+        let marked = log.clone();
+        let mark_log = Box::new(move || marked.mark());
         let server = Arc::new(Server {
             role,
             config,
             intake: intake::Intake::new(store.clone()),
             ledger: ledger::Ledger::new(store.clone()),
-            replication: replication::Replication::new(store.clone()),
+            replication: replication::Replication::new(store.clone(), mark_log),
             notes: replication::Notes::new(),
             startup_bytes: store.as_ref().map_or(0, |store| store.budget.used() as u64),
             store,
@@ -237,7 +240,7 @@ impl Server {
             mirror: Default::default(),
             waiters: Arc::default(),
             saves: saves::Saves::default(),
-            log: Arc::default(),
+            log,
             scripts: Scripts::default(),
             attendant: OnceLock::new(),
             coordinators: Coordinators::default(),
@@ -288,9 +291,20 @@ impl Server {
         self.log.regulate(SyncPolicy::of(&self.config), &self.replication);
     }
 
+    /// Waits until neither a takeover nor a power cut can undo what happened before the call. Returns for each of the two
+    /// whether that is so.
+    pub(crate) fn settled(&self) -> impl Future<Output = [bool; 2]> + Send + use<> {
+        self.replication.demand_sync();
+        let (standby, log) = (self.replication.settled(), self.log.settled(true));
+        async move { <[bool; 2]>::from(tokio::join!(standby, log)) }
+    }
+
     /// Applies the settings of the log.
     pub(crate) fn reconsider_log(&self) {
+        self.log.is_wanted.store(self.config.number_of(crate::config::APPENDONLY) != 0, Relaxed);
         self.regulate_log();
+        // Its next round says whether replies wait for it.
+        self.log.mark();
         self.log.changed.notify_one();
     }
 

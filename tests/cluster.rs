@@ -22,7 +22,7 @@ mod forming;
 mod founding;
 mod full;
 mod gate;
-mod group;
+pub mod group;
 pub mod harness;
 mod history;
 mod keys;

@@ -1,11 +1,16 @@
-//! Snapshots and logs of real processes: restarts, saves while serving, and faults of files and disks.
+//! Snapshots, logs and backups of real processes: restarts, saves while serving, and faults of files and disks.
 
+mod backups;
+mod blackouts;
 mod directories;
+mod disk;
 mod faults;
 mod logs;
 mod power;
+mod recovery;
 mod restarts;
 mod saving;
+mod transfers;
 
 use crate::util::{Conn, Server, Value, free_addr, larder, ok, wait_for};
 use std::path::PathBuf;
@@ -55,6 +60,20 @@ fn log_of(args: &[&str], code: i32) -> String {
     let (mut server, _lines) = Server::launch(&mut larder(args));
     assert_eq!(server.wait_exit(LIMIT).code(), Some(code), "{}", server.last_words());
     server.last_words()
+}
+
+/// Runs a command of the client that must end with this code. Returns all that it says.
+#[track_caller]
+fn said(args: &[&str], code: i32) -> String {
+    let output = larder(args).output().unwrap();
+    let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    assert_eq!(output.status.code(), Some(code), "{said}");
+    said
+}
+
+#[track_caller]
+fn has(text: &str, words: &[&str]) {
+    assert!(words.iter().all(|word| text.contains(word)), "{words:?} in:\n{text}");
 }
 
 /// Stops a server, and returns its log.

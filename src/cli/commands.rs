@@ -20,7 +20,7 @@ pub fn command() -> Command {
         )
         .subcommand_required(true)
         .arg_required_else_help(true)
-        .subcommands([up(), node(), coordinator(), cluster(), super::config::command(), client(), stats(), purge(), import(), export()]);
+        .subcommands([up(), node(), coordinator(), cluster(), super::config::command(), client(), stats(), purge(), backup(), restore(), import(), export()]);
     variables::give(larder.subcommand(super::generate::command()))
 }
 
@@ -333,6 +333,14 @@ fn purge() -> Command {
         .arg(flag("dry-run", None, "Only count the keys, and show a few").action(ArgAction::SetTrue))
         .args(login())
         .arg(database())
+}
+
+fn backup() -> Command {
+    super::backup::backup_command().arg(server()).args(login())
+}
+
+fn restore() -> Command {
+    super::backup::restore_command().args(login())
 }
 
 fn import() -> Command {

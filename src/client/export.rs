@@ -21,7 +21,7 @@ use std::time::{Duration, Instant};
 use tokio::signal::unix::{SignalKind, signal};
 
 /// How long the server may be silent: longer than it waits for a node, so that it can name that.
-const SILENCE_MAX: Duration = Duration::from_secs(60);
+pub(super) const SILENCE_MAX: Duration = Duration::from_secs(60);
 const PROGRESS_PERIOD: Duration = Duration::from_millis(500);
 
 /// The flags about formats. Without one, the setting of the server applies.
@@ -43,8 +43,9 @@ fn export(options: &Options, path: &Path, choices: &Choices<'_>) -> Result<()> {
     let words = ["LARDER", "EXPORT"].into_iter().chain(choices.field_ttls).chain(streams);
     connection.send(&words.map(Vec::from).collect::<Vec<_>>())?;
     connection.allow_silence(SILENCE_MAX)?;
-    let summary = receive(&mut connection, &mut draft.file)
-        .with_context(|| format!("{name} was not written"))?;
+    let summary =
+        receive(&mut connection, &mut draft.file, Progress::new("of the keys are exported"))
+            .with_context(|| format!("{name} was not written"))?;
     let size = bytes(draft.commit().with_context(|| format!("cannot write {name}"))?);
     let seconds = started.elapsed().as_secs_f64();
     print_line(&format!("Exported to {name}: {size} in {seconds:.1} s"));
@@ -52,10 +53,14 @@ fn export(options: &Options, path: &Path, choices: &Choices<'_>) -> Result<()> {
     Ok(())
 }
 
-fn receive(connection: &mut Connection, file: &mut File) -> Result<Exported> {
+/// Writes the file that a server sends.
+pub(super) fn receive(
+    connection: &mut Connection,
+    file: &mut File,
+    mut progress: Progress,
+) -> Result<Exported> {
     let addr = connection.addr().to_owned();
-    let (mut progress, mut shown) =
-        (Progress::new("of the keys are exported"), (-1, Instant::now()));
+    let mut shown = (-1, Instant::now());
     loop {
         match connection.receive()? {
             Some(Reply::Bulk(part)) => file.write_all(&part)?,
@@ -118,14 +123,14 @@ fn report(summary: &Exported) {
 }
 
 /// A file that replaces another one when it is complete, and is removed otherwise.
-struct Draft {
-    file: File,
+pub(super) struct Draft {
+    pub(super) file: File,
     path: PathBuf,
     target: PathBuf,
 }
 
 impl Draft {
-    fn create(target: &Path) -> Result<Self> {
+    pub(super) fn create(target: &Path) -> Result<Self> {
         // A symbolic link stays one.
         let target = fs::canonicalize(target).or_else(|_| std::path::absolute(target))?;
         let old = fs::metadata(&target).ok();
@@ -141,7 +146,7 @@ impl Draft {
     }
 
     /// Returns its size.
-    fn commit(self) -> io::Result<u64> {
+    pub(super) fn commit(self) -> io::Result<u64> {
         self.file.sync_all()?;
         fs::rename(&self.path, &self.target)?;
         if let Some(directory) = self.target.parent() {

@@ -5,6 +5,8 @@
 
 mod across;
 mod aof;
+mod backup;
+mod directories;
 mod file;
 mod follow;
 mod input;
@@ -14,6 +16,7 @@ mod position;
 mod propagated;
 mod replay;
 mod replica;
+pub(crate) mod restore;
 mod scan;
 mod scratch;
 mod sink;
@@ -72,6 +75,11 @@ fn import(source: &Source, target: &Options, rules: Rules) -> Result<()> {
         Source::Follow(server) => follow::follow(server, &mut loader),
         Source::Scan(server) => scan::copy(server, &mut loader),
     };
+    conclude(loaded, &mut loader, rules)
+}
+
+/// Ends an import. An error says what the target has then.
+fn conclude(loaded: Result<()>, loader: &mut Loader, rules: Rules) -> Result<()> {
     loaded.and_then(|()| loader.finish()).map_err(|error| {
         let state = match (loader.target.is_changed(), rules.merges) {
             (false, _) => "Nothing was imported",

@@ -134,6 +134,10 @@ struct Awaited {
     id: NodeId,
     slots: u16,
     standby_id: Option<String>,
+    /// It is the standby that was named.
+    is_for_standby: bool,
+    /// All owners before.
+    owners: Vec<NodeId>,
 }
 
 /// Returns the owner that is down, if it or its standby has this name.
@@ -141,12 +145,13 @@ fn awaited(overview: &Overview, standbys: Option<&Standbys>, name: &str) -> Opti
     let mut down = overview.nodes.iter().filter(|(owner, _)| overview.down.contains(&owner.id));
     down.find_map(|(owner, slots)| {
         let pair = standbys.iter().flat_map(|all| &all.pairs).find(|it| it.owner == owner.address);
-        let is_meant =
-            owner.id.is_meant(&owner.address, name) || pair.is_some_and(|it| it.standby == name);
-        is_meant.then(|| Awaited {
+        let is_for_standby = pair.is_some_and(|it| it.standby == name);
+        (is_for_standby || owner.id.is_meant(&owner.address, name)).then(|| Awaited {
+            is_for_standby,
             id: owner.id,
             slots: *slots,
-            standby_id: pair.map(|it| it.standby_id.clone()),
+            standby_id: pair.filter(|it| it.state != "filling").map(|it| it.standby_id.clone()),
+            owners: overview.nodes.iter().map(|(owner, _)| owner.id).collect(),
         })
     })
 }
@@ -169,15 +174,28 @@ fn watch_abandoned(connection: &mut Connection, owner: &Awaited, wait: bool) -> 
         std::thread::sleep(CHECK_INTERVAL);
     };
     if nodes.iter().any(|(node, _)| node.id == owner.id) {
+        if owner.is_for_standby {
+            print_line("Its owner goes on with its own copy, which may lack the last writes.");
+            return Ok(false);
+        }
         bail!(
             "the node is running again, and keeps its slots; repeat the command to make it leave"
         );
     }
     let has_heir = nodes.iter().any(|(node, _)| Some(node.id.to_string()) == owner.standby_id);
+    let new = nodes
+        .iter()
+        .find(|(node, slots)| !owner.owners.contains(&node.id) && *slots == owner.slots);
+    let copy = new.map(|(node, _)| &node.address);
     print_line(&match owner.slots {
         _ if has_heir => "Done: its standby has taken over.".to_owned(),
         0 => "Done: the node has left the cluster.".to_owned(),
-        slots => format!("The keys of its {} slots are lost.", human::thousands(slots.into())),
+        slots => match copy {
+            Some(copy) => {
+                format!("Its slots go on with the copy at {copy}, which may lack the last writes.")
+            }
+            None => format!("The keys of its {} slots are lost.", human::thousands(slots.into())),
+        },
     });
     Ok(has_heir || owner.slots == 0)
 }

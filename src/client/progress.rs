@@ -12,6 +12,8 @@ pub(super) struct Progress {
     /// What follows the percentage.
     text: &'static str,
     is_terminal: bool,
+    /// Standard output has something else, so it uses standard error.
+    is_aside: bool,
     /// The cursor is at the end of the bar.
     is_drawn: bool,
 }
@@ -19,7 +21,11 @@ pub(super) struct Progress {
 impl Progress {
     pub(super) fn new(text: &'static str) -> Self {
         let is_terminal = io::stdout().is_terminal() && !paint::is_dumb();
-        Progress { text, is_terminal, is_drawn: false }
+        Progress { text, is_terminal, is_aside: false, is_drawn: false }
+    }
+
+    pub(super) fn aside(text: &'static str) -> Self {
+        Progress { text, is_terminal: false, is_aside: true, is_drawn: false }
     }
 
     /// Shows a new percentage.
@@ -32,7 +38,7 @@ impl Progress {
         let percent = share.map(|(done, whole)| (done.saturating_mul(100) / whole.max(1)).min(100));
         let text = percent.map_or_else(|| text.to_owned(), |percent| format!("{percent} % {text}"));
         if !self.is_terminal {
-            return print_line(&text);
+            return self.print(&text);
         }
         let bar = |percent| {
             Line::default().bar(percent as f64 / 100.0, BAR_WIDTH).add(Style::Plain, "  ")
@@ -44,7 +50,7 @@ impl Progress {
     /// Prints another line in place of the bar.
     pub(super) fn print(&mut self, line: &str) {
         self.erase();
-        print_line(line);
+        if self.is_aside { drop(writeln!(io::stderr(), "{line}")) } else { print_line(line) }
     }
 
     /// Erases the bar. Copying often ends between two reports, so it would stay below 100 %.

@@ -31,6 +31,22 @@ pub(crate) struct Tenure {
     pub(crate) heir_of: Epoch,
     /// It has a directory for snapshots.
     pub(crate) saves: bool,
+    /// It keeps a log.
+    pub(crate) logs: bool,
+    /// The epoch in which the member last began without keys.
+    pub(crate) origin: Epoch,
+    /// The last time since then that it went on with a copy that may lack writes.
+    pub(crate) gap: Option<Gap>,
+}
+
+/// The writes that are missing from a lineage.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Gap {
+    /// The position of the copy, and the epoch of the tenure that began with it.
+    pub(super) after: (Epoch, u64),
+    pub(super) until: Epoch,
+    /// The end of the gap before. Writes of tenures until then may be missing, too.
+    pub(super) earlier: Epoch,
 }
 
 /// A member that has or had a standby.
@@ -61,6 +77,9 @@ pub(crate) struct Stream {
     /// The standby has a directory for snapshots.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) standby_saves: bool,
+    /// It keeps a log.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) standby_logs: bool,
 }
 
 /// A standby has taken the place of its owner.

@@ -18,6 +18,7 @@ mod patience;
 mod pause;
 mod peer;
 mod plan;
+mod recoveries;
 mod status;
 mod stop;
 mod succession;
@@ -38,6 +39,7 @@ use super::rules::{
     STEP_MS, TICK_MS,
 };
 use super::table::{ClusterId, Epoch, Member, NodeId, Table};
+use super::tenures::Recovery;
 use super::transfers::Transfers;
 use crate::slot::SlotSet;
 use moves::Moves;
@@ -105,6 +107,7 @@ pub struct Authority<T> {
     /// The cluster's feature level.
     level: u16,
     patience: patience::Patience,
+    recovery: Recovery,
     pairing: pairing::Pairing,
     parking: parking::Parking,
     stop: Option<stop::Stop>,
@@ -186,6 +189,7 @@ impl<T: TableAuthority> Authority<T> {
             ports: None,
             level: 0,
             patience: patience::Patience::default(),
+            recovery: Recovery::default(),
             parking: parking::Parking::default(),
             pairing: pairing::Pairing::default(),
             stop: None,
@@ -440,6 +444,7 @@ impl<T: TableAuthority> Authority<T> {
             || self.is_sealing()
             || self.plan_streams(now_ms)
             || self.plan_admissions(now_ms)
+            || self.plan_recoveries(now_ms)
             || !self.knows_members(now_ms)
         {
             return;

@@ -27,6 +27,8 @@
 //! So is a process that loads a final snapshot:
 //!
 //! 12. *freeze*: a party takes no commit and answers nobody once it has begun to write that.
+//!
+//! And one that loads a log. For *confirm* and *answer*, the logs of a party and of its standby are synced first.
 
 use super::table::{Epoch, NodeId};
 use serde::{Deserialize, Serialize};

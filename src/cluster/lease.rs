@@ -83,8 +83,9 @@ pub struct Lease {
     basis: Epoch,
     /// The same, if it has had one before. Another process may have used the tickets of older slots.
     readmitted: Epoch,
-    /// Whether the final snapshot that it has begun with is exact, or why not, once a table has told.
+    /// Whether the file that it has begun with is to be loaded, or why not, once a table has told.
     verdict: Option<Result<(), &'static str>>,
+    is_file_wanted: bool,
 }
 
 impl Lease {
@@ -116,6 +117,7 @@ impl Lease {
             basis: 0,
             readmitted: 0,
             verdict: None,
+            is_file_wanted: false,
         }
     }
 

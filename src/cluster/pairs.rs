@@ -33,14 +33,19 @@ pub(crate) struct Report {
     pub(super) follows: Option<NodeId>,
     /// It writes a final snapshot if it has to stop with keys.
     pub(super) saves: bool,
+    /// It keeps a log.
+    pub(super) logs: bool,
     /// It was told to stop.
     pub(crate) is_ending: bool,
     /// It has stopped serving for good.
     pub(super) is_sealed: bool,
-    /// The final snapshot that it has begun with, until it is admitted or gives that up.
+    /// The file that it has begun with, until it is admitted or gives that up.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) provenance: Option<Provenance>,
     pub(super) is_loaded: bool,
+    /// What it has as a standby that is not in sync.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) copy: Option<Provenance>,
 }
 
 impl Report {
@@ -53,9 +58,9 @@ impl Report {
 /// What a node has to do about streams and its final snapshot.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Duty {
-    /// Load the final snapshot, and call [`super::Lease::loaded`].
+    /// Load the file, and call [`super::Lease::loaded`].
     Load,
-    /// It is not exact, for this reason. Remove what was loaded of it, and call [`super::Lease::renounce`].
+    /// It is not used, for this reason. Remove what was loaded of it, and call [`super::Lease::renounce`].
     Discard(&'static str),
     /// It is neither a member nor a member's standby. Output that it still holds must be discarded.
     Idle,
@@ -65,7 +70,7 @@ pub(crate) enum Duty {
     Send { stream: u64, to: Member },
     /// Discard held output, and apply this stream.
     Receive { stream: u64, from: Member },
-    /// Close the stream, unless the keys are from a final snapshot, and call [`super::Lease::promote`].
+    /// Close the stream, unless the keys are from a file, and call [`super::Lease::promote`].
     Promote { stream: u64 },
 }
 
@@ -83,6 +88,11 @@ impl Default for Heritage {
 }
 
 impl Heritage {
+    /// Returns the slots, each with the epoch since which the owner had had it; 0 for others.
+    pub(crate) fn held(&self) -> &Runs<Epoch> {
+        &self.held
+    }
+
     /// Returns the slots whose keys may be valid.
     pub(crate) fn slots(&self) -> SlotSet {
         let mut slots = SlotSet::default();
@@ -200,10 +210,9 @@ impl Table {
         pair.stream = stream;
     }
 
-    /// Gives a member's number, and thereby its slots, to its standby.
-    pub(super) fn promote(&mut self, number: u16, standby: Member, is_planned: bool) {
+    /// Gives a member's number, and thereby its slots, to a standby that has all of a stream; of none, if that is 0.
+    pub(super) fn promote(&mut self, number: u16, standby: Member, stream: u64, is_planned: bool) {
         let (epoch, offered) = (self.epoch, Some(standby.capacity));
-        let Some(stream) = self.stream(number).map(|stream| stream.number) else { return };
         let Some(owner) = self.members.get_mut(&number) else { return };
         let from = owner.id;
         *owner = Member { capacity: owner.capacity, ..standby };

@@ -109,6 +109,12 @@ pub(super) struct Rules {
     pub(super) patience: bool,
     /// That time counts only while a node is heard that could take them.
     pub(super) taker: bool,
+    /// A log is awaited without limit.
+    pub(super) logs: bool,
+    /// Of the copies that may lack writes, the one with the highest position is used.
+    pub(super) newest: bool,
+    /// A copy of an ended tenure or stream waits for the current ones as long as their slots do.
+    pub(super) outdated: bool,
 }
 
 impl Rules {
@@ -140,6 +146,9 @@ impl Rules {
         lineage: true,
         patience: true,
         taker: true,
+        logs: true,
+        newest: true,
+        outdated: true,
     };
 }
 

@@ -17,6 +17,7 @@ mod coordinator;
 mod fault;
 mod history;
 mod liveness;
+mod logs;
 mod loss;
 mod node;
 mod safety;
@@ -34,8 +35,8 @@ use serde::{Deserialize, Serialize};
 enum Message {
     /// To coordinators.
     Heartbeat(Heartbeat, Box<Report>),
-    /// From the authority.
-    Grant(Grant),
+    /// From the authority, with whether it wants the node's file.
+    Grant(Grant, bool),
     /// From the authority: a heartbeat will be answered with a new table or another change.
     News(Epoch),
 }

@@ -1,43 +1,115 @@
-//! Which process has the keys of a member, and which final snapshot may take its place. The rules are in [`super`].
+//! Which process has the keys of a member, and which copy may take its place. The rules are in [`super`].
 //!
 //! Tables have tenures from feature level 2 on.
 
+use super::annex::Gap;
 pub(crate) use super::annex::Tenure;
 use super::table::{ClusterId, Epoch, NodeId, Slot, Table};
 use serde::{Deserialize, Serialize};
 use std::ops::Range;
 
-/// Says whose state a final snapshot has.
+/// The reason not to load a copy while others have the keys of its slots.
+pub(crate) const SERVED: &str = "the cluster has served its slots since it was saved";
+
+/// The values of `recovery`.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub(crate) enum Recovery {
+    /// [`Recovery::Latest`] for members that keep a log.
+    #[default]
+    Auto,
+    Exact,
+    Latest,
+}
+
+/// What kind of copy it is.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) enum Source {
+    /// Its process has served nothing since.
+    Final,
+    /// A log for which all replies wait.
+    SyncedLog,
+    Log,
+    Snapshot,
+    /// The store of a running node.
+    Memory,
+}
+
+/// Says whose state a copy has, and how new that is.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Provenance {
-    pub(super) cluster: Option<ClusterId>,
+    pub(crate) cluster: Option<ClusterId>,
     pub(super) node: NodeId,
     /// The epoch that began the owner's tenure, or the standby's stream.
-    pub(super) basis: Epoch,
+    pub(crate) basis: Epoch,
     /// The process that wrote the keys, and those that have loaded them since and served nothing.
     pub(super) incarnations: Vec<u64>,
     /// It is the copy of a standby.
     pub(crate) is_copy: bool,
+    pub(crate) source: Source,
+    /// The number of the member, and the origin of its tenure. All copies of a lineage are states of the same keys.
+    pub(crate) lineage: (u16, Epoch),
+    /// The epoch that began the tenure of the keys' writer, and the milliseconds of its monotonic clock.
+    pub(crate) position: (Epoch, u64),
+    pub(super) gap: Option<Gap>,
 }
 
 impl Provenance {
     /// Returns whether it has every write that was acknowledged or read, for the node that brings it.
     pub(crate) fn is_exact(&self, table: &Table, node: NodeId) -> bool {
-        let is_owner = table.tenure_of(node).is_some_and(|tenure| {
-            self.incarnations.contains(&tenure.incarnation)
-                && [tenure.since, tenure.heir_of].contains(&self.basis)
-        });
-        let is_standby = table.stream_to(node).is_some_and(|(_, stream)| {
-            stream.is_in_sync
-                && stream.number == self.basis
-                && self.incarnations.contains(&stream.standby_incarnation)
-        });
-        (self.cluster, self.node) == (table.cluster, node) && (is_owner || is_standby)
+        self.named(table, node).is_some_and(|(incarnation, logs)| {
+            // A log that was turned off on a failing disk may still be there.
+            let is_whole = self.source == Source::Final || self.source == Source::SyncedLog && logs;
+            is_whole && self.incarnations.contains(&incarnation)
+        })
     }
 
-    /// Explains why it is not exact.
+    /// Returns whether the table names its tenure, or its stream as in sync.
+    pub(super) fn is_current(&self, table: &Table, node: NodeId) -> bool {
+        self.named(table, node).is_some()
+    }
+
+    /// Returns the incarnation that the table has for that tenure or stream, and whether it keeps a log.
+    fn named(&self, table: &Table, node: NodeId) -> Option<(u64, bool)> {
+        let tenure =
+            table.tenure_of(node).filter(|it| [it.since, it.heir_of].contains(&self.basis));
+        let stream =
+            table.stream_to(node).filter(|(_, it)| it.is_in_sync && it.number == self.basis);
+        let standby = stream.map(|(_, it)| (it.standby_incarnation, it.standby_logs));
+        let named = tenure.map(|it| (it.incarnation, it.logs)).or(standby);
+        named.filter(|_| (self.cluster, self.node) == (table.cluster, node))
+    }
+
+    /// Returns the tenure that has its lineage now, unless the keys have been given up since.
+    pub(super) fn successor(&self, table: &Table, node: NodeId) -> Option<Tenure> {
+        let tenure = table.tenure_at(self.lineage.0).filter(|it| it.origin == self.lineage.1);
+        tenure.filter(|_| (self.cluster, self.node) == (table.cluster, node))
+    }
+
+    /// Returns whether it is a state of the same keys as another copy, and has all writes of that.
+    pub(crate) fn supersedes(&self, other: &Provenance) -> bool {
+        let is_missing = |Gap { after, until, earlier }| {
+            other.position > after && other.position.0 < until || other.position.0 < earlier
+        };
+        (self.cluster, self.lineage) == (other.cluster, other.lineage)
+            && self.position >= other.position
+            && !self.gap.is_some_and(is_missing)
+    }
+
+    pub(crate) fn is_log(&self) -> bool {
+        matches!(self.source, Source::SyncedLog | Source::Log)
+    }
+
+    /// Explains why it is not loaded.
     pub(crate) fn why_void(&self, table: &Table, node: NodeId) -> &'static str {
-        why_void((self.cluster, self.node), table, node)
+        let why = why_void((self.cluster, self.node), table, node);
+        let is_alone = table.number(node) == Some(self.lineage.0) && !table.is_protected(node);
+        match self.successor(table, node) {
+            Some(_) if is_alone && self.source != Source::Final => {
+                "it may lack the last writes, and `recovery` is not `latest`"
+            }
+            None if why == SERVED => "the cluster has served its slots since, without these keys",
+            _ => why,
+        }
     }
 }
 
@@ -52,7 +124,14 @@ pub(super) fn why_void(
     } else if writer != node {
         "it is from another node, or this one has a new id since --data-dir or --join has changed"
     } else {
-        "the cluster has served its slots since it was saved"
+        SERVED
+    }
+}
+
+impl Tenure {
+    /// Returns whether it has begun with a copy that may lack writes.
+    pub(crate) fn is_behind(&self) -> bool {
+        self.gap.is_some_and(|gap| gap.until == self.since)
     }
 }
 
@@ -80,16 +159,17 @@ impl Table {
         self.slots.annex.as_ref()?.tenures.get(&number).copied()
     }
 
-    /// Admits a process as a member, in this table's epoch.
+    /// Admits a process as a member, in this table's epoch. It has a directory or not, and a log or not.
     pub(super) fn begin_tenure(
         &mut self,
         number: u16,
-        incarnation: u64,
+        (incarnation, saves, logs): (u64, bool, bool),
         heir_of: Epoch,
-        saves: bool,
-    ) {
-        let tenure = Tenure { incarnation, since: self.epoch, heir_of, saves };
-        self.annex_mut().tenures.insert(number, tenure);
+    ) -> &mut Tenure {
+        let (since, last) = (self.epoch, self.tenure_at(number).filter(|_| heir_of > 0));
+        let (origin, gap) = last.map_or((since, None), |it| (it.origin, it.gap));
+        let tenure = Tenure { incarnation, since, heir_of, saves, logs, origin, gap };
+        self.annex_mut().tenures.entry(number).insert_entry(tenure).into_mut()
     }
 
     /// Returns the slots between two owners, with the number of the member that had them.

@@ -18,6 +18,9 @@ const NEEDS_MARK: Error = Error::new(
     "ERR the length of the file is not known in advance: send REPLCONF capa eof before SYNC",
 );
 
+const HAS_USERS: Error =
+    Error::new("NOPERM a backup has all users, so it also needs the permission for ACL LIST");
+
 /// The bits of [`Session::sync_options`].
 const READS_MARK: u8 = 1;
 const RDB_ONLY: u8 = 2;
@@ -41,6 +44,8 @@ pub(crate) struct Export {
     pub(crate) dialect: Dialect,
     /// Otherwise it has only functions.
     pub(crate) has_keys: bool,
+    /// It is for `larder backup`, and no RDB file.
+    pub(crate) is_backup: bool,
 }
 
 /// The last reply to `LARDER EXPORT`.
@@ -56,6 +61,9 @@ pub(crate) struct Exported {
     pub(crate) stream_format: String,
     /// The number of slots of a node that has only a part of its cluster's keys.
     pub(crate) only_slots: Option<usize>,
+    /// Of a backup.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) users: Option<usize>,
 }
 
 pub(super) fn stream_format(server: &Server) -> StreamFormat {
@@ -75,8 +83,12 @@ impl Export {
         let field_ttls = FieldTtls::ALL[server.config.number_of(FIELD_TTLS) as usize];
         let mut dialect = Dialect { field_ttls, streams: stream_format(server) };
         let mut words = args.from(args.len().min(2));
+        let mut is_backup = false;
         while let Some(word) = words.next() {
-            if word.eq_ignore_ascii_case(b"STREAMS") {
+            if word.eq_ignore_ascii_case(b"BACKUP") {
+                is_backup = session.user.may_run_named("acl|list");
+                is_backup.then_some(()).ok_or(HAS_USERS)?;
+            } else if word.eq_ignore_ascii_case(b"STREAMS") {
                 dialect.streams =
                     words.next().and_then(StreamFormat::named).ok_or(Error::SYNTAX)?;
             } else if word.eq_ignore_ascii_case(b"FEED") && server.store.is_some() {
@@ -86,7 +98,12 @@ impl Export {
                 dialect.field_ttls = FieldTtls::named(word).ok_or(Error::SYNTAX)?;
             }
         }
-        Ok(Export { framing, dialect, has_keys: framing != Framing::Marks || !has(FUNCTIONS_ONLY) })
+        Ok(Export {
+            framing,
+            dialect,
+            is_backup,
+            has_keys: framing != Framing::Marks || !has(FUNCTIONS_ONLY),
+        })
     }
 }
 

@@ -10,15 +10,40 @@ use crate::resp::{Args, Error, Reply};
 use crate::state::Server;
 use std::time::Duration;
 
+pub(crate) const NO_LOG: Error =
+    Error::new("ERR WAITAOF cannot be used when numlocal is set but appendonly is disabled.");
+
+/// Who has a client's writes.
+#[derive(Clone, Copy, Default, PartialEq)]
+pub(crate) struct Copies {
+    pub(crate) log: bool,
+    pub(crate) standby: bool,
+}
+
+/// Returns whether a node is to keep a log. A coordinator of a cluster tells whether any owner does.
+pub(crate) fn is_logging(server: &Server) -> bool {
+    match server.cluster_handle().filter(|_| server.store.is_none()) {
+        Some(cluster) => {
+            let table = &cluster.view().table;
+            table.owners().any(|owner| table.tenure_of(owner.id).is_some_and(|it| it.logs))
+        }
+        None => server.config.number_of(APPENDONLY) != 0,
+    }
+}
+
+/// Returns whether a node has a standby in sync that keeps a log.
+pub(crate) fn has_standby_log(server: &Server) -> bool {
+    let cluster = server.member().filter(|_| server.replication.is_protected());
+    cluster.is_some_and(|it| it.view().table.stream_from(it.id).is_some_and(|it| it.standby_logs))
+}
+
 /// A request of WAIT or WAITAOF.
 pub(crate) struct ReplicaWait {
     pub(crate) replicas: i64,
     pub(crate) timeout: Option<Duration>,
     /// It is WAITAOF.
     pub(crate) is_for_disks: bool,
-    /// It has a log to wait for.
-    pub(crate) has_log: bool,
-    /// It does not end before that is synced.
+    /// It does not end before the log is synced.
     pub(crate) needs_log: bool,
 }
 
@@ -34,8 +59,8 @@ impl ReplicaWait {
             |arg| timeout_ms(arg, now).map(|ms| (ms > 0).then(|| Duration::from_millis(ms)));
         if !is_for_disks {
             let replicas = int(args.at(1))?;
-            let (timeout, has_log, needs_log) = (timeout(args.at(2))?, false, false);
-            return Ok(ReplicaWait { replicas, timeout, is_for_disks, has_log, needs_log });
+            let (timeout, needs_log) = (timeout(args.at(2))?, false);
+            return Ok(ReplicaWait { replicas, timeout, is_for_disks, needs_log });
         }
         let local = int(args.at(1))?;
         if !(0..=1).contains(&local) {
@@ -46,22 +71,19 @@ impl ReplicaWait {
             return Err(Error::new("ERR value is out of range, must be positive"));
         }
         let timeout = timeout(args.at(3))?;
-        let (has_log, needs_log) = (server.config.number_of(APPENDONLY) != 0, local == 1);
-        if needs_log && !has_log {
-            let text =
-                "ERR WAITAOF cannot be used when numlocal is set but appendonly is disabled.";
-            return Err(Error::new(text));
+        let needs_log = local == 1;
+        if needs_log && !is_logging(server) {
+            return Err(NO_LOG);
         }
-        Ok(ReplicaWait { replicas, timeout, is_for_disks, has_log, needs_log })
+        Ok(ReplicaWait { replicas, timeout, is_for_disks, needs_log })
     }
 
-    /// `copies` counts the standbys for WAIT, and the logs for WAITAOF.
-    pub(crate) fn answer(&self, copies: i64, reply: &mut Reply<'_>) {
+    pub(crate) fn answer(&self, copies: Copies, reply: &mut Reply<'_>) {
         if self.is_for_disks {
             reply.array(2);
-            reply.int(copies);
+            reply.int(copies.log.into());
         }
-        reply.int(if self.is_for_disks { 0 } else { copies });
+        reply.int(copies.standby.into());
     }
 }
 
@@ -73,19 +95,33 @@ pub(super) fn wait(
     let request = ReplicaWait::parse(cx.server, args)?;
     // The writes of a transaction or script reach the log only at its end.
     let is_alone = !cx.session.in_exec && !cx.server.scripts.running.is_on();
-    request.answer((request.has_log && is_alone && cx.server.log.is_synced()).into(), reply);
+    request.answer(Copies { log: is_alone && cx.server.log.is_synced(), standby: false }, reply);
     Ok(())
 }
 
-/// `LARDER PROTECTED epoch`: counts the slots that this node serves with a standby in sync. Those that it got after that
-/// table are left out, since their former owner may have counted them.
+/// `LARDER PROTECTED epoch [SYNC | LOG | STANDBY-LOG]`: counts the slots that this node serves with a standby in sync, with a
+/// log, or with a standby that keeps one. Those that it got after that table are left out, since their former owner may have
+/// counted them. With SYNC, the reply waits until both logs are synced.
 pub(super) fn protected(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
     let epoch = u64::try_from(int(args.at(2))?).map_err(|_| Error::NOT_INTEGER)?;
-    let cluster = cx.server.member().filter(|_| cx.server.replication.is_protected());
+    let has_log = cx.server.log.promised().is_some() && cx.server.log.status().failure.is_none();
+    let is_protected = match args.len() {
+        3 => cx.server.replication.is_protected(),
+        4 if args.is(3, "SYNC") => {
+            cx.server.replication.demand_sync();
+            // A failed log would close a link that other clients share.
+            cx.session.needs_sync = has_log;
+            false
+        }
+        4 if args.is(3, "LOG") => has_log,
+        4 if args.is(3, "STANDBY-LOG") => has_standby_log(cx.server),
+        _ => return Err(Error::SYNTAX),
+    };
+    let cluster = cx.server.member().filter(|_| is_protected);
     let slots = cluster.and_then(|cluster| {
         let (fence, view) = (cluster.fences.as_ref()?.current(), cluster.view());
         let number = view.table.number(cluster.id)?;

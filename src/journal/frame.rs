@@ -42,3 +42,23 @@ pub(crate) fn parse_head([kind, len @ ..]: [u8; HEAD_BYTES]) -> Result<(u8, u64)
     let is_known = [RECORDS, NOTE, PARTIAL, COMPLETE].contains(&kind);
     is_known.then_some((kind, u64::from_le_bytes(len))).ok_or(Damaged)
 }
+
+/// Appends the frame of a note.
+pub(crate) fn note(out: &mut Vec<u8>, kind: u8, note: &[u8]) {
+    append(out, NOTE, |out| {
+        out.push(kind);
+        out.extend_from_slice(note);
+    });
+}
+
+/// Returns the kind and the content of each note in such frames.
+pub(crate) fn notes(mut frames: &[u8]) -> Result<Vec<(u8, &[u8])>, Damaged> {
+    let mut notes = Vec::new();
+    while let Some((head, rest)) = frames.split_first_chunk() {
+        let len = usize::try_from(parse_head(*head)?.1).map_err(|_| Damaged)?;
+        let (content, rest) = rest.split_at_checked(len).ok_or(Damaged)?;
+        notes.push(content.split_first().map(|(&kind, note)| (kind, note)).ok_or(Damaged)?);
+        frames = rest;
+    }
+    frames.is_empty().then_some(notes).ok_or(Damaged)
+}

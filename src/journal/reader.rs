@@ -155,8 +155,17 @@ impl Reader {
 
     /// Ends the journal between two requests. The current round then has all remaining records.
     pub(crate) fn end(&mut self) {
-        self.feed.between_requests(now_us() / 1000, || self.queue.0.lock().has_ended = true);
+        self.end_with(|| ());
+    }
+
+    /// Does the same, and calls `run` at that moment.
+    pub(crate) fn end_with<T>(&mut self, run: impl FnOnce() -> T) -> T {
+        let result = self.feed.between_requests(now_us() / 1000, || {
+            self.queue.0.lock().has_ended = true;
+            run()
+        });
         self.take();
+        result
     }
 
     /// Returns the databases that were flushed or swapped in the rounds since the last call, as a bit set.

@@ -55,8 +55,8 @@ pub(crate) struct Key<'a> {
 /// What a key has beside its value.
 #[derive(Clone, Copy)]
 pub(crate) struct Metadata {
-    pub(super) deadline: Option<u64>,
-    pub(super) idle_s: u64,
+    pub(crate) deadline: Option<u64>,
+    pub(crate) idle_s: u64,
     pub(super) frequency: Option<u8>,
 }
 
@@ -68,8 +68,8 @@ impl Metadata {
 
 /// A change in place.
 pub(crate) struct Edit<'a> {
-    pub(super) deadline: Option<u64>,
-    pub(super) now: u64,
+    pub(crate) deadline: Option<u64>,
+    pub(crate) now: u64,
     /// The command; none if only the deadline has changed.
     pub(crate) words: SmallVec<[&'a [u8]; 6]>,
 }

@@ -12,7 +12,7 @@ use super::departure::Departure;
 use super::disk::DataDir;
 use super::duplicate::Duplicate;
 use super::enrolment::Enrolment;
-use super::final_file::FinalFile;
+use super::member_file::MemberFile;
 use super::metadata::replica::{Replica, Taken};
 use super::network::Network;
 use super::network::connections::{Connections, Event};
@@ -30,7 +30,7 @@ use crate::cluster::{
     ClusterHandle, Epoch, Fence, Grant, Identity, Lease, Monitor, NodeAction, NodeId, Order,
     SILENT_MS, SlotSet, Transfers, capacity, now_ms,
 };
-use crate::config::{Id, STANDBY, ZONE};
+use crate::config::{APPENDONLY, Id, LOG_NEEDS_LEVEL, STANDBY, ZONE};
 use crate::net::reachable;
 use crate::node::inheritance;
 use crate::server::Server;
@@ -109,7 +109,7 @@ pub(super) struct Driver {
     /// When it began to switch over in order to stop. `drain-timeout` counts from then.
     ending_ms: Option<u64>,
     parking: Parking,
-    file: FinalFile,
+    file: MemberFile,
     /// Set once it has stopped serving in order to save.
     seal: Option<Seal>,
     /// The seal that waits for transactions: its stop of the cluster, if any, and its deadline.
@@ -133,7 +133,7 @@ impl Driver {
         cluster: Arc<ClusterHandle>,
         orders: Receiver<Order>,
         data: Option<DataDir>,
-        (parking, file): (Parking, FinalFile),
+        (parking, file): (Parking, MemberFile),
         replica: Replica,
     ) -> Option<Self> {
         let (store, published) = (server.store.clone()?, cluster.fences.as_ref()?.current());
@@ -223,6 +223,10 @@ impl Driver {
                             // Requests that are blocked on keys of lost slots must retry, and are then redirected.
                             server.waiters.call();
                             notify_clients(&server, fence.slots());
+                        }
+                        if self.has_imported(&fence) {
+                            // No snapshot of this node has the keys of these slots.
+                            server.saves.is_outdated.store(true, Relaxed);
                         }
                         self.published = fence;
                     }
@@ -345,6 +349,7 @@ impl Driver {
         if self.seal.is_some() {
             return Vec::new();
         }
+        self.lease.set_wanted(origin.wants_file);
         let was_member = self.lease.table().member(self.cluster.id).is_some();
         let epoch = self.lease.table().epoch;
         let mut actions = self.lease.grant(now, grant);
@@ -361,10 +366,27 @@ impl Driver {
             self.copier.abandon(self.remaining_slots());
             self.steps.retain(|step| !matches!(step, Step::HandOver(_)));
         }
+        self.check_level();
         self.follow_duty();
         self.network.belong(self.lease.table().cluster);
         prolong(now, &self.published, &self.steps, self.lease.fence());
         actions
+    }
+
+    /// Returns whether a fence has new slots with keys, other than those that the node has begun with.
+    fn has_imported(&self, fence: &Fence) -> bool {
+        let gained = fence.slots().without(self.published.slots()).without(&self.resting);
+        !gained.is_empty() && self.store.lock_none(0, 0).keys_of(&gained) > 0
+    }
+
+    /// Ends a node whose log could never be loaded.
+    fn check_level(&self) {
+        let (server, table) = (&self.server, self.lease.table());
+        let is_old = table.epoch > 0 && !table.has_tenures() && server.metadata.level() < 2;
+        if is_old && server.config.number_of(APPENDONLY) != 0 && !server.has_failed() {
+            tracing::error!("--appendonly: {LOG_NEEDS_LEVEL}");
+            server.fail();
+        }
     }
 
     fn execute_order(&mut self, order: Order) {

@@ -1,7 +1,7 @@
 //! A node's final snapshot below feature level 2: saved when its slots are parked, loaded if they still are after a restart, and retired when
 //! they no longer are. `cluster/parked.rs` has the rule.
 
-use super::final_file::{await_flushes, read_note, save, warn_of_void};
+use super::member_file::{await_flushes, count_keys};
 use super::transfer::Taken;
 use crate::cluster::stop::Readiness;
 use crate::cluster::{Claim, ClusterHandle, SlotSet, Table};
@@ -48,7 +48,7 @@ impl Parking {
         let (mut file, mut keys) = (File::None, 0);
         if let Some(directory) = server.saves.directory()
             && let Some(summary) = snapshot::inspect_final(directory)?
-            && read_note(&summary.note).is_none()
+            && snapshot::Note::read(&summary.note).is_none()
         {
             let claim = serde_json::from_slice(&summary.note).ok().with_context(|| {
                 format!(
@@ -203,4 +203,19 @@ impl Parking {
             is_ending: false,
         }
     }
+}
+
+/// Writes the file. `keys` gets their number before, and after.
+fn save(server: &Server, slots: SlotSet, note: &[u8], keys: &AtomicU64) -> Result<()> {
+    count_keys(server, &slots, keys);
+    keys.store(snapshot::save_final(server, slots, note)?.keys, SeqCst);
+    Ok(())
+}
+
+fn warn_of_void(keys: u64, why: &str) {
+    tracing::warn!(
+        keys,
+        "the final snapshot is not loaded, as its values may be outdated: {why}. It becomes unloaded.snapshot, which \
+         `larder import --merge` can load"
+    );
 }

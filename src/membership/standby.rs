@@ -11,11 +11,11 @@ mod line;
 pub(super) use backlog::Retained;
 
 use super::transfer::pace::Pace;
-use crate::cluster::Member;
+use crate::cluster::{Member, now_ms};
 use crate::journal::{Reader, frame};
 use crate::slot::SlotSet;
 use crate::state::Server;
-use crate::state::replication::{Outflow, Phase, Verdict};
+use crate::state::replication::{Keeper, Kind, Outflow, Phase, Verdict};
 use crate::stats::now_us;
 use crate::store::{Hold, Store};
 use anyhow::{Context, Result, bail};
@@ -233,7 +233,7 @@ impl Task {
             // Nobody should wait for what has piled up in the backlog, or behind a large value.
             self.send_round(backlog, line, frame::PARTIAL).await?;
         }
-        replication.begin_holding(&self.outflow);
+        replication.begin_holding(Keeper::Standby, &self.outflow);
         backlog.note_filled(server);
         self.send_round(backlog, line, frame::COMPLETE).await?;
         replication.enter(self.outflow.number, Phase::InSync);
@@ -276,7 +276,11 @@ impl Task {
     /// Sends what has changed, and waits until it is applied.
     async fn send_round(&self, backlog: &mut Backlog, line: &mut Line<'_>, end: u8) -> Result<()> {
         let changes = self.stand_still().filter(|_| end == frame::COMPLETE);
-        let (round, notes) = backlog.journal.cut(|| self.outflow.cut())?;
+        let ((round, mut notes), time) =
+            backlog.journal.cut(|| self.outflow.cut().map(|cut| (cut, now_ms())))?;
+        if self.outflow.rounds.changed() >= round && self.server.replication.has_tenures() {
+            frame::note(&mut notes, Kind::Position as u8, &time.to_le_bytes());
+        }
         let end = |out: &mut Vec<u8>| {
             out.extend(notes);
             frame::append(out, end, |out| out.extend((now_us() / 1000).to_le_bytes()));

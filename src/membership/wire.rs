@@ -344,6 +344,9 @@ pub(super) struct Origin {
     pub(super) term: u64,
     #[serde(default)]
     pub(super) offer: Offer,
+    /// The node is to load its file even if that is not exact.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) wants_file: bool,
 }
 
 impl Origin {
@@ -463,6 +466,7 @@ mod tests {
             moves: Vec::new(),
         };
         let origin = Origin {
+            wants_file: false,
             address: "h:2".to_owned(),
             status: Some(Status::default()),
             group: 6,

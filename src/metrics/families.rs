@@ -8,7 +8,7 @@
 use super::histogram::Histogram;
 use crate::cluster::Warning;
 use crate::report::{Ages, PrefixReport, Report, Standbys, Transactions, TypeReport};
-use crate::state::SaveStatus;
+use crate::state::{LogStatus, SaveStatus};
 use crate::stats::process;
 use crate::store::FillStats;
 use crate::store::usage::OTHER;
@@ -68,6 +68,7 @@ pub(super) struct Figures {
     pub(super) has_keys: bool,
     /// Set by nodes with a directory for snapshots.
     pub(super) saves: Option<SaveStatus>,
+    pub(super) log: Option<LogStatus>,
     /// Set by coordinators of a cluster.
     pub(super) table: Option<TableState>,
     pub(super) warnings: Vec<Warning>,
@@ -108,6 +109,7 @@ impl Collector for Figures {
             out.extremes(report)?;
         }
         self.saves.iter().try_for_each(|saves| out.saves(saves))?;
+        self.log.iter().try_for_each(|log| out.log(log))?;
         self.transactions.iter().try_for_each(|all| out.transactions(&report.server.role, all))?;
         self.standbys.iter().try_for_each(|all| out.standbys(all))?;
         self.fills.iter().try_for_each(|all| out.fills(all))?;
@@ -252,7 +254,20 @@ impl Families<'_> {
         )
     }
 
+    fn log(&mut self, status: &LogStatus) -> Result {
+        self.one(("larder_log_size", Some(Unit::Bytes), "Size of the log"), gauge(status.bytes))?;
+        self.one(("larder_log_rewrites", None, "Rewrites of the log"), counter(status.rewrites))?;
+        let is_failing = status.failure.is_some() || status.failed_rewrites > 0;
+        let help = "Whether the log cannot be written or rewritten";
+        self.one(("larder_log_failing", None, help), gauge(is_failing.into()))
+    }
+
     fn saves(&mut self, status: &SaveStatus) -> Result {
+        if let Some(age_s) = status.recovered_age_s {
+            let help =
+                "Age of the copy that the node has gone on with, which may have lacked writes";
+            self.one(("larder_recovered_copy_age", Some(Unit::Seconds), help), gauge(age_s))?;
+        }
         self.one(
             ("larder_snapshot_saves", None, "Snapshots that were saved"),
             counter(status.saves),
@@ -521,6 +536,7 @@ mod tests {
                 report: report(role),
                 has_keys,
                 saves: None,
+                log: None,
                 table: None,
                 warnings: Vec::new(),
             },
@@ -597,6 +613,7 @@ mod tests {
             transactions: None,
             fills: None,
             saves: None,
+            log: None,
             standbys: None,
             streams: None,
             report: report(Role::Node),

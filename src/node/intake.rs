@@ -29,14 +29,17 @@ fn apply(
     let (server, token, command) = (call.server, args.at(3), args.inner(5));
     let time = parse_int(args.at(4)).filter(|&time| time > 0).ok_or(Error::NOT_INTEGER)?;
     let found = lookup(command)?;
-    let is_plain = found.row.run.wait.is_none() && found.row.run.runs.is_none();
+    let is_plain = found.row.run.runs.is_none();
     let has_key = found.row.keys.first(command) == Some(args.at(2));
     if !(is_plain && has_key && call.session.user.may_run(found.id)) {
         return Err(Error::new("ERR an import cannot apply this command"));
     }
     server.intake.renew(token, |importer| importer.running += 1)?;
     call.now = call.now.min(time as u64);
+    // As in a transaction, a command that could block does not.
+    call.session.in_exec = found.row.run.wait.is_some();
     let outcome = run(call, found, command);
+    call.session.in_exec = false;
     server
         .intake
         .renew(token, |importer| importer.running = importer.running.saturating_sub(1))

@@ -112,6 +112,10 @@ impl Node {
                     bytes_max,
                     reply,
                 );
+                if ledger.has_others(id) {
+                    // After this reply, they forget the outcome.
+                    server.reply_durably(call.session);
+                }
                 if writes {
                     // The standby was lost after the promise to commit, so this must not count as confirmed.
                     server.check_writable()?;
@@ -153,6 +157,9 @@ impl Node {
                     false => Ok(()),
                 })?;
                 ledger.prepare(id, Commit::prepare(number(args, 1)?, others))?;
+                if ledger.has_others(id) {
+                    server.reply_durably(call.session);
+                }
             }
             _ => return Err(Error::SYNTAX),
         }

@@ -4,6 +4,7 @@ use super::member::LeaseGuard;
 use super::{Node, blocking, intake, locked, prefetch, transaction};
 use crate::command::{Context, Found, Group, flag, queued, stored_bytes};
 use crate::resp::{Args, Error, Reply};
+use crate::server::replicas;
 use crate::server::{BATCH_MAX, Call, Outcome, Queue, Service, Usage};
 use crate::stats::Event;
 use crate::store::{Keyspace, LockSet, Policy};
@@ -161,9 +162,8 @@ impl Node {
     #[cold]
     fn wait_for_standby(&self, call: &Call<'_>, request: (Found, Args<'_>)) -> Option<Outcome> {
         let server = self.server.clone();
-        call.wait_for_replicas(request, move || {
-            let server = server.clone();
-            async move { server.replication.is_protected() && server.replication.flush().await }
+        call.wait_for_replicas(request, move |is_for_disks| {
+            replicas::count_at_member(server.clone(), is_for_disks)
         })
     }
 
@@ -234,7 +234,7 @@ impl Node {
             keyspace.release();
             return self.walk(call, found, *args, start);
         }
-        if found.row.run.wait.is_some() {
+        if found.row.run.wait.is_some() && !call.session.in_exec {
             keyspace.release();
             return self.execute_or_wait(call, found, *args, route_key);
         }

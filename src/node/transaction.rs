@@ -31,7 +31,12 @@ pub(super) fn execute(
     let (queue, now, stats) = (&owned, call.now, call.stats);
     let db = call.session.db();
     let watching = call.session.watching.take();
-    let locked = if queued(queue).any(|(found, _)| found.row.lock.is_whole()) {
+    // A round of the log must not end between a change of functions and those of keys.
+    let is_whole = |(found, _): (Found, _)| {
+        found.row.lock.is_whole()
+            || found.row.group == Group::Scripting && found.row.has(flag::WRITE)
+    };
+    let locked = if queued(queue).any(is_whole) {
         store.request_all(db, now)
     } else {
         let keys = queued(queue)

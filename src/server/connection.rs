@@ -20,7 +20,7 @@ use crate::config::Id;
 use crate::net::Stream;
 use crate::resp::Decoder;
 use crate::stats::{Timestamp, WorkerStats};
-use holding::Holds;
+use holding::Held;
 use pause::Pause;
 use reading::{Source, Stall};
 use std::any::Any;
@@ -81,8 +81,8 @@ pub(super) struct Connection<S> {
     /// Data after the request that closed the connection is being read and dropped.
     discards: bool,
     ending: Option<Box<Ending>>,
-    /// Its output that waits for the node's standby, and what further output may reveal.
-    holds: Option<Box<Holds>>,
+    /// Its output that waits for the node's standby or log, and what further output may reveal.
+    holds: Option<Box<Held>>,
     exposure: u8,
     /// The socket has not accepted all replies that may be sent.
     owed: bool,

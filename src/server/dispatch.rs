@@ -2,11 +2,11 @@
 
 mod purge;
 
-use super::export::{Job, Source};
+use super::export::{Job, Sources};
 use super::input::Usage;
 use super::standby::Inflow;
 use super::{DENIED, Queue, Replies, ReplyMode, Server, Session, metadata, replicas, saving};
-use crate::command::{self, Command, Found, Route, find, flag, with_node};
+use crate::command::{self, Command, Copies, Found, Route, find, flag, with_node};
 use crate::config::{BULK_BYTES_MAX, DEBUG_LOCAL, DEBUG_YES, Id};
 use crate::resp::{Args, Error, Limits, Reply};
 use crate::stats::{Timestamp, WorkerStats};
@@ -168,7 +168,7 @@ impl Call<'_> {
     /// Accepts a request for an export, of a coordinator's `nodes` or else of the own keys. The connection executes no
     /// further requests, and starts the job when it has sent its replies.
     #[cold]
-    pub(crate) fn export(&mut self, args: Args<'_>, nodes: Option<Box<dyn Source>>) -> Outcome {
+    pub(crate) fn export(&mut self, args: Args<'_>, nodes: Option<Box<dyn Sources>>) -> Outcome {
         let job = Job::new(self.server, self.session, args, nodes);
         self.leave_for(job)
     }
@@ -187,17 +187,16 @@ impl Call<'_> {
 
     /// Starts WAIT or WAITAOF: see [`replicas::wait`]. Returns `None` if the handler has the reply.
     #[cold]
-    pub(crate) fn wait_for_replicas<F: Future<Output = bool> + 'static>(
+    pub(crate) fn wait_for_replicas<F: Future<Output = Option<Copies>> + 'static>(
         &self,
         request: (Found, Args<'_>),
-        is_copied: impl Fn() -> F + 'static,
+        count: impl Fn(bool) -> F + 'static,
     ) -> Option<Outcome> {
         if self.replies.borrow().waiting() > 0 {
             return Some(Outcome::Wait);
         }
         let client = (&self.session.client, self.replies);
-        replicas::wait(self.server, client, self.stats, request, is_copied)
-            .then_some(Outcome::UnderWay)
+        replicas::wait(self.server, client, self.stats, request, count).then_some(Outcome::UnderWay)
     }
 
     /// Replies with an error.
@@ -384,11 +383,12 @@ fn check_and_execute<'a, S: Service>(
         return enqueue(call, found, args, admitted);
     }
     // In a cluster, the service knows the standbys.
-    if found.row.has(flag::REPLICAS)
-        && call.server.cluster_handle().is_none()
-        && let Some(outcome) = call.wait_for_replicas((found, args), || std::future::ready(false))
-    {
-        return outcome;
+    if found.row.has(flag::REPLICAS) && call.server.cluster_handle().is_none() {
+        let log = call.server.log.clone();
+        let count = move |is_for_disks| replicas::count_alone(log.clone(), is_for_disks);
+        if let Some(outcome) = call.wait_for_replicas((found, args), count) {
+            return outcome;
+        }
     }
     if found.row.flags & (flag::EDITS | flag::CHANGES_USERS) != 0
         && call.server.cluster_handle().is_some()

@@ -1,14 +1,16 @@
-//! Sends all keys to a client as an RDB file, for SYNC and `LARDER EXPORT`.
+//! Sends all keys to a client as an RDB file, for SYNC and `LARDER EXPORT`, or as a backup (`backup`).
 //!
 //! The connection leaves its worker for a thread of its own, which blocks while the client does not read. A node walks
 //! its store there (`keys`). A coordinator has the nodes do so, in the order of slots, and passes on their records
 //! (`feed`, `coordinator/commands/export.rs`).
 
+pub(crate) mod backup;
 pub(crate) mod feed;
 mod file;
 mod keys;
 pub(super) mod outlet;
 
+pub(crate) use backup::Sources;
 pub(crate) use file::{Census, File, Key, PATIENCE, RETRY_PAUSE, Sink, Source};
 
 use crate::command::{Export, Framing};
@@ -27,7 +29,7 @@ const EXPORTS_MAX: usize = 8;
 pub(super) struct Job {
     export: Export,
     /// Where a coordinator gets the keys.
-    nodes: Option<Box<dyn Source>>,
+    nodes: Option<Box<dyn Sources>>,
     _counted: Arc<()>,
 }
 
@@ -38,7 +40,7 @@ impl Job {
         server: &Server,
         session: &Session,
         args: Args<'_>,
-        nodes: Option<Box<dyn Source>>,
+        nodes: Option<Box<dyn Sources>>,
     ) -> Result<Self, Error> {
         let export = Export::parse(server, session, args)?;
         let counted = server.clients.exports.clone();
@@ -70,6 +72,9 @@ impl Job {
     }
 
     fn run(self, server: &Arc<Server>, outlet: Outlet) -> Result<()> {
+        if self.export.is_backup {
+            return backup::run(server, outlet, self.export.framing, self.nodes);
+        }
         let own = || OwnKeys::new(server.clone());
         match self.nodes {
             Some(mut nodes) => File::new(outlet, self.export).send(server, &mut *nodes),

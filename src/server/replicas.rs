@@ -1,11 +1,11 @@
-//! Clients that wait for replicas (WAIT and WAITAOF). A slot has at most one, its standby, which keeps no log.
+//! Clients that wait for replicas and logs (WAIT and WAITAOF). A slot has at most one replica, its standby.
 
 use super::replies::Replies;
 use super::timers::sleep;
 use crate::cluster::ClusterHandle;
-use crate::command::{Found, ReplicaWait};
+use crate::command::{Copies, Found, NO_LOG, ReplicaWait, has_standby_log, is_logging};
 use crate::resp::{Args, Error, Output, Reply};
-use crate::state::{Client, Ended, Server, Ticket};
+use crate::state::{Client, Ended, Log, Server, Ticket};
 use crate::stats::{WorkerStats, now_us};
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -16,64 +16,66 @@ use std::time::{Duration, Instant};
 /// Pause before the standbys are checked again.
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// Blocks the client. `is_copied` tells whether standbys have all that was executed before its call. Returns `false` if
-/// the request is invalid, or its handler has the reply.
-pub(super) fn wait<F: Future<Output = bool> + 'static>(
+/// Blocks the client. `count` tells who has all that was executed before its call, on disk or not; `None` if there are no
+/// logs. Returns `false` if the request is invalid, or its handler has the reply.
+pub(super) fn wait<F: Future<Output = Option<Copies>> + 'static>(
     server: &Server,
     (client, replies): (&Arc<Client>, &Rc<RefCell<Replies>>),
     stats: &Arc<WorkerStats>,
     (found, args): (Found, Args<'_>),
-    is_copied: impl Fn() -> F + 'static,
+    count: impl Fn(bool) -> F + 'static,
 ) -> bool {
     let Ok(request) = ReplicaWait::parse(server, args) else { return false };
-    let cluster = server.cluster_handle().filter(|_| !request.is_for_disks).cloned();
-    if request.replicas <= 0 && cluster.is_none() && !request.needs_log {
+    let cluster = server.cluster_handle().cloned();
+    if request.replicas <= 0 && (cluster.is_none() || request.is_for_disks) && !request.needs_log {
         return false;
     }
     let ends_at = request.timeout.and_then(|timeout| Instant::now().checked_add(timeout));
-    let (ticket, log) = (Arc::<Ticket>::default(), server.log.clone());
+    let ticket = Arc::<Ticket>::default();
     server.block(client, &ticket);
     let place = replies.borrow_mut().reserve(args.payload_len(), true);
     let (client, replies, stats) = (client.clone(), Rc::downgrade(replies), stats.clone());
     tokio::task::spawn_local(async move {
-        let mut count = 0;
+        let mut copies = Copies::default();
         let counting = async {
-            while request.has_log && count == 0 {
-                count = i64::from(log.sync().await);
-                match count {
-                    0 => sleep(PAUSE).await,
-                    _ if request.replicas == 0 => return,
-                    _ => {}
-                }
-            }
-            let Some(cluster) = &cluster else { return std::future::pending().await };
             loop {
-                count = i64::from(is_copied().await);
-                if count > 0 && may_have_lost(cluster, &client, place) {
+                copies = match count(request.is_for_disks).await {
+                    None if request.needs_log => return Some(NO_LOG),
+                    counted => counted.unwrap_or_default(),
+                };
+                let is_lost = |cluster| may_have_lost(cluster, &client, place);
+                if copies != Copies::default() && cluster.as_deref().is_some_and(is_lost) {
                     // Waiting cannot bring the writes back.
-                    count = 0;
-                    return;
+                    copies = Copies::default();
+                    return None;
                 }
-                if count >= request.replicas {
-                    return;
+                if request.needs_log && !copies.log {
+                    sleep(PAUSE).await;
+                } else if i64::from(copies.standby) >= request.replicas {
+                    return None;
+                } else if cluster.is_some() {
+                    sleep(PAUSE).await;
+                } else {
+                    return std::future::pending().await;
                 }
-                sleep(PAUSE).await;
             }
         };
-        let ended = tokio::select! {
+        let (error, ended) = tokio::select! {
             biased;
-            () = counting => None,
-            ended = ticket.wait(ends_at, sleep) => Some(ended),
+            error = counting => (error, None),
+            ended = ticket.wait(ends_at, sleep) => (None, Some(ended)),
         };
         let mut output = Output::default();
-        let fails = matches!(ended, Some(Ended::Unblocked { with_error: true }));
-        if fails {
-            Reply::new(&mut output, client.proto()).error(&Error::UNBLOCKED);
-            stats.error(Error::UNBLOCKED.code());
+        let is_unblocked = matches!(ended, Some(Ended::Unblocked { with_error: true }));
+        let error = error.or(is_unblocked.then_some(Error::UNBLOCKED));
+        let fails = error.is_some();
+        if let Some(error) = error {
+            Reply::new(&mut output, client.proto()).error(&error);
+            stats.error(error.code());
         } else if matches!(ended, Some(Ended::Left)) {
             client.close_unanswered();
         } else {
-            request.answer(count, &mut Reply::new(&mut output, client.proto()));
+            request.answer(copies, &mut Reply::new(&mut output, client.proto()));
         }
         client.wait_with(None);
         stats.executed(found.id, 1, 0, fails.into());
@@ -82,6 +84,25 @@ pub(super) fn wait<F: Future<Output = bool> + 'static>(
         }
     });
     true
+}
+
+/// Counts at a server outside a cluster.
+pub(super) async fn count_alone(log: Arc<Log>, is_for_disks: bool) -> Option<Copies> {
+    let is_synced = is_for_disks && log.sync().await;
+    log.is_wanted.load(Relaxed).then_some(Copies { log: is_synced, standby: false })
+}
+
+pub(crate) async fn count_at_member(server: Arc<Server>, is_for_disks: bool) -> Option<Copies> {
+    let server = &*server;
+    let replication = &server.replication;
+    if !is_for_disks {
+        let standby = replication.is_protected() && replication.flush().await;
+        return Some(Copies { log: false, standby });
+    }
+    replication.demand_sync();
+    let standby = async { has_standby_log(server) && replication.flush().await };
+    let (log, standby) = tokio::join!(server.log.sync(), standby);
+    (standby || is_logging(server)).then_some(Copies { log, standby })
 }
 
 /// Returns whether an owner may have lost writes of which no earlier WAIT has told the client.

@@ -10,7 +10,7 @@ use crate::journal::{self, Damaged, frame, shifted};
 use crate::logging::is_exiting;
 use crate::net::{Accepted, Stream};
 use crate::resp::{Args, Error, parse_int};
-use crate::state::replication::{Copied, Noted, Phase, Position};
+use crate::state::replication::{Copied, Kind, Noted, Phase, Position};
 use crate::state::{Server, Session, colocation};
 use crate::stats::now_us;
 use crate::store::Store;
@@ -86,8 +86,16 @@ impl Inflow {
         inlet::serve(server, self.number, socket, |inlet, pulse| {
             let replay = Replay::new(server).shifted(self.shift_ms);
             let kinds = server.notes.kinds();
-            let mut standby =
-                Standby { inflow: self, server, store, pulse, replay, kinds, bytes_max: 0 };
+            let mut standby = Standby {
+                inflow: self,
+                server,
+                store,
+                pulse,
+                replay,
+                kinds,
+                bytes_max: 0,
+                needs_sync: false,
+            };
             let ended = standby.follow(inlet);
             // Its own hold ends with it.
             server.replication.hold_copy(self.number, true);
@@ -105,6 +113,8 @@ struct Standby<'a> {
     kinds: BTreeMap<u8, Arc<dyn Noted<Server>>>,
     /// How much memory the store may use.
     bytes_max: u64,
+    /// The log must be synced before the round is acknowledged.
+    needs_sync: bool,
 }
 
 impl Standby<'_> {
@@ -126,6 +136,7 @@ impl Standby<'_> {
             let delivered = server.replication.delivered.lock().take();
             has_keys = reverses
                 .is_some_and(|stream| delivered == Some((stream, keyspace.stats().changes)));
+            server.replication.estate.follow(has_keys || kept.is_some());
             if !has_keys && kept.is_none() {
                 keyspace.try_flush(None);
             }
@@ -147,6 +158,7 @@ impl Standby<'_> {
         let first = kept.unwrap_or(Position { first_stream: number, rounds: 0 });
         let (mut at, mut is_filled, mut is_in_sync) = (first, kept.is_some(), false);
         let (mut round, mut bytes) = (Vec::new(), 0_u64);
+        let runtime = tokio::runtime::Builder::new_current_thread().build()?;
         loop {
             let (kind, len) = inlet.head()?;
             bytes = bytes.saturating_add(len);
@@ -173,9 +185,19 @@ impl Standby<'_> {
                 copied.clock_lag = clock_lag.unwrap_or_default();
                 standby.check_room()?;
                 copied.position = is_filled.then_some(at);
+                server.replication.estate.end_round(is_filled);
                 Ok(())
             })?;
             bytes = 0;
+            if clock_lag.is_some() {
+                // A fill must not outrun the disk, and the log must have all of it before a table calls it in sync.
+                let logged =
+                    server.log.settled(std::mem::take(&mut self.needs_sync) || !is_in_sync);
+                self.pulse.work();
+                let is_logged = runtime.block_on(logged);
+                self.pulse.rest();
+                ensure!(is_logged, "the standby cannot write its log");
+            }
             if kind == frame::COMPLETE && !std::mem::replace(&mut is_in_sync, true) {
                 server.replication.hold_copy(number, false);
                 server.replication.enter(number, Phase::InSync);
@@ -207,6 +229,9 @@ impl Standby<'_> {
         ensure!(server.replication.is_receiving(number), inlet::CLOSED);
         copied.complete = None;
         let changed = change(self, &mut copied);
+        if changed.is_err() {
+            server.replication.estate.end_round(false);
+        }
         self.pulse.rest();
         ensure!(server.replication.is_receiving(number), inlet::CLOSED);
         changed
@@ -218,8 +243,13 @@ impl Standby<'_> {
             ensure!(self.replay.apply(self.server, content)? == 0, NO_ROOM);
             return Ok(());
         }
-        let (kind, note) = content.split_first().ok_or(Damaged)?;
-        Ok(self.kinds.get(kind).ok_or(Damaged)?.apply(self.server, note)?)
+        let (&kind, note) = content.split_first().ok_or(Damaged)?;
+        self.server.replication.estate.receive(kind, note);
+        self.needs_sync |= kind == Kind::Sync as u8;
+        if kind == Kind::Sync as u8 || kind == Kind::Position as u8 {
+            return Ok(());
+        }
+        Ok(self.kinds.get(&kind).ok_or(Damaged)?.apply(self.server, note)?)
     }
 
     /// Returns by how many bytes the store may grow, unless it is too large already.

@@ -1,7 +1,8 @@
 //! The thread that saves while a node serves: for SAVE, BGSAVE and the `save` rules.
 
-use super::directory::LATEST;
-use super::save::save;
+use super::directory::{self, LATEST, LOG};
+use super::kept::{self, Known};
+use super::save::{Content, NO_KEYS, save};
 use crate::config::SAVE;
 use crate::slot::SlotSet;
 use crate::state::{Saved, Server};
@@ -23,8 +24,13 @@ pub(super) fn start(server: Arc<Server>) -> Result<()> {
 
 fn run(server: &Server) {
     let (mut saved_at, mut retry_at) = (Instant::now(), Instant::now());
+    let mut known = Known::default();
     // It outlasts the workers, so that a SAVE during the stop is answered.
     loop {
+        let newest = server.saves.newest.lock().take();
+        if let Some((newest, directory)) = newest.zip(server.saves.directory()) {
+            known.remove_superseded(directory, &newest);
+        }
         let is_due = || Instant::now() >= retry_at && is_due(server, saved_at.elapsed());
         if !server.saves.await_request(TICK) && !is_due() {
             continue;
@@ -54,8 +60,16 @@ fn is_due(server: &Server, elapsed: Duration) -> bool {
     let numbers: Vec<u64> = rules.split(' ').filter_map(|word| word.parse().ok()).collect();
     let ripe = numbers.as_chunks().0.iter().filter(|[seconds, _]| elapsed.as_secs() >= *seconds);
     let least = ripe.map(|[_, changes]| *changes).min();
+    let has_new_slots = server.saves.is_outdated.load(Relaxed) && server.replication.has_tenures();
+    let least = if has_new_slots && !numbers.is_empty() { Some(1) } else { least };
     least.is_some_and(|least| server.unsaved_changes(&store.lock_none(0, 0)) >= least)
         && !is_moving(server)
+        && has_keys(server)
+}
+
+/// Returns whether the keys in the store are worth a file.
+fn has_keys(server: &Server) -> bool {
+    !server.replication.has_tenures() || server.replication.estate.view().provenance.is_some()
 }
 
 /// Returns whether slots are on their way to this node, or between two owners. Their keys may be in no node's snapshot.
@@ -71,6 +85,7 @@ fn save_latest(server: &Server) -> Result<Saved> {
         !is_moving(server),
         "slots are moving; try again when `larder cluster status` shows none"
     );
+    ensure!(is_suspended(server) || has_keys(server), NO_KEYS);
     let fences = server.member().and_then(|cluster| cluster.fences.as_ref());
     let first = fences.map(|fences| fences.current());
     let slots = first.as_ref().map_or_else(SlotSet::all, |fence| fence.slots().clone());
@@ -83,5 +98,18 @@ fn save_latest(server: &Server) -> Result<Saved> {
         }
         Ok(())
     };
-    Ok(save(server, LATEST, slots, &[], &check)?.1)
+    server.saves.is_outdated.store(false, Relaxed);
+    let content = if server.replication.has_tenures() {
+        Content::Estate
+    } else {
+        Content::Slots(&slots, &[])
+    };
+    let (_, saved) = save(server, LATEST, content, &check)?;
+    if server.log.outflow().is_none() && server.log.is_left_over.swap(false, Relaxed) {
+        match server.member() {
+            Some(_) => drop(kept::set_aside(directory::of(server)?, LOG)?),
+            None => directory::remove(directory::of(server)?, LOG)?,
+        }
+    }
+    Ok(saved)
 }

@@ -13,12 +13,8 @@ use std::time::{Duration, Instant};
 pub(super) const FINAL: &str = "final.snapshot";
 /// The newest of the other snapshots.
 pub(super) const LATEST: &str = "latest.snapshot";
-/// What was the latest one when the node started without it, or with only a part of it.
-pub(super) const UNLOADED: &str = "unloaded.snapshot";
-/// The log. Unless there is a final snapshot, no file is newer.
+/// The log.
 pub(super) const LOG: &str = "append.log";
-/// What was the log when the node started without it, or with only a part of it.
-pub(super) const UNLOADED_LOG: &str = "unloaded.log";
 const LOCK: &str = "snapshot.lock";
 
 /// How long another process may take to begin its final snapshot, or to exit after it.
@@ -99,14 +95,6 @@ pub(super) fn remove(directory: &Path, name: &str) -> Result<()> {
 
 pub(super) fn is_log(path: &Path) -> bool {
     path.extension().is_some_and(|extension| extension == "log")
-}
-
-/// Gives a file of the directory a second name, which no save replaces.
-pub(super) fn keep_unloaded(path: &Path) -> io::Result<PathBuf> {
-    let kept = path.with_file_name(if is_log(path) { UNLOADED_LOG } else { UNLOADED });
-    // If one stays, the next line fails.
-    drop(fs::remove_file(&kept));
-    fs::hard_link(path, &kept).map(|()| kept)
 }
 
 fn sync(directory: &Path) -> io::Result<()> {

@@ -1,29 +1,37 @@
-//! The layout of a snapshot file, which `docs/snapshots.md` describes: a header, frames, and the offset of the last
+//! The layout of a snapshot file, which `docs/architecture/replication.md` describes: a header, frames, and the offset of the last
 //! frame, the end mark. A log is such a file without an end mark, in which rounds end with a [`Mark`].
 
 use crate::journal;
 use crate::script::Notice;
+use crate::state::replication::{Frames, Subject};
 use anyhow::{Context, Result, ensure};
 use bytes::{Buf, Bytes};
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use twox_hash::XxHash3_64;
 
 const MAGIC: &[u8; 8] = b"LARDSNAP";
-const VERSION: u16 = 1;
+/// A backup has the same frames.
+pub(super) const BACKUP_MAGIC: &[u8; 8] = b"LARDBKUP";
+pub(super) const VERSION: u16 = 1;
 /// That of files which may have marks.
 const LOG_VERSION: u16 = 2;
 
 /// The kinds of frames. The first frame has the versions, in every version of the format.
-const VERSIONS: u8 = 0;
+pub(super) const VERSIONS: u8 = 0;
 pub(super) const RECORDS: u8 = 1;
-const LIBRARY: u8 = 2;
-const END: u8 = 3;
+pub(super) const LIBRARY: u8 = 2;
+pub(super) const END: u8 = 3;
 const MARK: u8 = 4;
+const NOTE: u8 = 5;
+/// The second frame of a backup.
+pub(super) const HEADER: u8 = 6;
+/// In a backup, before long records: their length, which is thus checked before they are read.
+pub(super) const LENGTH: u8 = 7;
 const MARK_BYTES: u64 = 40;
 /// The search for marks behind damage reads so many bytes at a time.
 const WINDOW_BYTES: u64 = 1 << 20;
 /// The bytes of a frame besides its content: kind, length and checksum.
-const FRAMING: u64 = 17;
+pub(super) const FRAMING: u64 = 17;
 
 /// What the end mark says about a snapshot.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -51,9 +59,11 @@ pub(super) struct Mark {
 }
 
 /// The rounds of a log that are whole.
-#[derive(Clone, Copy, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq)]
 pub(super) struct Rounds {
     pub(super) last: Mark,
+    /// The pieces of a member's note, as of the last one.
+    pub(super) pieces: Frames,
     /// Where the first one ends, which has all keys, and where the last one does.
     pub(super) base_bytes: u64,
     pub(super) bytes: u64,
@@ -65,7 +75,7 @@ pub(crate) fn is_snapshot(start: &[u8]) -> bool {
 }
 
 /// The offset is included, so that a frame is not valid in another place.
-fn checksum(offset: u64, kind: u8, content: &[u8]) -> u64 {
+pub(super) fn checksum(offset: u64, kind: u8, content: &[u8]) -> u64 {
     XxHash3_64::oneshot_with_seed(offset << 8 | u64::from(kind), content)
 }
 
@@ -76,11 +86,15 @@ pub(super) struct Writer<W> {
 
 impl<W: Write> Writer<W> {
     pub(super) fn new(out: W) -> io::Result<Self> {
-        Self::begin(out, VERSION)
+        Self::begin(out, MAGIC, VERSION)
     }
 
     pub(super) fn of_log(out: W) -> io::Result<Self> {
-        Self::begin(out, LOG_VERSION)
+        Self::begin(out, MAGIC, LOG_VERSION)
+    }
+
+    pub(super) fn of_backup(out: W) -> io::Result<Self> {
+        Self::begin(out, BACKUP_MAGIC, VERSION)
     }
 
     /// Continues a log of this size.
@@ -93,8 +107,8 @@ impl<W: Write> Writer<W> {
         self.offset
     }
 
-    fn begin(mut out: W, version: u16) -> io::Result<Self> {
-        out.write_all(MAGIC)?;
+    fn begin(mut out: W, magic: &[u8; 8], version: u16) -> io::Result<Self> {
+        out.write_all(magic)?;
         let mut writer = Writer { out, offset: MAGIC.len() as u64 };
         writer.frame(VERSIONS, [version, journal::VERSION].map(u16::to_le_bytes).as_flattened())?;
         Ok(writer)
@@ -116,10 +130,19 @@ impl<W: Write> Writer<W> {
         self.frame(LIBRARY, &[numbers.as_flattened(), name.as_bytes(), code].concat())
     }
 
+    /// Replaces a piece of a log's note. An empty one is removed.
+    pub(super) fn piece(&mut self, (kind, id, place): Subject, piece: &[u8]) -> io::Result<()> {
+        self.frame(NOTE, &[&[kind, place][..], &id.to_le_bytes(), piece].concat())
+    }
+
     /// Ends a round, and passes it to the system.
     pub(super) fn mark(&mut self, mark: Mark) -> io::Result<()> {
         let numbers = [mark.log, mark.synced, mark.unix_ms, mark.used_memory, mark.maxmemory];
         self.frame(MARK, numbers.map(u64::to_le_bytes).as_flattened())?;
+        self.out.flush()
+    }
+
+    pub(super) fn flush(&mut self) -> io::Result<()> {
         self.out.flush()
     }
 
@@ -139,7 +162,8 @@ pub(super) enum Frame<'a> {
     Records(&'a [u8]),
     /// A library of functions, or the removal of one.
     Library(Notice),
-    Mark,
+    /// A mark, or a piece of the note.
+    Other,
 }
 
 pub(super) struct Reader<R> {
@@ -172,15 +196,24 @@ impl<R: Read + Seek> Reader<R> {
     pub(super) fn open_log(input: R, mut progress: impl FnMut()) -> Result<(Self, Rounds)> {
         let mut reader = Self::begin(input)?;
         let (first, mut rounds) = (reader.offset, None::<Rounds>);
+        let mut changed = Vec::new();
         let valid = loop {
             let offset = reader.offset;
             match reader.frame() {
                 Ok(MARK) => {
-                    let is_own = |mark: &Mark| rounds.is_none_or(|it| it.last.log == mark.log);
+                    let is_own =
+                        |mark: &Mark| rounds.as_ref().is_none_or(|it| it.last.log == mark.log);
                     let Some(last) = mark(&reader.content).filter(is_own) else { break offset };
-                    let base_bytes = rounds.map_or(reader.offset, |it| it.base_bytes);
-                    rounds = Some(Rounds { last, base_bytes, bytes: reader.offset });
+                    let (base_bytes, mut pieces) = rounds
+                        .map_or((reader.offset, Frames::new()), |it| (it.base_bytes, it.pieces));
+                    pieces.extend(changed.drain(..));
+                    pieces.retain(|_, piece| !piece.is_empty());
+                    rounds = Some(Rounds { last, pieces, base_bytes, bytes: reader.offset });
                 }
+                Ok(NOTE) => match piece(&reader.content) {
+                    Some((subject, piece)) => changed.push((subject, piece.into())),
+                    None => break offset,
+                },
                 Ok(_) => progress(),
                 Err(error) if error.is::<io::Error>() => return Err(error),
                 Err(_) => break offset,
@@ -192,6 +225,11 @@ impl<R: Read + Seek> Reader<R> {
         reader.seek(first)?;
         reader.end = rounds.bytes;
         Ok((reader, rounds))
+    }
+
+    /// Opens a log that has been checked.
+    pub(super) fn reopen_log(input: R, rounds: &Rounds) -> Result<Self> {
+        Ok(Reader { end: rounds.bytes, ..Self::begin(input)? })
     }
 
     /// Returns whether a later mark says that the byte at an offset had been synced.
@@ -222,20 +260,9 @@ impl<R: Read + Seek> Reader<R> {
         let end = input.seek(SeekFrom::End(0))?;
         let mut reader = Reader { input, offset: 0, end, content: Vec::new() };
         reader.seek(MAGIC.len() as u64)?;
-        reader.check_versions()?;
+        ensure!(reader.frame()? == VERSIONS, damaged(0));
+        check_versions(&reader.content, LOG_VERSION)?;
         Ok(reader)
-    }
-
-    fn check_versions(&mut self) -> Result<()> {
-        ensure!(self.frame()? == VERSIONS && self.content.len() >= 4, damaged(0));
-        let mut content = &self.content[..];
-        let (file, records) = (content.get_u16_le(), content.get_u16_le());
-        ensure!(
-            file <= LOG_VERSION && records <= journal::VERSION,
-            "a newer release of Larder has written it, in format {file}.{records}; this one reads up to {LOG_VERSION}.{}",
-            journal::VERSION
-        );
-        Ok(())
     }
 
     /// Returns the next frame before the end mark.
@@ -247,7 +274,7 @@ impl<R: Read + Seek> Reader<R> {
         let frame = match self.frame()? {
             RECORDS => Some(Frame::Records(&self.content)),
             LIBRARY => notice(&self.content).map(Frame::Library),
-            MARK => Some(Frame::Mark),
+            MARK | NOTE => Some(Frame::Other),
             _ => None,
         };
         frame.map(Some).with_context(|| damaged(offset))
@@ -278,11 +305,23 @@ impl<R: Read + Seek> Reader<R> {
     }
 }
 
+/// Checks the first frame of a file whose latest format is `known`.
+pub(super) fn check_versions(mut content: &[u8], known: u16) -> Result<()> {
+    ensure!(content.len() >= 4, damaged(0));
+    let (file, records) = (content.get_u16_le(), content.get_u16_le());
+    ensure!(
+        file <= known && records <= journal::VERSION,
+        "a newer release of Larder has written it, in format {file}.{records}; this one reads up to {known}.{}",
+        journal::VERSION
+    );
+    Ok(())
+}
+
 pub(super) fn damaged(offset: u64) -> String {
     format!("it is damaged in the frame at byte {offset}")
 }
 
-fn summary(mut content: &[u8]) -> Option<Summary> {
+pub(super) fn summary(mut content: &[u8]) -> Option<Summary> {
     let mut next = || content.try_get_u64_le().ok();
     let (unix_ms, keys, used_memory, maxmemory) = (next()?, next()?, next()?, next()?);
     Some(Summary { unix_ms, keys, used_memory, maxmemory, note: content.to_vec() })
@@ -294,7 +333,12 @@ fn mark(mut content: &[u8]) -> Option<Mark> {
     Some(Mark { log, synced, unix_ms, used_memory: next()?, maxmemory: next()? })
 }
 
-fn notice(mut content: &[u8]) -> Option<Notice> {
+fn piece(content: &[u8]) -> Option<(Subject, &[u8])> {
+    let (&[kind, place, id @ ..], piece) = content.split_first_chunk::<10>()?;
+    Some(((kind, u64::from_le_bytes(id), place), piece))
+}
+
+pub(super) fn notice(mut content: &[u8]) -> Option<Notice> {
     let (stamp, length) = (content.try_get_u64_le().ok()?, content.try_get_u64_le().ok()?);
     let (name, code) = content.split_at_checked(length.try_into().ok()?)?;
     let code = (!code.is_empty()).then(|| Bytes::copy_from_slice(code));
@@ -306,6 +350,7 @@ fn notice(mut content: &[u8]) -> Option<Notice> {
 #[cfg_attr(not(fuzzing), allow(unreachable_pub))]
 pub fn fuzz(bytes: &[u8]) {
     drop(count_frames(bytes));
+    super::backup::fuzz(bytes);
     drop(Reader::open_log(io::Cursor::new(bytes), || ()));
     let [kind, content @ ..] = bytes else { return };
     drop(summary(content));

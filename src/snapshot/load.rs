@@ -1,82 +1,63 @@
 //! Loads a snapshot or a log, whole or not at all.
 
-use super::directory::{is_log, keep_unloaded};
-use super::format::{Frame, Mark, Reader, Rounds, Summary, damaged};
+use super::directory::{self, is_log};
+use super::format::{Frame, Reader, damaged};
+use super::inspect::{Inspected, failed, input};
+use super::kept;
 use crate::command::Replay;
 use crate::command::scripting::library;
 use crate::config::format_size;
+use crate::script::Notice;
 use crate::state::Server;
+use crate::store::SHARDS;
 use anyhow::{Context, Result, anyhow, ensure};
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::BufReader;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-const BUFFER_BYTES: usize = 256 << 10;
 const PROGRESS_EVERY: Duration = Duration::from_secs(2);
-
-fn failed(path: &Path) -> String {
-    format!("cannot load {}", path.display())
-}
-
-/// What a file has said of itself.
-pub(crate) struct Loaded {
-    pub(crate) summary: Summary,
-    /// Set if it is a log, and the node has all its keys.
-    pub(super) rounds: Option<Rounds>,
-}
-
-fn open(path: &Path) -> Result<(Reader<BufReader<File>>, Loaded)> {
-    let open = || {
-        let input = BufReader::with_capacity(BUFFER_BYTES, File::open(path)?);
-        if !is_log(path) {
-            let (reader, summary) = Reader::open(input)?;
-            return anyhow::Ok((reader, Loaded { summary, rounds: None }));
-        }
-        let (reader, rounds) =
-            Reader::open_log(input, || crate::stats::progress::note("checking the log"))?;
-        let bytes = path.metadata()?.len().saturating_sub(rounds.bytes);
-        if bytes > 0 {
-            tracing::warn!(
-                bytes,
-                "the end of the log was not synced, and is incomplete: it is left out"
-            );
-        }
-        let Mark { unix_ms, used_memory, maxmemory, .. } = rounds.last;
-        let summary = Summary { unix_ms, used_memory, maxmemory, ..Summary::default() };
-        Ok((reader, Loaded { summary, rounds: Some(rounds) }))
-    };
-    open().with_context(|| failed(path))
-}
 
 /// Returns what messages call a file.
 fn kind_of(path: &Path) -> &'static str {
     if is_log(path) { "log" } else { "snapshot" }
 }
 
-pub(super) fn inspect(path: &Path) -> Result<Summary> {
-    Ok(open(path)?.1.summary)
-}
-
 /// Loads a file, with progress in the log.
-pub(super) fn logged(server: &Server, path: &Path) -> Result<Loaded> {
-    let mut logged = Instant::now();
-    load(server, path, &mut |done, total| {
+pub(crate) fn logged(server: &Server, file: Inspected) -> Result<Inspected> {
+    let (mut logged, kind) = (Instant::now(), kind_of(&file.path));
+    load(server, file, &mut |done, total| {
         if logged.elapsed() >= PROGRESS_EVERY {
             logged = Instant::now();
-            tracing::info!(percent = done * 100 / total, "loading the {}", kind_of(path));
+            tracing::info!(percent = done * 100 / total, "loading the {kind}");
         }
     })
 }
 
-/// Loads a file into an empty node that does not serve. `progress` gets the bytes so far, and in all.
+/// Loads a file into an empty node that does not serve. After an error, that is still empty. `progress` gets the bytes so
+/// far, and in all.
 pub(crate) fn load(
     server: &Server,
-    path: &Path,
+    mut inspected: Inspected,
     progress: &mut dyn FnMut(u64, u64),
-) -> Result<Loaded> {
+) -> Result<Inspected> {
     let store = server.store.as_ref().context("a coordinator has no keys")?;
-    let (began, (reader, Loaded { summary, rounds })) = (Instant::now(), open(path)?);
+    let (began, Inspected { path, summary, rounds }) = (Instant::now(), &inspected);
+    let open = || match rounds {
+        Some(rounds) => {
+            let bytes = path.metadata()?.len().saturating_sub(rounds.bytes);
+            if bytes > 0 {
+                tracing::warn!(
+                    bytes,
+                    "the end of the log was not synced, and is incomplete: it is left out"
+                );
+            }
+            Reader::reopen_log(input(path)?, rounds)
+        }
+        None => Ok(Reader::open(input(path)?)?.0),
+    };
+    let reader = open().with_context(|| failed(path))?;
     let (file, kind, now) = (path.display(), kind_of(path), || server.now_us() / 1000);
     let age_s = now().saturating_sub(summary.unix_ms) / 1000;
     tracing::info!(%file, keys = rounds.is_none().then_some(summary.keys), age_s, "loading the {kind}");
@@ -87,7 +68,14 @@ pub(crate) fn load(
     }
     let needed = format_size(summary.used_memory.div_ceil(1 << 20).saturating_mul(1 << 20));
     let no_room = format!("it needs a --maxmemory of about {needed}, not {}", format_size(limit));
-    let replayed = replay(server, reader, &no_room, progress);
+    let replayed = replay(server, reader, &no_room, &mut |done, total| {
+        // Without a limit, nothing else frees the keys that the file flushes.
+        if limit > 0 && store.budget.used() as u64 > limit {
+            let mut keyspace = store.lock_none(0, now());
+            (0..SHARDS).for_each(|shard| while keyspace.sweep_dead(shard) {});
+        }
+        progress(done, total);
+    });
     server.config.apply_to(store);
     let mut keyspace = store.lock_none(0, now());
     if let Err(error) = replayed {
@@ -99,15 +87,21 @@ pub(crate) fn load(
     let evicted = keyspace.stats().evicted;
     if evicted > 0 {
         tracing::warn!(%file, evicted, "keys of the {kind} were evicted: {no_room}");
-        match keep_unloaded(path) {
-            Ok(kept) => tracing::warn!(file = %kept.display(), "the whole {kind} is kept"),
+        let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
+        match kept::pin(directory::of(server)?, name) {
+            Ok(kept) => kept
+                .iter()
+                .for_each(|it| tracing::warn!(file = %it.display(), "the whole {kind} is kept")),
             Err(error) => {
                 tracing::warn!(%error, "cannot keep the whole {kind}: the next one replaces it")
             }
         }
     }
     tracing::info!(%file, keys, ms = began.elapsed().as_millis() as u64, "{kind} loaded");
-    Ok(Loaded { summary, rounds: rounds.filter(|_| evicted == 0) })
+    // A log that was once loaded in part is kept as it is.
+    let is_pinned = path.metadata().is_ok_and(|about| about.permissions().readonly());
+    inspected.rounds.take_if(|_| evicted > 0 || is_pinned);
+    Ok(inspected)
 }
 
 fn replay(
@@ -116,7 +110,7 @@ fn replay(
     no_room: &str,
     progress: &mut dyn FnMut(u64, u64),
 ) -> Result<()> {
-    let (mut replay, mut libraries) = (Replay::new(server), Vec::new());
+    let (mut replay, mut libraries) = (Replay::new(server), BTreeMap::new());
     loop {
         let offset = reader.offset;
         match reader.next()? {
@@ -124,20 +118,20 @@ fn replay(
                 let refused = replay.apply(server, block).map_err(|_| anyhow!(damaged(offset)))?;
                 ensure!(refused == 0, "{no_room}");
             }
-            Some(Frame::Library(notice)) => {
-                let loaded = notice.code.as_ref().map(|code| library(server, code)).transpose();
-                let loaded = loaded
-                    .map_err(|error| anyhow!("its library {}: {}", notice.name, error.text()))?;
-                libraries.push((notice, loaded));
-            }
-            Some(Frame::Mark) => {}
+            Some(Frame::Library(notice)) => _ = libraries.insert(notice.name.clone(), notice),
+            Some(Frame::Other) => {}
             None => break,
         }
         crate::stats::progress::note("loading the snapshot");
         progress(reader.offset, reader.end);
     }
-    for (notice, library) in libraries {
-        server.scripts.libraries.follow(&notice, library);
+    let compile = |notice: &Notice| {
+        let loaded = notice.code.as_ref().map(|code| library(server, code)).transpose();
+        loaded.map_err(|error| anyhow!("its library {}: {}", notice.name, error.text()))
+    };
+    let compiled = libraries.values().map(compile).collect::<Result<Vec<_>>>()?;
+    for (notice, library) in libraries.values().zip(compiled) {
+        server.scripts.libraries.follow(notice, library);
     }
     Ok(())
 }

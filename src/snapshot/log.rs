@@ -7,11 +7,12 @@ mod file;
 
 use super::directory::{self, Draft, LATEST, LOG};
 use super::format::Rounds;
+use super::kept;
 use crate::config::{APPENDONLY, Setting};
 use crate::state::replication::Outflow;
 use crate::state::{LogFailure, Server, SyncPolicy};
 use anyhow::{Context, Result, anyhow, ensure};
-use file::LogFile;
+use file::{LogFile, Outdated};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::mpsc::{SyncSender, sync_channel};
@@ -39,8 +40,9 @@ pub(super) fn is_wanted(server: &Server) -> bool {
 /// `loaded` is that of an earlier process, if the node has exactly its keys.
 pub(super) fn start(server: &Arc<Server>, mut loaded: Option<Rounds>) -> Result<()> {
     let is_wanted = is_wanted(server);
+    server.reconsider_log();
     if let Some(rounds) = loaded.take_if(|_| !is_wanted) {
-        file::close_loaded(server, rounds).context("cannot make the log a snapshot")?;
+        file::close(server, rounds).context("cannot make the log a snapshot")?;
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
     let (own, (opened, wait)) = (server.clone(), sync_channel(1));
@@ -81,8 +83,15 @@ fn run(server: &Server, runtime: &Runtime, mut start: Option<Start>) -> bool {
             let watcher = scope.spawn(watch);
             let now = Instant::now();
             let (file, rewrite, synced_at, retry_at) = (None, None, now, now);
-            let mut keeper =
-                Keeper { server, outflow: &outflow, file, rewrite, synced_at, retry_at };
+            let mut keeper = Keeper {
+                server,
+                outflow: &outflow,
+                file,
+                unnamed: None,
+                rewrite,
+                synced_at,
+                retry_at,
+            };
             let is_open = start.take().is_none_or(|Start { loaded, opened }| {
                 let result = keeper.open(loaded).with_context(|| failed(server));
                 server.log.is_ending.fetch_or(result.is_err(), SeqCst);
@@ -109,6 +118,8 @@ struct Keeper<'scope, 'env> {
     outflow: &'env Outflow,
     /// `None` before the first rewrite, and after a failure.
     file: Option<LogFile>,
+    /// Set until that has a state which could be loaded.
+    unnamed: Option<Draft<'env>>,
     rewrite: Option<ScopedJoinHandle<'scope, Result<(LogFile, Draft<'env>)>>>,
     /// When the last sync began, and when a rewrite may be tried again.
     synced_at: Instant,
@@ -127,10 +138,10 @@ impl<'scope, 'env> Keeper<'scope, 'env> {
             };
             let (mut file, draft) = LogFile::draft(server, &check)?;
             file.complete(server, outflow)?;
-            draft.commit()?;
-            self.file = Some(file);
+            (self.file, self.unnamed) = (Some(file), Some(draft));
         }
         self.write(true)?;
+        self.note_newest();
         server.regulate_log();
         Ok(())
     }
@@ -154,7 +165,7 @@ impl<'scope, 'env> Keeper<'scope, 'env> {
                 (!is_wanted(server)).then(|| server.saves.writing.try_lock().ok()).flatten();
             let is_last = is_ending || alone.is_some();
             if let Err(error) = self.write(is_awaited || is_last) {
-                self.fail(&error);
+                self.give_up(&error);
             }
             if is_last {
                 return self.end(is_ending);
@@ -172,6 +183,7 @@ impl<'scope, 'env> Keeper<'scope, 'env> {
             file.attest()?;
         }
         let is_due = match SyncPolicy::of(&server.config) {
+            _ if server.log.is_strict() || self.unnamed.is_some() => true,
             SyncPolicy::Always => true,
             SyncPolicy::EverySecond => self.synced_at.elapsed() >= SECOND,
             SyncPolicy::Never => false,
@@ -180,8 +192,17 @@ impl<'scope, 'env> Keeper<'scope, 'env> {
             self.synced_at = Instant::now();
             file.sync()?;
         }
+        if let Some(draft) = self.unnamed.take_if(|_| file.is_marked()) {
+            if server.member().is_some() {
+                // It is removed in a moment, if the new one supersedes it.
+                kept::link(directory::of(server)?, LOG)?;
+            }
+            draft.commit()?;
+            server.log.is_left_over.store(false, SeqCst);
+            *server.saves.newest.lock() = file.note().map(|note| note.provenance);
+        }
         if file.is_synced() {
-            server.log.note_synced(file.round.0, file.round.1);
+            server.log.note_synced(file.round, file.is_strict);
         }
         let failure = file.reserve().err().map(|error| LogFailure::Full(error.to_string()));
         let sizes = (file.bytes(), file.base_bytes);
@@ -202,6 +223,24 @@ impl<'scope, 'env> Keeper<'scope, 'env> {
         Ok(())
     }
 
+    /// Has the files removed that the log supersedes.
+    fn note_newest(&self) {
+        let note = self.file.as_ref().and_then(LogFile::note);
+        *self.server.saves.newest.lock() = note.map(|note| note.provenance);
+    }
+
+    /// Handles an error of the file. If it is outdated, output waits for the next one as it would for this.
+    fn give_up(&mut self, error: &anyhow::Error) {
+        if !error.is::<Outdated>() {
+            return self.fail(error);
+        }
+        // The new file needs the name of this one's draft.
+        drop(self.rewrite.take().map(ScopedJoinHandle::join));
+        drop(self.file.take().map(LogFile::finish));
+        (self.unnamed, self.retry_at) = (None, Instant::now());
+        self.outflow.rounds.mark();
+    }
+
     /// Gives the file up. It keeps its whole rounds until a rewrite replaces it.
     fn fail(&mut self, error: &anyhow::Error) {
         let why = format!("{error:#}");
@@ -211,7 +250,7 @@ impl<'scope, 'env> Keeper<'scope, 'env> {
         self.outflow.rounds.close();
         self.outflow.rounds.mark();
         self.server.regulate_log();
-        (self.file, self.retry_at) = (None, Instant::now() + SECOND);
+        (self.file, self.unnamed, self.retry_at) = (None, None, Instant::now() + SECOND);
     }
 
     fn is_rewrite_due(&self) -> bool {
@@ -224,8 +263,14 @@ impl<'scope, 'env> Keeper<'scope, 'env> {
                 && growth >= u128::from(file.base_bytes) * u128::from(percent)
                 && file.has_grown()
         };
-        self.server.log.update(|status| status.is_rewrite_requested)
-            || Instant::now() >= self.retry_at && self.file.as_ref().is_none_or(has_grown)
+        // Without valid keys, a member has nothing that could replace its file.
+        let has_keys = || {
+            self.server.member().is_none()
+                || self.server.replication.estate.view().provenance.is_some()
+        };
+        let is_due = self.server.log.update(|status| status.is_rewrite_requested)
+            || Instant::now() >= self.retry_at && self.file.as_ref().is_none_or(has_grown);
+        is_due && self.unnamed.is_none() && (self.file.is_none() || has_keys())
     }
 
     /// Begins or ends a rewrite.
@@ -253,24 +298,32 @@ impl<'scope, 'env> Keeper<'scope, 'env> {
         }
     }
 
-    fn replace(&mut self, mut file: LogFile, draft: Draft<'_>) -> Result<()> {
+    fn replace(&mut self, mut file: LogFile, draft: Draft<'env>) -> Result<()> {
         file.complete(self.server, self.outflow)?;
-        if let Err(error) = draft.commit() {
+        if self.file.is_none() {
+            (self.file, self.unnamed) = (Some(file), Some(draft));
+        } else if !file.is_marked() {
+            return Err(anyhow!(Outdated));
+        } else if let Err(error) = draft.commit() {
             // Either file may have the name now.
             let error = error.into();
             if self.server.log.status().is_open {
                 self.fail(&error);
             }
             return Err(error);
+        } else {
+            tracing::info!(bytes = file.bytes(), "log rewritten");
+            self.file = Some(file);
         }
-        tracing::info!(bytes = file.bytes(), "log rewritten");
-        self.file = Some(file);
         let written = self.write(true);
         self.server.regulate_log();
-        written.inspect_err(|error| self.fail(error))
+        written.inspect_err(|error| self.give_up(error))
     }
 
     fn end_rewrite(&mut self, result: Result<()>) {
+        if result.as_ref().is_err_and(|error| error.is::<Outdated>()) {
+            return self.server.log.update(|status| status.rewriting_since = None);
+        }
         let failures = self.server.log.update(|status| {
             status.rewrite_duration = status.rewriting_since.take().map(|since| since.elapsed());
             status.rewrites += u64::from(result.is_ok());
@@ -291,19 +344,25 @@ impl<'scope, 'env> Keeper<'scope, 'env> {
             (status.is_rewrite_requested, status.rewriting_since) = (false, None);
             status.failed_rewrites = 0;
         });
-        let end = || match self.file {
-            Some(file) if is_ending => Ok(file.finish().map(|()| true)?),
+        let end = || match self.file.filter(|_| self.unnamed.is_none()) {
+            Some(file) if is_ending => anyhow::Ok(file.finish().map(|()| true)?),
             None if is_ending => Ok(false),
             file => {
-                let closed = file.map(|file| file.close(server)).transpose();
-                // Snapshots will be newer than what is left of it.
-                directory::rename(directory::of(server)?, LOG, directory::UNLOADED_LOG)?;
-                closed?.inspect(|()| tracing::info!("the log is off: it has become {LATEST}"));
-                anyhow::Ok(false)
+                // Until the next snapshot, nothing is newer than what is left of it.
+                server.log.is_left_over.store(true, SeqCst);
+                file.context("the log was turned off while it was incomplete")?.close(server)?;
+                server.log.is_left_over.store(false, SeqCst);
+                tracing::info!("the log is off: it has become {LATEST}");
+                Ok(false)
             }
         };
         end().unwrap_or_else(|error| {
-            tracing::error!("{}: {error:#}", failed(server));
+            if is_ending {
+                tracing::error!("{}: {error:#}", failed(server));
+            } else if directory::of(server).is_ok_and(|directory| directory.join(LOG).exists()) {
+                tracing::warn!("{error:#}: it stays until a snapshot is saved");
+                server.saves.request(None);
+            }
             false
         })
     }

@@ -4,7 +4,7 @@
 //! the snapshot, the dump is loaded again; after a later one, the snapshot has its keys.
 
 use super::directory::{self, Draft, FINAL};
-use super::save::save;
+use super::save::{Content, save};
 use crate::command::Replay;
 use crate::command::scripting::library;
 use crate::config::format_size;
@@ -64,7 +64,7 @@ pub(crate) fn load_redis_files_once(
                  can skip what is unsupported"
             )
         })?;
-        save(server, FINAL, SlotSet::all(), &[], &|| Ok(()))?;
+        save(server, FINAL, Content::Slots(&SlotSet::all(), &[]), &|| Ok(()))?;
         server.config.apply_to(store);
         server.saves.note_load(keys(), server.change_count(&keyspace()));
         tracing::info!(%file, keys = keys(), "{kind} loaded; it is neither read again nor updated");

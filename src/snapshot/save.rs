@@ -1,7 +1,10 @@
 //! Writes a snapshot.
 
-use super::directory::{self, Draft};
+use super::directory::{self, Draft, LATEST};
 use super::format::{RECORDS, Summary, Writer};
+use super::kept;
+use super::note::{self, Note};
+use crate::cluster::tenures::Source;
 use crate::journal;
 use crate::slot::SlotSet;
 use crate::state::{Saved, Server};
@@ -12,13 +15,22 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 
 pub(super) const BUFFER_BYTES: usize = 256 << 10;
+pub(super) const NO_KEYS: &str = "the node is neither an owner nor a filled standby";
 
-/// Saves the keys of some slots under a name in the node's directory. An error of `check` cancels that.
+/// What a snapshot has.
+#[derive(Clone, Copy)]
+pub(super) enum Content<'a> {
+    /// The keys of some slots, with a note.
+    Slots(&'a SlotSet, &'a [u8]),
+    /// All that a member has, with its estate as the note.
+    Estate,
+}
+
+/// Saves it under a name in the node's directory. An error of `check` cancels that.
 pub(super) fn save(
     server: &Server,
     name: &str,
-    slots: SlotSet,
-    note: &[u8],
+    content: Content<'_>,
     check: &dyn Fn() -> Result<()>,
 ) -> Result<(Summary, Saved)> {
     let (directory, began) = (directory::of(server)?, Instant::now());
@@ -26,8 +38,12 @@ pub(super) fn save(
     let save = || {
         let draft = Draft::create(directory, name)?;
         let out = BufWriter::with_capacity(BUFFER_BYTES, &draft.file);
-        let written = write(server, Writer::new(out)?, slots, note, check)?;
+        let written = write(server, Writer::new(out)?, content, check)?;
+        if name == LATEST {
+            kept::make_way(directory, &written.0.note)?;
+        }
         draft.commit()?;
+        *server.saves.newest.lock() = Note::read(&written.0.note).map(|note| note.provenance);
         anyhow::Ok(written)
     };
     let path = directory.join(name);
@@ -64,10 +80,10 @@ pub(super) fn check_whole(server: &Server) -> Result<()> {
 fn write(
     server: &Server,
     mut writer: Writer<impl Write>,
-    slots: SlotSet,
-    note: &[u8],
+    content: Content<'_>,
     check: &dyn Fn() -> Result<()>,
 ) -> Result<(Summary, Saved)> {
+    let slots = if let Content::Slots(slots, _) = content { slots.clone() } else { SlotSet::all() };
     let store = server.store.as_ref().context("a coordinator has no keys")?;
     let now = || server.now_us() / 1000;
     let check = || {
@@ -84,14 +100,23 @@ fn write(
     drain(&mut reader)?;
     // Counted before the end, so that no change passes as saved that is not.
     let changes = server.change_count(&store.lock_none(0, now()));
-    reader.end();
+    let copied = server.replication.copied.blocking_lock();
+    let view = reader.end_with(|| server.replication.estate.view());
+    drop(copied);
+    let note = match content {
+        Content::Slots(_, note) => note.to_vec(),
+        Content::Estate => {
+            note::join(&note::pieces(server, &view, Source::Snapshot).context(NO_KEYS)?)
+        }
+    };
+    let slots = Note::read(&note).map_or(slots, |note| note.slots());
     check_whole(server)?;
     let (unix_ms, libraries) = (now(), server.scripts.libraries.notices());
     let (used_memory, maxmemory) = (store.budget.used() as u64, store.budget.limit());
     let keys = store.lock_none(0, unix_ms).keys_of(&slots);
     drain(&mut reader)?;
     libraries.iter().try_for_each(|notice| writer.library(notice))?;
-    let summary = Summary { unix_ms, keys, used_memory, maxmemory, note: note.to_vec() };
+    let summary = Summary { unix_ms, keys, used_memory, maxmemory, note };
     let bytes = writer.end(&summary)?;
     Ok((summary, Saved { unix_s: unix_ms / 1000, bytes, changes }))
 }

@@ -3,7 +3,6 @@
 use super::addresses;
 use crate::client::import::read_appended;
 use crate::config::{ACLFILE, Config, Id, PARAMS, Param, SavedPassword, read_text};
-use crate::config::{APPENDONLY, NO_LOG_IN_CLUSTER};
 use crate::config_file::{Content, FILE, File, Location, Saved, Values, has_open_default};
 use crate::logging::{self, LEVELS};
 use crate::membership::ClusterKey;
@@ -101,11 +100,6 @@ pub(crate) fn check(role: &str, loaded: &Loaded) -> Result<()> {
         PARAMS.iter().find(|param| config.lacks_snapshot_dir(param, &config.get(param)))
     {
         bail!("{} needs dir or snapshot-dir", param.name);
-    }
-    let is_member = loaded.flag("cluster-key-file").is_some()
-        || role == "up" && !loaded.matches.get_flag("fixed");
-    if is_member && config.number_of(APPENDONLY) != 0 {
-        bail!("appendonly: {NO_LOG_IN_CLUSTER}");
     }
     for path in
         ["requirepass-file", "node-password-file"].iter().filter_map(|name| loaded.flag(name))

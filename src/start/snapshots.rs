@@ -3,7 +3,7 @@
 
 use super::standbys::{NODE_DIR, STANDBY_DIR};
 use crate::cluster::SlotTable;
-use crate::config::{APPENDONLY, Config, Misuse, NO_LOG_IN_CLUSTER, PARAMS, SNAPSHOT_DIR, Setting};
+use crate::config::{Config, Misuse, PARAMS, SNAPSHOT_DIR, Setting};
 use crate::server::{Running, Server};
 use crate::slot::SlotSet;
 use crate::snapshot;
@@ -58,9 +58,6 @@ fn check_layout(root: &Path, own: Option<&str>) -> Result<()> {
 /// Prepares a node that does not listen yet. `number` is its number in `up`, and `inner` its subdirectory there.
 pub(super) fn open(server: &Arc<Server>, number: Option<u16>, inner: Option<String>) -> Result<()> {
     let Some(path) = directory(&server.config) else { return Ok(()) };
-    if server.member().is_some() && server.config.number_of(APPENDONLY) != 0 {
-        bail!(Misuse(format!("--appendonly: {NO_LOG_IN_CLUSTER}")));
-    }
     check_layout(&path, number.map(|_| if server.member().is_some() { NODE_DIR } else { SLOTS }))?;
     match (server.member(), number) {
         (Some(_), _) => snapshot::open(server, &inner.map_or(path.clone(), |it| path.join(it))),

@@ -2,7 +2,6 @@
 
 use super::standbys::{NODE_DIR, STANDBY_DIR};
 use crate::config::Misuse;
-use crate::membership::read_note;
 use crate::server::{Running, Server};
 use crate::snapshot;
 use anyhow::{Result, bail};
@@ -33,14 +32,16 @@ pub(super) fn check_nodes(directory: &str, count: u16, standbys: u16) -> Result<
     Ok(())
 }
 
-/// Returns the highest number of a subdirectory with the final snapshot of an owner, or `last` if that is higher.
+/// Returns the highest number of a subdirectory with the final snapshot or the log of an owner, or `last` if that is higher.
 fn last_saved(directory: &str, prefix: &str, mut last: u16) -> Result<u16> {
     for entry in Path::new(directory).read_dir().into_iter().flatten().flatten() {
         let name = entry.file_name();
         let number = name.to_str().and_then(|name| name.strip_prefix(prefix)?.parse().ok());
         if let Some(number) = number.filter(|&number| number > last)
-            && let Some(summary) = snapshot::inspect_final(&entry.path())?
-            && read_note(&summary.note).is_none_or(|(provenance, _)| !provenance.is_copy)
+            && match snapshot::find(&entry.path())? {
+                Some(found) => found.is_in_use() && !found.note.provenance.is_copy,
+                None => snapshot::inspect_final(&entry.path())?.is_some(),
+            }
         {
             last = number;
         }

@@ -10,6 +10,7 @@ mod standby;
 mod work;
 
 pub(crate) use locks::Slots;
+pub(crate) use standby::{Undecided, undecided};
 pub(crate) use work::{Layer, Step, Work};
 
 use super::client::Client;
@@ -47,7 +48,8 @@ const SEALED_MAX: usize = 100_000;
 /// A coordinator's connection for transactions.
 struct Link {
     client: Arc<Client>,
-    gate: Arc<LeaseGate>,
+    /// `None` for a backup, which has a time limit instead.
+    gate: Option<Arc<LeaseGate>>,
     /// The transactions that must not begin on it any more.
     sealed: HashSet<u64>,
 }
@@ -290,6 +292,28 @@ impl Ledger {
 
     /// Registers a coordinator's connection. Returns the node's run.
     pub(crate) fn open(&self, client: Arc<Client>, gate: Arc<LeaseGate>) -> u64 {
+        self.add_link(client, Some(gate))
+    }
+
+    /// Registers the connection of a backup, and asks for all slots. It has them when [`Ledger::work`] succeeds.
+    pub(crate) fn lock_for_backup(
+        &self,
+        id: u64,
+        client: &Arc<Client>,
+        (config, now): (&Config, u64),
+    ) -> Result<bool, Error> {
+        self.add_link(client.clone(), None);
+        let claim = Claim { slots: Slots::All, epoch: Epoch::MAX, begins: true, waits: true };
+        self.lock((id, client), claim, (&Fence::none(), config, now))
+    }
+
+    /// Ends what that has begun.
+    pub(crate) fn end_backup(&self, id: u64, client: u64) {
+        self.end(id);
+        self.state.lock().links.remove(&client);
+    }
+
+    fn add_link(&self, client: Arc<Client>, gate: Option<Arc<LeaseGate>>) -> u64 {
         let link = Link { client, gate, sealed: HashSet::new() };
         let mut state = self.state.lock();
         state.links.entry(link.client.id).or_insert(link);
@@ -383,6 +407,12 @@ impl Ledger {
         Ok(())
     }
 
+    /// Returns whether other parties count on a part.
+    pub(crate) fn has_others(&self, id: u64) -> bool {
+        let state = self.state.lock();
+        state.parts.get(&id).and_then(|part| part.commit.as_ref()).is_some_and(Commit::has_others)
+    }
+
     /// Takes a coordinator's commit. A transaction that only reads need not be prepared.
     pub(crate) fn commit(&self, id: u64) -> Result<Due, Error> {
         let mut state = self.state.lock();
@@ -427,7 +457,7 @@ impl Ledger {
     pub(crate) fn review(&self, config: &Config) -> Vec<Due> {
         self.change(|state| {
             state.links.retain(|_, Link { client, gate, sealed }| {
-                if !gate.is_valid() || sealed.len() > SEALED_MAX {
+                if gate.as_ref().is_some_and(|gate| !gate.is_valid()) || sealed.len() > SEALED_MAX {
                     client.kill();
                 }
                 !client.is_killed() && !client.has_left()

@@ -1,21 +1,22 @@
 //! The stream between an owner and its standby, as the rest of a node sees it. `membership/standby.rs` sends it,
 //! `server/standby.rs` receives it, and `server/connection/holding.rs` makes output wait for it.
 
+mod estate;
 mod notes;
 mod outflow;
 mod status;
 
+pub(crate) use estate::{Estate, Frames, Subject, View};
 pub(crate) use notes::{Kind, Noted, Notes};
 pub(crate) use outflow::{Outflow, Verdict};
 pub(crate) use status::{Phase, Status};
 
 use crate::cluster::now_ms;
-use crate::journal::Overflow;
 use crate::resp::Error;
 use crate::store::{Hold, Store};
 use parking_lot::Mutex;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicU8, Ordering::SeqCst};
 use std::time::Duration;
 
 const NO_REPLICAS: Error = Error::new("NOREPLICAS Not enough good replicas to write.");
@@ -23,6 +24,17 @@ const READ_ONLY: Error = Error::new("READONLY You can't write against a read onl
 
 /// The id of the hold by which nothing expires in a copy between two streams: a PERSIST may be in the backlog.
 const COPY_HOLD: u64 = 3 << 62;
+
+/// What output may have to wait for.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Keeper {
+    Standby,
+    Log,
+}
+
+impl Keeper {
+    pub(crate) const ALL: [Keeper; 2] = [Keeper::Standby, Keeper::Log];
+}
 
 /// How far a copy has come.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -32,7 +44,7 @@ pub(crate) struct Position {
     pub(crate) rounds: u64,
 }
 
-/// What the store of a standby has. It is locked while a stream changes the store.
+/// What the store of a standby has. It is locked while a stream changes the store, and while a file ends a round.
 #[derive(Default)]
 pub(crate) struct Copied {
     /// The stream of which it has a complete state.
@@ -50,10 +62,10 @@ struct State {
     shift_ms: i64,
     is_recorded: bool,
     outflow: Option<Arc<Outflow>>,
-    /// The stream that output waits for.
-    awaited: Option<Arc<Outflow>>,
-    /// Gets the notes for a final snapshot.
-    captured: Option<Arc<Outflow>>,
+    /// The rounds that output waits for, by [`Keeper`].
+    awaited: [Option<Arc<Outflow>>; 2],
+    /// The node has a directory, so its own notes go to the estate.
+    has_files: bool,
     /// The store has the keys of another node, with a stream or between two.
     has_copy: bool,
     /// Something else than a stream has changed it since the last one began.
@@ -85,18 +97,21 @@ pub(crate) struct Replication {
     state: Mutex<State>,
     /// What requests need to know of the state.
     is_sending: AtomicBool,
-    is_holding: AtomicBool,
+    /// A bit for each [`Keeper`].
+    holding: AtomicU8,
+    has_tenures: AtomicBool,
     is_protected: AtomicBool,
     is_standby: AtomicBool,
     /// At an owner that has halted for a switchover: its stream, and the number of changes of the store that this has
     /// delivered. While that number stands, both nodes have the same keys.
     pub(crate) delivered: Mutex<Option<(u64, u64)>>,
     pub(crate) copied: Arc<tokio::sync::Mutex<Copied>>,
+    pub(crate) estate: Estate,
 }
 
 impl Replication {
-    pub(super) fn new(store: Option<Arc<Store>>) -> Self {
-        Replication { store, ..Replication::default() }
+    pub(super) fn new(store: Option<Arc<Store>>, mark_log: Box<dyn Fn() + Send + Sync>) -> Self {
+        Replication { store, estate: Estate::new(mark_log), ..Replication::default() }
     }
 
     fn change<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
@@ -104,8 +119,9 @@ impl Replication {
         let result = change(&mut state);
         let Status { phase, is_standby, .. } = state.status;
         let is_sending = !is_standby && matches!(phase, Phase::Filling | Phase::InSync);
-        self.is_sending.store(is_sending || state.captured.is_some(), SeqCst);
-        self.is_holding.store(state.awaited.is_some(), SeqCst);
+        self.is_sending.store(is_sending || state.has_files, SeqCst);
+        let [standby, log] = state.awaited.each_ref().map(|it| u8::from(it.is_some()));
+        self.holding.store(standby | log << 1, SeqCst);
         self.is_protected.store(is_sending && phase == Phase::InSync && state.is_recorded, SeqCst);
         self.is_standby.store(is_standby || state.has_copy, SeqCst);
         result
@@ -166,10 +182,15 @@ impl Replication {
         self.is_sending.load(SeqCst)
     }
 
-    /// Returns whether output waits for a standby.
+    /// Returns whether output waits for a standby or a log.
     #[inline(always)]
     pub(crate) fn is_holding(&self) -> bool {
-        self.is_holding.load(SeqCst)
+        self.holding.load(SeqCst) != 0
+    }
+
+    #[inline(always)]
+    pub(crate) fn is_holding_for(&self, keeper: Keeper) -> bool {
+        self.holding.load(SeqCst) >> keeper as u8 & 1 == 1
     }
 
     /// Returns whether a standby is in sync, and would take over.
@@ -178,39 +199,55 @@ impl Replication {
         self.is_protected.load(SeqCst)
     }
 
-    /// Sets whether the table records the stream as in sync.
-    pub(crate) fn set_recorded(&self, is_recorded: bool) {
+    /// Sets whether the table records the stream as in sync, and whether it has tenures.
+    pub(crate) fn set_recorded(&self, is_recorded: bool, has_tenures: bool) {
+        self.has_tenures.store(has_tenures, SeqCst);
         self.change(|state| state.is_recorded = is_recorded);
     }
 
-    /// Adds state to the stream. All that is noted and changed while a shard stays locked is in the same round.
+    /// Returns whether the standby knows all kinds of notes.
+    pub(crate) fn has_tenures(&self) -> bool {
+        self.has_tenures.load(SeqCst)
+    }
+
+    /// Keeps this node's own notes for its files.
+    pub(crate) fn keep_notes(&self) {
+        self.change(|state| state.has_files = true);
+    }
+
+    /// Adds state to the stream and to the files. All that is noted and changed while a shard stays locked is in the same
+    /// round.
     pub(crate) fn note(&self, kind: Kind, bytes: &[u8]) {
-        let outflow = self.is_sending().then(|| {
-            let state = self.state.lock();
-            state.captured.clone().or_else(|| state.outflow.clone())
-        });
-        if let Some(outflow) = outflow.flatten() {
-            outflow.note(kind as u8, bytes);
+        if !self.is_sending() {
+            return;
+        }
+        let state = self.state.lock();
+        let is_streaming = matches!(state.status.phase, Phase::Filling | Phase::InSync);
+        let (outflow, has_files) =
+            (state.outflow.clone().filter(|_| is_streaming), state.has_files);
+        drop(state);
+        outflow.inspect(|outflow| outflow.note(kind as u8, bytes));
+        if has_files {
+            self.estate.note(kind, bytes);
         }
     }
 
-    /// Returns the frames of what is noted during a call. There must be no stream.
-    pub(crate) fn capture(&self, note_all: impl FnOnce()) -> Result<Vec<u8>, Overflow> {
-        let outflow = Arc::new(Outflow::new(0));
-        self.change(|state| state.captured = Some(outflow.clone()));
-        note_all();
-        self.change(|state| state.captured = None);
-        Ok(outflow.cut()?.1)
+    /// Has the standby sync its log, if it keeps one, before it acknowledges the open round.
+    pub(crate) fn demand_sync(&self) {
+        if self.has_tenures() {
+            self.note(Kind::Sync, &[]);
+        }
     }
 
-    /// Returns the stream that output waits for.
-    pub(crate) fn awaited(&self) -> Option<Arc<Outflow>> {
-        self.is_holding().then(|| self.state.lock().awaited.clone()).flatten()
+    /// Returns the rounds that output waits for.
+    pub(crate) fn awaited(&self, keeper: Keeper) -> Option<Arc<Outflow>> {
+        let awaited = || self.state.lock().awaited[keeper as usize].clone();
+        self.is_holding_for(keeper).then(awaited).flatten()
     }
 
     /// Waits for the verdict on all that was changed or noted before the call, or by requests that are running.
     fn verdict(&self) -> impl Future<Output = Verdict> + Send + use<> {
-        let awaited = self.awaited().map(|outflow| (outflow.rounds.mark(), outflow));
+        let awaited = self.awaited(Keeper::Standby).map(|outflow| (outflow.rounds.mark(), outflow));
         async move {
             match awaited {
                 Some((round, outflow)) => outflow.wait(round).await,
@@ -238,11 +275,11 @@ impl Replication {
         })
     }
 
-    /// Makes output wait for a stream.
-    pub(crate) fn begin_holding(&self, outflow: &Arc<Outflow>) {
+    /// Makes output wait for a stream or a log.
+    pub(crate) fn begin_holding(&self, keeper: Keeper, outflow: &Arc<Outflow>) {
         self.change(|state| {
             if !outflow.is_over() {
-                state.awaited = Some(outflow.clone());
+                state.awaited[keeper as usize] = Some(outflow.clone());
             }
         });
     }
@@ -262,7 +299,11 @@ impl Replication {
     }
 
     pub(crate) fn end_holding(&self, outflow: &Arc<Outflow>) {
-        self.change(|state| state.awaited.take_if(|own| Arc::ptr_eq(own, outflow)));
+        self.change(|state| {
+            for awaited in &mut state.awaited {
+                awaited.take_if(|own| Arc::ptr_eq(own, outflow));
+            }
+        });
     }
 }
 
@@ -316,6 +357,7 @@ impl Replication {
     /// Records that no stream can continue the copy.
     pub(crate) fn spoil_copy(&self) {
         self.state.lock().is_spoilt = true;
+        self.estate.end_round(false);
     }
 
     /// Returns whether that has happened since the last call.

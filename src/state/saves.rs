@@ -1,5 +1,6 @@
 //! What commands and the thread that writes snapshots share: requests to save, progress and results.
 
+use crate::cluster::tenures::Provenance;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -50,6 +51,8 @@ pub(crate) struct SaveStatus {
     /// The count of changes that is on disk.
     pub(crate) changes: u64,
     pub(crate) loaded_keys: u64,
+    /// How old the last copy was that the node has gone on with, although it may have lacked writes.
+    pub(crate) recovered_age_s: Option<u64>,
 }
 
 impl SaveStatus {
@@ -82,6 +85,10 @@ pub(crate) struct Saves {
     pub(crate) writing: Mutex<()>,
     /// Set while the node may still load a snapshot, and from its final one on. No other one is saved then.
     pub(crate) is_suspended: AtomicBool,
+    /// What the latest file has. The thread takes it, to remove the files that this supersedes.
+    pub(crate) newest: parking_lot::Mutex<Option<Provenance>>,
+    /// Whether the node has got slots since its last snapshot.
+    pub(crate) is_outdated: AtomicBool,
     /// Whether a stop has ended a script that had written. No snapshot may have a part of its changes.
     pub(crate) is_torn: AtomicBool,
 }
@@ -149,6 +156,10 @@ impl Saves {
     pub(crate) fn note_load(&self, keys: u64, changes: u64) {
         let status = &mut self.state().status;
         (status.loaded_keys, status.changes) = (keys, changes);
+    }
+
+    pub(crate) fn note_recovery(&self, age_s: u64) {
+        self.state().status.recovered_age_s = Some(age_s);
     }
 
     /// Returns how many keys the latest save has visited.

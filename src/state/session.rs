@@ -97,6 +97,8 @@ pub struct Session {
     pub(crate) reads_replicas: bool,
     /// What REPLCONF has set for SYNC, as bits.
     pub(crate) sync_options: u8,
+    /// The replies to the current batch wait for the log.
+    pub(crate) needs_sync: bool,
     monitoring: bool,
     /// On a coordinator: shows it the commands of other coordinators' clients, until this is dropped.
     relays: Option<Box<oneshot::Sender<()>>>,
@@ -149,6 +151,7 @@ impl Session {
             in_flight: InFlight::default(),
             expects_debugger: false,
             sync_options: 0,
+            needs_sync: false,
             reads_replicas: false,
             monitoring: false,
             relays: None,
@@ -587,5 +590,13 @@ impl Server {
         if !self.monitors.is_empty() {
             self.monitors.show_from((from, db), spec, args, now_us);
         }
+    }
+}
+
+impl Server {
+    /// Makes the replies of a session wait until the logs of this node and its standby are synced, whatever their policy.
+    pub(crate) fn reply_durably(&self, session: &mut Session) {
+        self.replication.demand_sync();
+        session.needs_sync |= self.log.promised().is_some();
     }
 }

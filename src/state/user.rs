@@ -65,6 +65,11 @@ impl User {
         self.permissions.have_command(id)
     }
 
+    /// Returns that for the full name of a command.
+    pub(crate) fn may_run_named(&self, name: &str) -> bool {
+        self.commands.iter().any(|entry| entry.full_name == name && self.may_run(entry.id))
+    }
+
     /// Returns whether a command needs no check.
     #[inline]
     pub(crate) fn has_shortcut(&self, id: u16) -> bool {

@@ -19,6 +19,8 @@ pub struct Home {
     pub dir: TempDir,
     /// The program with which members are started.
     pub program: String,
+    /// Its further variables, for nodes.
+    pub environment: Vec<(&'static str, PathBuf)>,
     disks: Option<Mutex<Vec<SmallDisk>>>,
 }
 
@@ -54,7 +56,12 @@ impl Drop for SmallDisk {
 impl Home {
     pub fn new() -> Home {
         let program = env!("CARGO_BIN_EXE_larder").to_owned();
-        let home = Home { dir: tempfile::tempdir().unwrap(), program, disks: None };
+        let home = Home {
+            dir: tempfile::tempdir().unwrap(),
+            program,
+            environment: Vec::new(),
+            disks: None,
+        };
         let made = larder(&["cluster", "keygen", &home.key()]).output().unwrap();
         assert!(made.status.success(), "{made:?}");
         home
@@ -118,7 +125,7 @@ impl Home {
     }
 
     pub fn node(&self, join: &[&str], extra: &[&str]) -> Member {
-        Member::start(&self.program, self.args("node", join, extra))
+        Member::start_in(&self.program, self.args("node", join, extra), self.environment.clone())
     }
 
     /// Lets all further coordinators have their directory on a small file system of their own. Returns false if this
@@ -147,11 +154,20 @@ pub struct Member {
     /// The program with which to restart it.
     pub program: String,
     args: Vec<String>,
+    environment: Vec<(&'static str, PathBuf)>,
 }
 
 impl Member {
-    fn start(program: &str, mut args: Vec<String>) -> Member {
-        let server = spawn(program, &args);
+    fn start(program: &str, args: Vec<String>) -> Member {
+        Member::start_in(program, args, Vec::new())
+    }
+
+    fn start_in(
+        program: &str,
+        mut args: Vec<String>,
+        environment: Vec<(&'static str, PathBuf)>,
+    ) -> Member {
+        let server = spawn(program, &args, &environment);
         let line = server.stdout.iter().find(|line| line.starts_with("member "));
         let line = line.unwrap_or_else(|| panic!("no line of a member: {:?}", server.stdout));
         let words: Vec<&str> = line.split([' ', ',']).filter(|word| !word.is_empty()).collect();
@@ -163,12 +179,12 @@ impl Member {
         args[3].clone_from(&control);
         let data = args[7].clone();
         let program = program.to_owned();
-        Member { server, control, id, fingerprint, data, program, args }
+        Member { server, control, id, fingerprint, data, program, args, environment }
     }
 
     /// Restarts the member at the same addresses, after it has ended.
     pub fn restart(&mut self) {
-        self.server = spawn(&self.program, &self.args);
+        self.server = spawn(&self.program, &self.args, &self.environment);
         let line = self.server.stdout.iter().find(|line| line.starts_with("member ")).unwrap();
         assert!(line.contains(&self.control) && line.contains(&self.id), "{line}");
     }
@@ -229,9 +245,11 @@ impl Member {
     }
 }
 
-fn spawn(program: &str, args: &[String]) -> Server {
+fn spawn(program: &str, args: &[String], environment: &[(&str, PathBuf)]) -> Server {
     let args: Vec<&str> = args.iter().map(String::as_str).collect();
-    Server::spawn_command(larder_of(program, &args))
+    let mut command = larder_of(program, &args);
+    command.envs(environment.iter().cloned());
+    Server::spawn_command(command)
 }
 
 /// Returns the reply to `LARDER CLUSTER` on this connection.

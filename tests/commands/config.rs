@@ -207,7 +207,9 @@ fn config_set_takes_what_redis_takes() {
                 let why = match row(name).effect {
                     Effect::Refused(why) => why,
                     // These parameters can have several values.
-                    _ if name.starts_with("shutdown-on") || name == "save" => {
+                    _ if name.starts_with("shutdown-on")
+                        || ["save", "appendonly"].contains(&name) =>
+                    {
                         "without --snapshot-dir"
                     }
                     _ => "",

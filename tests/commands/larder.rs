@@ -80,7 +80,7 @@ fn imports(cx: &mut Cx) {
         "ERR an import cannot apply this command",
         &[
             "LARDER APPLY k t 1000 DEL other",
-            "LARDER APPLY k t 1000 BLPOP k 0",
+            "LARDER APPLY k t 1000 EVAL return 1 k",
             "LARDER APPLY k t 1000 PING k",
         ],
     );

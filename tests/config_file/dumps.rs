@@ -91,7 +91,6 @@ fn a_damaged_append_only_file_stops_the_start() {
     has(&home.failure(&["node", FILE, "--port", "0"]), "redis-check-aof --fix");
     home.write("appendonly.aof", "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n");
     assert_eq!(home.node().conn().cmd("GET k").text(), "v");
-    has(&home.failure(&["config", "check", FILE, "--role", "up"]), "keep no log");
 }
 
 #[test]

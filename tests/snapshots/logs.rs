@@ -1,7 +1,6 @@
 //! `appendonly yes`: restarts, switching, rewrites, and damaged files.
 
 use super::*;
-use crate::cluster::harness::Cluster;
 
 const ON: &[&str] = &["--appendonly", "yes"];
 const ALWAYS: &[&str] = &["--appendonly", "yes", "--appendfsync", "always"];
@@ -198,15 +197,4 @@ fn the_nodes_of_a_fixed_list_have_logs_and_those_of_a_cluster_refuse() {
     assert_eq!(info(&mut up.conn(), "aof_enabled"), "1");
     up.kill();
     assert_eq!(start().conn().cmd("DBSIZE").int(), 1000);
-
-    let other = Directory::new();
-    assert!(
-        log_of(&[&["up", "--port", "0"], &other.flags(ON)[..]].concat(), 2).contains("keep no log")
-    );
-    let cluster = Cluster::start(1);
-    for server in [&cluster.authority().server, &cluster.nodes[0].server] {
-        assert!(server.conn().cmd("CONFIG SET appendonly yes").text().contains("keep no log"));
-    }
-    assert_eq!(cluster.conn().cmd("CONFIG SET appendonly no"), ok());
-    assert!(cluster.conn().cmd("LARDER SETTINGS").items().is_empty());
 }

@@ -1,7 +1,8 @@
 /* Records what a process has synced, so that a test can drop the rest. For LD_PRELOAD.
  *
  * The folder $TEST_DISK gets a link to each synced file, named by its inode, and lines in `synced`: "file INODE SIZE" and
- * "directory NAME:INODE...". While it has a file `slow`, syncs hang; with `failing`, they fail. With `no-CALL`, where CALL
+ * "directory NAME:INODE..." for $TEST_DIRECTORY.
+ * While it has a file `slow`, syncs hang; with `failing`, they fail. With `no-CALL`, where CALL
  * is fsync or fdatasync, or with `no-directory`, these syncs have no effect. */
 
 #define _GNU_SOURCE
@@ -27,11 +28,12 @@ static void keep(int directory, const char *path, unsigned long inode) {
 
 static int record(int descriptor, const char *off) {
     char own[64], path[4096], line[8192];
-    struct stat about;
+    struct stat about, wanted;
     int length;
     snprintf(own, sizeof own, "/proc/self/fd/%d", descriptor);
     if (fstat(descriptor, &about) != 0) return -1;
     if (S_ISDIR(about.st_mode)) {
+        if (stat(getenv("TEST_DIRECTORY"), &wanted) != 0 || wanted.st_ino != about.st_ino) return 0;
         DIR *directory = opendir(own);
         length = sprintf(line, "directory");
         for (struct dirent *entry; (entry = readdir(directory)) && length < 4096;) {

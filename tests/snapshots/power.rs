@@ -1,45 +1,18 @@
-//! Power cuts, and disks that are slow, full or failing. A kill leaves the page cache, so `power.c` records what was synced.
+//! Power cuts, and disks that are slow, full or failing.
 //!
 //! `LARDER_HISTORY_SECONDS=180 LARDER_HISTORY_SEED=7 tests/run snapshots::power::` runs longer.
 
+use super::disk::Disk;
 use super::*;
 use crate::cluster::harness::SmallDisk;
 use crate::cluster::load::seed_and_seconds;
-use std::collections::BTreeMap;
 use std::fs;
-use std::os::unix::fs::MetadataExt;
 use std::process::Command;
 use std::time::Instant;
 
-const PAGE: usize = 4096;
 const CLIENTS: usize = 3;
 
-/// The directory of a node, and what it has on disk.
-struct Disk {
-    directory: Directory,
-    home: tempfile::TempDir,
-}
-
 impl Disk {
-    fn new() -> Self {
-        let disk = Disk { directory: Directory::new(), home: tempfile::tempdir().unwrap() };
-        let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/snapshots/power.c");
-        let mut cc = Command::new("cc");
-        let built = cc.args(["-shared", "-fPIC", "-o", "power.so", source]).current_dir(&disk.home);
-        assert!(built.status().unwrap().success());
-        fs::create_dir(&disk.directory.path).unwrap();
-        disk
-    }
-
-    fn path(&self, name: &str) -> PathBuf {
-        self.home.path().join(name)
-    }
-
-    fn set(&self, switch: &str, is_on: bool) {
-        if is_on { fs::write(self.path(switch), "") } else { fs::remove_file(self.path(switch)) }
-            .unwrap();
-    }
-
     fn command(&self, policy: &str) -> Command {
         let flags = [
             "--appendonly",
@@ -51,60 +24,8 @@ impl Disk {
         ];
         let mut command =
             larder(&[&["node", &free_addr()], &self.directory.flags(&flags)[..]].concat());
-        command.env("LD_PRELOAD", self.path("power.so")).env("TEST_DISK", self.home.path());
+        command.envs(self.environment());
         command
-    }
-
-    /// Kills a node, and leaves it what was synced. Of the rest, any pages may have landed, and any rename.
-    fn cut(&self, mut node: Server, random: &mut fastrand::Rng) {
-        node.kill();
-        let (notes, mut sizes, mut names) = (self.path("synced"), BTreeMap::new(), BTreeMap::new());
-        for line in fs::read_to_string(&notes).unwrap_or_default().lines() {
-            match line.split(' ').collect::<Vec<_>>()[..] {
-                ["file", inode, size] => _ = sizes.insert(inode.to_owned(), size.parse().unwrap()),
-                ["directory", ref all @ ..] => {
-                    let all = all.iter().map(|entry| entry.split_once(':').unwrap());
-                    names = all.map(|(name, inode)| (name.to_owned(), inode.to_owned())).collect();
-                }
-                _ => panic!("{line}"),
-            }
-        }
-        if let Some(about) =
-            self.directory.file(LOG).metadata().ok().filter(|_| random.u8(..4) == 0)
-        {
-            names.insert(LOG.to_owned(), about.ino().to_string());
-        }
-        let left = |(name, inode): (String, String)| {
-            let mut content = fs::read(self.path(&inode)).unwrap_or_default();
-            let synced: usize =
-                sizes.get(&inode).map_or(0, |&size: &usize| size.min(content.len()));
-            content.truncate(if random.bool() {
-                synced
-            } else {
-                random.usize(synced..=content.len())
-            });
-            for page in
-                (synced / PAGE * PAGE..content.len()).step_by(PAGE).filter(|_| random.bool())
-            {
-                let end = content.len().min(page + PAGE);
-                content[page.max(synced)..end].fill(0);
-            }
-            (name, content)
-        };
-        let files: Vec<(String, Vec<u8>)> = names.into_iter().map(left).collect();
-        sizes.keys().for_each(|inode| _ = fs::remove_file(self.path(inode)));
-        fs::remove_dir_all(&self.directory.path).unwrap();
-        fs::create_dir(&self.directory.path).unwrap();
-        let (mut lines, mut listed) = (String::new(), "directory".to_owned());
-        for (name, content) in files {
-            let path = self.directory.file(&name);
-            fs::write(&path, &content).unwrap();
-            let inode = path.metadata().unwrap().ino();
-            fs::hard_link(&path, self.path(&inode.to_string())).unwrap();
-            lines += &format!("file {inode} {}\n", content.len());
-            listed += &format!(" {name}:{inode}");
-        }
-        fs::write(notes, format!("{lines}{listed}\n")).unwrap();
     }
 }
 
@@ -134,7 +55,7 @@ fn history(
 ) -> Option<String> {
     let (mut random, mut least) = (fastrand::Rng::with_seed(seed), [0; CLIENTS]);
     for round in 0.. {
-        let node = Server::spawn_command(disk.command(policy));
+        let mut node = Server::spawn_command(disk.command(policy));
         let mut conn = node.conn();
         for (client, least) in least.iter().enumerate() {
             let [count, twin] = [format!("INCRBY count:{client} 0"), format!("LLEN list:{client}")]
@@ -166,7 +87,7 @@ fn history(
             disk.set("slow", true);
             std::thread::sleep(2 * window + Duration::from_millis(50));
         }
-        disk.cut(node, &mut random);
+        disk.cut(&mut node, &mut random);
         if hangs {
             disk.set("slow", false);
         }
@@ -213,7 +134,7 @@ fn the_check_fails_without_syncs() {
 fn a_failed_sync_is_never_acknowledged_and_a_rewrite_mends_it() {
     for policy in ["always", "everysec"] {
         let disk = Disk::new();
-        let node = Server::spawn_command(disk.command(policy));
+        let mut node = Server::spawn_command(disk.command(policy));
         let (mut conn, mut other) = (node.conn(), node.conn());
         assert_eq!(conn.cmd("SET k old"), ok());
         assert_eq!(conn.cmd("WAITAOF 1 0 0").items()[0].int(), 1);
@@ -236,7 +157,7 @@ fn a_failed_sync_is_never_acknowledged_and_a_rewrite_mends_it() {
         await_info(&mut other, "aof_last_write_status", "ok");
         assert_eq!(other.cmd("APPEND k er").int(), 5);
         assert_eq!(other.cmd("WAITAOF 1 0 0").items()[0].int(), 1);
-        disk.cut(node, &mut fastrand::Rng::with_seed(1));
+        disk.cut(&mut node, &mut fastrand::Rng::with_seed(1));
         assert_eq!(Server::spawn_command(disk.command(policy)).conn().cmd("GET k").text(), "newer");
     }
 }

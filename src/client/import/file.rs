@@ -6,6 +6,7 @@ use super::loader::Loader;
 use crate::client::outcome::remark;
 use crate::dump::aof::{has_commands, is_manifest};
 use crate::dump::rdb::{Reader, Record};
+use crate::snapshot::backup::is_backup;
 use crate::snapshot::is_snapshot;
 use anyhow::{Context, Result, bail};
 use std::io::Read;
@@ -26,6 +27,9 @@ pub(super) fn load(path: &Path, loader: &mut Loader) -> Result<()> {
     }
     let mut input = open(path)?;
     let (name, total, is_stdin) = (input.name.clone(), input.bytes, path == Path::new("-"));
+    if is_backup(input.head()) {
+        bail!("{name} is a backup: use `larder restore`");
+    }
     if is_snapshot(input.head()) {
         if total.is_none() || is_stdin {
             bail!(

@@ -34,6 +34,16 @@ impl Scratch {
 
     /// Moves its libraries and keys to the target. `has_idle_times` says whether those of the keys mean anything.
     pub(super) fn send(&self, sink: &mut dyn Sink, has_idle_times: bool) -> Result<()> {
+        self.send_some(sink, has_idle_times, &mut |_| true)
+    }
+
+    /// Does that for the keys that are wanted.
+    pub(super) fn send_some(
+        &self,
+        sink: &mut dyn Sink,
+        has_idle_times: bool,
+        is_wanted: &mut dyn FnMut(&[u8]) -> bool,
+    ) -> Result<()> {
         for library in self.server.scripts.libraries.all().iter() {
             sink.add(Record::Library(library.code.to_vec()))?;
         }
@@ -50,7 +60,9 @@ impl Scratch {
                     // The target may be in this process, and need the memory.
                     self.store.lock_keys(db, now, std::iter::once(&key.name[..])).remove(&key.name);
                     let idle_s = key.idle_s.filter(|_| has_idle_times);
-                    sink.add(Record::Key(Key { idle_s, ..key }))?;
+                    if is_wanted(&key.name) {
+                        sink.add(Record::Key(Key { idle_s, ..key }))?;
+                    }
                 }
             }
         }

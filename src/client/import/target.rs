@@ -86,6 +86,7 @@ pub(super) struct Target {
     /// How many of them have been sent.
     sent: usize,
     is_changed: bool,
+    has_ended: bool,
     /// The number of values that were stored, including pending ones.
     pub(super) stored: u64,
     pub(super) skipped: Skipped,
@@ -124,6 +125,7 @@ impl Target {
             pending: VecDeque::new(),
             sent: 0,
             is_changed: false,
+            has_ended: false,
             stored: 0,
             skipped: Skipped::new(rules.skips_unsupported),
         };
@@ -157,6 +159,9 @@ impl Target {
 
     /// Waits for all replies, and lets others write again.
     pub(super) fn end(&mut self) -> Result<()> {
+        if std::mem::replace(&mut self.has_ended, true) {
+            return Ok(());
+        }
         self.settle()?;
         self.lease.take().map_or(Ok(()), |lease| lease.end(&mut self.wire))
     }
@@ -253,6 +258,11 @@ impl Target {
         self.wire.ask("PING").map(drop)
     }
 
+    /// Does that if the import has begun.
+    pub(super) fn keep_open(&mut self) -> Result<()> {
+        if self.lease.is_some() && self.pending.is_empty() { self.ping() } else { Ok(()) }
+    }
+
     fn reply(&mut self) -> Result<Reply> {
         let reply = self.wire.receive()?;
         if reply.is_error() {
@@ -277,6 +287,13 @@ impl Target {
         self.wire.queue(args);
         self.reply()?;
         self.tell("FLUSHED")
+    }
+
+    /// Executes a command that changes no key, and returns its reply, which may be an error.
+    pub(super) fn ask(&mut self, args: &[&[u8]]) -> Result<Reply> {
+        self.confirm(self.pending.len())?;
+        self.wire.queue(args);
+        self.wire.receive()
     }
 
     fn tell(&mut self, word: &str) -> Result<()> {

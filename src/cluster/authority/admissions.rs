@@ -20,6 +20,10 @@ impl<T: TableAuthority> Authority<T> {
         self.decider.table().tenure_of(id).filter(|_| self.rules.tenure || returns())
     }
 
+    fn keeps_log(&self, id: NodeId) -> bool {
+        self.decider.table().tenure_of(id).is_some_and(|tenure| tenure.logs)
+    }
+
     /// Returns whether the table names an earlier process of a member. The new one gets no lease then.
     pub(super) fn is_restarted(&self, id: NodeId) -> bool {
         let table = self.decider.table();
@@ -52,13 +56,19 @@ impl<T: TableAuthority> Authority<T> {
             let is_first = table.tenure_of(member.id).is_none();
             let heir_of = match (self.owner_fate(member.id, now_ms), &report.provenance) {
                 (Fate::Present, _) if is_first => 0,
+                (Fate::Present, _) if self.keeps_log(member.id) != report.logs => {
+                    let tenures =
+                        &mut next.get_or_insert_with(|| self.next_table()).annex_mut().tenures;
+                    tenures.entry(number).and_modify(|tenure| tenure.logs = report.logs);
+                    continue;
+                }
                 // Admitted, it could not be killed without loss, so that waits until it can serve.
                 (Fate::Loaded, Some(brought)) if now_ms >= peer.grant_from_ms => brought.basis,
-                (Fate::Gone, _) if !self.has_heir(member.id, now_ms) => 0,
+                (Fate::Gone, _) if !self.has_other_copy(member.id, now_ms) => 0,
                 _ => continue,
             };
             let next = next.get_or_insert_with(|| self.next_table());
-            next.begin_tenure(number, peer.heartbeat.incarnation, heir_of, report.saves);
+            next.begin_tenure(number, peer.process(), heir_of);
             if self.is_restarted(member.id) && table.stream(number).is_some() {
                 next.set_stream(number, None);
             }
@@ -94,7 +104,7 @@ impl<T: TableAuthority> Authority<T> {
             .filter_map(|(&number, member)| Some((number, self.peers.get(&member.id)?)))
             .collect();
         for (number, peer) in new {
-            next.begin_tenure(number, peer.heartbeat.incarnation, 0, peer.saves());
+            next.begin_tenure(number, peer.process(), 0);
         }
         if table.has_tenures() || next.has_tenures() {
             next.note_givers(table);

@@ -46,10 +46,13 @@ impl<T: TableAuthority> Authority<T> {
         let is_current = |it: &&Peer| number == (it.heartbeat.incarnation, it.heartbeat.beat);
         let Some(peer) = self.peers.get(&id).filter(is_current) else { return };
         let table = self.decider.table();
-        // Such a node gets no lease, but the table, which tells it whether to load its snapshot.
+        // Such a node gets no lease, but the table, which tells it whether to load its file.
         let is_unadmitted = match table.number(id) {
             Some(_) => self.is_restarted(id),
-            None => self.brings_exact_snapshot(peer),
+            None => {
+                let has_file = peer.report.as_ref().is_some_and(|it| it.provenance.is_some());
+                self.brings_exact_snapshot(peer) || has_file && self.wants_copy(id, now_ms)
+            }
         };
         let is_node = peer.is_node() && !is_unadmitted && !peer.is_sealed();
         let could_take = self.could_take(peer);

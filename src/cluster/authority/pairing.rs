@@ -183,5 +183,6 @@ pub(super) fn new_stream(epoch: Epoch, owner: &Peer, standby: &Peer) -> Stream {
         owner_incarnation: owner.heartbeat.incarnation,
         standby_incarnation: standby.heartbeat.incarnation,
         standby_saves: standby.saves(),
+        standby_logs: standby.logs(),
     }
 }

@@ -2,14 +2,18 @@
 
 use super::super::pairs::Stream;
 use super::super::rules::{LEASE_MS, PROBE_AFTER_MS, SILENT_MS};
-use super::super::table::NodeId;
+use super::super::table::{Member, NodeId};
+use super::super::tenures::Recovery;
 use super::peer::Absence;
 use super::{Action, Authority, Peer, TableAuthority};
+
+/// A longer wait has no limit.
+const FOREVER_MS: u64 = u64::MAX / 2;
 
 /// The limits, and a clock that runs only while a node is heard that could take slots.
 pub(super) struct Patience {
     /// `cluster-node-timeout` and `resume-timeout`.
-    silent_ms: u64,
+    pub(super) silent_ms: u64,
     pub(super) resume_ms: u64,
     clock_ms: u64,
     /// When the clock last advanced.
@@ -78,21 +82,34 @@ impl<T: TableAuthority> Authority<T> {
         let in_stream = table.stream_from(id).filter(|_| self.rules.reborn);
         let incarnation =
             tenure.map(|it| it.incarnation).or(in_stream.map(|it| it.owner_incarnation));
-        self.fate(id, incarnation, tenure.is_some_and(|it| it.saves), now_ms)
+        self.fate(id, incarnation, tenure.map_or((false, false), |it| (it.saves, it.logs)), now_ms)
     }
 
     pub(super) fn standby_fate(&self, stream: &Stream, now_ms: u64) -> Fate {
-        self.fate(stream.standby.id, Some(stream.standby_incarnation), stream.standby_saves, now_ms)
+        self.fate(
+            stream.standby.id,
+            Some(stream.standby_incarnation),
+            (stream.standby_saves, stream.standby_logs),
+            now_ms,
+        )
     }
 
-    /// `saves`: the process has a directory for snapshots.
-    fn fate(&self, id: NodeId, incarnation: Option<u64>, saves: bool, now_ms: u64) -> Fate {
+    /// `saves`: the process has a directory for snapshots. `logs`: it keeps a log there.
+    fn fate(
+        &self,
+        id: NodeId,
+        incarnation: Option<u64>,
+        (saves, logs): (bool, bool),
+        now_ms: u64,
+    ) -> Fate {
         let Some(peer) = self.peers.get(&id) else { return Fate::Gone };
         let is_next = incarnation.is_some_and(|incarnation| peer.is_not(incarnation));
         // Heartbeats of an earlier process may arrive after its end. Only a series of them shows that it runs.
         let is_echo = incarnation.is_some_and(|it| is_next && peer.heartbeat.incarnation < it)
             && peer.returned_ms.is_some_and(|at_ms| peer.heard_ms < at_ms + LEASE_MS);
-        if is_next && !is_echo && !self.brings_exact_snapshot(peer) {
+        // A copy that is behind counts as an offer while its process runs, and is awaited like any file otherwise.
+        let is_away = (peer.is_down(now_ms) || peer.is_sealed()) && self.copy(peer).is_some();
+        if is_next && !is_echo && !is_away && !self.brings_exact_snapshot(peer) {
             return Fate::Gone;
         }
         match &peer.report {
@@ -105,8 +122,14 @@ impl<T: TableAuthority> Authority<T> {
         }
         let Absence { since_ms, leaves_file, is_sudden, refuses, is_abandoned, .. } = peer.absence;
         let Patience { silent_ms, resume_ms, clock_ms, returned_ms, .. } = self.patience;
-        let has_ended = refuses || self.is_displaced(peer);
-        let may_have_saved = leaves_file.unwrap_or(saves) || saves && has_ended && !is_sudden;
+        let has_ended = refuses || self.displacers(peer).next().is_some();
+        // Its id is in its directory, so a new node in its place lacks the log.
+        let is_replaced = self.displacers(peer).any(|other| self.is_new(other));
+        let logs = (logs || peer.logs()) && self.rules.logs && !is_replaced;
+        let resume_ms = if logs { u64::MAX } else { resume_ms };
+        let may_have_saved = leaves_file.unwrap_or(saves)
+            || saves && (has_ended && !is_sudden || self.recovery == Recovery::Latest)
+            || logs;
         let left_ms = |limit_ms: u64, since_ms: u64| {
             // It never shortens a lease, and ends only while the clock runs.
             let left_ms = limit_ms.max(SILENT_MS).saturating_sub(clock_ms.saturating_sub(since_ms));
@@ -130,9 +153,17 @@ impl<T: TableAuthority> Authority<T> {
         })
     }
 
-    /// Returns whether another node has been heard at the address of one since.
-    fn is_displaced(&self, peer: &Peer) -> bool {
-        self.peers.values().any(|other| {
+    /// Returns whether a node has no past in the cluster. Others may just have swapped their addresses.
+    fn is_new(&self, peer: &Peer) -> bool {
+        let (table, id) = (self.decider.table(), peer.heartbeat.id);
+        peer.report.as_ref().is_some_and(|report| report.provenance.is_none())
+            && table.tenure_of(id).is_none_or(|tenure| tenure.heir_of == 0)
+            && table.stream_to(id).is_none()
+    }
+
+    /// Returns the other nodes that have been heard at the address of one since.
+    fn displacers(&self, peer: &Peer) -> impl Iterator<Item = &Peer> {
+        self.peers.values().filter(|other| {
             other.heard_ms > peer.heard_ms
                 && other.was_heard()
                 && other.is_node()
@@ -156,7 +187,7 @@ impl<T: TableAuthority> Authority<T> {
     /// Returns whether the slots of a member go to others, empty.
     pub(super) fn is_given_up(&self, id: NodeId, now_ms: u64) -> bool {
         self.is_lost(id, now_ms)
-            && !self.has_heir(id, now_ms)
+            && !self.has_other_copy(id, now_ms)
             && self.owner_fate(id, now_ms) == Fate::Gone
     }
 
@@ -166,7 +197,9 @@ impl<T: TableAuthority> Authority<T> {
         // A former owner becomes one again if no other is left.
         let is_able = is_member || peer.has_standby_flag() == Some(false) && self.can_connect(peer);
         let is_busy = peer.wants_to_go() || peer.is_sealed() || self.brings_exact_snapshot(peer);
-        peer.is_node() && is_able && !is_busy || !self.rules.taker
+        peer.is_node() && is_able && !is_busy
+            || self.offer(peer).is_some_and(|it| it.is_loaded) && !peer.wants_to_go()
+            || !self.rules.taker
     }
 
     /// Returns the nodes of the table that are down, and their client addresses. The caller tries to connect to them.
@@ -223,26 +256,55 @@ impl<T: TableAuthority> Authority<T> {
             let standby = table.stream(number).filter(|it| it.is_in_sync);
             let standby = standby.map(|it| (&it.standby.address, self.standby_fate(it, now_ms)));
             let owner = (&member.address, self.owner_fate(member.id, now_ms));
-            let awaited: Vec<_> =
+            let mut awaited: Vec<_> =
                 [owner].into_iter().chain(standby).filter(|it| it.1 != Fate::Gone).collect();
             // Until then, it may only have missed a heartbeat.
-            let is_early = matches!(owner.1, Fate::Silent(_)) && !self.is_lost(member.id, now_ms);
+            let is_early = matches!(owner.1, Fate::Silent(_) | Fate::Stopped(FOREVER_MS..))
+                && !self.is_lost(member.id, now_ms);
             let is_over = awaited.iter().any(|it| matches!(it.1, Fate::Present | Fate::Loaded));
+            let offer = self.best_offer(member.id, now_ms);
+            let heir = offer.as_ref().map(|it| &it.peer.heartbeat.address);
+            for (_, fate) in &mut awaited {
+                if let (Some(offer), Fate::Silent(ms) | Fate::Stopped(ms)) = (&offer, fate) {
+                    *ms = self.offer_waits_ms(offer, *ms, now_ms);
+                }
+            }
+            if awaited.is_empty() && offer.is_some_and(|it| !it.is_loaded) {
+                awaited.extend(heir.map(|address| (address, Fate::Loading)));
+            }
             let is_running = self.patience.lag_ms(now_ms).is_some();
-            let text = describe(&awaited, slots, is_running).filter(|_| !is_early && !is_over)?;
-            Some((member.id, text))
+            let text = describe(slots, &awaited, heir, is_running);
+            Some((member.id, text.filter(|_| !is_early && !is_over)?))
         };
         table.shares().into_iter().filter_map(wait).collect()
     }
+
+    /// Describes the slots whose owner runs again, but is not admitted yet.
+    pub(crate) fn starts(&self) -> Vec<(NodeId, String)> {
+        let table = self.decider.table();
+        let start = |(number, slots): (u16, u16)| {
+            let Member { id, address, .. } = table.members.get(&number)?;
+            let text = format!("{slots} slots wait for the node at {address}, which is starting");
+            (table.has_tenures() && self.is_restarted(*id)).then_some((*id, text))
+        };
+        table.shares().into_iter().filter_map(start).collect()
+    }
 }
 
-/// Describes the wait of some slots for an owner or its standby. `is_running`: the time counts.
-fn describe(awaited: &[(&String, Fate)], slots: u16, is_running: bool) -> Option<String> {
-    let (first, _) = awaited.first()?;
+/// Describes the wait of an owner's slots for it or its standby. `heir` has a copy that is behind. `is_running`: the time
+/// counts.
+fn describe(
+    slots: u16,
+    awaited: &[(&String, Fate)],
+    heir: Option<&String>,
+    is_running: bool,
+) -> Option<String> {
+    let (missing, _) = awaited.first()?;
     let name = |&(address, fate): &(&String, Fate)| {
         let state = match fate {
             Fate::Saving => "is saving its keys",
-            Fate::Loading => "is loading its snapshot",
+            Fate::Loading => "is loading its keys",
+            Fate::Stopped(FOREVER_MS..) => "may return with its log",
             Fate::Stopped(_) => "may return with its snapshot",
             _ => "is silent",
         };
@@ -253,16 +315,22 @@ fn describe(awaited: &[(&String, Fate)], slots: u16, is_running: bool) -> Option
         _ => None,
     };
     let names = awaited.iter().map(name).collect::<Vec<_>>().join(", or ");
-    let limit = match awaited.iter().map(left_ms).collect::<Option<Vec<u64>>>() {
-        None => return Some(format!("{slots} slots wait for the node at {names}")),
-        Some(all) if is_running => {
-            let left_s = all.into_iter().max().unwrap_or(0).div_ceil(1000);
-            format!("In {left_s} s they start empty on other nodes")
-        }
-        Some(_) => "They wait without limit while no other node could take them".to_owned(),
+    let Some(all) = awaited.iter().map(left_ms).collect::<Option<Vec<u64>>>() else {
+        return Some(format!("{slots} slots wait for the node at {names}"));
+    };
+    let (end, remedy) = match heir {
+        Some(heir) => (
+            "they go on with another copy",
+            format!("To go on now with the copy at {heir}, which may lack the last writes"),
+        ),
+        None => ("they start empty on other nodes", "To give their keys up now".to_owned()),
+    };
+    let limit = match all.into_iter().max().unwrap_or(0) {
+        FOREVER_MS.. => "They wait without limit".to_owned(),
+        ms if is_running || heir.is_some() => format!("In {} s {end}", ms.div_ceil(1000)),
+        _ => "They wait without limit while no other node could take them".to_owned(),
     };
     Some(format!(
-        "{slots} slots wait for the node at {names}. {limit}. To give their keys up now: larder cluster leave {first} \
-         COORDINATOR --force"
+        "{slots} slots wait for the node at {names}. {limit}. {remedy}: larder cluster leave {missing} COORDINATOR --force"
     ))
 }

@@ -162,6 +162,15 @@ impl Peer {
         self.report.as_ref().is_some_and(|report| report.saves)
     }
 
+    pub(super) fn logs(&self) -> bool {
+        self.report.as_ref().is_some_and(|report| report.logs)
+    }
+
+    /// Returns its process, for a tenure.
+    pub(super) fn process(&self) -> (u64, bool, bool) {
+        (self.heartbeat.incarnation, self.saves(), self.logs())
+    }
+
     /// Returns whether it has the keys of an owner, as its standby now or before.
     pub(super) fn follows(&self, owner: NodeId) -> bool {
         self.report.as_ref().is_some_and(|report| report.follows == Some(owner))

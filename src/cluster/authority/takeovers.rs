@@ -12,8 +12,8 @@ use super::{Authority, Peer, Release, TableAuthority};
 #[derive(Clone, Copy, PartialEq)]
 enum Change {
     InSync,
-    /// The standby has a directory for snapshots, which an earlier release has not recorded.
-    Saves,
+    /// Whether the standby keeps a log. It also has a directory, which an earlier release has not recorded.
+    Saves(bool),
     Revoke,
     /// The owner is lost.
     Promote,
@@ -41,9 +41,10 @@ impl<T: TableAuthority> Authority<T> {
                 Change::InSync => {
                     next.set_stream(number, Some(Stream { is_in_sync: true, ..stream }))
                 }
-                Change::Saves => {
-                    next.set_stream(number, Some(Stream { standby_saves: true, ..stream }))
-                }
+                Change::Saves(standby_logs) => next.set_stream(
+                    number,
+                    Some(Stream { standby_saves: true, standby_logs, ..stream }),
+                ),
                 Change::Halt => {
                     next.set_stream(number, Some(Stream { is_switching: true, ..stream }))
                 }
@@ -98,11 +99,10 @@ impl<T: TableAuthority> Authority<T> {
         } else if stream.is_switching {
             let has_halted = self.is_in_charge(owner) || !self.rules.halt;
             if standby.is_some() { has_halted.then_some(Change::Swap) } else { None }
-        } else if !stream.standby_saves
-            && self.records_tenures()
-            && standby.is_some_and(Peer::saves)
+        } else if let Some(standby) = standby.filter(|_| self.records_tenures())
+            && (standby.saves() && !stream.standby_saves || standby.logs() != stream.standby_logs)
         {
-            Some(Change::Saves)
+            Some(Change::Saves(standby.logs()))
         } else {
             // Handovers end first: they would have to be repeated.
             let is_whole =
@@ -119,7 +119,9 @@ impl<T: TableAuthority> Authority<T> {
         if !self.has_heir(id, now_ms) {
             let is_leaving = standby.is_some_and(|it| it.heartbeat.leaving && !it.is_down(now_ms));
             let is_free = self.is_restarted(id) || self.records_tenures() && is_leaving;
-            return is_free.then_some(Change::Revoke);
+            // The stream says that the standby's copy is current, and is to be awaited after another crash.
+            let is_needed = stream.is_in_sync && standby.is_some_and(|it| self.copy(it).is_some());
+            return (is_free && !is_needed).then_some(Change::Revoke);
         }
         let is_ready = match self.standby_fate(stream, now_ms) {
             // If both were silent, both may be back in a moment.
@@ -144,20 +146,20 @@ impl<T: TableAuthority> Authority<T> {
         is_planned: bool,
     ) {
         let Some(standby) = self.peers.get(&stream.standby.id) else { return };
-        next.promote(number, standby.member(), is_planned);
+        next.promote(number, standby.member(), stream.number, is_planned);
         if next.has_tenures() {
-            next.begin_tenure(
-                number,
-                standby.heartbeat.incarnation,
-                stream.number,
-                standby.saves(),
-            );
+            next.begin_tenure(number, standby.process(), stream.number);
         }
         if let Some(former) = self.peers.get(&owner.id).filter(|_| is_planned) {
             let reverse = new_stream(next.epoch, standby, former);
             next.set_stream(number, Some(reverse));
         }
-        for (node, is_standby) in [(owner, true), (&stream.standby, false)] {
+        self.swap_roles(next, owner, &stream.standby);
+    }
+
+    /// Makes an owner a standby, and its heir an owner, whatever their flags.
+    pub(super) fn swap_roles(&self, next: &mut Table, owner: &Member, heir: &Member) {
+        for (node, is_standby) in [(owner, true), (heir, false)] {
             let flag = self.peers.get(&node.id).and_then(Peer::has_standby_flag);
             next.keep_role(node, (flag != Some(is_standby)).then_some(is_standby));
         }

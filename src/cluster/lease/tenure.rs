@@ -1,16 +1,18 @@
-//! The beginning and the end of a node's process: with a final snapshot, or without.
+//! The beginning and the end of a node's process: with a file, or without.
 
 use super::super::fence::Fence;
 use super::super::message::Grant;
 use super::super::pairs::{Duty, Report};
 use super::super::runs::Runs;
 use super::super::table::{Epoch, NodeId, Table};
-use super::super::tenures::Provenance;
+use super::super::tenures::{Provenance, Source};
 use super::{Action, Identity, Lease};
 use std::sync::Arc;
 
+const INCARNATIONS_MAX: usize = 64;
+
 impl Lease {
-    /// Records that the process begins with a final snapshot. It takes no table before one has decided on that.
+    /// Records that the process begins with a file. It takes no table before one has decided on that.
     pub(crate) fn bring(&mut self, provenance: Provenance) {
         self.report.provenance = Some(provenance);
     }
@@ -34,25 +36,64 @@ impl Lease {
         if is_same { Vec::new() } else { self.heartbeat_soon(now_ms) }
     }
 
+    /// Sets whether it keeps a log.
+    pub(crate) fn set_logs(&mut self, now_ms: u64, logs: bool) -> Vec<Action> {
+        let is_same = std::mem::replace(&mut self.report.logs, logs) == logs;
+        if is_same { Vec::new() } else { self.heartbeat_soon(now_ms) }
+    }
+
+    /// Records what the node has as a standby, unless the table calls that in sync.
+    pub(crate) fn set_copy(&mut self, copy: Option<Provenance>) {
+        let is_in_sync =
+            self.table.stream_to(self.identity.id).is_some_and(|(_, it)| it.is_in_sync);
+        let copy = copy.filter(|_| !is_in_sync && self.report.provenance.is_none());
+        self.report.copy = copy.map(|copy| Provenance { source: Source::Memory, ..copy });
+    }
+
+    /// Records whether the authority wants the file even if it is not exact. This comes with each grant.
+    pub(crate) fn set_wanted(&mut self, is_wanted: bool) {
+        self.is_file_wanted = is_wanted;
+    }
+
     /// Records whose keys the node has as a standby.
     pub(crate) fn set_followed(&mut self, owner: Option<NodeId>) {
         self.report.follows = owner;
     }
 
-    /// Returns what a final snapshot of this process would be. `None` if no table could call it exact.
+    /// Returns what a final snapshot of this process would be, apart from the time in its position. `None` if no table
+    /// could use it.
     pub(crate) fn provenance(&self) -> Option<Provenance> {
         let Identity { id: node, incarnation, .. } = self.identity;
-        if let Some(mut brought) = self.report.provenance.clone() {
-            // A table may have admitted this process already.
-            brought.incarnations.push(incarnation);
-            return self.report.is_loaded.then_some(brought);
+        if self.report.provenance.is_some() {
+            return self.brought().filter(|_| self.report.is_loaded);
         }
-        let (basis, is_copy) = match self.duty() {
-            Duty::Receive { stream, .. } if self.table.has_tenures() => (stream, true),
-            _ => (self.basis, false),
+        let (owner, basis, is_copy) = match self.duty() {
+            Duty::Receive { stream, from } => (from.id, stream, true),
+            _ => (node, self.basis, false),
         };
-        let (cluster, incarnations) = (self.table.cluster, vec![incarnation]);
-        (basis > 0).then_some(Provenance { cluster, node, basis, incarnations, is_copy })
+        let (number, tenure) = self.table.number(owner).zip(self.table.tenure_of(owner))?;
+        Some(Provenance {
+            cluster: self.table.cluster,
+            node,
+            basis,
+            incarnations: vec![incarnation],
+            is_copy,
+            source: Source::Final,
+            lineage: (number, tenure.origin),
+            position: (tenure.since, 0),
+            gap: tenure.gap,
+        })
+    }
+
+    /// Returns what the file that it has begun with is once it is loaded. A table may admit this process at any time then.
+    pub(crate) fn brought(&self) -> Option<Provenance> {
+        let mut brought = self.report.provenance.clone()?;
+        brought.incarnations.push(self.identity.incarnation);
+        if brought.incarnations.len() > INCARNATIONS_MAX {
+            // The table names the first process, or one of the last.
+            brought.incarnations.remove(1);
+        }
+        Some(brought)
     }
 
     /// Stops serving for good.
@@ -73,17 +114,25 @@ impl Lease {
     ) -> Lease {
         let incarnation = least_incarnation.max(self.identity.incarnation + 1);
         let identity = Identity { incarnation, ..self.identity.clone() };
-        let Report { is_standby, ref zone, saves, .. } = self.report;
+        let Report { is_standby, ref zone, saves, logs, .. } = self.report;
         let is_loaded = kept.is_some();
         let (zone, provenance) = (zone.clone(), kept);
         Lease {
-            report: Report { is_standby, zone, saves, provenance, is_loaded, ..Report::default() },
+            report: Report {
+                is_standby,
+                zone,
+                saves,
+                logs,
+                provenance,
+                is_loaded,
+                ..Report::default()
+            },
             verdict: is_loaded.then_some(Ok(())),
             ..Lease::with_rules(identity, self.capacity, now_ms, self.rules)
         }
     }
 
-    /// Returns what the final snapshot calls for, while the process has one and is not admitted.
+    /// Returns what the file calls for, while the process has one and is not admitted.
     pub(super) fn duty_to_snapshot(&self) -> Option<Duty> {
         match self.verdict? {
             Ok(()) => (!self.report.is_loaded).then_some(Duty::Load),
@@ -91,7 +140,7 @@ impl Lease {
         }
     }
 
-    /// Returns whether the table of a grant may take effect. Otherwise, it may decide on the final snapshot.
+    /// Returns whether the table of a grant may take effect. Otherwise, it may decide on the file.
     pub(super) fn may_adopt(&mut self, grant: &Grant) -> bool {
         if self.report.is_sealed {
             return false;
@@ -105,10 +154,10 @@ impl Lease {
         if self.report.is_loaded && self.is_heir(&table, brought.basis) {
             return true;
         }
-        let is_exact = brought.is_exact(&table, self.identity.id) || !self.rules.exact;
-        self.verdict =
-            Some(if is_exact { Ok(()) } else { Err(brought.why_void(&table, self.identity.id)) });
-        self.report.is_loaded &= is_exact;
+        let id = self.identity.id;
+        let is_used = brought.is_exact(&table, id) || self.is_file_wanted || !self.rules.exact;
+        self.verdict = Some(if is_used { Ok(()) } else { Err(brought.why_void(&table, id)) });
+        self.report.is_loaded &= is_used;
         false
     }
 
@@ -123,6 +172,10 @@ impl Lease {
         if let Some(brought) = self.report.provenance.take() {
             (self.promotion, self.verdict) = (Some(brought.basis), None);
             self.report.is_loaded = false;
+        }
+        if let Some(copy) = self.report.copy.take().filter(|it| self.is_heir(&self.table, it.basis))
+        {
+            self.promotion = Some(copy.basis);
         }
         let since = self.table.tenure_of(self.identity.id).map_or(0, |tenure| tenure.since);
         let last = std::mem::replace(&mut self.basis, since);

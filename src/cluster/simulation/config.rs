@@ -1,6 +1,8 @@
 //! The parameters of a simulated world.
 
+use super::super::Recovery;
 use super::super::rules::Rules;
+use super::super::tenures::Source;
 use std::ops::Range;
 
 /// The size of a world, and what can happen in it.
@@ -32,6 +34,7 @@ pub(super) struct Config {
     pub(super) timeouts_us: (u64, u64),
     /// Whether nodes have directories for snapshots.
     pub(super) saves: bool,
+    pub(super) logs: Logs,
     pub(super) pairs: Pairs,
     pub(super) rules: Rules,
     /// Rule of the node's server: check the lease again before a reply.
@@ -49,6 +52,30 @@ impl Config {
     pub(super) fn gives_back(&self) -> bool {
         self.pairs.standbys > 0 || self.level >= 2
     }
+}
+
+/// The logs of a world.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Logs {
+    /// What they are, if nodes keep any.
+    pub(super) source: Option<Source>,
+    /// Each change is synced at once.
+    pub(super) always: bool,
+    /// Owners sync only when they must.
+    pub(super) are_owners_lazy: bool,
+    pub(super) recovery: Recovery,
+    /// Rule of the node's driver: so is each change of its slots.
+    pub(super) sync: bool,
+}
+
+impl Logs {
+    pub(super) const NONE: Logs = Logs {
+        source: None,
+        always: false,
+        are_owners_lazy: false,
+        recovery: Recovery::Auto,
+        sync: true,
+    };
 }
 
 /// The standbys of a world, and the rules that the drivers of nodes apply for them.

@@ -100,7 +100,14 @@ impl World {
             let (to, message) = match action {
                 AuthorityAction::Grant(to, grant) => {
                     self.hearing.answered(self.now, self.host(to));
-                    (to, Message::Grant(grant))
+                    let authority = self.coordinator(process).authority.as_ref();
+                    (
+                        to,
+                        Message::Grant(
+                            grant,
+                            authority.is_some_and(|it| it.wants_copy(to, now_ms)),
+                        ),
+                    )
                 }
                 AuthorityAction::News(to, epoch) => (to, Message::News(epoch)),
                 AuthorityAction::Refuse(_, _) => {
@@ -160,7 +167,7 @@ impl World {
                     authority.heartbeat_with(now_ms, heartbeat, *report)
                 });
             }
-            Message::Grant(grant) => drop(follower.grant(now_ms, &grant)),
+            Message::Grant(grant, _) => drop(follower.grant(now_ms, &grant)),
             Message::News(epoch) => self.news(process, epoch),
         }
     }

@@ -30,6 +30,7 @@ fn config() -> Config {
         level: 2,
         timeouts_us: (15 * SECOND, 60 * SECOND),
         saves: false,
+        logs: super::config::Logs::NONE,
         seal: true,
         pairs: super::config::Pairs::NONE,
         rules: Rules::ALL,

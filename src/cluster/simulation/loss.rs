@@ -83,7 +83,9 @@ impl World {
             let Some(tenure) = before.tenure_of(member.id) else { continue };
             let successor =
                 next.members.get(&number).and_then(|it| Some((it.id, next.tenure_of(it.id)?)));
-            if successor.is_some_and(|(id, it)| (id, it) == (member.id, tenure) || it.heir_of > 0) {
+            if successor.is_some_and(|(id, it)| {
+                (id, it.since) == (member.id, tenure.since) || it.heir_of > 0
+            }) {
                 continue;
             }
             let is_concerned = |slot: Slot| [slot.owner, slot.next].contains(&Some(number));

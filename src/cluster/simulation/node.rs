@@ -138,6 +138,7 @@ impl World {
                 NodeAction::Left => self.node(process).has_left = true,
             }
         }
+        self.sync_tenure(process);
         let next_ms = self.node(process).lease.next_ms();
         self.wake(process, next_ms);
     }
@@ -257,6 +258,7 @@ impl World {
 
     /// Executes a request, and replies `delay` later.
     pub(super) fn execute(&mut self, process: usize, op: usize, mut delay: u64) {
+        let now = self.now;
         let node = self.node(process);
         let Some(UnderWay { request, found, .. }) = node.under_way.get_mut(&op) else { return };
         *found = Some(match request.kind {
@@ -265,6 +267,7 @@ impl World {
             Kind::Delete => node.store.remove(&request.key).and(None),
         });
         if request.kind != Kind::Read {
+            node.replication.position = now;
             self.journal(process);
         }
         self.over(op);

@@ -21,6 +21,7 @@ pub(super) fn config(seed: u64) -> Config {
         level: if seed % 4 == 3 { 1 } else { 2 },
         timeouts_us: (3_000_000, 6_000_000),
         saves: false,
+        logs: super::config::Logs::NONE,
         seal: true,
         pairs: super::config::Pairs::NONE,
         rules: Rules::ALL,

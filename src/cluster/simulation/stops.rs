@@ -16,11 +16,11 @@ const BEGIN: u64 = 4 * SECOND;
 /// A node that has saved and is not answered ends after this long.
 const TELL_US: u64 = 1_600_000;
 
-/// A final snapshot.
+/// A final snapshot, or what is synced of a log.
 #[derive(Clone)]
 pub(super) struct Snapshot {
     pub(super) provenance: Provenance,
-    state: (BTreeMap<usize, usize>, Copies, Heritage),
+    pub(super) state: (BTreeMap<usize, usize>, Copies, Heritage),
 }
 
 #[derive(Clone, Default)]
@@ -76,12 +76,13 @@ impl World {
             node.found.clone().filter(|_| node.lease.duty() == Duty::Load && node.sealed.is_none())
         {
             (node.store, node.copies, node.replication.heritage) = found.state;
+            node.replication.position = found.provenance.position.1;
             self.with_lease(process, |lease, now_ms| lease.loaded(now_ms));
         }
     }
 
     pub(super) fn retire_snapshot(&mut self, process: usize) {
-        if self.node(process).found.is_some() {
+        if self.node(process).found.is_some() && self.config.logs.source.is_none() {
             let disk = &mut self.disks[self.processes[process].host];
             disk.earlier = disk.last.take().or(disk.earlier.take());
         }
@@ -151,7 +152,7 @@ impl World {
         if matches!(node.lease.duty(), Duty::Serve | Duty::Send { .. }) {
             node.replication.heritage = node.lease.heritage();
         }
-        node.sealed = Some(node.lease.provenance());
+        self.node(process).sealed = Some(self.provenance(process));
         if self.config.seal {
             let node = self.node(process);
             (node.settling, node.leaving, node.replication.handover) = Default::default();
@@ -194,7 +195,7 @@ impl World {
 
     /// Plans that some members pause, are cut off from all others, or stop and start again in any order. None is away
     /// for longer than `most_us`.
-    fn plan_blip(&mut self, time: u64, most_us: u64) {
+    pub(super) fn plan_blip(&mut self, time: u64, most_us: u64) {
         let (hosts, kind) = (self.any_hosts(), self.rng.u8(..7));
         let spread_us = 1 << self.rng.u32(10..20);
         // Slots move meanwhile.

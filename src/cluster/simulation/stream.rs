@@ -14,8 +14,8 @@ const HANDOVER_US: u64 = 600_000;
 /// A message between nodes.
 #[derive(Clone, Debug)]
 pub(super) enum Data {
-    /// A stream, a round of it, and the owner's state after that round.
-    Round(u64, u64, Box<(BTreeMap<usize, usize>, Copies, Heritage)>),
+    /// A stream, a round of it, and the owner's state and position after that round.
+    Round(u64, u64, Box<(BTreeMap<usize, usize>, Copies, Heritage)>, u64),
     Ack(u64, u64),
     Import(Taken, Copies),
     Imported(Taken),
@@ -46,7 +46,9 @@ struct Sender {
 pub(super) struct Replication {
     duty: Option<Duty>,
     sender: Sender,
-    received: u64,
+    pub(super) received: u64,
+    /// The time of the last write.
+    pub(super) position: u64,
     pub(super) heritage: Heritage,
     /// The slots that are being handed over, those of them that are not confirmed, and when to give up.
     pub(super) handover: Option<(Taken, Taken, u64)>,
@@ -131,6 +133,7 @@ impl World {
 
     /// Ends a round after a change.
     pub(super) fn journal(&mut self, process: usize) {
+        self.log_change(process);
         let now = self.now;
         let sender = &mut self.replication(process).sender;
         if sender.acked == sender.round {
@@ -149,7 +152,7 @@ impl World {
             return;
         }
         let state = Box::new((node.store.clone(), node.copies.clone(), node.lease.heritage()));
-        let (data, id) = (Data::Round(*stream, round, state), to.id);
+        let (data, id) = (Data::Round(*stream, round, state, node.replication.position), to.id);
         if let Some(to) = self.current[self.host(id)] {
             // Until then it is in the owner's buffer, and is lost with that.
             let lag_us = self.rng.u64(0..=self.config.pairs.lag_us);
@@ -214,12 +217,14 @@ impl World {
         let node = self.node(process);
         match (data, node.lease.duty()) {
             _ if node.sealed.is_some() => {}
-            (Data::Round(number, round, state), Duty::Receive { stream, .. })
+            (Data::Round(number, round, state, position), Duty::Receive { stream, .. })
                 if number == stream =>
             {
                 if round > node.replication.received {
                     node.replication.received = round;
                     (node.store, node.copies, node.replication.heritage) = *state;
+                    node.replication.position = position;
+                    self.log_change(process);
                 }
                 self.send_data(process, from, Data::Ack(stream, round));
             }

@@ -274,7 +274,8 @@ impl World {
                 Packet::Control(message) if self.processes[process].node.is_none() => {
                     self.control(process, message)
                 }
-                Packet::Control(Message::Grant(grant)) => {
+                Packet::Control(Message::Grant(grant, is_wanted)) => {
+                    self.node(process).lease.set_wanted(is_wanted);
                     self.with_lease(process, |lease, now_ms| lease.grant(now_ms, &grant));
                     self.prolong_under_way(process);
                 }
@@ -321,6 +322,7 @@ impl World {
             Some(_) => {
                 self.with_lease(process, |lease, now_ms| lease.tick(now_ms));
                 self.check_streams(process);
+                self.sync_now_and_then(process);
             }
             None => self.coordinate(process),
         }
@@ -483,6 +485,7 @@ impl World {
                 Node::new(Identity { id: self.id(host), incarnation, address }, now_ms, rules);
             node.lease.offer(host >= 2 + self.config.nodes, String::new());
             node.lease.intend(now_ms, self.config.saves, false);
+            node.lease.set_logs(now_ms, self.config.logs.source.is_some());
             self.processes[at].node = Some(node);
             self.find_snapshot(at);
         } else {
@@ -493,6 +496,7 @@ impl World {
                 let decider = FileAuthority::new(file, self.rng.u64(..));
                 let mut authority = Authority::with_rules(decider, self.step_slots, now_ms, rules);
                 authority.set_level(self.config.level);
+                authority.set_recovery(self.config.logs.recovery);
                 authority.set_timeouts(
                     self.config.timeouts_us.0 / 1000,
                     self.config.timeouts_us.1 / 1000,

@@ -3,7 +3,7 @@
 use crate::command::row::Context;
 use crate::command::users::{replace, require_password};
 use crate::config::{
-    ACLFILE, APPENDONLY, Access, Config, Effect, Id, Kind, NO_LOG_IN_CLUSTER, PARAMS, Param, SAVE,
+    ACLFILE, APPENDONLY, Access, Config, Effect, Id, Kind, LOG_NEEDS_LEVEL, PARAMS, Param, SAVE,
     Scope, asks_for_log, find_named,
 };
 use crate::config_file::FILE;
@@ -114,6 +114,12 @@ pub(crate) fn reconfigure(server: &Server, mut changes: Vec<(&Param, &str)>) -> 
         };
         return Err(failed(param.name, reason));
     }
+    let logs = changes.iter().find(|(param, value)| asks_for_log(param, value));
+    if let Some((param, _)) =
+        logs.filter(|_| server.cluster_handle().is_some() && server.metadata.level() < 2)
+    {
+        return Err(failed(param.name, LOG_NEEDS_LEVEL));
+    }
     apply(server, changes, true)
 }
 
@@ -134,10 +140,6 @@ fn apply(
 ) -> Result<(), Error> {
     let config = &server.config;
     let level = config.number(Id::Loglevel);
-    let logs = changes.iter().find(|(param, value)| asks_for_log(param, value));
-    if let Some((param, _)) = logs.filter(|_| server.cluster_handle().is_some()) {
-        return Err(failed(param.name, NO_LOG_IN_CLUSTER));
-    }
     // Only the nodes know whether they can save.
     changes.retain(|(param, _)| server.role == Role::Node || !needs_disk(param));
     if let Some((param, _)) =

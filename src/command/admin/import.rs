@@ -186,8 +186,9 @@ pub(crate) fn end(
             Error::from(format!("OUTDATED {} {}", outdated.missing, outdated.flushed))
         }
     })?;
-    // The reply waits for the standby, so the last owner keeps its keys until that has the ticket.
+    // The reply waits for the standby and the logs, so the last owner keeps its keys until they have the ticket.
     cx.server.note_tickets(false);
+    cx.server.reply_durably(cx.session);
     reply.ok();
     Ok(())
 }

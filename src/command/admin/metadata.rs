@@ -3,6 +3,7 @@
 use super::NO_MEMBER;
 use super::config::{changes, reconfigure};
 use crate::cluster::metadata::{Edit, LEVEL};
+use crate::command::is_logging;
 use crate::command::row::Context;
 use crate::config::{APPENDONLY, Param, SAVE, asks_for_log, find};
 use crate::resp::{Args, Error, Reply};
@@ -44,7 +45,8 @@ fn edit_of(server: &Server, changes: &[(&Param, &str)]) -> Option<Edit> {
     let stored = changes.iter().filter(|(param, _)| param.is_of_cluster());
     // Applications turn saving off when they connect. That must not override the nodes' flags for good.
     let ends_saving = |(param, value): &(&Param, &str)| {
-        (SAVE.is(param) && value.is_empty() || APPENDONLY.is(param) && !asks_for_log(param, value))
+        let is_idle = APPENDONLY.is(param) && !asks_for_log(param, value) && !is_logging(server);
+        (SAVE.is(param) && value.is_empty() || is_idle)
             && !server.metadata.current().settings.contains_key(param.name)
     };
     let values = stored.clone().map(|(param, value)| {

@@ -13,10 +13,10 @@ use crate::coordinator::backend::handshake::within;
 use crate::coordinator::backend::libraries;
 use crate::coordinator::backend::login::{Handshake, Node, log_in};
 use crate::coordinator::backend::settings::Settings;
-use crate::dump::StreamFormat;
-use crate::dump::rdb_writer::{Dialect, FieldTtls, PART_BYTES};
+use crate::dump::rdb_writer::{Dialect, PART_BYTES};
 use crate::server::Server;
 use crate::server::descriptors::Purpose;
+use crate::server::export::backup::{Remote, Sources};
 use crate::server::export::feed::{Feed, Frame};
 use crate::server::export::{Census, File, Key, PATIENCE, RETRY_PAUSE, Sink, Source};
 use anyhow::{Context, Result, anyhow, bail, ensure};
@@ -35,7 +35,8 @@ type Name = (String, Option<NodeId>);
 pub(super) struct Nodes {
     server: Arc<Server>,
     settings: Arc<Settings>,
-    dialect: Dialect,
+    /// `None` for a backup.
+    dialect: Option<Dialect>,
     /// The table at the start.
     epoch: Epoch,
     feeds: BTreeMap<Name, Feed>,
@@ -50,7 +51,7 @@ impl Nodes {
         Nodes {
             server,
             settings,
-            dialect: Dialect { field_ttls: FieldTtls::Refuse, streams: StreamFormat::Refuse },
+            dialect: None,
             epoch: 0,
             feeds: BTreeMap::new(),
             sending: None,
@@ -169,10 +170,27 @@ impl Nodes {
     }
 }
 
+impl Sources for Nodes {
+    fn open_backup(&mut self) -> Result<Vec<Remote>> {
+        let (mut owners, table) = (self.owners(), self.table());
+        ensure!(!owners.is_empty(), "no node has slots yet: see `larder cluster status`");
+        owners.sort_by(|a, b| (a.1, &a.0).cmp(&(b.1, &b.0)));
+        let open = |name: Name| {
+            self.connect(&name)
+                .with_context(|| format!("TRYAGAIN cannot back up the node {}", name.0))?;
+            let feed = self.feeds.remove(&name).context("it has closed the connection")?;
+            let fixed = table.slots_of(&name.0).filter(|_| table.is_fixed_list());
+            let slots = fixed.map_or(0..SLOTS as u16, |slots| *slots.start()..slots.end() + 1);
+            Ok(Remote { address: name.0, slots, feed })
+        };
+        owners.into_iter().map(open).collect()
+    }
+}
+
 impl Source for Nodes {
     fn open(&mut self, dialect: Dialect) -> Result<Census> {
         ensure!(!self.owners().is_empty(), "no node has slots yet: see `larder cluster status`");
-        self.dialect = dialect;
+        self.dialect = Some(dialect);
         self.epoch = self.server.cluster_handle().map_or(0, |cluster| cluster.view().table.epoch);
         self.check()?;
         Ok(std::mem::take(&mut self.census))

@@ -1,8 +1,8 @@
-//! WAIT at a coordinator. It does not know where a client has written, so it counts a standby only if all slots have
-//! one. The owners must confirm that: the table may be out of date.
+//! WAIT and WAITAOF at a coordinator. It does not know where a client has written, so it counts a standby or a log only if
+//! all slots have one. The owners must confirm that: the table may be out of date.
 
 use crate::cluster::SLOTS;
-use crate::command::Found;
+use crate::command::{Copies, Found, is_logging};
 use crate::coordinator::Coordinator;
 use crate::coordinator::backend::reply::int;
 use crate::coordinator::link::class::Class;
@@ -21,25 +21,39 @@ impl Coordinator {
         args: Args<'_>,
     ) -> Outcome {
         let (router, since) = (self.router.shared(), call.started);
-        let is_copied = move || Coordinator { router: router.clone() }.confirm_standbys();
-        call.wait_for_replicas((found, args), is_copied)
+        let count = move |is_for_disks| Coordinator { router: router.clone() }.count(is_for_disks);
+        call.wait_for_replicas((found, args), count)
             .unwrap_or_else(|| self.run_plan(call, found, args, since, Ok(Planned::Local)))
     }
 
-    async fn confirm_standbys(self) -> bool {
+    async fn count(self, is_for_disks: bool) -> Option<Copies> {
+        if !is_for_disks {
+            return Some(Copies { log: false, standby: self.confirm(None).await.0 });
+        }
+        // A log that is there after the sync has taken part in it, or has been written since.
+        let (_, is_synced) = self.confirm(Some(b"SYNC")).await;
+        let log = is_synced && self.confirm(Some(b"LOG")).await.0;
+        let standby = is_synced && self.confirm(Some(b"STANDBY-LOG")).await.0;
+        (standby || is_logging(self.router.server())).then_some(Copies { log, standby })
+    }
+
+    /// Sends LARDER PROTECTED. Returns whether the nodes have counted all slots, and whether all have answered.
+    async fn confirm(&self, word: Option<&[u8]>) -> (bool, bool) {
         let table = self.router.routes().shared_table();
         let epoch = table.epoch().to_string();
-        let request = ArgsBuf::build(&[b"LARDER", b"PROTECTED", epoch.as_bytes()]);
+        let words = [&b"LARDER"[..], b"PROTECTED", epoch.as_bytes()].into_iter().chain(word);
+        let request = ArgsBuf::build(&words.collect::<Vec<_>>());
         let (proto, started) = (Proto::Resp2, Timestamp::now());
         let choice = LinkChoice { proto, class: Class::Fast, started, is_quiet: false };
-        let mut slots = 0;
-        for answer in
-            self.ask_nodes(&self.router, choice, &request, |node| table.is_protected(node))
-        {
+        let (mut slots, mut answers) = (0, 0);
+        for answer in self.ask_nodes(&self.router, choice, &request, |node| {
+            word.is_some() || table.is_protected(node)
+        }) {
             if let Ok(Ok(reply)) = answer.await {
                 slots = int(&reply).unwrap_or(0).saturating_add(slots);
+                answers += 1;
             }
         }
-        slots == SLOTS as i64
+        (slots == SLOTS as i64, answers == table.nodes().len())
     }
 }

@@ -11,7 +11,8 @@ use super::editing::Editor;
 use crate::cluster::metadata::Metadata;
 use crate::cluster::{
     Authority, AuthorityAction, ClusterHandle, Decider, Epoch, FileAuthority, Grant, HEARTBEAT_MS,
-    MemberState, NodeId, Roster, SILENT_MS, STEP_SLOTS, Status, Table, TableAuthority, now_ms,
+    MemberState, NodeId, Recovery, Roster, SILENT_MS, STEP_SLOTS, Status, Table, TableAuthority,
+    now_ms,
 };
 use crate::config::{Config, Id, NODE_TIMEOUT, Setting};
 use crate::membership::network::connections::{Channel, Connections};
@@ -22,6 +23,7 @@ pub(super) const SECOND: &str = "this coordinator has founded a second cluster, 
      --data-dir: most members that --join names belong to the first. Leave those running. Stop this coordinator and \
      the nodes that it shows, empty their --data-dir, and start them again without --authority";
 
+const RECOVERY: Setting = Setting::named("recovery");
 const RESUME_TIMEOUT: Setting = Setting::named("resume-timeout");
 /// What a group sends in place of the start time of a single authority. It is the earliest time, so a group always
 /// wins.
@@ -43,6 +45,8 @@ pub(super) struct AuthorityState {
     pub(super) journal: Journal,
     /// The members for which slots wait, each with a description.
     pub(super) waits: BTreeMap<NodeId, String>,
+    /// The owners of those that are logged.
+    logged_waits: Vec<NodeId>,
     began_ms: u64,
     /// The channels for the answers to pending heartbeats.
     pub(super) channels: BTreeMap<NodeId, Channel>,
@@ -111,6 +115,7 @@ impl AuthorityState {
             since: GROUP,
             journal,
             waits: BTreeMap::new(),
+            logged_waits: Vec::new(),
             began_ms: now_ms,
             channels: BTreeMap::new(),
             writing: None,
@@ -125,18 +130,21 @@ impl AuthorityState {
     pub(super) fn configure(&mut self, config: &Config) {
         let resume_ms = config.number_of(RESUME_TIMEOUT) * 1000;
         self.authority.set_timeouts(config.number_of(NODE_TIMEOUT), resume_ms);
+        let recovery = [Recovery::Auto, Recovery::Exact, Recovery::Latest];
+        self.authority.set_recovery(recovery[config.number_of(RECOVERY) as usize]);
         self.authority.set_level(self.editor.metadata.stamp.level);
     }
 
     /// Finds out whom slots wait for, and logs when that begins.
     pub(super) fn check_waits(&mut self, now_ms: u64) {
-        let waits: BTreeMap<_, _> = self.authority.waits(now_ms).into_iter().collect();
         // After a start, members need a moment to connect.
         let is_due = now_ms >= self.authority.lease_from_ms().max(self.began_ms + SILENT_MS);
-        for (id, text) in waits.iter().filter(|(id, _)| is_due && !self.waits.contains_key(id)) {
+        let waits = if is_due { self.authority.waits(now_ms) } else { Vec::new() };
+        for (id, text) in waits.iter().filter(|(id, _)| !self.logged_waits.contains(id)) {
             tracing::warn!(node = %id, "{text}");
         }
-        self.waits = if is_due { waits } else { BTreeMap::new() };
+        self.logged_waits = waits.iter().map(|&(id, _)| id).collect();
+        self.waits = self.authority.starts().into_iter().chain(waits).collect();
     }
 
     /// Has a worker connect to the nodes that want to join, and tells the authority the results so far.
@@ -197,12 +205,20 @@ impl<N: Connections> Driver<N> {
     fn answer(&mut self, id: NodeId, grant: Grant) {
         let Some(decides) = &mut self.decides else { return };
         let Some(channel) = decides.channels.remove(&id) else { return };
+        let wants_file = decides.authority.wants_copy(id, now_ms());
         // The status is for operators, who ask coordinators. Only these get grants without a lease.
         let status = (grant.lease_ms == 0).then(|| self.status_now()).flatten();
         let term = self.led.map_or(0, |leader| leader.term);
         let group = self.own_group();
         let offer = self.offer(id, &grant);
-        let origin = Origin { address: self.cluster.address.clone(), status, group, term, offer };
+        let origin = Origin {
+            address: self.cluster.address.clone(),
+            status,
+            group,
+            term,
+            offer,
+            wants_file,
+        };
         self.network.answer(channel, Answer::Grant(Box::new(grant), Box::new(origin)));
     }
 

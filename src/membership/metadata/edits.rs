@@ -2,7 +2,7 @@
 
 use super::roll::Roll;
 use crate::cluster::metadata::{Edit, EditId, Metadata, Receipt, Setting};
-use crate::config::{NO_LOG_IN_CLUSTER, SAVE, asks_for_log, find, format_size};
+use crate::config::{LOG_NEEDS_LEVEL, SAVE, asks_for_log, find, format_size};
 use crate::server::now_us;
 
 /// Maximum size of the text of all users. Each change sends it to all members.
@@ -54,7 +54,7 @@ pub(crate) fn edited(
         }
         Edit::Set(values) => {
             for (name, value) in values {
-                check(&name, &value, roll).map_err(|reason| {
+                check(&name, &value, roll, current.stamp.level).map_err(|reason| {
                     format!(
                         "ERR CONFIG SET failed (possibly related to argument '{name}') - {reason}"
                     )
@@ -105,15 +105,16 @@ fn set_users(metadata: &mut Metadata, text: &str) -> Result<(), String> {
 }
 
 /// Checks what the client's coordinator cannot know about a value.
-fn check(name: &str, value: &str, roll: &Roll) -> Result<(), String> {
+fn check(name: &str, value: &str, roll: &Roll, level: u16) -> Result<(), String> {
     if value.len() > VALUE_BYTES_MAX {
         return Err(format!("argument must be at most {VALUE_BYTES_MAX} bytes"));
     }
-    if find(name.as_bytes()).is_some_and(|param| asks_for_log(param, value)) {
-        return Err(NO_LOG_IN_CLUSTER.to_owned());
+    let logs = find(name.as_bytes()).is_some_and(|param| asks_for_log(param, value));
+    if logs && level < 2 {
+        return Err(LOG_NEEDS_LEVEL.to_owned());
     }
     let saves = find(name.as_bytes()).is_some_and(|param| SAVE.is(param)) && !value.is_empty();
-    match roll.node_without_snapshots().filter(|_| saves) {
+    match roll.node_without_snapshots().filter(|_| saves || logs) {
         Some(node) => {
             Err(format!("this cache keeps nothing on disk without --snapshot-dir (node {node})"))
         }

@@ -8,7 +8,8 @@ use crate::membership::standby::{Report, Retained, Reversal, Sender};
 use crate::membership::steps::Step;
 use crate::node::inheritance;
 use crate::server::Server;
-use crate::state::replication::Remains;
+use crate::state::replication::{Kind, Remains};
+use crate::stats::now_us;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use tokio::sync::mpsc::{Receiver, channel};
 use tokio::task::JoinHandle;
@@ -29,7 +30,7 @@ enum Writer {
     Closing(u64),
     /// Nobody: it has the keys of this owner, which has dropped it as its standby.
     Dropped(NodeId),
-    /// Nobody: it has the keys of a final snapshot, or loads them.
+    /// Nobody: it has the keys of a file, or loads them.
     Snapshot,
 }
 
@@ -69,7 +70,7 @@ pub(super) struct Pairing {
 }
 
 impl Pairing {
-    /// `has_snapshot`: the node begins with a final snapshot.
+    /// `has_snapshot`: the node begins with a file.
     pub(super) fn new(server: &Server, has_snapshot: bool) -> Self {
         Pairing {
             duty: Duty::Idle,
@@ -91,7 +92,7 @@ impl Pairing {
         self.writer != Writer::Own
     }
 
-    /// Returns whether it has the keys of a final snapshot, and is not admitted yet.
+    /// Returns whether it has the keys of a file, and is not admitted yet.
     pub(super) fn has_snapshot(&self) -> bool {
         self.writer == Writer::Snapshot
     }
@@ -108,8 +109,11 @@ impl Pairing {
 
     /// Begins [`Step::Replicate`]. Returns whether it has to wait.
     pub(super) fn replicate(&mut self, server: &Server) -> bool {
-        if self.sending.is_some() && self.replicating.is_none() {
-            self.replicating = Some(tokio::spawn(server.replication.settled()));
+        if (self.sending.is_some() || server.log.promised().is_some()) && self.replicating.is_none()
+        {
+            // A node whose disk has failed must still be able to hand its slots over.
+            let settled = server.settled();
+            self.replicating = Some(tokio::spawn(async { settled.await[0] }));
         }
         self.replicating.is_some()
     }
@@ -138,6 +142,7 @@ impl Driver {
         let is_deposed =
             matches!((&before, &duty), (_, Duty::Receive { .. }) | (Duty::Send { .. }, Duty::Idle));
         if is_deposed && self.pairing.writer == Writer::Own {
+            self.server.replication.estate.disown();
             inheritance::abdicate(&self.server);
         }
         let is_current = |of: u64| matches!(duty, Duty::Send { stream, .. } if stream == of);
@@ -155,7 +160,10 @@ impl Driver {
             }
         }
         self.pairing.backlog.take_if(|_| !is_owner);
-        self.server.replication.set_recorded(self.lease.table().is_protected(self.cluster.id));
+        let table = self.lease.table();
+        self.server
+            .replication
+            .set_recorded(table.is_protected(self.cluster.id), table.has_tenures());
         match self.pairing.writer {
             Writer::Own if is_deposed => self.depose(),
             Writer::Stream(of) if !matches!(duty, Duty::Receive { .. }) => {
@@ -182,6 +190,9 @@ impl Driver {
     /// Ends all that would pass this node's state on: its standby may have taken over, and has not seen all of it.
     fn depose(&mut self) {
         self.pairing.writer = Writer::Deposed;
+        if let Some(task) = self.pairing.replicating.take() {
+            task.abort();
+        }
         // Only the fence that is being published cannot be called back.
         self.steps.truncate(usize::from(self.publishing.is_some()));
         self.steps.push_back(Step::Publish(self.lease.fence().clone()));
@@ -201,23 +212,22 @@ impl Driver {
             }
             self.forget_state();
         }
-        if matches!(self.pairing.writer, Writer::Dropped(owner) if !self.may_continue(owner)) {
+        let is_heir = matches!(self.pairing.duty, Duty::Promote { .. });
+        if matches!(self.pairing.writer, Writer::Dropped(owner) if !is_heir && !self.may_continue(owner))
+        {
             self.forget_state();
         }
         let reversal = self.pairing.reversal.take_if(|_| self.pairing.closing.is_none());
         match (self.pairing.writer, self.pairing.duty.clone()) {
             (Writer::Closing(_), _) => {}
             (Writer::Snapshot, _) if self.file.is_busy() => {}
-            (Writer::Snapshot, Duty::Load) => self.file.load(),
+            (Writer::Snapshot, Duty::Load) => self.file.load(self.lease.brought()),
             (Writer::Snapshot, Duty::Discard(why)) => {
-                self.file.retire(Some(why));
-                self.forget_state();
-                let actions = self.lease.renounce(now_ms());
-                self.follow_duty();
-                self.act(actions);
+                self.server.replication.estate.void(true);
+                self.file.discard(why);
             }
             (Writer::Snapshot, Duty::Promote { .. }) => {
-                self.file.retire(None);
+                self.file.retire();
                 self.promote(true);
             }
             (writer, Duty::Receive { stream, from }) if writer != Writer::Stream(stream) => {
@@ -225,8 +235,10 @@ impl Driver {
                 (self.pairing.writer, self.dirty) = (Writer::Stream(stream), SlotSet::default());
                 self.set_followed(Some(from.id));
                 self.hide();
+                self.describe_estate();
                 self.server.replication.expect(stream);
             }
+            (Writer::Dropped(_), Duty::Promote { .. }) => self.promote(self.has_chosen_copy()),
             (Writer::Own, Duty::Promote { .. }) => self.promote(false),
             (Writer::Own, Duty::Send { stream, to }) if self.pairing.sending.is_none() => {
                 tracing::info!(standby = to.address, stream, "this node gets a standby");
@@ -243,6 +255,37 @@ impl Driver {
             }
             _ => {}
         }
+        self.describe_estate();
+    }
+
+    /// Tells the files, and the authority, whose keys the store has.
+    fn describe_estate(&mut self) {
+        let (server, provenance) = (&self.server, self.lease.provenance());
+        let estate = &server.replication.estate;
+        match (self.pairing.writer, &self.pairing.duty, provenance) {
+            (Writer::Own, Duty::Serve | Duty::Send { .. }, Some(provenance)) => {
+                estate.own(provenance, || {
+                    self.pairing.bequest.put(self.lease.heritage(), self.cluster.imports.tickets());
+                    // Functions are in each file anyway, and coordinators send scripts again.
+                    let kinds = server.notes.kinds().into_iter();
+                    kinds
+                        .filter(|it| it.0 != Kind::Libraries as u8)
+                        .for_each(|it| it.1.note_all(server));
+                });
+            }
+            (Writer::Stream(of), &Duty::Receive { stream, .. }, provenance) if of == stream => {
+                estate.expect(provenance);
+            }
+            _ => estate.disown(),
+        }
+        self.lease.set_copy(estate.copy());
+    }
+
+    /// Returns whether the table has promoted this standby although it is behind, and it still has its copy.
+    fn has_chosen_copy(&self) -> bool {
+        let tenure = self.lease.table().tenure_of(self.cluster.id);
+        let copy = self.server.replication.estate.copy();
+        tenure.zip(copy).is_some_and(|(it, copy)| it.is_behind() && it.heir_of == copy.basis)
     }
 
     /// Returns whether the backlog of an owner may yet bring this node's copy up to date.
@@ -285,6 +328,7 @@ impl Driver {
     pub(super) fn gather_estate(&mut self, is_complete: bool) -> Option<SlotSet> {
         let (heritage, tickets) = match (self.pairing.writer, &self.pairing.duty) {
             (Writer::Own, Duty::Serve | Duty::Send { .. }) => {
+                self.bequeath();
                 (self.lease.heritage(), self.cluster.imports.tickets())
             }
             (Writer::Closing(of), Duty::Receive { stream, .. } | Duty::Promote { stream })
@@ -306,6 +350,7 @@ impl Driver {
 
     /// Declares void all that the node has, as a former owner, as a standby, or from a snapshot.
     pub(super) fn forget_state(&mut self) {
+        self.server.replication.estate.void(false);
         self.own_store();
         self.cluster.imports.close(0..SLOTS as u16, 0);
         (self.dirty, self.resting) = (SlotSet::all(), SlotSet::default());
@@ -323,7 +368,19 @@ impl Driver {
             );
             self.forget_state();
         }
-        let is_standby = !self.pairing.has_snapshot();
+        let (is_standby, estate) = (!self.pairing.has_snapshot(), &self.server.replication.estate);
+        let age_s = (now_us() / 1000).saturating_sub(estate.changed_unix_ms()) / 1000;
+        if is_whole
+            && self.lease.table().tenure_of(self.cluster.id).is_some_and(|it| it.is_behind())
+        {
+            tracing::warn!(
+                age_s,
+                "no exact copy of its keys is left: this node goes on with the newest, which may lack the last writes"
+            );
+            self.server.saves.note_recovery(age_s);
+        }
+        // Transactions may be applied from now on.
+        estate.void(false);
         self.own_store();
         inheritance::take_over(&self.server);
         self.server.ledger.thaw();
@@ -338,12 +395,18 @@ impl Driver {
             if is_standby { "this standby takes over" } else { "this node is back with its keys" };
         tracing::info!(slots = self.resting.len(), "{event}");
         self.follow_duty();
+        self.describe_estate();
+        // The log must not pass for that of the last tenure once anything is served.
+        if self.server.log.promised().is_some() {
+            self.steps.push_back(Step::Replicate);
+        }
         self.act(actions);
     }
 
-    /// Tells the standby which keys are valid, if that has changed.
+    /// Tells the standby and the files which keys are valid, if that has changed.
     pub(super) fn bequeath(&self) {
-        if matches!(self.pairing.duty, Duty::Send { .. }) && !self.pairing.is_mirror() {
+        let is_owner = matches!(self.pairing.duty, Duty::Serve | Duty::Send { .. });
+        if is_owner && !self.pairing.is_mirror() {
             self.pairing.bequest.note(&self.server, self.lease.heritage());
         }
     }
@@ -370,15 +433,14 @@ impl Driver {
                 }
                 match (&self.pairing.duty, self.pairing.followed) {
                     (&Duty::Promote { stream }, _) => {
-                        self.promote(is_complete && self.pairing.writer == Writer::Closing(stream));
+                        let is_whole =
+                            is_complete && self.pairing.writer == Writer::Closing(stream);
+                        self.promote(is_whole || self.has_chosen_copy());
                     }
                     (_, Some(owner))
                         if remains != Remains::Fragments && self.may_continue(owner) =>
                     {
-                        // The next stream notes all else again.
                         self.pairing.writer = Writer::Dropped(owner);
-                        self.pairing.bequest.take();
-                        inheritance::abdicate(&self.server);
                     }
                     _ => self.forget_state(),
                 }

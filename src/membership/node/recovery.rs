@@ -32,7 +32,7 @@ pub(super) struct Recovery {
     /// The next fence waits for prepared transactions.
     pub(super) delays_fence: bool,
     delayed_ms: u64,
-    /// Answers that wait for the standby.
+    /// Answers that wait for the standby and the log.
     pub(super) held: JoinSet<Vec<Inquiry>>,
 }
 
@@ -121,11 +121,13 @@ impl Driver {
         let answers = all.into_iter().filter_map(|one| self.server.ledger.inquire(one));
         let answers: Vec<_> =
             answers.filter(|one| one.answer != Some(Stage::Lost) || self.may_deny(one)).collect();
-        if !matches!(self.lease.duty(), Duty::Send { .. }) {
+        if !matches!(self.lease.duty(), Duty::Send { .. }) && self.server.log.promised().is_none() {
             self.send_inquiries(answers);
         } else if !answers.is_empty() && self.recovery.held.len() < HELD_MAX {
-            let settled = self.server.replication.settled();
-            self.recovery.held.spawn(async { if settled.await { answers } else { Vec::new() } });
+            let settled = self.server.settled();
+            self.recovery
+                .held
+                .spawn(async { if settled.await == [true; 2] { answers } else { Vec::new() } });
         }
         Vec::new()
     }

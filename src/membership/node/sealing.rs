@@ -1,12 +1,13 @@
-//! A node that stops with keys *seals*: it stops serving, and writes its final snapshot. If it has to go on after all, it
+//! A node that stops with keys *seals*: it stops serving, and writes its final snapshot, or syncs its log. If it has to go on after all, it
 //! does so as a new incarnation that has loaded this snapshot.
 
 use super::Driver;
 use super::recovery::DELAY_MAX_MS;
 use crate::cluster::tenures::Provenance;
 use crate::cluster::{Fence, NodeAction, SILENT_MS, SlotSet, now_ms};
+use crate::config::APPENDONLY;
 use crate::membership::disk::incarnation_now;
-use crate::membership::final_file::Work;
+use crate::membership::member_file::Work;
 use crate::membership::network::connections::Connections;
 use crate::membership::steps::Step;
 use crate::membership::transfer::copier::Copier;
@@ -60,7 +61,9 @@ impl Driver {
 
     /// Tells the authority what to expect.
     pub(super) fn announce_intent(&mut self, now: u64) {
-        let actions = self.lease.intend(now, self.saves(), self.is_ending());
+        let mut actions = self.lease.intend(now, self.saves(), self.is_ending());
+        let logs = self.server.log.promised().is_some() && !self.is_retired;
+        actions.extend(self.lease.set_logs(now, logs));
         self.act(actions);
     }
 
@@ -169,7 +172,7 @@ impl Driver {
     fn reopen(&mut self, kept: Option<Provenance>) {
         if kept.is_none() {
             self.forget_state();
-            self.file.retire(None);
+            self.file.retire();
         }
         self.cluster.stop.has_saved.store(false, SeqCst);
         self.cluster.set_draining(false);
@@ -197,7 +200,7 @@ impl Driver {
         }
     }
 
-    /// Handles the end of work on the final snapshot.
+    /// Handles the end of work on the file.
     pub(super) fn take_file(
         &mut self,
         (work, done): (Work, Result<(), String>),
@@ -205,6 +208,8 @@ impl Driver {
         let now = now_ms();
         match (work, done) {
             (Work::Load, Ok(())) => {
+                // The table that admits it must say whether it keeps a log.
+                self.announce_intent(now);
                 let actions = self.lease.loaded(now);
                 self.follow_duty();
                 return actions;
@@ -220,6 +225,19 @@ impl Driver {
                     seal.stage = Stage::Done(now, done.err());
                 }
                 return self.lease.news(now, 0);
+            }
+            (Work::Discard, Err(error)) if self.server.config.number_of(APPENDONLY) != 0 => {
+                tracing::error!("{error}");
+                self.server.fail();
+            }
+            (Work::Discard, done) => {
+                if let Err(error) = done {
+                    tracing::warn!(error, "cannot set the files aside");
+                }
+                self.forget_state();
+                let actions = self.lease.renounce(now);
+                self.follow_duty();
+                return actions;
             }
             (Work::Retire, Ok(())) => {}
             (Work::Retire, Err(error)) => {

@@ -8,6 +8,7 @@ use crate::membership::clocks::measure_shift;
 use crate::net::Stream;
 use crate::resp::encode;
 use crate::state::Server;
+use crate::state::replication::Keeper;
 use crate::state::replication::Outflow;
 use anyhow::{Context, Result, bail, ensure};
 use bytes::BytesMut;
@@ -137,7 +138,7 @@ impl<'a> Line<'a> {
 
     fn count_silence(&mut self, cx: &mut task::Context<'_>) -> Result<()> {
         while self.ticks.poll_tick(cx).is_ready() {
-            let least = match self.server.replication.is_holding() {
+            let least = match self.server.replication.is_holding_for(Keeper::Standby) {
                 true if self.outflow.is_behind() => Duration::ZERO,
                 true => IDLE_STALL,
                 false => FILL_STALL,

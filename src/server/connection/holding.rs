@@ -1,4 +1,4 @@
-//! Holds the output of a node until its standby, or its log, has all that the output may reveal. Requests are executed meanwhile.
+//! Holds the output of a node until its standby and its log have all that the output may reveal. Requests are executed meanwhile.
 //!
 //! Output is tagged with a round of the journal before its first write. It stays among the ready replies, so it counts as
 //! memory of its client, and the connection neither moves nor lets the attendant reply.
@@ -7,7 +7,7 @@ use super::Connection;
 use super::batch::Request;
 use crate::command::{Found, Lock, Route, flag};
 use crate::server::dispatch::Service;
-use crate::state::replication::{Outflow, Verdict};
+use crate::state::replication::{Keeper, Outflow, Verdict};
 use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::io;
@@ -25,6 +25,8 @@ pub(super) mod exposure {
     pub(crate) const WRITES: u8 = 4;
     /// They are blocked, and may never happen.
     pub(crate) const BLOCKED: u8 = 8;
+    /// What other nodes count on, even after a power cut.
+    pub(crate) const DURABLE: u8 = 16;
 }
 
 /// Output that waits for a round.
@@ -34,11 +36,20 @@ struct Hold {
     needs_standby: bool,
 }
 
-/// The tagged output of a connection.
-pub(super) struct Holds {
+/// The tagged output of a connection, by [`Keeper`].
+#[derive(Default)]
+pub(super) struct Held([Option<Holds>; 2]);
+
+impl Held {
+    pub(super) fn note_written(&mut self, bytes: usize) {
+        self.0.iter_mut().flatten().for_each(|holds| holds.released -= bytes);
+    }
+}
+
+struct Holds {
     outflow: Arc<Outflow>,
     /// The bytes before the first hold, which may be written.
-    pub(super) released: usize,
+    released: usize,
     queue: VecDeque<Hold>,
 }
 
@@ -119,6 +130,10 @@ impl<S: Service> Connection<S> {
     #[inline(always)]
     pub(super) fn note_exposure(&mut self, batch: &[Request], was_protected: bool) {
         let server = &self.worker.server;
+        if self.session.needs_sync {
+            self.session.needs_sync = false;
+            self.exposure |= exposure::READS | exposure::DURABLE;
+        }
         if !was_protected && !server.replication.is_holding() {
             // Holding may begin before the replies are ready.
             self.exposure |= exposure::READS;
@@ -147,39 +162,64 @@ impl<S: Service> Connection<S> {
         if self.replies.borrow().waiting() == 0 {
             self.exposure = 0;
         }
+        let replication = &self.worker.server.replication;
         let is_free = match &mut self.holds {
             _ if exposed > exposure::READS => false,
-            None => !self.worker.server.replication.is_holding(),
-            Some(holds) => {
-                let outflow = &holds.outflow;
-                let is_free = holds.queue.is_empty() && !outflow.is_behind() && !outflow.is_over();
-                if is_free {
-                    holds.released = ready;
-                }
+            None => !replication.is_holding(),
+            Some(held) => {
+                let is_free = |keeper: Keeper| match &held.0[keeper as usize] {
+                    None => !replication.is_holding_for(keeper),
+                    Some(Holds { outflow, queue, .. }) => {
+                        queue.is_empty() && !outflow.is_behind() && !outflow.is_over()
+                    }
+                };
+                let is_free = Keeper::ALL.into_iter().all(is_free);
+                held.0.iter_mut().flatten().filter(|_| is_free).for_each(|it| it.released = ready);
                 is_free
             }
         };
-        if is_free { Ok(0) } else { self.tag(ready, exposed, waker) }
+        if is_free { Ok(0) } else { self.tag_all(ready, exposed, waker) }
     }
 
     #[inline(never)]
-    fn tag(&mut self, ready: usize, exposed: u8, waker: &Waker) -> io::Result<usize> {
-        let (client, mut released) = (&self.session.client, 0);
-        let is_holding = self.worker.server.replication.is_holding();
+    fn tag_all(&mut self, ready: usize, exposed: u8, waker: &Waker) -> io::Result<usize> {
+        let mut held = self.holds.take();
+        let mut fresh = Held::default();
+        let Held([standby, log]) = held.as_deref_mut().unwrap_or(&mut fresh);
+        let of_log = exposed & !(exposure::WRITES | exposure::BLOCKED);
+        let bytes = self.tag((Keeper::Standby, standby), ready, exposed, waker)?;
+        let bytes = self.tag((Keeper::Log, log), ready, of_log, waker)?.max(bytes);
+        let is_waiting = [&*standby, &*log].into_iter().flatten().any(|it| !it.queue.is_empty());
+        self.session.client.connection_state.note_holding(is_waiting);
+        if standby.is_some() || log.is_some() {
+            self.holds = Some(held.unwrap_or_else(|| Box::new(fresh)));
+        }
+        Ok(bytes)
+    }
+
+    fn tag(
+        &self,
+        (keeper, place): (Keeper, &mut Option<Holds>),
+        ready: usize,
+        exposed: u8,
+        waker: &Waker,
+    ) -> io::Result<usize> {
+        let (server, client, mut released) = (&self.worker.server, &self.session.client, 0);
+        let is_durable = keeper == Keeper::Log && exposed & exposure::DURABLE != 0;
+        let must_wait = is_durable || server.replication.is_holding_for(keeper);
         // A log goes on when output no longer has to wait for it.
-        let is_done = |holds: &mut Box<Holds>| {
-            holds.outflow.is_over() || !is_holding && holds.queue.is_empty()
-        };
-        if let Some(mut holds) = self.holds.take_if(is_done) {
+        let is_done =
+            |holds: &mut Holds| holds.outflow.is_over() || !must_wait && holds.queue.is_empty();
+        if let Some(mut holds) = place.take_if(is_done) {
             holds.release()?;
             released = holds.released;
-            client.connection_state.note_holding(false);
         }
-        if self.holds.is_none() {
-            let new = |outflow| Box::new(Holds { outflow, released, queue: VecDeque::new() });
-            self.holds = self.worker.server.replication.awaited().map(new);
+        if place.is_none() {
+            let outflow =
+                if is_durable { server.log.promised() } else { server.replication.awaited(keeper) };
+            *place = outflow.map(|outflow| Holds { outflow, released, queue: VecDeque::new() });
         }
-        let Some(holds) = &mut self.holds else {
+        let Some(holds) = place else {
             let has_written = exposed & (exposure::WRITES | exposure::BLOCKED) == exposure::WRITES;
             return if has_written { Err(unconfirmed()) } else { Ok(0) };
         };
@@ -189,6 +229,7 @@ impl<S: Service> Connection<S> {
         if bytes > 0 {
             let round = match exposed {
                 0 => 0,
+                _ if !must_wait && keeper == Keeper::Log => 0,
                 _ if exposed & exposure::PUSHED != 0 => holds.outflow.rounds.mark(),
                 _ => holds.outflow.rounds.changed(),
             };
@@ -207,7 +248,6 @@ impl<S: Service> Connection<S> {
             }
         }
         holds.release()?;
-        client.connection_state.note_holding(!holds.queue.is_empty());
         Ok(ready - holds.released)
     }
 }

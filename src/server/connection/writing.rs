@@ -154,7 +154,7 @@ impl<S: Service> Connection<S> {
                 Ok(written)
             })?;
             if let Some(holds) = &mut self.holds {
-                holds.released -= written;
+                holds.note_written(written);
             }
             if written > 0 {
                 self.stall = None;

@@ -17,11 +17,11 @@ use std::io::{self, BufRead, BufReader, Read, Write};
 use std::ops::Range;
 
 /// Bytes of a record; none as a sign of life.
-const PART: u8 = 0;
+pub(super) const PART: u8 = 0;
 /// Ends a record: its fields with a TTL (8 bytes), whether it has one itself (1 byte), and its key.
 const KEY: u8 = 1;
 /// Ends an order: the first slot that is not complete.
-const REACHED: u8 = 2;
+pub(super) const REACHED: u8 = 2;
 /// The text of an error.
 const FAILED: u8 = 3;
 
@@ -30,9 +30,13 @@ const GARBLED: &str = "it sends something other than an export";
 /// Executes the orders of a coordinator, which also reports any failure.
 pub(super) fn serve(mut outlet: Outlet, keys: &OwnKeys, dialect: Dialect) {
     if let Err(error) = execute_orders(&mut outlet, keys, dialect) {
-        frame(&mut outlet, FAILED, &[format!("{error:#}").as_bytes()]).ok();
-        outlet.flush(&mut || Ok(())).ok();
+        fail(outlet, &error);
     }
+}
+
+pub(super) fn fail(mut outlet: Outlet, error: &anyhow::Error) {
+    frame(&mut outlet, FAILED, &[format!("{error:#}").as_bytes()]).ok();
+    outlet.flush(&mut || Ok(())).ok();
 }
 
 fn execute_orders(outlet: &mut Outlet, keys: &OwnKeys, dialect: Dialect) -> Result<()> {
@@ -40,7 +44,7 @@ fn execute_orders(outlet: &mut Outlet, keys: &OwnKeys, dialect: Dialect) -> Resu
     write!(outlet.unsent, "+{} {}\r\n", census.keys, census.expiring_hashes)?;
     loop {
         outlet.flush(&mut || Ok(()))?;
-        let Ok([db, a, b, c, d]) = outlet.receive() else { return Ok(()) };
+        let Ok([db, a, b, c, d]) = outlet.receive(&mut || Ok(())) else { return Ok(()) };
         let slots = u16::from_le_bytes([a, b])..u16::from_le_bytes([c, d]);
         let exists = usize::from(db) < DATABASES && usize::from(slots.end) <= SLOTS;
         ensure!(exists && !slots.is_empty(), "there is no database {db} with the slots {slots:?}");
@@ -49,7 +53,7 @@ fn execute_orders(outlet: &mut Outlet, keys: &OwnKeys, dialect: Dialect) -> Resu
     }
 }
 
-fn frame(outlet: &mut Outlet, tag: u8, content: &[&[u8]]) -> Result<()> {
+pub(super) fn frame(outlet: &mut Outlet, tag: u8, content: &[&[u8]]) -> Result<()> {
     let len = u32::try_from(content.iter().map(|part| part.len()).sum::<usize>())?;
     outlet.unsent.push(tag);
     outlet.unsent.extend_from_slice(&len.to_le_bytes());
@@ -86,11 +90,12 @@ pub(crate) enum Frame<'a> {
 pub(crate) struct Feed(BufReader<Blocking>);
 
 impl Feed {
-    /// Begins on a connection that is logged in.
-    pub(crate) fn open(socket: Accepted, dialect: Dialect) -> Result<(Self, Census)> {
+    /// Begins on a connection that is logged in. Without a dialect, it is for a backup.
+    pub(crate) fn open(socket: Accepted, dialect: Option<Dialect>) -> Result<(Self, Census)> {
         let mut socket = blocking(socket, PATIENCE)?;
-        let mut request = format!("LARDER EXPORT {} FEED", dialect.field_ttls.name());
-        if dialect.streams != StreamFormat::Refuse {
+        let choice = dialect.map_or("BACKUP", |dialect| dialect.field_ttls.name());
+        let mut request = format!("LARDER EXPORT {choice} FEED");
+        if let Some(dialect) = dialect.filter(|it| it.streams != StreamFormat::Refuse) {
             request += &format!(" STREAMS {}", dialect.streams.name());
         }
         socket.write_all((request + "\r\n").as_bytes())?;

@@ -1,7 +1,7 @@
 //! The blocking socket of an export. No wait outlasts CLIENT KILL or the server.
 
 use crate::net::Accepted;
-use crate::state::replication::Verdict;
+use crate::state::replication::{Keeper, Verdict};
 use crate::state::{Client, Server};
 use anyhow::{Context, Result, ensure};
 use rustix::net::{RecvFlags, recv};
@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 /// How often a wait is interrupted, and a sign of life is sent.
 pub(in crate::server) const TICK: Duration = Duration::from_millis(100);
 /// How long a client may read nothing, as with Redis's default `repl-timeout`.
-const STALL_MAX: Duration = Duration::from_secs(60);
+pub(super) const STALL_MAX: Duration = Duration::from_secs(60);
 
 /// Pause between two checks whether the standby has what is to be sent.
 const STANDBY_PAUSE: Duration = Duration::from_micros(200);
@@ -45,9 +45,9 @@ impl Outlet {
         self.flushed_at.elapsed() >= TICK
     }
 
-    /// Waits until no takeover can undo what has been read.
-    fn await_standby(&self) -> Result<()> {
-        let Some(outflow) = self.server.replication.awaited() else { return Ok(()) };
+    /// Waits until the standby or the log has what has been read, if output waits for that.
+    fn await_keeper(&self, keeper: Keeper) -> Result<()> {
+        let Some(outflow) = self.server.replication.awaited(keeper) else { return Ok(()) };
         let round = outflow.rounds.changed();
         while outflow.verdict(round).is_none() {
             outflow.wanted.notify_one();
@@ -62,7 +62,7 @@ impl Outlet {
     }
 
     pub(super) fn flush(&mut self, check: Check<'_>) -> Result<()> {
-        self.await_standby()?;
+        Keeper::ALL.into_iter().try_for_each(|keeper| self.await_keeper(keeper))?;
         let mut since = Instant::now();
         loop {
             // TLS may still hold the last bytes.
@@ -91,9 +91,11 @@ impl Outlet {
         Ok(())
     }
 
-    pub(super) fn receive<const N: usize>(&mut self) -> Result<[u8; N]> {
+    /// Calls `check` while it waits.
+    pub(super) fn receive<const N: usize>(&mut self, check: Check<'_>) -> Result<[u8; N]> {
         let (mut bytes, mut filled) = ([0; N], 0);
         while filled < N {
+            check()?;
             self.check_open()?;
             match self.socket.read(&mut bytes[filled..]) {
                 Ok(read) => {

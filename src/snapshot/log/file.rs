@@ -1,15 +1,20 @@
 //! The file of a log, and the journal reader that feeds it.
+//!
+//! While a member has no valid keys, its rounds get no marks. So the file keeps the last valid state.
 
 use super::super::directory::{self, Draft, LATEST, LOG};
 use super::super::format::{Mark, Rounds, Summary, Writer};
+use super::super::kept;
+use super::super::note::{self, Note};
 use super::super::save::{BUFFER_BYTES, check_whole, drain};
+use crate::cluster::tenures::Source;
 use crate::journal;
 use crate::script::{LibraryList, Notice};
 use crate::slot::SlotSet;
-use crate::state::Server;
-use crate::state::replication::Outflow;
+use crate::state::replication::{Frames, Outflow};
+use crate::state::{Server, SyncPolicy};
 use crate::store::Store;
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use rustix::fs::{FallocateFlags, fallocate};
 use rustix::io::Errno;
 use std::fs::File;
@@ -22,6 +27,16 @@ const RESERVE_BYTES: u64 = 8 << 20;
 /// A rewrite syncs after this many bytes, as the syncs of the old file may have to wait for its pages.
 const STEP_BYTES: u64 = 16 << 20;
 
+/// The store has begun anew, and needs another file.
+#[derive(Debug)]
+pub(super) struct Outdated;
+
+impl std::fmt::Display for Outdated {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("the node has other keys now")
+    }
+}
+
 pub(super) struct LogFile {
     file: File,
     writer: Writer<BufWriter<File>>,
@@ -29,7 +44,14 @@ pub(super) struct LogFile {
     block: Vec<u8>,
     /// The libraries as of the last round, and what that says about them.
     libraries: Option<(LibraryList, Vec<Notice>)>,
+    /// The last mark, where it ends, and the note as of then.
     mark: Mark,
+    marked_bytes: u64,
+    pieces: Frames,
+    /// That note says that all replies wait for the log.
+    pub(super) is_strict: bool,
+    /// That of the estate, whose keys it has.
+    generation: u64,
     /// The last round, and when it ended.
     pub(super) round: (u64, Instant),
     /// Where the first round ends, and the last one.
@@ -44,7 +66,7 @@ fn store(server: &Server) -> Result<&Arc<Store>> {
 }
 
 /// Opens the log of an earlier process, without what follows its whole rounds.
-fn reopen(server: &Server, rounds: Rounds) -> Result<(File, Writer<BufWriter<File>>)> {
+fn reopen(server: &Server, rounds: &Rounds) -> Result<(File, Writer<BufWriter<File>>)> {
     let file = File::options().append(true).open(directory::of(server)?.join(LOG))?;
     file.set_len(rounds.bytes)?;
     // Clients will read what may only be in the page cache, and no old frame may stay behind the new ones.
@@ -54,20 +76,16 @@ fn reopen(server: &Server, rounds: Rounds) -> Result<(File, Writer<BufWriter<Fil
 }
 
 /// Makes a log the latest snapshot.
-fn close(server: &Server, file: &File, writer: Writer<BufWriter<File>>, mark: Mark) -> Result<()> {
-    let keys = store(server)?.lock_none(0, 0).keys_of(&SlotSet::all());
-    let Mark { unix_ms, used_memory, maxmemory, .. } = mark;
-    let bytes = writer.end(&Summary { unix_ms, keys, used_memory, maxmemory, note: Vec::new() })?;
-    // This frees the reserve.
-    file.set_len(bytes)?;
+pub(super) fn close(server: &Server, rounds: Rounds) -> Result<()> {
+    let (directory, (file, writer)) = (directory::of(server)?, reopen(server, &rounds)?);
+    let note = note::of_closed_log(rounds.pieces);
+    let slots = Note::read(&note).map_or_else(SlotSet::all, |note| note.slots());
+    let keys = store(server)?.lock_none(0, 0).keys_of(&slots);
+    kept::make_way(directory, &note)?;
+    let Mark { unix_ms, used_memory, maxmemory, .. } = rounds.last;
+    writer.end(&Summary { unix_ms, keys, used_memory, maxmemory, note })?;
     file.sync_all()?;
-    directory::rename(directory::of(server)?, LOG, LATEST).map(drop)
-}
-
-/// Does that for a log that the node has loaded, but does not continue.
-pub(super) fn close_loaded(server: &Server, rounds: Rounds) -> Result<()> {
-    let (file, writer) = reopen(server, rounds)?;
-    close(server, &file, writer, rounds.last)
+    directory::rename(directory, LOG, LATEST).map(drop)
 }
 
 impl LogFile {
@@ -77,6 +95,10 @@ impl LogFile {
             block: Vec::new(),
             libraries: None,
             mark: Mark { log, ..Mark::default() },
+            marked_bytes: 0,
+            pieces: Frames::new(),
+            is_strict: false,
+            generation: server.replication.estate.view().generation,
             round: (0, Instant::now()),
             base_bytes: 0,
             rounds_bytes: 0,
@@ -89,12 +111,13 @@ impl LogFile {
 
     /// Continues the log that the node has loaded.
     pub(super) fn resume(server: &Server, outflow: &Outflow, rounds: Rounds) -> Result<Self> {
-        let (file, writer) = reopen(server, rounds)?;
+        let (file, writer) = reopen(server, &rounds)?;
         let mut log = LogFile::new(server, file, writer, rounds.last.log)?;
         log.journal.refill(0);
         log.journal.mark_changes(outflow.rounds.clone());
         changes(server, &mut log.libraries);
         (log.base_bytes, log.synced_bytes) = (rounds.base_bytes, rounds.bytes);
+        (log.mark, log.marked_bytes, log.pieces) = (rounds.last, rounds.bytes, rounds.pieces);
         log.append(server, outflow).map(|()| log)
     }
 
@@ -107,6 +130,11 @@ impl LogFile {
         let writer =
             Writer::of_log(BufWriter::with_capacity(BUFFER_BYTES, draft.file.try_clone()?))?;
         let mut log = LogFile::new(server, draft.file.try_clone()?, writer, fastrand::u64(..))?;
+        let generation = log.generation;
+        let check = &|| {
+            ensure!(server.replication.estate.view().generation == generation, Outdated);
+            check()
+        };
         let mut is_filling = true;
         while is_filling {
             is_filling = log.journal.fill(server.now_us() / 1000);
@@ -117,7 +145,6 @@ impl LogFile {
         }
         // Little is left for the moment in which it takes the place of the old file.
         drain(&mut log.journal, &mut log.block, &mut log.writer, check)?;
-        log.synced_bytes = 0;
         Ok((log, draft))
     }
 
@@ -125,8 +152,16 @@ impl LogFile {
     pub(super) fn complete(&mut self, server: &Server, outflow: &Outflow) -> Result<()> {
         self.journal.mark_changes(outflow.rounds.clone());
         self.append(server, outflow)?;
-        self.base_bytes = self.bytes();
         Ok(self.sync()?)
+    }
+
+    /// Returns whether it has a state that could be loaded.
+    pub(super) fn is_marked(&self) -> bool {
+        self.marked_bytes > 0
+    }
+
+    pub(super) fn note(&self) -> Option<Note> {
+        Note::read(&note::join(&self.pieces))
     }
 
     pub(super) fn bytes(&self) -> u64 {
@@ -150,32 +185,63 @@ impl LogFile {
     /// Writes the changes so far as a round. After an error, the file cannot be continued.
     pub(super) fn append(&mut self, server: &Server, outflow: &Outflow) -> Result<()> {
         let (journal, libraries) = (&mut self.journal, &mut self.libraries);
-        let (round, notices) = journal.cut(|| {
+        // A standby's rounds end where those of its owner do.
+        let copied = server.replication.copied.blocking_lock();
+        let is_strict =
+            server.member().is_some() && server.log.promise(SyncPolicy::of(&server.config));
+        let (round, notices, view) = journal.cut(|| {
             check_whole(server)?;
-            anyhow::Ok(((outflow.rounds.close(), Instant::now()), changes(server, libraries)))
+            let round = (outflow.rounds.close(), Instant::now());
+            anyhow::Ok((round, changes(server, libraries), server.replication.estate.view()))
         })?;
+        drop(copied);
+        ensure!(view.generation == self.generation, Outdated);
         drain(journal, &mut self.block, &mut self.writer, &|| Ok(()))?;
         notices.iter().try_for_each(|notice| self.writer.library(notice))?;
+        let source = if is_strict { Source::SyncedLog } else { Source::Log };
+        let Some(pieces) = note::pieces(server, &view, source) else {
+            self.round = round;
+            if self.bytes() >= self.synced_bytes + STEP_BYTES {
+                self.sync()?;
+            }
+            return Ok(());
+        };
+        for (subject, piece) in pieces.iter().filter(|&(at, it)| self.pieces.get(at) != Some(it)) {
+            self.writer.piece(*subject, piece)?;
+        }
+        for subject in self.pieces.keys().filter(|subject| !pieces.contains_key(subject)) {
+            self.writer.piece(*subject, &[])?;
+        }
         let budget = &store(server)?.budget;
         (self.mark.used_memory, self.mark.maxmemory) = (budget.used() as u64, budget.limit());
         (self.mark.unix_ms, self.mark.synced) = (server.now_us() / 1000, self.synced_bytes);
         self.writer.mark(self.mark)?;
-        (self.round, self.rounds_bytes) = (round, self.bytes());
+        if !self.is_marked() {
+            self.base_bytes = self.bytes();
+        }
+        (self.round, self.rounds_bytes, self.marked_bytes) = (round, self.bytes(), self.bytes());
+        (self.pieces, self.is_strict) = (pieces, is_strict);
         Ok(())
     }
 
     /// After an error, nobody knows what the disk has.
     pub(super) fn sync(&mut self) -> io::Result<()> {
-        self.file.sync_data()?;
+        self.writer.flush()?;
+        self.file.sync_data().inspect_err(|_| {
+            // The next process would take what is only in the page cache for durable.
+            drop(self.file.set_len(self.synced_bytes));
+        })?;
         self.synced_bytes = self.bytes();
         Ok(())
     }
 
     /// Records that the last round is synced, so that damage to it is not taken for the work of a power cut.
     pub(super) fn attest(&mut self) -> io::Result<()> {
-        if self.is_synced() && self.mark.synced < self.rounds_bytes {
+        let is_last = self.marked_bytes == self.bytes();
+        if is_last && self.is_synced() && self.mark.synced < self.rounds_bytes {
             self.mark.synced = self.synced_bytes;
             self.writer.mark(self.mark)?;
+            self.marked_bytes = self.bytes();
         }
         Ok(())
     }
@@ -196,13 +262,17 @@ impl LogFile {
     /// Ends it for the next process.
     pub(super) fn finish(mut self) -> io::Result<()> {
         self.attest()?;
-        self.file.set_len(self.bytes())?;
-        self.sync()
+        self.writer.flush()?;
+        // This frees the reserve.
+        self.file.set_len(self.marked_bytes)?;
+        self.file.sync_data()
     }
 
     /// Makes it the latest snapshot.
     pub(super) fn close(self, server: &Server) -> Result<()> {
-        close(server, &self.file, self.writer, self.mark)
+        let LogFile { writer, mark: last, pieces, base_bytes, marked_bytes: bytes, .. } = self;
+        drop(writer);
+        close(server, Rounds { last, pieces, base_bytes, bytes })
     }
 }
 
@@ -215,6 +285,13 @@ fn changes(server: &Server, known: &mut Option<(LibraryList, Vec<Notice>)>) -> V
     }
     let mut notices = libraries.notices();
     let (_, before) = known.replace((all, notices.clone())).unwrap_or_default();
+    // A library may have given way to another one with a function of the same name.
+    let gone = before
+        .iter()
+        .filter(|old| old.code.is_some() && notices.iter().all(|it| it.name != old.name));
+    let gone: Vec<_> =
+        gone.map(|old| Notice { name: old.name.clone(), code: None, ..*old }).collect();
     notices.retain(|it| !before.iter().any(|old| (&old.name, old.stamp) == (&it.name, it.stamp)));
+    notices.extend(gone);
     notices
 }

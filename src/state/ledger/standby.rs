@@ -110,6 +110,38 @@ fn decode_part(fields: &[&[u8]], shift_ms: i64, lookup: Lookup) -> Option<Part> 
     })
 }
 
+/// A part in the notes of a file.
+pub(crate) struct Undecided {
+    pub(crate) id: u64,
+    pub(crate) is_committed: bool,
+    /// The time of its commands, and those that are not applied, with their databases.
+    pub(crate) now: Option<u64>,
+    pub(crate) steps: Vec<(u8, ArgsBuf)>,
+}
+
+/// Returns the parts in these notes, or `None` if one is invalid.
+pub(crate) fn undecided<'a>(
+    notes: impl Iterator<Item = &'a [u8]>,
+    lookup: Lookup,
+) -> Option<Vec<Undecided>> {
+    let ledger = Ledger::new(None);
+    for note in notes {
+        ledger.apply_note(note, 0, lookup)?;
+    }
+    let describe = |(id, part): (u64, Part)| {
+        let work = part.work.unwrap_or_default();
+        let steps =
+            work.steps.into_iter().filter_map(|step| Some((step.db, step.request?.1))).collect();
+        Undecided {
+            id,
+            is_committed: part.commit.is_some_and(|it| it.is_committed()),
+            now: work.now,
+            steps,
+        }
+    };
+    Some(ledger.state.into_inner().inherited.into_iter().map(describe).collect())
+}
+
 impl State {
     /// Tells the standby of a part that other parties may count on.
     pub(super) fn note(&self, id: u64, news: News) {

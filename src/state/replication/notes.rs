@@ -13,6 +13,12 @@ pub(crate) enum Kind {
     Waits = 2,
     Libraries = 3,
     Tickets = 4,
+    /// The owner's monotonic clock, at the end of a round with changes. This and the following need feature level 2.
+    Position = 5,
+    /// The standby syncs its log before it acknowledges the round.
+    Sync = 6,
+    /// In files: the rules of `colocate`.
+    Rules = 7,
 }
 
 /// State of one [`Kind`] in a server `S`. No shard is locked during these calls.

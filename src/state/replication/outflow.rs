@@ -52,10 +52,7 @@ impl Outflow {
     pub(super) fn note(&self, kind: u8, bytes: &[u8]) {
         let mut notes = self.notes.lock();
         match &mut *notes {
-            Ok(out) if out.len() <= NOTES_BYTES_MAX => frame::append(out, frame::NOTE, |out| {
-                out.push(kind);
-                out.extend_from_slice(bytes);
-            }),
+            Ok(out) if out.len() <= NOTES_BYTES_MAX => frame::note(out, kind, bytes),
             full => *full = Err(Overflow),
         }
         self.rounds.mark();

@@ -68,7 +68,7 @@ fn a_snapshot_loads_once_and_only_in_its_cluster() {
             fs::remove_file(dir.path().join("member/table.json")).unwrap();
         }
         up = start(&dir, "1");
-        wait_for("it says why", AGREE, || up.stderr().contains("final snapshot is not loaded"));
+        wait_for("it says why", AGREE, || up.stderr().contains("Its file is not loaded"));
         assert_eq!(count(&mut up.conn(), "old"), 0, "{how}");
     }
 }

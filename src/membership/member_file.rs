@@ -1,0 +1,157 @@
+//! The file that a node whose table has tenures begins or ends with: a snapshot or a log, whose note says whose keys it has
+//! and all else that a standby inherits. One piece of work on it runs at a time.
+
+use crate::cluster::SlotSet;
+use crate::cluster::tenures::{Provenance, SERVED, Source};
+use crate::config::SNAPSHOT_DIR;
+use crate::journal::{Damaged, frame};
+use crate::server::Server;
+use crate::snapshot::{self, Found};
+use crate::state::replication::Kind;
+use anyhow::{Context, Result};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
+use std::time::Duration;
+use tokio::runtime::Handle;
+use tokio::task::{JoinHandle, spawn_blocking};
+
+/// A piece of work on the file.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Work {
+    Load,
+    Save,
+    Retire,
+    Discard,
+}
+
+pub(super) struct MemberFile {
+    server: Arc<Server>,
+    /// What an earlier process has left, until it is retired.
+    found: Option<Found>,
+    task: Option<(Work, JoinHandle<Result<()>>)>,
+    keys: Arc<AtomicU64>,
+}
+
+impl MemberFile {
+    /// Looks for the file of an earlier process.
+    ///
+    /// # Errors
+    /// There is one, but it is damaged; or the log cannot be written.
+    pub(super) fn open(server: Arc<Server>) -> Result<Self> {
+        let found = server.saves.directory().map(snapshot::find).transpose()?.flatten();
+        if server.saves.directory().is_some() {
+            snapshot::begin_member(&server, found.is_some())?;
+        }
+        server.member().iter().for_each(|cluster| cluster.stop.set_sealed(found.is_some()));
+        let keys = found.as_ref().map_or(0, |found| found.file.summary.keys);
+        Ok(MemberFile { server, found, task: None, keys: Arc::new(keys.into()) })
+    }
+
+    pub(super) fn found(&self) -> Option<&Provenance> {
+        self.found.as_ref().map(|found| &found.note.provenance)
+    }
+
+    /// Returns the number of keys that it has, or will have.
+    pub(super) fn keys(&self) -> u64 {
+        self.keys.load(SeqCst)
+    }
+
+    pub(super) fn is_busy(&self) -> bool {
+        self.task.is_some()
+    }
+
+    /// Makes the node what a standby is at the end of its stream. `provenance` is what its keys are then.
+    pub(super) fn load(&mut self, provenance: Option<Provenance>) {
+        let found = self.found.clone().zip(provenance);
+        self.begin(Work::Load, move |server| {
+            let (Found { file, note }, mut provenance) = found.context("there is no file")?;
+            // Its log names this process, so it must stop being exact if the log is turned off.
+            if provenance.source == Source::Final {
+                provenance.source = Source::SyncedLog;
+            }
+            // Prepared transactions come first, as they keep their keys from expiring.
+            let estate = &server.replication.estate;
+            apply_notes(server, &note.frames)
+                .and_then(|()| estate.load(provenance, &note.frames, file.summary.unix_ms))
+                .with_context(|| format!("cannot load {}", file.path.display()))?;
+            snapshot::load_found(server, file)
+        });
+    }
+
+    /// Saves the node, which has the keys of some slots. Nothing but flushes under way may change it any more.
+    pub(super) fn save(&mut self, provenance: Provenance, slots: SlotSet) {
+        let (keys, runtime) = (self.keys.clone(), Handle::current());
+        self.begin(Work::Save, move |server| {
+            await_flushes(server);
+            count_keys(server, &slots, &keys);
+            server.replication.estate.freeze(provenance);
+            snapshot::save_estate(server, &runtime)
+        });
+    }
+
+    /// Makes a final snapshot an ordinary one, as the node goes on with its keys.
+    pub(super) fn retire(&mut self) {
+        self.found = None;
+        if self.server.saves.directory().is_some() {
+            self.begin(Work::Retire, |server| snapshot::consume_final(server));
+        }
+    }
+
+    /// Sets the files aside, as the node goes on without their keys.
+    pub(super) fn discard(&mut self, why: &'static str) {
+        let found = self.found.take();
+        self.begin(Work::Discard, move |server| {
+            if server.saves.directory().is_none() {
+                return Ok(());
+            }
+            let path = found.as_ref().map(|found| found.file.path.clone()).unwrap_or_default();
+            let kept = snapshot::set_all_aside(server, &path)?;
+            let Some((kept, Found { note, file })) = kept.zip(found) else { return Ok(()) };
+            let (is_final, name) = (note.provenance.source == Source::Final, kept.display());
+            if note.slots().is_empty() || why == SERVED && (note.provenance.is_copy || !is_final) {
+                tracing::info!(file = %name, "this file is not needed: the cluster has its keys, or newer ones");
+            } else {
+                tracing::warn!(
+                    file = %name,
+                    keys = Some(file.summary.keys).filter(|&keys| keys > 0),
+                    "this node starts empty. Its file is not loaded, as its values may be outdated: {why}. To load the keys \
+                     nevertheless, with the directories of all nodes: larder restore --unloaded {} COORDINATOR",
+                    server.config.text_of(SNAPSHOT_DIR)
+                );
+            }
+            Ok(())
+        });
+    }
+
+    fn begin(&mut self, work: Work, run: impl FnOnce(&Arc<Server>) -> Result<()> + Send + 'static) {
+        let server = self.server.clone();
+        self.task = Some((work, spawn_blocking(move || run(&server))));
+    }
+
+    /// Waits until the work has ended. Cancelling this call loses nothing.
+    pub(super) async fn done(&mut self) -> (Work, Result<(), String>) {
+        let Some((work, task)) = &mut self.task else { return std::future::pending().await };
+        let done = (*work, task.await.unwrap_or_else(|panic| Err(panic.into())));
+        self.task = None;
+        (done.0, done.1.map_err(|error| format!("{error:#}")))
+    }
+}
+
+fn apply_notes(server: &Server, frames: &[u8]) -> Result<(), Damaged> {
+    let (kinds, notes) = (server.notes.kinds(), frame::notes(frames)?);
+    let mut inherited = notes.into_iter().filter(|&(kind, _)| kind < Kind::Position as u8);
+    inherited.try_for_each(|(kind, note)| kinds.get(&kind).ok_or(Damaged)?.apply(server, note))
+}
+
+/// Waits for flushes and swaps, which no fence does.
+pub(super) fn await_flushes(server: &Server) {
+    while server.member().is_some_and(|cluster| cluster.stop.flushes.load(SeqCst) > 0) {
+        std::thread::sleep(Duration::from_millis(1));
+    }
+}
+
+pub(super) fn count_keys(server: &Server, slots: &SlotSet, keys: &AtomicU64) {
+    if let Some(store) = &server.store {
+        keys.store(store.lock_none(0, server.now_us() / 1000).keys_of(slots), SeqCst);
+    }
+}

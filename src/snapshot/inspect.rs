@@ -1,0 +1,54 @@
+//! Reads what a snapshot or a log says of itself, without loading it.
+
+use super::directory::is_log;
+use super::format::{Mark, Reader, Rounds, Summary};
+use super::note;
+use anyhow::{Context, Result};
+use std::fs::File;
+use std::io::BufReader;
+use std::path::{Path, PathBuf};
+
+const BUFFER_BYTES: usize = 256 << 10;
+
+pub(super) fn failed(path: &Path) -> String {
+    format!("cannot load {}", path.display())
+}
+
+/// What a file says of itself.
+#[derive(Clone)]
+pub(crate) struct Inspected {
+    pub(crate) path: PathBuf,
+    pub(crate) summary: Summary,
+    /// Set if it is a log. After a load, only if the node has all its keys.
+    pub(super) rounds: Option<Rounds>,
+}
+
+pub(super) fn input(path: &Path) -> Result<BufReader<File>> {
+    Ok(BufReader::with_capacity(BUFFER_BYTES, File::open(path)?))
+}
+
+/// Reads the end of a snapshot, or checks a whole log.
+pub(crate) fn inspect(path: &Path) -> Result<Inspected> {
+    let inspect = || {
+        if !is_log(path) {
+            return anyhow::Ok((Reader::open(input(path)?)?.1, None));
+        }
+        let rounds =
+            Reader::open_log(input(path)?, || crate::stats::progress::note("checking the log"))?.1;
+        let Mark { unix_ms, used_memory, maxmemory, .. } = rounds.last;
+        let note = note::join(&rounds.pieces);
+        Ok((Summary { unix_ms, keys: 0, used_memory, maxmemory, note }, Some(rounds)))
+    };
+    let (summary, rounds) = inspect().with_context(|| failed(path))?;
+    Ok(Inspected { path: path.to_owned(), summary, rounds })
+}
+
+/// Checks all frames of a snapshot. Those of a log are checked already.
+pub(crate) fn verify(file: &Inspected) -> Result<()> {
+    let verify = || {
+        let mut reader = Reader::open(input(&file.path)?)?.0;
+        while reader.next()?.is_some() {}
+        anyhow::Ok(())
+    };
+    if file.rounds.is_some() { Ok(()) } else { verify().with_context(|| failed(&file.path)) }
+}
