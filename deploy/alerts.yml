@@ -42,6 +42,11 @@ groups:
         for: 10m
         annotations:
           summary: "nodes have different eviction policies: see /healthz of a coordinator"
+      - alert: LarderDatabasesDiffer
+        expr: max(larder_warning{kind="mixed_databases"}) == 1
+        for: 10m
+        annotations:
+          summary: "nodes have different numbers of databases: see /healthz of a coordinator"
       - alert: LarderNodeWithoutPassword
         expr: max(larder_warning{kind="open_node"}) == 1
         for: 10m

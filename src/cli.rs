@@ -1,4 +1,4 @@
-//! The command line: `larder up | node | coordinator | cluster | client | stats`. The flags of a server are its
+//! The command line: `larder server | up | node | coordinator | cluster | client | stats`. The flags of a server are its
 //! parameters in [`crate::config::PARAMS`].
 
 mod backup;
@@ -38,6 +38,7 @@ use std::time::Duration;
 pub fn parse() -> clap::error::Result<ArgMatches> {
     let command = command();
     let line = config::name_file(&command, std::env::args_os().collect());
+    let line = config::lift_directives(&command, line);
     let line = line::disambiguate(&command, line)?;
     variables::parse(command, &line)
 }
@@ -53,7 +54,8 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode> {
         return Ok(misused(&mistake));
     }
     let mut with_file = None;
-    if let Some((role @ ("up" | "node" | "coordinator"), matches)) = matches.subcommand() {
+    if let Some((role @ ("server" | "up" | "node" | "coordinator"), matches)) = matches.subcommand()
+    {
         let adopted = config::adopt(&command, role, matches);
         // A mistake in the file is reported in the format that the flags ask for.
         let matches = adopted.as_ref().ok().and_then(Option::as_ref).unwrap_or(matches);

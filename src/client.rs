@@ -13,6 +13,7 @@ mod human;
 pub(crate) mod import;
 pub mod leave;
 mod losses;
+mod machines;
 mod members;
 mod options;
 mod outcome;

@@ -69,6 +69,7 @@ pub(crate) use scratch::Scratch;
 pub(crate) use scripting::scripts::{
     check_debugging, learn_script, may_write, script_keys, script_named, with_node, with_text,
 };
+pub(crate) use sentinel::{SWITCH_MASTER, announce_masters};
 pub use table::COMMANDS;
 pub(crate) use tracking::watch_link;
 pub(crate) use transactions::NO_PARTS;

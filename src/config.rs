@@ -23,7 +23,7 @@ pub(crate) use params::{
     APPENDONLY, SAVE, SHUTDOWN_ON_SIGINT, SHUTDOWN_ON_SIGTERM, SNAPSHOT_DIR, Setting,
 };
 pub use params::{DEBUG_LOCAL, DEBUG_YES, PARAMS};
-pub(crate) use params::{NODE_TIMEOUT, STANDBY, ZONE};
+pub(crate) use params::{NODE_TIMEOUT, SENTINEL_MASTER_NAME, STANDBY, ZONE};
 pub use secret::read_secret;
 pub(crate) use secret::{BOM, SavedPassword, decode_text, read_text};
 pub(crate) use settings::ROWS;

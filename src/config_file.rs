@@ -7,7 +7,7 @@ mod syntax;
 
 #[cfg(fuzzing)]
 pub use edit::fuzz;
-pub(crate) use read::{Directive, Location};
+pub(crate) use read::{COMMAND_LINE, Directive, Location};
 pub(crate) use syntax::{canonical, line_of};
 
 use crate::acl;
@@ -20,7 +20,7 @@ use std::io;
 use std::path::Path;
 use std::sync::OnceLock;
 
-/// The file that this process was started with.
+/// The file that this process was started with, and the directives on its command line.
 pub(crate) static FILE: OnceLock<File> = OnceLock::new();
 
 /// How errors refer to the address in the file.
@@ -72,6 +72,11 @@ pub(crate) struct Saved {
     pub(crate) users: String,
 }
 
+/// Returns that, if there is a file.
+pub(crate) fn with_path() -> Option<(&'static File, &'static Path)> {
+    FILE.get().and_then(|file| Some((file, file.location.path.as_deref()?)))
+}
+
 /// Returns the hosts of `bind` after the first.
 pub(crate) fn further_hosts() -> impl Iterator<Item = &'static str> {
     FILE.get().map_or("", |file| file.at_start.value("bind")).split_whitespace().skip(1)
@@ -100,7 +105,8 @@ impl File {
         replace: impl FnOnce(&Path, &[u8]) -> io::Result<()>,
     ) -> Result<()> {
         let mut saved = self.saved.lock();
-        let (path, mut unsaved) = (&self.location.path, self.unsaved.lock().clone());
+        let path = self.location.path.as_ref().context("there is no file")?;
+        let mut unsaved = self.unsaved.lock().clone();
         let users = users().filter(|users| *users != saved.users);
         // A file with both would be refused.
         if users.as_deref().is_some_and(has_open_default)

@@ -3,14 +3,15 @@
 
 #![allow(deprecated, missing_docs, reason = "each note names the item that is documented")]
 
-use crate::cluster::{Authority, ClusterHandle, NodeId, Owner};
+use crate::cluster::{Authority, ClusterHandle, Epoch, Imports, NodeId, Owner};
 use crate::config::{Config, OutputLimit};
 use crate::membership::DataDir;
 use crate::resp::Error;
 use crate::server::{Call, Client, LoopbackConnector, Outcome, Server};
 use crate::stats::WorkerStats;
 use crate::store::{
-    Access, Expiry, KeySample, Keyspace, LockSet, ScanCursor, Store, Value, Visited, Visitor,
+    Access, DATABASES, DbStats, Expiry, KeySample, Keyspace, LockSet, ScanCursor, Store, Value,
+    Visited, Visitor,
 };
 use bytes::Bytes;
 use std::os::unix::net::UnixStream;
@@ -183,7 +184,36 @@ impl Value<'_> {
     }
 }
 
+impl Imports {
+    #[deprecated(note = "it knows only the first 16 databases")]
+    pub fn note_flush(&self, databases: u16, epoch: Epoch) {
+        self.note_flushed(databases.into(), epoch);
+    }
+
+    #[deprecated(note = "it knows only the first 16 databases")]
+    pub fn note_swap(&self, databases: u16, epoch: Epoch) {
+        self.note_swapped(databases.into(), epoch);
+    }
+
+    #[deprecated(note = "it knows only the first 16 databases")]
+    pub fn missing(&self, client: u64) -> u16 {
+        self.missing_of(client) as u16
+    }
+}
+
 impl Keyspace<'_> {
+    #[deprecated(note = "it knows only the first 16 databases")]
+    pub fn db_stats(&self) -> [DbStats; DATABASES] {
+        let all = self.databases();
+        std::array::from_fn(|db| all[db])
+    }
+
+    #[deprecated(note = "it knows only the first 16 databases")]
+    pub fn shown_db_stats(&self) -> [DbStats; DATABASES] {
+        let all = self.shown_databases();
+        std::array::from_fn(|db| all[db])
+    }
+
     #[deprecated(note = "use `try_flush`")]
     pub fn flush(&mut self, db: Option<u8>) {
         while !self.try_flush(db) {}

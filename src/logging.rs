@@ -36,6 +36,8 @@ static FILTER: OnceLock<reload::Handle<Targets, Registry>> = OnceLock::new();
 static IS_JSON: AtomicBool = AtomicBool::new(false);
 
 static IS_EXITING: AtomicBool = AtomicBool::new(false);
+static IS_HUSHED: AtomicBool = AtomicBool::new(false);
+static IS_STARTING: AtomicBool = AtomicBool::new(false);
 
 /// Initializes logging.
 ///
@@ -101,6 +103,35 @@ pub(crate) fn say(text: &str) {
         tracing::info!("{text}");
     } else {
         print_line(text);
+    }
+}
+
+/// Does the same for a line about one server of the process, unless the log is hushed.
+pub(crate) fn detail(text: &str) {
+    if IS_HUSHED.load(Relaxed) { tracing::debug!("{text}") } else { say(text) }
+}
+
+/// Leaves the routine of a start out of the log, apart from work on files.
+pub(crate) fn hush() {
+    IS_HUSHED.store(true, Relaxed);
+    IS_STARTING.store(true, Relaxed);
+    if let Some(filter) = FILTER.get().filter(|_| LevelFilter::current() == LevelFilter::INFO) {
+        let kept = ["larder::snapshot", "larder::logging"].map(|it| (it, LevelFilter::INFO));
+        drop(filter.reload(targets(LevelFilter::WARN).with_targets(kept)));
+    }
+}
+
+/// Returns whether that lasts. Meanwhile, a server says by itself why it does not serve.
+pub(crate) fn is_starting() -> bool {
+    IS_STARTING.load(Relaxed)
+}
+
+/// Ends that.
+pub(crate) fn unhush() {
+    IS_STARTING.store(false, Relaxed);
+    let is_hushed = |targets: &Targets| targets.iter().any(|(name, _)| name == "larder::snapshot");
+    if FILTER.get().is_some_and(|filter| filter.with_current(is_hushed).unwrap_or(false)) {
+        set_level(number_of("info"));
     }
 }
 

@@ -128,6 +128,8 @@ impl Member {
         let is_bound =
             !(is_alone || self.settings.kind == Kind::Node && self.settings.expected_nodes > 0);
         let remembered = belonging.and_then(|it| it.cluster).filter(|_| is_bound);
+        let remembered = handle.home.get().copied().or(remembered);
+        cluster.into_iter().for_each(|cluster| _ = handle.home.set(cluster));
         let parking = parking::Parking::new(server.clone(), handle.clone())?;
         let file = member_file::MemberFile::open(server.clone())?;
         let (started, wait) = sync_channel(1);
@@ -148,6 +150,7 @@ impl Member {
                 let hosts = addresses.flatten().map(|addr: SocketAddr| addr.ip()).collect();
                 let listening = async {
                     let mut network = Network::start(&settings, pair, known, hosts)?;
+                    network.introduce(handle.card.get().cloned());
                     remembered.into_iter().for_each(|cluster| network.remember(cluster));
                     network.belong(cluster);
                     let addr = network.listening().await?;

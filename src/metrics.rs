@@ -389,6 +389,7 @@ impl Source {
         let table = view.as_ref().map(|view| &view.table);
         Ok(Sample {
             problems: problems::list(findings, &report, cluster.as_ref(), table, &live.symptoms),
+            machines: handle.map(|cluster| cluster.machines()).unwrap_or_default(),
             slots: table.map(live::runs).unwrap_or_default(),
             slow: slow::Log::of(slow),
             report,

@@ -26,12 +26,12 @@ pub(crate) use directory::is_used;
 #[cfg(fuzzing)]
 pub use format::fuzz;
 pub(crate) use format::{Summary, is_snapshot};
-pub(crate) use inspect::{Inspected, inspect, verify};
+pub(crate) use inspect::{Inspected, inspect, is_blank, verify};
 pub(crate) use load::load;
 pub(crate) use log::finish_log;
 pub(crate) use member::{Found, begin_member, find, load_found, save_estate, set_all_aside};
 pub(crate) use note::Note;
-pub(crate) use rdb::{Take, load_redis_files_once};
+pub(crate) use rdb::{Take, is_due, load_redis_files_once};
 
 use crate::config::SAVE;
 use crate::slot::SlotSet;

@@ -1,11 +1,15 @@
 //! Starts and stops servers according to the command line.
 
 mod addresses;
+mod alone;
 pub(crate) mod file;
 mod http;
+mod layout;
+mod machine;
 mod member;
 mod memory;
 mod reload;
+mod sentinel;
 mod signals;
 mod snapshots;
 mod standbys;
@@ -19,7 +23,7 @@ pub(crate) use addresses::{has_address_flags, is_given};
 use crate::cluster::SlotTable;
 use crate::config::{Config, Id, Misuse, PARAMS, SavedPassword, check_address, format_size};
 use crate::coordinator::{Controls, Coordinator, NodePassword, PasswordFile, Settings};
-use crate::logging::{self, say};
+use crate::logging::{self, detail, say};
 use crate::membership::ClusterKey;
 use crate::net::reachable;
 use crate::node::Node;
@@ -29,7 +33,7 @@ use crate::state::AtStop;
 use crate::stats::process;
 use crate::store::{Policy, Store};
 use addresses::address_flag;
-use anyhow::{Result, anyhow, bail};
+use anyhow::{Context, Result, anyhow, bail};
 use clap::ArgMatches;
 use http::{bind_metrics, serve_metrics};
 use member::{Part, UpMember};
@@ -56,15 +60,16 @@ pub(crate) fn run(
     let signals = Signals::catch()?;
     let systemd = systemd::Systemd::start()?;
     let (main, others) = match role {
+        "server" => start_server(matches)?,
         "up" => start_up(matches)?,
         "node" => (start_node(&addresses::own(matches)?, matches, None, None)?.0, Vec::new()),
         _ => (start_coordinator_alone(matches)?, Vec::new()),
     };
     limit_clients(&main, &others);
     let _pid_file = file::PidFile::write();
-    let server = main.server.clone();
+    let servers: Vec<_> = [&main].into_iter().chain(&others).map(|it| it.server.clone()).collect();
     let is_well = signals.wait(role, main, others, reread, &systemd);
-    Ok(systemd.finish(&server, is_well))
+    Ok(systemd.finish(&servers, is_well))
 }
 
 /// Returns an argument; empty if it was not given.
@@ -86,10 +91,7 @@ fn configure(matches: &ArgMatches) -> Result<Config> {
     }
     file::configure(&config)?;
     snapshots::check(&config)?;
-    standbys::check(
-        &config,
-        matches.try_get_one::<u16>("nodes-count").is_ok_and(|it| it.is_some()),
-    )?;
+    standbys::check(&config, addresses::own_nodes(matches).is_some())?;
     config.set_usable_memory(process::usable_memory());
     if matches.try_get_one::<String>("maxmemory-clients").ok().flatten().is_none() {
         config.set_number(Id::MaxmemoryClients, memory::default_for_clients(matches));
@@ -171,14 +173,12 @@ fn start_node(
 ) -> Result<(Running, SocketAddr)> {
     let config = configure(matches)?;
     let given = matches.get_one::<String>("maxmemory").is_some();
-    let (limit, why) = match number {
+    let (limit, why) = match memory::default_for_keys(matches) {
         _ if given => (config.number(Id::Maxmemory), String::new()),
-        Some(_) => (memory::UP_MAXMEMORY, String::new()),
-        None => {
-            let (limit, why) = process::default_maxmemory();
-            (limit, format!(" ({why})"))
-        }
+        (limit, why) if why.is_empty() => (limit, why),
+        (limit, why) => (limit, format!(" ({why})")),
     };
+    let layout = up.and_then(|up| up.layout.as_deref());
     config.set_number(Id::Maxmemory, limit);
     let is_standby = up.is_some_and(UpMember::is_standby);
     if let Some(param) = crate::config::find(b"standby").filter(|_| is_standby) {
@@ -190,10 +190,20 @@ fn start_node(
         // The coordinator may need more connections to a node than it has clients.
         config.set_number(Id::Maxclients, config.number(Id::Maxclients).max(UP_NODE_CLIENTS));
     }
-    let workers = workers(&config, if number.is_some() { 1 } else { cores() });
-    tls::prepare(&config, matches, addr, number.unwrap_or(0))?;
-    let listeners = Listeners::bind_by(addr, &config, address_flag(matches))?;
-    let metrics = bind_metrics(&config, number.unwrap_or(0))?;
+    let workers = workers(&config, if number.is_some() && layout.is_none() { 1 } else { cores() });
+    let listeners = if layout.is_some() {
+        let addr = tls::prepare_inner(&config, matches, addr)?;
+        Listeners::bind_for(
+            &addr,
+            &config,
+            "--port or --cluster-addr, which the ports of the nodes follow",
+            false,
+        )?
+    } else {
+        tls::prepare(&config, matches, addr, number.unwrap_or(0))?;
+        Listeners::bind_by(addr, &config, address_flag(matches))?
+    };
+    let metrics = bind_metrics(&config, number.unwrap_or(0) * layout.map_or(1, |_| layout::STEP))?;
     let addr = listeners.addr;
     note_address(&config, &listeners, workers)?;
     let policy = Policy::from_index(config.number(Id::MaxmemoryPolicy));
@@ -203,7 +213,7 @@ fn start_node(
         limit => format!("maxmemory {}{why}", format_size(limit)),
     };
     let name = if is_standby { "standby" } else { "node" };
-    say(&format!("{name} {addr}  {memory}, policy {policy_name}, workers {workers}"));
+    detail(&format!("{name} {addr}  {memory}, policy {policy_name}, workers {workers}"));
     // The coordinator of `up` has as many workers.
     let guests = if up.is_some() { workers } else { 0 };
     let part = if number.is_some() && up.is_none() {
@@ -213,7 +223,7 @@ fn start_node(
     };
     let new = if part.is_some() { Store::by_slot } else { Store::new };
     let store = Arc::new(new(limit, policy));
-    let count = matches.try_get_one::<u16>("nodes-count").ok().flatten().copied().unwrap_or(1);
+    let count = addresses::own_nodes(matches).unwrap_or(1);
     // One warning is enough for all nodes of `up`.
     if number.is_none_or(|number| number == 1) {
         memory::warn(
@@ -243,7 +253,9 @@ fn start_node(
         uniform::read(&server, matches)?;
     }
     tls::announce(&server, addr);
-    warn_if_open(&server, addr);
+    if layout.is_none() {
+        warn_if_open(&server, addr);
+    }
     snapshots::open(&server, number, up.map(UpMember::directory))?;
     file::remove_commands();
     let (controls, shared) = (Arc::<Controls>::default(), server.clone());
@@ -277,6 +289,12 @@ fn start_coordinator(
         nodes.iter().try_for_each(|node| check_address(node, 1, "127.0.0.1:5000"))?;
     }
     let config = configure(matches)?;
+    if addresses::is_server(matches)
+        && crate::config::port_of(&config.text(Id::ClusterAnnounce)).is_none()
+    {
+        // It names only the host, which a client that has connected knows.
+        config.set(&PARAMS[Id::ClusterAnnounce as usize], "").map_err(|reason| anyhow!(reason))?;
+    }
     config.set_number(Id::ClusterEnabled, config.number(Id::ClusterMode));
     let workers = workers(&config, default_workers);
     tls::prepare(&config, matches, addr, 0)?;
@@ -311,7 +329,7 @@ fn start_coordinator(
         None => None,
     };
     match table.nodes().len() {
-        0 => say(&format!("coordinator {addr}  of a cluster, workers {workers}")),
+        0 => detail(&format!("coordinator {addr}  of a cluster, workers {workers}")),
         1 => say(&format!("coordinator {addr}  over 1 node, workers {workers}")),
         count => say(&format!("coordinator {addr}  over {count} nodes, workers {workers}")),
     }
@@ -321,6 +339,9 @@ fn start_coordinator(
         part.attach(&server);
     }
     uniform::read(&server, matches)?;
+    if addresses::is_server(matches) {
+        machine::hold_clients(&server);
+    }
     let table = Arc::new(table);
     let settings = Arc::new(Settings::List {
         password,
@@ -345,6 +366,7 @@ fn start_coordinator(
         None => server::start(server, listeners, make),
     }?;
     serve_metrics(metrics, &mut running)?;
+    sentinel::start(&mut running)?;
     let control = part.map(|part| part.begin(&mut running)).transpose()?;
     tracing::info!(%addr, nodes = nodes.as_deref(), workers, "coordinator started");
     Ok((running, control))
@@ -377,6 +399,42 @@ fn start_coordinator_alone(matches: &ArgMatches) -> Result<Running> {
     }
     let over = if nodes.is_empty() { Backends::Cluster(None) } else { Backends::Nodes(nodes, &[]) };
     Ok(start_coordinator(&addresses::own(matches)?, over, matches, cores())?.0)
+}
+
+/// Starts the members of `larder server`.
+fn start_server(matches: &ArgMatches) -> Result<(Running, Vec<Running>)> {
+    logging::hush();
+    let (config, standbys) = (configure(matches)?, standbys::replicas(matches));
+    warm::check_nodes(&text(matches, "snapshot-dir"), 1, standbys)?;
+    let mut up = machine::plan(&config, matches)?;
+    let layout = up.layout.clone().context("a server has a layout")?;
+    let (mut coordinator, control) = start_coordinator(
+        &addresses::own(matches)?,
+        Backends::Cluster(Some(&up)),
+        matches,
+        cores(),
+    )?;
+    up.join = control.and_then(|addr| reachable(&addr).parse().ok());
+    up.machine =
+        coordinator.server.cluster_handle().map(|it| it.address.clone()).unwrap_or_default();
+    up.has_standby = standbys > 0;
+    up.cluster = coordinator.server.cluster_handle().and_then(|it| it.home.get().copied());
+    let start = |number| {
+        let (addr, up) = (layout.node(number).to_string(), UpMember { number, ..up.clone() });
+        Ok(start_node(&addr, matches, Some(number), Some(&up))?.0)
+    };
+    let nodes = (1..=1 + standbys).map(start).collect::<Result<Vec<_>>>()?;
+    // Its file wins at the next start, so CONFIG REWRITE has to write all settings.
+    for member in nodes.iter().chain([&coordinator]).filter(|_| layout.join.is_empty()) {
+        member.server.metadata.is_transient.store(true, std::sync::atomic::Ordering::Relaxed);
+    }
+    up.servers.set(nodes.iter().map(|node| node.server.clone()).collect()).ok();
+    warm::save_at_shutdown(&coordinator.server, &nodes);
+    say(&format!("Larder {}, pid {}", env!("RELEASE"), std::process::id()));
+    machine::introduce(&coordinator.server, &nodes, &layout);
+    let is_any_port = matches.get_one::<u16>("port") == Some(&0) && config.tls_port() == 0;
+    http::offer_page(&mut coordinator, is_any_port);
+    Ok((coordinator, nodes))
 }
 
 /// Starts nodes and a coordinator in this process.
@@ -435,15 +493,7 @@ fn start_up(matches: &ArgMatches) -> Result<(Running, Vec<Running>)> {
         warm::check_nodes(&text(matches, "snapshot-dir"), count, standbys)?;
         let file = text(matches, "cluster-key-file");
         let key = if file.is_empty() { ClusterKey::generate() } else { ClusterKey::read(&file) }?;
-        let nodes = usize::from(count);
-        let mut up = UpMember {
-            key,
-            is_new: file.is_empty(),
-            join: None,
-            number: 0,
-            nodes,
-            servers: Arc::default(),
-        };
+        let mut up = UpMember::new(key, file.is_empty(), count.into());
         let (coordinator, control) =
             start_coordinator(&main, Backends::Cluster(Some(&up)), matches, 1)?;
         up.join = control;

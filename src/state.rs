@@ -179,6 +179,9 @@ pub struct Server {
     pub default_maxmemory: OnceLock<String>,
     /// Its interface to its cluster, if it is a member of one. Set before the server listens.
     pub cluster: OnceLock<Arc<ClusterHandle>>,
+    /// At a coordinator, the server on its `sentinel-port`; and there, that coordinator.
+    pub(crate) sentinel: OnceLock<Arc<Server>>,
+    pub(crate) watched: OnceLock<std::sync::Weak<Server>>,
     addr: OnceLock<SocketAddr>,
     stopping: watch::Sender<bool>,
     failed: AtomicBool,
@@ -258,6 +261,8 @@ impl Server {
             moved: AtomicU64::new(0),
             active_expire: AtomicBool::new(true),
             default_maxmemory: OnceLock::new(),
+            sentinel: OnceLock::new(),
+            watched: OnceLock::new(),
             cluster: OnceLock::new(),
             addr: OnceLock::new(),
             stopping: watch::Sender::new(false),
@@ -419,9 +424,17 @@ impl Server {
         if self.is_relayed(client, topic, name) { &self.relayed } else { &self.channels }
     }
 
-    /// Returns its mode as reported to clients: `cluster` or `standalone`.
+    /// Returns its mode as reported to clients: `cluster`, `standalone` or `sentinel`.
     pub fn mode(&self) -> &'static str {
-        if self.is_cluster() { "cluster" } else { "standalone" }
+        match self.is_cluster() {
+            _ if self.is_sentinel() => "sentinel",
+            true => "cluster",
+            false => "standalone",
+        }
+    }
+
+    pub(crate) fn is_sentinel(&self) -> bool {
+        self.watched.get().is_some()
     }
 
     /// Returns whether clients see a Redis Cluster: on its nodes, and on a coordinator that imitates one.

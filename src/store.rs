@@ -72,6 +72,7 @@ pub use keyspace::{Keyspace, LockSet, RandomKey, SlotCursor, Visited, Visitor};
 pub(crate) use keyspace::{Patch, Stored, UndoLog};
 pub(crate) use large::allocated;
 pub use partition::{DATABASES, SHARDS};
+pub(crate) use partition::{DATABASES_MAX, DbSet};
 pub use policy::Policy;
 use shard::Parts;
 pub use shard::{DbStats, PrefetchStage, Shard, ShardStats};

@@ -339,7 +339,11 @@ fn larder_args(line: &str) -> Option<Vec<String>> {
 /// Returns the error for these arguments, if the command line does not accept them. A partial command line, as in a
 /// sentence, may lack arguments.
 fn refused(args: &[String], is_part: bool) -> Option<String> {
-    let all = std::iter::once("larder".to_owned()).chain(args.iter().cloned());
+    // A server's file and its directives as flags are taken before clap sees the line. `server::alone` runs such lines.
+    let is_server = args.first().is_some_and(|role| role == "server");
+    let args = args.iter().filter(|word| *word != "\\" && !(is_server && word.ends_with(".conf")));
+    let args = args.take_while(|word| !(is_server && *word == "--save"));
+    let all = std::iter::once("larder".to_owned()).chain(args.cloned());
     let error = larder::cli::command().try_get_matches_from(all).err()?;
     let is_lacking = matches!(
         error.kind(),
@@ -398,7 +402,8 @@ fn flags_and_variables_exist() {
     let mut texts = pages();
     // These are about the flags and variables of other programs.
     texts.retain(|(page, _)| !["benchmarks/README.md", "docs/CONTRIBUTING.md"].contains(&&**page));
-    for entry in std::fs::read_dir(root().join("deploy")).expect("deploy/ is there") {
+    let entries = |name| std::fs::read_dir(root().join(name)).expect("deploy/ is there");
+    for entry in entries("deploy").chain(entries("deploy/roles")) {
         let path = entry.unwrap().path();
         if path.is_dir() {
             continue;

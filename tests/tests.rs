@@ -21,6 +21,7 @@ mod newer;
 mod protocol;
 mod redis_rs;
 mod releases;
+mod server;
 mod snapshots;
 mod startup;
 mod statistics;

@@ -204,6 +204,12 @@ impl Server {
         (server, lines)
     }
 
+    /// Waits until a launched `larder server` serves at this address.
+    pub fn wait_ready(&mut self, lines: &Receiver<String>, addr: &str) {
+        self.read_until(lines, |line| line.starts_with("Ready"));
+        self.set_addr(addr.to_owned());
+    }
+
     fn set_addr(&mut self, addr: String) {
         let (host, port) = addr.rsplit_once(':').expect("an address has a port");
         self.host = host.trim_matches(['[', ']']).to_owned();

@@ -11,16 +11,16 @@ use clap::{Arg, ArgAction, Command, value_parser};
 /// Returns the definition of the whole command line.
 pub fn command() -> Command {
     let larder = Command::new("larder")
-        .version(env!("CARGO_PKG_VERSION"))
+        .version(env!("RELEASE"))
         .about("A cache cluster that speaks the Redis protocol")
         .after_help(
-            "Try it:\n  larder up                      a whole cluster on 127.0.0.1:6379\n  larder client set \
+            "Try it:\n  larder server                  a server on 127.0.0.1:6379\n  larder client set \
              greeting hello\n  larder stats\n\n`larder COMMAND -h` shows the common flags of a command, `--help` all of \
              them.",
         )
         .subcommand_required(true)
         .arg_required_else_help(true)
-        .subcommands([up(), node(), coordinator(), cluster(), super::config::command(), client(), stats(), purge(), backup(), restore(), import(), export()]);
+        .subcommands([machine(), up(), node(), coordinator(), cluster(), super::config::command(), client(), stats(), purge(), backup(), restore(), import(), export()]);
     variables::give(larder.subcommand(super::generate::command()))
 }
 
@@ -30,6 +30,41 @@ fn server_help(command: Command, examples: &str) -> Command {
     command
         .after_help(format!("{examples}\n\n{}\nAll flags: larder {name} --help", help::VARIABLES))
         .after_long_help(format!("{examples}\n\n{}", help::VARIABLES))
+}
+
+fn machine() -> Command {
+    let server = Command::new("server")
+        .about("Start a server: in place of redis-server, or on each machine of a cluster")
+        .override_usage("larder server [FILE] [OPTIONS]")
+        .args([
+            flag("bind", Some("127.0.0.1"), "Addresses to listen on").value_name("HOST"),
+            flag("port", Some("6379"), "Port for clients\nOther machines use this one + 10000, 11000 and so on, up to 14000.")
+                .value_name("PORT")
+                .default_value("6379")
+                .value_parser(value_parser!(u16)),
+            flag("dir", None, "Directory for all that it keeps on disk\nIt is created if necessary. Snapshots follow the rules of Redis, unless --save gives others.")
+                .value_name("DIR"),
+            flag("replicas", Some("0"), "With 1, also keep a standby for another machine\nThat takes --maxmemory once more.")
+                .value_name("COUNT")
+                .default_value("0")
+                .allow_negative_numbers(true)
+                .value_parser(values::replicas),
+            super::config::directive_flag(),
+        ])
+        .args(server_flags(&[Scope::Server, Scope::Shared, Scope::Node, Scope::Coordinator]))
+        .mut_args(|arg| match arg.get_long() {
+            Some("standby" | "snapshot-dir" | "data-dir" | "cluster-addr" | "backend-timeout-ms") => arg.hide_short_help(true),
+            Some("join") => arg.help("The machines of the cluster: HOST,HOST,HOST").value_name("HOSTS"),
+            Some("cluster-announce") => arg.help("Name or address at which others reach this machine").value_name("HOST"),
+            Some("appendonly" | "sentinel-port") => arg.hide_short_help(false),
+            _ => arg,
+        });
+    server_help(
+        server,
+        "Examples:\n  larder server redis.conf --appendonly yes --save 60 1\n  larder server --bind 10.0.0.1 --join \
+         10.0.0.1,10.0.0.2,10.0.0.3 --replicas 1 --dir data \\\n    --cluster-key-file key --requirepass-file password\n\nEvery \
+         directive of redis.conf is a flag, too.",
+    )
 }
 
 fn up() -> Command {
@@ -81,7 +116,12 @@ fn up() -> Command {
 fn node() -> Command {
     let node = Command::new("node")
         .about("Start a node: a cache server that holds keys")
-        .arg(listen().conflicts_with_all(["bind", "port"]))
+        .arg(
+            listen()
+                .conflicts_with_all(["bind", "port"])
+                .required_unless_present(super::config::DIRECTIVE),
+        )
+        .arg(super::config::directive_flag())
         .args(listen_flags())
         .args(server_flags(&[Scope::Server, Scope::Shared, Scope::Node]));
     server_help(
@@ -157,7 +197,7 @@ fn cluster() -> Command {
         )
         .args(login());
     let leave = Command::new("leave")
-        .about("Remove a node: it hands its slots to other nodes and stops")
+        .about("Remove a machine or a node: it hands its slots to others and stops")
         .after_help(
             "Example:\n  larder cluster leave 10.0.0.1:5000 10.0.0.3:6379\n\nIts keys are copied to \
              the other nodes first, as far as --drain-timeout allows. If these are full, they evict keys. With the \
@@ -306,7 +346,7 @@ fn client() -> Command {
 }
 
 fn database() -> Arg {
-    flag("db", Some("0"), "Database, 0 to 15")
+    flag("db", Some("0"), "Number of the database")
         .short('n')
         .value_name("NUMBER")
         .default_value("0")

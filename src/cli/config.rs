@@ -1,12 +1,16 @@
 //! Servers with a configuration file, and `larder config`.
 
 mod directives;
+mod flags;
 mod merge;
 mod redis;
 
+pub(super) use super::variables::DIRECTIVE;
+pub(super) use flags::{directive_flag, lift_directives};
+
 use super::help::flag;
-use crate::config::{DEFAULT_HOST, DEFAULT_PORT, find, port_of};
-use crate::config_file::{Directive, Location, line_of};
+use crate::config::{DEFAULT_HOST, DEFAULT_PORT, Misuse, find, port_of};
+use crate::config_file::{COMMAND_LINE, Directive, Location, line_of};
 use crate::logging::print_line;
 use crate::start::file::{self, Loaded};
 use crate::start::text;
@@ -17,7 +21,7 @@ use std::io::{ErrorKind, Write};
 use std::path::Path;
 use std::process::ExitCode;
 
-const ROLES: [&str; 3] = ["node", "coordinator", "up"];
+const ROLES: [&str; 4] = ["server", "node", "coordinator", "up"];
 /// Width of the comments in a generated file.
 const COLUMNS: usize = 100;
 
@@ -27,7 +31,7 @@ pub(super) fn command() -> Command {
         .after_help("Exit code:\n  0  the file is valid\n  1  it is not; the output says why\n  2  the command line is wrong")
         .arg(Arg::new("file").value_name("FILE").required(true).help("File in the syntax of redis.conf"))
         .arg(
-            flag("role", None, "node, coordinator or up\nDefault: node, unless a directive needs another role.")
+            flag("role", None, "server, node, coordinator or up\nDefault: node, unless a directive needs another role.")
                 .value_name("ROLE")
                 .value_parser(ROLES)
                 .hide_possible_values(true),
@@ -75,7 +79,11 @@ pub(super) fn load(
     let role = larder.find_subcommand(role).context("no command")?;
     let roles = ROLES.iter().filter_map(|name| larder.find_subcommand(name));
     let flags = roles.flat_map(Command::get_arguments).filter_map(Arg::get_long).collect();
-    merge::merge(role, given, location, directives::interpret(role, flags, directives)?)
+    let mut meaning = directives::interpret(role, flags, directives)?;
+    if directives.is_empty() && location.path.is_some() {
+        meaning.content.remarks.push("The file has no directives.".to_owned());
+    }
+    merge::merge(role, given, location, meaning)
 }
 
 /// Reads the file of a server that starts, if it has one. Returns the flags with the file's values.
@@ -84,9 +92,23 @@ pub(super) fn adopt(
     role: &str,
     given: &ArgMatches,
 ) -> Result<Option<ArgMatches>> {
-    let Some(path) = given.get_one::<String>("config") else { return Ok(None) };
-    let location = Location::of(path)?;
-    let loaded = load((larder, role), Some(given), &location, &location.read()?)?;
+    let path = given.get_one::<String>("config");
+    let lines = given.try_get_many::<String>(DIRECTIVE).ok().flatten().unwrap_or_default();
+    // On the command line, it is a directive already.
+    let dir = given.try_get_one::<String>("dir").ok().flatten();
+    let mut lines: Vec<String> = lines.cloned().collect();
+    if !lines.iter().any(|line| line.starts_with("dir ")) {
+        lines.extend(dir.map(|dir| flags::line_of("dir", [dir.as_bytes()])));
+    }
+    if path.is_none() && lines.is_empty() && role != "server" {
+        return Ok(None);
+    }
+    let location = Location::of(path.map(String::as_str), lines)?;
+    let loaded = location.read().and_then(|all| load((larder, role), Some(given), &location, &all));
+    let loaded = loaded.map_err(|error| match format!("{error:#}") {
+        text if text.starts_with(COMMAND_LINE) => Misuse(text).into(),
+        _ => error,
+    })?;
     file::adopt(role, location, loaded).map(Some)
 }
 
@@ -108,7 +130,7 @@ pub(super) fn run(larder: &Command, matches: &ArgMatches) -> Result<ExitCode> {
 
 fn check(larder: &Command, matches: &ArgMatches) -> Result<()> {
     let path = text(matches, "file");
-    let location = Location::of(&path)?;
+    let location = Location::of(Some(&path), Vec::new())?;
     let directives = location.read()?;
     let given = matches.get_one::<String>("role").map(String::as_str);
     let role = given.or_else(|| directives.iter().find_map(role_of)).unwrap_or("node");
@@ -147,7 +169,7 @@ fn default_file(role: &Command) -> String {
     let mut heading = None;
     for arg in args {
         let name = directives::name_of(arg);
-        if ["addr", "bind", "port", "config"].contains(&name.as_str()) {
+        if ["addr", "bind", "port", "config", DIRECTIVE].contains(&name.as_str()) {
             continue;
         }
         if heading != arg.get_help_heading() {

@@ -41,7 +41,7 @@ pub fn refused(error: &clap::Error) -> ExitCode {
 /// Returns whether these arguments and the variable request a server with JSON logs. They may be invalid otherwise.
 fn is_json(args: impl Iterator<Item = OsString>, variable: Option<OsString>) -> bool {
     let mut args = args.map(|arg| arg.to_string_lossy().into_owned());
-    if !args.next().is_some_and(|role| ["up", "node", "coordinator"].contains(&&*role)) {
+    if !args.next().is_some_and(|role| ["server", "up", "node", "coordinator"].contains(&&*role)) {
         return false;
     }
     let mut format = variable.map(|value| value.to_string_lossy().into_owned());

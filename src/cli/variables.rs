@@ -11,6 +11,8 @@ use std::ffi::OsString;
 /// The ids of the client's `--host` and `--port`. They have no variables: those say where a server listens.
 pub(super) const HOST: &str = "server-host";
 pub(super) const PORT: &str = "server-port";
+/// That of the hidden flag which carries a directive of the command line.
+pub(super) const DIRECTIVE: &str = "directive";
 
 const PREFIX: &str = "LARDER_";
 /// Variables without a flag: the client's history file, and those of the project's tests and benchmarks.
@@ -104,7 +106,7 @@ fn without_excluded(command: Command, matches: &ArgMatches) -> Command {
 }
 
 fn variable_of(arg: &Arg) -> Option<String> {
-    let has_none = [HOST, PORT].contains(&arg.get_id().as_str());
+    let has_none = [HOST, PORT, DIRECTIVE].contains(&arg.get_id().as_str());
     arg.get_long().filter(|_| !has_none).map(name_of)
 }
 
@@ -158,6 +160,11 @@ pub(super) fn ignored(mut command: &Command, mut matches: &ArgMatches) -> Vec<St
             if matches!(source, None | Some(ValueSource::DefaultValue)) {
                 warnings.push(format!("`{path}` ignores {name}, which its command line excludes"));
             }
+        } else if name == "LARDER_PASSWORD"
+            && path == "larder server"
+            && matches.contains_id("requirepass-file")
+        {
+            // It is for the clients in the same shell.
         } else if let Some(meant) = alike.iter().find(|other| flag_of(other).is_some())
             && !set.contains(*meant)
         {
@@ -221,7 +228,7 @@ mod tests {
             for arg in command.get_arguments() {
                 if let Some(long) =
                     arg.get_long().filter(|long| !["help", "version"].contains(long))
-                    && ![HOST, PORT].contains(&arg.get_id().as_str())
+                    && ![HOST, PORT, DIRECTIVE].contains(&arg.get_id().as_str())
                 {
                     let variable = arg.get_env().map(|name| name.to_string_lossy().into_owned());
                     assert_eq!(variable, Some(name_of(long)), "{} --{long}", command.get_name());

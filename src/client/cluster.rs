@@ -13,7 +13,7 @@ use super::stats::json;
 use super::table::{Kind, Table};
 use super::voters;
 use crate::cluster::{
-    Description, Member, MemberState, MemberStatus, Overview, Role, Status, Warning,
+    Description, Machine, Member, MemberState, MemberStatus, Overview, Role, Status, Warning,
 };
 use crate::report::{NodeReport, Standbys};
 use anyhow::{Context, Result};
@@ -39,7 +39,7 @@ pub fn status(options: &Options, as_json: bool) -> Result<ExitCode> {
     let done = Connection::open(options).and_then(|mut connection| {
         let body = ask(&mut connection, &["LARDER", "CLUSTER"])?;
         let not_understood = "this version of larder does not understand its reply";
-        let Description { overview, warnings, atomicity, colocate, standbys, .. } =
+        let Description { overview, warnings, atomicity, colocate, standbys, machines, .. } =
             serde_json::from_str(&body).context(not_understood)?;
         let rescue = overview.status.as_ref().and_then(Status::rescue);
         let waits = warnings.iter().any(|warning| warning.kind == Warning::SLOTS_WAIT);
@@ -50,7 +50,7 @@ pub fn status(options: &Options, as_json: bool) -> Result<ExitCode> {
         if as_json {
             writeln!(io::stdout(), "{}", json::pretty(&serde_json::from_str(&body)?))?;
         } else {
-            show(&mut connection, &overview, &warnings, standbys.as_ref())?;
+            show(&mut connection, &overview, &warnings, (standbys.as_ref(), &machines))?;
             // The defaults go without saying.
             for (name, value, default) in
                 [("atomicity", atomicity, "transactions"), ("colocate", colocate, "")]
@@ -70,12 +70,12 @@ fn show(
     connection: &mut Connection,
     overview: &Overview,
     warnings: &[Warning],
-    standbys: Option<&Standbys>,
+    (standbys, machines): (Option<&Standbys>, &[Machine]),
 ) -> Result<()> {
     // The page is useful without the statistics, too.
     let nodes = node_reports(connection);
     let terminal = wide_terminal();
-    let mut lines = lines(overview, warnings, &nodes, standbys, terminal.width);
+    let mut lines = lines(overview, warnings, &nodes, (standbys, machines), terminal.width);
     lines.extend(standbys.into_iter().flat_map(|all| standbys::lines(all, terminal.width)));
     let page = paint::text(lines, terminal);
     io::stdout().write_all(page.as_bytes())?;
@@ -87,7 +87,7 @@ fn lines(
     overview: &Overview,
     warnings: &[Warning],
     nodes: &[NodeReport],
-    standbys: Option<&Standbys>,
+    (standbys, machines): (Option<&Standbys>, &[Machine]),
     width: usize,
 ) -> Vec<Line> {
     let mut lines = Vec::new();
@@ -160,6 +160,10 @@ fn lines(
         lines.extend(paint::wrap(Style::Bad, &text, width));
     }
     lines.push(Line::default());
+    if !machines.is_empty() {
+        lines.extend(super::machines::lines(machines, width));
+        lines.push(Line::default());
+    }
     lines.extend(members(status, nodes, standbys).lines(width));
     lines
 }
@@ -415,7 +419,7 @@ mod tests {
     fn a_node_that_knows_no_others_shows_no_table() {
         let own =
             ClusterHandle::new(NodeId([9; 20]), "h:1".to_owned(), Secret::of(b"key"), Some(1));
-        let page = lines(&Overview::of(&own.0), &[], &[], None, 80);
+        let page = lines(&Overview::of(&own.0), &[], &[], (None, &[]), 80);
         let page: Vec<String> = page.iter().map(|line| line.paint(false)).collect();
         assert!(page.iter().any(|line| line.starts_with("A node knows only")), "{page:?}");
         assert!(!page.windows(2).any(|pair| pair == ["", ""]), "{page:?}");

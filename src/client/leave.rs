@@ -4,6 +4,7 @@ use super::Options;
 use super::connection::Connection;
 use super::human;
 use super::losses::Losses;
+use super::machines;
 use super::members::announced;
 use super::overview::{ask, description, node_reports};
 use super::progress::Progress;
@@ -11,7 +12,7 @@ use super::rebalance::{failure, is_stuck};
 use crate::cluster::{Description, MemberState, NodeId, Overview, Warning};
 use crate::logging::print_line;
 use crate::report::Standbys;
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 use std::collections::BTreeSet;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -64,69 +65,91 @@ impl Departure {
 
 /// Makes a node, given by id or address, hand its slots to others and stop. With `wait`, returns only after the node
 /// has left. `force` also removes the last node, and one whose keys do not fit into the others. The exit code is 1 if
-/// keys were lost.
+/// keys were lost. The address of a `larder server` stands for all its members.
 ///
 /// # Errors
 ///
 /// The server cannot be reached or refuses, the keys do not fit, or the node does not stop.
 pub fn leave(options: &Options, node: &str, wait: bool, force: bool) -> Result<ExitCode> {
     super::exit_code(Connection::open(options).and_then(|mut connection| {
-        let Description { overview: before, lost_keys, standbys, warnings, .. } = description(&mut connection)?;
-        let node = &*announced(&before, node)?;
-        let waits = warnings.iter().any(|it| it.kind == Warning::SLOTS_WAIT) || find(&before, node).is_none();
-        if let Some(owner) = awaited(&before, standbys.as_ref(), node).filter(|_| force && waits) {
-            ask(&mut connection, &["LARDER", "LEAVE", node, "FORCE"])?;
-            return watch_abandoned(&mut connection, &owner, wait);
-        }
-        let mut pairs = standbys.iter().flat_map(|all| &all.pairs);
-        // A node knows standbys only from its table.
-        let id = find(&before, node).or_else(|| pairs.find(|it| it.standby == node).map(|it| it.standby_id.clone()));
-        let nodes = node_reports(&mut connection);
-        let mut request = vec!["LARDER", "LEAVE", node];
-        request.extend(force.then_some("FORCE"));
-        ask(&mut connection, &request)?;
-        let is_any_joining = before.status.as_ref().is_some_and(|status| status.joining > 0);
-        let is_standby = standbys.is_some() && !before.nodes.iter().any(|(it, _)| it.id.is_meant(&it.address, node));
-        let is_last = before.nodes.len() == 1 && !is_any_joining && !is_standby;
-        print_line(if is_standby {
-            "The node owns no slots, and stops."
-        } else if is_last {
-            "The last node stops, and its keys are gone."
-        } else {
-            "The node hands its slots to other nodes, then it stops."
-        });
-        if !wait {
-            return Ok(true);
-        }
-        let Some(id) = id else {
-            bail!("{node} was asked to leave, but cannot be watched: `larder cluster status` shows its state");
+        let before = description(&mut connection)?;
+        let Some(machine) = machines::find(&before.machines, &announced(&before.overview, node)?)
+        else {
+            return leave_node(options, node, wait, force);
         };
-        let is_asked = before.id.to_string() == id;
-        let mut departure = watch(&mut connection, &id, is_asked, force)?;
-        let counted = lost_by(&lost_keys, &id);
-        let lost = departure.lost_keys.saturating_sub(counted.unwrap_or(0));
-        if lost == 0 && departure.left == 0 && departure.lost == 0 && counted.is_some() {
-            // The failure has passed. A node that does not count its losses may have given up.
-            departure.failure = None;
-        }
-        let (mut slots, mut keys) = (Vec::new(), Losses::default());
-        if !is_last {
-            slots = departure.losses();
-            keys = Losses::since(&nodes, &node_reports(&mut connection));
-        }
-        slots.iter().for_each(|loss| print_line(loss));
-        keys.print();
-        if lost > keys.keys {
-            print_line(&format!("In all, about {} keys are lost.", human::thousands(lost)));
-        }
-        let is_whole = slots.is_empty() && keys.keys == 0 && lost == 0;
-        if is_asked && is_whole {
-            print_line("The node has stopped. Its log says whether keys were lost: only a coordinator can report that here.");
-        } else if is_whole {
-            print_line("Done: the node has left the cluster.");
-        }
-        Ok(is_whole)
+        ensure!(wait, "the nodes of a machine leave one after the other: remove --no-wait");
+        machines::leave(options, (machine, &before), |options, node| {
+            leave_node(options, node, true, force)
+        })
     }))
+}
+
+/// Returns whether all keys are kept.
+fn leave_node(options: &Options, node: &str, wait: bool, force: bool) -> Result<bool> {
+    let mut connection = Connection::open(options)?;
+    let Description { overview: before, lost_keys, standbys, warnings, .. } =
+        description(&mut connection)?;
+    let node = &*announced(&before, node)?;
+    let waits =
+        warnings.iter().any(|it| it.kind == Warning::SLOTS_WAIT) || find(&before, node).is_none();
+    if let Some(owner) = awaited(&before, standbys.as_ref(), node).filter(|_| force && waits) {
+        ask(&mut connection, &["LARDER", "LEAVE", node, "FORCE"])?;
+        return watch_abandoned(&mut connection, &owner, wait);
+    }
+    let mut pairs = standbys.iter().flat_map(|all| &all.pairs);
+    // A node knows standbys only from its table.
+    let id = find(&before, node)
+        .or_else(|| pairs.find(|it| it.standby == node).map(|it| it.standby_id.clone()));
+    let nodes = node_reports(&mut connection);
+    let mut request = vec!["LARDER", "LEAVE", node];
+    request.extend(force.then_some("FORCE"));
+    ask(&mut connection, &request)?;
+    let is_any_joining = before.status.as_ref().is_some_and(|status| status.joining > 0);
+    let is_standby =
+        standbys.is_some() && !before.nodes.iter().any(|(it, _)| it.id.is_meant(&it.address, node));
+    let is_last = before.nodes.len() == 1 && !is_any_joining && !is_standby;
+    print_line(if is_standby {
+        "The node owns no slots, and stops."
+    } else if is_last {
+        "The last node stops, and its keys are gone."
+    } else {
+        "The node hands its slots to other nodes, then it stops."
+    });
+    if !wait {
+        return Ok(true);
+    }
+    let Some(id) = id else {
+        bail!(
+            "{node} was asked to leave, but cannot be watched: `larder cluster status` shows its state"
+        );
+    };
+    let is_asked = before.id.to_string() == id;
+    let mut departure = watch(&mut connection, &id, is_asked, force)?;
+    let counted = lost_by(&lost_keys, &id);
+    let lost = departure.lost_keys.saturating_sub(counted.unwrap_or(0));
+    if lost == 0 && departure.left == 0 && departure.lost == 0 && counted.is_some() {
+        // The failure has passed. A node that does not count its losses may have given up.
+        departure.failure = None;
+    }
+    let (mut slots, mut keys) = (Vec::new(), Losses::default());
+    if !is_last {
+        slots = departure.losses();
+        keys = Losses::since(&nodes, &node_reports(&mut connection));
+    }
+    slots.iter().for_each(|loss| print_line(loss));
+    keys.print();
+    if lost > keys.keys {
+        print_line(&format!("In all, about {} keys are lost.", human::thousands(lost)));
+    }
+    let is_whole = slots.is_empty() && keys.keys == 0 && lost == 0;
+    if is_asked && is_whole {
+        print_line(
+            "The node has stopped. Its log says whether keys were lost: only a coordinator can report that here.",
+        );
+    } else if is_whole {
+        print_line("Done: the node has left the cluster.");
+    }
+    Ok(is_whole)
 }
 
 /// An owner that is down.

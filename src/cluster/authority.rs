@@ -19,6 +19,7 @@ mod pause;
 mod peer;
 mod plan;
 mod recoveries;
+mod spread;
 mod status;
 mod stop;
 mod succession;
@@ -109,6 +110,8 @@ pub struct Authority<T> {
     patience: patience::Patience,
     recovery: Recovery,
     pairing: pairing::Pairing,
+    /// See [`Authority::shrink`].
+    retiring: Option<NodeId>,
     parking: parking::Parking,
     stop: Option<stop::Stop>,
     actions: Vec<Action>,
@@ -192,6 +195,7 @@ impl<T: TableAuthority> Authority<T> {
             recovery: Recovery::default(),
             parking: parking::Parking::default(),
             pairing: pairing::Pairing::default(),
+            retiring: None,
             stop: None,
             actions: Vec::new(),
         };
@@ -539,6 +543,7 @@ impl<T: TableAuthority> Authority<T> {
     }
 
     fn propose_table(&mut self, mut next: Table, releases: Vec<Release>, lost: Vec<NodeId>) {
+        next.forget_offers(self.decider.table());
         self.complete(&mut next);
         self.concerned = takeovers::concerned(self.decider.table(), &next);
         if self.decider.propose(self.decider.table().epoch, next).is_ok() {
@@ -568,6 +573,7 @@ impl<T: TableAuthority> Authority<T> {
     /// Handles a decided table: informs the members that gain or lose slots, and all coordinators.
     fn decided(&mut self) {
         let Some((releases, _)) = self.proposal.take() else { return };
+        self.retiring = self.retiring();
         let table = self.decider.table();
         let changed = table.slots.iter().filter(|(_, slot)| slot.since == table.epoch);
         let owners = changed.filter_map(|(_, slot)| Some(table.members.get(&slot.owner?)?.id));

@@ -6,13 +6,14 @@ use super::follower::Route;
 use super::imports::Imports;
 use super::leavers::Leavers;
 use super::links::Links;
+use super::machines::{Card, Register};
 use super::outages::Outages;
 use super::ports::{Port, Ports};
 use super::proof::Secret;
 use super::protection;
 use super::service::{Service, Unreachable};
 use super::slots::SlotTable;
-use super::status::{MemberState, MemberStatus, Overview, Status, View};
+use super::status::{Machine, MemberState, MemberStatus, Overview, Status, View};
 use super::stop::{self, Phase};
 use super::table::{Epoch, NodeId, Table};
 use super::versions::{MEMBER_PROTOCOL, NegotiatedVersions};
@@ -47,12 +48,14 @@ pub enum Order {
 }
 
 /// An order that concerns one node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Errand {
     /// This owner has to swap roles with its standby.
     Failover(NodeId),
     /// The slots of this node are not to wait for it any longer.
     Abandon(NodeId),
+    /// This machine is gone for good, so there may be an owner too many.
+    Shrink(String),
 }
 
 /// A connection to another member.
@@ -102,6 +105,13 @@ pub struct ClusterHandle {
     pub(crate) waits: Mutex<Vec<String>>,
     /// The nodes in this process, if this is the coordinator of `up`, and whether they have directories for snapshots.
     pub(crate) own_nodes: OnceLock<(Vec<Arc<ClusterHandle>>, bool)>,
+    /// What this member says of its process, and what the authority has said of all.
+    pub(crate) card: OnceLock<Card>,
+    /// The cluster whose table the coordinator of this process had at its start. Its nodes must join no other one.
+    pub(crate) home: OnceLock<super::ClusterId>,
+    pub(crate) register: Mutex<Arc<Register>>,
+    /// This is one of the two nodes of a `larder server`.
+    pub(crate) has_sibling: AtomicBool,
     /// This coordinator has `--authority`.
     pub(crate) is_told_to_found: AtomicBool,
     /// The process of this node is to end, so its standby may take its place.
@@ -151,6 +161,10 @@ impl ClusterHandle {
             level_advice: Mutex::default(),
             waits: Mutex::default(),
             own_nodes: OnceLock::new(),
+            card: OnceLock::new(),
+            home: OnceLock::new(),
+            register: Mutex::default(),
+            has_sibling: AtomicBool::new(false),
             errands: Mutex::default(),
             has_errands: Notify::new(),
             outages: Outages::default(),
@@ -306,6 +320,19 @@ impl ClusterHandle {
         nodes.map(|(&id, node)| (id, node.transfers.lost.total())).chain(own).collect()
     }
 
+    pub(crate) fn card(&self) -> Card {
+        self.card.get().cloned().unwrap_or_default()
+    }
+
+    /// Returns the machines. A node knows none.
+    pub(crate) fn machines(&self) -> Vec<Machine> {
+        let (view, register) = (self.view(), self.register.lock().clone());
+        let age_ms = now_ms().saturating_sub(view.at_ms);
+        view.status
+            .as_ref()
+            .map_or_else(Vec::new, |it| register.machines(&it.aged(age_ms, self.id)))
+    }
+
     /// Returns the standbys, if the cluster uses any.
     pub(crate) fn standbys(&self) -> Option<Standbys> {
         protection::standbys(&self.view(), &self.profiles.lock())
@@ -331,6 +358,8 @@ impl ClusterHandle {
         let up = status.members.iter().filter(|member| member.state != MemberState::Down);
         let nodes = up.filter_map(|node| Some((node.address.as_str(), profiles.get(&node.id)?)));
         warnings.extend(Warning::of_policies(nodes.clone().map(|(at, node)| (at, &*node.policy))));
+        let databases = nodes.clone().filter_map(|(at, node)| Some((node.databases?, at)));
+        warnings.extend(Warning::of_databases(databases));
         let clocks = nodes.clone().filter_map(|(at, node)| Some((node.ahead_ms?, at)));
         warnings.extend(Warning::of_clocks(clocks.chain([(0, &*self.address)])));
         let open = nodes.filter(|(_, node)| has_password && !node.has_password);

@@ -21,6 +21,7 @@
 use super::runs::Runs;
 use super::table::{Epoch, Slot, Table};
 use crate::slot::SlotSet;
+use crate::store::DbSet;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -28,7 +29,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 /// The slots that are being copied to this node, and those whose copy is complete.
 pub struct Imports(Mutex<State>);
 
-/// Databases whose copies differ from the data of their owner, as bit sets.
+/// Databases whose copies differ from the data of their owner, as bit sets of the first 16.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Outdated {
     /// Their keys must be copied again.
@@ -50,9 +51,9 @@ pub enum Incomplete {
 #[derive(Default)]
 struct Databases {
     /// It has written to them.
-    written: u16,
+    written: DbSet,
     /// They have been flushed or swapped here since.
-    flushed: u16,
+    flushed: DbSet,
 }
 
 struct State {
@@ -167,8 +168,9 @@ impl Imports {
         if !set.without(open).is_empty() {
             return Err(Incomplete::NotCopied);
         }
-        if outdated != Outdated::default() {
-            return Err(Incomplete::Outdated(outdated));
+        if outdated != [0; 2] {
+            let [missing, flushed] = outdated.map(|all| all as u16);
+            return Err(Incomplete::Outdated(Outdated { missing, flushed }));
         }
         *open = open.without(&set);
         runs.iter().for_each(|run| state.complete.set(run.clone(), epoch));
@@ -203,13 +205,13 @@ impl Imports {
 
     /// Records that databases, given as a bit set, are being flushed here. `epoch` is that of the table by
     /// which the request was routed, or 0 if there was none.
-    pub fn note_flush(&self, databases: u16, epoch: Epoch) {
+    pub(crate) fn note_flushed(&self, databases: DbSet, epoch: Epoch) {
         let mut state = self.state();
         let clients: Vec<u64> = state.open.keys().chain(state.admitted.keys()).copied().collect();
         for client in clients {
             state.databases.entry(client).or_default().flushed |= databases;
         }
-        for db in (0..u16::BITS as u8).filter(|db| databases >> db & 1 == 1) {
+        for db in (0..DbSet::BITS as u8).filter(|db| databases >> db & 1 == 1) {
             let last = state.flushes.entry(db).or_default();
             *last = epoch.max(*last);
         }
@@ -217,19 +219,24 @@ impl Imports {
 
     /// Records that two databases, given as a bit set, are being swapped here. If a connection has copied keys to one
     /// of them, these may now be in the other one, so both have to be copied again.
-    pub fn note_swap(&self, databases: u16, epoch: Epoch) {
+    pub(crate) fn note_swapped(&self, databases: DbSet, epoch: Epoch) {
         for of_client in self.state().databases.values_mut() {
             if of_client.written & databases != 0 {
                 of_client.written |= databases;
             }
         }
-        self.note_flush(databases, epoch);
+        self.note_flushed(databases, epoch);
     }
 
     /// Returns a bit set of the databases in which keys that a connection has copied may be missing.
-    pub fn missing(&self, client: u64) -> u16 {
+    pub(crate) fn missing_of(&self, client: u64) -> DbSet {
         let state = self.state();
         state.databases.get(&client).map_or(0, |databases| databases.flushed & databases.written)
+    }
+
+    /// Returns the two sets of [`Outdated`], with all databases.
+    pub(crate) fn outdated(&self, client: u64, taken: Epoch) -> [DbSet; 2] {
+        self.state().outdated(client, taken)
     }
 
     /// Starts to copy a database again. Returns the slots whose keys must first be removed from the database.
@@ -380,11 +387,11 @@ impl State {
 
     /// Returns the databases in which a connection's copies differ from the owner's data at the time when table `taken`
     /// took the slots from it. A flush that was routed by an older table had reached the owner before.
-    fn outdated(&self, client: u64, taken: Epoch) -> Outdated {
-        let Some(databases) = self.databases.get(&client) else { return Outdated::default() };
+    fn outdated(&self, client: u64, taken: Epoch) -> [DbSet; 2] {
+        let Some(databases) = self.databases.get(&client) else { return [0; 2] };
         let later = self.flushes.iter().filter(|&(_, &epoch)| epoch >= taken);
         let flushed = later.fold(0, |all, (db, _)| all | 1 << db) & databases.written;
-        Outdated { missing: databases.flushed & databases.written & !flushed, flushed }
+        [databases.flushed & databases.written & !flushed, flushed]
     }
 
     /// Takes the slots that a connection asks for away from older connections of the same member.

@@ -146,7 +146,8 @@ impl Lease {
         self.next_ms = now_ms + if self.report.is_ending { ENDING_MS } else { HEARTBEAT_MS };
         let Identity { id, ref address, .. } = self.identity;
         // This keeps even an authority that knows no standbys from giving it slots.
-        let is_standby = self.table.is_standby(id, address, self.report.is_standby);
+        let is_standby = self.table.is_standby(id, address, self.report.is_standby)
+            && self.report.machine.is_empty();
         vec![Action::Send(Heartbeat {
             id: self.identity.id,
             incarnation: self.identity.incarnation,

@@ -22,6 +22,9 @@ pub(crate) struct Report {
     pub(crate) is_standby: bool,
     /// Empty if it has none.
     pub(crate) zone: String,
+    /// The address of the coordinator of its `larder server`, if that has two nodes.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub(crate) machine: String,
     pub(super) caught_up: Option<u64>,
     pub(super) stalled: Option<u64>,
     /// It asks for a switchover.
@@ -208,6 +211,17 @@ impl Table {
             pair.interrupt(epoch);
         }
         pair.stream = stream;
+    }
+
+    /// Forgets what members offered when they took over, if their shares have changed since an earlier table.
+    pub(super) fn forget_offers(&mut self, before: &Table) {
+        let is_changed = |id, capacity| before.member(id).is_some_and(|it| it.capacity != capacity);
+        let changed = self.members.iter().filter(|(_, it)| is_changed(it.id, it.capacity));
+        let changed =
+            changed.filter(|(_, it)| self.pair_of(it.id).is_some_and(|it| it.offered.is_some()));
+        for number in changed.map(|(&number, _)| number).collect::<Vec<_>>() {
+            self.annex_mut().pairs.entry(number).or_default().offered = None;
+        }
     }
 
     /// Gives a member's number, and thereby its slots, to a standby that has all of a stream; of none, if that is 0.

@@ -16,10 +16,14 @@ pub(super) fn standbys(view: &View, profiles: &Profiles) -> Option<Standbys> {
     let table = &view.table;
     let members = || view.status.iter().flat_map(|status| &status.members);
     let is_spare = |node: &&MemberStatus| {
-        let has_flag = profiles.get(&node.id).is_some_and(|node| node.pairing.is_standby);
+        let is_standby = match profiles.get(&node.id).map(|node| &node.pairing) {
+            // The authority gives it its role.
+            Some(it) if !it.machine.is_empty() => node.share.is_none(),
+            it => table.is_standby(node.id, &node.address, it.is_some_and(|it| it.is_standby)),
+        };
         node.role == Role::Node
             && node.state != MemberState::Down
-            && table.is_standby(node.id, &node.address, has_flag)
+            && is_standby
             && table.stream_to(node.id).is_none()
     };
     let spare: Vec<String> = members().filter(is_spare).map(|node| node.address.clone()).collect();
@@ -61,6 +65,12 @@ pub(super) fn standbys(view: &View, profiles: &Profiles) -> Option<Standbys> {
 
 pub(super) fn warnings(view: &View, profiles: &Profiles) -> Vec<Warning> {
     let Some(standbys) = standbys(view, profiles) else { return Vec::new() };
+    let mut machines = profiles.values().map(|node| &node.pairing.machine);
+    let first = machines.next().filter(|it| !it.is_empty());
+    if first.is_some_and(|first| machines.all(|it| it == first)) && !view.table.has_pairs() {
+        // A server on its own has nobody to be the standby of.
+        return Vec::new();
+    }
     let zone = |node: &Member| {
         let (zone, host) = (&profiles.get(&node.id)?.pairing.zone, node.host_and_port().0);
         let is_local = host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());

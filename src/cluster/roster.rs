@@ -64,6 +64,11 @@ impl Roster {
         }
     }
 
+    /// Does not show these members any longer, if they are down.
+    pub(crate) fn dismiss(&mut self, ids: impl Iterator<Item = NodeId>) {
+        self.replaced.extend(ids);
+    }
+
     /// Returns whether a later member has the address of one that is down.
     fn is_replaced(&self, member: &MemberStatus, all: &[MemberStatus]) -> bool {
         let heard_ms = |member: &MemberStatus| member.heard_ms.unwrap_or(u64::MAX);

@@ -259,7 +259,7 @@ pub struct Overview {
 
 /// What to do about two clusters with the same key. Neither knows which of them matters.
 pub(crate) const MERGE_ADVICE: &str = "To have only one, leave the cluster that has your keys running, and start the members \
-     of the other again with --join to it, an empty --data-dir and no --authority";
+     of the other again with --join to it, an empty --data-dir and no --authority; a `larder server` with an empty --dir";
 
 impl Overview {
     /// Returns why this server does not talk to some members, a sentence each.
@@ -271,6 +271,25 @@ impl Overview {
         });
         self.incompatible.iter().map(|member| format!("The member at {member}")).chain(strangers)
     }
+}
+
+/// The members of one `larder server`, or the others on one host.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Machine {
+    /// The address of its coordinator, or the host.
+    pub(crate) address: String,
+    pub(crate) is_server: bool,
+    /// `up`, `degraded` or `down`.
+    pub(crate) state: String,
+    /// Those of its members, separated by commas.
+    pub(crate) release: String,
+    pub(crate) coordinators: u16,
+    pub(crate) owners: u16,
+    pub(crate) standbys: u16,
+    pub(crate) slots: u16,
+    /// The addresses of its nodes, the owners first.
+    pub(crate) nodes: Vec<String>,
 }
 
 /// The reply to `LARDER CLUSTER`.
@@ -295,4 +314,6 @@ pub(crate) struct Description {
     pub(crate) is_draining: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) standbys: Option<Standbys>,
+    #[serde(default)]
+    pub(crate) machines: Vec<Machine>,
 }

@@ -30,6 +30,8 @@ pub(crate) struct Profile {
     pub(crate) transfers: Transfers,
     #[serde(default)]
     pub(crate) pairing: Report,
+    #[serde(default)]
+    pub(crate) databases: Option<u64>,
 }
 
 /// A warning.
@@ -45,13 +47,14 @@ impl Warning {
     pub(super) const VOTER_DOWN: &str = "voter_down";
     pub(super) const WRONG_JOIN: &str = "wrong_join";
     const MIXED_POLICIES: &str = "mixed_policies";
+    const MIXED_DATABASES: &str = "mixed_databases";
     const OPEN_NODE: &str = "open_node";
     const CLOCK_SKEW: &str = "clock_skew";
     pub(super) const FEATURE_LEVEL: &str = "feature_level";
     const NO_STANDBY: &str = "no_standby";
     const SAME_ZONE: &str = "same_zone";
     pub(crate) const SLOTS_WAIT: &str = "slots_wait";
-    pub(crate) const KINDS: [&str; 9] = [
+    pub(crate) const KINDS: [&str; 10] = [
         Self::VOTER_DOWN,
         Self::WRONG_JOIN,
         Self::MIXED_POLICIES,
@@ -61,6 +64,7 @@ impl Warning {
         Self::NO_STANDBY,
         Self::SAME_ZONE,
         Self::SLOTS_WAIT,
+        Self::MIXED_DATABASES,
     ];
 
     pub(super) fn new(kind: &str, text: String) -> Self {
@@ -83,6 +87,18 @@ impl Warning {
         Some(Warning::new(Self::MIXED_POLICIES, text))
     }
 
+    /// Warns if nodes, given by their numbers of databases and their addresses, differ.
+    pub(super) fn of_databases<'a>(
+        nodes: impl Iterator<Item = (u64, &'a str)> + Clone,
+    ) -> Option<Self> {
+        let ((least, at), (most, _)) = (nodes.clone().min()?, nodes.max()?);
+        let text = format!(
+            "the node at {at} has {least} databases and others have {most}, so it refuses requests for the rest: start all \
+             with the same --databases"
+        );
+        (least < most).then(|| Warning::new(Self::MIXED_DATABASES, text))
+    }
+
     /// Warns if the wall clocks of members, given by their offsets in milliseconds and their addresses, differ.
     pub(super) fn of_clocks<'a>(
         members: impl Iterator<Item = (i64, &'a str)> + Clone,
@@ -103,7 +119,8 @@ impl Warning {
         let advice = if alone.clone().all(|pair| pair.state == "filling") {
             "wait until the keys are copied, or see the owner's log"
         } else if all.spare.is_empty() {
-            "start the node that is down, or another one with --standby"
+            "start the node that is down, or another one with --standby; give each `larder server` --replicas 1, and remove one \
+             that is gone for good by `larder cluster leave`"
         } else {
             "a standby needs feature level 1, over half the maxmemory of its owner, and a port that the owner can reach"
         };

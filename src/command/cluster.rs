@@ -3,7 +3,9 @@
 
 mod describe;
 
+use super::sentinel::Discovery;
 use super::{Context, introspect};
+use crate::cluster::machines::Endpoint;
 use crate::cluster::{Contact, SLOTS, slot_of};
 use crate::config::Id;
 use crate::inspect::replication::Pairing;
@@ -29,6 +31,14 @@ fn topology(cx: &Context<'_, '_>) -> Result<Topology, Error> {
     check_enabled(cx)?;
     if let Some(cluster) = cx.server.member() {
         return Ok(Topology::of(cluster, &Pairing::of(cx.server)));
+    }
+    if let Some(cluster) = cx.server.cluster_handle() {
+        let own =
+            Endpoint { id: cluster.id, address: cluster.address.clone(), card: cluster.card() };
+        let shard = Discovery::new(cx.server, &cx.session.client).and_then(|it| it.shard(own));
+        if let Some((epoch, coordinators)) = shard {
+            return Ok(Topology::of_coordinators(cluster.id, epoch, coordinators));
+        }
     }
     let announced = cx.server.config.text(Id::ClusterAnnounce);
     let laddr = &cx.session.client.laddr;

@@ -1,7 +1,7 @@
 //! The connection's own state: protocol, user, database.
 
 use super::clients::NO_PEERS;
-use super::options::{db, has_one_db, int};
+use super::options::{has_one_db, int, selectable};
 use super::{Context, PredictedSession};
 use crate::acl::DEFAULT;
 use crate::cluster::INTERNAL_USER;
@@ -91,15 +91,15 @@ pub(super) fn select(
     if int(args.at(1))? != 0 && has_one_db(cx) {
         return Err(Error::new("ERR SELECT is not allowed in cluster mode"));
     }
-    cx.session.set_db(db(args.at(1))?);
+    cx.session.set_db(selectable(cx.server, args.at(1))?);
     reply.ok();
     Ok(())
 }
 
 /// Applies SELECT in a transaction to the predicted session. Nodes that restrict clients to the first database use that
 /// only to estimate memory, so this is not checked here.
-pub(super) fn follow_select(_: &Server, args: Args<'_>, predicted: &mut PredictedSession) {
-    if let Ok(db) = db(args.at(1)) {
+pub(super) fn follow_select(server: &Server, args: Args<'_>, predicted: &mut PredictedSession) {
+    if let Ok(db) = selectable(server, args.at(1)) {
         predicted.db = db;
     }
 }
@@ -225,7 +225,7 @@ pub(super) fn hello(
     }
     cx.session.set_proto(proto);
     reply.proto = proto;
-    reply.map(7);
+    reply.map(7 - usize::from(cx.server.is_sentinel()));
     for (field, value) in [("server", "redis"), ("version", REDIS_VERSION)] {
         reply.bulk(field.as_bytes());
         reply.bulk(value.as_bytes());
@@ -235,7 +235,8 @@ pub(super) fn hello(
     reply.bulk(b"id");
     reply.int(cx.session.client.id as i64);
     let role = if is_standby(cx.server) { "replica" } else { "master" };
-    for (field, value) in [("mode", cx.server.mode()), ("role", role)] {
+    let role = (!cx.server.is_sentinel()).then_some(("role", role));
+    for (field, value) in [("mode", cx.server.mode())].into_iter().chain(role) {
         reply.bulk(field.as_bytes());
         reply.bulk(value.as_bytes());
     }

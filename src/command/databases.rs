@@ -1,7 +1,7 @@
 //! MOVE and SWAPDB.
 
 use super::flushing::Flushing;
-use super::options::{db, has_one_db, key};
+use super::options::{has_one_db, key, selectable};
 use super::row::Context;
 use crate::resp::{Args, Error, Reply, parse_int};
 use crate::store::Classes;
@@ -14,7 +14,7 @@ pub(super) fn move_key(
     if has_one_db(cx) {
         return Err(Error::new("ERR MOVE is not allowed in cluster mode"));
     }
-    let (source, target) = (cx.keyspace.db, db(args.at(2))?);
+    let (source, target) = (cx.keyspace.db, selectable(cx.server, args.at(2))?);
     if source == target {
         return Err(Error::new("ERR source and destination objects are the same"));
     }
@@ -46,7 +46,7 @@ pub(super) fn swapdb(
             return Err(Error::new(error));
         }
     }
-    let (first, second) = (db(args.at(1))?, db(args.at(2))?);
+    let (first, second) = (selectable(cx.server, args.at(1))?, selectable(cx.server, args.at(2))?);
     let _flushing = Flushing::note_swap(cx, first, second)?;
     cx.keyspace.swap(first, second);
     reply.ok();

@@ -11,7 +11,7 @@ use crate::resp::{Args, Error, Reply};
 use crate::spec::{Lock, Spec, flag};
 use crate::state::Session;
 use crate::stats::WorkerStats;
-use crate::store::{DATABASES, Fills};
+use crate::store::{DATABASES_MAX, Fills};
 use smallvec::SmallVec;
 use std::collections::HashSet;
 
@@ -99,7 +99,7 @@ impl Context<'_, '_> {
             return;
         }
         let (db, now) = (self.keyspace.db, self.now());
-        let dbs = if spec.has(flag::NAMES_DB) { 0..DATABASES as u8 } else { db..db + 1 };
+        let dbs = if spec.has(flag::NAMES_DB) { 0..DATABASES_MAX as u8 } else { db..db + 1 };
         for key in spec.written_keys(args) {
             for db in dbs.clone() {
                 fills.of(db, key, now).end(|stats| stats.voided += 1);

@@ -3,6 +3,7 @@
 use super::row::Context;
 use crate::cluster::{ClusterHandle, Epoch, Imports};
 use crate::resp::Error;
+use crate::store::DbSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 
@@ -10,15 +11,15 @@ use std::sync::atomic::Ordering::SeqCst;
 /// dropped, as keys may be copied in between. Refused while the slots are parked: a snapshot would undo it.
 pub(super) struct Flushing {
     cluster: Arc<ClusterHandle>,
-    databases: u16,
+    databases: DbSet,
     epoch: Epoch,
-    note: fn(&Imports, u16, Epoch),
+    note: fn(&Imports, DbSet, Epoch),
 }
 
 impl Flushing {
     /// Begins a flush of a bit set of databases. `None` if this server is not a node of a cluster.
-    pub(super) fn note(cx: &Context<'_, '_>, databases: u16) -> Result<Option<Self>, Error> {
-        Self::begin(cx, databases, Imports::note_flush)
+    pub(super) fn note(cx: &Context<'_, '_>, databases: DbSet) -> Result<Option<Self>, Error> {
+        Self::begin(cx, databases, Imports::note_flushed)
     }
 
     /// Begins to swap two databases.
@@ -27,13 +28,13 @@ impl Flushing {
         first: u8,
         second: u8,
     ) -> Result<Option<Self>, Error> {
-        Self::begin(cx, 1 << first | 1 << second, Imports::note_swap)
+        Self::begin(cx, 1 << first | 1 << second, Imports::note_swapped)
     }
 
     fn begin(
         cx: &Context<'_, '_>,
-        databases: u16,
-        note: fn(&Imports, u16, Epoch),
+        databases: DbSet,
+        note: fn(&Imports, DbSet, Epoch),
     ) -> Result<Option<Self>, Error> {
         let Some(cluster) = cx.server.member().cloned() else { return Ok(None) };
         if cluster.is_halted.load(SeqCst) && !cx.server.ledger.is_applying_to_all() {

@@ -1,6 +1,6 @@
 //! Keys of any type.
 
-use super::options::{db, has_one_db, key};
+use super::options::{db_below, has_one_db, key};
 use super::row::Context;
 use super::row::Walk;
 use super::slot_scan::SlotScan;
@@ -119,13 +119,13 @@ pub(super) fn renamenx(
 }
 
 /// Parses the options of COPY: the target database, and whether to replace the target.
-pub(crate) fn copy_options(args: Args<'_>) -> Result<(Option<u8>, bool), Error> {
+pub(crate) fn copy_options(args: Args<'_>, databases: u64) -> Result<(Option<u8>, bool), Error> {
     let (mut target_db, mut replace, mut at) = (None, false, 3);
     while at < args.len() {
         if args.is(at, "REPLACE") {
             replace = true;
         } else if args.is(at, "DB") && at + 1 < args.len() {
-            target_db = Some(db(args.at(at + 1))?);
+            target_db = Some(db_below(databases, args.at(at + 1))?);
             at += 1;
         } else {
             return Err(Error::SYNTAX);
@@ -137,7 +137,7 @@ pub(crate) fn copy_options(args: Args<'_>) -> Result<(Option<u8>, bool), Error> 
 
 /// Checks the options of COPY.
 pub(super) fn check_copy(args: Args<'_>) -> Result<(), Error> {
-    copy_options(args).map(drop)
+    copy_options(args, crate::store::DATABASES_MAX as u64).map(drop)
 }
 
 /// A copy of a value.
@@ -152,7 +152,8 @@ pub(super) fn copy(
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
     let source_db = cx.keyspace.db;
-    let (target_db, replace) = copy_options(args)?;
+    let (target_db, replace) =
+        copy_options(args, cx.server.config.number(crate::config::Id::Databases))?;
     let target_db = target_db.unwrap_or(source_db);
     if target_db != source_db && has_one_db(cx) {
         let text = "ERR Copying to another database is not allowed in cluster mode";

@@ -76,14 +76,23 @@ pub(super) fn limit(args: Args<'_>, at: usize) -> Result<usize, Error> {
     Ok(if limit == 0 { usize::MAX } else { limit })
 }
 
-/// Parses a database number.
+/// Parses the number of a database that clients can use.
+pub(super) fn selectable(server: &crate::state::Server, arg: &[u8]) -> Result<u8, Error> {
+    db_below(server.config.number(crate::config::Id::Databases), arg)
+}
+
+pub(super) fn db_below(count: u64, arg: &[u8]) -> Result<u8, Error> {
+    Some(db(arg)?).filter(|&db| u64::from(db) < count).ok_or(Error::DB_INDEX)
+}
+
+/// Parses that of any database of a store.
 pub(super) fn db(arg: &[u8]) -> Result<u8, Error> {
     const FAR: Error =
         Error::new("ERR value is out of range, value must between -2147483648 and 2147483647");
     let index = i32::try_from(int(arg)?).map_err(|_| FAR)?;
     u8::try_from(index)
         .ok()
-        .filter(|&index| usize::from(index) < crate::store::DATABASES)
+        .filter(|&index| usize::from(index) < crate::store::DATABASES_MAX)
         .ok_or(Error::DB_INDEX)
 }
 

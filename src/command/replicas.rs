@@ -139,6 +139,9 @@ pub(super) fn role(
     _: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
+    if cx.server.is_sentinel() {
+        return super::sentinel::role(cx, reply);
+    }
     let own = Pairing::of(cx.server);
     let (host, port) = own.host_and_port();
     if own.is_standby {

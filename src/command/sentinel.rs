@@ -1,17 +1,21 @@
-//! SENTINEL's discovery commands, by which clients find a coordinator that serves.
+//! SENTINEL's discovery commands and events, by which clients find a coordinator that serves.
 //!
-//! All coordinators serve the same keys, so they need not agree on a master: each names itself, and the others as
-//! Sentinels. A client that gets an answer has thus reached its master already. A coordinator that does not serve names
+//! Any coordinator could be the master, but clients compare what Sentinels say. So all name the one that the authority has
+//! chosen (`cluster/machines.rs`). One that is alone, or has a fixed list, names itself. One that does not serve names
 //! none, and the client asks the next one.
 
 use super::Context;
-use crate::cluster::{MemberState, Role, now_ms};
-use crate::config::{Id, Setting, port_of};
+use crate::cluster::machines::{Endpoint, Masters};
+use crate::cluster::now_ms;
+use crate::config::{Id, SENTINEL_MASTER_NAME, port_of};
 use crate::resp::{Args, Error, Reply};
-use crate::state::Server;
+use crate::state::{Client, Server};
 use std::net::SocketAddr;
 
-const SENTINEL_MASTER_NAME: Setting = Setting::named("sentinel-master-name");
+/// The channel on which a new master is announced. Clients believe what they get there.
+pub(crate) const SWITCH_MASTER: &[u8] = b"+switch-master";
+/// How the names of RedisInsight's connections begin. It shows no keys of a server that answers SENTINEL MASTERS.
+const INSIGHT: &str = "redisinsight";
 
 /// Begins like the error of Redis, by which tools tell that a server is no Sentinel.
 const DISABLED: Error = Error::new(
@@ -20,6 +24,7 @@ const DISABLED: Error = Error::new(
 const NO_SUCH_MASTER: Error = Error::new("ERR No such master with that name");
 
 /// A coordinator, as the client reaches it.
+#[derive(Clone)]
 struct Instance {
     id: String,
     host: String,
@@ -30,6 +35,17 @@ impl Instance {
     fn at(id: String, address: &str) -> Option<Self> {
         let host = address.rsplit_once(':')?.0.trim_matches(['[', ']']).to_owned();
         Some(Instance { id, host, port: port_of(address)? })
+    }
+
+    /// Returns a member with its port of one kind, or else with the one that it announces.
+    fn of(member: &Endpoint, has_tls: bool) -> Option<Self> {
+        let announced = Instance::at(member.id.to_string(), &member.address)?;
+        let port = if has_tls { member.card.tls_port } else { member.card.plain_port };
+        Some(Instance { port: if port == 0 { announced.port } else { port }, ..announced })
+    }
+
+    fn address(&self) -> String {
+        crate::config::join_address(&self.host, self.port).unwrap_or_default()
     }
 
     fn describe(&self, reply: &mut Reply<'_>, name: &[u8], more: &[(&str, &str)]) {
@@ -45,36 +61,55 @@ impl Instance {
     }
 }
 
+/// Returns whether a client has connected to the port for TLS.
+fn has_tls(server: &Server, client: &Client) -> bool {
+    port_of(&client.laddr).is_some_and(|port| port != 0 && port == server.config.tls_port())
+}
+
 /// What this coordinator tells one client.
-struct Discovery {
+pub(super) struct Discovery {
     names: String,
     own: Instance,
-    /// The other coordinators that are up.
-    others: Vec<Instance>,
+    /// Empty if it names itself.
+    masters: Masters,
+    has_tls: bool,
+    /// The other coordinators, each with whether it is up.
+    others: Vec<(Endpoint, bool)>,
+    /// The client has connected to `sentinel-port`.
+    is_at_sentinel: bool,
     /// Why this one does not serve.
     problem: Option<String>,
 }
 
 impl Discovery {
-    fn of(cx: &Context<'_, '_>) -> Result<Self, Error> {
-        let (server, cluster) = (cx.server, cx.server.cluster_handle());
-        let names = server.config.text_of(SENTINEL_MASTER_NAME);
-        if server.store.is_some() || names.trim().is_empty() {
-            return Err(DISABLED);
-        }
+    /// Describes a coordinator, or the one whose Sentinel a server is.
+    pub(super) fn new(asked: &Server, client: &Client) -> Option<Self> {
+        let watched = asked.watched.get().and_then(std::sync::Weak::upgrade);
+        let (server, has_tls) = (watched.as_deref().unwrap_or(asked), has_tls(asked, client));
+        let cluster = server.cluster_handle();
         // A client of the Unix socket gets the address for TCP.
-        let local: Option<SocketAddr> = cx.session.client.laddr.parse().ok();
-        let local = local.or(server.addr()).ok_or(DISABLED)?;
-        let announced = Some(server.config.text(Id::ClusterAnnounce)).filter(|at| !at.is_empty());
-        let address = announced.unwrap_or_else(|| crate::net::reachable(&local));
+        let mut local: SocketAddr = client.laddr.parse().ok().or(server.addr())?;
+        let (plain, tls) = (server.config.number(Id::Port) as u16, server.config.tls_port());
+        if watched.is_some() {
+            local.set_port(if has_tls { tls } else { plain });
+        }
         let id = cluster.map_or_else(|| server.run_id.clone(), |one| one.id.to_string());
-        let mut own = Instance::at(id, &address).ok_or(DISABLED)?;
-        let mut others = other_coordinators(server);
-        let known = cluster.and_then(|cluster| port_of(&cluster.address)).unwrap_or(own.port);
-        if differ_in_tls(server, known, local.port()) {
-            // Members announce only one port. If it is the same as here, so presumably is the other one.
-            others.retain(|other| other.port == known);
-            others.iter_mut().chain([&mut own]).for_each(|one| one.port = local.port());
+        let announced = Instance::at(id.clone(), &server.config.text(Id::ClusterAnnounce));
+        let mut own = announced.or_else(|| Instance::at(id, &crate::net::reachable(&local)))?;
+        if plain != 0 && (own.port == tls) != (local.port() == tls) {
+            own.port = local.port();
+        }
+        let (mut masters, mut others) = Default::default();
+        if let Some(cluster) = cluster {
+            let (view, register) = (cluster.view(), cluster.register.lock().clone());
+            let age_ms = now_ms().saturating_sub(view.at_ms);
+            let status = view.status.iter().map(|status| status.aged(age_ms, cluster.id));
+            let all = status.flat_map(|status| register.coordinators(&status));
+            others = all.filter(|(it, _)| it.id != cluster.id).collect::<Vec<_>>();
+            // It may be behind NAT, which only members cannot be.
+            let is_alone =
+                others.is_empty() && register.masters.of("").is_some_and(|it| it.id == cluster.id);
+            masters = if is_alone { Masters::default() } else { register.masters.clone() };
         }
         let problem = match cluster.map(|cluster| cluster.service_report()) {
             _ if server.is_stopping() => Some("this coordinator is stopping".to_owned()),
@@ -82,7 +117,25 @@ impl Discovery {
             _ if server.metadata.is_in_doubt() => Some("the authority is not heard".to_owned()),
             _ => None,
         };
-        Ok(Discovery { names, own, others, problem })
+        let (names, is_at_sentinel) =
+            (server.config.text_of(SENTINEL_MASTER_NAME), watched.is_some());
+        let is_coordinator = server.store.is_none();
+        is_coordinator.then_some(Discovery {
+            names,
+            own,
+            masters,
+            has_tls,
+            others,
+            is_at_sentinel,
+            problem,
+        })
+    }
+
+    fn of(cx: &Context<'_, '_>) -> Result<Self, Error> {
+        let client = &cx.session.client;
+        let is_wanted = |it: &Self| it.is_at_sentinel || !client.name().starts_with(INSIGHT);
+        let found = Discovery::new(cx.server, client).filter(is_wanted);
+        found.filter(|it| !it.names.trim().is_empty()).ok_or(DISABLED)
     }
 
     /// The same for a request whose argument must be a name of the master.
@@ -94,36 +147,95 @@ impl Discovery {
         self.names.split_whitespace().any(|own| own.as_bytes() == name)
     }
 
+    fn master(&self, name: &[u8]) -> Instance {
+        let chosen = self.masters.of(&String::from_utf8_lossy(name));
+        chosen.and_then(|it| Instance::of(it, self.has_tls)).unwrap_or_else(|| self.own.clone())
+    }
+
+    /// Returns the others that are up, at the ports at which they answer SENTINEL.
+    fn sentinels(&self) -> Vec<Instance> {
+        let instance = |other: &Endpoint| {
+            let at_clients = Instance::of(other, self.has_tls)?;
+            let port = if self.is_at_sentinel { other.card.sentinel_port } else { at_clients.port };
+            (port != 0).then_some(Instance { port, ..at_clients })
+        };
+        self.others.iter().filter(|(_, is_up)| *is_up).filter_map(|(it, _)| instance(it)).collect()
+    }
+
+    /// Returns what clients of Redis Cluster are told, unless this coordinator names itself: the epoch, and the addresses
+    /// of all coordinators with whether they are up, the master first.
+    pub(super) fn shard(&self, own: Endpoint) -> Option<(u64, Vec<(Endpoint, bool)>)> {
+        let master = self.masters.of("")?;
+        let others = self.others.iter().cloned().chain([(own, true)]);
+        let others = others.filter(|(it, _)| it.id != master.id && it.address != master.address);
+        let reached = |(it, is_up): (Endpoint, bool)| {
+            Some((Endpoint { address: Instance::of(&it, self.has_tls)?.address(), ..it }, is_up))
+        };
+        let all = [(master.clone(), true)].into_iter().chain(others).map(reached);
+        Some((self.masters.epoch, all.collect::<Option<_>>()?))
+    }
+
     fn describe_master(&self, reply: &mut Reply<'_>, name: &[u8]) {
-        let others = self.others.len().to_string();
+        let (others, epoch) = (self.sentinels().len().to_string(), self.masters.epoch.to_string());
         let fields = [
             ("flags", if self.problem.is_some() { "s_down,master" } else { "master" }),
             ("role-reported", "master"),
-            ("config-epoch", "0"),
+            ("config-epoch", &*epoch),
             ("num-slaves", "0"),
             ("num-other-sentinels", &*others),
             ("quorum", "1"),
         ];
-        self.own.describe(reply, name, &fields);
+        self.master(name).describe(reply, name, &fields);
     }
 }
 
-fn other_coordinators(server: &Server) -> Vec<Instance> {
-    let Some(cluster) = server.cluster_handle() else { return Vec::new() };
-    let view = cluster.view();
-    let age_ms = now_ms().saturating_sub(view.at_ms);
-    let members = view.status.iter().flat_map(|status| status.aged(age_ms, cluster.id).members);
-    members
-        .filter(|one| one.role != Role::Node && one.state == MemberState::Up)
-        .filter(|one| one.id != cluster.id)
-        .filter_map(|one| Instance::at(one.id.to_string(), &one.address))
-        .collect()
+/// Tells the subscribers of a coordinator, and of its Sentinel, about the masters that have changed.
+pub(crate) fn announce_masters(coordinator: &Server, before: &Masters, now: &Masters) {
+    for name in coordinator.config.text_of(SENTINEL_MASTER_NAME).split_whitespace() {
+        let Some((old, new)) = before.of(name).zip(now.of(name)) else { continue };
+        if old.address == new.address {
+            continue;
+        }
+        for server in [coordinator].into_iter().chain(coordinator.sentinel.get().map(|it| &**it)) {
+            let at = |member, client: &Client| {
+                let instance = Instance::of(member, has_tls(server, client));
+                instance.map(|it| format!("{} {}", it.host, it.port)).unwrap_or_default()
+            };
+            // node-redis waits for this one.
+            server
+                .channels
+                .announce(b"+sdown", &|client| format!("master {name} {}", at(old, client)));
+            let switch =
+                |client: &Client| format!("{name} {} {}", at(old, client), at(new, client));
+            server.channels.announce(SWITCH_MASTER, &switch);
+        }
+    }
 }
 
-/// Returns whether the server listens both with and without TLS, and just one of two ports is that with TLS.
-fn differ_in_tls(server: &Server, one: u16, other: u16) -> bool {
-    let tls = server.config.tls_port();
-    server.config.number(Id::Port) != 0 && (one == tls) != (other == tls)
+/// Returns the section of INFO that only a Sentinel has.
+pub(super) fn info(cx: &Context<'_, '_>) -> Result<String, Error> {
+    let found = Discovery::of(cx)?;
+    let names: Vec<_> = found.names.split_whitespace().collect();
+    let mut text = format!("# Sentinel\r\nsentinel_masters:{}\r\nsentinel_tilt:0\r\n", names.len());
+    let (status, count) =
+        (found.problem.as_ref().map_or("ok", |_| "sdown"), found.sentinels().len() + 1);
+    for (at, name) in names.iter().enumerate() {
+        let address = found.master(name.as_bytes()).address();
+        text += &format!(
+            "master{at}:name={name},status={status},address={address},slaves=0,sentinels={count}\r\n"
+        );
+    }
+    Ok(text)
+}
+
+/// ROLE at a Sentinel.
+pub(super) fn role(cx: &Context<'_, '_>, reply: &mut Reply<'_>) -> Result<(), Error> {
+    let names = Discovery::of(cx)?.names;
+    reply.array(2);
+    reply.bulk(b"sentinel");
+    reply.array(names.split_whitespace().count());
+    names.split_whitespace().for_each(|name| reply.bulk(name.as_bytes()));
+    Ok(())
 }
 
 pub(super) fn master_address(
@@ -133,9 +245,10 @@ pub(super) fn master_address(
 ) -> Result<(), Error> {
     let found = Discovery::of(cx)?;
     if found.has_name(args.at(2)) && found.problem.is_none() {
+        let master = found.master(args.at(2));
         reply.array(2);
-        reply.bulk(found.own.host.as_bytes());
-        reply.bulk(found.own.port.to_string().as_bytes());
+        reply.bulk(master.host.as_bytes());
+        reply.bulk(master.port.to_string().as_bytes());
     } else {
         reply.null_array();
     }
@@ -194,9 +307,9 @@ pub(super) fn sentinels(
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    let found = Discovery::named(cx, args)?;
-    reply.array(found.others.len());
-    for other in &found.others {
+    let others = Discovery::named(cx, args)?.sentinels();
+    reply.array(others.len());
+    for other in &others {
         other.describe(reply, other.id.as_bytes(), &[("flags", "sentinel")]);
     }
     Ok(())

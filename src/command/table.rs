@@ -573,7 +573,7 @@ pub static COMMANDS: &[Command] = &[
     local(("ping", -1, SESSION | SUBSCRIBED | TO_SHARDS | ALL_OK, "1.0.0", "[message]", "Returns PONG, or its argument."), Group::Connection, connection::ping),
     local(("quit", -1, SESSION | SUBSCRIBED | NO_AUTH | IMMEDIATE | NO_SCRIPT | ALLOW_BUSY | ANYTIME, "1.0.0", "", "Closes the connection."), Group::Connection, connection::quit),
     local(("reset", 1, SESSION | SUBSCRIBED | NO_AUTH | IMMEDIATE | BARRIER | UNMUTED | NO_SCRIPT | ALLOW_BUSY | ANYTIME, "6.2.0", "", "Resets the connection to its initial state."), Group::Connection, connection::reset),
-    followed(local(("select", 2, SESSION | SHARED | ANYTIME, "1.0.0", "index", "Chooses one of 16 databases."), Group::Connection, connection::select), connection::follow_select),
+    followed(local(("select", 2, SESSION | SHARED | ANYTIME, "1.0.0", "index", "Chooses a database: one of 16, unless `databases` gives more."), Group::Connection, connection::select), connection::follow_select),
 
     container(("acl", -2, 0, "6.0.0", "subcommand", "Manages users and their permissions."), Group::Server, introspect::help, &[
         local(("cat", -2, NO_SCRIPT | ANYTIME, "6.0.0", "[category]", "Lists the categories, or the commands of one."), Group::Server, users::cat),
@@ -655,10 +655,10 @@ pub static COMMANDS: &[Command] = &[
     row(("lastsave", 1, FAST | ACL_ADMIN | DANGEROUS | ANYTIME | ANY_OUTPUT, "1.0.0", "", "Returns the Unix time of the latest snapshot, or else of the start."), Group::Server, Keys::NONE, Route::AllNodes(Merge::AllOk), Lock::None, saving::lastsave),
     local(("shutdown", -1, ADMIN | NO_MULTI | DANGEROUS | BARRIER | NO_SCRIPT | ALLOW_BUSY | ANYTIME, "1.0.0", "[NOSAVE | SAVE] [NOW] [FORCE] [ABORT]", "Stops the server after pending replies have been sent."), Group::Server, server::shutdown),
     container(("sentinel", -2, 0, "2.8.4", "subcommand", "Finds a coordinator that serves, for clients of Redis Sentinel."), Group::Server, introspect::help, &[
-        local(("get-master-addr-by-name", 3, NO_SCRIPT | ANYTIME | ANY_OUTPUT, "2.8.4", "name", "Returns the host and port of this coordinator if it serves, else null."), Group::Server, sentinel::master_address),
+        local(("get-master-addr-by-name", 3, NO_SCRIPT | ANYTIME | ANY_OUTPUT, "2.8.4", "name", "Returns the host and port of the master, or null if this coordinator does not serve."), Group::Server, sentinel::master_address),
         help(Group::Server),
-        local(("master", 3, NO_SCRIPT | ANYTIME | ANY_OUTPUT, "2.8.4", "name", "Describes this coordinator as the master; fails if it does not serve."), Group::Server, sentinel::master),
-        local(("masters", 2, NO_SCRIPT | ANYTIME | ANY_OUTPUT, "2.8.4", "", "Describes this coordinator as the master, once for each name in `sentinel-master-name`."), Group::Server, sentinel::masters),
+        local(("master", 3, NO_SCRIPT | ANYTIME | ANY_OUTPUT, "2.8.4", "name", "Describes the master; fails if this coordinator does not serve."), Group::Server, sentinel::master),
+        local(("masters", 2, NO_SCRIPT | ANYTIME | ANY_OUTPUT, "2.8.4", "", "Describes the master of each name in `sentinel-master-name`."), Group::Server, sentinel::masters),
         local(("myid", 2, NO_SCRIPT | ANYTIME | ANY_OUTPUT, "6.2.0", "", "Returns the id of this coordinator."), Group::Server, sentinel::myid),
         local(("replicas", 3, NO_SCRIPT | ANYTIME | ANY_OUTPUT, "5.0.0", "name", "Lists the replicas: none."), Group::Server, sentinel::replicas),
         local(("sentinels", 3, NO_SCRIPT | ANYTIME | ANY_OUTPUT, "2.8.4", "name", "Lists the other coordinators that are up."), Group::Server, sentinel::sentinels),

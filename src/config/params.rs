@@ -95,6 +95,7 @@ pub(crate) const SNAPSHOT_DIR: Setting = Setting::named("snapshot-dir");
 pub(crate) const ATOMICITY: Setting = Setting::named("atomicity");
 pub(crate) const COLOCATE: Setting = Setting::named("colocate");
 pub(crate) const NODE_TIMEOUT: Setting = Setting::named("cluster-node-timeout");
+pub(crate) const SENTINEL_MASTER_NAME: Setting = Setting::named("sentinel-master-name");
 pub(crate) const STANDBY: Setting = Setting::named("standby");
 pub(crate) const ZONE: Setting = Setting::named("zone");
 pub(crate) const APPENDONLY: Setting = Setting::named("appendonly");

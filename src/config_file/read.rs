@@ -14,6 +14,9 @@ const DEPTH_MAX: usize = 16;
 pub(super) const TOO_LARGE: &str =
     "a configuration may have 4 MB at most, with all that it includes";
 
+/// The place of a directive that is in no file.
+pub(crate) const COMMAND_LINE: &str = "the command line";
+
 /// A line that says something.
 pub(crate) struct Directive {
     /// `FILE:NUMBER`.
@@ -45,29 +48,37 @@ impl Directive {
     }
 }
 
-/// Where a file is, whatever `dir` does to the working directory.
+/// Where the directives are, whatever `dir` does to the working directory.
 pub(crate) struct Location {
-    pub(crate) path: PathBuf,
+    pub(crate) path: Option<PathBuf>,
+    /// Those of the command line, which come last.
+    lines: Vec<String>,
     /// The working directory at the start.
     pub(crate) base: PathBuf,
 }
 
 impl Location {
-    pub(crate) fn of(path: &str) -> Result<Self> {
+    pub(crate) fn of(path: Option<&str>, lines: Vec<String>) -> Result<Self> {
         let base = std::env::current_dir().context("cannot find the working directory")?;
-        Ok(Location { path: base.join(path).components().collect(), base })
+        Ok(Location { path: path.map(|path| base.join(path).components().collect()), lines, base })
     }
 
     /// Returns the directives in their order, with includes resolved, and with absolute paths for `dir`.
     pub(crate) fn read(&self) -> Result<Vec<Directive>> {
         let mut reader = Reader { directory: self.base.clone(), ..Reader::default() };
-        reader.read(&self.path)?;
+        self.path.iter().try_for_each(|path| reader.read(path))?;
+        reader.directory.clone_from(&self.base);
+        for line in &self.lines {
+            reader.add(line.as_bytes(), COMMAND_LINE).context(COMMAND_LINE)?;
+        }
         Ok(reader.directives)
     }
 
     /// Does the same, unless it is a pipe, which would be empty by now, or block.
     pub(crate) fn read_again(&self) -> Result<Vec<Directive>> {
-        ensure!(self.path.is_file(), "{} is gone, or is no regular file", self.path.display());
+        if let Some(path) = self.path.as_ref().filter(|path| !path.is_file()) {
+            bail!("{} is gone, or is no regular file", path.display());
+        }
         self.read()
     }
 }

@@ -310,6 +310,7 @@ impl Link {
             node: self.control.node(),
             proto: self.proto,
             settings: &self.control.settings,
+            databases: self.control.databases(),
             coordinator: self.control.name(),
             link: &self.name(),
             purpose: if self.wire.tracker.is_some() { Purpose::Dedicated } else { Purpose::Shared },

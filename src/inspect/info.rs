@@ -110,7 +110,7 @@ fn server_section(server: &Server, out: &mut String) -> Written {
     // Redis's LRU clock: 24 bits of the time in seconds.
     let clock = (server.now_us() / 1_000_000) & 0x00ff_ffff;
     writeln!(out, "hz:{hz}\r\nconfigured_hz:{hz}\r\nlru_clock:{clock}\r")?;
-    let file = crate::config_file::FILE.get().map(|file| file.location.path.to_string_lossy());
+    let file = crate::config_file::with_path().map(|(_, path)| path.to_string_lossy());
     writeln!(
         out,
         "executable:{}\r\nconfig_file:{}\r",
@@ -239,7 +239,7 @@ fn persistence_section(server: &Server, keyspace: &Keyspace<'_>, out: &mut Strin
         writeln!(out, "rdb_{name}_bgsave_time_sec:{seconds}\r")?;
     }
     let (visited, keys) = match running {
-        Some(_) => (server.saves.visited(), keyspace.db_stats().iter().map(|db| db.keys).sum()),
+        Some(_) => (server.saves.visited(), keyspace.databases().iter().map(|db| db.keys).sum()),
         None => (0, 0_u64),
     };
     writeln!(out, "current_save_keys_processed:{visited}\r\ncurrent_save_keys_total:{keys}\r")?;
@@ -396,7 +396,7 @@ fn latencystats_section(server: &Server, out: &mut String) -> Written {
 }
 
 fn keyspace_section(keyspace: &Keyspace<'_>, out: &mut String) -> Written {
-    let shown = keyspace.shown_db_stats();
+    let shown = keyspace.shown_databases();
     for (db, stats) in shown.iter().enumerate().filter(|(_, stats)| stats.keys > 0) {
         let mean = stats.expires_at_sum.checked_div(u128::from(stats.expires)).unwrap_or(0) as u64;
         let ttl = if stats.expires == 0 { 0 } else { mean.saturating_sub(keyspace.now) };

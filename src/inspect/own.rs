@@ -21,7 +21,8 @@ impl Report {
             let budget = &store.budget;
             let mut keyspace = store.lock_none(0, server.now_us() / 1000);
             keyspace.report_reads();
-            let (stats, dbs, ages) = (keyspace.stats(), keyspace.shown_db_stats(), keyspace.ages());
+            let (stats, dbs, ages) =
+                (keyspace.stats(), keyspace.shown_databases(), keyspace.ages());
             drop(keyspace);
             report.cache = Cache {
                 keys: dbs.iter().map(|db| db.keys).sum(),

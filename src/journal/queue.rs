@@ -3,6 +3,7 @@
 use super::record::{self, Edit, Key, Metadata, Record};
 use super::rounds::Rounds;
 use crate::dump::{Decoded, append_part};
+use crate::store::DbSet;
 use crate::store::{Change, Recorder, Value, View};
 use parking_lot::Mutex;
 use std::collections::{HashMap, VecDeque};
@@ -44,9 +45,9 @@ pub(super) struct Round {
     /// The size of the changes, without what the walk has found.
     pub(super) changed_bytes: usize,
     /// The databases that were flushed or swapped, as a bit set, unless they had no records.
-    pub(super) replaced: u16,
+    pub(super) replaced: DbSet,
     /// Those with records in any round so far.
-    used: u16,
+    used: DbSet,
 }
 
 impl Round {
@@ -195,7 +196,7 @@ impl Recorder for Queue {
                 round.cloned_bytes -= size;
                 round.items[at] = removal(Key { db, name: &name });
             });
-            round.replaced |= db.map_or(u16::MAX, |db| 1 << db) & round.used;
+            round.replaced |= db.map_or(DbSet::MAX, |db| 1 << db) & round.used;
             round.push(&Record::Flush(db));
         }
     }

@@ -6,6 +6,7 @@ use super::rounds::Rounds;
 use crate::dump::Parts;
 use crate::slot::SlotSet;
 use crate::stats::now_us;
+use crate::store::DbSet;
 use crate::store::{Feed, Store};
 use std::collections::VecDeque;
 use std::fmt;
@@ -44,7 +45,7 @@ pub(crate) struct Reader {
     parts: Option<Parts>,
     /// The size of the changes in the last round, until the walk has had its turn.
     changed_bytes: usize,
-    replaced: u16,
+    replaced: DbSet,
     visited: u64,
     /// When the time was last recorded.
     time: u64,
@@ -169,12 +170,12 @@ impl Reader {
     }
 
     /// Returns the databases that were flushed or swapped in the rounds since the last call, as a bit set.
-    pub(crate) fn take_replaced(&mut self) -> u16 {
+    pub(crate) fn take_replaced(&mut self) -> DbSet {
         std::mem::take(&mut self.replaced)
     }
 
     /// Begins another walk, over a bit set of databases.
-    pub(crate) fn refill(&mut self, databases: u16) {
+    pub(crate) fn refill(&mut self, databases: DbSet) {
         self.feed.refill(databases);
     }
 

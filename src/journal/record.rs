@@ -16,7 +16,7 @@
 //! the sender's milliseconds since 1970; a deadline of 0 is none. `uses` are two numbers: the idle seconds, and the LFU
 //! counter plus 1, or 0.
 
-use crate::store::{DATABASES, View};
+use crate::store::{DATABASES_MAX, View};
 use smallvec::SmallVec;
 use std::fmt;
 
@@ -233,7 +233,7 @@ impl<'a> Records<'a> {
     }
 
     fn db(&mut self) -> Option<u8> {
-        self.byte().filter(|&db| usize::from(db) < DATABASES)
+        self.byte().filter(|&db| usize::from(db) < DATABASES_MAX)
     }
 
     fn key(&mut self) -> Option<Key<'a>> {

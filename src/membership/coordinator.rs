@@ -7,6 +7,7 @@ mod cluster_stop;
 mod editing;
 mod founding;
 mod promotion;
+mod register;
 mod sightings;
 mod stopping;
 mod voting;
@@ -202,6 +203,10 @@ impl<N: Connections> Driver<N> {
             order = self.cluster.stop.next_order() => self.order_stop(order),
             errand = self.cluster.next_errand() => match errand {
                 Errand::Failover(owner) => self.network.ask(owner, Request::Failover),
+                Errand::Shrink(machine) => {
+                    self.dismiss(&machine);
+                    self.network.ask_coordinators(&Request::Shrink(machine));
+                }
                 Errand::Abandon(id) => {
                     self.network.ask_coordinators(&Request::Abandon(id));
                     self.abandon(id);
@@ -255,6 +260,7 @@ impl<N: Connections> Driver<N> {
             }
             let actions = decides.authority.tick(now);
             decides.check_waits(now);
+            self.keep_register(now);
             self.act(actions);
         }
         if let Some(heartbeat) = self.follower.tick(now_ms()) {
@@ -306,6 +312,7 @@ impl<N: Connections> Driver<N> {
                     Request::Edit(number, edit) => self.queue_edit(id, number, edit),
                     Request::Edited(number, result) => self.replica.answered(number, result),
                     Request::Voters(order) => self.queue_order(order),
+                    Request::Shrink(machine) => self.dismiss(&machine),
                     Request::Abandon(node) => self.abandon(node),
                     Request::Stop(order) => self.lead_stop(order),
                     Request::Inquiries(epoch, inquiries) => self.relay(epoch, inquiries),

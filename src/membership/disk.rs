@@ -4,8 +4,9 @@
 pub(super) mod format;
 
 use super::tasks::spawn_blocking;
+use super::wire::node_id;
 use crate::cluster::metadata::Metadata;
-use crate::cluster::{ClusterId, Table};
+use crate::cluster::{ClusterId, NodeId, Table};
 use crate::durable::create_directory;
 use anyhow::{Context, Result, anyhow};
 use libp2p::identity::Keypair;
@@ -194,6 +195,52 @@ impl DataDir {
             Ok(stored) if stored == *metadata || stored.stamp.supersedes(&metadata.stamp) => Ok(()),
             _ => self.write(METADATA, metadata),
         }
+    }
+
+    /// Removes some settings, and perhaps the users. No member of the cluster may be running.
+    pub(crate) fn forget_metadata(
+        &self,
+        is_meant: impl Fn(&str) -> bool,
+        with_users: bool,
+        is_original: bool,
+    ) -> Result<()> {
+        let stored = self.metadata()?;
+        let mut metadata = stored.clone();
+        metadata.settings.retain(|name, _| !is_meant(name));
+        metadata.users.take_if(|_| with_users);
+        if metadata == stored {
+            return Ok(());
+        }
+        // It replaces a copy that a crash has left as it was.
+        metadata.stamp.version += u64::from(is_original);
+        self.write(METADATA, &metadata)
+    }
+
+    pub(crate) fn has_users(&self) -> Result<bool> {
+        Ok(self.metadata()?.users.is_some())
+    }
+
+    pub(crate) fn member_id(&self) -> Result<NodeId> {
+        Ok(node_id(&self.identity()?.public().to_peer_id()))
+    }
+
+    /// Makes it the directory of a member that has never had a cluster. The table goes last: it tells that this is to do.
+    pub(crate) fn forget_cluster(&self) -> Result<()> {
+        for name in [CLUSTER, COORDINATORS, METADATA, GROUP, TABLE] {
+            let path = self.path.join(name);
+            let removed = if name == GROUP {
+                std::fs::remove_dir_all(&path)
+            } else {
+                std::fs::remove_file(&path)
+            };
+            match removed.and_then(|()| sync_dir(&self.path)) {
+                Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+                    return Err(error).with_context(|| path.display().to_string());
+                }
+                _ => {}
+            }
+        }
+        Ok(())
     }
 
     pub(super) fn belonging(&self) -> Result<Belonging> {

@@ -16,6 +16,7 @@ mod transport;
 
 use super::settings::{Kind, Settings};
 use super::wire::{Holding, Request, SentAnswer, SentRequest, is_credible, node_id};
+use crate::cluster::machines::Card;
 use crate::cluster::{self, ClusterId, NodeId, Profile};
 use crate::server::{Pending, PendingLimits};
 use address::{host_and_port, in_words, multiaddr, socket_addr};
@@ -71,6 +72,7 @@ struct Contact {
     profile: Option<Profile>,
     /// What its last heartbeat has said about metadata.
     holding: Option<Holding>,
+    card: Option<Card>,
     clock: clock::Offset,
 }
 
@@ -89,6 +91,7 @@ pub(super) struct Network {
     /// The settings that this node sends with its heartbeats.
     pub(super) profile: Option<Profile>,
     holding: Option<Holding>,
+    card: Option<Card>,
     failure_log: FailureLog,
     probes: probes::Probes,
     pending: Pending,
@@ -149,6 +152,7 @@ impl Network {
             is_from_memory: false,
             profile: None,
             holding: None,
+            card: None,
             failure_log: FailureLog::new(settings.key.fingerprint()),
             probes: probes::Probes::default(),
             pending,
@@ -159,6 +163,12 @@ impl Network {
             is_changed: false,
             checked: Instant::now(),
         })
+    }
+
+    /// Sets the card that goes with this member's heartbeats.
+    pub(super) fn introduce(&mut self, card: Option<Card>) {
+        self.failure_log.expects_absence = card.as_ref().is_some_and(|it| !it.machine.is_empty());
+        self.card = card;
     }
 
     /// Waits until the network listens. Returns the address.
@@ -338,6 +348,7 @@ impl Network {
                     clock: clock::Offset::default(),
                     profile: None,
                     holding: None,
+                    card: None,
                 };
                 (self.is_changed, self.provide_after) = (true, PROVIDE_SOON);
                 self.looked_up.remove(&peer_id);
@@ -469,7 +480,7 @@ impl Network {
         }
         match message {
             request_response::Message::Request {
-                request: SentRequest { request, holding, profile, .. },
+                request: SentRequest { request, holding, profile, card, .. },
                 channel,
                 ..
             } => {
@@ -487,7 +498,7 @@ impl Network {
                 if let (Some(contact), Request::Heartbeat(_)) =
                     (self.contacts.get_mut(&id), &request)
                 {
-                    contact.holding = Some(holding.unwrap_or_default());
+                    (contact.holding, contact.card) = (Some(holding.unwrap_or_default()), card);
                 }
                 Some(Event::Asked(id, request, Channel::Member(channel)))
             }
@@ -519,6 +530,7 @@ impl Network {
                 cluster: None,
                 profile: None,
                 holding: None,
+                card: None,
                 request: Request::Empty,
             };
             self.swarm.behaviour_mut().rpc.send_request(&peer_id, empty);

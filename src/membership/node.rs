@@ -142,6 +142,9 @@ impl Driver {
         let mut lease =
             Lease::new(identity, capacity(server.config.number(Id::Maxmemory)), now_ms());
         lease.offer(server.config.number_of(STANDBY) != 0, server.config.text_of(ZONE));
+        if cluster.has_sibling.load(Relaxed) {
+            lease.set_machine(cluster.card().machine);
+        }
         file.found().into_iter().for_each(|provenance| lease.bring(provenance.clone()));
         let (duplicate, data) = (Duplicate::new(data.as_ref()), data.map(Arc::new));
         Some(Driver {

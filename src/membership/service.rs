@@ -1,12 +1,13 @@
 //! Publishes whether this member serves, and the protocol versions of others. Informs the clients of a node about slots
 //! that others may serve.
 
+use crate::cluster::stop::Phase;
 use crate::cluster::{
     Change, ClusterHandle, Monitor, NegotiatedVersions, NodeId, Profile, SlotSet, Table, Transfers,
     slot_of,
 };
 use crate::config::{Id, format_size};
-use crate::logging::is_exiting;
+use crate::logging::{is_exiting, is_starting};
 use crate::server::Server;
 use crate::store::Store;
 
@@ -46,7 +47,11 @@ impl LeaseTimeout {
 /// Publishes whether this member serves, and logs changes.
 pub(super) fn publish_service(cluster: &ClusterHandle, monitor: &Monitor, change: Option<Change>) {
     cluster.service.send_replace(monitor.service().clone());
-    match change.filter(|_| !is_exiting()) {
+    match change.filter(|_| !is_exiting() && !is_starting()) {
+        // An operator has asked for that.
+        Some(Change::Stopped) if cluster.stop.phase().is_some_and(|it| it != Phase::Failed) => {
+            tracing::info!("{}", cluster.service_report().problem);
+        }
         Some(Change::Stopped | Change::Unreachable) => {
             tracing::warn!("{}", cluster.service_report().problem);
         }
@@ -91,6 +96,7 @@ pub(super) fn profile(server: &Server, store: &Store, transfers: Transfers) -> P
         is_protected: is_loopback || server.config.is_on(Id::ProtectedMode),
         clock_ms: Some(server.now_us() / 1000),
         transfers,
+        databases: Some(server.config.number(Id::Databases)),
         ..Profile::default()
     }
 }

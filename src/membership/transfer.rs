@@ -17,7 +17,8 @@ use crate::config::Id;
 use crate::coordinator::{Member, connect_member};
 use crate::journal::Reader;
 use crate::server::Server;
-use crate::store::{Classes, DATABASES, Store};
+use crate::store::DbSet;
+use crate::store::{Classes, DATABASES_MAX, Store};
 use anyhow::{Result, anyhow, bail, ensure};
 use brake::{Brake, LAG_WANTED};
 use std::collections::{BTreeMap, BTreeSet};
@@ -105,7 +106,7 @@ pub(super) struct Transfer {
 pub(super) struct Backlog {
     brake: Brake,
     /// Databases that were flushed or swapped, as a bit set. Their copies are outdated.
-    databases: u16,
+    databases: DbSet,
     /// Keys whose values are too large for a release without the journal, with the sizes in bytes.
     too_long: BTreeMap<(u8, Vec<u8>), usize>,
     /// When the next owner was last asked whether databases were flushed there.
@@ -144,8 +145,8 @@ impl Backlog {
 }
 
 /// Returns the databases of a bit set.
-fn databases(mask: u16) -> impl Iterator<Item = u8> {
-    (0..DATABASES as u8).filter(move |db| mask >> db & 1 == 1)
+fn databases(mask: DbSet) -> impl Iterator<Item = u8> {
+    (0..DATABASES_MAX as u8).filter(move |db| mask >> db & 1 == 1)
 }
 
 impl Transfer {

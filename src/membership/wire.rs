@@ -5,6 +5,7 @@
 
 use crate::cluster::colocation::Vote;
 use crate::cluster::commit::Inquiry;
+use crate::cluster::machines::{Card, Register};
 use crate::cluster::metadata::{Edit, EditId, Edited, Metadata, Stamp};
 use crate::cluster::stop::{self, Readiness};
 use crate::cluster::{
@@ -27,6 +28,7 @@ pub(super) struct SentRequest {
     pub(super) profile: Option<Profile>,
     /// The sender's metadata, with its heartbeats.
     pub(super) holding: Option<Holding>,
+    pub(super) card: Option<Card>,
     pub(super) request: Request,
 }
 
@@ -56,6 +58,8 @@ pub(super) struct Offer {
     /// Whom slots wait for.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) waits: Vec<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) register: Option<Register>,
 }
 
 /// A request.
@@ -77,6 +81,8 @@ pub(super) enum Request {
     Rebalance(bool),
     /// From a coordinator to the authority, on behalf of an operator: do not wait for this node any longer.
     Abandon(NodeId),
+    /// The same: this machine is gone for good.
+    Shrink(String),
     /// Between coordinators: asks whether the receiver has no cluster yet.
     Founding,
     /// Between voters.
@@ -121,6 +127,10 @@ struct RequestFields {
     abandon: Option<NodeId>,
     #[serde(skip_serializing_if = "Option::is_none")]
     founding: Option<Founding>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    shrink: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    card: Option<Card>,
     #[serde(skip_serializing_if = "Option::is_none")]
     group: Option<Frame>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -191,8 +201,9 @@ struct Duplicate {
 }
 
 impl From<SentRequest> for RequestFields {
-    fn from(SentRequest { cluster, profile, holding, request }: SentRequest) -> Self {
-        let mut fields = RequestFields { cluster, profile, holding, ..RequestFields::default() };
+    fn from(SentRequest { cluster, profile, holding, card, request }: SentRequest) -> Self {
+        let mut fields =
+            RequestFields { cluster, profile, holding, card, ..RequestFields::default() };
         match request {
             Request::Heartbeat(heartbeat) => fields.heartbeat = Some(heartbeat),
             Request::News(epoch) => fields.news = Some(News { epoch }),
@@ -203,6 +214,7 @@ impl From<SentRequest> for RequestFields {
             Request::Failover => fields.failover = Some(Failover {}),
             Request::Rebalance(force) => fields.rebalance = Some(Rebalance { force }),
             Request::Abandon(id) => fields.abandon = Some(id),
+            Request::Shrink(machine) => fields.shrink = Some(machine),
             Request::Founding => fields.founding = Some(Founding {}),
             Request::Group(frame) => fields.group = Some(frame),
             Request::Voters(order) => fields.voters = Some(order),
@@ -220,6 +232,7 @@ impl From<SentRequest> for RequestFields {
 impl From<RequestFields> for SentRequest {
     fn from(mut fields: RequestFields) -> Self {
         let (cluster, profile, holding) = (fields.cluster, fields.profile.take(), fields.holding);
+        let card = fields.card.take();
         let request = match fields {
             RequestFields { heartbeat: Some(heartbeat), .. } => Request::Heartbeat(heartbeat),
             RequestFields { news: Some(News { epoch }), .. } => Request::News(epoch),
@@ -230,6 +243,7 @@ impl From<RequestFields> for SentRequest {
             RequestFields { failover: Some(Failover {}), .. } => Request::Failover,
             RequestFields { rebalance: Some(Rebalance { force }), .. } => Request::Rebalance(force),
             RequestFields { abandon: Some(id), .. } => Request::Abandon(id),
+            RequestFields { shrink: Some(machine), .. } => Request::Shrink(machine),
             RequestFields { founding: Some(Founding {}), .. } => Request::Founding,
             RequestFields { group: Some(frame), .. } => Request::Group(frame),
             RequestFields { voters: Some(order), .. } => Request::Voters(order),
@@ -240,7 +254,7 @@ impl From<RequestFields> for SentRequest {
             RequestFields { inquiries: Some((epoch, all)), .. } => Request::Inquiries(epoch, all),
             _ => Request::Empty,
         };
-        SentRequest { cluster, profile, holding, request }
+        SentRequest { cluster, profile, holding, card, request }
     }
 }
 
@@ -448,6 +462,7 @@ mod tests {
                 cluster: Some(ClusterId(7)),
                 profile,
                 holding: Some(Holding::default()),
+                card: Some(Card::default()),
                 request,
             };
             let mut value = to_value(&sent).unwrap();
@@ -489,7 +504,7 @@ mod tests {
         let (request, answer) = (Request::Empty, Answer::Noted);
         assert_eq!(
             from_value::<SentRequest>(value.clone()).unwrap(),
-            SentRequest { cluster: None, profile: None, holding: None, request }
+            SentRequest { cluster: None, profile: None, holding: None, card: None, request }
         );
         assert_eq!(from_value::<SentAnswer>(value).unwrap(), SentAnswer { cluster: None, answer });
     }

@@ -3,7 +3,7 @@
 
 use super::problems::{Problem, Symptoms};
 use super::slow;
-use crate::cluster::{Overview, Table};
+use crate::cluster::{Machine, Overview, Table};
 use crate::report::{FullReport, Interval, Report};
 use anyhow::{Result, anyhow};
 use serde::Serialize;
@@ -22,6 +22,7 @@ pub(super) struct Sample {
     pub(super) problems: Vec<Problem>,
     pub(super) report: FullReport,
     pub(super) cluster: Option<Overview>,
+    pub(super) machines: Vec<Machine>,
     pub(super) slots: Vec<Run>,
     pub(super) slow: slow::Log,
 }

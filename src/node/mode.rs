@@ -1,7 +1,7 @@
 //! The state of a coordinator's client, which `LARDER TXN` carries with each command.
 
 use crate::resp::{Error, Proto};
-use crate::store::DATABASES;
+use crate::store::DATABASES_MAX;
 
 pub(super) struct Mode {
     pub(super) db: u8,
@@ -20,5 +20,5 @@ impl Mode {
 }
 
 pub(super) fn database(db: u8) -> Result<u8, Error> {
-    (usize::from(db) < DATABASES).then_some(db).ok_or(Error::DB_INDEX)
+    (usize::from(db) < DATABASES_MAX).then_some(db).ok_or(Error::DB_INDEX)
 }

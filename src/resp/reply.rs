@@ -70,7 +70,7 @@ impl Error {
     pub const NOT_FLOAT: Error = Error::new("ERR value is not a valid float");
     /// The key must exist.
     pub const NO_SUCH_KEY: Error = Error::new("ERR no such key");
-    /// The number of a database is not between 0 and 15.
+    /// The number of a database is out of range.
     pub const DB_INDEX: Error = Error::new("ERR DB index is out of range");
     /// The value would be longer than `proto-max-bulk-len`.
     pub const TOO_LONG: Error =

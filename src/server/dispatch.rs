@@ -450,6 +450,14 @@ fn refusal(call: &Call<'_>, found: Found) -> Option<Error> {
     let (row, session) = (found.row, &*call.session);
     if !session.is_authenticated() && !row.has(flag::NO_AUTH) {
         Some(if session.is_restricted() { DENIED } else { NOAUTH })
+    } else if call.server.is_sentinel()
+        && !row.has(flag::NO_AUTH)
+        && !session.user.may_run(found.id)
+    {
+        let name = found.full_name;
+        Some(Error::from(format!(
+            "ERR unknown command '{name}': this is the port of a Sentinel, which serves no keys"
+        )))
     } else if !call.is_allowed(row) {
         Some(NO_DEBUG)
     } else if session.queue.is_some() && row.has(flag::NO_MULTI) {

@@ -37,6 +37,16 @@ impl Listeners {
     /// # Errors
     /// As [`Listeners::bind`].
     pub fn bind_by(addr: &str, config: &Config, by: &str) -> Result<Self> {
+        Self::bind_for(addr, config, by, true)
+    }
+
+    /// Does the same. What the configuration file says about addresses counts only `for_clients`.
+    pub(crate) fn bind_for(
+        addr: &str,
+        config: &Config,
+        by: &str,
+        for_clients: bool,
+    ) -> Result<Self> {
         let backlog = config.number(Id::TcpBacklog) as i32;
         if config.uses_tls() {
             config.reload_tls(&[]).map_err(|why| anyhow!(why))?;
@@ -45,7 +55,8 @@ impl Listeners {
         if tls_port != 0 && port_of(addr) == Some(tls_port) {
             bail!("--tls-port {tls_port} is the plain port too: choose another, or give --port 0");
         }
-        let has_plain = (tls_port == 0 || port_of(addr) != Some(0)) && !config_file::is_unix_only();
+        let has_plain = (tls_port == 0 || port_of(addr) != Some(0))
+            && !(for_clients && config_file::is_unix_only());
         let tcp = has_plain.then(|| bind_tcp(addr, backlog, by)).transpose()?;
         let host = addr.rsplit_once(':').map_or(addr, |(host, _)| host);
         let bind_tls = || bind_tcp(&format!("{host}:{tls_port}"), backlog, TLS_PORT);
@@ -55,7 +66,10 @@ impl Listeners {
             Some(main) => main.local_addr().context("the address of the listening socket")?,
             None => SocketAddr::from(([127, 0, 0, 1], 0)),
         };
-        let (tcp, tls) = (on_all_hosts(tcp, backlog)?, on_all_hosts(tls, backlog)?);
+        let (tcp, tls) = match for_clients {
+            true => (on_all_hosts(tcp, backlog)?, on_all_hosts(tls, backlog)?),
+            false => (Vec::from_iter(tcp), Vec::from_iter(tls)),
+        };
         let path = config.text(Id::Unixsocket);
         let (unix, unix_path) = if path.is_empty() {
             (None, None)
@@ -130,7 +144,7 @@ pub(crate) fn bind_tcp(addr: &str, backlog: i32, by: &str) -> Result<TcpListener
         std::io::ErrorKind::AddrNotAvailable => "this machine does not have that address",
         _ => "choose another address",
     };
-    let free = if [TLS_PORT, config_file::ADDRESS].contains(&by) {
+    let free = if [TLS_PORT, config_file::ADDRESS].contains(&by) || by.contains("sentinel") {
         ""
     } else {
         " (port 0 picks a free one)"

@@ -3,7 +3,7 @@
 //! Once the store is complete, a round is applied only when all of it has arrived. So whenever the stream ends, the store
 //! has a state that the owner had between two requests.
 
-mod inlet;
+pub(super) mod inlet;
 
 use crate::command::Replay;
 use crate::journal::{self, Damaged, frame, shifted};
@@ -69,7 +69,9 @@ impl Inflow {
         let started = stream.unregister().and_then(|socket| {
             std::thread::Builder::new().name("standby".to_owned()).spawn(move || {
                 let Err(error) = self.run(&server, socket);
-                let is_expected = server.is_stopping() || is_exiting();
+                let is_expected = server.is_stopping()
+                    || is_exiting()
+                    || error.to_string() == inlet::OWNER_HAS_CLOSED;
                 if server.replication.is_receiving(self.number) && !is_expected {
                     tracing::warn!(stream = self.number, "the owner's stream has ended: {error:#}");
                 }

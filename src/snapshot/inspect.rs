@@ -1,8 +1,9 @@
 //! Reads what a snapshot or a log says of itself, without loading it.
 
 use super::directory::is_log;
-use super::format::{Mark, Reader, Rounds, Summary};
+use super::format::{Frame, Mark, Reader, Rounds, Summary};
 use super::note;
+use crate::journal::{Record, Records};
 use anyhow::{Context, Result};
 use std::fs::File;
 use std::io::BufReader;
@@ -51,4 +52,26 @@ pub(crate) fn verify(file: &Inspected) -> Result<()> {
         anyhow::Ok(())
     };
     if file.rounds.is_some() { Ok(()) } else { verify().with_context(|| failed(&file.path)) }
+}
+
+/// Returns whether a file can be read, and has never had a key or a function.
+pub(crate) fn is_blank(path: &Path) -> bool {
+    let is_blank = || {
+        let mut reader = match is_log(path) {
+            true => Reader::reopen_log(input(path)?, &Reader::open_log(input(path)?, || {})?.1)?,
+            false => Reader::open(input(path)?)?.0,
+        };
+        let is_empty = |record: Result<Record<'_>, _>| {
+            matches!(record, Ok(Record::Time(_) | Record::Flush(_) | Record::Swap(..)))
+        };
+        while let Some(frame) = reader.next()? {
+            match frame {
+                Frame::Records(block) if !Records(block).all(is_empty) => return Ok(false),
+                Frame::Library(_) => return Ok(false),
+                _ => {}
+            }
+        }
+        anyhow::Ok(true)
+    };
+    is_blank().unwrap_or(false)
 }

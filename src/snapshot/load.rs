@@ -82,7 +82,7 @@ pub(crate) fn load(
         keyspace.try_flush(None);
         return Err(error.context(failed(path)));
     }
-    let keys: u64 = keyspace.db_stats().iter().map(|db| db.keys).sum();
+    let keys: u64 = keyspace.databases().iter().map(|db| db.keys).sum();
     server.saves.note_load(keys, server.change_count(&keyspace));
     let evicted = keyspace.stats().evicted;
     if evicted > 0 {

@@ -2,29 +2,61 @@
 //!
 //! The keys become a final snapshot, then a mark records the dump, and only then the node serves. After a crash before
 //! the snapshot, the dump is loaded again; after a later one, the snapshot has its keys.
+//!
+//! The node of `larder server` runs meanwhile, and its log or a stop may save a part. So a mark says first that it is loading.
 
-use super::directory::{self, Draft, FINAL};
+use super::directory::{self, Draft, FINAL, LATEST};
 use super::save::{Content, save};
 use crate::command::Replay;
 use crate::command::scripting::library;
-use crate::config::format_size;
+use crate::config::{Id, format_size};
 use crate::dump::aof::RedisFiles;
 use crate::dump::rdb::{Key, Reader, Record};
 use crate::slot::SlotSet;
 use crate::state::Server;
-use crate::store::{DATABASES, Policy};
+use crate::store::{DATABASES_MAX, Policy};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use std::fs::{self, File};
 use std::io::{BufReader, ErrorKind, Write};
 use std::path::Path;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 /// Has the size and time of the dump. No dump is loaded while it exists.
 const MARK: &str = "rdb.seen";
+const LOADING: &str = "loading\n";
 const PROGRESS_EVERY: Duration = Duration::from_secs(2);
 
 /// Takes a record. The reader is this many percent through.
 pub(crate) type Take<'a> = &'a mut dyn FnMut(Record, u64) -> Result<()>;
+
+fn is_interrupted(directory: &Path) -> bool {
+    fs::read_to_string(directory.join(MARK)).is_ok_and(|mark| mark == LOADING)
+}
+
+/// Returns whether a node with this directory would look at the files, or has a part of them.
+pub(crate) fn is_due(directory: &Path, files: &RedisFiles) -> bool {
+    is_interrupted(directory) || files.path().exists() && !directory.join(MARK).exists()
+}
+
+fn write_mark(directory: &Path, mark: &str) -> Result<()> {
+    let write = || {
+        let mut draft = Draft::create(directory, MARK)?;
+        draft.file.write_all(mark.as_bytes())?;
+        draft.commit()
+    };
+    write().with_context(|| format!("cannot write {}", directory.join(MARK).display()))
+}
+
+/// Makes the keys of a node durable.
+fn keep(server: &Server) -> Result<()> {
+    if server.member().is_none() {
+        return save(server, FINAL, Content::Slots(&SlotSet::all(), &[]), &|| Ok(())).map(drop);
+    }
+    let has_log = server.log.outflow().is_some();
+    let is_synced = has_log && tokio::runtime::Handle::current().block_on(server.log.sync());
+    if is_synced { Ok(()) } else { save(server, LATEST, Content::Estate, &|| Ok(())).map(drop) }
+}
 
 /// Loads a dump into a node that has loaded its own snapshot but not consumed it, if the node is empty and has never
 /// seen one. `read_appended` gives the keys of append-only files. After an error, the process must end without saving.
@@ -38,6 +70,14 @@ pub(crate) fn load_redis_files_once(
         RedisFiles::Dump(_) => (read_dump, "dump"),
         RedisFiles::Appended(_) => (read_appended, "append-only file"),
     };
+    let store = server.store.as_ref().context("a coordinator has no keys")?;
+    let keyspace = || store.lock_none(0, server.now_us() / 1000);
+    if is_interrupted(directory) {
+        while !keyspace().try_flush(None) {}
+        server.scripts.libraries.flush();
+        keep(server)?;
+        directory::remove(directory, MARK)?;
+    }
     let (bytes, modified) = match files.size_and_time() {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
         about => about.with_context(|| format!("cannot read {file}"))?,
@@ -50,13 +90,14 @@ pub(crate) fn load_redis_files_once(
         }
         return Ok(());
     }
-    let store = server.store.as_ref().context("a coordinator has no keys")?;
-    let keyspace = || store.lock_none(0, server.now_us() / 1000);
-    let keys = || keyspace().db_stats().iter().map(|db| db.keys).sum::<u64>();
+    let keys = || keyspace().databases().iter().map(|db| db.keys).sum::<u64>();
     if keys() > 0 || !server.scripts.libraries.all().is_empty() {
         tracing::warn!(%file, "the node has a snapshot, which wins over the {kind}: `larder import` loads that");
     } else {
         tracing::info!(%file, "loading the {kind}");
+        if server.member().is_some() {
+            write_mark(directory, LOADING)?;
+        }
         store.budget.configure(store.budget.limit(), Policy::NoEviction);
         load(server, |take| read(files.path(), take), store.budget.limit()).map_err(|error| {
             anyhow!(
@@ -64,17 +105,12 @@ pub(crate) fn load_redis_files_once(
                  can skip what is unsupported"
             )
         })?;
-        save(server, FINAL, Content::Slots(&SlotSet::all(), &[]), &|| Ok(()))?;
+        keep(server)?;
         server.config.apply_to(store);
         server.saves.note_load(keys(), server.change_count(&keyspace()));
         tracing::info!(%file, keys = keys(), "{kind} loaded; it is neither read again nor updated");
     }
-    let write = || {
-        let mut draft = Draft::create(directory, MARK)?;
-        draft.file.write_all(mark.as_bytes())?;
-        draft.commit()
-    };
-    write().with_context(|| format!("cannot write {}", directory.join(MARK).display()))
+    write_mark(directory, &mark)
 }
 
 fn read_dump(path: &Path, take: Take<'_>) -> Result<()> {
@@ -91,6 +127,10 @@ fn load(server: &Server, read: impl FnOnce(Take<'_>) -> Result<()>, maxmemory: u
     let (mut replay, mut logged) = (Replay::new(server), Instant::now());
     read(&mut |record, percent| {
         crate::stats::progress::note("loading the keys of Redis");
+        ensure!(
+            !server.saves.is_suspended.load(Relaxed) || server.member().is_none(),
+            "the server is stopping"
+        );
         match record {
             Record::Key(key) => {
                 let name = key.name[..key.name.len().min(200)].escape_ascii();
@@ -121,7 +161,12 @@ fn restore(server: &Server, replay: &mut Replay, key: &Key) -> Result<bool> {
     if (1..=server.now_us() / 1000).contains(&key.expires_at) {
         return Ok(true);
     }
-    ensure!(key.db < DATABASES as u64, "Larder has no database {}", key.db);
+    let count = server.config.number(Id::Databases);
+    ensure!(
+        key.db < count,
+        "there is no database {}: `databases` is {count}, and may be {DATABASES_MAX} at most",
+        key.db
+    );
     let payload = key.payload.as_ref().map_err(|what| anyhow!("Larder does not support {what}"))?;
     ensure!(key.name.len() + payload.len() < 4_000_000_000, "it has 4 GB or more");
     let [deadline, idle] =

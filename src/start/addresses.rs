@@ -1,9 +1,11 @@
 //! The addresses on the command line of a server: its own, and those of a coordinator's nodes.
 
-use crate::config::{DEFAULT_HOST, DEFAULT_PORT, Misuse, join_address, split_addresses};
+use crate::config::{DEFAULT_HOST, DEFAULT_PORT, Id, Misuse, join_address, split_addresses};
+use crate::server::Server;
 use anyhow::{Context, Result, bail};
 use clap::ArgMatches;
 use clap::parser::ValueSource;
+use std::net::{Ipv4Addr, Ipv6Addr};
 
 /// Returns whether an argument is on the command line, and not from a variable or a default.
 pub(crate) fn is_given(matches: &ArgMatches, id: &str) -> bool {
@@ -32,6 +34,17 @@ pub(super) fn own(matches: &ArgMatches) -> Result<String> {
     }
 }
 
+/// Returns the number of nodes, without standbys, if they share the process with a coordinator.
+pub(super) fn own_nodes(matches: &ArgMatches) -> Option<u16> {
+    let number = |id| matches.try_get_one::<u16>(id).ok().flatten().copied();
+    number("nodes-count").or(number("replicas").map(|_| 1))
+}
+
+/// Returns whether the command is `larder server`.
+pub(super) fn is_server(matches: &ArgMatches) -> bool {
+    own_nodes(matches).is_some() && !matches.try_contains_id("nodes-count").unwrap_or(false)
+}
+
 /// Returns the address of a port on the host that the flags name.
 pub(super) fn with_port(matches: &ArgMatches, port: u16) -> Result<String> {
     let (flag, host) = match optional(matches, "bind") {
@@ -43,7 +56,8 @@ pub(super) fn with_port(matches: &ArgMatches, port: u16) -> Result<String> {
 
 /// Returns how the address of a server is given on the command line.
 pub(super) fn address_flag(matches: &ArgMatches) -> &'static str {
-    if crate::config_file::FILE.get().is_some_and(|file| !file.at_start.overridden.contains("port"))
+    if crate::config_file::with_path()
+        .is_some_and(|(file, _)| !file.at_start.overridden.contains("port"))
     {
         return crate::config_file::ADDRESS;
     }
@@ -69,4 +83,20 @@ pub(super) fn nodes(matches: &ArgMatches) -> Result<Vec<String>> {
         )));
     }
     Ok(nodes)
+}
+
+/// Returns the command with which redis-cli connects to a server.
+pub(super) fn client_command(server: &Server) -> String {
+    if server.port() == 0 {
+        return format!("redis-cli -s {}", server.config.text(Id::Unixsocket));
+    }
+    // Without -h, redis-cli connects to 127.0.0.1.
+    let ip = server.addr().map_or(Ipv4Addr::LOCALHOST.into(), |addr| addr.ip());
+    // `::` stands for the addresses of IPv6 only.
+    let ip = if ip == Ipv6Addr::UNSPECIFIED { Ipv6Addr::LOCALHOST.into() } else { ip };
+    let is_default = ip.is_unspecified() || ip == Ipv4Addr::LOCALHOST;
+    let host = if is_default { String::new() } else { format!("-h {ip} ") };
+    let has_tls = server.port() == server.config.tls_port();
+    let tls = if has_tls { " --tls --cacert FILE [--cert FILE --key FILE]" } else { "" };
+    format!("redis-cli {host}-p {}{tls}", server.port())
 }

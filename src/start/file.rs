@@ -4,6 +4,8 @@ use super::addresses;
 use crate::client::import::read_appended;
 use crate::config::{ACLFILE, Config, Id, PARAMS, Param, SavedPassword, read_text};
 use crate::config_file::{Content, FILE, File, Location, Saved, Values, has_open_default};
+use crate::dump::aof::RedisFiles;
+use crate::durable::create_directory;
 use crate::logging::{self, LEVELS};
 use crate::membership::ClusterKey;
 use crate::server::Server;
@@ -78,6 +80,10 @@ impl Loaded {
 
 /// Makes it the file of this process, before the log starts. Returns the flags.
 pub(crate) fn adopt(role: &str, location: Location, loaded: Loaded) -> Result<ArgMatches> {
+    let dir = loaded.content.value("dir");
+    if role == "server" && !dir.is_empty() {
+        create_directory(dir.as_ref(), 0o700).with_context(|| format!("cannot create {dir}"))?;
+    }
     loaded.enter_directory()?;
     let saved = Mutex::new(Saved { values: loaded.values()?, users: loaded.users()? });
     logging::write_to(loaded.content.value("logfile"));
@@ -88,7 +94,9 @@ pub(crate) fn adopt(role: &str, location: Location, loaded: Loaded) -> Result<Ar
 
 /// Checks the files that directives name, and changes none.
 pub(crate) fn check(role: &str, loaded: &Loaded) -> Result<()> {
-    loaded.enter_directory()?;
+    if Path::new(loaded.content.value("dir")).exists() {
+        loaded.enter_directory()?;
+    }
     loaded.users()?;
     let config = Config::default();
     for param in PARAMS.iter().filter(|param| param.is_flag()) {
@@ -110,7 +118,10 @@ pub(crate) fn check(role: &str, loaded: &Loaded) -> Result<()> {
         ClusterKey::read(path)?;
     }
     // As at the start, `up` without plain ports implies tls-cluster.
-    if role == "up" && config.tls_port() != 0 && loaded.matches.get_one::<u16>("port") == Some(&0) {
+    if matches!(role, "up" | "server")
+        && config.tls_port() != 0
+        && loaded.matches.get_one::<u16>("port") == Some(&0)
+    {
         config.set_tls(config.tls_port(), true);
     }
     config.reload_tls(&[]).map_err(Error::msg)?;
@@ -135,8 +146,11 @@ pub(crate) fn check(role: &str, loaded: &Loaded) -> Result<()> {
 /// Logs what has no effect, and where defaults differ.
 pub(super) fn announce() {
     let Some(file) = FILE.get() else { return };
-    let (path, remarks) = (file.location.path.display(), file.at_start.remarks.join(" "));
-    tracing::info!("configured by {path}. {remarks}");
+    match (&file.location.path, file.at_start.remarks.join(" ")) {
+        (Some(path), remarks) => tracing::info!("configured by {}. {remarks}", path.display()),
+        (None, remarks) if !remarks.is_empty() => tracing::info!("{remarks}"),
+        (None, _) => {}
+    }
 }
 
 /// Sets the users, and the parameters that have no flag.
@@ -155,10 +169,14 @@ pub(super) fn configure(config: &Config) -> Result<()> {
     Ok(())
 }
 
-/// Loads the files of Redis into a lone node, if it is due.
+/// Returns where Redis would have its keys.
+pub(super) fn dump() -> Option<&'static RedisFiles> {
+    FILE.get()?.at_start.dump.as_ref()
+}
+
+/// Loads those files into a lone node, or that of a server on its own, if it is due.
 pub(super) fn load_dump(server: &Server) -> Result<()> {
-    let dump = FILE.get().and_then(|file| file.at_start.dump.as_ref());
-    dump.map_or(Ok(()), |files| snapshot::load_redis_files_once(server, files, read_appended))
+    dump().map_or(Ok(()), |files| snapshot::load_redis_files_once(server, files, read_appended))
 }
 
 /// Applies `rename-command`. Snapshots must be loaded before, as they may need the commands.

@@ -1,7 +1,7 @@
 //! Opens the HTTP port of a server: that of `--metrics`, or the one that `up` has by default.
 
 use crate::config::{Config, Id, Misuse, PARAMS};
-use crate::logging::say;
+use crate::logging::{detail, say};
 use crate::metrics::Metrics;
 use crate::net::reachable;
 use crate::server::Running;
@@ -24,7 +24,7 @@ pub(super) fn serve_metrics(metrics: Option<Metrics>, running: &mut Running) -> 
     let server = &running.server;
     let of = server.addr().map(|addr| addr.to_string()).unwrap_or_default();
     let scheme = scheme(&server.config);
-    say(&format!("metrics {scheme}://{}/metrics  of {} {of}", metrics.addr, server.role.name()));
+    detail(&format!("metrics {scheme}://{}/metrics  of {} {of}", metrics.addr, server.role.name()));
     metrics.serve(running)
 }
 

@@ -1,10 +1,12 @@
 //! Makes a server a member of a cluster, according to its flags or as part of `up`.
 
+use super::layout::{CONTROL_PORT_OFFSET, Layout};
 use super::standbys::{NODE_DIR, STANDBY_DIR, has_its_place};
-use crate::cluster::{ClusterHandle, Order, Owner, SLOTS, Secret};
-use crate::config::{Config, Id, Misuse, SNAPSHOT_DIR, check_address, split_addresses};
+use crate::cluster::machines::Card;
+use crate::cluster::{ClusterHandle, ClusterId, Order, Owner, SLOTS, Secret};
+use crate::config::{Config, Id, Misuse, SNAPSHOT_DIR, check_address, port_of, split_addresses};
 use crate::durable::create_directory;
-use crate::logging::say;
+use crate::logging::detail;
 use crate::membership::{ClusterKey, DataDir, Kind, Member, Settings};
 use crate::net::{Accepted, reachable};
 use crate::node::direct::OwnNodes;
@@ -17,12 +19,10 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::mpsc::Receiver;
 use tokio::time::{Instant, sleep, timeout_at};
 
-/// The default distance between the port for clients and the port for members, as in Redis Cluster.
-const CONTROL_PORT_OFFSET: u16 = 10_000;
 /// Interval at which `up` reports that its nodes do not have their slots yet.
 const STILL_WAITING: Duration = Duration::from_secs(5);
 
-/// The part of a server in the cluster of `up`.
+/// The part of a server in the process of `up` or `larder server`.
 #[derive(Clone)]
 pub(super) struct UpMember {
     pub(super) key: ClusterKey,
@@ -35,9 +35,32 @@ pub(super) struct UpMember {
     /// The number of nodes. Those with higher numbers are standbys.
     pub(super) nodes: usize,
     pub(super) servers: Arc<OwnNodes>,
+    /// Set in `larder server`, where each node also learns the address of the coordinator, and whether it has a sibling.
+    pub(super) layout: Option<Arc<Layout>>,
+    pub(super) machine: String,
+    pub(super) has_standby: bool,
+    /// The cluster that the coordinator has stored.
+    pub(super) cluster: Option<ClusterId>,
 }
 
 impl UpMember {
+    /// Returns the part of the coordinator.
+    pub(super) fn new(key: ClusterKey, is_new: bool, nodes: usize) -> Self {
+        let (servers, machine) = Default::default();
+        UpMember {
+            key,
+            is_new,
+            join: None,
+            number: 0,
+            nodes,
+            servers,
+            layout: None,
+            machine,
+            has_standby: false,
+            cluster: None,
+        }
+    }
+
     pub(super) fn is_standby(&self) -> bool {
         usize::from(self.number) > self.nodes
     }
@@ -72,7 +95,9 @@ impl Part {
         up: Option<&UpMember>,
     ) -> Result<Option<Self>> {
         let key_file = config.text(Id::ClusterKeyFile);
-        let mut join = split_addresses(&config.text(Id::Join));
+        let layout = up.and_then(|up| up.layout.as_deref());
+        let mut join =
+            layout.map_or_else(|| split_addresses(&config.text(Id::Join)), |it| it.join.clone());
         let key = match up {
             Some(up) => up.key.clone(),
             None if !key_file.is_empty() => ClusterKey::read(&key_file)?,
@@ -97,7 +122,7 @@ impl Part {
             let text = "--join needs the key of that cluster: --cluster-key-file FILE";
             bail!(Misuse(text.to_owned()));
         }
-        if up.is_some_and(|up| !up.is_new) && addr.ip().is_unspecified() {
+        if up.is_some_and(|up| !up.is_new) && layout.is_none() && addr.ip().is_unspecified() {
             bail!(Misuse(format!(
                 "`up` listens on {addr}, which is not an address that other members can reach: give one with --host"
             )));
@@ -129,8 +154,22 @@ impl Part {
         if let Some(data) = data.as_ref().filter(|_| up.is_none() && !decides && !is_in_group) {
             data.join(&join, role == Role::Node)?;
         }
-        let is_new_cluster = up.is_some_and(|up| up.is_new);
+        let mut is_new_cluster = up.is_some_and(|up| up.is_new);
+        if let Some((layout, data)) =
+            layout.zip(data.as_ref()).filter(|_| role == Role::Coordinator)
+        {
+            // Others may have got its key, and have leases.
+            let own = [1, 2].map(|number| layout.announced(number, layout.node(number).port()));
+            let members = data.table()?.unwrap_or_default().members;
+            is_new_cluster &= !is_in_group && members.values().all(|it| own.contains(&it.address));
+        }
         if decides && data.is_none() && !is_new_cluster {
+            if layout.is_some() {
+                bail!(Misuse(
+                    "a server with --cluster-key-file needs --dir for the slot table, or --join"
+                        .to_owned()
+                ));
+            }
             let joins = if is_authority { "" } else { ", or --join a member of a cluster" };
             bail!(Misuse(format!(
                 "this coordinator would be the authority, which needs a directory for the slot table: give --data-dir \
@@ -149,15 +188,30 @@ impl Part {
             Role::Coordinator if decides => Kind::Authority,
             Role::Coordinator => Kind::Coordinator,
         };
-        let control = control_addr(config, addr, up)?;
-        let address = announced(config, addr, up)?;
+        let number = up.map_or(0, |up| up.number);
+        let (control, address) = match layout {
+            Some(layout) => (layout.control(number), layout.announced(number, addr.port())),
+            None => (control_addr(config, addr, up)?, announced(config, addr, up)?),
+        };
         let (secret, fingerprint) = (Secret::of(key.bytes()), key.fingerprint());
-        let expected_nodes = up.map_or(0, |up| up.nodes);
+        let is_open = layout.is_some() && role == Role::Coordinator && data.is_some();
+        let expected_nodes = up.filter(|_| !is_open).map_or(0, |up| up.nodes);
         let settings = Settings { kind, key, join, control, data, is_new_cluster, expected_nodes };
         let member = Member::new(settings)?;
         let workers = (role == Role::Node).then_some(workers);
         let (cluster, orders) = ClusterHandle::new(member.id(), address, secret, workers);
         cluster.is_told_to_found.store(is_authority, std::sync::atomic::Ordering::Relaxed);
+        let has_sibling =
+            role == Role::Node && layout.is_some() && up.is_some_and(|up| up.has_standby);
+        cluster.has_sibling.store(has_sibling, std::sync::atomic::Ordering::Relaxed);
+        if let Some(home) = up.and_then(|up| up.cluster) {
+            cluster.home.get_or_init(|| home);
+        }
+        let machine = match up.filter(|_| layout.is_some()) {
+            Some(up) if up.number == 0 => cluster.address.clone(),
+            up => up.map(|up| up.machine.clone()).unwrap_or_default(),
+        };
+        cluster.card.get_or_init(|| card(config, machine, (addr, &cluster.address)));
         let is_printed = up.is_none_or(|up| !up.is_new && up.number == 0);
         Ok(Some(Part { member, cluster, orders, fingerprint, is_printed }))
     }
@@ -176,10 +230,18 @@ impl Part {
         running.adopt(thread);
         if is_printed {
             let fingerprint = &self.fingerprint;
-            say(&format!("member {control}  id {id}, key fingerprint {fingerprint}"));
+            detail(&format!("member {control}  id {id}, key fingerprint {fingerprint}"));
         }
         Ok(control)
     }
+}
+
+/// Describes a member that listens on one address, and announces another.
+fn card(config: &Config, machine: String, (addr, announced): (SocketAddr, &str)) -> Card {
+    let [plain_port, tls_port] = [config.number(Id::Port) as u16, config.tls_port()]
+        .map(|port| port_of(announced).filter(|_| port == addr.port()).unwrap_or(port));
+    let (release, sentinel_port) = (env!("RELEASE").to_owned(), super::sentinel::port(config));
+    Card { release, machine, plain_port, tls_port, sentinel_port }
 }
 
 /// Opens the data directory of a member. In `up`, each node has its own subdirectory.

@@ -1,19 +1,37 @@
 //! Memory limits: the default for clients, and warnings about limits that are probably mistakes.
 
+use super::addresses::{is_server, own_nodes};
+use super::standbys::replicas;
 use crate::config::format_size;
 use crate::stats::process;
 use clap::ArgMatches;
 
 /// Memory of each node of `up`, in bytes.
-pub(super) const UP_MAXMEMORY: u64 = 256 << 20;
+const UP_MAXMEMORY: u64 = 256 << 20;
 /// Minimum memory, in bytes, beyond what an empty node uses. With less, a node cannot hold any working set.
 const LEAST: u64 = 64 << 10;
+
+/// Returns the default `maxmemory`, and how it comes about. That of a server does not depend on what else runs: equal
+/// machines get equal shares, also after a restart.
+pub(super) fn default_for_keys(matches: &ArgMatches) -> (u64, String) {
+    if !is_server(matches) {
+        return own_nodes(matches)
+            .map_or_else(process::default_maxmemory, |_| (UP_MAXMEMORY, String::new()));
+    }
+    let (percent, of, bytes) = match process::cgroup_limit() {
+        Some(limit) => (60 / (1 + u64::from(replicas(matches))), "cgroup", limit),
+        None => (25, "machine", process::total_memory()),
+    };
+    (
+        (bytes / 100 * percent) >> 20 << 20,
+        format!("{percent} % of the {of}'s {}", format_size(bytes)),
+    )
+}
 
 /// Returns the default memory limit for the clients of a server. The coordinator and the nodes of `up` each get an
 /// equal share of what a single server would get.
 pub(super) fn default_for_clients(matches: &ArgMatches) -> u64 {
-    let nodes = matches.try_get_one::<u16>("nodes-count").ok().flatten();
-    let servers = nodes.map_or(1, |&nodes| 1 + u64::from(nodes));
+    let servers = own_nodes(matches).map_or(1, |nodes| 1 + u64::from(nodes));
     process::default_clients_memory() / servers
 }
 

@@ -7,9 +7,8 @@ use super::memory;
 use crate::acl::{self, DEFAULT};
 use crate::command::{is_own_parameter, reconfigure};
 use crate::config::{ACLFILE, Access, Effect, Id, Kind, PARAMS, Param, find};
-use crate::config_file::{FILE, File, Location, Saved};
+use crate::config_file::{File, Location, Saved, with_path};
 use crate::server::{Role, Running, Server};
-use crate::stats::process;
 use anyhow::{Error, Result, anyhow, ensure};
 use std::collections::BTreeSet;
 
@@ -19,7 +18,7 @@ pub(crate) type Reread<'a> = &'a dyn Fn(&Location) -> Result<Loaded>;
 type Change<'a> = (&'static Param, &'a str);
 
 pub(super) fn reload(reread: Reread<'_>, main: &Running, others: &[Running]) {
-    let Some(file) = FILE.get() else { return };
+    let Some((file, _)) = with_path() else { return };
     let servers: Vec<&Server> = [main].into_iter().chain(others).map(|one| &*one.server).collect();
     let mut saved = file.saved.lock();
     let reloaded = reread(&file.location).and_then(|new| apply(file, &mut saved, &new, &servers));
@@ -54,7 +53,7 @@ fn apply(file: &File, saved: &mut Saved, loaded: &Loaded, servers: &[&Server]) -
         };
         match find(name.as_bytes()).filter(can_change) {
             Some(param) if !cluster.settings.contains_key(name) => {
-                changes.push((param, complete(param, value, loaded, file)));
+                changes.push((param, complete(param, value, loaded)));
                 continue;
             }
             Some(_) => of_cluster.push(name),
@@ -112,13 +111,12 @@ fn decides_login(file: &Saved) -> bool {
 }
 
 /// Returns the value that a parameter would have after a start.
-fn complete(param: &Param, value: Option<&String>, loaded: &Loaded, file: &File) -> String {
+fn complete(param: &Param, value: Option<&String>, loaded: &Loaded) -> String {
     let is = |id: Id| param.index == id as usize;
     match value {
         Some(value) if is(Id::ClientOutputBufferLimit) => format!("{} {value}", param.default),
         Some(value) => value.clone(),
-        None if is(Id::Maxmemory) && file.is_of_node => process::default_maxmemory().0.to_string(),
-        None if is(Id::Maxmemory) => memory::UP_MAXMEMORY.to_string(),
+        None if is(Id::Maxmemory) => memory::default_for_keys(&loaded.matches).0.to_string(),
         None if is(Id::MaxmemoryClients) => {
             memory::default_for_clients(&loaded.matches).to_string()
         }

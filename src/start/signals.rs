@@ -2,14 +2,13 @@
 
 use super::reload::{Reread, reload};
 use super::systemd::Systemd;
-use super::{member, snapshots, uniform, warm};
+use super::{addresses, machine, member, snapshots, uniform, warm};
 use crate::cluster::ClusterHandle;
 use crate::cluster::stop::Phase;
-use crate::config::{SHUTDOWN_ON_SIGINT, SHUTDOWN_ON_SIGTERM};
-use crate::logging::say;
+use crate::config::{Id, SHUTDOWN_ON_SIGINT, SHUTDOWN_ON_SIGTERM};
+use crate::logging::{self, say};
 use crate::server::Running;
 use anyhow::{Context, Result};
-use std::net::{Ipv4Addr, Ipv6Addr};
 use std::pin::pin;
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::{Duration, Instant};
@@ -76,6 +75,10 @@ impl Signals {
         self.runtime.block_on(async {
             let mut ready = pin!(announce_ready(role, &main, &others));
             let (mut is_ready, mut is_leaving) = (false, false);
+            // It may wait for other machines.
+            if role == "server" && !main.server.config.text(Id::Join).is_empty() {
+                systemd.started(&main.server);
+            }
             loop {
                 let (cause, options) = tokio::select! {
                     () = &mut ready, if !is_ready => {
@@ -90,10 +93,19 @@ impl Signals {
                     _ = self.terminate.recv() => ("SIGTERM", SHUTDOWN_ON_SIGTERM),
                     _ = self.interrupt.recv() => ("interrupted", SHUTDOWN_ON_SIGINT),
                     () = main.server.stopped() => break,
+                    () = machine::nodes_ended(&others), if role == "server" && !is_leaving => {
+                        // After a stop of the cluster, the coordinator ends by itself.
+                        if main.server.cluster_handle().is_some_and(|it| it.stop.phase().is_some_and(|it| it != Phase::Failed)) {
+                            is_leaving = true;
+                            continue;
+                        }
+                        break;
+                    }
                 };
                 if self.last.is_repeated() {
                     continue;
                 }
+                logging::unhush();
                 tracing::info!("{cause}: stopping");
                 snapshots::note_signal(&main.server, options);
                 let phase = main.server.cluster_handle().and_then(|cluster| cluster.stop.phase());
@@ -114,7 +126,7 @@ impl Signals {
         // Without this thread, the servers stop all the same.
         drop(std::thread::Builder::new().spawn(move || self.exit_if_interrupted()));
         let at_stop = main.server.saves.at_stop();
-        crate::logging::note_exit();
+        logging::note_exit();
         let (mut is_well, mut is_kept) = (true, true);
         // The coordinator is stopped first, because its requests in flight still need the nodes.
         for running in std::iter::once(main).chain(others) {
@@ -147,30 +159,30 @@ fn has_kept_keys(node: &ClusterHandle) -> bool {
 /// that, because other members may not have been started yet.
 async fn announce_ready(role: &str, running: &Running, others: &[Running]) {
     let (main, mut ready) = (&running.server, "Ready.");
-    if role == "up" {
-        tokio::select! {
-            () = member::formed(main, others) => {
-                member::reconnected(running).await;
-                warm::functions_known(main, others).await;
+    if role == "up" || role == "server" {
+        if role == "server" {
+            machine::serving(running, others).await;
+        } else {
+            tokio::select! {
+                () = member::formed(main, others) => {
+                    member::reconnected(running).await;
+                    warm::functions_known(main, others).await;
+                }
+                () = warm::watch_loads(main, others) => {}
             }
-            () = warm::watch_loads(main, others) => {}
         }
         let flags = tokio::spawn(uniform::submit(main.clone()));
-        if main.metadata.level() > 0 {
+        if main.metadata.level() > 0 && (role == "up" || main.config.text(Id::Join).is_empty()) {
             drop(flags.await);
         }
-        // Without -h, redis-cli connects to 127.0.0.1.
-        let ip = main.addr().map_or(Ipv4Addr::LOCALHOST.into(), |addr| addr.ip());
-        // `::` stands for the addresses of IPv6 only.
-        let ip = if ip == Ipv6Addr::UNSPECIFIED { Ipv6Addr::LOCALHOST.into() } else { ip };
-        let is_default = ip.is_unspecified() || ip == Ipv4Addr::LOCALHOST;
-        let host = if is_default { String::new() } else { format!("-h {ip} ") };
-        let has_tls = main.port() == main.config.tls_port();
-        let tls = if has_tls { " --tls --cacert FILE [--cert FILE --key FILE]" } else { "" };
-        say(&format!("Connect with: redis-cli {host}-p {}{tls}", main.port()));
+        match role {
+            "up" => say(&format!("Connect with: {}", addresses::client_command(main))),
+            _ => ready = "Ready to accept connections.",
+        }
     } else if main.cluster_handle().is_some() {
         tokio::spawn(uniform::submit(main.clone()));
         ready = "Ready for connections; slots are served as the cluster assigns them.";
     }
     say(&format!("{ready} Stop with Ctrl-C, SIGTERM or SHUTDOWN."));
+    logging::unhush();
 }

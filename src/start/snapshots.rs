@@ -35,7 +35,7 @@ fn check_layout(root: &Path, own: Option<&str>) -> Result<()> {
         root.read_dir().into_iter().flatten().flatten().filter(|entry| entry.path().is_dir())
     {
         for (prefix, layout, command) in [
-            (NODE_DIR, NODE_DIR, "up"),
+            (NODE_DIR, NODE_DIR, "up` or `larder server"),
             (STANDBY_DIR, NODE_DIR, "up --replicas 1"),
             (SLOTS, SLOTS, "up --fixed"),
         ] {

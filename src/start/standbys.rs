@@ -16,7 +16,8 @@ pub(super) fn check(config: &Config, is_up: bool) -> Result<()> {
         [("standby", config.number_of(STANDBY) != 0), ("zone", !config.text_of(ZONE).is_empty())];
     match given.iter().find(|(_, is_given)| *is_given) {
         Some(("standby", _)) if is_up => bail!(Misuse(
-            "--standby is for `larder node`: `up` starts standbys with --replicas 1".to_owned()
+            "--standby is for `larder node`: `server` and `up` start standbys with --replicas 1"
+                .to_owned()
         )),
         Some((name, _)) if !is_up && config.text(Id::Join).is_empty() => bail!(Misuse(format!(
             "--{name} is for nodes of a cluster: add --join HOST:PORT and --cluster-key-file FILE"

@@ -41,11 +41,13 @@ impl Systemd {
     }
 
     /// Sends the last notification, and returns the exit code of the process.
-    pub(super) fn finish(self, server: &Server, is_well: bool) -> ExitCode {
+    pub(super) fn finish(self, servers: &[Arc<Server>], is_well: bool) -> ExitCode {
         if let Some((sender, thread)) = self.0 {
             drop(sender);
             drop(thread.join());
-            if !is_well && server.cluster_handle().is_some_and(|cluster| cluster.is_draining()) {
+            let has_left =
+                |it: &Arc<Server>| it.cluster_handle().is_some_and(|it| it.is_draining());
+            if !is_well && servers.iter().any(has_left) {
                 return ExitCode::from(LEFT_WITH_LOSS);
             }
         }

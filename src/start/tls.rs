@@ -1,7 +1,7 @@
 //! Chooses the TLS ports of `up`, and checks that members can reach each other.
 
 use crate::config::{Config, Id, Misuse};
-use crate::logging::say;
+use crate::logging::detail;
 use crate::server::Server;
 use anyhow::{Result, bail};
 use clap::ArgMatches;
@@ -16,7 +16,7 @@ pub(super) fn prepare(
 ) -> Result<()> {
     let (port, has_cluster) = (config.tls_port(), config.has_tls_cluster());
     let is_only_port = port != 0 && crate::config::port_of(addr) == Some(0);
-    let nodes = matches.try_get_one::<u16>("nodes-count").ok().flatten().copied();
+    let nodes = super::addresses::own_nodes(matches);
     let is_member = nodes.is_some() || !config.text(Id::ClusterKeyFile).is_empty();
     if is_member && has_cluster && port == 0 {
         bail!(Misuse("--tls-cluster needs --tls-port, at which other members connect".to_owned()));
@@ -30,6 +30,10 @@ pub(super) fn prepare(
     };
     // Plain ports of the nodes would be a way around the coordinator's.
     let has_cluster = has_cluster || is_only_port;
+    if super::addresses::is_server(matches) {
+        config.set_tls(port, has_cluster);
+        return Ok(());
+    }
     let Some(last) = port.checked_add(if has_cluster { nodes } else { 0 }) else {
         bail!(Misuse(format!(
             "--tls-port {port}: the {nodes} nodes need the ports that follow it, and there are not enough"
@@ -47,6 +51,24 @@ pub(super) fn prepare(
     Ok(())
 }
 
+/// Prepares a node of `larder server`, whose only port is that of `addr`. Returns the address of its plain port.
+pub(super) fn prepare_inner(config: &Config, matches: &ArgMatches, addr: &str) -> Result<String> {
+    let is_only_port = config.tls_port() != 0 && matches.get_one::<u16>("port") == Some(&0);
+    let mut addr: SocketAddr = addr.parse()?;
+    if !(is_only_port || config.has_tls_cluster()) {
+        config.set_tls(0, false);
+        return Ok(addr.to_string());
+    }
+    // For TLS, 0 is no port.
+    let port = match addr.port() {
+        0 => std::net::TcpListener::bind(addr)?.local_addr()?.port(),
+        port => port,
+    };
+    config.set_tls(port, true);
+    addr.set_port(0);
+    Ok(addr.to_string())
+}
+
 /// Prints the ports of a server that has one for TLS.
 pub(super) fn announce(server: &Server, mut addr: SocketAddr) {
     addr.set_port(server.config.tls_port());
@@ -55,6 +77,6 @@ pub(super) fn announce(server: &Server, mut addr: SocketAddr) {
         port => format!("the plain port {port}, too"),
     };
     if addr.port() != 0 {
-        say(&format!("tls rediss://{addr}  this {} has {plain}", server.role.name()));
+        detail(&format!("tls rediss://{addr}  this {} has {plain}", server.role.name()));
     }
 }

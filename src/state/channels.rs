@@ -275,6 +275,25 @@ impl Channels {
         count
     }
 
+    /// Sends each subscriber of a channel, or of a matching pattern, its own message from this server.
+    pub(crate) fn announce(&self, channel: &[u8], text: &dyn Fn(&Client) -> String) {
+        let table = self.table.lock();
+        let exact = find(&table.subscribers[Topic::Channel as usize], channel).map(|to| (None, to));
+        let patterns = table.subscribers[Topic::Pattern as usize].iter();
+        let matching = patterns.filter(|(pattern, _)| crate::glob::matches(pattern, channel));
+        for (pattern, to) in exact.into_iter().chain(matching.map(|(it, to)| (Some(&it[..]), to))) {
+            to.push_each(|client| {
+                let (mut body, text) = (BytesMut::new(), text(client));
+                pattern
+                    .into_iter()
+                    .chain([channel, text.as_bytes()])
+                    .for_each(|it| put_bulk(&mut body, it));
+                let topic = pattern.map_or(Topic::Channel, |_| Topic::Pattern);
+                client.push(topic.head(client.proto()), &body);
+            });
+        }
+    }
+
     /// Publishes a message to the subscribers of a shard channel. Returns their number.
     pub fn publish_to_shard(&self, message: &Publication<'_>) -> u64 {
         self.table.lock().publish(Topic::Shard, message)

@@ -102,7 +102,7 @@ pub fn usable_memory() -> u64 {
 }
 
 /// Returns the memory limit of the process's cgroups, if there is one.
-fn cgroup_limit() -> Option<u64> {
+pub(crate) fn cgroup_limit() -> Option<u64> {
     // In version 1, "no limit" is a huge number.
     super::cgroup::memory_limit("/".as_ref()).filter(|&limit| limit < total_memory())
 }

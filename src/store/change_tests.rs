@@ -37,7 +37,7 @@ fn keys_expire_after_the_clock_was_set_back() {
     };
     let keys_at = |now: u64| {
         while store.tick(now, true) {}
-        store.lock_all(0, now).db_stats()[0].keys
+        store.lock_all(0, now).databases()[0].keys
     };
     fill(0, NOW + DAY, DAY);
     assert_eq!(keys_at(NOW + DAY), KEYS);
@@ -71,7 +71,7 @@ fn a_volatile_policy_is_in_force_at_once() {
             let mut keyspace = store.lock_keys(0, NOW, [&key[..]].into_iter());
             keyspace.make_room(100_000).unwrap();
             drop(keyspace);
-            let stats = store.lock_all(0, NOW).db_stats()[0];
+            let stats = store.lock_all(0, NOW).databases()[0];
             assert!(stats.expires < u64::from(KEYS / 4), "{before:?} {after:?}");
             assert_eq!(stats.keys - stats.expires, u64::from(KEYS * 3 / 4), "{before:?} {after:?}");
         }
@@ -126,5 +126,5 @@ fn a_counter_expires_although_it_changes() {
     }
     drop(keyspace);
     while store.tick(NOW + 2_000, true) {}
-    assert_eq!(store.lock_all(0, NOW).db_stats()[0].keys, 0);
+    assert_eq!(store.lock_all(0, NOW).databases()[0].keys, 0);
 }

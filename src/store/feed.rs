@@ -1,5 +1,6 @@
 //! Connects a reader of the journal to the shards, and walks through them for it.
 
+use super::DbSet;
 use super::journal::{Change, Recorder, Tap, Taps};
 use super::sweep::{BUCKETS_PER_STEP, Limit, ScanCursor};
 use super::{SHARDS, Shard, Store};
@@ -26,7 +27,7 @@ impl Feed {
         let slots = Arc::new(slots);
         for index in 0..SHARDS {
             let (recorder, slots) = (recorder.clone(), slots.clone());
-            let tap = Tap { recorder, slots, filling: u16::MAX, cursor: Some(0) };
+            let tap = Tap { recorder, slots, filling: DbSet::MAX, cursor: Some(0) };
             store.lock(index).followers.journal.taps.push(tap);
         }
         Feed { store, recorder, unfinished: super::ALL, turn: 0 }
@@ -83,7 +84,7 @@ impl Feed {
     }
 
     /// Begins another walk, over a bit set of databases. Keys that the last one has not reached are left out.
-    pub(crate) fn refill(&mut self, databases: u16) {
+    pub(crate) fn refill(&mut self, databases: DbSet) {
         for index in 0..SHARDS {
             if let Some(tap) = self.tap(&mut self.store.lock(index)) {
                 (tap.filling, tap.cursor) = (databases, Some(0));

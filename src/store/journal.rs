@@ -3,6 +3,7 @@
 //! A removal is reported at once. Any other change stays open until the command has ended or explained it. If a value
 //! was changed in place, the explanation is reported; otherwise, and if there is none, the value.
 
+use super::DbSet;
 use super::access::View;
 use super::hash::{KeyHasher, slot_in};
 use super::index::position_in_slot;
@@ -57,7 +58,7 @@ pub(super) struct Tap {
     pub(super) recorder: Arc<dyn Recorder>,
     pub(super) slots: Arc<SlotSet>,
     /// The databases that the walk visits, as a bit set. Their keys from the cursor on are not reported yet.
-    pub(super) filling: u16,
+    pub(super) filling: DbSet,
     /// The position of the walk; `None` at its end.
     pub(super) cursor: Option<u32>,
 }

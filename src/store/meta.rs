@@ -35,17 +35,17 @@ pub(super) fn header_bytes(entries: usize, expiring: usize) -> usize {
 pub(super) struct Meta(pub(super) u32);
 
 impl Meta {
-    const KEY_BITS: u32 = 11;
-    const VALUE_AT: u32 = 11;
-    const LENGTH: u32 = (1 << Self::KEY_BITS) - 1;
-    const TAG_AT: u32 = 22;
+    const VALUE_AT: u32 = 9;
+    const KEY_LENGTH: u32 = (1 << Self::VALUE_AT) - 1;
+    const TAG_AT: u32 = 20;
+    const VALUE_LENGTH: u32 = (1 << (Self::TAG_AT - Self::VALUE_AT)) - 1;
     const EXPIRES: u32 = 1 << 27;
     const LARGE: u32 = 1 << 28;
     const LIST_AT: u32 = 29;
     /// The value begins with a type byte.
     const TYPED: u32 = 1 << 31;
     /// In place of the length of a key that is stored with the value.
-    const LONG_KEY: usize = Self::LENGTH as usize;
+    const LONG_KEY: usize = Self::KEY_LENGTH as usize;
 
     pub(super) fn new(key_len: usize, value_len: usize, tag: u8) -> Self {
         let lengths = key_len as u32 | (value_len as u32) << Self::VALUE_AT;
@@ -69,13 +69,11 @@ impl Meta {
     ) -> Self {
         let fixed = HEADER_BYTES + if expires { EXPIRY_BYTES } else { 0 };
         let in_cell = value + usize::from(typed);
-        let meta = if fixed + key + in_cell <= CELL_BYTES_MAX {
+        let meta = if key < Self::LONG_KEY && fixed + key + in_cell <= CELL_BYTES_MAX {
             let typed = if typed { Self::TYPED } else { 0 };
             Meta(Meta::new(key, in_cell, tag).0 | typed)
         } else {
-            // Space for an expiry time is always counted, so that gaining one does not make a key long.
-            let long = HEADER_BYTES + EXPIRY_BYTES + NUMBER_BYTES + key > CELL_BYTES_MAX;
-            Meta(Meta::new(if long { Self::LONG_KEY } else { key }, 0, tag).0 | Self::LARGE)
+            Meta(Meta::new(key.min(Self::LONG_KEY), 0, tag).0 | Self::LARGE)
         };
         if expires { Meta(meta.0 | Self::EXPIRES) } else { meta }
     }
@@ -88,19 +86,19 @@ impl Meta {
 
     /// Returns the length of the key in the cell, in bytes.
     pub(super) fn key_len(self) -> usize {
-        let len = (self.0 & Self::LENGTH) as usize;
+        let len = (self.0 & Self::KEY_LENGTH) as usize;
         if len == Self::LONG_KEY { 0 } else { len }
     }
 
     pub(super) fn has_long_key(self) -> bool {
-        self.0 & Self::LENGTH == Self::LENGTH
+        self.0 & Self::KEY_LENGTH == Self::KEY_LENGTH
     }
 
     pub(super) fn value_len(self) -> usize {
         if self.is_large() {
             NUMBER_BYTES
         } else {
-            (self.0 >> Self::VALUE_AT & Self::LENGTH) as usize
+            (self.0 >> Self::VALUE_AT & Self::VALUE_LENGTH) as usize
         }
     }
 

@@ -133,7 +133,7 @@ fn what_was_flushed_or_has_expired_makes_room() {
         let admitted = store.lock_all(0, now).make_room_for_all([(1000, 0); 1000].into_iter());
         assert_eq!(admitted, Ok(()), "{expires}");
         (200..2200).for_each(|number| add(0, now, number).unwrap());
-        assert_eq!(store.lock_all(0, now).db_stats()[0].keys, 2200);
+        assert_eq!(store.lock_all(0, now).databases()[0].keys, 2200);
         let evicted: u64 = (0..SHARDS).map(|index| store.lock(index).stats.evicted).sum();
         assert_eq!(evicted, 0);
         check(&store);
@@ -454,7 +454,7 @@ fn one_busy_slot_gets_the_memory_of_idle_ones() {
         (0..40_000).for_each(|number| put(format!("idle {number}"), true));
         (0..200_000).for_each(|number| put(format!("{{busy}} {number}"), true));
         let mut keyspace = store.lock_none(0, now);
-        let (busy, all) = (keyspace.count_in_slot(slot_of(b"busy")), keyspace.db_stats()[0].keys);
+        let (busy, all) = (keyspace.count_in_slot(slot_of(b"busy")), keyspace.databases()[0].keys);
         assert!(all > 20_000 && busy > all * 9 / 10, "{policy:?}: {busy} of {all}");
     }
 }

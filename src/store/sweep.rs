@@ -407,15 +407,15 @@ mod tests {
         let slot = fill(&store);
         let counted = |store: &Store| {
             let mut keyspace = store.lock_none(0, 0);
-            let shown = keyspace.shown_db_stats()[0].keys;
-            (keyspace.db_stats()[0].keys, shown, keyspace.count_in_slot(slot))
+            let shown = keyspace.shown_databases()[0].keys;
+            (keyspace.databases()[0].keys, shown, keyspace.count_in_slot(slot))
         };
         let (all, shown, count) = counted(&store);
         assert_eq!((all, shown), (6000, 6000));
         let slots = SlotSet::of(slot);
         store.hide(&slots);
         assert_eq!(counted(&store), (6000, 6000 - count, 0));
-        let expiring = store.lock_none(0, 0).shown_db_stats()[0];
+        let expiring = store.lock_none(0, 0).shown_databases()[0];
         assert_eq!(expiring.expires_at_sum, u128::from(expiring.expires) << 40);
         assert_eq!(store.lock_none(0, 0).keys_in_slot(slot, 10).len(), 0);
         let mut sweep = Sweep::new(slots);

@@ -2,10 +2,10 @@
 //! tag: entries with the old one are then in no database, and are removed a few at a time. There are twice as many tags
 //! as databases, so that a database can be flushed again before that is done.
 
-use super::DATABASES;
+use super::DATABASES_MAX;
 
 /// Tags of a shard.
-pub(super) const TAGS: usize = 2 * DATABASES;
+pub(super) const TAGS: usize = 2 * DATABASES_MAX;
 /// The owner of a tag that no database has.
 const NOBODY: u8 = u8::MAX;
 
@@ -19,14 +19,14 @@ pub(super) struct Name<'a> {
 
 /// The tags of the databases in one shard.
 pub(super) struct Tags {
-    of: [u8; DATABASES],
+    of: [u8; DATABASES_MAX],
     owners: [u8; TAGS],
 }
 
 impl Tags {
     pub(super) fn new() -> Self {
-        let (mut of, mut owners) = ([0; DATABASES], [NOBODY; TAGS]);
-        for db in 0..DATABASES as u8 {
+        let (mut of, mut owners) = ([0; DATABASES_MAX], [NOBODY; TAGS]);
+        for db in 0..DATABASES_MAX as u8 {
             (of[usize::from(db)], owners[usize::from(db)]) = (db, db);
         }
         Tags { of, owners }
@@ -35,7 +35,7 @@ impl Tags {
     /// Returns the tag of a database.
     #[inline]
     pub(super) fn of(&self, db: u8) -> u8 {
-        self.of[usize::from(db) % DATABASES]
+        self.of[usize::from(db) % DATABASES_MAX]
     }
 
     /// Returns the database that has a tag.

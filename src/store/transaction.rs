@@ -74,7 +74,7 @@ mod tests {
     #[test]
     fn nothing_is_evicted_in_advance_for_values_that_may_grow() {
         let store = full(Policy::AllkeysLru);
-        let keys = || store.lock_all(0, 1).db_stats()[0].keys;
+        let keys = || store.lock_all(0, 1).databases()[0].keys;
         let before = keys();
         let admit = |growth| store.lock_all(0, 1).make_room_for_all([(1, growth)].into_iter());
         assert_eq!(admit(50 * KB), Ok(()));

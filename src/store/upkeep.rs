@@ -17,7 +17,6 @@ const ENTRY_BYTES: usize = 150;
 ///
 /// There may be millions. A hash table would stop its shard for as long as it takes to grow, and keep its memory when
 /// the collections have gone.
-#[derive(Default)]
 pub(super) struct Upkeep {
     by_name: BTreeMap<Key, Due>,
     by_time: BTreeSet<(u64, Key)>,
@@ -25,6 +24,13 @@ pub(super) struct Upkeep {
     garbage: usize,
     /// The number of collections with elements that expire, by tag.
     expiring: [u32; TAGS],
+}
+
+impl Default for Upkeep {
+    fn default() -> Self {
+        let (by_name, by_time) = Default::default();
+        Upkeep { by_name, by_time, name_bytes: 0, garbage: 0, expiring: [0; TAGS] }
+    }
 }
 
 impl Upkeep {

@@ -13,7 +13,7 @@ pub(super) use curve::Found;
 pub use hot::HotKey;
 pub use prefix::{ByPrefix, OTHER, PrefixUse, Separator};
 
-use super::DATABASES;
+use super::DATABASES_MAX;
 use big::BigKeys;
 use curve::Curve;
 use hot::HotKeys;
@@ -73,7 +73,7 @@ impl Key<'_> {
     /// Returns the key's identifier in the curve: the upper bits decide whether it is tracked, the lowest hold the
     /// database.
     fn id(self) -> u64 {
-        const DBS: u64 = DATABASES as u64;
+        const DBS: u64 = DATABASES_MAX as u64;
         self.hash / DBS * DBS + u64::from(self.db) % DBS
     }
 }

@@ -22,7 +22,7 @@ fn flush(store: &Store, db: u8) {
 }
 
 fn sizes(store: &Store) -> Vec<u64> {
-    store.lock_none(0, 1000).db_stats().iter().map(|db| db.keys).collect()
+    store.lock_none(0, 1000).databases().iter().map(|db| db.keys).collect()
 }
 
 fn dead(store: &Store) -> u64 {

@@ -164,6 +164,7 @@ fn each_kind_raises_its_alert() {
     let tests = [
         ("voter_down", "LarderVoterDown"),
         ("mixed_policies", "LarderPoliciesDiffer"),
+        ("mixed_databases", "LarderDatabasesDiffer"),
         ("open_node", "LarderNodeWithoutPassword"),
         ("wrong_join", "LarderCannotJoin"),
         ("clock_skew", "LarderClocksDiffer"),

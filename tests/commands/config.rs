@@ -208,7 +208,7 @@ fn config_set_takes_what_redis_takes() {
                     Effect::Refused(why) => why,
                     // These parameters can have several values.
                     _ if name.starts_with("shutdown-on")
-                        || ["save", "appendonly"].contains(&name) =>
+                        || ["save", "appendonly"].contains(&name.as_str()) =>
                     {
                         "without --snapshot-dir"
                     }

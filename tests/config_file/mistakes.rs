@@ -8,7 +8,7 @@ fn a_mistake_has_its_place_and_remedy_and_shows_no_secret() {
         ("slaveof localhost 1", "larder import"),
         ("loadmodule x.so hunter2", "remove the line"),
         ("cluster-enabled yes", "cluster-key-file"),
-        ("databases 32", "always 16"),
+        ("databases 0", "from 1 on"),
         ("primaryauth hunter2", "remove the line"),
         ("tls-key-file-pass hunter2", "remove the line"),
         ("tls-auth-clients-user CN", "AUTH"),

@@ -31,6 +31,11 @@ def volume(name):
     return path
 
 
+def publish_hosts():
+    Path("/etc/hosts.new").write_text("".join(f"{address} {name}\n" for name, address in hosts.items()))
+    Path("/etc/hosts.new").rename("/etc/hosts")
+
+
 class Container:
     def __init__(self, names, command, variables, mounts, probes):
         self.name, self.names, self.command, self.mounts, self.probes = names[0], names, command, mounts, probes
@@ -46,9 +51,14 @@ class Container:
             ip -n {self.space} link set eth0 up
             ip -n {self.space} link set lo up""")
         hosts.update(dict.fromkeys(self.names, address))
-        Path("/etc/hosts.new").write_text("".join(f"{address} {name}\n" for name, address in hosts.items()))
-        Path("/etc/hosts.new").rename("/etc/hosts")
+        publish_hosts()
         self.start()
+
+    def remove(self):
+        run("ip", "link", "delete", self.space)
+        for name in self.names:
+            del hosts[name]
+        publish_hosts()
 
     def inside(self, command):
         root = WORK / "root"
@@ -78,11 +88,15 @@ class Container:
         self.process.terminate()
         self.wait_ended()
 
+    def kill(self):
+        self.process.kill()
+        self.process.wait()
+
     def ask(self, *words):
         return run("redis-cli", "-e", "-h", self.name, "-a", "secret", *words)
 
     def operate(self, *words):
-        return self.execute("larder", "cluster", *words, "--password-file", self.variables["LARDER_REQUIREPASS_FILE"])
+        return self.execute("larder", "cluster", *words, "-a", "secret")
 
     def store_keys(self):
         assert self.ask("mset", *(word for key in KEYS for word in (key, key))) == "OK"
@@ -97,7 +111,7 @@ def compose():
     for name, service in file["services"].items():
         mounts = {target: volume(source) for source, target in (one.split(":") for one in service["volumes"])}
         mounts |= {f"/run/secrets/{one}": WORK / file["secrets"][one]["file"] for one in service["secrets"]}
-        yield Container([name], ENTRYPOINT + shlex.split(service["command"]), service["environment"], mounts, [HEALTH])
+        yield Container([name], ENTRYPOINT + shlex.split(service["command"]), {}, mounts, [HEALTH])
 
 
 def pod(name, spec, objects):
@@ -105,12 +119,10 @@ def pod(name, spec, objects):
     assert objects["Service", spec["serviceName"]]["spec"]["publishNotReadyAddresses"]
     variables, fields = {}, {"metadata.name": name, "metadata.namespace": "cache"}
     fields["spec.nodeName"] = f"machine-{name[-1]}"
-    for source in container["envFrom"]:
-        variables |= objects["ConfigMap", source["configMapRef"]["name"]]["data"]
     for one in container["env"]:
         value = one.get("value") or fields[one["valueFrom"]["fieldRef"]["fieldPath"]]
         variables[one["name"]] = re.sub(r"\$\((\w+)\)", lambda found: variables[found[1]], value)
-    sources = {claim["metadata"]["name"]: volume(name) for claim in spec["volumeClaimTemplates"]}
+    sources = {claim["metadata"]["name"]: volume(f"claim-{name}") for claim in spec["volumeClaimTemplates"]}
     sources |= {one["name"]: SECRETS for one in spec["template"]["spec"]["volumes"] if "secret" in one}
     mounts = {one["mountPath"]: sources[one["name"]] for one in container["volumeMounts"]}
     host = f"{name}.{spec['serviceName']}"
@@ -129,98 +141,105 @@ def kubernetes():
 
 
 def check_image():
-    print("Dockerfile: a node restarts with its keys")
-    mounts = {path: volume("alone") for path in json.loads(IMAGE["VOLUME"])}
-    node = Container(["alone"], ENTRYPOINT + json.loads(IMAGE["CMD"]), {"LARDER_REQUIREPASS": "secret"}, mounts, [HEALTH])
-    for step in node.store_keys, node.check_keys:
-        node.create()
-        node.wait_healthy()
-        assert node.execute("id", "-u") != "0"
-        step()
-        node.stop()
+    files = WORK / "files"
+    files.mkdir()
+    (files / "redis.conf").write_text("requirepass secret\ndir /data/own\nappendonly yes\n")
+    node = "node 0.0.0.0:6379 --snapshot-dir /data"
+    starts = [
+        ("", ""),
+        ("--save 60 1 --loglevel warning", "redis-server"),
+        ("redis-server /files/redis.conf", "/files/redis.conf --maxmemory 100mb"),
+        ("sh -c 'exec redis-server --appendonly yes --requirepass $LARDER_REQUIREPASS'", "server"),
+        (node, ""),
+    ]
+    for number, lines in enumerate(starts):
+        print(f"Dockerfile: the keys are kept from {lines[0]!r} to {lines[1]!r}")
+        mounts = {"/data": volume(f"alone-{number}"), "/files": files}
+        for line, step in zip(lines, (Container.store_keys, Container.check_keys)):
+            probes = [HEALTH, ["redis-cli", "-e", "-a", "secret", "ping"]]
+            server = Container(["alone"], ENTRYPOINT + shlex.split(line), {"LARDER_REQUIREPASS": "secret"}, mounts, probes)
+            server.create()
+            server.wait_healthy()
+            assert server.execute("id", "-u") != "0"
+            step(server)
+            server.stop()
+        assert (mounts["/data"] / "own").exists() == ("conf" in lines[0])
 
 
-def check_cluster(title, members, restarts_always):
-    first, second = members[:2]
+def check_cluster(title, servers):
+    first, second, _ = servers
 
-    def three_voters():
-        voters = second.operate("voters")
-        assert len(re.findall(r"(leader|voter) +up", voters)) == 3, voters
-
-    def three_pairs():
-        status = json.loads(second.operate("status", "--json"))
+    def is_even(server):
+        status = json.loads(server.operate("status", "--json"))
+        assert [(one["state"], one["owners"]) for one in status["machines"]] == [("up", 1)] * 3, status
         assert [pair["state"] for pair in status["standbys"]["pairs"]] == ["in-sync"] * 3, status
-        assert not status["warnings"], status
+        assert len(re.findall(r"(leader|voter) +up", server.operate("voters"))) == 3 and not status["warnings"], status
 
     def settle():
-        for member in members:
-            member.wait_healthy()
-        eventually(three_voters)
-        eventually(lambda: second.operate("rebalance", "--nodes", "3"))
-        eventually(three_pairs)
+        for server in servers:
+            server.wait_healthy()
+            eventually(lambda: is_even(server))
 
-    def restart(member):
-        member.wait_ended()
-        member.start()
-
-    print(f"{title}: the cluster forms, with its founder last")
-    for member in reversed(members):
-        member.create()
-    settle()
-    eventually(first.store_keys)
-    assert first.ask("sentinel", "get-master-addr-by-name", "mymaster").split() == [first.name, "6379"]
-
-    print(f"{title}: each member is replaced in turn")
-    for member in reversed(members):
-        member.stop()
-        member.create()
+    def come_back(those):
+        for server in those:
+            server.remove()
+        for server in those:
+            server.create()
         settle()
         first.check_keys()
 
-    print(f"{title}: the cluster stops, and comes back with its keys")
-    with ThreadPoolExecutor(len(members)) as pool:
-        ended = pool.map(restart if restarts_always else Container.wait_ended, members)
-        second.operate("stop")
-        list(ended)
-    for member in [] if restarts_always else members:
-        member.create()
+    print(f"{title}: the cluster forms")
+    for server in reversed(servers):
+        server.create()
     settle()
-    first.check_keys()
+    first.store_keys()
+    assert first.ask("sentinel", "get-master-addr-by-name", "mymaster").split()[0] in hosts
+    logs = run("cat", *(WORK / f"{server.name}.log" for server in servers))
+    assert "WARN" not in logs, logs
 
-    print(f"{title}: a node crashes, with all members in its zone")
-    crashed = members[2::3] if "LARDER_ZONE" in members[-1].variables else [members[3]]
-    for member in crashed:
-        member.process.kill()
-        member.process.wait()
-    first.check_keys()
-    for member in crashed:
-        member.create()
+    print(f"{title}: a rolling update")
+    for server in reversed(servers):
+        server.stop()
+        come_back([server])
+
+    print(f"{title}: all stop at once, as with down, a reboot or scaling to zero")
+    with ThreadPoolExecutor(len(servers)) as pool:
+        list(pool.map(Container.stop, servers))
+    come_back(servers)
+
+    print(f"{title}: they stop one after the other")
+    for server in reversed(servers):
+        server.stop()
+    come_back(servers)
+
+    print(f"{title}: all are killed")
+    for server in servers:
+        server.kill()
+    come_back(servers)
+
+    print(f"{title}: one is cut off")
+    run("ip", "link", "set", first.space, "down")
+    second.check_keys()
+    eventually(lambda: second.ask("set", "during", "cut"))
+    run("ip", "link", "set", first.space, "up")
     settle()
+    assert first.ask("get", "during") == "cut"
 
-    print(f"{title}: all members are told to stop at once")
-    with ThreadPoolExecutor(len(members)) as pool:
-        list(pool.map(Container.stop, members))
-    for member in members:
-        member.create()
-    settle()
-    first.check_keys()
-
-    print(f"{title}: the founder crashes, and loses its volume")
-    first.process.kill()
-    first.process.wait()
+    print(f"{title}: one crashes, and loses its volume")
+    first.kill()
     second.check_keys()
     first.mounts["/data"] = volume(f"empty-{title}")
-    first.create()
-    settle()
-    first.check_keys()
-    for member in members:
-        member.process.kill()
+    come_back([first])
+    for server in servers:
+        server.kill()
 
 
 def main():
     binary = Path(sys.argv[1]).resolve()
     enter()
     run("install", binary, IMAGE["COPY"].split()[-1])
+    run("install", DEPLOY / "entrypoint", "/usr/local/bin")
+    run("sh", "-c", IMAGE["RUN"])
     run("sh", "-ec", "ip link add switch up type bridge; ip address add 10.88.0.1/24 dev switch")
     Path("/etc/nsswitch.conf").write_text("hosts: files\n")
     SECRETS.mkdir()
@@ -228,8 +247,8 @@ def main():
     (SECRETS / "client.pass").write_text("secret\n")
     try:
         check_image()
-        check_cluster("Compose", list(compose()), restarts_always=False)
-        check_cluster("Kubernetes", list(kubernetes()), restarts_always=True)
+        check_cluster("Compose", list(compose()))
+        check_cluster("Kubernetes", list(kubernetes()))
     except Exception:
         print(run("tail", "-n", "200", *WORK.glob("*.log")))
         raise

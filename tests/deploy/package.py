@@ -20,15 +20,15 @@ class Unit:
     """Does what systemd does with a unit, except for its sandbox."""
 
     def __init__(self, role, folder="/lib/systemd/system"):
-        path = Path(folder, f"larder-{role}.service")
+        path = Path(folder, "larder.service" if role == "server" else f"larder-{role}.service")
         run("systemd-analyze", "verify", "--recursive-errors=no", path)
         self.unit = unit = assignments(path)
         assert unit["Type"] == "notify"
         run("install", "-d", "-o", unit["User"], "-g", unit["Group"], f"/var/lib/{unit['StateDirectory']}")
         self.variables = dict(word.split("=", 1) for word in unit.get("Environment", "").split())
-        file = Path(unit["EnvironmentFile"].lstrip("-"))
-        if file.exists() or unit["EnvironmentFile"][0] != "-":
-            self.variables |= assignments(file)
+        name = unit.get("EnvironmentFile", "-")
+        if Path(name.lstrip("-")).is_file() or name[0] != "-":
+            self.variables |= assignments(Path(name.lstrip("-")))
         notify = WORK / f"{role}.notify"
         notify.unlink(missing_ok=True)
         self.socket = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
@@ -62,15 +62,15 @@ def append(path, text):
     path.write_text(path.read_text() + text)
 
 
-def lone_node(deb):
-    node = Unit("node")
+def alone(deb, role, file):
+    node = Unit(role)
     expect("OK", "set", "greeting", "hello")
-    append(ETC / "node.conf", "maxmemory 100mb\n")
+    append(ETC / file, "maxmemory 100mb\n")
     assert node.execute("ExecReload").wait() == 0
     eventually(lambda: expect("maxmemory\n104857600", "config", "get", "maxmemory"))
     run("dpkg", "--install", deb)
     node.stop()
-    node = Unit("node")
+    node = Unit(role)
     expect("hello", "get", "greeting")
     expect("maxmemory\n104857600", "config", "get", "maxmemory")
     run("redis-cli", "shutdown", "nosave")
@@ -125,7 +125,8 @@ def main():
     run("dpkg", "--install", deb)
     assert (ETC.group(), ETC.stat().st_mode & 0o777) == ("larder", 0o750)
     assert "--maxmemory" in run("man", "larder-node")
-    lone_node(deb)
+    alone(deb, "server", "larder.conf")
+    alone(deb, "node", "node.conf")
     cluster_from_files()
     cluster_from_variables("/usr", "/lib/systemd/system")
 
@@ -137,6 +138,8 @@ def main():
 
     run("tar", "-xf", tarball, "-C", "/usr/local", "--strip-components=1", "--no-overwrite-dir")
     cluster_from_variables("/usr/local", "/usr/local/share/doc/larder/deploy")
+    shutil.copy("/usr/local/share/doc/larder/deploy/larder.conf", ETC)
+    Unit("server", "/usr/local/share/doc/larder/deploy").stop()
     print("The package and the tarball work.")
 
 

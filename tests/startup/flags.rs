@@ -31,7 +31,10 @@ fn port_and_bind_take_the_place_of_the_address() {
         assert_eq!(server.host, "127.0.0.1");
     }
     assert_refused(&["node", "127.0.0.1:0", "--port", "0"], 2, &["--port", "ADDR"]);
-    assert_refused(&["node", "--port", "0", "--bind", "127.0.0.1 ::1"], 2, &["--bind", "one host"]);
+    assert_eq!(
+        start(&["node", "--port", "0", "--bind", "127.0.0.2 127.0.0.1"], &[]).host,
+        "127.0.0.2"
+    );
     let both = ["coordinator", "--port", "0", &node.addr, "--cluster-key-file", "key"];
     assert_refused(&both, 2, &["no list of nodes"]);
 }

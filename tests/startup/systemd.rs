@@ -90,8 +90,12 @@ fn a_member_starts_before_the_others_and_stays_removed_after_a_loss() {
     node.server.signal("TERM");
     assert!(node.until("STATUS=handing").contains("EXTEND_TIMEOUT_USEC="));
     assert_eq!(node.server.wait_exit(AGREE).code(), Some(3), "{}", node.server.stderr());
-    let unit = include_str!("../../deploy/larder-node.service");
-    assert!(unit.contains("\nRestartPreventExitStatus=3\n"));
+    for unit in [
+        include_str!("../../deploy/larder.service"),
+        include_str!("../../deploy/roles/larder-node.service"),
+    ] {
+        assert!(unit.contains("\nRestartPreventExitStatus=3\n"));
+    }
 }
 
 #[test]

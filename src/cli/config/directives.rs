@@ -3,13 +3,13 @@
 use super::redis;
 use crate::acl;
 use crate::cli::values::{boolean, of_param};
-use crate::cli::variables::distance;
+use crate::cli::variables::{DIRECTIVE, distance};
 use crate::command;
 use crate::config::{Access, Effect, Kind, PARAMS, Param, Scope};
 use crate::config::{find, join_address, port_of, split_addresses};
 use crate::config_file::{Content, Directive, canonical};
 use crate::spec::is_foreign;
-use crate::store::DATABASES;
+use crate::store::{DATABASES, DATABASES_MAX};
 use anyhow::{Context, Error, Result, anyhow, bail, ensure};
 use clap::{Arg, Command};
 use std::collections::{BTreeMap, BTreeSet};
@@ -35,6 +35,14 @@ pub(super) fn name_of(arg: &Arg) -> String {
     canonical(arg.get_long().unwrap_or(arg.get_id().as_str()))
 }
 
+/// Returns whether a name is a directive that no role has as a flag.
+pub(super) fn is_of_redis(name: &str) -> bool {
+    let mut others = redis::WITHOUT_EFFECT.split(' ').chain(redis::REFUSED.map(|(name, ..)| name));
+    find(name.as_bytes()).is_some_and(|param| !param.is_flag())
+        || OTHERS.contains(&name)
+        || others.any(|it| it == name)
+}
+
 /// Interprets a file for a role. `known` has the flags of all roles.
 pub(super) fn interpret(
     role: &Command,
@@ -43,7 +51,7 @@ pub(super) fn interpret(
 ) -> Result<Meaning> {
     known.extend(PARAMS.iter().map(|param| param.name).chain(OTHERS));
     known.extend(redis::WITHOUT_EFFECT.split(' ').chain(redis::REFUSED.map(|(name, ..)| name)));
-    known.remove("config");
+    known.retain(|name| !["config", DIRECTIVE].contains(name));
     let args: BTreeMap<_, _> = role.get_arguments().map(|arg| (name_of(arg), arg)).collect();
     let last: BTreeMap<_, _> = directives.iter().map(|line| (&line.name, &line.place)).collect();
     let mut meaning = Meaning::default();
@@ -67,9 +75,6 @@ pub(super) fn interpret(
     let mistakes = directives.iter().filter_map(|directive| add(directive).err());
     let mistakes: Vec<_> = mistakes.take(MISTAKES_MAX).map(|error| format!("{error:#}")).collect();
     ensure!(mistakes.is_empty(), mistakes.join("\n"));
-    if directives.is_empty() {
-        meaning.content.remarks.push("The file has no directives.".to_owned());
-    }
     Ok(meaning)
 }
 
@@ -100,6 +105,11 @@ impl Meaning {
                 None => return Ok(()),
             },
             ("bind", ..) => hosts(&directive.list()?)?,
+            // A server has default ports.
+            ("join" | "cluster-announce", ..) if role == "server" => {
+                split_addresses(&directive.list()?).join(" ")
+            }
+            ("dir", ..) => directive.single()?,
             ("join", ..) => addresses(&directive.list()?, 1)?,
             ("nodes", ..) if role == "coordinator" => addresses(&directive.list()?, 1)?,
             ("metrics", ..) if directive.single()? == "no" => "no".to_owned(),
@@ -107,18 +117,13 @@ impl Meaning {
                 addresses(&directive.single()?, 0)?
             }
             ("databases", ..) => {
-                let count = directive
-                    .single()?
-                    .parse::<usize>()
-                    .ok()
-                    .filter(|count| (1..=DATABASES).contains(count));
-                if count.context(
-                    "there are always 16: write that, if no application selects a higher one",
-                )? < DATABASES
-                {
-                    self.without_effect.insert("databases (there are 16)".to_owned());
+                let count = directive.single()?.parse::<usize>().ok().filter(|&count| count > 0);
+                let count = count.context("expected a number from 1 on")?;
+                let has = count.clamp(DATABASES, DATABASES_MAX);
+                if has != count {
+                    self.content.remarks.push(format!("There are {has} databases, not {count}."));
                 }
-                return Ok(());
+                has.to_string()
             }
             (_, _, Some(arg)) if !param.is_some_and(Param::is_flag) => {
                 of_flag(arg, &directive.single()?)?

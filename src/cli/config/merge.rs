@@ -2,8 +2,9 @@
 
 use super::directives::{Meaning, name_of};
 use super::redis;
+use crate::cli::variables::DIRECTIVE;
 use crate::config::find;
-use crate::config_file::Location;
+use crate::config_file::{COMMAND_LINE, Location};
 use crate::dump::aof::RedisFiles;
 use crate::snapshot;
 use crate::start::file::Loaded;
@@ -20,6 +21,8 @@ struct Merger<'a> {
     /// The values of flags and variables, by the names of their directives.
     given: BTreeMap<String, String>,
     file: Meaning,
+    /// What a server prints at its start says enough about snapshots and defaults.
+    is_brief: bool,
 }
 
 pub(super) fn merge(
@@ -28,8 +31,9 @@ pub(super) fn merge(
     location: &Location,
     file: Meaning,
 ) -> Result<Loaded> {
-    let given = given.map(|given| explicit(role, given)).unwrap_or_default();
-    let mut merger = Merger { role, given, file };
+    let given = given.map(|given| explicit(role, given, &file, &location.base)).unwrap_or_default();
+    let is_brief = role.get_name() == "server" && location.path.is_none();
+    let mut merger = Merger { role, given, file, is_brief };
     merger.exclude()?;
     merger.check()?;
     merger.choose_snapshots(&location.base);
@@ -37,17 +41,30 @@ pub(super) fn merge(
     Ok(Loaded { matches: merger.matches()?, content: merger.file.content })
 }
 
-fn explicit(role: &Command, matches: &ArgMatches) -> BTreeMap<String, String> {
+fn explicit(
+    role: &Command,
+    matches: &ArgMatches,
+    file: &Meaning,
+    base: &Path,
+) -> BTreeMap<String, String> {
+    let is_on_line = |name: &str| file.places.get(name).is_some_and(|place| place == COMMAND_LINE);
     let mut given = BTreeMap::new();
     for arg in role.get_arguments() {
         let id = arg.get_id().as_str();
-        if matches!(matches.value_source(id), None | Some(ValueSource::DefaultValue)) {
+        let is_default = matches!(matches.value_source(id), None | Some(ValueSource::DefaultValue));
+        if is_default || id == DIRECTIVE || is_on_line(&name_of(arg)) {
             continue;
         }
         let words = matches.get_raw(id).into_iter().flatten().map(|word| word.to_string_lossy());
         let is_off = !arg.get_action().takes_values() && !matches.get_flag(id);
         let value = if is_off { String::new() } else { words.collect::<Vec<_>>().join(" ") };
-        given.insert(name_of(arg), value);
+        // `--dir` changes the working directory, but a shell completes names in the former one.
+        let is_path = id.ends_with("file") || id == "tls-ca-cert-dir";
+        let path = Some(base.join(&value)).filter(|it| is_path && is_on_line("dir") && it.exists());
+        given.insert(
+            name_of(arg),
+            path.filter(|_| !value.is_empty()).map_or(value, |it| it.display().to_string()),
+        );
     }
     if has_address_flags(matches)
         && let Some(first) = given.remove("addr")
@@ -103,15 +120,18 @@ impl Merger<'_> {
     fn check(&mut self) -> Result<()> {
         let (role, content) = (self.role.get_name(), &self.file.content);
         let dir = content.value("dir");
-        if !Path::new(dir).is_dir() {
+        let is_server = role == "server";
+        if !Path::new(dir).is_dir() && (!is_server || Path::new(dir).exists()) {
             self.refuse("dir", &format!("{dir} is no directory: create it"))?;
         }
         if !self.is_lone_node() {
-            let reason = "only a node on its own can remove commands: deny them instead, as in `user default on \
+            let reason = "only `larder node` on its own can remove commands: deny them instead, as in `user default on \
                           >PASSWORD ~* &* +@all -flushall`";
             self.refuse("rename-command", reason)?;
         }
-        if !self.has("cluster-key-file") {
+        if is_server {
+            // It makes a key and finds its address by itself.
+        } else if !self.has("cluster-key-file") {
             let reason = "it is for members of a cluster: add `cluster-key-file FILE`";
             self.refuse("join", reason)?;
             if role == "node" {
@@ -126,7 +146,7 @@ impl Merger<'_> {
             self.refuse("bind", "other members need an address: add `cluster-announce HOST:PORT`")?;
         }
         let is_standby = content.value("standby") == "yes";
-        if role == "up" && is_standby {
+        if (role == "up" || is_server) && is_standby {
             self.refuse("standby", "it is for `larder node`: write `replicas 1`")?;
         } else if role == "node" && !self.has("join") {
             for name in is_standby.then_some("standby").into_iter().chain(["zone"]) {
@@ -138,7 +158,7 @@ impl Merger<'_> {
         }
         let has_tls = self.get("tls-port").is_some_and(|port| port.trim() != "0");
         if content.value("port").parse() == Ok(0_u16) && !has_tls {
-            if role == "up" || self.has("cluster-key-file") {
+            if role == "up" || self.has("cluster-key-file") || self.has("join") {
                 self.refuse("port", "0 turns TCP off, which a cluster needs: give a port")?;
             } else if !self.has("unixsocket") {
                 self.refuse("port", "0 turns TCP off: give a port, a tls-port or a unixsocket")?;
@@ -175,18 +195,41 @@ impl Merger<'_> {
                 self.file.content.values.insert("save".to_owned(), redis::SAVE.to_owned());
             }
             let dir = dir.display().to_string();
-            remarks.push(format!(
-                "Snapshots go to {dir}, also at a stop; `snapshot-dir \"\"` turns them off."
-            ));
+            remarks.extend((!self.is_brief).then(|| {
+                format!(
+                    "Snapshots go to {dir}, also at a stop; `snapshot-dir \"\"` turns them off."
+                )
+            }));
             self.file.content.values.insert("snapshot-dir".to_owned(), dir);
         }
-        if self.is_lone_node() && self.has("snapshot-dir") {
+        let is_server = self.role.get_name() == "server";
+        if is_server {
+            self.complete_server(&dir);
+        }
+        if (self.is_lone_node() || is_server && !self.has("join")) && self.has("snapshot-dir") {
             self.file.content.dump = Some(dump);
-        } else if dump.path().is_file() {
+        } else if dump.path().is_file() && !snapshot::is_used(&dir) {
             let path = dump.path().display();
-            remarks.push(format!("{path} is not loaded: `larder import` does that."));
+            let by = if is_server && !self.has("join") { "`--dir .`" } else { "`larder import`" };
+            remarks.push(format!("{path} is not loaded: {by} does that."));
         }
         self.file.content.remarks.extend(remarks);
+    }
+
+    /// Gives `larder server` the defaults that follow from its directory.
+    fn complete_server(&mut self, dir: &Path) {
+        let is_member = self.has("join") || self.has("cluster-key-file");
+        let data_dir = is_member && self.has("dir") && !self.has("snapshot-dir");
+        let defaults = [
+            ("data-dir", data_dir.then(|| dir.join("member").display().to_string())),
+            // As in Redis, the rules are for a crash.
+            ("recovery", self.has("save").then(|| "latest".to_owned())),
+        ];
+        for (name, value) in defaults {
+            if let Some(value) = value.filter(|_| self.get(name).is_none()) {
+                self.file.content.values.insert(name.to_owned(), value);
+            }
+        }
     }
 
     fn remark(&mut self) {
@@ -199,6 +242,7 @@ impl Merger<'_> {
         if is_default("save") && !self.has("save") && self.get("snapshot-dir").is_none() {
             defaults.insert(0, redis::NO_SNAPSHOTS.to_owned());
         }
+        defaults.retain(|_| !self.is_brief);
         let idle: Vec<_> = self.file.without_effect.iter().cloned().collect();
         for (title, list) in [("Defaults that differ", defaults), ("Without effect", idle)] {
             if !list.is_empty() {

@@ -12,7 +12,7 @@ use crate::dump::aof::{is_manifest, listed, read_commands};
 use crate::dump::rdb::{Key, Reader, Record};
 use crate::resp::{Args, ArgsBuf};
 use crate::snapshot::Take;
-use crate::store::{Access, DATABASES};
+use crate::store::{Access, DATABASES_MAX};
 use anyhow::{Context, Result, bail, ensure};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -130,8 +130,8 @@ impl State {
     fn add(&mut self, record: Record, sink: &mut dyn Sink) -> Result<()> {
         self.scratch.now = DAWN;
         match record {
-            Record::Key(Key { db, name, .. }) if db >= DATABASES as u64 => {
-                self.leave_out(db, &name, "a database above 15");
+            Record::Key(Key { db, name, .. }) if db >= DATABASES_MAX as u64 => {
+                self.leave_out(db, &name, "a database above 63");
             }
             Record::Key(Key { db, name, payload: Err(what), .. }) => {
                 self.leave_out(db, &name, what)
@@ -175,10 +175,10 @@ impl State {
         }
         let mut keys = found.row.keys.positions(args).map(|at| args.at(at));
         let why = match keys.find_map(|key| self.missing.get(&db)?.get(key)) {
-            _ if matches!(found.full_name, "del" | "unlink") && db >= DATABASES as u64 => {
+            _ if matches!(found.full_name, "del" | "unlink") && db >= DATABASES_MAX as u64 => {
                 return Ok(());
             }
-            _ if db.max(to) >= DATABASES as u64 => "a database above 15".to_owned(),
+            _ if db.max(to) >= DATABASES_MAX as u64 => "a database above 63".to_owned(),
             Some(why) => why.clone(),
             None => {
                 self.scratch.now = self.time_of(db, found, args, key);
@@ -209,7 +209,7 @@ impl State {
             let swapped = [(b, self.missing.remove(&a)), (a, self.missing.remove(&b))];
             self.missing.extend(swapped.into_iter().filter_map(|(db, keys)| Some((db, keys?))));
         }
-        if selected < DATABASES as u64 {
+        if selected < DATABASES_MAX as u64 {
             self.scratch.now = DAWN;
             let applied = self.scratch.call(selected, &args.from(0).collect::<Vec<_>>());
             applied.with_context(|| format!("cannot apply {}", propagated::name(args)))?;
@@ -234,7 +234,7 @@ impl State {
 
     fn remove(&mut self, db: u64, key: &[u8]) {
         self.missing.get_mut(&db).and_then(|missing| missing.remove(key));
-        if db < DATABASES as u64 {
+        if db < DATABASES_MAX as u64 {
             self.scratch.store.lock_keys(db as u8, DAWN, std::iter::once(key)).remove(key);
         }
     }

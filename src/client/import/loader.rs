@@ -10,7 +10,6 @@ use crate::client::human::{bytes, duration, thousands};
 use crate::client::outcome::remark;
 use crate::client::progress::Progress;
 use crate::dump::rdb::{Key, Record};
-use crate::store::DATABASES;
 use anyhow::{Context, Result, bail};
 use std::time::{Duration, Instant};
 
@@ -82,7 +81,7 @@ impl Loader {
     /// Fails if [`Loader::add`] would refuse the record as unsupported.
     pub(super) fn check(&self, record: &Record) -> Result<()> {
         if !self.rules.skips_unsupported && !self.has_expired(record) {
-            skip(record, &mut Skipped::new(false))?;
+            skip(record, self.target.databases, &mut Skipped::new(false))?;
         }
         Ok(())
     }
@@ -92,7 +91,7 @@ impl Loader {
             self.expired += 1;
             return Ok(());
         }
-        if skip(&record, &mut self.target.skipped)? {
+        if skip(&record, self.target.databases, &mut self.target.skipped)? {
             return Ok(());
         }
         match record {
@@ -156,13 +155,13 @@ impl Loader {
 }
 
 /// Skips a record if Larder cannot hold it. Returns whether it has.
-fn skip(record: &Record, skipped: &mut Skipped) -> Result<bool> {
+fn skip(record: &Record, databases: u64, skipped: &mut Skipped) -> Result<bool> {
     match record {
         Record::Key(Key { db, name, payload: Err(what), .. }) => {
             skipped.add_key(*db, name, what)?
         }
-        Record::Key(key) if key.db >= DATABASES as u64 => {
-            skipped.add_key(key.db, &key.name, "a database above 15")?;
+        Record::Key(key) if key.db >= databases => {
+            skipped.add_key(key.db, &key.name, &format!("a database above {}", databases - 1))?;
         }
         Record::Module(name) => skipped.add(&format!("module {name}"), "data outside of keys")?,
         _ => return Ok(false),

@@ -8,7 +8,6 @@ use super::target::Target;
 use crate::command::Found;
 use crate::resp::{Args, ArgsBuf};
 use crate::slot::slot_of;
-use crate::store::DATABASES;
 use anyhow::{Context, Result, bail};
 use smallvec::SmallVec;
 
@@ -48,7 +47,7 @@ impl Replay {
                 name_key(self.db, key)
             );
         }
-        if self.db >= DATABASES as u64 {
+        if self.db >= target.databases {
             return Ok(());
         }
         if !fits(target, found, args, key) {
@@ -81,7 +80,7 @@ impl Replay {
             // FLUSHALL after an earlier import has left its libraries.
             return target.call_all(0, &[b"FUNCTION", b"LOAD", b"REPLACE", code]);
         }
-        if db < DATABASES as u64 { target.call_all(db, words) } else { Ok(()) }
+        if db < target.databases { target.call_all(db, words) } else { Ok(()) }
     }
 
     /// Returns a key that was left out, if the command needs it: it would leave a fragment, or a wrong result.
@@ -98,7 +97,7 @@ impl Replay {
                 None
             }
             ("del" | "unlink" | "pexpireat" | "persist", _) => None,
-            _ if self.db >= DATABASES as u64 => keys.next(),
+            _ if self.db >= target.databases => keys.next(),
             (_, skipped) => skipped.and_then(|skipped| keys.find(|&key| skipped.contains(key))),
         }
     }

@@ -8,12 +8,12 @@ pub(super) use crate::command::Scratch;
 use crate::dump::encode_whole;
 use crate::dump::rdb::{Key, Record};
 use crate::resp::{ArgsBuf, Proto};
-use crate::store::{DATABASES, ScanCursor, Visited, Visitor};
+use crate::store::{DATABASES_MAX, ScanCursor, Visited, Visitor};
 use anyhow::{Context as _, Result, bail};
 use bytes::Bytes;
 
 impl Scratch {
-    /// Executes a command in one of the 16 databases.
+    /// Executes a command in one of the databases.
     pub(super) fn call(&mut self, db: u64, args: &[&[u8]]) -> Result<Reply> {
         let mut received = Received::new();
         received.add(&self.execute(db as u8, Proto::Resp2, ArgsBuf::build(args).args()));
@@ -48,9 +48,9 @@ impl Scratch {
             sink.add(Record::Library(library.code.to_vec()))?;
         }
         let (now, mut done) = (self.server.now_us() / 1000, 0);
-        let sizes = self.store.lock_none(0, now).db_stats();
+        let sizes = self.store.lock_none(0, now).databases();
         let total: u64 = sizes.iter().map(|size| size.keys).sum();
-        for db in (0..DATABASES as u8).filter(|&db| sizes[usize::from(db)].keys > 0) {
+        for db in (0..DATABASES_MAX as u8).filter(|&db| sizes[usize::from(db)].keys > 0) {
             let (mut cursor, mut keys) = (ScanCursor::default(), Keys { db, found: Vec::new() });
             while !cursor.is_end() {
                 self.store.lock_none(db, now).visit(&mut cursor, &mut keys);

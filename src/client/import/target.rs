@@ -10,6 +10,7 @@ use crate::client::progress::Progress;
 use crate::client::reply::{Reply, with_advice};
 use crate::cluster::Overview;
 use crate::dump::{Decoded, Limits, Parts, Refusal, decode_or_explain};
+use crate::store::DATABASES;
 use anyhow::{Context, Result, bail};
 use bytes::Bytes;
 use smallvec::SmallVec;
@@ -76,6 +77,7 @@ pub(super) struct Target {
     pub(super) has_slots: bool,
     /// The length of the longest argument that it takes.
     pub(super) bulk_max: usize,
+    pub(super) databases: u64,
     /// A reading of its clock, in milliseconds since 1970.
     clock: (u64, Instant),
     lease: Option<Lease>,
@@ -110,6 +112,8 @@ impl Target {
         }
         let number = |reply: &Reply, at: usize| text(items(reply).get(at)?).parse::<u64>().ok();
         let bulk_max = number(&wire.ask("CONFIG GET proto-max-bulk-len")?, 1);
+        let databases =
+            number(&wire.ask("CONFIG GET databases")?, 1).unwrap_or(0).max(DATABASES as u64);
         let time = wire.ask("TIME")?;
         let (s, us) = number(&time, 0).zip(number(&time, 1)).context("the target refuses TIME")?;
         let mut target = Target {
@@ -118,6 +122,7 @@ impl Target {
             merges: rules.merges,
             has_slots: role != "node",
             bulk_max: bulk_max.map_or(BULK_MIN, |bytes| bytes as usize),
+            databases,
             clock: (s.saturating_mul(1000).saturating_add(us / 1000), Instant::now()),
             lease: None,
             time: OWN_TIME,

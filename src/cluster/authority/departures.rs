@@ -12,8 +12,8 @@ impl<T: TableAuthority> Authority<T> {
     /// until a new node has joined; and the slots of the only member go nowhere if there is none.
     pub(super) fn leaving(&self, now_ms: u64) -> Vec<NodeId> {
         let wants_to = |peer: &&Peer| peer.heartbeat.leaving && peer.heartbeat.role == Role::Node;
-        let leaving: Vec<NodeId> =
-            self.peers.values().filter(wants_to).map(|peer| peer.heartbeat.id).collect();
+        let leaving = self.peers.values().filter(wants_to).map(|peer| peer.heartbeat.id);
+        let leaving: Vec<NodeId> = leaving.chain(self.retiring()).collect();
         if self.decider.table().has_tenures() {
             return if self.does_any_stay(now_ms) { leaving } else { Vec::new() };
         }
@@ -27,7 +27,7 @@ impl<T: TableAuthority> Authority<T> {
     pub(super) fn does_any_stay(&self, now_ms: u64) -> bool {
         self.decider.table().members.values().any(|member| {
             let stays = self.peers.get(&member.id).is_some_and(|peer| !peer.wants_to_go());
-            stays && self.is_present(member.id, now_ms)
+            stays && self.retiring() != Some(member.id) && self.is_present(member.id, now_ms)
         })
     }
 

@@ -60,8 +60,10 @@ impl<T: TableAuthority> Authority<T> {
                 None => drop(next.admit(peer.member())),
             }
         }
-        let is_leaving =
-            |id: NodeId| self.peers.get(&id).is_some_and(|peer| peer.heartbeat.leaving);
+        let is_leaving = |id: NodeId| {
+            self.retiring() == Some(id)
+                || self.peers.get(&id).is_some_and(|peer| peer.heartbeat.leaving)
+        };
         let staying = next.members.iter().filter(|(_, member)| !is_leaving(member.id));
         let capacities = staying.map(|(&number, member)| (number, member.capacity)).collect();
         let quotas = quotas(&capacities, &table.shares());

@@ -12,6 +12,8 @@ const TOLERANCE: u64 = 32;
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Site {
     pub(super) host: String,
+    /// Its `larder server`, if any.
+    pub(super) machine: String,
     pub(super) zone: String,
     pub(super) capacity: u64,
     /// Streams to it keep failing.
@@ -77,7 +79,8 @@ impl Market {
         let is_small = standby.capacity < owner.capacity - owner.capacity / TOLERANCE;
         // A small one is better than none: the default is lower at a restart, when other nodes have filled their memory.
         // And CONFIG SET does not reach both at the same time.
-        if standby.capacity <= owner.capacity / 2 && !is_current {
+        let is_sibling = !owner.machine.is_empty() && owner.machine == standby.machine;
+        if (standby.capacity <= owner.capacity / 2 || is_sibling) && !is_current {
             return u32::MAX;
         }
         SAME_ZONE * u32::from(!owner.zone.is_empty() && owner.zone == standby.zone)
@@ -91,7 +94,7 @@ mod tests {
     use super::*;
 
     fn site(host: usize, zone: &str, capacity: u64) -> Site {
-        Site { host: host.to_string(), zone: zone.to_owned(), capacity, is_failing: false }
+        Site { host: host.to_string(), zone: zone.to_owned(), capacity, ..Site::default() }
     }
 
     #[test]

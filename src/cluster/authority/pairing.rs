@@ -29,6 +29,9 @@ pub(super) struct Pairing {
 impl<T: TableAuthority> Authority<T> {
     pub(super) fn is_standby(&self, peer: &Peer) -> bool {
         let Heartbeat { id, ref address, .. } = peer.heartbeat;
+        if peer.machine().is_some() {
+            return self.decider.table().number(id).is_none() && !self.is_due_as_owner(id);
+        }
         peer.is_node()
             && self.decider.table().is_standby(id, address, peer.has_standby_flag() == Some(true))
     }
@@ -155,8 +158,11 @@ impl<T: TableAuthority> Authority<T> {
     /// Returns a table in which flags decide again, if only former owners are left.
     fn without_roles(&self, now_ms: u64) -> Option<Table> {
         let mut up = self.peers.keys().filter_map(|&id| self.up(id, now_ms));
-        let is_former =
-            |peer: &Peer| self.is_standby(peer) && peer.has_standby_flag() == Some(false);
+        let is_former = |peer: &Peer| {
+            self.is_standby(peer)
+                && peer.has_standby_flag() == Some(false)
+                && peer.machine().is_none()
+        };
         up.any(|peer| is_former(peer) && now_ms >= peer.changed_ms + ORPHANED_MS).then(|| {
             let mut next = self.next_table();
             next.slots.annex = None;
@@ -168,6 +174,7 @@ impl<T: TableAuthority> Authority<T> {
 fn site(peer: &Peer) -> Site {
     Site {
         host: peer.member().host_and_port().0.to_ascii_lowercase(),
+        machine: peer.machine().unwrap_or_default().to_owned(),
         zone: peer.report.as_ref().map(|report| report.zone.clone()).unwrap_or_default(),
         capacity: peer.heartbeat.capacity,
         is_failing: peer.failed_fills >= FAILURES_MAX,

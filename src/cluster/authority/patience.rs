@@ -195,7 +195,9 @@ impl<T: TableAuthority> Authority<T> {
     pub(super) fn could_take(&self, peer: &Peer) -> bool {
         let is_member = self.decider.table().number(peer.heartbeat.id).is_some();
         // A former owner becomes one again if no other is left.
-        let is_able = is_member || peer.has_standby_flag() == Some(false) && self.can_connect(peer);
+        let is_able = is_member
+            || (peer.has_standby_flag() == Some(false) || peer.machine().is_some())
+                && self.can_connect(peer);
         let is_busy = peer.wants_to_go() || peer.is_sealed() || self.brings_exact_snapshot(peer);
         peer.is_node() && is_able && !is_busy
             || self.offer(peer).is_some_and(|it| it.is_loaded) && !peer.wants_to_go()

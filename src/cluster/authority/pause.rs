@@ -23,6 +23,11 @@ pub(super) struct Pause {
 }
 
 impl Pause {
+    /// Returns when the authority last ran.
+    pub(super) fn last_ms(&self) -> u64 {
+        self.last_ms
+    }
+
     /// Creates the state of an authority that starts, and gives members until `begin_ms` to send heartbeats.
     pub(super) fn new(now_ms: u64, begin_ms: u64) -> Self {
         Pause { last_ms: now_ms, end_ms: 0, over_ms: begin_ms }

@@ -176,6 +176,11 @@ impl Peer {
         self.report.as_ref().is_some_and(|report| report.follows == Some(owner))
     }
 
+    /// Returns its `larder server`, if that has two nodes.
+    pub(super) fn machine(&self) -> Option<&str> {
+        self.report.as_ref().map(|report| &*report.machine).filter(|it| !it.is_empty())
+    }
+
     pub(super) fn has_standby_flag(&self) -> Option<bool> {
         self.report.as_ref().map(|report| report.is_standby)
     }

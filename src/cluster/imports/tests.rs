@@ -46,18 +46,18 @@ fn keeps_what_is_complete_and_nobody_else_had() {
 #[test]
 fn a_flush_concerns_the_databases_that_were_copied() {
     let imports = begun();
-    imports.note_flush(0b110, 0);
-    assert_eq!(imports.missing(1), 0);
+    imports.note_flushed(0b110, 0);
+    assert_eq!(imports.missing_of(1), 0);
     assert_eq!(complete(&imports, 5..6), Ok(()), "only database 0 has copies");
     let outdated = |missing, flushed| Err(Incomplete::Outdated(Outdated { missing, flushed }));
-    imports.note_flush(0b11, 6);
-    assert_eq!(imports.missing(1), 1);
+    imports.note_flushed(0b11, 6);
+    assert_eq!(imports.missing_of(1), 1);
     assert_eq!(complete(&imports, 6..7), outdated(1, 0));
     assert_eq!(imports.renew(1, 0), set(6..10));
     assert!(imports.admits(1, 6, 0));
-    assert_eq!((imports.missing(1), complete(&imports, 6..7)), (0, Ok(())));
+    assert_eq!((imports.missing_of(1), complete(&imports, 6..7)), (0, Ok(())));
     // The owner had lost the slots before this flush, so its copies are older.
-    imports.note_flush(1, 7);
+    imports.note_flushed(1, 7);
     imports.renew(1, 0);
     assert!(imports.admits(1, 7, 0));
     assert_eq!(complete(&imports, 7..8), outdated(0, 1));
@@ -68,7 +68,7 @@ fn a_flush_concerns_the_databases_that_were_copied() {
 #[test]
 fn a_flush_concerns_connections_that_begin_later() {
     let imports = Imports::default();
-    imports.note_flush(1, 7);
+    imports.note_flushed(1, 7);
     imports.ask(1, "a", &set(0..10));
     imports.admit(&SlotSet::default());
     imports.open();
@@ -81,14 +81,14 @@ fn a_flush_concerns_connections_that_begin_later() {
 #[test]
 fn a_swap_concerns_both_databases_if_one_was_copied() {
     let imports = begun();
-    imports.note_swap(0b110, 0);
-    assert_eq!(imports.missing(1), 0);
-    imports.note_swap(0b11, 0);
-    assert_eq!(imports.missing(1), 0b11, "the copies are in database 1 now");
-    imports.note_swap(0b110, 0);
-    assert_eq!(imports.missing(1), 0b111);
+    imports.note_swapped(0b110, 0);
+    assert_eq!(imports.missing_of(1), 0);
+    imports.note_swapped(0b11, 0);
+    assert_eq!(imports.missing_of(1), 0b11, "the copies are in database 1 now");
+    imports.note_swapped(0b110, 0);
+    assert_eq!(imports.missing_of(1), 0b111);
     assert!((0..3).all(|db| imports.renew(1, db) == set(5..10)));
-    assert_eq!((imports.missing(1), complete(&imports, 5..6)), (0, Ok(())));
+    assert_eq!((imports.missing_of(1), complete(&imports, 5..6)), (0, Ok(())));
 }
 
 #[test]

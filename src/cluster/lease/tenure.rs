@@ -36,6 +36,11 @@ impl Lease {
         if is_same { Vec::new() } else { self.heartbeat_soon(now_ms) }
     }
 
+    /// Sets [`Report::machine`].
+    pub(crate) fn set_machine(&mut self, machine: String) {
+        self.report.machine = machine;
+    }
+
     /// Sets whether it keeps a log.
     pub(crate) fn set_logs(&mut self, now_ms: u64, logs: bool) -> Vec<Action> {
         let is_same = std::mem::replace(&mut self.report.logs, logs) == logs;
@@ -114,13 +119,14 @@ impl Lease {
     ) -> Lease {
         let incarnation = least_incarnation.max(self.identity.incarnation + 1);
         let identity = Identity { incarnation, ..self.identity.clone() };
-        let Report { is_standby, ref zone, saves, logs, .. } = self.report;
+        let Report { is_standby, ref zone, ref machine, saves, logs, .. } = self.report;
         let is_loaded = kept.is_some();
         let (zone, provenance) = (zone.clone(), kept);
         Lease {
             report: Report {
                 is_standby,
                 zone,
+                machine: machine.clone(),
                 saves,
                 logs,
                 provenance,

@@ -6,7 +6,7 @@ use crate::config::{
     ACLFILE, APPENDONLY, Access, Config, Effect, Id, Kind, LOG_NEEDS_LEVEL, PARAMS, Param, SAVE,
     Scope, asks_for_log, find_named,
 };
-use crate::config_file::FILE;
+use crate::config_file::{FILE, with_path};
 use crate::glob::Pattern;
 use crate::logging;
 use crate::resp::{Args, Error, Reply};
@@ -199,7 +199,8 @@ pub(crate) fn rewrite(
     _: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    let file = FILE.get().ok_or(Error::new("ERR The server is running without a config file"))?;
+    let (file, _) =
+        with_path().ok_or(Error::new("ERR The server is running without a config file"))?;
     let is_main = file.is_of_node || cx.server.role != Role::Node;
     let has_users =
         is_main && !is_kept_by_cluster(cx.server) && cx.server.config.text_of(ACLFILE).is_empty();

@@ -182,8 +182,9 @@ pub(crate) fn end(
     let done = cluster.imports.complete(cx.session.client.id, &runs(args, 3)?, epoch);
     done.map_err(|why| match why {
         Incomplete::NotCopied => NOT_COPIED,
-        Incomplete::Outdated(outdated) => {
-            Error::from(format!("OUTDATED {} {}", outdated.missing, outdated.flushed))
+        Incomplete::Outdated(_) => {
+            let [missing, flushed] = cluster.imports.outdated(cx.session.client.id, epoch);
+            Error::from(format!("OUTDATED {missing} {flushed}"))
         }
     })?;
     // The reply waits for the standby and the logs, so the last owner keeps its keys until they have the ticket.
@@ -200,7 +201,7 @@ pub(crate) fn flushed(
     _: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    reply.int(member(cx)?.imports.missing(cx.session.client.id).into());
+    reply.int(member(cx)?.imports.missing_of(cx.session.client.id).cast_signed());
     Ok(())
 }
 

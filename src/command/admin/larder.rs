@@ -337,6 +337,7 @@ pub(crate) fn cluster(
         lost_keys,
         is_draining,
         standbys,
+        machines: cluster.machines(),
     });
     reply.bulk(text.map_err(|_| Error::new("ERR the overview cannot be written"))?.as_bytes());
     Ok(())

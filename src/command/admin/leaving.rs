@@ -4,7 +4,7 @@
 
 use super::NO_MEMBER;
 use crate::cluster::{
-    ClusterHandle, Errand, Member, MemberState, NodeId, Order, View, capacity, now_ms,
+    ClusterHandle, Errand, Machine, Member, MemberState, NodeId, Order, View, capacity, now_ms,
 };
 use crate::command::row::Context;
 use crate::config::format_size;
@@ -19,6 +19,11 @@ const UNDECIDED: Error = Error::new(
 
 const AWAITED: Error = Error::new(
     "ERR that node is down, and its slots wait for it. FORCE (--force) gives their keys up, and ends the wait",
+);
+
+const TOO_FEW_MACHINES: Error = Error::new(
+    "ERR the other machines have no room for its share, and evict nothing: keys would be lost. Add a machine first, or raise \
+     maxmemory",
 );
 
 /// The eviction policy that keeps all keys.
@@ -48,7 +53,7 @@ pub(crate) fn leave(
 /// Returns whether this node has keys that it never evicts.
 fn keeps_keys(cx: &Context<'_, '_>) -> bool {
     let Some(store) = &cx.server.store else { return false };
-    let databases = store.lock_none(0, cx.now()).db_stats();
+    let databases = store.lock_none(0, cx.now()).databases();
     store.budget.policy().name() == NOEVICTION && databases.iter().any(|db| db.keys > 0)
 }
 
@@ -85,6 +90,22 @@ pub(crate) fn remove_node(
         return Err(Error::new("ERR no node can leave while the cluster stops or starts"));
     }
     let name = String::from_utf8_lossy(args.at(2));
+    let is_gone = |it: &Machine| it.is_server && it.state == "down" && it.address == name;
+    let machines = cluster.machines();
+    if machines.iter().any(is_gone) {
+        let crowded =
+            machines.iter().filter(|it| it.is_server && it.owners > 1).flat_map(|it| &it.nodes);
+        for id in crowded.filter_map(|node| find_node(&view, node).ok()) {
+            if let Some(reason) = obstacle(cluster, &view) {
+                return Err(Error::from(format!("TRYAGAIN no slot can move now: {reason}")));
+            }
+            if without_room(caches.ok_or(UNDECIDED)?, &[id].into()).is_some() {
+                return Err(TOO_FEW_MACHINES);
+            }
+        }
+        cluster.send(Errand::Shrink(name.into_owned()));
+        return Ok(());
+    }
     let found = find_node(&view, &name);
     // While slots wait for a node, a new one at its address must not leave in its place.
     if let Some(id) =

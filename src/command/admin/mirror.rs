@@ -12,7 +12,7 @@ use crate::resp::{Args, Error, Reply};
 use crate::slot::SlotSet;
 use crate::state::Server;
 use crate::stats::now_us;
-use crate::store::{DATABASES, Policy, ScanCursor, Store, Value, Visited, Visitor};
+use crate::store::{DATABASES_MAX, Policy, ScanCursor, Store, Value, Visited, Visitor};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -55,7 +55,7 @@ fn check(
     }
     // What expires while the stores are compared is left out.
     let soon = now_us() / 1000 + 2000;
-    for db in 0..DATABASES as u8 {
+    for db in 0..DATABASES_MAX as u8 {
         let [one, other] = [store, &copy].map(|store| contents(store, db, soon));
         let mut keys = one.keys().chain(other.keys());
         if let Some(key) = keys.find(|&key| one.get(key) != other.get(key)) {

@@ -19,7 +19,7 @@ pub(crate) fn dbsize(
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
     let db = usize::from(cx.keyspace.db);
-    reply.int(cx.keyspace.shown_db_stats()[db].keys as i64);
+    reply.int(cx.keyspace.shown_databases()[db].keys as i64);
     Ok(())
 }
 
@@ -34,7 +34,7 @@ pub(crate) fn flushall(
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
     check_flush(args)?;
-    let _flushing = Flushing::note(cx, u16::MAX)?;
+    let _flushing = Flushing::note(cx, crate::store::DbSet::MAX)?;
     cx.keyspace.try_flush(None);
     // As in Redis, so that a crash does not bring the keys back.
     if !cx.server.config.text_of(SAVE).is_empty() {
@@ -69,8 +69,16 @@ pub(crate) fn info(
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    let sections = info::wanted(args.from(1));
-    reply.verbatim(&info::render(cx.server, cx.keyspace, &sections));
+    let mut sections = info::wanted(args.from(1));
+    let mut own = None;
+    if cx.server.is_sentinel() {
+        let is_asked = sections.len() > 1 || (1..args.len()).any(|at| args.is(at, "SENTINEL"));
+        own = is_asked.then(|| super::super::sentinel::info(cx)).transpose()?;
+        sections.retain(|name| ["server", "clients", "cpu"].contains(name));
+    }
+    let text = info::render(cx.server, cx.keyspace, &sections);
+    let gap = if own.is_some() && !text.is_empty() { "\r\n" } else { "" };
+    reply.verbatim(&(text + gap + own.as_deref().unwrap_or_default()));
     Ok(())
 }
 
@@ -108,7 +116,7 @@ pub(crate) fn memory_stats(
     };
     let (startup, overhead, clients) = info::overhead(cx.server, cx.keyspace);
     let dataset = used.saturating_sub(overhead);
-    let keys: u64 = cx.keyspace.db_stats().iter().map(|db| db.keys).sum();
+    let keys: u64 = cx.keyspace.databases().iter().map(|db| db.keys).sum();
     let ratio = |part: u64, whole: u64| if whole == 0 { 0.0 } else { part as f64 / whole as f64 };
     // A coordinator recomputes these from the sums over its nodes.
     let ratios = [

@@ -1,5 +1,6 @@
 //! Describes the cluster in the formats of Redis Cluster: CLUSTER INFO, NODES, SLOTS and SHARDS.
 
+use crate::cluster::machines::Endpoint;
 use crate::cluster::{ClusterHandle, Epoch, Member, NodeId, SLOTS, Table, View, now_ms};
 use crate::inspect::replication::Pairing;
 use crate::resp::{Error, Reply};
@@ -120,6 +121,26 @@ impl Topology {
         Topology { view, myself: id, serves: true, nodes: vec![node] }
     }
 
+    /// Returns several coordinators as one shard: the first is its master, and those that are up are its replicas.
+    pub(super) fn of_coordinators(
+        myself: NodeId,
+        epoch: Epoch,
+        all: Vec<(Endpoint, bool)>,
+    ) -> Self {
+        let master = all.first().map_or(myself, |(it, _)| it.id);
+        let node = |(Endpoint { id, address, .. }, is_up): (Endpoint, bool)| {
+            let duty = if id == master || !is_up { Duty::Owner } else { Duty::InSync(master) };
+            let runs = Vec::from_iter((id == master).then_some((0, SLOTS as u16 - 1)));
+            Node {
+                runs,
+                is_down: !is_up,
+                ..Node::new(Member { id, address, capacity: 0 }, epoch, duty)
+            }
+        };
+        let view = Arc::new(View { table: Table { epoch, ..Table::default() }, ..View::default() });
+        Topology { view, myself, serves: true, nodes: all.into_iter().map(node).collect() }
+    }
+
     /// Returns the id of this node.
     pub(super) fn myself(&self) -> NodeId {
         self.myself
@@ -133,15 +154,15 @@ impl Topology {
         number.map_or_else(|| owner.to_string(), |number| format!("{:040x}", u32::from(number) + 1))
     }
 
-    fn standby_of(&self, owner: &Node) -> Option<&Node> {
-        self.nodes.iter().find(|node| node.owner() == Some(owner.member.id))
+    fn standbys_of(&self, owner: &Node) -> impl Iterator<Item = &Node> + Clone {
+        self.nodes.iter().filter(|node| node.owner() == Some(owner.member.id))
     }
 
     /// Returns the lines of CLUSTER REPLICAS.
     pub(super) fn replicas(&self, id: &[u8]) -> Result<Vec<String>, Error> {
         let owner = self.find(id).filter(|node| node.duty == Duty::Owner);
         let owner = owner.ok_or(Error::new("ERR The specified node is not a master"))?;
-        Ok(self.standby_of(owner).map(|node| self.line(node)).into_iter().collect())
+        Ok(self.standbys_of(owner).map(|node| self.line(node)).collect())
     }
 
     /// Returns whether a node has this id.
@@ -213,8 +234,8 @@ impl Topology {
         runs.sort_unstable_by_key(|&(first, ..)| first);
         reply.array(runs.len());
         for (first, last, node) in runs {
-            let standby = self.standby_of(node).filter(|it| matches!(it.duty, Duty::InSync(_)));
-            reply.array(3 + usize::from(standby.is_some()));
+            let standby = self.standbys_of(node).filter(|it| matches!(it.duty, Duty::InSync(_)));
+            reply.array(3 + standby.clone().count());
             reply.int(first.into());
             reply.int(last.into());
             for node in std::iter::once(node).chain(standby) {
@@ -242,8 +263,8 @@ impl Topology {
                 reply.int(last.into());
             }
             reply.bulk(b"nodes");
-            let standby = self.standby_of(node);
-            reply.array(1 + usize::from(standby.is_some()));
+            let standby = self.standbys_of(node);
+            reply.array(1 + standby.clone().count());
             for node in std::iter::once(node).chain(standby) {
                 self.shard_node(node, has_tls(node.member.host_and_port().1), reply);
             }

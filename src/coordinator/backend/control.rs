@@ -133,6 +133,10 @@ impl Controls {
 }
 
 impl Control {
+    pub(crate) fn databases(&self) -> u8 {
+        self.server.config.number(Id::Databases) as u8
+    }
+
     /// Returns the name by which nodes know this coordinator.
     pub(crate) fn name(&self) -> &str {
         &self.server.run_id

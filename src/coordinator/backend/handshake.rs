@@ -51,6 +51,8 @@ pub(crate) struct Opening<'a> {
     /// The name of the link. A newer connection replaces an older one, even if another link had this name before.
     pub(crate) link: &'a str,
     pub(crate) purpose: Purpose,
+    /// The number of those that clients can select.
+    pub(crate) databases: u8,
     /// How long the kernel waits for acknowledgements of sent data.
     pub(crate) unconfirmed_max: Duration,
     /// The request that makes the node report changes (CLIENT TRACKING).
@@ -66,8 +68,10 @@ pub(crate) struct Databases {
 }
 
 impl Databases {
-    /// The number of databases of Larder.
-    const ALL: Databases = Databases { count: DATABASES as u8, refusal: Error::DB_INDEX };
+    /// It has as many as the coordinator.
+    const fn all(count: u8) -> Self {
+        Databases { count, refusal: Error::DB_INDEX }
+    }
 }
 
 /// Waits for a future with a timeout that is measured in steps. If this process is paused meanwhile, this counts as a
@@ -110,7 +114,11 @@ pub(crate) async fn connect(
             bail!("it refuses CLIENT TRACKING: {}", text_of(&reply));
         }
     }
-    let databases = if is_larder { Databases::ALL } else { count_databases(&mut stream).await? };
+    let wanted = opening.databases;
+    let databases = match is_larder && usize::from(wanted) <= DATABASES {
+        true => Databases::all(wanted),
+        false => count_databases(&mut stream, wanted).await?,
+    };
     Ok((stream, Backend { is_larder, databases, term, generation }))
 }
 
@@ -228,18 +236,20 @@ pub(crate) fn text_of(reply: &[u8]) -> String {
     String::from_utf8_lossy(reply.get(1..).unwrap_or_default()).trim_end().to_owned()
 }
 
-/// Counts the databases of a server that is not Larder: those that SELECT accepts, from 0 on. A request must not follow
+/// Counts the databases of a server that may have fewer than are `wanted`: those that SELECT accepts, from 0 on. A request must not follow
 /// a refused SELECT, or it would run in the wrong database.
-async fn count_databases(stream: &mut Stream) -> Result<Databases> {
-    let numbers: Vec<String> = (1..DATABASES).chain([0]).map(|db| db.to_string()).collect();
+async fn count_databases(stream: &mut Stream, wanted: u8) -> Result<Databases> {
+    let numbers: Vec<String> = (1..wanted).chain([0]).map(|db| db.to_string()).collect();
     let requests: Vec<Vec<&[u8]>> =
         numbers.iter().map(|number| vec![&b"SELECT"[..], number.as_bytes()]).collect();
     let replies = exchange(stream, &requests).await?;
     let is_refused = |reply: &BytesMut| reply.first() == Some(&b'-');
-    let Some(first) = replies.iter().position(is_refused) else { return Ok(Databases::ALL) };
+    let Some(first) = replies.iter().position(is_refused) else {
+        return Ok(Databases::all(wanted));
+    };
     if first == 0 && is_busy(&replies[first]) {
         // Unknown while a script runs. If there are fewer, a refused SELECT will end the connection later.
-        return Ok(Databases::ALL);
+        return Ok(Databases::all(wanted));
     }
     // If the first SELECT is refused, database 0 is still selected.
     if first > 0 && replies.last().is_some_and(is_refused) {

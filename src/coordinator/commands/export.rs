@@ -126,6 +126,7 @@ impl Nodes {
         let socket = socket.with_context(|| format!("it has been silent for {PATIENCE:?}"))??;
         let (feed, census) = Feed::open(socket, self.dialect)?;
         self.census.keys += census.keys;
+        self.census.databases = self.census.databases.max(census.databases);
         self.census.expiring_hashes += census.expiring_hashes;
         self.feeds.insert(name.clone(), feed);
         Ok(())

@@ -200,6 +200,7 @@ impl DelegationLink {
             node: control.node(),
             proto: Proto::Resp2,
             settings: &control.settings,
+            databases: control.databases(),
             coordinator: control.name(),
             link: &self.name,
             purpose: Purpose::Shared,

@@ -186,6 +186,7 @@ impl PartsLink {
             node: control.node(),
             proto: Proto::Resp2,
             settings: &control.settings,
+            databases: control.databases(),
             coordinator: control.name(),
             link: &format!("transactions-{}", self.number),
             purpose: Purpose::Shared,

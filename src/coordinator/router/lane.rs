@@ -141,6 +141,7 @@ impl Line {
             node: control.node(),
             proto,
             settings: &control.settings,
+            databases: control.databases(),
             coordinator: control.name(),
             link: &link,
             purpose: Purpose::Dedicated,

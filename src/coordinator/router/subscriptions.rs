@@ -19,6 +19,8 @@ use super::Router;
 use super::publishing::publish;
 use super::routes::Routes;
 use crate::cluster::{SlotTable, slot_of};
+use crate::command::SWITCH_MASTER;
+use crate::config::SENTINEL_MASTER_NAME;
 use crate::coordinator::backend::control::Control;
 use crate::coordinator::backend::dial::Full;
 use crate::coordinator::backend::handshake::exchange;
@@ -378,7 +380,24 @@ impl Line {
     fn deliver(&self, message: &[u8]) -> Option<u64> {
         let split = |topic: Topic| Some((topic, message.strip_prefix(topic.head(Proto::Resp3))?));
         let (topic, body) = Topic::ALL.into_iter().find_map(split)?;
-        Some(self.server.relayed.forward(topic, text(body)?, body))
+        let name = text(body)?;
+        let channel = match topic {
+            Topic::Pattern => {
+                text(&body[name.as_ptr_range().end.addr() - body.as_ptr().addr() + 2..])?
+            }
+            _ => name,
+        };
+        // Only this coordinator says who the master is.
+        if channel == SWITCH_MASTER && topic != Topic::Shard && self.is_sentinel() {
+            return Some(0);
+        }
+        Some(self.server.relayed.forward(topic, name, body))
+    }
+
+    #[cold]
+    fn is_sentinel(&self) -> bool {
+        self.server.store.is_none()
+            && !self.server.config.text_of(SENTINEL_MASTER_NAME).trim().is_empty()
     }
 
     /// Handles the reply to the oldest request.

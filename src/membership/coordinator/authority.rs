@@ -39,7 +39,7 @@ pub(super) struct AuthorityState {
     /// Its leadership of the group. `None` if it decides alone, or has just founded the group.
     pub(super) leader: Option<Leader>,
     pub(super) editor: Editor,
-    roster: Roster,
+    pub(super) roster: Roster,
     since: u64,
     /// Logs changes of the cluster.
     pub(super) journal: Journal,
@@ -48,6 +48,8 @@ pub(super) struct AuthorityState {
     /// The owners of those that are logged.
     logged_waits: Vec<NodeId>,
     began_ms: u64,
+    /// When to check the spread of the owners next.
+    pub(super) spread_ms: u64,
     /// The channels for the answers to pending heartbeats.
     pub(super) channels: BTreeMap<NodeId, Channel>,
     pub(super) writing: Option<JoinHandle<Result<(), String>>>,
@@ -117,6 +119,7 @@ impl AuthorityState {
             waits: BTreeMap::new(),
             logged_waits: Vec::new(),
             began_ms: now_ms,
+            spread_ms: now_ms,
             channels: BTreeMap::new(),
             writing: None,
             is_check: false,

@@ -2,6 +2,7 @@
 //! holds on all members.
 
 use super::Driver;
+use crate::cluster::machines::Register;
 use crate::cluster::metadata::{Edit, EditId, Edited, LEVEL, Metadata};
 use crate::cluster::{Grant, Heartbeat, NodeId, TICK_MS, now_ms};
 use crate::membership::metadata::ballot::{self, Step};
@@ -106,7 +107,15 @@ impl<N: Connections> Driver<N> {
         } else {
             Vec::new()
         };
-        Offer { stamp, metadata: (held != stamp).then(|| metadata.clone()), advice, waits }
+        let is_told = grant.lease_ms == 0 && id != self.cluster.id;
+        let register = is_told.then(|| Register::clone(&self.cluster.register.lock()));
+        Offer {
+            stamp,
+            metadata: (held != stamp).then(|| metadata.clone()),
+            advice,
+            waits,
+            register,
+        }
     }
 
     fn advice(&self, level: u16) -> Option<String> {
@@ -147,6 +156,10 @@ impl<N: Connections> Driver<N> {
     pub(super) fn take_offer(&mut self, from: NodeId, grant: &Grant, offer: &Offer) -> bool {
         self.cluster.level_advice.lock().clone_from(&offer.advice);
         self.cluster.waits.lock().clone_from(&offer.waits);
+        if from != self.cluster.id {
+            // An authority of an earlier release chooses no masters.
+            self.follow_register(offer.register.as_ref().unwrap_or(&Register::default()));
+        }
         match self.replica.take(grant, offer, self.data.as_ref()) {
             Taken::Same => return true,
             Taken::New => {

@@ -1,5 +1,6 @@
 //! The interface between a member and its network.
 
+use crate::cluster::machines::Card;
 use crate::cluster::{ClusterId, JoinFailure, NegotiatedVersions, NodeId, Profile};
 use crate::membership::wire::{Answer, Holding, Request, SentAnswer};
 use libp2p::request_response::ResponseChannel;
@@ -73,6 +74,9 @@ pub(crate) trait Connections {
 
     /// Returns what the last heartbeat of a connected member has said about it.
     fn holding(&self, id: NodeId) -> Option<Holding>;
+
+    /// Returns what it has said about its process.
+    fn card(&self, id: NodeId) -> Option<&Card>;
 
     /// Returns whether there is a connection to a member.
     fn reaches(&self, id: NodeId) -> bool;

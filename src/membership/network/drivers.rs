@@ -5,6 +5,7 @@ use super::super::wire::{Answer, Holding, Request, SentAnswer, SentRequest};
 use super::affiliation::Affiliation;
 use super::connections::{Channel, Connections, Event, Seat};
 use super::{Contact, EVICTIONS_EVERY, Network};
+use crate::cluster::machines::Card;
 use crate::cluster::{ClusterId, JoinFailure, NegotiatedVersions, NodeId, Profile};
 use libp2p::futures::StreamExt;
 use std::collections::BTreeMap;
@@ -66,6 +67,10 @@ impl Connections for Network {
         self.holding = Some(holding);
     }
 
+    fn card(&self, id: NodeId) -> Option<&Card> {
+        self.contacts.get(&id)?.card.as_ref()
+    }
+
     fn holding(&self, id: NodeId) -> Option<Holding> {
         self.contacts.get(&id)?.holding
     }
@@ -86,8 +91,14 @@ impl Connections for Network {
         if let Some(contact) = self.contacts.get(&id) {
             let profile = self.profile.clone().filter(|_| matches!(request, Request::Heartbeat(_)));
             let holding = self.holding.filter(|_| matches!(request, Request::Heartbeat(_)));
-            let sent =
-                SentRequest { cluster: self.affiliation.cluster(), profile, holding, request };
+            let card = self.card.clone().filter(|_| matches!(request, Request::Heartbeat(_)));
+            let sent = SentRequest {
+                cluster: self.affiliation.cluster(),
+                profile,
+                holding,
+                card,
+                request,
+            };
             self.swarm.behaviour_mut().rpc.send_request(&contact.peer, sent);
         }
     }

@@ -19,6 +19,8 @@ const REFUSED_MAX: usize = 64;
 /// What was logged recently.
 pub(crate) struct FailureLog {
     pub(super) fingerprint: String,
+    /// Machines of `larder server` start in any order, and each says what it waits for.
+    pub(crate) expects_absence: bool,
     said: BTreeMap<(String, bool), Instant>,
     /// Members that have the key but were refused, by address: why, and when each was last seen.
     refused: BTreeMap<String, (Failure, Instant)>,
@@ -27,7 +29,12 @@ pub(crate) struct FailureLog {
 impl FailureLog {
     /// Creates an empty state. The fingerprint is that of the cluster's key.
     pub(crate) fn new(fingerprint: String) -> Self {
-        FailureLog { fingerprint, said: BTreeMap::new(), refused: BTreeMap::new() }
+        FailureLog {
+            fingerprint,
+            expects_absence: false,
+            said: BTreeMap::new(),
+            refused: BTreeMap::new(),
+        }
     }
 
     /// Returns the members that were refused recently: those without a common version, and the addresses of those that
@@ -85,6 +92,7 @@ impl FailureLog {
         let text = "cannot connect to a member";
         match failure {
             Some(failure) => tracing::warn!(address, "{text}: {}", failure.explain(fingerprint)),
+            None if self.expects_absence => tracing::info!(address, error, "{text}"),
             None if error.contains("refused") => {
                 tracing::warn!(address, error, "{text}: nobody listens there");
             }

@@ -7,7 +7,7 @@ use crate::cluster::{NodeAction, NodeId, SLOTS, SlotSet, now_ms};
 use crate::membership::standby::{Report, Retained, Reversal, Sender};
 use crate::membership::steps::Step;
 use crate::node::inheritance;
-use crate::server::Server;
+use crate::server::{STANDBY_HAS_CLOSED, Server};
 use crate::state::replication::{Kind, Remains};
 use crate::stats::now_us;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
@@ -419,7 +419,9 @@ impl Driver {
             }
             Change::Reported(stream, Report::Stalled(reason)) => {
                 // The standby may just have heard of the switchover first.
-                if !self.lease.is_switching() {
+                if reason == STANDBY_HAS_CLOSED {
+                    tracing::info!(stream, "{reason}");
+                } else if !self.lease.is_switching() {
                     tracing::warn!(stream, reason, "the standby is dropped");
                 }
                 return self.lease.stalled(now_ms(), stream);

@@ -1,6 +1,7 @@
 //! The network between simulated members: connections that are opened, cut off and closed, and messages with latency.
 
 use super::executor::{self, Process};
+use crate::cluster::machines::Card;
 use crate::cluster::pairs::Report;
 use crate::cluster::{ClusterId, JoinFailure, NegotiatedVersions, NodeId, Profile};
 use crate::membership::network::connections::{Channel, Connections, Event, Seat};
@@ -294,6 +295,10 @@ impl Connections for Endpoint {
     }
 
     fn set_holding(&mut self, _: Holding) {}
+
+    fn card(&self, _: NodeId) -> Option<&Card> {
+        None
+    }
 
     fn holding(&self, _: NodeId) -> Option<Holding> {
         None

@@ -35,17 +35,17 @@ impl Transfer {
         let (mut flushes, mut emptied) = (0, 0);
         for (epoch, slots) in by_epoch {
             let words = with_slots(&["LARDER", "IMPORTED", &epoch.to_string()], &slots);
-            while let Some(outdated) = target.complete(&words).await? {
+            while let Some([missing, flushed]) = target.complete(&words).await? {
                 flushes += 1;
                 if flushes > FLUSHES_MAX {
                     bail!("databases are flushed all the time");
                 }
-                self.backlog.databases |= outdated.missing;
+                self.backlog.databases |= missing;
                 self.renew(journal, target).await?;
-                for db in databases(outdated.flushed) {
+                for db in databases(flushed) {
                     target.renew(db).await?;
                 }
-                emptied |= outdated.flushed;
+                emptied |= flushed;
             }
             // The next owner refuses further copies of complete slots.
             self.slots = self.slots.without(&slots);

@@ -1,7 +1,7 @@
 //! Whether the keys of slots that move fit into the memory of their next owner.
 
 use crate::cluster::{SlotSet, slot_of};
-use crate::store::{DATABASES, ScanCursor, Store, Value, Visited, Visitor};
+use crate::store::{DATABASES_MAX, ScanCursor, Store, Value, Visited, Visitor};
 use std::collections::HashSet;
 use std::hash::BuildHasher;
 use tokio::task::yield_now;
@@ -18,7 +18,7 @@ impl Refused {
     /// Returns the number by which a key is remembered.
     pub(crate) fn number(&self, db: u8, name: &[u8]) -> u64 {
         let hash = self.0.hasher().hash_one(name);
-        u64::from(slot_of(name)) << 50 | u64::from(db) << 46 | hash >> 18
+        u64::from(slot_of(name)) << 50 | u64::from(db) << 44 | hash >> 20
     }
 
     pub(crate) fn insert(&mut self, number: u64) {
@@ -35,7 +35,7 @@ impl Refused {
 
     /// Forgets the keys of a database.
     pub(crate) fn forget(&mut self, db: u8) {
-        self.0.retain(|number| number >> 46 & 0xF != u64::from(db));
+        self.0.retain(|number| number >> 44 & 0x3F != u64::from(db));
     }
 
     /// Removes the keys of some slots. Returns how many there were.
@@ -75,9 +75,9 @@ impl Visitor for Sizes {
 /// Returns how much memory the keys of some slots take, in bytes.
 pub(crate) async fn bytes_of(store: &Store, slots: &SlotSet) -> u64 {
     let now_ms = || crate::stats::now_us() / 1000;
-    let counts = store.lock_none(0, now_ms()).db_stats();
+    let counts = store.lock_none(0, now_ms()).databases();
     let mut sizes = Sizes { bytes: 0 };
-    for db in 0..DATABASES as u8 {
+    for db in 0..DATABASES_MAX as u8 {
         let mut scan_at = ScanCursor::default();
         while counts[usize::from(db)].keys > 0 && !scan_at.is_end() {
             store.lock_none(db, now_ms()).visit_slots(&mut scan_at, slots, &mut sizes);
@@ -101,10 +101,10 @@ mod tests {
     #[test]
     fn refused_keys_are_counted_once() {
         let mut refused = Refused::default();
-        for (db, name) in [(0, "a"), (0, "a"), (15, "a"), (15, "{a}b"), (15, "c"), (3, "c")] {
+        for (db, name) in [(0, "a"), (0, "a"), (63, "a"), (63, "{a}b"), (19, "c"), (3, "c")] {
             refused.insert(refused.number(db, name.as_bytes()));
         }
-        refused.remove(refused.number(15, b"{a}b"));
+        refused.remove(refused.number(63, b"{a}b"));
         refused.forget(3);
         assert_eq!(refused.take(&slot(b"a")), 2);
         assert_eq!((refused.take(&slot(b"a")), refused.take(&slot(b"c"))), (0, 1));

@@ -2,7 +2,7 @@
 
 use super::pace::Pace;
 use super::room::{Refused, bytes_of};
-use crate::cluster::{Outdated, SlotSet};
+use crate::cluster::SlotSet;
 use crate::config::Id;
 use crate::coordinator::Socket;
 use crate::dump::encode_whole;
@@ -12,6 +12,7 @@ use crate::net::Stream;
 use crate::resp::encode as encode_request;
 use crate::server::Server;
 use crate::stats::Stats;
+use crate::store::DbSet;
 use crate::store::Store;
 use anyhow::{Context, Result, bail};
 use bytes::BytesMut;
@@ -309,9 +310,9 @@ impl Target {
     }
 
     /// Returns a bit set of the databases whose copies were flushed by the next owner.
-    pub(crate) async fn flushed(&mut self) -> Result<u16> {
+    pub(crate) async fn flushed(&mut self) -> Result<DbSet> {
         let reply = self.ask(&["LARDER", "FLUSHED"], REPLY_MAX).await?;
-        Ok(reply.strip_prefix(':').and_then(|mask| mask.parse().ok()).unwrap_or(0))
+        Ok(reply.strip_prefix(':').and_then(|mask| mask.parse().ok()).map_or(0, i64::cast_unsigned))
     }
 
     /// Removes the copies of a database.
@@ -325,11 +326,11 @@ impl Target {
     }
 
     /// Reports that slots are complete. Returns the databases that are not, if any.
-    pub(crate) async fn complete(&mut self, request: &[String]) -> Result<Option<Outdated>> {
+    pub(crate) async fn complete(&mut self, request: &[String]) -> Result<Option<[DbSet; 2]>> {
         let reply = self.ask(request, REPLY_MAX).await?;
         let outdated = reply.strip_prefix("-OUTDATED ").and_then(|rest| {
             let (missing, flushed) = rest.split_once(' ')?;
-            Some(Outdated { missing: missing.parse().ok()?, flushed: flushed.parse().ok()? })
+            Some([missing.parse().ok()?, flushed.parse().ok()?])
         });
         match outdated {
             None if reply != "+OK" => bail!("it replied {reply}"),

@@ -37,6 +37,20 @@ function owners({ cluster, report }) {
     .map((node) => (cluster.service.unreachable.includes(node.address) ? { ...node, state: "unreachable" } : node));
 }
 
+/** @param {Live["machines"]} machines */
+function showMachines(machines) {
+  byId("machines").hidden = !machines.length;
+  showTable("machines", machines, "", [
+    { title: "Machine", value: (row) => row.address },
+    { title: "State", value: (row) => row.state, show: badge },
+    { title: "Release", value: (row) => row.release },
+    { title: "Coordinators", value: (row) => row.coordinators, show: count },
+    { title: "Owners", value: (row) => row.owners, show: count },
+    { title: "Standbys", value: (row) => row.standbys, show: count },
+    { title: "Slots", value: (row) => row.slots, show: count },
+  ]);
+}
+
 /** @type {(report: Stats, nodes: Owner[]) => void} */
 function showNodes(report, nodes) {
   const rows = nodes.map((node) => ({
@@ -114,6 +128,7 @@ export function showCluster(live) {
   const nodes = owners(live).sort((a, b) => compare(a.address, b.address));
   byId("cluster").hidden = !cluster && !nodes.length;
   update(byId("cluster-note"), summary(live, nodes));
+  showMachines(live.machines);
   showNodes(report, nodes);
   update(byId("slots"), ...slotMap(live, nodes));
   const groups = Object.entries({

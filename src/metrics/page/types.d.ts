@@ -6,6 +6,7 @@ interface Live {
   problems: Problem[];
   report: Stats;
   cluster: Overview | null;
+  machines: { address: string; state: string; release: string; coordinators: number; owners: number; standbys: number; slots: number }[];
   slots: { start: number; end: number; owner: string | null }[];
   slow: { entries: SlowRequest[]; error: string | null };
   points: Point[];

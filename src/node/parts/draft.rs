@@ -11,7 +11,7 @@ use crate::resp::{Args, ArgsBuf, Error, Output, Reply, parse_int};
 use crate::server::{Call, Server};
 use crate::state::Topic;
 use crate::state::ledger::{Layer, Step, Work};
-use crate::store::{Access, DATABASES, FillLease, Keyspace, Store, Stored};
+use crate::store::{Access, DATABASES_MAX, FillLease, Keyspace, Store, Stored};
 use std::collections::BTreeSet;
 
 /// About how much memory a key takes in the tables of a part, and the most that the clone of a value takes.
@@ -165,7 +165,7 @@ impl<'a> Drafter<'a, '_> {
         let (found, args) = request;
         // These name a second database.
         let is_open = matches!(found.row.name, "move" | "copy");
-        let dbs = if is_open { 0..DATABASES as u8 } else { step.db..step.db + 1 };
+        let dbs = if is_open { 0..DATABASES_MAX as u8 } else { step.db..step.db + 1 };
         let of_db = |db| found.row.keys.positions(args).map(move |at| (db, args.at(at)));
         let keys: BTreeSet<(u8, &[u8])> = dbs.flat_map(of_db).collect();
         let (mut keyspace, mut is_stored) = (self.lock(request)?, !has_effect(found));
@@ -285,13 +285,14 @@ impl<'a> Drafter<'a, '_> {
     fn replace_databases(&mut self, (found, args): (Found, Args<'_>), step: &Step) -> Output {
         let db = |at| {
             let db = u8::try_from(parse_int(args.get(at)?)?).ok();
-            db.filter(|&db| usize::from(db) < DATABASES)
+            db.filter(|&db| usize::from(db) < DATABASES_MAX)
         };
         let is_plain = args.len() == 1 + usize::from(args.is(1, "ASYNC") || args.is(1, "SYNC"));
         match (found.row.name, db(1).zip(db(2))) {
             ("flushdb", _) if is_plain => *self.work.layer(step.db) = Layer::default(),
             ("flushall", _) if is_plain => {
-                self.work.layers = (0..DATABASES as u8).map(|db| (db, Layer::default())).collect();
+                self.work.layers =
+                    (0..DATABASES_MAX as u8).map(|db| (db, Layer::default())).collect();
             }
             ("swapdb", Some((first, second))) if first == second => {}
             ("swapdb", Some((first, second))) => {

@@ -1,7 +1,7 @@
 //! Both ends of the connection on which a node feeds the export of a coordinator.
 //!
-//! After `LARDER EXPORT choice FEED`, the node replies `+keys expiring-hashes`. The coordinator then sends orders: a
-//! database (1 byte), a first slot and an end (2 bytes each). The node answers each with frames: a tag, a length (4
+//! After `LARDER EXPORT choice FEED`, the node replies `+keys expiring-hashes`, and the number of its databases if that
+//! exceeds 16. The coordinator then sends orders: a database (1 byte), a first slot and an end (2 bytes each). The node answers each with frames: a tag, a length (4
 //! bytes), and content. Numbers are little-endian.
 
 use super::file::{Census, Key, PATIENCE, Sink};
@@ -11,7 +11,7 @@ use crate::dump::StreamFormat;
 use crate::dump::rdb_writer::{Dialect, PART_BYTES};
 use crate::net::Accepted;
 use crate::slot::SLOTS;
-use crate::store::DATABASES;
+use crate::store::{DATABASES, DATABASES_MAX};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::ops::Range;
@@ -41,12 +41,17 @@ pub(super) fn fail(mut outlet: Outlet, error: &anyhow::Error) {
 
 fn execute_orders(outlet: &mut Outlet, keys: &OwnKeys, dialect: Dialect) -> Result<()> {
     let census = keys.census();
-    write!(outlet.unsent, "+{} {}\r\n", census.keys, census.expiring_hashes)?;
+    let more = if usize::from(census.databases) > DATABASES {
+        format!(" {}", census.databases)
+    } else {
+        String::new()
+    };
+    write!(outlet.unsent, "+{} {}{more}\r\n", census.keys, census.expiring_hashes)?;
     loop {
         outlet.flush(&mut || Ok(()))?;
         let Ok([db, a, b, c, d]) = outlet.receive(&mut || Ok(())) else { return Ok(()) };
         let slots = u16::from_le_bytes([a, b])..u16::from_le_bytes([c, d]);
-        let exists = usize::from(db) < DATABASES && usize::from(slots.end) <= SLOTS;
+        let exists = usize::from(db) < DATABASES_MAX && usize::from(slots.end) <= SLOTS;
         ensure!(exists && !slots.is_empty(), "there is no database {db} with the slots {slots:?}");
         let reached = keys.walk((db, slots), dialect, outlet)?;
         frame(outlet, REACHED, &[&reached.to_le_bytes()])?;
@@ -106,9 +111,13 @@ impl Feed {
         }
         let numbers = line.trim_end().strip_prefix('+').and_then(|rest| rest.split_once(' '));
         let (keys, hashes) = numbers.with_context(|| format!("it answers: {}", line.trim_end()))?;
+        let (hashes, databases) = match hashes.split_once(' ') {
+            Some((hashes, count)) => (hashes, count.parse().ok().context(GARBLED)?),
+            None => (hashes, DATABASES as u8),
+        };
         let (keys, expiring_hashes) =
             keys.parse().ok().zip(hashes.parse().ok()).context(GARBLED)?;
-        Ok((Feed(input), Census { keys, expiring_hashes, only_slots: None }))
+        Ok((Feed(input), Census { keys, expiring_hashes, databases, only_slots: None }))
     }
 
     pub(crate) fn order(&mut self, db: u8, slots: Range<u16>) -> Result<()> {

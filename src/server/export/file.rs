@@ -8,7 +8,6 @@ use super::outlet::{Check, Outlet};
 use crate::command::{Export, Exported, Framing};
 use crate::dump::rdb_writer::{self, Checksum, Dialect, FieldTtls, PART_BYTES};
 use crate::state::Server;
-use crate::store::DATABASES;
 use anyhow::{Result, ensure};
 use std::io::Write;
 use std::time::Duration;
@@ -26,6 +25,8 @@ const CHOOSE_FIELD_TTLS: &str = "fields with a TTL, for which Redis and Valkey h
 pub(crate) struct Census {
     pub(crate) keys: u64,
     pub(crate) expiring_hashes: u64,
+    /// The number of databases that may have keys.
+    pub(crate) databases: u8,
     /// The number of slots of a node that has only a part of its cluster's keys.
     pub(crate) only_slots: Option<usize>,
 }
@@ -106,7 +107,7 @@ impl File {
     fn write_all(&mut self, server: &Server, source: &mut dyn Source) -> Result<()> {
         let Export { dialect: dialect @ Dialect { field_ttls, streams }, has_keys, .. } =
             self.export;
-        let Census { keys, expiring_hashes, only_slots } = source.open(dialect)?;
+        let Census { keys, expiring_hashes, databases, only_slots } = source.open(dialect)?;
         ensure!(
             expiring_hashes == 0 || field_ttls != FieldTtls::Refuse || !has_keys,
             "there are hashes ({expiring_hashes}) that have {CHOOSE_FIELD_TTLS}"
@@ -122,7 +123,7 @@ impl File {
         };
         let codes = libraries.iter().map(|library| &library.code[..]);
         self.buffer = rdb_writer::header(field_ttls, server.now_us() / 1_000_000, codes);
-        for db in (0..DATABASES as u8).filter(|_| has_keys) {
+        for db in (0..databases).filter(|_| has_keys) {
             self.next_db = Some(db);
             source.write(db, self)?;
         }

@@ -6,7 +6,7 @@ use crate::dump::StreamFormat;
 use crate::dump::rdb_writer::{Dialect, PART_BYTES, Record};
 use crate::slot::{SLOTS, SlotSet};
 use crate::state::Server;
-use crate::store::{DATABASES, Keyspace, ScanCursor, SlotCursor, Store, Visited, Visitor};
+use crate::store::{DATABASES_MAX, Keyspace, ScanCursor, SlotCursor, Store, Visited, Visitor};
 use anyhow::{Context, Result, ensure};
 use std::ops::Range;
 use std::sync::Arc;
@@ -39,14 +39,17 @@ impl OwnKeys {
     }
 
     fn is_empty(&self, db: u8) -> bool {
-        self.keyspace(db).db_stats()[usize::from(db)].keys == 0
+        self.keyspace(db).databases()[usize::from(db)].keys == 0
     }
 
     pub(super) fn census(&self) -> Census {
         let keyspace = self.keyspace(0);
+        let used = keyspace.databases().iter().rposition(|db| db.keys > 0).map_or(0, |db| db + 1);
         Census {
-            keys: keyspace.shown_db_stats().iter().map(|db| db.keys).sum(),
-            expiring_hashes: (0..DATABASES as u8).map(|db| keyspace.expiring_hashes(db)).sum(),
+            databases: (self.server.config.number(crate::config::Id::Databases) as u8)
+                .max(used as u8),
+            keys: keyspace.shown_databases().iter().map(|db| db.keys).sum(),
+            expiring_hashes: (0..DATABASES_MAX as u8).map(|db| keyspace.expiring_hashes(db)).sum(),
             only_slots: Some(self.slots.len()).filter(|&slots| slots < SLOTS),
         }
     }

@@ -16,7 +16,11 @@ const PULSE: Duration = Duration::from_millis(60);
 /// Their maximum number for one frame. A command takes as long here as it took at the owner.
 const PULSES_MAX: u32 = 100;
 
-pub(super) const CLOSED: &str = "the standby has closed the stream";
+/// It does that on purpose: it stops, or the cluster has given it another part.
+pub(crate) const CLOSED: &str = "the standby has closed the stream";
+
+/// The owner has heard of another pairing first, or has ended, which the coordinators report.
+pub(super) const OWNER_HAS_CLOSED: &str = "the owner has closed the connection";
 
 /// How many more signs of progress another thread sends. It uses the socket only under this lock.
 #[derive(Default)]
@@ -118,7 +122,7 @@ impl Inlet<'_> {
             Err(error) if is_pause(&error) => return Ok(()),
             read => read?.len(),
         };
-        ensure!(count > 0, "the owner has closed the connection");
+        ensure!(count > 0, OWNER_HAS_CLOSED);
         server.replication.count_bytes(self.stream, count);
         let now = Instant::now();
         if now - *self.unanswered.get_or_insert(now) >= PULSE {

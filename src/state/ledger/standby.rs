@@ -17,7 +17,7 @@ use crate::journal::shifted;
 use crate::resp::{Args, ArgsBuf, Proto};
 use crate::state::client::Client;
 use crate::state::fields::{join, number, split};
-use crate::store::DATABASES;
+use crate::store::DATABASES_MAX;
 use std::time::Duration;
 
 /// The most runs that a node answers for. A table remembers fewer takeovers.
@@ -47,7 +47,7 @@ fn encode_step(step: &Step) -> Option<Vec<u8>> {
 }
 
 fn database(db: u8) -> Option<u8> {
-    (usize::from(db) < DATABASES).then_some(db)
+    (usize::from(db) < DATABASES_MAX).then_some(db)
 }
 
 fn decode_step(bytes: &[u8], lookup: Lookup) -> Option<Step> {

@@ -2,7 +2,7 @@
 
 use super::Keyspace;
 use crate::slot::SlotSet;
-use crate::store::{Ages, Cells, DATABASES, DbStats, SHARDS, Shard, ShardStats};
+use crate::store::{Ages, Cells, DATABASES_MAX, DbStats, SHARDS, Shard, ShardStats};
 
 impl Keyspace<'_> {
     /// Visits every shard; none if this server has no store.
@@ -38,20 +38,20 @@ impl Keyspace<'_> {
     }
 
     /// Returns the counters of each database, with hidden keys.
-    pub fn db_stats(&self) -> [DbStats; DATABASES] {
+    pub(crate) fn databases(&self) -> [DbStats; DATABASES_MAX] {
         self.db_stats_of(None)
     }
 
     /// Returns the counters of each database, without hidden keys. While a single database has keys, their number is
     /// exact. Otherwise, the same part of each database is assumed to be hidden; the rest is rounded up, so that a small
     /// database does not seem empty.
-    pub fn shown_db_stats(&self) -> [DbStats; DATABASES] {
+    pub(crate) fn shown_databases(&self) -> [DbStats; DATABASES_MAX] {
         let shown = self.store.and_then(|store| store.events.hidden.shown());
         self.db_stats_of(shown.as_deref())
     }
 
-    fn db_stats_of(&self, slots: Option<&SlotSet>) -> [DbStats; DATABASES] {
-        let mut sum = [DbStats::default(); DATABASES];
+    fn db_stats_of(&self, slots: Option<&SlotSet>) -> [DbStats; DATABASES_MAX] {
+        let mut sum = [DbStats::default(); DATABASES_MAX];
         self.each(|index, shard| {
             let all = shard.index.len() as u128;
             let counted = slots.map_or(all, |slots| shard.keys_of(index, slots) as u128);
@@ -59,6 +59,9 @@ impl Keyspace<'_> {
                 |count: u128| if counted == all { count } else { (count * counted).div_ceil(all) };
             for (total, db) in sum.iter_mut().zip(0..) {
                 let db = shard.db(db);
+                if db.keys == 0 {
+                    continue;
+                }
                 let expires = part(db.expires.into());
                 total.keys += part(db.keys.into()) as u64;
                 total.expires += expires as u64;

@@ -9,7 +9,7 @@
 //! A write makes a key the newest and a deletion drops it, but neither counts as a read: a client that sets a key after
 //! a miss would not have set it after a hit.
 
-use crate::store::DATABASES;
+use crate::store::DATABASES_MAX;
 use std::collections::{BTreeSet, HashMap};
 use std::hash::{BuildHasherDefault, Hasher};
 
@@ -59,7 +59,7 @@ pub(in super::super) struct Found {
 pub(super) struct Curve {
     /// Keys with a hash below this are tracked: see [`is_below`].
     threshold: u32,
-    /// By hash, its remainder by [`DATABASES`] replaced by the database's number.
+    /// By hash, its remainder by [`DATABASES_MAX`] replaced by the database's number.
     keys: HashMap<u64, Tracked, BuildHasherDefault<Spread>>,
     order: Order,
     /// Keys with an expiry time, ordered by it.
@@ -200,7 +200,7 @@ impl Curve {
     /// Drops all keys of a database, or of all.
     pub(super) fn forget_all(&mut self, db: Option<u8>) {
         if let Some(db) = db {
-            return self.forget_where(|id| id % DATABASES as u64 == u64::from(db));
+            return self.forget_where(|id| id % DATABASES_MAX as u64 == u64::from(db));
         }
         self.keys.clear();
         self.expiring.clear();

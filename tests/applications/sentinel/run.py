@@ -1,7 +1,8 @@
 """run.py BINARY CLIENT ACCESS: a client of Sentinel goes on while its coordinator is killed.
 
-CLIENT is redis-py, ioredis or node-redis; tests/applications/run installs the last two. ACCESS is password, user, tls
-(on a second port) or tls-cluster. A client adds each line that it reads to a set, and prints the size and CLIENT INFO.
+CLIENT is redis-py, predis, ioredis or node-redis; tests/applications/run installs the last two. ACCESS is password, user,
+sentinel-port, tls (on a second port) or tls-cluster. A client adds each line that it reads to a set, and prints the size and
+CLIENT INFO.
 """
 
 import contextlib
@@ -27,7 +28,7 @@ BINARY, CLIENT, ACCESS = os.path.abspath(sys.argv[1]), *sys.argv[2:]
 # As in production, all have the same ports. The stray coordinator belongs to no cluster, so it does not serve.
 HOSTS = [f"127.{1 + os.getpid() // 256 % 250}.{os.getpid() % 256}.{number}" for number in range(1, 6)]
 *COORDINATORS, NODE, STRAY = HOSTS
-PLAIN, TLS, MEMBERS = 7379, 7380, 7381
+PLAIN, TLS, MEMBERS, SENTINEL = 7379, 7380, 7381, 7390
 PORT = TLS if ACCESS.startswith("tls") else PLAIN
 
 
@@ -53,6 +54,8 @@ def tls_flags():
 def start(stack, host, flags):
     line = f"{'node' if host == NODE else 'coordinator'} {host}:{PLAIN} --cluster-addr {host}:{MEMBERS} {flags}"
     line += f" --cluster-key-file key --data-dir {host} --requirepass secret"
+    if ACCESS == "sentinel-port" and host != NODE:
+        line += f" --sentinel-port {SENTINEL}"
     if host != COORDINATORS[0]:
         line += f" --join {STRAY}:{MEMBERS + 1}" if host == STRAY else f" --join {COORDINATORS[0]}:{MEMBERS}"
     process = stack.enter_context(Server([BINARY, *line.split()], PLAIN, f"{host}.log").process)
@@ -70,7 +73,7 @@ def knows(host, coordinators):
     with connect(host) as client, contextlib.suppress(redis.ResponseError):
         others = {(one["ip"], one["port"]) for one in client.execute_command("SENTINEL SENTINELS", "mymaster")}
         master = client.execute_command("SENTINEL GET-MASTER-ADDR-BY-NAME", "mymaster")
-        return master == (host, PORT) and others == {(other, PORT) for other in coordinators if other != host}
+        return master in [(one, PORT) for one in coordinators] and others == {(other, PORT) for other in coordinators if other != host}
 
 
 def sees_three_voters(host):
@@ -86,11 +89,14 @@ def start_client(stack):
         login, seeds = {"username": "app", "password": "other"}, []
     if CLIENT == "redis-py":
         command, seeds = [sys.executable, HERE / "client.py"], seeds + COORDINATORS
+    elif CLIENT == "predis":
+        command, seeds = ["php", HERE / "client.php"], COORDINATORS
     else:
         # These learn of the other coordinators. Node looks for packages in the folders above a program.
         os.symlink(ROOT / "target/applications/package/node_modules", "node_modules")
         command, seeds = ["node", shutil.copy(HERE / "client.mjs", ".")], seeds + COORDINATORS[:1]
-    settings = {"library": CLIENT, "hosts": seeds, "port": PORT, "login": login, "ca": PORT == TLS and "ca.crt"}
+    port = SENTINEL if ACCESS == "sentinel-port" else PORT
+    settings = {"library": CLIENT, "hosts": seeds, "port": port, "login": login, "ca": PORT == TLS and "ca.crt"}
     client = subprocess.Popen([*command, json.dumps(settings)], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
     stack.callback(client.kill)
     return client

@@ -23,7 +23,7 @@ fn slots_without_a_standby_are_shown() {
         });
     };
     wait_settled(&coordinator.server, 1);
-    expect(None, "tandby");
+    expect(None, "Standbys");
 
     add_standby(&mut cluster, &["--maxmemory", "10mb"]);
     expect(Some(16384.0), "spare");

@@ -118,7 +118,7 @@ fn node_line(fields: &Fields) -> String {
 
 /// Returns the number of each database with its `keys`, `expires`, `avg_ttl` and `subexpiry`. A missing one is 0.
 fn keyspaces(fields: &Fields) -> impl Iterator<Item = (u8, [u64; 4])> + '_ {
-    (0..crate::store::DATABASES as u8).filter_map(|db| {
+    (0..crate::store::DATABASES_MAX as u8).filter_map(|db| {
         let line = fields.get(&format!("db{db}"))?;
         let mut values = line.split(',').map(|item| item.split_once('=').map_or("0", |(_, v)| v));
         let next = |_| values.next().and_then(|value| value.parse().ok()).unwrap_or(0);
@@ -243,7 +243,7 @@ fn common(nodes: &[(&String, Fields)], name: &str) -> String {
 }
 
 fn keyspace_lines(nodes: &[(&String, Fields)]) -> String {
-    let mut sums = [(0u64, 0u64, 0u128, 0u64); crate::store::DATABASES];
+    let mut sums = [(0u64, 0u64, 0u128, 0u64); crate::store::DATABASES_MAX];
     let all = nodes.iter().flat_map(|(_, fields)| keyspaces(fields));
     for (db, [keys, expires, avg_ttl, subexpiry]) in all {
         let sum = &mut sums[usize::from(db)];

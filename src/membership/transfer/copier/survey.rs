@@ -9,7 +9,7 @@ use crate::membership::transfer::pace::Pace;
 use crate::membership::transfer::room::size_of_copy;
 use crate::membership::transfer::target::REPLY_MAX;
 use crate::server::Server;
-use crate::store::{DATABASES, ScanCursor, Store, Visited, Visitor};
+use crate::store::{DATABASES_MAX, ScanCursor, Store, Visited, Visitor};
 use anyhow::{Result, ensure};
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -159,9 +159,9 @@ impl Survey {
     }
 
     async fn measure(&self, slots: &SlotSet) -> Sizes {
-        let counts = self.store.lock_none(0, self.now_ms()).db_stats();
+        let counts = self.store.lock_none(0, self.now_ms()).databases();
         let (mut sizes, mut pace) = (Sizes(vec![0; SLOTS]), Pace::new(Instant::now()));
-        for db in 0..DATABASES as u8 {
+        for db in 0..DATABASES_MAX as u8 {
             let mut scan_at = ScanCursor::default();
             while counts[usize::from(db)].keys > 0 && !scan_at.is_end() {
                 self.store.lock_none(db, self.now_ms()).visit_slots(

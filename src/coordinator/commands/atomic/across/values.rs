@@ -36,7 +36,7 @@ pub(super) async fn carry(
 ) -> Result<Bytes, Halt> {
     let (source, target, source_db) = (args.at(1), args.at(2), nodes.db);
     let is_rename = found.row.name == "rename";
-    let (target_db, replaces) = match copy_options(args) {
+    let (target_db, replaces) = match copy_options(args, nodes.setting(Id::Databases)) {
         Ok((db, replaces)) => (db.unwrap_or(source_db), replaces || is_rename),
         Err(error) => return Ok(encode_error(&error)),
     };

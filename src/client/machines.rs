@@ -1,0 +1,163 @@
+//! The machines in `larder cluster status`, and `larder cluster leave` for a whole `larder server`.
+
+use super::connection::Connection;
+use super::human::thousands;
+use super::losses::Losses;
+use super::overview::{ask, description, node_reports};
+use super::paint::{Line, Style, harmless};
+use super::progress::Progress;
+use super::rebalance::failure;
+use super::table::{Kind, Table};
+use super::{Options, voters};
+use crate::cluster::{Description, Machine};
+use crate::logging::print_line;
+use anyhow::{Result, bail, ensure};
+use std::cmp::Reverse;
+use std::process::ExitCode;
+use std::time::{Duration, Instant};
+
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// How long a server may take to end after its nodes, and the cluster to make any progress without one.
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// Returns a row for each machine.
+pub(super) fn lines(machines: &[Machine], width: usize) -> Vec<Line> {
+    let mut table = Table::new(&[
+        ("machine", Kind::Name(14)),
+        ("state", Kind::Name(8)),
+        ("release", Kind::Name(16)),
+        ("coordinators", Kind::Number),
+        ("owners", Kind::Number),
+        ("standbys", Kind::Number),
+        ("slots", Kind::Number),
+    ]);
+    for it in machines {
+        let [address, state, release] =
+            [&it.address, &it.state, &it.release].map(|it| harmless(it));
+        let [coordinators, owners, standbys, slots] =
+            [it.coordinators, it.owners, it.standbys, it.slots].map(|it| thousands(it.into()));
+        let style = if it.state == "up" { Style::Plain } else { Style::Bad };
+        table.add(style, [address, state, release, coordinators, owners, standbys, slots]);
+    }
+    table.lines(width)
+}
+
+/// Returns the server that a user means, by the address of its coordinator or by its host.
+pub(super) fn find<'a>(machines: &'a [Machine], name: &str) -> Option<&'a Machine> {
+    let is_meant = |it: &&Machine| {
+        it.address == name || it.address.rsplit_once(':').is_some_and(|(host, _)| host == name)
+    };
+    match machines.iter().filter(|it| it.is_server).filter(is_meant).collect::<Vec<_>>()[..] {
+        [machine] => Some(machine),
+        _ => None,
+    }
+}
+
+/// Removes a server. `leave_node` removes one of its nodes, and returns whether all keys are kept. So does this.
+pub(super) fn leave(
+    options: &Options,
+    (machine, before): (&Machine, &Description),
+    leave_node: impl Fn(&Options, &str) -> Result<bool>,
+) -> Result<bool> {
+    let is_other =
+        |it: &&Machine| it.address != machine.address && it.is_server && it.state == "up";
+    let is_asked = before
+        .overview
+        .status
+        .iter()
+        .flat_map(|status| &status.members)
+        .any(|member| member.id == before.overview.id && member.address == machine.address);
+    // Its own coordinator ends with its last node.
+    let options = &match before.machines.iter().find(is_other).filter(|_| is_asked) {
+        Some(other) => Options { addr: other.address.clone(), ..options.clone() },
+        None => options.clone(),
+    };
+    let is_down = machine.state == "down";
+    // Of a server that is down, only owners have to be given up.
+    let count = if is_down { machine.owners.into() } else { machine.nodes.len() };
+    let mut is_whole = true;
+    for node in machine.nodes.iter().take(count) {
+        print_line(&format!("The node at {}:", harmless(node)));
+        is_whole &= leave_node(options, node)?;
+    }
+    if let Some(mut connection) = Connection::open(options).ok().filter(|_| !is_down) {
+        let began = Instant::now();
+        let is_up = |it: &Machine| it.address == machine.address && it.state != "down";
+        while description(&mut connection).is_ok_and(|now| now.machines.iter().any(is_up)) {
+            ensure!(
+                began.elapsed() < PATIENCE,
+                "its nodes have left, but the server still runs: stop it"
+            );
+            std::thread::sleep(CHECK_INTERVAL);
+        }
+    }
+    if before.machines.iter().any(|it| is_other(&it)) {
+        is_whole &= shrink(options, machine)?;
+        remove_voter(options, machine)?;
+    }
+    print_line(if is_whole {
+        "Done: the machine has left the cluster."
+    } else {
+        "The machine has left the cluster."
+    });
+    Ok(is_whole)
+}
+
+/// Takes a server that is down out of the voters, if it is one.
+fn remove_voter(options: &Options, machine: &Machine) -> Result<()> {
+    let status = description(&mut Connection::open(options)?)?.overview.status;
+    let mut all = status.iter().flat_map(|it| &it.group).flat_map(|it| &it.voters);
+    if all.any(|voter| voter.is_voter && voter.address == machine.address) {
+        let removed = voters::change(options, voters::Action::Remove, &machine.address)?;
+        ensure!(removed == ExitCode::SUCCESS, "the machine is still a voter");
+    }
+    Ok(())
+}
+
+/// Has the cluster forget a server that is down, and waits until it has one owner less, if it has one too many. Returns
+/// whether all keys are kept.
+fn shrink(options: &Options, machine: &Machine) -> Result<bool> {
+    let (mut connection, mut progress) =
+        (Connection::open(options)?, Progress::new("of an owner's keys copied"));
+    let nodes = node_reports(&mut connection);
+    let (mut first, mut best, mut since, mut is_accepted) = (None, None, Instant::now(), false);
+    loop {
+        let Description { overview, machines, .. } = description(&mut connection)?;
+        let up = || machines.iter().filter(|it| it.is_server && it.state == "up");
+        let is_surplus = up().any(|it| it.owners > 1) && up().all(|it| it.owners > 0);
+        let planned = overview.status.as_ref().map_or(0, |it| it.planned + it.unowned);
+        let is_draining = planned > 0 || overview.nodes.iter().any(|(_, slots)| *slots == 0);
+        let listed = machines.iter().find(|it| it.address == machine.address);
+        let is_shown = listed.is_some_and(|it| !it.nodes.is_empty());
+        let has_shrunk = overview.nodes.len() < *first.get_or_insert(overview.nodes.len());
+        if !is_shown && (has_shrunk || !is_surplus && !is_draining) {
+            let losses = Losses::since(&nodes, &node_reports(&mut connection));
+            losses.print();
+            return Ok(losses.keys == 0);
+        }
+        if listed.is_some() && (is_shown || is_surplus && !is_draining) {
+            match ask(&mut connection, &["LARDER", "LEAVE", &machine.address]) {
+                Ok(_) => is_accepted = true,
+                // The machine may just have been forgotten, or a leader is being elected.
+                Err(error)
+                    if is_accepted
+                        || format!("{error:#}").contains("TRYAGAIN")
+                            && since.elapsed() < PATIENCE => {}
+                Err(error) => return Err(error),
+            }
+        }
+        let reached = overview.service.copied_percent.map(|percent| (Reverse(planned), percent));
+        if reached > best {
+            (best, since) = (reached, Instant::now());
+            reached.into_iter().for_each(|(_, percent)| progress.show(percent));
+        } else if since.elapsed() >= PATIENCE {
+            let members = overview.status.iter().flat_map(|status| &status.members);
+            let why = members.filter_map(failure).next();
+            bail!(
+                "an owner has not become a standby yet: {}",
+                why.as_deref().unwrap_or("`larder cluster status` shows why")
+            );
+        }
+        std::thread::sleep(CHECK_INTERVAL);
+    }
+}

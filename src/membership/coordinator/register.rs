@@ -1,0 +1,82 @@
+//! The authority keeps the [`Register`] of cards and masters, and spreads the owners. Other coordinators follow it.
+
+use super::super::wire::Request;
+use super::Driver;
+use crate::cluster::machines::{Endpoint, Register};
+use crate::cluster::{HEARTBEAT_MS, Role};
+use crate::command::announce_masters;
+use crate::config::SENTINEL_MASTER_NAME;
+use crate::membership::network::connections::Connections;
+use std::sync::Arc;
+
+/// Members that fall silent together have all been silent for this long when the first one counts as down.
+const RECENT_MS: u64 = 2 * HEARTBEAT_MS;
+
+impl<N: Connections> Driver<N> {
+    /// Does the periodic work of the authority.
+    pub(super) fn keep_register(&mut self, now: u64) {
+        let Some(decides) = &mut self.decides else { return };
+        let (authority, own) = (&decides.authority, self.cluster.id);
+        let (known, view) = (self.cluster.register.lock().clone(), self.cluster.view());
+        let shown = view.status.iter().flat_map(|status| &status.members).map(|member| member.id);
+        let up =
+            authority.peers().values().filter(|peer| !peer.is_down(now)).map(|it| &it.heartbeat);
+        let mut ids: Vec<_> = up.clone().map(|it| it.id).chain(shown).collect();
+        ids.sort_unstable();
+        ids.dedup();
+        let card = |id| match id == own {
+            true => self.cluster.card.get(),
+            false => self.network.card(id).or(known.card(id)),
+        };
+        let cards = ids.into_iter().filter_map(|id| Some((id, card(id)?.clone()))).collect();
+        let mut register = Register::clone(&known);
+        register.set_cards(cards, authority.has_surplus_owners());
+        let coordinators: Vec<_> = up.filter(|it| it.role == Role::Coordinator).collect();
+        // One of an earlier release names itself, and so cannot be the master of all.
+        let able = coordinators.iter().filter(|it| !it.leaving).filter_map(|it| {
+            Some(Endpoint { id: it.id, address: it.address.clone(), card: card(it.id)?.clone() })
+        });
+        let names = self.server.config.text_of(SENTINEL_MASTER_NAME);
+        let is_heard =
+            |id| authority.peers().get(&id).is_some_and(|it| now < it.heard_ms + RECENT_MS);
+        let group = view.status.iter().flat_map(|status| &status.group);
+        let voters: Vec<_> = group.flat_map(|it| &it.voters).filter(|it| it.is_voter).collect();
+        // One that is cut off would send clients to itself.
+        let is_in_touch = is_heard(own)
+            && (decides.is_alone
+                || 2 * voters.iter().filter(|it| is_heard(it.member)).count() > voters.len());
+        // By then, it has heard all that have started with it.
+        if now >= authority.lease_from_ms()
+            && is_in_touch
+            && register.masters.choose(&names, &able.collect::<Vec<_>>())
+        {
+            let epoch = self.follower.table().epoch;
+            coordinators.iter().for_each(|it| self.network.ask(it.id, Request::News(epoch)));
+        }
+        if now >= decides.spread_ms {
+            decides.spread_ms = now + HEARTBEAT_MS;
+            if let Some(owner) = decides.authority.due_switchover(now) {
+                tracing::info!(%owner, "an owner switches over, so that each machine has one");
+                self.network.ask(owner, Request::Failover);
+            }
+        }
+        self.follow_register(&register);
+    }
+
+    /// Stops showing a machine that is gone for good, and counting on its return.
+    pub(super) fn dismiss(&mut self, machine: &str) {
+        let Some(decides) = &mut self.decides else { return };
+        let register = self.cluster.register.lock().clone();
+        let members = register.cards.iter().filter(|(_, card)| card.machine == machine);
+        decides.roster.dismiss(members.map(|(id, _)| *id));
+        decides.authority.shrink();
+    }
+
+    pub(super) fn follow_register(&self, register: &Register) {
+        let known = self.cluster.register.lock().clone();
+        if *known != *register {
+            *self.cluster.register.lock() = Arc::new(register.clone());
+            announce_masters(&self.server, &known.masters, &register.masters);
+        }
+    }
+}

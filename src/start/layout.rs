@@ -1,0 +1,132 @@
+//! The addresses of the members of `larder server`. Their ports are a thousand apart, so that servers on neighbouring ports
+//! of one host do not collide.
+
+use super::addresses;
+use crate::config::{Config, Id, Misuse, check_address, join_address, port_of, split_addresses};
+use crate::config_file::further_hosts;
+use crate::server::resolve;
+use anyhow::{Context, Result, bail};
+use clap::ArgMatches;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+
+/// The default distance between the port for clients and the port for members, as in Redis Cluster.
+pub(super) const CONTROL_PORT_OFFSET: u16 = 10_000;
+pub(super) const STEP: u16 = 1000;
+/// The most nodes that a server has.
+const NODES: u16 = 2;
+
+pub(super) struct Layout {
+    /// Where members listen for each other, and the host by which others know them.
+    pub(super) ip: IpAddr,
+    host: String,
+    /// The port for clients that is announced instead of the real one.
+    announced_port: Option<u16>,
+    /// The coordinator's port for members; 0 if all ports are free ones.
+    base: u16,
+    /// `--join`, with ports.
+    pub(super) join: Vec<String>,
+}
+
+fn host_of(addr: &str) -> &str {
+    addr.rsplit_once(':').map_or(addr, |(host, _)| host)
+}
+
+impl Layout {
+    pub(super) fn new(config: &Config, matches: &ArgMatches) -> Result<Self> {
+        let (plain, tls) =
+            (matches.get_one::<u16>("port").copied().unwrap_or(0), config.tls_port());
+        let port = if tls != 0 && (config.has_tls_cluster() || plain == 0) { tls } else { plain };
+        let (given, listed) = (config.text(Id::ClusterAddr), config.text(Id::Join));
+        let mut hosts = vec![addresses::with_port(matches, 0)?];
+        hosts.extend(further_hosts().flat_map(|host| join_address(host, 0)));
+        let base = if given.is_empty() {
+            port.checked_add(CONTROL_PORT_OFFSET).filter(|_| port != 0)
+        } else {
+            check_address(&given, 0, "10.0.0.1:16379").context("--cluster-addr")?;
+            hosts = vec![given.clone()];
+            port_of(&given)
+        };
+        let fits = |base: &u16| base.checked_add(2 * NODES * STEP).is_some();
+        let base = base.filter(|base| fits(base) || !given.is_empty()).unwrap_or(0);
+        let with_port = |name: String| match port_of(&name) {
+            Some(_) => Ok(name),
+            None if base == 0 => {
+                bail!(Misuse(format!("--join {name} needs a port, as this server picks free ones")))
+            }
+            None => join_address(&name, base).with_context(|| format!("--join {name}")),
+        };
+        let join =
+            split_addresses(&listed).into_iter().map(with_port).collect::<Result<Vec<_>>>()?;
+        let ips =
+            hosts.iter().map(|host| Ok(resolve(host)?[0].ip())).collect::<Result<Vec<_>>>()?;
+        let mut ip = ips.iter().copied().find(|ip| !ip.is_loopback()).unwrap_or(ips[0]);
+        let announced = config.text(Id::ClusterAnnounce);
+        let announced_port = port_of(&announced);
+        let host = match announced_port {
+            Some(_) => host_of(&announced).to_owned(),
+            None if !announced.is_empty() => {
+                host_of(&join_address(&announced, 0).context("--cluster-announce")?).to_owned()
+            }
+            None if ip.is_unspecified() && !join.is_empty() => own_host(&join)?,
+            None => {
+                if ip.is_unspecified() {
+                    ip = if ip.is_ipv4() {
+                        Ipv4Addr::LOCALHOST.into()
+                    } else {
+                        Ipv6Addr::LOCALHOST.into()
+                    };
+                }
+                host_of(&SocketAddr::new(ip, 0).to_string()).to_owned()
+            }
+        };
+        Ok(Layout { ip, host, announced_port, base, join })
+    }
+
+    fn port(&self, steps: u16) -> u16 {
+        self.base.checked_add(steps * STEP).filter(|_| self.base != 0).unwrap_or(0)
+    }
+
+    /// Returns where a node, counted from 1, listens for requests.
+    pub(super) fn node(&self, number: u16) -> SocketAddr {
+        SocketAddr::new(self.ip, self.port(number))
+    }
+
+    /// Returns where it, or the coordinator with 0, listens for members.
+    pub(super) fn control(&self, number: u16) -> SocketAddr {
+        SocketAddr::new(self.ip, self.port(if number == 0 { 0 } else { NODES + number }))
+    }
+
+    /// Returns the address at which others reach that member, which listens on a port.
+    pub(super) fn announced(&self, number: u16, port: u16) -> String {
+        format!("{}:{}", self.host, self.announced_port.filter(|_| number == 0).unwrap_or(port))
+    }
+
+    /// Returns the ports that other machines need.
+    pub(super) fn ports(&self, nodes: u16) -> Vec<u16> {
+        let all = (1..=nodes).map(|it| self.node(it)).chain((0..=nodes).map(|it| self.control(it)));
+        let mut ports: Vec<_> = all.map(|addr| addr.port()).filter(|&port| port != 0).collect();
+        ports.sort_unstable();
+        ports
+    }
+}
+
+/// Returns the host of this machine, which listens on all its addresses: the one in `join`, or else the address from which it
+/// would connect there. No packet is sent.
+fn own_host(join: &[String]) -> Result<String> {
+    let found = join.iter().filter_map(|name| Some((name, *resolve(name).ok()?.first()?)));
+    let found: Vec<_> = found.collect();
+    if let Some((name, _)) = found.iter().find(|(_, addr)| UdpSocket::bind((addr.ip(), 0)).is_ok())
+    {
+        return Ok(host_of(name).to_owned());
+    }
+    let source = |(_, addr): &(&String, SocketAddr)| {
+        let socket = UdpSocket::bind(if addr.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" }).ok()?;
+        socket.connect(addr).and_then(|()| socket.local_addr()).ok()
+    };
+    match found.iter().find_map(source) {
+        Some(addr) => Ok(host_of(&addr.to_string()).to_owned()),
+        None => bail!(
+            "no name in --join has an address, so this machine cannot tell its own: give it with --bind or --cluster-announce"
+        ),
+    }
+}

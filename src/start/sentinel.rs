@@ -1,0 +1,69 @@
+//! `--sentinel-port`: a second server beside a coordinator. It is an empty node whose only user has the commands of a
+//! Sentinel, so its subscriptions need no other member.
+
+use crate::config::{Config, Id, Misuse, PARAMS, SavedPassword, Setting, join_address};
+use crate::coordinator::Controls;
+use crate::node::Node;
+use crate::server::{self, Listeners, Role, Running, Server};
+use crate::store::{Policy, Store};
+use anyhow::{Context, Error, Result, anyhow, bail};
+use sha2::{Digest, Sha256};
+use std::sync::Arc;
+
+const PORT: Setting = Setting::named("sentinel-port");
+const PASSWORD_FILE: Setting = Setting::named("sentinel-password-file");
+const RULES: &str = "&* +sentinel +info +role +ping +command +acl|whoami +subscribe +unsubscribe +psubscribe +punsubscribe \
+                     +client|id +client|getname +client|setname +client|setinfo";
+
+pub(super) fn port(config: &Config) -> u16 {
+    config.number_of(PORT) as u16
+}
+
+/// Starts it, if the coordinator is to have one. It ends with that.
+pub(super) fn start(coordinator: &mut Running) -> Result<()> {
+    let main = coordinator.server.clone();
+    let (port, file) = (port(&main.config), main.config.text_of(PASSWORD_FILE));
+    let Some(addr) = main.addr().filter(|_| port != 0) else {
+        if !file.is_empty() {
+            bail!(Misuse("--sentinel-password-file needs --sentinel-port".to_owned()));
+        }
+        return Ok(());
+    };
+    let config = Config::default();
+    for param in PARAMS.iter().filter(|param| param.is_of_tls()) {
+        config.set(param, &main.config.get(param)).map_err(Error::msg)?;
+    }
+    let has_tls = addr.port() == main.config.tls_port();
+    config.set_tls(if has_tls { port } else { 0 }, false);
+    let is_protected = main.config.is_on(Id::ProtectedMode) && !main.has_password();
+    config.set_number(Id::ProtectedMode, is_protected.into());
+    config.set_number(Id::Maxclients, main.config.number(Id::Maxclients));
+    let plain = join_address(&addr.ip().to_string(), if has_tls { 0 } else { port })?;
+    let listeners = Listeners::bind_by(&plain, &config, "--sentinel-port")?;
+    let login = match file.as_str() {
+        "" => "nopass".to_owned(),
+        path => {
+            let digest = Sha256::digest(SavedPassword::read(path)?.password);
+            digest.iter().fold("#".to_owned(), |text, byte| format!("{text}{byte:02x}"))
+        }
+    };
+    let store = Arc::new(Store::new(0, Policy::NoEviction));
+    let server = Server::new(Role::Node, config, Some(store.clone()), 1, crate::command::entries());
+    let users = format!("user default on {login} {RULES}\n");
+    server.install_users(&users).map_err(|error| anyhow!("{}", error.text()))?;
+    server.watched.get_or_init(|| Arc::downgrade(&main));
+    main.sentinel.get_or_init(|| server.clone());
+    let (controls, shared) = (Arc::<Controls>::default(), server.clone());
+    let running = server::start(server, listeners, move |at| {
+        Node::new(store.clone(), &controls, &shared, at)
+    })?;
+    let runtime = tokio::runtime::Builder::new_current_thread().build()?;
+    let end = move || {
+        runtime.block_on(main.stopped());
+        running.server.stop();
+        running.join();
+    };
+    let thread = std::thread::Builder::new().name("sentinel".to_owned()).spawn(end);
+    coordinator.adopt(thread.context("cannot start a thread")?);
+    Ok(())
+}

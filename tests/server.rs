@@ -1,0 +1,163 @@
+//! `larder server`. Each machine is an address of the loopback network, and all have the same ports.
+
+mod alone;
+mod machines;
+mod recipe;
+mod sentinel;
+
+use crate::tools::{Output, run_within};
+use crate::util::{Conn, Server, Value, free_port, larder, ok, wait_for};
+use serde_json::Value as Json;
+use std::fs;
+use std::path::PathBuf;
+use std::process::Command;
+use std::sync::mpsc::Receiver;
+use std::time::Duration;
+
+const LIMIT: Duration = Duration::from_secs(60);
+const PORT: u16 = 7379;
+const SENTINEL_PORT: u16 = 7479;
+
+/// A directory with a cluster key, and addresses that no other test has.
+struct Site {
+    directory: tempfile::TempDir,
+    network: String,
+}
+
+/// A server that may not serve yet.
+struct Starting(Server, Receiver<String>, String);
+
+impl Starting {
+    fn ready(mut self) -> Server {
+        self.0.wait_ready(&self.1, &self.2);
+        self.0
+    }
+}
+
+impl Site {
+    fn new() -> Site {
+        let [high, low] = free_port().to_be_bytes();
+        let site =
+            Site { directory: tempfile::tempdir().unwrap(), network: format!("127.{high}.{low}") };
+        site.run("cluster keygen key").ok();
+        site
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.directory.path().join(name)
+    }
+
+    fn host(&self, number: usize) -> String {
+        format!("{}.{number}", self.network)
+    }
+
+    fn addr(&self, number: usize) -> String {
+        format!("{}:{PORT}", self.host(number))
+    }
+
+    /// In the line, `@1` is the first host, and `""` an empty word.
+    fn command(&self, line: &str) -> Command {
+        let line = line.replace('@', &format!("{}.", self.network));
+        let words: Vec<_> = line.split_whitespace().map(|word| word.trim_matches('"')).collect();
+        let mut command = larder(&words);
+        command.current_dir(self.path(""));
+        command
+    }
+
+    fn run(&self, line: &str) -> Output {
+        run_within(&mut self.command(line), b"", 2 * LIMIT)
+    }
+
+    fn launch(&self, line: &str, addr: String) -> Starting {
+        let (server, lines) = Server::launch(&mut self.command(line));
+        Starting(server, lines, addr)
+    }
+
+    /// Starts a server on its own, as the first machine.
+    fn alone(&self, flags: &str) -> Server {
+        self.launch(&format!("server --bind @1 --port {PORT} {flags}"), self.addr(1)).ready()
+    }
+
+    fn machine(&self, number: usize, flags: &str) -> Starting {
+        let own = format!(
+            "--bind @{number} --port {PORT} --dir {number} --sentinel-port {SENTINEL_PORT}"
+        );
+        let common = "--join @1,@2,@3 --replicas 1 --cluster-key-file key --maxmemory 200mb";
+        self.launch(&format!("server {own} {common} {flags}"), self.addr(number))
+    }
+
+    fn three(&self, flags: &str) -> [Server; 3] {
+        let [third, first, second] = [3, 1, 2].map(|number| self.machine(number, flags));
+        let all = [first, second, third].map(Starting::ready);
+        self.wait_even(&[1, 2, 3]);
+        all
+    }
+
+    /// Waits until just these machines are listed, each with a coordinator, an owner and a standby in sync.
+    #[track_caller]
+    fn wait_even(&self, numbers: &[usize]) {
+        let hosts: Vec<_> =
+            numbers.iter().map(|&it| format!("{} up 1 1 1", self.addr(it))).collect();
+        for &number in numbers {
+            self.wait_status(number, |status| machines(status) == hosts && is_calm(status));
+        }
+    }
+
+    #[track_caller]
+    fn wait_status(&self, number: usize, holds: impl Fn(&Json) -> bool) {
+        let (line, began) =
+            (format!("cluster status {}", self.addr(number)), std::time::Instant::now());
+        while !serde_json::from_str(&self.run(&format!("{line} --json")).out)
+            .is_ok_and(|it| holds(&it))
+        {
+            assert!(began.elapsed() < LIMIT, "{}", self.run(&line).out);
+            std::thread::sleep(Duration::from_millis(100));
+        }
+    }
+}
+
+fn machines(status: &Json) -> Vec<String> {
+    let fields = ["address", "state", "coordinators", "owners", "standbys"];
+    let row = |it: &Json| fields.map(|name| it[name].to_string().replace('"', "")).join(" ");
+    status["machines"].as_array().into_iter().flatten().map(row).collect()
+}
+
+/// Returns whether all standbys are in sync, no slot is to move, and nothing is warned of.
+fn is_calm(status: &Json) -> bool {
+    let mut pairs = status["standbys"]["pairs"].as_array().into_iter().flatten();
+    pairs.all(|pair| pair["state"] == "in-sync")
+        && status["warnings"].as_array().is_none_or(Vec::is_empty)
+        && status["status"]["planned"] == 0
+}
+
+#[track_caller]
+fn assert_no_warning(server: &Server) {
+    let log = server.stderr();
+    assert!(!log.contains("WARN") && !log.contains("ERROR"), "{log}");
+}
+
+#[track_caller]
+fn stop(mut server: Server) {
+    assert!(server.terminate().success(), "{}", server.stderr());
+}
+
+fn store(conn: &mut Conn, count: usize) {
+    let pairs: String = (0..count).map(|number| format!(" key:{number} {number}")).collect();
+    assert_eq!(conn.cmd(&format!("MSET{pairs}")), ok());
+}
+
+#[track_caller]
+fn assert_stored(conn: &mut Conn, count: usize) {
+    let keys: String = (0..count).map(|number| format!(" key:{number}")).collect();
+    let values = conn.cmd(&format!("MGET{keys}"));
+    let kept = values
+        .items()
+        .iter()
+        .zip(0..)
+        .filter(|(it, at)| **it == Value::Bulk(at.to_string().into()));
+    assert_eq!(kept.count(), count);
+}
+
+fn setting(conn: &mut Conn, name: &str) -> String {
+    conn.cmd(&format!("CONFIG GET {name}")).field(name).unwrap().text()
+}

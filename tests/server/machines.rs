@@ -1,0 +1,296 @@
+//! Several machines, which fail, come and go under writes.
+
+use super::*;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+use std::thread::JoinHandle;
+
+/// A client at each machine that writes ever new keys.
+struct Writers {
+    is_over: Arc<AtomicBool>,
+    count: Arc<AtomicUsize>,
+    threads: Vec<JoinHandle<Vec<String>>>,
+}
+
+impl Writers {
+    fn start(site: &Site) -> Writers {
+        let (is_over, count) = (Arc::<AtomicBool>::default(), Arc::<AtomicUsize>::default());
+        let start = |machine| {
+            let (addr, is_over, count) = (site.addr(machine), is_over.clone(), count.clone());
+            std::thread::spawn(move || {
+                let (mut conn, mut written) = (None, Vec::new());
+                for number in (0..).take_while(|_| !is_over.load(Relaxed)) {
+                    std::thread::sleep(Duration::from_millis(2));
+                    let Some(mut open) = conn.take().or_else(|| Conn::try_tcp(&addr)) else {
+                        continue;
+                    };
+                    let key = format!("{machine}:{number}");
+                    open.send(&format!("SET {key} 1"));
+                    let reply = open.try_read(Duration::from_secs(1));
+                    if reply == Some(ok()) {
+                        count.fetch_add(1, Relaxed);
+                        written.push(key);
+                    }
+                    conn = reply.map(|_| open);
+                }
+                written
+            })
+        };
+        Writers { threads: (1..=3).map(start).collect(), is_over, count }
+    }
+
+    fn wait_progress(&self) {
+        let aim = self.count.load(Relaxed) + 200;
+        wait_for("writes", LIMIT, || self.count.load(Relaxed) > aim);
+    }
+
+    fn check(mut self, server: &Server) {
+        self.is_over.store(true, Relaxed);
+        let keys: Vec<_> = self.threads.drain(..).flat_map(|it| it.join().unwrap()).collect();
+        assert_eq!(
+            server.conn().cmd(&format!("EXISTS {}", keys.join(" "))).int(),
+            keys.len() as i64
+        );
+    }
+}
+
+impl Drop for Writers {
+    fn drop(&mut self) {
+        self.is_over.store(true, Relaxed);
+    }
+}
+
+/// Waits until the two others have all slots.
+fn wait_taken_over(site: &Site, failed: usize) {
+    site.wait_status(failed % 3 + 1, |status| {
+        let up = status["machines"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .filter(|it| it["address"] != site.addr(failed));
+        up.filter_map(|it| it["slots"].as_u64()).sum::<u64>() == 16_384
+    });
+}
+
+#[test]
+fn any_machine_may_fail_in_any_way() {
+    let site = Site::new();
+    let mut servers = site.three("");
+    servers.iter().for_each(assert_no_warning);
+    let writers = Writers::start(&site);
+    let first = fastrand::usize(..3);
+    for (fault, at) in
+        ["kill", "freeze", "reboot", "replace"].into_iter().zip((0..3).cycle().skip(first))
+    {
+        println!("{fault} {}", at + 1);
+        writers.wait_progress();
+        match fault {
+            "freeze" => servers[at].freeze(),
+            "reboot" => assert!(servers[at].terminate().success(), "{}", servers[at].stderr()),
+            _ => servers[at].kill(),
+        }
+        wait_taken_over(&site, at + 1);
+        writers.wait_progress();
+        if fault == "replace" {
+            fs::remove_dir_all(site.path(&(at + 1).to_string())).unwrap();
+        }
+        match fault {
+            "freeze" => servers[at].thaw(),
+            _ => servers[at] = site.machine(at + 1, "").ready(),
+        }
+        site.wait_even(&[1, 2, 3]);
+    }
+    writers.check(&servers[0]);
+}
+
+#[test]
+fn machines_come_and_go_with_one_command() {
+    let site = Site::new();
+    let [first, mut second, third] = site.three("--appendonly yes");
+    let writers = Writers::start(&site);
+    let fourth = site.machine(4, "--appendonly yes").ready();
+    site.wait_even(&[1, 2, 3, 4]);
+    // Its own coordinator is asked.
+    site.run(&format!("cluster leave @2 {}", second.addr)).ok();
+    assert!(second.wait_exit(LIMIT).success(), "{}", second.stderr());
+    site.wait_even(&[1, 3, 4]);
+
+    // One at another address replaces it.
+    drop(first);
+    let fifth = site.machine(5, "--appendonly yes").ready();
+    site.run(&format!("cluster leave @1 {}", third.addr)).ok();
+    site.wait_even(&[3, 4, 5]);
+
+    // None does.
+    let _second = site.machine(2, "--appendonly yes").ready();
+    site.wait_even(&[2, 3, 4, 5]);
+    drop(fourth);
+    wait_taken_over(&site, 4);
+    site.wait_status(3, |status| machines(status)[2].contains("down"));
+    site.run(&format!("cluster leave @4 {}", third.addr)).ok();
+    site.wait_even(&[2, 3, 5]);
+    writers.check(&fifth);
+}
+
+#[test]
+fn a_server_that_ran_alone_becomes_the_first_of_three() {
+    let site = Site::new();
+    let alone = site.alone("--dir 1 --databases 20");
+    let mut conn = alone.conn();
+    assert_eq!(conn.cmd("SELECT 19"), ok());
+    store(&mut conn, 5000);
+    stop(alone);
+    fs::copy(site.path("1/cluster.key"), site.path("key")).unwrap();
+    let mut servers = site.three("--databases 20");
+    // Then all stop at once, and then one after the other.
+    for round in 0..3 {
+        let mut conn = servers[round].conn();
+        assert_eq!(conn.cmd("SELECT 19"), ok());
+        assert_stored(&mut conn, 5000);
+        if round == 0 {
+            servers.iter().for_each(assert_no_warning);
+            servers.iter().for_each(|it| it.signal("TERM"));
+            servers
+                .iter_mut()
+                .for_each(|it| assert!(it.wait_exit(LIMIT).success(), "{}", it.stderr()));
+        } else if round == 1 {
+            servers.iter_mut().for_each(|it| assert!(it.terminate().success(), "{}", it.stderr()));
+        } else {
+            break;
+        }
+        servers = site.three("--databases 20");
+    }
+}
+
+#[test]
+fn machines_that_ran_alone_join_unless_they_have_keys() {
+    for with_keys in [&[][..], &[2], &[1, 2]] {
+        let site = Site::new();
+        for number in 1..=3 {
+            let log = if number == 3 { "yes" } else { "no" };
+            let line =
+                format!("server --bind @{number} --port {PORT} --dir {number} --appendonly {log}");
+            let server = site.launch(&line, site.addr(number)).ready();
+            if with_keys.contains(&number) {
+                store(&mut server.conn(), 1000 * number);
+            }
+            stop(server);
+        }
+        let servers = [1, 2, 3].map(|number| site.machine(number, "")).map(Starting::ready);
+        if with_keys.len() < 2 {
+            site.wait_even(&[1, 2, 3]);
+        } else {
+            wait_for("a warning", LIMIT, || {
+                servers.iter().any(|it| it.stderr().contains("an empty --dir"))
+            });
+        }
+        with_keys
+            .iter()
+            .for_each(|number| assert_stored(&mut servers[number - 1].conn(), 1000 * number));
+    }
+}
+
+#[test]
+fn removing_a_dead_machine_tells_what_does_not_fit() {
+    let site = Site::new();
+    let [first, second, third] = site.three("");
+    let mut conn = first.conn();
+    assert_eq!(conn.cmd("CONFIG SET maxmemory 24mb maxmemory-policy noeviction"), ok());
+    for number in 0..5400 {
+        assert_eq!(conn.cmd(&format!("SETRANGE {number} 9999 x")).int(), 10_000);
+    }
+    site.wait_even(&[1, 2, 3]);
+    drop(third);
+    wait_taken_over(&site, 3);
+    // The cluster knows nothing of the machine after a restart but that it is a voter.
+    let mut servers = [first, second];
+    site.run(&format!("cluster stop {}", site.addr(1))).ok();
+    servers.iter_mut().for_each(|it| assert!(it.wait_exit(LIMIT).success()));
+    let servers = [1, 2].map(|number| site.machine(number, "")).map(Starting::ready);
+    let mut conn = servers[0].conn();
+    assert_eq!(conn.cmd("CONFIG SET maxmemory 24mb"), ok());
+    site.wait_status(1, |status| machines(status).last().is_some_and(|it| it.contains("down")));
+    let leave = format!("cluster leave @3 {}", site.addr(1));
+    let refused = site.run(&leave);
+    assert!(
+        refused.code == Some(1) && refused.err.contains("keys would be lost"),
+        "{}{}",
+        refused.out,
+        refused.err
+    );
+    assert_eq!(conn.cmd("DBSIZE").int(), 5400);
+    assert_eq!(conn.cmd("CONFIG SET maxmemory-policy allkeys-lru"), ok());
+    let output = site.run(&leave);
+    assert!(
+        output.out.contains("keys were evicted") || output.out.contains("keys are lost"),
+        "{}{}",
+        output.out,
+        output.err
+    );
+    site.wait_status(1, |status| {
+        machines(status) == [1, 2].map(|it| format!("{} up 1 1 1", site.addr(it)))
+    });
+}
+
+#[test]
+fn a_machine_that_has_just_come_back_leaves_whole() {
+    let site = Site::new();
+    let [first, _second, third] = site.three("");
+    store(&mut first.conn(), 1000);
+    drop(third);
+    wait_taken_over(&site, 3);
+    let _third = site.machine(3, "--databases 20").ready();
+    site.wait_status(1, |status| status["warnings"].to_string().contains("mixed_databases"));
+    site.run(&format!("cluster leave @3 {}", first.addr)).ok();
+    site.wait_even(&[1, 2]);
+    assert_stored(&mut first.conn(), 1000);
+}
+
+#[test]
+fn a_master_changes_only_when_it_fails() {
+    let site = Site::new();
+    let mut servers = site.three("");
+    for server in &servers {
+        assert_eq!(server.conn().cmd(r#"CONFIG SET sentinel-master-name "a b c""#), ok());
+    }
+    let masters = |server: &Server| {
+        let all = server.conn().cmd("SENTINEL MASTERS");
+        all.items().iter().map(|it| it.field("ip").unwrap().text()).collect::<Vec<_>>()
+    };
+    let hosts = [1, 2, 3].map(|number| site.host(number));
+    wait_for("one name each", LIMIT, || servers.iter().all(|it| masters(it) == hosts));
+    let leader = |server: &Server| {
+        let voters = site.run(&format!("cluster voters {}", server.addr)).ok();
+        (0..3).find(|at| voters.contains(&format!("led by {}", site.addr(at + 1)))).unwrap()
+    };
+    // A leader that hears nobody must not call clients to itself.
+    let at = leader(&servers[0]);
+    [1, 2].iter().for_each(|next| servers[(at + next) % 3].freeze());
+    std::thread::sleep(Duration::from_secs(3));
+    assert_eq!(masters(&servers[at]), hosts);
+    [1, 2].iter().for_each(|next| servers[(at + next) % 3].thaw());
+    site.wait_even(&[1, 2, 3]);
+
+    let at = leader(&servers[0]);
+    let before = masters(&servers[at]);
+    servers[at].kill();
+    let other = &servers[(at + 1) % 3];
+    wait_for("another master", LIMIT, || !masters(other).contains(&hosts[at]));
+    assert!(masters(other).iter().zip(&before).all(|(now, old)| now == old || *old == hosts[at]));
+}
+
+#[test]
+fn servers_mix_with_separate_roles() {
+    let site = Site::new();
+    let server = site.alone("--dir 1 --cluster-key-file key --maxmemory 100mb");
+    store(&mut server.conn(), 1000);
+    let join = format!("--cluster-key-file key --join @1:{}", PORT + 10_000);
+    let start = |line: String| Server::spawn_command(site.command(&line));
+    let node = start(format!("node @2:{PORT} {join} --maxmemory 100mb"));
+    let coordinator = start(format!("coordinator @2:{} {join}", PORT + 1));
+    site.run(&format!("cluster rebalance {} --nodes 2", coordinator.addr)).ok();
+    let rows = [format!("{} up 1 1 0", server.addr), format!("{} up 1 1 0", site.host(2))];
+    site.wait_status(1, |status| machines(status) == rows);
+    assert!(node.conn().cmd("DBSIZE").int() > 0);
+    assert_stored(&mut coordinator.conn(), 1000);
+}
