@@ -15,7 +15,7 @@
 //! # How slots move
 //!
 //! Slots move with their keys. The authority tells owners which slots they will lose, and to whom. Each owner copies
-//! the keys while it still serves them (`membership/transfer.rs`), and reports in its heartbeats when only the latest
+//! the keys while it still serves them (`replication/transfer.rs`), and reports in its heartbeats when only the latest
 //! changes are missing. Only then does a new table take the slots. Once no request for them is in flight, the old owner
 //! sends these changes, with the epoch in which it lost the slots. The new owner keeps the keys if the table that
 //! assigns the slot names the same epoch (`after`); otherwise it drops them, and the slot starts empty. An owner that
@@ -108,7 +108,7 @@
 //!    a standby that takes over during one. No slot between two owners is assigned before it has reported.
 //!
 //! The table remembers the roles that a takeover has swapped, so both nodes may return with their old flags. A standby
-//! that was dropped keeps its keys, and a stream with a new number sends it what it lacks (`membership/standby/backlog.rs`).
+//! that was dropped keeps its keys, and a stream with a new number sends it what it lacks (`replication/standby/backlog.rs`).
 //!
 //! # Why a stop loses no write
 //!

@@ -1,9 +1,10 @@
 //! The coordinator: plans each request by its row and the slot table, forwards it to the nodes, and merges their
 //! replies.
 //!
-//! It has five layers, each of which uses only those below it:
+//! It has six layers, each of which uses only those below it:
 //!
 //! - `commands`: dispatches a request by its route, and runs the commands that take several steps.
+//! - `transaction`: executes commands, queues and scripts atomically across nodes.
 //! - `router`: the current slot table, and the requests, lanes and subscriptions that follow it.
 //! - `link`: the connections to a node that all clients of a worker share.
 //! - `plan`: splits a request into parts for nodes, and merges their replies.
@@ -28,6 +29,7 @@ mod plan;
 mod router;
 #[cfg(test)]
 mod tests;
+mod transaction;
 
 pub use backend::control::Controls;
 pub(crate) use backend::handshake::{Member, connect_member};

@@ -79,6 +79,7 @@
 //! - [`metrics`]: what `--metrics` serves over HTTP: the live page, metrics for Prometheus, and the report as JSON.
 //! - [`membership`]: a thread that finds the other members and exchanges messages with them. The only module that uses
 //!   libp2p.
+//! - `replication`: copies a node's keys to the next owners of its slots, and to its standby.
 //! - [`node`], [`coordinator`]: the two roles, each a [`server::Service`].
 //! - [`server`]: listener, workers, connections, drain.
 //! - `snapshot`: a node's keys and functions in a file: a snapshot, or a log.
@@ -154,6 +155,7 @@ pub mod membership;
 pub mod metrics;
 mod net;
 pub mod node;
+mod replication;
 pub mod report;
 pub mod resp;
 pub mod script;

@@ -24,17 +24,16 @@
 //! for [`LINKS_MS`]), so that no more requests for them arrive; publishes the new fence, after which none is in flight;
 //! informs the authority; and removes their keys. So moves cause no refused requests.
 
-mod clocks;
 mod coordinator;
 mod departure;
 mod disk;
 mod duplicate;
 mod enrolment;
 mod group;
-mod journal;
 mod key;
 mod member_file;
 mod metadata;
+mod narration;
 mod network;
 mod node;
 mod parking;
@@ -43,10 +42,8 @@ mod service;
 mod settings;
 #[cfg(test)]
 mod simulation;
-mod standby;
 mod steps;
 mod tasks;
-mod transfer;
 mod wire;
 
 pub use crate::deprecated::membership::*;

@@ -9,7 +9,7 @@ mod intake;
 mod locked;
 mod member;
 mod mode;
-mod parts;
+mod participant;
 mod prefetch;
 mod relay;
 mod service;

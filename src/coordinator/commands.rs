@@ -28,11 +28,11 @@ use super::plan::{self, Envelope, Part, Planned, Stop};
 use super::router::LinkChoice;
 use super::router::scripts::{self, Lookup};
 use super::router::waiting::Request;
+use super::transaction::queue;
 use crate::cluster::slot_of;
 use crate::command::{Context, Found, Group, Merge, Route, Runs, flag, queued, script_named};
 use crate::resp::{Args, ArgsBuf, Error, Reply};
 use crate::server::{Call, Outcome, Queue, Replies, Service, Usage};
-use crate::state::Atomicity;
 use crate::stats::Timestamp;
 use crate::store::Keyspace;
 use bytes::Bytes;
@@ -57,7 +57,7 @@ enum Retry {
     /// EXEC: nodes that are executing parts of it.
     Nodes(exec::SentTransaction),
     /// EXEC: its transaction across nodes.
-    Commit { since: Timestamp, result: atomic::queue::Awaited },
+    Commit { since: Timestamp, result: queue::Awaited },
 }
 
 impl Retry {
@@ -128,9 +128,7 @@ impl Coordinator {
             match plan::one_slot(found, args) {
                 Ok(slot) => slot,
                 // Its keys are on one node, or it would not have got here.
-                Err(error)
-                    if error == Error::CROSS_SLOT && call.server.atomicity() != Atomicity::Node =>
-                {
+                Err(error) if error == Error::CROSS_SLOT && self.router.has_transactions() => {
                     found.row.keys.first(args).map_or(0, slot_of)
                 }
                 Err(_) if found.row.apart.is_some() => {

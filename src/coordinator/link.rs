@@ -16,7 +16,7 @@ pub(super) mod class;
 pub(super) mod delegation;
 pub(super) mod deliver;
 pub(super) mod holding;
-pub(super) mod parts;
+pub(super) mod participants;
 mod polling;
 mod queue;
 mod sent_scripts;

@@ -6,9 +6,9 @@ mod planner;
 pub(super) mod publishing;
 pub(super) mod returned;
 mod routes;
+pub(super) mod scope;
 pub(super) mod scripts;
 pub(super) mod subscriptions;
-pub(super) mod txn;
 pub(super) mod waiting;
 
 use super::backend::control::Controls;

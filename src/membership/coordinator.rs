@@ -16,9 +16,9 @@ use super::disk::DataDir;
 use super::duplicate::Duplicate;
 use super::enrolment::Enrolment;
 use super::group::{Group, Leader};
-use super::journal::LossLog;
 use super::metadata::replica::Replica;
 use super::metadata::roll::Roll;
+use super::narration::LossLog;
 use super::network::connections::{Channel, Connections, Event};
 use super::service::{publish_service, publish_versions};
 use super::settings::{Kind, Settings};
@@ -253,7 +253,7 @@ impl<N: Connections> Driver<N> {
             // Set again by `act`.
             decides.next_ms = u64::MAX;
             decides.check_ports(now, &self.cluster);
-            decides.journal.check_coordinators(now, self.cluster.id, decides.authority.peers());
+            decides.narrator.check_coordinators(now, self.cluster.id, decides.authority.peers());
             decides.configure(&self.server.config);
             for (id, address) in decides.authority.suspects(now) {
                 self.network.probe(id, address);
@@ -431,7 +431,7 @@ impl<N: Connections> Driver<N> {
         };
         if heartbeat.leaving && heartbeat.role == Role::Coordinator {
             // Its connection may be closed before the next tick.
-            decides.journal.coordinator_leaves(id, &heartbeat.address);
+            decides.narrator.coordinator_leaves(id, &heartbeat.address);
         }
         let last = decides.authority.peers().get(&id).map(|peer| &peer.heartbeat);
         // Requests to remove other nodes must take this into account at once.

@@ -21,9 +21,6 @@ use super::service::{
     LeaseTimeout, notify_clients, profile, publish_service, publish_versions, warn_of_default,
 };
 use super::steps::{Step, prolong};
-use super::transfer::copier::Copier;
-use super::transfer::removal::remove_keys;
-use super::transfer::{self, among};
 use super::wire::{Answer, Origin, Request};
 use crate::cluster::metadata::EditId;
 use crate::cluster::{
@@ -33,6 +30,9 @@ use crate::cluster::{
 use crate::config::{APPENDONLY, Id, LOG_NEEDS_LEVEL, STANDBY, ZONE};
 use crate::net::reachable;
 use crate::node::inheritance;
+use crate::replication::transfer::copier::Copier;
+use crate::replication::transfer::removal::remove_keys;
+use crate::replication::transfer::{self, among};
 use crate::server::Server;
 use crate::slot::slot_of;
 use crate::store::Store;

@@ -2,9 +2,9 @@
 //! they no longer are. `cluster/parked.rs` has the rule.
 
 use super::member_file::{await_flushes, count_keys};
-use super::transfer::Taken;
 use crate::cluster::stop::Readiness;
 use crate::cluster::{Claim, ClusterHandle, SlotSet, Table};
+use crate::replication::transfer::Taken;
 use crate::server::Server;
 use crate::snapshot;
 use anyhow::{Context, Result};

@@ -1,4 +1,4 @@
-//! A node's parts of transactions across nodes: their locks and their stages. `node/parts.rs` executes them.
+//! A node's parts of transactions across nodes: their locks and their stages. `node/participant.rs` executes them.
 //!
 //! A request asks for locks while it holds the shards of its keys, so no shard may be locked within the ledger.
 

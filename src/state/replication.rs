@@ -1,4 +1,4 @@
-//! The stream between an owner and its standby, as the rest of a node sees it. `membership/standby.rs` sends it,
+//! The stream between an owner and its standby, as the rest of a node sees it. `replication/standby.rs` sends it,
 //! `server/standby.rs` receives it, and `server/connection/holding.rs` makes output wait for it.
 
 mod estate;

@@ -5,12 +5,13 @@ use super::{report, root, sources};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The top-level modules. Each depends only on those after it. `src/lib.rs` lists the same order.
-const ROOMS: [&str; 31] = [
+const ROOMS: [&str; 32] = [
     "cli",
     "start",
     "client",
     "metrics",
     "membership",
+    "replication",
     "node",
     "coordinator",
     "server",
@@ -40,7 +41,7 @@ const ROOMS: [&str; 31] = [
 ];
 
 /// The layers of the coordinator, in the same way.
-const LAYERS: [&str; 5] = ["commands", "router", "link", "plan", "backend"];
+const LAYERS: [&str; 6] = ["commands", "transaction", "router", "link", "plan", "backend"];
 
 /// Folders whose files implement one type together, and so may need each other.
 const ONE_TYPE: [&str; 3] = ["collections::stream", "collections::zset", "server::connection"];

@@ -25,10 +25,10 @@ use crate::coordinator::plan::gather::Caller;
 use crate::coordinator::plan::merge::Join;
 use crate::coordinator::plan::{Part, Stop, one_slot};
 use crate::coordinator::router::Router;
-use crate::coordinator::router::txn::Mode;
+use crate::coordinator::transaction::txn::Mode;
 use crate::resp::{Args, EXEC, Error, MULTI, Output, Proto, Reply, encode, is_nothing};
 use crate::server::{Call, Client, Outcome, sleep};
-use crate::state::{Atomicity, Awaited, Ended};
+use crate::state::{Awaited, Ended};
 use crate::stats::Timestamp;
 use bytes::{Buf, Bytes, BytesMut};
 use std::borrow::Cow;
@@ -58,7 +58,7 @@ impl Coordinator {
             return Some(Outcome::Wait);
         }
         let Waits { timeout, request } = waits;
-        let is_atomic = call.server.atomicity() != Atomicity::Node;
+        let is_atomic = self.router.has_transactions();
         // A transaction would overtake the client's earlier requests.
         if is_atomic
             && call.replies.borrow().waiting() > 0

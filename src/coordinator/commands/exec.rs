@@ -14,6 +14,7 @@ use crate::coordinator::plan::users::{NOT_ENFORCED, carried};
 use crate::coordinator::plan::{Part, Planned, Stop};
 use crate::coordinator::router::LinkChoice;
 use crate::coordinator::router::lane::{Lane, Lanes, gather};
+use crate::coordinator::transaction::queue::begin;
 use crate::resp::{Args, Error};
 use crate::server::{Call, Outcome, Queue};
 use crate::state::Subscription;
@@ -62,7 +63,8 @@ impl Coordinator {
                 Err(error) => call.reject_request(error),
             };
         }
-        let spans_nodes = !queue.is_sent && self.spans_nodes(&queue, watching::lanes(call.session));
+        let spans_nodes =
+            !queue.is_sent && self.router.spans_nodes(&queue, watching::lanes(call.session));
         // A client that has just received a large reply is expected to get another one.
         let bytes = queue.bytes.max(call.replies.borrow().recent());
         let class = Class::of_all(bytes, queued(&queue).map(|(found, _)| found));
@@ -81,7 +83,7 @@ impl Coordinator {
             return Outcome::Wait;
         }
         if spans_nodes {
-            let (since, result) = (call.started, self.transact_queue(call, &queue));
+            let (since, result) = (call.started, begin(&self.router, call, &queue));
             return hold(call, Queue { is_sent: true, ..queue }, Retry::Commit { since, result });
         }
         let since = match Retry::take(call) {

@@ -9,7 +9,6 @@ use crate::coordinator::link::class::Class;
 use crate::coordinator::plan::merge::{Join, ListedNode};
 use crate::coordinator::plan::{self, Part, Planned, Stop, latency};
 use crate::resp::{Args, Error};
-use crate::state::Atomicity;
 
 impl Router {
     /// Plans a request for links of a class, without executing anything.
@@ -70,8 +69,7 @@ impl Router {
                     Planned::Parts(vec![Part::whole(node_of(slot)?, db, args)], Join::Whole)
                 }
                 Err(error) => {
-                    let may_cross =
-                        error == Error::CROSS_SLOT && self.server.atomicity() != Atomicity::Node;
+                    let may_cross = error == Error::CROSS_SLOT && self.has_transactions();
                     match if may_cross { self.only_node(found, args)? } else { None } {
                         Some(node) => {
                             Planned::Parts(vec![Part::whole(node, db, args)], Join::Whole)

@@ -5,7 +5,7 @@ use crate::coordinator::backend::control::Control;
 use crate::coordinator::backend::lane_pool::LanePool;
 use crate::coordinator::link::Link;
 use crate::coordinator::link::class::Class;
-use crate::coordinator::link::parts::PartsLink;
+use crate::coordinator::link::participants::ParticipantLink;
 use crate::coordinator::link::tracker::Tracker;
 use crate::coordinator::link::wakeups::Wakeups;
 use crate::coordinator::plan::Stop;
@@ -34,7 +34,7 @@ struct Links {
     /// Unused connections for clients that need their own.
     lane_pool: Rc<LanePool>,
     /// Carries transactions across nodes.
-    parts: Rc<PartsLink>,
+    parts: Rc<ParticipantLink>,
     /// What the table says.
     is_in_takeover: bool,
 }
@@ -109,7 +109,7 @@ impl Routes {
                     None => of(class),
                 });
                 let wakeups = Wakeups::new(control.clone());
-                let parts = PartsLink::new(control.clone());
+                let parts = ParticipantLink::new(control.clone());
                 Links {
                     fast,
                     slow,
@@ -209,7 +209,7 @@ impl Routes {
     }
 
     /// Returns the link for transactions to a node, which may have left the table.
-    pub(crate) fn parts_link(&self, id: NodeId) -> Result<Rc<PartsLink>, Stop> {
+    pub(crate) fn participant_link(&self, id: NodeId) -> Result<Rc<ParticipantLink>, Stop> {
         let node = (0..self.links.len()).find(|&node| self.table.node(node).id == Some(id));
         match node.ok_or(Stop::Wait)? {
             node if self.awaits_takeover(node) => Err(Stop::Wait),

@@ -2,7 +2,7 @@
 //! members.
 
 use super::super::group::{Group, Leader};
-use super::super::journal::Journal;
+use super::super::narration::Narrator;
 use super::super::settings::Settings;
 use super::super::tasks::{JoinHandle, spawn_blocking};
 use super::super::wire::{Answer, Origin, Request};
@@ -42,7 +42,7 @@ pub(super) struct AuthorityState {
     pub(super) roster: Roster,
     since: u64,
     /// Logs changes of the cluster.
-    pub(super) journal: Journal,
+    pub(super) narrator: Narrator,
     /// The members for which slots wait, each with a description.
     pub(super) waits: BTreeMap<NodeId, String>,
     /// The owners of those that are logged.
@@ -87,7 +87,7 @@ impl AuthorityState {
         metadata: &Metadata,
         now_ms: u64,
     ) -> Self {
-        let journal = Journal::new(table.clone());
+        let narrator = Narrator::new(table.clone());
         let file = Decider::File(FileAuthority::new(table, fastrand::u64(..)));
         let mut authority = new(file, STEP_SLOTS, now_ms);
         authority.set_level(metadata.stamp.level);
@@ -96,14 +96,14 @@ impl AuthorityState {
         AuthorityState {
             is_alone: true,
             since,
-            ..AuthorityState::leading(authority, journal, editor, None, now_ms)
+            ..AuthorityState::leading(authority, narrator, editor, None, now_ms)
         }
     }
 
     /// Creates the state of a leader.
     pub(super) fn leading(
         authority: Authority<Decider>,
-        journal: Journal,
+        narrator: Narrator,
         editor: Editor,
         leader: Option<Leader>,
         now_ms: u64,
@@ -115,7 +115,7 @@ impl AuthorityState {
             editor,
             roster: Roster::default(),
             since: GROUP,
-            journal,
+            narrator,
             waits: BTreeMap::new(),
             logged_waits: Vec::new(),
             began_ms: now_ms,
@@ -197,11 +197,11 @@ impl<N: Connections> Driver<N> {
 
     /// Logs changes of the cluster, if there is a new table.
     fn log_changes(&mut self) {
-        let Some(AuthorityState { authority, journal, .. }) = &mut self.decides else { return };
+        let Some(AuthorityState { authority, narrator, .. }) = &mut self.decides else { return };
         let table = authority.decider().table();
         self.losses.note(table);
-        if journal.is_new(table) {
-            journal.note(table.clone());
+        if narrator.is_new(table) {
+            narrator.note(table.clone());
         }
     }
 

@@ -2,8 +2,8 @@
 //! replaces voters.
 
 use super::super::group::{Event, Group, Leader, VoterAddress};
-use super::super::journal::Journal;
 use super::super::metadata::roll::EXPIRED_MS;
+use super::super::narration::Narrator;
 use super::super::wire::{Answer, Frame, Origin, Request};
 use super::Driver;
 use super::authority::AuthorityState;
@@ -216,8 +216,8 @@ impl<N: Connections> Driver<N> {
         self.losses.inherit(table);
         let known = self.follower.table();
         let is_next = known.epoch + 1 == table.epoch;
-        let journal = Journal::new(if is_next { known } else { table }.clone());
-        let decides = AuthorityState::leading(authority, journal, editor, Some(leader), now);
+        let narrator = Narrator::new(if is_next { known } else { table }.clone());
+        let decides = AuthorityState::leading(authority, narrator, editor, Some(leader), now);
         let decides = self.decides.insert(decides);
         let gone = self.sightings.gone();
         let mut actions: Vec<_> =

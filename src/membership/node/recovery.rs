@@ -7,8 +7,8 @@ use crate::cluster::pairs::Duty;
 use crate::cluster::{Epoch, Fence, NodeAction, Table, now_ms};
 use crate::membership::network::connections::Connections;
 use crate::membership::steps::Step;
-use crate::membership::transfer::Taken;
 use crate::membership::wire::Request;
+use crate::replication::transfer::Taken;
 use std::sync::Arc;
 use tokio::task::JoinSet;
 

@@ -10,7 +10,7 @@ use crate::membership::disk::incarnation_now;
 use crate::membership::member_file::Work;
 use crate::membership::network::connections::Connections;
 use crate::membership::steps::Step;
-use crate::membership::transfer::copier::Copier;
+use crate::replication::transfer::copier::Copier;
 use crate::state::AtStop;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};

@@ -4,7 +4,6 @@
 //! Nothing may overtake a script that can still be returned. So only scripts that directly follow it on its link are
 //! sent meanwhile, which the node returns with it.
 
-use super::run_transaction;
 use crate::cluster::slot_of;
 use crate::command::scripting::trial::{NEEDS_OTHERS, SKIPPED};
 use crate::command::{Found, Runs, script_named};
@@ -17,7 +16,9 @@ use crate::coordinator::plan::gather::Caller;
 use crate::coordinator::plan::users::carried;
 use crate::coordinator::plan::{Envelope, Stop};
 use crate::coordinator::router::returned::Usage;
+use crate::coordinator::router::scope::Scope;
 use crate::coordinator::router::{Router, scripts};
+use crate::coordinator::transaction::run_transaction;
 use crate::resp::{Args, ArgsBuf, Error, Output, put_bulk, put_header};
 use crate::server::{Call, Client, Outcome};
 use crate::stats::Timestamp;
@@ -73,9 +74,9 @@ impl Coordinator {
             return Outcome::Wait;
         }
         let since = Self::first_try(call);
-        let node = match self.router.only_node(found, args) {
-            Ok(Some(node)) => node,
-            Ok(None) => return self.transact(call, found, args),
+        let node = match self.router.scope(found, args) {
+            Ok(Scope::OneNode(node)) => node,
+            Ok(_) => return self.transact(call, found, args),
             Err(Stop::Wait) => return self.try_later(call, since),
             Err(Stop::Fail(error)) => return call.reject_request(error),
         };

@@ -3,10 +3,10 @@
 use super::Waiting;
 use crate::cluster::slot_of;
 use crate::coordinator::backend::reply::{encode_error, is_busy, text};
-use crate::coordinator::commands::atomic::command::submit;
 use crate::coordinator::link::wakeups::{POLL, Wakeup};
 use crate::coordinator::plan::Stop;
-use crate::coordinator::router::txn::{Halt, Txn, When};
+use crate::coordinator::transaction::command::submit;
+use crate::coordinator::transaction::txn::{Halt, Txn, When};
 use crate::resp::{Args, Error, is_nothing};
 use crate::server::sleep;
 use bytes::Bytes;

@@ -6,7 +6,7 @@ use crate::command::flag;
 use crate::coordinator::backend::reply::{elements, encode_error, first_line, text};
 use crate::coordinator::link::delegation::{Delegation, DelegationLink};
 use crate::coordinator::link::wakeups::POLL;
-use crate::coordinator::router::txn::{Txn, When};
+use crate::coordinator::transaction::txn::{Txn, When};
 use crate::resp::{Args, ArgsBuf};
 use crate::server::sleep;
 use crate::stats::Timestamp;

@@ -1,5 +1,5 @@
 //! Random schedules of transactions, requests and flushes on the real [`Locks`] of three nodes. Transactions behave as in
-//! `coordinator/router/txn.rs`. Those that finish start again until all have finished once, so starvation shows, too.
+//! `coordinator/transaction/txn.rs`. Those that finish start again until all have finished once, so starvation shows, too.
 //! `LARDER_LOCKS_COUNT` sets the number of schedules, and `LARDER_TEST_SEED` the first seed.
 
 use super::{Locks, Slots, Woken};

@@ -8,7 +8,7 @@
 mod backlog;
 mod line;
 
-pub(super) use backlog::Retained;
+pub(crate) use backlog::Retained;
 
 use super::transfer::pace::Pace;
 use crate::cluster::{Member, now_ms};
@@ -42,14 +42,14 @@ const HALT_HOLD: u64 = 1 << 63;
 const HALT_HOLD_MS: u64 = 2000;
 
 /// The changes at a standby since the end of its stream by a switchover: all that the former owner lacks.
-pub(super) struct Reversal {
+pub(crate) struct Reversal {
     stream: u64,
     changes: Reader,
 }
 
 impl Reversal {
     /// Must be called before that stream is closed.
-    pub(super) fn begin(store: Arc<Store>, stream: u64) -> Self {
+    pub(crate) fn begin(store: Arc<Store>, stream: u64) -> Self {
         let mut changes = Reader::new(store, SlotSet::all());
         changes.refill(0);
         Reversal { stream, changes }
@@ -58,14 +58,14 @@ impl Reversal {
 
 /// What the authority must learn. Each is reported at most once.
 #[derive(Debug)]
-pub(super) enum Report {
+pub(crate) enum Report {
     InSync,
     /// The stream has failed, for this reason. Output waits until it is revoked.
     Stalled(String),
 }
 
 /// A stream. If it is dropped, the output that waits for it is never sent.
-pub(super) struct Sender {
+pub(crate) struct Sender {
     server: Arc<Server>,
     outflow: Arc<Outflow>,
     verdict: Verdict,
@@ -75,7 +75,7 @@ pub(super) struct Sender {
 
 impl Sender {
     /// Begins a stream to a standby.
-    pub(super) fn start(
+    pub(crate) fn start(
         server: &Arc<Server>,
         stream: u64,
         to: Member,
@@ -101,13 +101,13 @@ impl Sender {
     }
 
     /// Releases the output: a table has revoked the stream, and left the slots with this node.
-    pub(super) fn revoke(mut self) -> Option<Retained> {
+    pub(crate) fn revoke(mut self) -> Option<Retained> {
         self.verdict = Verdict::Revoked;
         self.retained.take()
     }
 
     /// Releases the output after a switchover: the node has served no key since the stream was flushed.
-    pub(super) fn finish(mut self) {
+    pub(crate) fn finish(mut self) {
         self.verdict = Verdict::Acknowledged;
     }
 }

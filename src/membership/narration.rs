@@ -57,7 +57,7 @@ impl LossLog {
 }
 
 /// The last logged table, and the slots that have moved since the last log line about moves.
-pub(super) struct Journal {
+pub(super) struct Narrator {
     table: Table,
     moved: BTreeMap<NodeId, u32>,
     /// The last logged state of each coordinator.
@@ -71,10 +71,10 @@ enum Presence {
     Left,
 }
 
-impl Journal {
+impl Narrator {
     /// Starts with a table whose members need no log lines.
     pub(super) fn new(table: Table) -> Self {
-        Journal { table, moved: BTreeMap::new(), coordinators: BTreeMap::new() }
+        Narrator { table, moved: BTreeMap::new(), coordinators: BTreeMap::new() }
     }
 
     /// Logs which of the other coordinators are no longer heard, and which have returned.

@@ -12,7 +12,7 @@ use crate::command::{Found, Runs};
 use crate::coordinator::backend::libraries;
 use crate::coordinator::backend::reply::encode_error;
 use crate::coordinator::plan::transaction::Origin;
-use crate::coordinator::router::txn::{Halt, Mode, Txn, When, slots_of};
+use crate::coordinator::transaction::txn::{Halt, Mode, Txn, When, slots_of};
 use crate::resp::{Args, Error};
 use crate::server::Client;
 use calls::Calls;

@@ -3,16 +3,14 @@
 use super::{command, script};
 use crate::cluster::slot_of;
 use crate::command::scripting::program::Catalog;
-use crate::command::{PredictedSession, Route, flag, queued};
-use crate::coordinator::Coordinator;
+use crate::command::{PredictedSession, flag, queued};
 use crate::coordinator::backend::reply::{MAY_HAVE_RUN, NodeReply};
-use crate::coordinator::plan::needs_others;
 use crate::coordinator::plan::transaction::{Origin, Step, Transaction};
+use crate::coordinator::router::Router;
 use crate::coordinator::router::lane::{Lanes, answer};
-use crate::coordinator::router::txn::{Halt, Mode, Txn, When, concerns_all, slots_of};
+use crate::coordinator::transaction::txn::{Halt, Mode, Txn, When, slots_of};
 use crate::resp::{EXEC, Error, MULTI};
 use crate::server::{Call, Client, Queue};
-use crate::state::Atomicity;
 use crate::state::ledger::Slots;
 use std::cell::Cell;
 use std::rc::Rc;
@@ -36,50 +34,28 @@ struct Exec {
     is_checked: bool,
 }
 
-impl Coordinator {
-    /// Returns whether a queue may need more than one node.
-    pub(crate) fn spans_nodes(&self, queue: &Queue, lanes: Option<&Lanes>) -> bool {
-        if self.router.server().atomicity() == Atomicity::Node {
-            return false;
-        }
-        let (routes, mut first) = (self.router.routes(), None);
-        let is_shared = routes.table().nodes().len() > 1;
-        // A slot without an owner makes the transaction wait in any case.
-        let mut is_second =
-            |node: Option<usize>| node.is_some_and(|node| *first.get_or_insert(node) != node);
-        lanes.is_some_and(|lanes| lanes.lanes.iter().any(|lane| is_second(Some(lane.node))))
-            || queued(queue).any(|(found, args)| {
-                let channel = (found.row.route == Route::Channel).then_some(1);
-                let mut names = found.row.keys.positions(args).chain(channel);
-                (is_shared && (found.row.run.runs.is_some() || concerns_all(found)))
-                    || needs_others(found, args)
-                    || names.any(|at| is_second(routes.owner(slot_of(args.at(at)))))
-            })
-    }
-
-    /// Starts to execute a queue.
-    pub(crate) fn transact_queue(&self, call: &mut Call<'_>, queue: &Queue) -> Awaited {
-        let watched = call.session.watching.iter().flat_map(|watching| &watching.keys);
-        let mut slots: Slots = watched.map(|(_, key)| slot_of(key)).collect();
-        queued(queue).for_each(|(found, args)| slots.add(&slots_of(found, args)));
-        let lanes = call.session.watching.as_mut().and_then(|watching| watching.lanes.take());
-        let mut exec = Exec {
-            client: call.session.client.clone(),
-            session: PredictedSession { db: call.session.db(), proto: call.session.proto() },
-            queue: Queue { commands: queue.commands.clone(), ..Queue::default() },
-            slots,
-            lanes: lanes.and_then(|lanes| lanes.downcast().ok()),
-            is_checked: false,
-        };
-        let (txn, awaited) = (Txn::new(&self.router, call.session.is_quiet), Awaited::default());
-        let result = awaited.clone();
-        tokio::task::spawn_local(async move {
-            let executed = txn.complete(async |txn| exec.attempt(txn).await).await;
-            result.set(Some(executed.map_err(failure)));
-            exec.client.wake();
-        });
-        awaited
-    }
+/// Starts to execute a queue.
+pub(crate) fn begin(router: &Rc<Router>, call: &mut Call<'_>, queue: &Queue) -> Awaited {
+    let watched = call.session.watching.iter().flat_map(|watching| &watching.keys);
+    let mut slots: Slots = watched.map(|(_, key)| slot_of(key)).collect();
+    queued(queue).for_each(|(found, args)| slots.add(&slots_of(found, args)));
+    let lanes = call.session.watching.as_mut().and_then(|watching| watching.lanes.take());
+    let mut exec = Exec {
+        client: call.session.client.clone(),
+        session: PredictedSession { db: call.session.db(), proto: call.session.proto() },
+        queue: Queue { commands: queue.commands.clone(), ..Queue::default() },
+        slots,
+        lanes: lanes.and_then(|lanes| lanes.downcast().ok()),
+        is_checked: false,
+    };
+    let (txn, awaited) = (Txn::new(router, call.session.is_quiet), Awaited::default());
+    let result = awaited.clone();
+    tokio::task::spawn_local(async move {
+        let executed = txn.complete(async |txn| exec.attempt(txn).await).await;
+        result.set(Some(executed.map_err(failure)));
+        exec.client.wake();
+    });
+    awaited
 }
 
 /// Returns the reply to an EXEC that has failed.

@@ -9,7 +9,7 @@ mod streams;
 mod values;
 
 use crate::command::{Apart, Found, Group, Lock, flag};
-use crate::coordinator::router::txn::{Halt, Mode, Txn};
+use crate::coordinator::transaction::txn::{Halt, Mode, Txn};
 use crate::resp::Args;
 use bytes::Bytes;
 use nodes::Nodes;

@@ -5,7 +5,7 @@ use super::nodes::Nodes;
 use crate::command::{Found, copy_options};
 use crate::config::Id;
 use crate::coordinator::backend::reply::encode_error;
-use crate::coordinator::router::txn::Halt;
+use crate::coordinator::transaction::txn::Halt;
 use crate::resp::{Args, ArgsBuf};
 use bytes::Bytes;
 use std::collections::BTreeSet;

@@ -1,6 +1,6 @@
 //! Decides when a failed transfer is retried, and when its failure counts as persistent.
 
-use crate::membership::transfer::Progress;
+use crate::replication::transfer::Progress;
 
 /// After this many failed transfers to a node, the failure counts as persistent.
 const FAILURES_MAX: u32 = 10;

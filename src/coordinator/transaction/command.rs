@@ -7,12 +7,12 @@ use crate::coordinator::link::class::Class;
 use crate::coordinator::plan::merge::merged;
 use crate::coordinator::plan::transaction::{Origin, Source};
 use crate::coordinator::plan::{Planned, Scan, Stop};
-use crate::coordinator::router::txn::{Halt, Mode, Txn, When, slots_of};
+use crate::coordinator::transaction::txn::{Halt, Mode, Txn, When, slots_of};
 use crate::resp::{Args, Error};
 use bytes::Bytes;
 
 /// Adds a command to a transaction. Returns where its reply comes from: with [`When::Now`], not from the commit.
-pub(in crate::coordinator::commands) async fn submit(
+pub(crate) async fn submit(
     txn: &mut Txn,
     request: (Found, Args<'_>),
     mode: Mode<'_>,

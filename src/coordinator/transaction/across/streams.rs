@@ -4,7 +4,7 @@ use super::job::without_keys;
 use super::nodes::Nodes;
 use crate::command::{Found, Merge, flag, group_name};
 use crate::coordinator::plan::merge::{Join, merged};
-use crate::coordinator::router::txn::Halt;
+use crate::coordinator::transaction::txn::Halt;
 use crate::resp::{Args, ArgsBuf};
 use crate::spec::Each;
 use bytes::Bytes;

@@ -123,7 +123,7 @@ impl Backlog {
 pub(super) type Claim = oneshot::Receiver<oneshot::Sender<Backlog>>;
 
 /// The right to the backlog of a stream, once that has ended.
-pub(in crate::membership) struct Retained(oneshot::Sender<oneshot::Sender<Backlog>>);
+pub(crate) struct Retained(oneshot::Sender<oneshot::Sender<Backlog>>);
 
 impl Retained {
     pub(super) fn new() -> (Self, Claim) {

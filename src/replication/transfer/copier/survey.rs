@@ -5,9 +5,9 @@
 
 use crate::cluster::{ClusterHandle, NodeId, SLOTS, SlotSet, slot_of};
 use crate::coordinator::{Member, Socket, connect_member};
-use crate::membership::transfer::pace::Pace;
-use crate::membership::transfer::room::size_of_copy;
-use crate::membership::transfer::target::REPLY_MAX;
+use crate::replication::transfer::pace::Pace;
+use crate::replication::transfer::room::size_of_copy;
+use crate::replication::transfer::target::REPLY_MAX;
 use crate::server::Server;
 use crate::store::{DATABASES_MAX, ScanCursor, Store, Visited, Visitor};
 use anyhow::{Result, ensure};

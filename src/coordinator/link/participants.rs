@@ -1,4 +1,4 @@
-//! The link on which a worker's transactions across nodes reach a node (`node/parts.rs`). The other links pause at a
+//! The link on which a worker's transactions across nodes reach a node (`node/participant.rs`). The other links pause at a
 //! locked key, so a commit must not be behind them.
 //!
 //! If its connection ends, the node aborts or seals the parts that came on it.
@@ -153,17 +153,17 @@ impl Line {
 type Attempt = OnceCell<Result<Rc<Line>, Error>>;
 
 /// The link to a node. It connects on demand.
-pub(crate) struct PartsLink {
+pub(crate) struct ParticipantLink {
     control: Arc<Control>,
     number: u64,
     current: RefCell<Rc<Attempt>>,
 }
 
-impl PartsLink {
+impl ParticipantLink {
     pub(crate) fn new(control: Arc<Control>) -> Rc<Self> {
         static NUMBER: AtomicU64 = AtomicU64::new(0);
         let number = NUMBER.fetch_add(1, Relaxed);
-        Rc::new(PartsLink { control, number, current: RefCell::default() })
+        Rc::new(ParticipantLink { control, number, current: RefCell::default() })
     }
 
     /// Returns its connection. Those who ask at the same time share one attempt to connect.
@@ -213,7 +213,7 @@ impl PartsLink {
     }
 }
 
-impl Drop for PartsLink {
+impl Drop for ParticipantLink {
     fn drop(&mut self) {
         if let Some(Ok(line)) = self.current.get_mut().get() {
             line.is_closed.set(true);

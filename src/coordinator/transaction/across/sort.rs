@@ -4,7 +4,7 @@ use super::job::{self, texts};
 use super::nodes::{BATCH, Nodes};
 use crate::collections::Kind;
 use crate::command::{Found, sort_lookup};
-use crate::coordinator::router::txn::Halt;
+use crate::coordinator::transaction::txn::Halt;
 use crate::resp::{Args, ArgsBuf};
 use crate::state::ledger::Slots;
 use bytes::Bytes;

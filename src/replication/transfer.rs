@@ -6,9 +6,9 @@
 //! [`copier`] starts another one.
 
 mod brake;
-pub(super) mod copier;
-pub(super) mod pace;
-pub(super) mod removal;
+pub(crate) mod copier;
+pub(crate) mod pace;
+pub(crate) mod removal;
 mod room;
 mod target;
 
@@ -43,10 +43,10 @@ const READY_MAX: Duration = Duration::from_secs(10);
 const PATIENCE: Duration = Duration::from_secs(3);
 
 /// Slots that a table has taken from this node: runs, each with the epoch in which the node lost it.
-pub(super) type Taken = Vec<(Range<u16>, Epoch)>;
+pub(crate) type Taken = Vec<(Range<u16>, Epoch)>;
 
 /// Returns the runs that consist of some slots.
-pub(super) fn among(taken: &Taken, slots: &SlotSet) -> Taken {
+pub(crate) fn among(taken: &Taken, slots: &SlotSet) -> Taken {
     let common = |run: &Range<u16>| {
         let mut common = SlotSet::default();
         common.insert(run.clone());
@@ -57,53 +57,53 @@ pub(super) fn among(taken: &Taken, slots: &SlotSet) -> Taken {
 
 /// The progress of a transfer.
 #[derive(Clone, Default)]
-pub(super) struct Progress {
+pub(crate) struct Progress {
     /// The next owner has accepted the connection.
-    pub(super) has_connected: bool,
+    pub(crate) has_connected: bool,
     /// The next owner has all keys, except for the last changes.
-    pub(super) is_complete: bool,
+    pub(crate) is_complete: bool,
     /// Slots were taken before the walk had ended, so the next owner lacks some of their keys.
-    pub(super) is_partial: bool,
+    pub(crate) is_partial: bool,
     /// Sending the last changes will not take long, and there is memory for all keys that must fit.
-    pub(super) is_ready: bool,
+    pub(crate) is_ready: bool,
     /// Slots with values that are too large to be sent.
-    pub(super) too_long: SlotSet,
+    pub(crate) too_long: SlotSet,
     /// Why complete slots are not ready.
-    pub(super) obstacle: Option<String>,
+    pub(crate) obstacle: Option<String>,
     /// How many times slots have been handed over.
-    pub(super) handed_over: usize,
+    pub(crate) handed_over: usize,
     /// The keys of these slots that the next owner had no room for, or that were too long.
-    pub(super) lost_keys: u64,
+    pub(crate) lost_keys: u64,
     /// The part of the keys that the walk has visited.
-    pub(super) percent: u8,
+    pub(crate) percent: u8,
     /// Why the transfer has failed; empty if it has not.
-    pub(super) failure: String,
+    pub(crate) failure: String,
 }
 
 /// A transfer of slots to one node.
-pub(super) struct Transfer {
-    pub(super) server: Arc<Server>,
-    pub(super) cluster: Arc<ClusterHandle>,
-    pub(super) store: Arc<Store>,
-    pub(super) to: NodeId,
-    pub(super) addr: String,
-    pub(super) slots: SlotSet,
+pub(crate) struct Transfer {
+    pub(crate) server: Arc<Server>,
+    pub(crate) cluster: Arc<ClusterHandle>,
+    pub(crate) store: Arc<Store>,
+    pub(crate) to: NodeId,
+    pub(crate) addr: String,
+    pub(crate) slots: SlotSet,
     /// Slots stay if there is no memory for their keys.
-    pub(super) must_fit: Arc<AtomicBool>,
+    pub(crate) must_fit: Arc<AtomicBool>,
     /// Slots to be handed over.
-    pub(super) taken: mpsc::Receiver<Taken>,
-    pub(super) progress: watch::Sender<Progress>,
+    pub(crate) taken: mpsc::Receiver<Taken>,
+    pub(crate) progress: watch::Sender<Progress>,
     /// Counts steps, to show that the transfer makes progress.
-    pub(super) steps: Arc<AtomicU64>,
+    pub(crate) steps: Arc<AtomicU64>,
     /// Notified when the progress changes.
-    pub(super) news: Arc<Notify>,
+    pub(crate) news: Arc<Notify>,
     /// Keys to send again, and those that cannot be sent.
-    pub(super) backlog: Backlog,
+    pub(crate) backlog: Backlog,
 }
 
 /// Keys that the next owner lacks, apart from the last changes.
 #[derive(Default)]
-pub(super) struct Backlog {
+pub(crate) struct Backlog {
     brake: Brake,
     /// Databases that were flushed or swapped, as a bit set. Their copies are outdated.
     databases: DbSet,
@@ -154,7 +154,7 @@ impl Transfer {
     ///
     /// # Errors
     /// The next owner cannot be reached or refuses keys.
-    pub(super) async fn run(&mut self) -> Result<()> {
+    pub(crate) async fn run(&mut self) -> Result<()> {
         let error = if self.taken.is_empty() {
             let Err(error) = self.copy().await else { return Ok(()) };
             error
@@ -245,7 +245,7 @@ impl Transfer {
     }
 
     /// Changes the reported progress, and notifies the copier.
-    pub(super) fn report(&self, change: impl FnOnce(&mut Progress)) {
+    pub(crate) fn report(&self, change: impl FnOnce(&mut Progress)) {
         self.progress.send_modify(change);
         self.news.notify_one();
     }

@@ -7,7 +7,7 @@ use crate::command::{Found, Group, Scratch, flag, lookup};
 use crate::config::{self, Id};
 use crate::coordinator::backend::reply::{elements, text};
 use crate::coordinator::plan::gather::MERGED_HERE_MAX;
-use crate::coordinator::router::txn::{Halt, When};
+use crate::coordinator::transaction::txn::{Halt, When};
 use crate::resp::{Args, ArgsBuf, Error, Proto};
 use crate::stats::now_us;
 use bytes::{Bytes, BytesMut};

@@ -8,13 +8,14 @@
 
 mod tracking;
 
-use super::Router;
 use crate::cluster::{NodeId, slot_of};
 use crate::command::{Found, REPEATED_BYTES_MAX, Route, flag, lookup};
 use crate::config::Id;
 use crate::coordinator::backend::reply::MAY_HAVE_RUN;
-use crate::coordinator::link::parts::{Inbox, Line};
+use crate::coordinator::link::participants::{Inbox, Line};
 use crate::coordinator::plan::{Part, Stop};
+use crate::coordinator::router::Router;
+use crate::coordinator::router::scope::concerns_all;
 use crate::resp::{Args, Error, Proto};
 use crate::server::sleep;
 use crate::slot::Rules;
@@ -333,7 +334,7 @@ impl Txn {
     ) -> Result<usize, Halt> {
         let known = self.participants.iter().position(|one| one.line.party.node == node);
         if known.is_none() {
-            let link = self.router.routes().parts_link(node)?;
+            let link = self.router.routes().participant_link(node)?;
             let line = link.line(epoch).await?;
             if line.party.node != node {
                 return Err(Halt::Again);
@@ -473,10 +474,4 @@ pub(crate) fn slots_of(found: Found, args: Args<'_>) -> Slots {
         _ if concerns_all(found) => Slots::All,
         _ => row.keys.positions(args).map(|at| slot_of(args.at(at))).collect(),
     }
-}
-
-/// Returns whether a command reads or changes all keys.
-pub(crate) fn concerns_all(found: Found) -> bool {
-    let row = found.row;
-    row.keys.is_none() && row.lock.is_whole() && row.flags & (flag::READONLY | flag::WRITE) != 0
 }

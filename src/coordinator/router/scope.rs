@@ -1,0 +1,81 @@
+//! Decides which requests need a transaction across nodes.
+
+use super::Router;
+use super::lane::Lanes;
+use crate::cluster::slot_of;
+use crate::command::{Found, Route, flag, queued};
+use crate::coordinator::plan::{Stop, needs_others, one_slot};
+use crate::resp::Args;
+use crate::server::Queue;
+use crate::state::Atomicity;
+
+/// How a request is executed, at the cluster's level of atomicity.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Scope {
+    /// Its keys are in one slot, so it can wait for that, and follow it.
+    OneSlot,
+    /// Its keys are all on this node, or it is a script whose declared keys are.
+    OneNode(usize),
+    /// In a transaction.
+    Atomic,
+    /// Each node executes its share by itself.
+    Unlocked,
+}
+
+impl Router {
+    pub(crate) fn has_transactions(&self) -> bool {
+        self.server.atomicity() != Atomicity::Node
+    }
+
+    /// Fails if the scope depends on a slot that has no owner now.
+    pub(crate) fn scope(&self, found: Found, args: Args<'_>) -> Result<Scope, Stop> {
+        let (row, level) = (found.row, self.server.atomicity());
+        let by_nodes = || Ok(self.only_node(found, args)?.map_or(Scope::Atomic, Scope::OneNode));
+        match row.route {
+            _ if level == Atomicity::Node => Ok(Scope::Unlocked),
+            _ if row.run.runs.is_some() => by_nodes(),
+            // MSETEX, which has options to check, is no batch of a cache.
+            Route::Split(_) if level != Atomicity::Strict && row.run.check_slots.is_none() => {
+                Ok(Scope::Unlocked)
+            }
+            Route::OneSlot | Route::Combine | Route::Split(_) => match one_slot(found, args) {
+                Ok(_) => Ok(Scope::OneSlot),
+                Err(_) if needs_others(found, args) => Ok(Scope::Atomic),
+                Err(_) => by_nodes(),
+            },
+            _ if self.is_shared() && concerns_all(found) && row.has(flag::WRITE) => {
+                Ok(Scope::Atomic)
+            }
+            _ => Ok(Scope::Unlocked),
+        }
+    }
+
+    /// Returns whether the queue of an EXEC, with the keys that `lanes` watch, may need more than one node.
+    pub(crate) fn spans_nodes(&self, queue: &Queue, lanes: Option<&Lanes>) -> bool {
+        if !self.has_transactions() {
+            return false;
+        }
+        let (routes, is_shared, mut first) = (self.routes(), self.is_shared(), None);
+        // A slot without an owner makes the transaction wait in any case.
+        let mut is_second =
+            |node: Option<usize>| node.is_some_and(|node| *first.get_or_insert(node) != node);
+        lanes.is_some_and(|lanes| lanes.lanes.iter().any(|lane| is_second(Some(lane.node))))
+            || queued(queue).any(|(found, args)| {
+                let channel = (found.row.route == Route::Channel).then_some(1);
+                let mut names = found.row.keys.positions(args).chain(channel);
+                (is_shared && (found.row.run.runs.is_some() || concerns_all(found)))
+                    || needs_others(found, args)
+                    || names.any(|at| is_second(routes.owner(slot_of(args.at(at)))))
+            })
+    }
+
+    fn is_shared(&self) -> bool {
+        self.routes().table().nodes().len() > 1
+    }
+}
+
+/// Returns whether a command reads or changes all keys.
+pub(crate) fn concerns_all(found: Found) -> bool {
+    let row = found.row;
+    row.keys.is_none() && row.lock.is_whole() && row.flags & (flag::READONLY | flag::WRITE) != 0
+}
