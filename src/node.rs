@@ -8,7 +8,6 @@ pub(crate) mod inheritance;
 mod intake;
 mod locked;
 mod member;
-mod mode;
 mod participant;
 mod prefetch;
 mod relay;

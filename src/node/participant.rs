@@ -1,21 +1,6 @@
 //! A node's part of a transaction across nodes: `LARDER TXN id verb ...`, on a link that a coordinator's worker shares
 //! among its transactions. No request on it waits, and a refused one aborts a part that is not prepared.
-//!
-//! | verb | meaning |
-//! | --- | --- |
-//! | `OPEN` | Begins the link. Replies with the node as a [`Party`]. |
-//! | `BEGIN epoch slots`, `LOCK epoch slots` | Locks the first slots, or further ones, if they are free. |
-//! | `AWAIT epoch slots` | As `BEGIN`, but may reply `+WAIT`. The id is pushed when the wait is over. |
-//! | `QUEUE mode events command...` | Adds a command. The mode has three bytes: database, protocol and NO-TOUCH. |
-//! | `RUN mode events command...` | The same, but replies with its result at once, in an array. |
-//! | `TRACK client [key]` | Attributes the following writes to a tracking link, and a read of the key. |
-//! | `TIME time elapsed` | Sets the time of all its commands, before the first is executed. |
-//! | `PREPARE epoch parties room` | Promises to commit. With `room` 1, it is refused if memory is full. |
-//! | `COMMIT bytes` | Executes the commands and unlocks. Replies with those of `QUEUE`, up to this size. |
-//! | `END` | Aborts it, or forgets it after all have committed. |
-//! | `SEAL` | Leaves the outcome to the parties (`cluster/commit.rs`). |
-//!
-//! The verbs for blocked clients are in `node/blocking/delegated.rs`.
+//! `state/ledger/verb.rs` defines the verbs.
 //!
 //! Before the commit, commands change only drafts. So nothing is ever undone, and the journal, walks, subscribers and
 //! blocked clients need not know of transactions.
@@ -26,13 +11,13 @@ mod draft;
 mod listing;
 
 use super::member::NO_LEASE;
-use super::mode::Mode;
 use super::{Node, intake};
 use crate::cluster::commit::{Commit, Party};
 use crate::cluster::{Fence, now_ms, slot_of};
 use crate::command::{NO_PARTS, flag, lookup};
-use crate::resp::{Args, Error, Output, Proto, Reply, parse_int};
+use crate::resp::{Args, Error, Output, Proto, Reply};
 use crate::server::{Call, Outcome, Server, Session, sleep};
+use crate::state::ledger::verb::{ClientMode, Locking, Verb, number};
 use crate::state::ledger::{ABORTED, Claim, Slots, Step};
 use crate::store::{Policy, Store};
 use draft::Drafter;
@@ -41,11 +26,6 @@ use std::time::Duration;
 
 /// Interval between reviews of the ledger, while it has parts.
 const REVIEW: Duration = Duration::from_millis(10);
-
-fn number(args: Args<'_>, at: usize) -> Result<u64, Error> {
-    let number = args.get(at).and_then(parse_int);
-    number.and_then(|number| u64::try_from(number).ok()).ok_or(Error::NOT_INTEGER)
-}
 
 impl Node {
     /// Makes this worker end the parts that their coordinators leave behind.
@@ -62,7 +42,7 @@ impl Node {
         let mut output = Output::with_capacity(64);
         let mut reply = Reply::new(&mut output, Proto::Resp2);
         call.session.in_exec = true;
-        let done = number(args, 2).and_then(|id| {
+        let done = number(args.at(2)).and_then(|id| {
             let done = self.follow(call, id, args.inner(3), &mut reply);
             done.inspect_err(|_| call.server.ledger.seal(id))
         });
@@ -86,8 +66,9 @@ impl Node {
         let (server, ledger) = (call.server, &call.server.ledger);
         let cluster = server.member().ok_or(NO_PARTS)?;
         let fence = cluster.fences.as_ref().ok_or(NO_PARTS)?.current();
-        match (args.at(0), args.len()) {
-            (b"OPEN", 1) => {
+        let (verb, command_at) = Verb::parse(args)?;
+        match verb {
+            Verb::Open => {
                 let client = &call.session.client;
                 let run = ledger.open(client.clone(), call.session.gate().ok_or(NO_PARTS)?);
                 // Its requests name their tables themselves.
@@ -95,21 +76,25 @@ impl Node {
                 reply.bulk(&Party { node: cluster.id, run, link: client.id }.encode());
                 return Ok(());
             }
-            (b"BLOCK", 3..) | (b"CANCEL" | b"FORGET", 1) => {
-                return self.follow_delegation(call, id, args, reply);
+            Verb::Block(mode) => self.block_for(call, id, mode, args.inner(command_at))?,
+            Verb::Cancel => {
+                self.cancel_for(call, id, reply);
+                return Ok(());
             }
-            (b"TIME", 3) => ledger.set_time(id, (number(args, 1)?, number(args, 2)?), call.now),
-            (b"END", 1) => ledger.end(id),
-            (b"SEAL", 1) => ledger.seal(id),
-            (b"COMMIT", 2) => {
-                let bytes_max = number(args, 1)? as usize;
+            Verb::Forget => self.forget_for(call, id),
+            Verb::Time { unix_ms, elapsed_ms } => {
+                ledger.set_time(id, (unix_ms, elapsed_ms), call.now)
+            }
+            Verb::End => ledger.end(id),
+            Verb::Seal => ledger.seal(id),
+            Verb::Commit { bytes_max } => {
                 let due = ledger.commit(id)?;
                 let writes = due.work.writes > 0;
                 apply::apply(
                     (server, &self.store, call.stats),
                     call.session,
                     due,
-                    bytes_max,
+                    bytes_max as usize,
                     reply,
                 );
                 if ledger.has_others(id) {
@@ -125,10 +110,9 @@ impl Node {
             }
             _ if !fence.holds(now_ms()) => return Err(NO_LEASE),
             _ if cluster.stop.is_sealed() => return Err(Error::CLUSTER_DOWN),
-            (verb @ (b"BEGIN" | b"AWAIT" | b"LOCK"), 3) => {
-                let (epoch, slots) = (number(args, 1)?, Slots::decode(args.at(2)));
-                let claim =
-                    Claim { slots, epoch, begins: verb != b"LOCK", waits: verb == b"AWAIT" };
+            Verb::Lock { how, epoch, slots } => {
+                let (begins, waits) = (how != Locking::More, how == Locking::Await);
+                let claim = Claim { slots: Slots::decode(slots), epoch, begins, waits };
                 if !ledger.lock(
                     (id, &call.session.client),
                     claim,
@@ -138,45 +122,53 @@ impl Node {
                     return Ok(());
                 }
             }
-            (b"PROBE", 4) => return self.probe(call.now, args, reply),
-            (b"QUEUE" | b"RUN", 4..) => return self.add(call, (id, &fence), args, reply),
-            (b"TRACK", 2 | 3) => ledger.work(id, |work| {
-                work.tracker = number(args, 1)?;
-                if let Some(key) = args.get(2) {
+            Verb::Probe { db, kind, key } => return self.probe(call.now, (db, key), kind, reply),
+            Verb::Add { is_queued, mode, events } => {
+                return self.add(
+                    call,
+                    (id, &fence),
+                    (is_queued, mode, events),
+                    args.inner(command_at),
+                    reply,
+                );
+            }
+            Verb::Track { client, key } => ledger.work(id, |work| {
+                work.tracker = client;
+                if let Some(key) = key {
                     work.bytes += key.len() + size_of::<(usize, Vec<u8>)>();
                     work.reads.push((work.writes, key.to_vec()));
                 }
                 Ok(())
             })?,
-            (b"PREPARE", 4) => {
-                let parties = args.at(2).chunks(Party::BYTES).map(Party::decode);
+            Verb::Prepare { epoch, parties, needs_room } => {
+                let parties = parties.chunks(Party::BYTES).map(Party::decode);
                 let mut others: Vec<_> = parties.collect::<Option<_>>().ok_or(Error::SYNTAX)?;
                 others.retain(|party| party.node != cluster.id);
-                ledger.work(id, |work| match args.is(3, "1") || work.receives_value {
+                ledger.work(id, |work| match needs_room || work.receives_value {
                     true => apply::make_room(server, &self.store, work, call.now),
                     false => Ok(()),
                 })?;
-                ledger.prepare(id, Commit::prepare(number(args, 1)?, others))?;
+                ledger.prepare(id, Commit::prepare(epoch, others))?;
                 if ledger.has_others(id) {
                     server.reply_durably(call.session);
                 }
             }
-            _ => return Err(Error::SYNTAX),
         }
         reply.ok();
         Ok(())
     }
 
-    /// Executes QUEUE or RUN.
+    /// Executes [`Verb::Add`].
     fn add(
         &self,
         call: &mut Call<'_>,
         (id, fence): (u64, &Fence),
-        args: Args<'_>,
+        (is_queued, mode, events): (bool, ClientMode, &[u8]),
+        command: Args<'_>,
         reply: &mut Reply<'_>,
     ) -> Result<(), Error> {
-        let (server, command, is_queued) = (call.server, args.inner(3), args.is(0, "QUEUE"));
-        let (Mode { db, proto, is_quiet }, found) = (Mode::parse(args.at(1))?, lookup(command)?);
+        let (server, ClientMode { db, proto, is_quiet }, found) =
+            (call.server, mode, lookup(command)?);
         let row = found.row;
         if row.has(flag::NO_MULTI) || row.run.runs.is_some() {
             return Err(Error::SYNTAX);
@@ -200,7 +192,7 @@ impl Node {
                 db,
                 proto,
                 is_quiet,
-                events: String::from_utf8_lossy(args.at(2)).into_owned(),
+                events: String::from_utf8_lossy(events).into_owned(),
                 writer: work.tracker,
                 writes_before: work.writes,
                 is_queued,

@@ -7,6 +7,7 @@ mod locks;
 #[cfg(test)]
 mod simulation;
 mod standby;
+pub(crate) mod verb;
 mod work;
 
 pub(crate) use locks::Slots;

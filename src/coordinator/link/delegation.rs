@@ -8,9 +8,10 @@ use crate::coordinator::backend::handshake::{Opening, connect};
 use crate::coordinator::backend::reply::{MAY_HAVE_RUN, first_line, text};
 use crate::coordinator::backend::side::Side;
 use crate::coordinator::backend::socket::Socket;
-use crate::resp::{Args, Error, Proto, parse_int};
+use crate::resp::{Args, Error, Proto, parse_int, put_bulk};
 use crate::server::descriptors::Purpose;
 use crate::server::sleep;
+use crate::state::ledger::verb::{ClientMode, Verb};
 use anyhow::{Context, Result};
 use bytes::Bytes;
 use std::cell::{Cell, OnceCell, RefCell};
@@ -23,12 +24,8 @@ use tokio::sync::Notify;
 /// Pause before reconnecting, or repeating a request that the node has refused.
 const PAUSE: Duration = Duration::from_millis(20);
 
-const BLOCK: &str = "BLOCK";
-const CANCEL: &str = "CANCEL";
-const FORGET: &str = "FORGET";
-
 /// A verb, and the id of its request.
-type Step = (&'static str, u64);
+type Step = (Verb<'static>, u64);
 
 /// The reply, `None` if the request was not served, or an error if that is unknown.
 type Outcome = Result<Option<Bytes>, Error>;
@@ -95,25 +92,26 @@ impl DelegationLink {
         self.side.wake();
     }
 
-    /// Delegates a request. The mode is its database, its protocol version, and whether NO-TOUCH is on.
+    /// Delegates a request.
     pub(crate) fn add(
         self: &Rc<Self>,
         epoch: Epoch,
-        mode: [u8; 3],
+        mode: ClientMode,
         args: Args<'_>,
     ) -> Rc<Delegation> {
         let id = self.last_id.get() + 1;
         self.last_id.set(id);
-        let mut words = vec![&mode[..]];
-        words.extend((0..args.len()).map(|at| args.at(at)));
-        self.send((BLOCK, id), &words);
+        self.side.send_with((Verb::Block(mode), id), |out| {
+            Verb::Block(mode).encode(out, id, args.len());
+            args.from(0).for_each(|arg| put_bulk(out, arg));
+        });
         self.follow(epoch, Delegation { id, ..Delegation::default() })
     }
 
     /// Asks for the outcome of a request that was delegated to the node, or to the one that it has taken over from.
     pub(crate) fn inquire(self: &Rc<Self>, epoch: Epoch, earlier: &Delegation) -> Rc<Delegation> {
         let (id, is_accepted) = (earlier.id, earlier.is_accepted.clone());
-        self.send((CANCEL, id), &[]);
+        self.send((Verb::Cancel, id));
         let cut_off = Cell::new(Some(Instant::now()));
         self.follow(epoch, Delegation { id, is_accepted, cut_off, ..Delegation::default() })
     }
@@ -131,21 +129,19 @@ impl DelegationLink {
     /// Asks the node to end a request. It may be served all the same.
     pub(crate) fn cancel(&self, delegation: &Delegation) {
         if delegation.outcome.get().is_none() {
-            self.send((CANCEL, delegation.id), &[]);
+            self.send((Verb::Cancel, delegation.id));
         }
     }
 
-    fn send(&self, (verb, id): Step, more: &[&[u8]]) {
-        let mut digits = itoa::Buffer::new();
-        let head = [&b"LARDER"[..], b"TXN", digits.format(id).as_bytes(), verb.as_bytes()];
-        self.side.send((verb, id), &[&head[..], more].concat());
+    fn send(&self, (verb, id): Step) {
+        self.side.send_with((verb, id), |out| verb.encode(out, id, 0));
     }
 
     fn finish(&self, id: u64, outcome: Outcome) {
         if let Some(delegation) = self.open.borrow_mut().remove(&id) {
             delegation.outcome.get_or_init(|| outcome);
             delegation.changed.notify_one();
-            self.send((FORGET, id), &[]);
+            self.send((Verb::Forget, id));
         }
     }
 
@@ -214,7 +210,7 @@ impl DelegationLink {
 
     async fn converse(&self, mut socket: Socket) -> Result<()> {
         while !self.is_retired.get() || !self.open.borrow().is_empty() {
-            self.side.turn(&mut socket, |step| self.send(step, &[])).await?;
+            self.side.turn(&mut socket, |step| self.send(step)).await?;
             while let Some(reply) = socket.take()? {
                 if reply.len() > 1 << 20 {
                     socket.shrink();
@@ -234,24 +230,24 @@ impl DelegationLink {
             let (id, rest) = (parse_int(id)?.unsigned_abs(), pushed.get(end..)?);
             match rest.starts_with(b"$") {
                 true => self.finish(id, Ok(outcome(rest)?)),
-                false => self.send((CANCEL, id), &[]),
+                false => self.send((Verb::Cancel, id)),
             }
             return Some(());
         }
         let (verb, id) = self.side.answered()?;
         let delegation = self.open.borrow().get(&id).cloned();
         match (verb, *reply.first()?, delegation) {
-            (CANCEL, b':', Some(one)) => {
+            (Verb::Cancel, b':', Some(one)) => {
                 one.is_unknown.set(true);
                 self.finish(id, if one.is_accepted.get() { Err(self.unknown()) } else { Ok(None) });
             }
-            (BLOCK, b'-', _) => self.finish(id, Ok(None)),
+            (Verb::Block(_), b'-', _) => self.finish(id, Ok(None)),
             (_, b'-', _) => self.side.repeat_later((verb, id), PAUSE),
-            (BLOCK, _, Some(one)) => {
+            (Verb::Block(_), _, Some(one)) => {
                 one.is_accepted.set(true);
                 one.changed.notify_one();
             }
-            (CANCEL, b'$', _) => self.finish(id, Ok(outcome(&reply[..])?)),
+            (Verb::Cancel, b'$', _) => self.finish(id, Ok(outcome(&reply[..])?)),
             _ => {}
         }
         Some(())

@@ -11,9 +11,10 @@ use crate::coordinator::backend::handshake::{Opening, connect};
 use crate::coordinator::backend::reply::{first_line, int, is_busy, text};
 use crate::coordinator::backend::side::Side;
 use crate::coordinator::backend::socket::Socket;
-use crate::resp::{Error, Proto, encode, parse_int, put_bulk, put_header};
+use crate::resp::{Error, Proto, parse_int};
 use crate::server::descriptors::Purpose;
 use crate::state::ledger::ABORTED;
+use crate::state::ledger::verb::Verb;
 use anyhow::{Result, bail};
 use bytes::{Bytes, BytesMut};
 use std::cell::{Cell, RefCell};
@@ -80,8 +81,8 @@ pub(crate) struct Line {
 }
 
 impl Line {
-    /// Sends a verb with its arguments, followed by those of an encoded command, if that is not empty.
-    pub(crate) fn send(&self, inbox: &Rc<Inbox>, words: &[&[u8]], command: &[u8], keeps: bool) {
+    /// Sends a verb, followed by the arguments of an encoded command, if that is not empty.
+    pub(crate) fn send(&self, inbox: &Rc<Inbox>, verb: Verb<'_>, command: &[u8], keeps: bool) {
         inbox.missing.update(|missing| missing + 1);
         if self.is_closed.get() {
             return inbox.fill(None, Err(ABORTED));
@@ -93,10 +94,7 @@ impl Line {
             first_line(command).and_then(|(line, end)| Some((parse_int(line.get(1..)?)?, end)));
         let (count, start) = head.unwrap_or_default();
         self.side.send_with((inbox.clone(), place), |out| {
-            put_header(out, b'*', 3 + words.len() + count as usize);
-            out.extend_from_slice(b"$6\r\nLARDER\r\n$3\r\nTXN\r\n");
-            put_bulk(out, itoa::Buffer::new().format(inbox.id).as_bytes());
-            words.iter().for_each(|word| put_bulk(out, word));
+            verb.encode(out, inbox.id, count as usize);
             out.extend_from_slice(&command[start..]);
         });
     }
@@ -196,7 +194,7 @@ impl ParticipantLink {
         let connecting = async {
             let (stream, backend) = connect(&opening, control.up(), || epoch).await?;
             let (mut socket, mut request) = (Socket::new(stream), BytesMut::new());
-            encode(&mut request, [&b"LARDER"[..], b"TXN", b"0", b"OPEN"].into_iter());
+            Verb::Open.encode(&mut request, 0, 0);
             socket.send(&request).await?;
             Ok((socket.replies(1).await?.swap_remove(0), socket, backend.term))
         };

@@ -19,6 +19,7 @@ use crate::coordinator::router::scope::concerns_all;
 use crate::resp::{Args, Error, Proto};
 use crate::server::sleep;
 use crate::slot::Rules;
+use crate::state::ledger::verb::{ClientMode, Locking, Verb};
 use crate::state::ledger::{ABORTED, CONFLICT, Slots};
 use crate::state::{Allowance, colocation};
 use crate::stats::CommonPrefix;
@@ -172,7 +173,7 @@ impl Txn {
                 Ok(result) => return Ok(result),
                 Err(halt) => halt,
             };
-            self.end(b"END");
+            self.end(Verb::End);
             // An attempt to connect may take much longer than the pause after it.
             if let (Some(began), Halt::Fail(_)) = (began, &halt) {
                 self.waited += began.elapsed();
@@ -230,9 +231,9 @@ impl Txn {
     }
 
     /// Ends the attempt at its nodes.
-    fn end(&mut self, verb: &[u8]) {
+    fn end(&mut self, verb: Verb<'_>) {
         if !self.participants.is_empty() {
-            self.tell_all(&[verb], false);
+            self.tell_all(verb, false);
             self.participants.clear();
             self.inbox = Inbox::new();
         }
@@ -253,8 +254,8 @@ impl Txn {
         self.allowance.set((&server.clients.in_transactions, &server.config), self.kept, bytes)
     }
 
-    fn tell_all(&self, words: &[&[u8]], keeps: bool) {
-        self.participants.iter().for_each(|one| one.line.send(&self.inbox, words, b"", keeps));
+    fn tell_all(&self, verb: Verb<'_>, keeps: bool) {
+        self.participants.iter().for_each(|one| one.line.send(&self.inbox, verb, b"", keeps));
     }
 
     /// Tells new participants the time of its commands. That is chosen when it has its first locks, since keys may expire
@@ -266,8 +267,8 @@ impl Txn {
         let now = || (self.router.server().now_us() / 1000, Instant::now());
         let (time, since) = *self.time.get_or_insert_with(now);
         for one in &self.participants[self.timed..] {
-            let (time, elapsed) = (time.to_string(), since.elapsed().as_millis().to_string());
-            one.line.send(&self.inbox, &[b"TIME", time.as_bytes(), elapsed.as_bytes()], b"", false);
+            let verb = Verb::Time { unix_ms: time, elapsed_ms: since.elapsed().as_millis() as u64 };
+            one.line.send(&self.inbox, verb, b"", false);
         }
         self.timed = self.participants.len();
         Ok(())
@@ -309,7 +310,7 @@ impl Txn {
             nodes.values_mut().for_each(|slots| *slots = Slots::All);
         }
         for (node, slots) in nodes {
-            self.join((node, epoch), slots, b"AWAIT").await?;
+            self.join((node, epoch), slots, Locking::Await).await?;
             self.inbox.replies().await?;
         }
         Ok(())
@@ -320,17 +321,17 @@ impl Txn {
         self.wanted.add(&slots);
         let (nodes, epoch) = self.by_node(&slots)?;
         for (node, slots) in nodes {
-            self.join((node, epoch), slots, b"BEGIN").await?;
+            self.join((node, epoch), slots, Locking::Begin).await?;
         }
         Ok(())
     }
 
-    /// Asks for locks at a node, by `verb` if they are the first there. Returns the index of the participant.
+    /// Asks for locks at a node, as `first` says if they are the first there. Returns the index of the participant.
     async fn join(
         &mut self,
         (node, epoch): (NodeId, u64),
         slots: Slots,
-        verb: &[u8],
+        first: Locking,
     ) -> Result<usize, Halt> {
         let known = self.participants.iter().position(|one| one.line.party.node == node);
         if known.is_none() {
@@ -345,8 +346,13 @@ impl Txn {
         let one = &mut self.participants[index];
         let more = slots.without(&one.slots);
         if known.is_none() || more != Slots::NONE {
-            let (verb, epoch) = (if known.is_some() { b"LOCK" } else { verb }, epoch.to_string());
-            one.line.send(&self.inbox, &[verb, epoch.as_bytes(), &more.encode()], b"", false);
+            let how = if known.is_some() { Locking::More } else { first };
+            one.line.send(
+                &self.inbox,
+                Verb::Lock { how, epoch, slots: &more.encode() },
+                b"",
+                false,
+            );
             one.slots.add(&more);
         }
         Ok(index)
@@ -362,7 +368,7 @@ impl Txn {
         when: When,
     ) -> Result<(usize, usize), Halt> {
         let epoch = self.router.routes().table().epoch();
-        let index = self.join((node, epoch), Slots::NONE, b"BEGIN").await?;
+        let index = self.join((node, epoch), Slots::NONE, Locking::Begin).await?;
         self.writes |= !found.row.has(flag::READONLY);
         if found.row.has(flag::WRITE) {
             self.track(node, None)?;
@@ -370,17 +376,12 @@ impl Txn {
         if when == When::Now {
             self.share_time().await?;
         }
-        let verb: &[u8] = if when == When::Now { b"RUN" } else { b"QUEUE" };
-        let bytes = [mode.db, mode.proto.version() as u8, self.is_quiet.into()];
+        let (is_queued, events) = (when == When::AtCommit, mode.events.as_bytes());
+        let mode = ClientMode { db: mode.db, proto: mode.proto, is_quiet: self.is_quiet };
         let one = &mut self.participants[index];
-        one.line.send(
-            &self.inbox,
-            &[verb, &bytes, mode.events.as_bytes()],
-            request,
-            when == When::Now,
-        );
+        one.line.send(&self.inbox, Verb::Add { is_queued, mode, events }, request, !is_queued);
         let element = one.queued;
-        one.queued += usize::from(when == When::AtCommit);
+        one.queued += usize::from(is_queued);
         Ok((index, element))
     }
 
@@ -400,10 +401,10 @@ impl Txn {
     }
 
     /// Sends a verb to the node of a locked slot. Its reply comes from [`Txn::replies`].
-    pub(crate) fn ask(&self, slot: u16, words: &[&[u8]]) -> Result<(), Halt> {
+    pub(crate) fn ask(&self, slot: u16, verb: Verb<'_>) -> Result<(), Halt> {
         let node = self.owner(slot)?;
         let one = self.participants.iter().find(|one| one.line.party.node == node);
-        one.ok_or(Halt::Again)?.line.send(&self.inbox, words, b"", true);
+        one.ok_or(Halt::Again)?.line.send(&self.inbox, verb, b"", true);
         Ok(())
     }
 
@@ -423,9 +424,8 @@ impl Txn {
         if self.writes && !std::mem::replace(&mut self.is_prepared, true) {
             let parties = self.participants.iter().flat_map(|one| one.line.party.encode());
             let parties: Vec<u8> = parties.collect();
-            let epoch = self.router.routes().table().epoch().to_string();
-            let room = if self.needs_room { b"1" } else { b"0" };
-            self.tell_all(&[b"PREPARE", epoch.as_bytes(), &parties, room], false);
+            let (epoch, needs_room) = (self.router.routes().table().epoch(), self.needs_room);
+            self.tell_all(Verb::Prepare { epoch, parties: &parties, needs_room }, false);
         }
         self.replies().await.map(drop)
     }
@@ -439,7 +439,7 @@ impl Txn {
             0 => REPEATED_BYTES_MAX as u64,
             limit => limit.clamp(REPLY_MAX_MIN, REPEATED_BYTES_MAX as u64),
         };
-        self.tell_all(&[b"COMMIT", bytes_max.to_string().as_bytes()], true);
+        self.tell_all(Verb::Commit { bytes_max }, true);
         self.is_committing = true;
         let replies = self.inbox.replies().await;
         if replies.is_ok() {
@@ -449,7 +449,7 @@ impl Txn {
                 .note_commit(&self.prefix, || server.config.text(Id::StatsSeparator));
         }
         let is_open = replies.is_err() && self.writes;
-        self.end(if is_open { b"SEAL" } else { b"END" });
+        self.end(if is_open { Verb::Seal } else { Verb::End });
         if is_open {
             return Err(Halt::Fail(Error::from(format!(
                 "ERR a node did not confirm the commit, which takes effect on all remaining nodes or on none; \
@@ -462,7 +462,7 @@ impl Txn {
 
 impl Drop for Txn {
     fn drop(&mut self) {
-        self.end(if self.is_committing { b"SEAL" } else { b"END" });
+        self.end(if self.is_committing { Verb::Seal } else { Verb::End });
     }
 }
 

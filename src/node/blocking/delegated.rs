@@ -1,13 +1,6 @@
 //! The verbs of `LARDER TXN id` for blocked clients of coordinators. None of them waits, so one connection carries the
 //! requests of many clients (`coordinator/link/delegation.rs`).
 //!
-//! | verb | meaning |
-//! | --- | --- |
-//! | `BLOCK mode command...` | Blocks a request whose first attempt has found nothing, without a timeout. |
-//! | `CANCEL` | Ends it. Replies with its outcome, with `+OK` if that will be pushed, or with 0 if the id is unknown. |
-//! | `FORGET` | Confirms the outcome. |
-//! | `PROBE db type key` | Within a transaction: `ready`, `promised` to notified clients, `other` type, or `none`. |
-//!
 //! An outcome is the reply as a string, which is empty if the request was not served. It is pushed with the id; of a long
 //! one, only the length.
 
@@ -15,9 +8,9 @@ use super::{Recipient, Waiting, enqueue};
 use crate::collections::Kind;
 use crate::command::{NO_PARTS, flag, lookup};
 use crate::node::Node;
-use crate::node::mode::{Mode, database};
 use crate::resp::{Args, Error, Reply};
 use crate::server::Call;
+use crate::state::ledger::verb::ClientMode;
 use crate::state::{Request, Ticket};
 use crate::store::Busy;
 use bytes::Bytes;
@@ -25,47 +18,42 @@ use std::cell::OnceCell;
 use std::sync::Arc;
 
 impl Node {
-    /// Executes BLOCK, CANCEL or FORGET.
-    pub(in crate::node) fn follow_delegation(
+    /// Executes CANCEL.
+    pub(in crate::node) fn cancel_for(&self, call: &mut Call<'_>, id: u64, reply: &mut Reply<'_>) {
+        call.session.forget_routes(call.server);
+        match self.server.waiters.delegated.claim(id, &call.session.client) {
+            Some((_, Some(outcome))) => reply.bulk(&outcome),
+            Some((ticket, None)) => {
+                ticket.leave();
+                reply.ok();
+            }
+            None => reply.int(0),
+        }
+    }
+
+    /// Executes FORGET.
+    pub(in crate::node) fn forget_for(&self, call: &mut Call<'_>, id: u64) {
+        call.session.forget_routes(call.server);
+        self.server.waiters.delegated.forget(&self.server.replication, id);
+    }
+
+    /// Executes BLOCK.
+    pub(in crate::node) fn block_for(
         &self,
         call: &mut Call<'_>,
         id: u64,
-        args: Args<'_>,
-        reply: &mut Reply<'_>,
+        ClientMode { db, proto, is_quiet }: ClientMode,
+        command: Args<'_>,
     ) -> Result<(), Error> {
         // Slots need not wait for this link: a request that the fence refuses goes back to its coordinator.
         call.session.forget_routes(call.server);
-        let delegated = &self.server.waiters.delegated;
-        match args.at(0) {
-            b"BLOCK" => {
-                self.block_for(call, id, args)?;
-                reply.ok();
-            }
-            b"CANCEL" => match delegated.claim(id, &call.session.client) {
-                Some((_, Some(outcome))) => reply.bulk(&outcome),
-                Some((ticket, None)) => {
-                    ticket.leave();
-                    reply.ok();
-                }
-                None => reply.int(0),
-            },
-            _ => {
-                delegated.forget(&self.server.replication, id);
-                reply.ok();
-            }
-        }
-        Ok(())
-    }
-
-    fn block_for(&self, call: &Call<'_>, id: u64, args: Args<'_>) -> Result<(), Error> {
-        let Mode { db, proto, is_quiet } = Mode::parse(args.at(1))?;
-        let found = lookup(args.inner(2))?;
+        let found = lookup(command)?;
         let wait = found.row.run.wait.ok_or(Error::SYNTAX)?;
         let blocked = Arc::new(Request {
             client: call.session.client.clone(),
             ticket: Arc::new(Ticket::delegated(id, call.session.gate().ok_or(NO_PARTS)?, is_quiet)),
             command: found.id,
-            request: wait(args.inner(2))?.ok_or(Error::SYNTAX)?.request,
+            request: wait(command)?.ok_or(Error::SYNTAX)?.request,
             proto,
             reader: None,
         });
@@ -97,15 +85,11 @@ impl Node {
     pub(in crate::node) fn probe(
         &self,
         now: u64,
-        args: Args<'_>,
+        (db, key): (u8, &[u8]),
+        kind: Kind,
         reply: &mut Reply<'_>,
     ) -> Result<(), Error> {
-        let kind =
-            [Kind::List, Kind::Zset].into_iter().find(|kind| args.at(2) == kind.name().as_bytes());
-        let (&[db], Some(kind), key) = (args.at(1), kind, args.at(3)) else {
-            return Err(Error::SYNTAX);
-        };
-        let locked = self.store.request_keys(database(db)?, now, std::iter::once(key));
+        let locked = self.store.request_keys(db, now, std::iter::once(key));
         let mut keyspace = locked.map_err(|Busy| self.server.scripts.running.busy())?;
         let (exists, elements) = (keyspace.contains(key), keyspace.elements(key, kind));
         reply.array(1);

@@ -9,6 +9,7 @@ use crate::coordinator::transaction::command::submit;
 use crate::coordinator::transaction::txn::{Halt, Txn, When};
 use crate::resp::{Args, Error, is_nothing};
 use crate::server::sleep;
+use crate::state::ledger::verb::Verb;
 use bytes::Bytes;
 
 impl Waiting {
@@ -60,12 +61,12 @@ impl Waiting {
         keys: &[usize],
         watched: &[Option<Wakeup>],
     ) -> Result<Option<Bytes>, Halt> {
-        let (request, kind) = (&self.blocked.request, self.found.row.group.kind().name());
+        let (request, kind) = (&self.blocked.request, self.found.row.group.kind());
         // One that arrives later may be about an element that this attempt does not see.
         let notices: Vec<_> = keys.iter().map(|&key| notice(watched, key)).collect();
         txn.lock(keys.iter().map(|&key| slot_of(request.key(key))).collect()).await?;
         for key in keys.iter().map(|&key| request.key(key)) {
-            txn.ask(slot_of(key), &[b"PROBE", &[self.blocked.db], kind.as_bytes(), key])?;
+            txn.ask(slot_of(key), Verb::Probe { db: self.blocked.db, kind, key })?;
         }
         let states = txn.replies().await?;
         for ((&key, state), notice) in keys.iter().zip(states).zip(notices) {

@@ -9,6 +9,7 @@ use crate::coordinator::link::wakeups::POLL;
 use crate::coordinator::transaction::txn::{Txn, When};
 use crate::resp::{Args, ArgsBuf};
 use crate::server::sleep;
+use crate::state::ledger::verb::ClientMode;
 use crate::stats::Timestamp;
 use bytes::Bytes;
 use std::rc::Rc;
@@ -29,7 +30,11 @@ impl Waiting {
     /// Waits at a node. Returns the reply, or `None` if the request has to wait in another way.
     pub(super) async fn wait_at(&mut self, link: &Rc<DelegationLink>) -> Option<Bytes> {
         let (blocked, epoch) = (self.blocked.clone(), self.router.routes().table().epoch());
-        let mode = [blocked.db, self.caller.proto().version() as u8, self.caller.is_quiet.into()];
+        let mode = ClientMode {
+            db: blocked.db,
+            proto: self.caller.proto(),
+            is_quiet: self.caller.is_quiet,
+        };
         let member = self.router.routes().table().node(self.node(0).ok()?).number;
         let delegation = link.add(epoch, mode, blocked.request.args());
         delegation.accepted().await;

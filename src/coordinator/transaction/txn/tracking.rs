@@ -12,6 +12,7 @@ use crate::coordinator::plan::Part;
 use crate::coordinator::plan::gather::Sink;
 use crate::coordinator::router::LinkChoice;
 use crate::resp::{Args, ArgsBuf, Error};
+use crate::state::ledger::verb::Verb;
 use crate::stats::Timestamp;
 use std::rc::Rc;
 use tokio::sync::oneshot;
@@ -29,10 +30,9 @@ impl Txn {
     /// Tells a participant the client's own link, for NOLOOP or as the reader of a key.
     pub(super) fn track(&self, node: NodeId, key: Option<&[u8]>) -> Result<(), Halt> {
         let Some((_, link)) = self.own_link(node) else { return Ok(()) };
-        let id = link.client_id.get().ok_or(Halt::Unlinked(node))?.to_string();
+        let client = link.client_id.get().ok_or(Halt::Unlinked(node))?.unsigned_abs();
         let one = self.participants.iter().find(|one| one.line.party.node == node);
-        let words: Vec<&[u8]> = [&b"TRACK"[..], id.as_bytes()].into_iter().chain(key).collect();
-        one.ok_or(Halt::Again)?.line.send(&self.inbox, &words, b"", false);
+        one.ok_or(Halt::Again)?.line.send(&self.inbox, Verb::Track { client, key }, b"", false);
         Ok(())
     }
 

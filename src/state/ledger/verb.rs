@@ -1,0 +1,215 @@
+//! `LARDER TXN id verb ...`: what a coordinator tells a node about a transaction, or about a blocked request that it
+//! delegates. Both ends use this definition.
+
+use crate::cluster::Epoch;
+use crate::collections::Kind;
+use crate::resp::{Args, Error, Proto, parse_int, put_bulk, put_header};
+use crate::store::DATABASES_MAX;
+use bytes::BytesMut;
+
+/// The state of the coordinator's client, which goes with each command.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) struct ClientMode {
+    pub(crate) db: u8,
+    pub(crate) proto: Proto,
+    /// CLIENT NO-TOUCH is on.
+    pub(crate) is_quiet: bool,
+}
+
+/// How slots are asked for.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum Locking {
+    /// `BEGIN`: the first ones, if they are free.
+    Begin,
+    /// `AWAIT`: the same, but the reply may be `+WAIT`. The id is pushed when the wait is over.
+    Await,
+    /// `LOCK`: further ones, if they are free.
+    More,
+}
+
+/// A verb with its arguments. A command follows `Add` and `Block`.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum Verb<'a> {
+    /// Begins the link. The reply is the node as a [`Party`](crate::cluster::commit::Party).
+    Open,
+    /// Locks encoded [`Slots`](super::Slots).
+    Lock { how: Locking, epoch: Epoch, slots: &'a [u8] },
+    /// `QUEUE` adds a command. `RUN` also replies with its result at once, in an array.
+    Add { is_queued: bool, mode: ClientMode, events: &'a [u8] },
+    /// Attributes the following writes to a tracking link, and a read of the key.
+    Track { client: u64, key: Option<&'a [u8]> },
+    /// Sets the time of all commands, before the first is executed.
+    Time { unix_ms: u64, elapsed_ms: u64 },
+    /// Asks for the promise to commit. With `needs_room`, it is refused if memory is full.
+    Prepare { epoch: Epoch, parties: &'a [u8], needs_room: bool },
+    /// Executes the commands and unlocks. The reply has those of the queued ones, up to a size.
+    Commit { bytes_max: u64 },
+    /// Aborts the transaction, or forgets it after all have committed.
+    End,
+    /// Leaves the outcome to the parties (`cluster/commit.rs`).
+    Seal,
+    /// Asks about a locked key: it is `ready`, `promised` to notified clients, of an `other` type, or there is `none`.
+    Probe { db: u8, kind: Kind, key: &'a [u8] },
+    /// Blocks a request whose first attempt has found nothing, without a timeout.
+    Block(ClientMode),
+    /// Ends a blocked request. The reply is its outcome, `+OK` if that will be pushed, or 0 if the id is unknown.
+    Cancel,
+    /// Confirms that outcome.
+    Forget,
+}
+
+pub(crate) fn number(word: &[u8]) -> Result<u64, Error> {
+    parse_int(word).and_then(|number| u64::try_from(number).ok()).ok_or(Error::NOT_INTEGER)
+}
+
+fn database(db: u8) -> Result<u8, Error> {
+    (usize::from(db) < DATABASES_MAX).then_some(db).ok_or(Error::DB_INDEX)
+}
+
+impl ClientMode {
+    fn encode(self) -> [u8; 3] {
+        [self.db, self.proto.version() as u8, self.is_quiet.into()]
+    }
+
+    fn parse(bytes: &[u8]) -> Result<Self, Error> {
+        let &[db, proto, is_quiet] = bytes else { return Err(Error::SYNTAX) };
+        let proto = if proto == 3 { Proto::Resp3 } else { Proto::Resp2 };
+        Ok(ClientMode { db: database(db)?, proto, is_quiet: is_quiet != 0 })
+    }
+}
+
+impl<'a> Verb<'a> {
+    /// Writes the request, up to its command, which has `more` arguments.
+    pub(crate) fn encode(self, out: &mut BytesMut, id: u64, more: usize) {
+        let mut put = |words: &[&[u8]]| {
+            put_header(out, b'*', 3 + words.len() + more);
+            out.extend_from_slice(b"$6\r\nLARDER\r\n$3\r\nTXN\r\n");
+            put_bulk(out, itoa::Buffer::new().format(id).as_bytes());
+            words.iter().for_each(|word| put_bulk(out, word));
+        };
+        let (mut one, mut other) = (itoa::Buffer::new(), itoa::Buffer::new());
+        match self {
+            Verb::Open => put(&[b"OPEN"]),
+            Verb::Lock { how, epoch, slots } => {
+                let name = match how {
+                    Locking::Begin => "BEGIN",
+                    Locking::Await => "AWAIT",
+                    Locking::More => "LOCK",
+                };
+                put(&[name.as_bytes(), one.format(epoch).as_bytes(), slots]);
+            }
+            Verb::Add { is_queued: true, mode, events } => put(&[b"QUEUE", &mode.encode(), events]),
+            Verb::Add { mode, events, .. } => put(&[b"RUN", &mode.encode(), events]),
+            Verb::Track { client, key: None } => put(&[b"TRACK", one.format(client).as_bytes()]),
+            Verb::Track { client, key: Some(key) } => {
+                put(&[b"TRACK", one.format(client).as_bytes(), key])
+            }
+            Verb::Time { unix_ms, elapsed_ms } => {
+                put(&[
+                    b"TIME",
+                    one.format(unix_ms).as_bytes(),
+                    other.format(elapsed_ms).as_bytes(),
+                ]);
+            }
+            Verb::Prepare { epoch, parties, needs_room } => {
+                put(&[
+                    b"PREPARE",
+                    one.format(epoch).as_bytes(),
+                    parties,
+                    if needs_room { b"1" } else { b"0" },
+                ]);
+            }
+            Verb::Commit { bytes_max } => put(&[b"COMMIT", one.format(bytes_max).as_bytes()]),
+            Verb::End => put(&[b"END"]),
+            Verb::Seal => put(&[b"SEAL"]),
+            Verb::Probe { db, kind, key } => put(&[b"PROBE", &[db], kind.name().as_bytes(), key]),
+            Verb::Block(mode) => put(&[b"BLOCK", &mode.encode()]),
+            Verb::Cancel => put(&[b"CANCEL"]),
+            Verb::Forget => put(&[b"FORGET"]),
+        }
+    }
+
+    /// Parses the arguments after the id. Also returns the position of the command, if one follows.
+    pub(crate) fn parse(args: Args<'a>) -> Result<(Self, usize), Error> {
+        let lock =
+            |how| Ok::<_, Error>(Verb::Lock { how, epoch: number(args.at(1))?, slots: args.at(2) });
+        let verb = match (args.at(0), args.len()) {
+            (name @ (b"QUEUE" | b"RUN"), 4..) => {
+                let (is_queued, mode) = (name == b"QUEUE", ClientMode::parse(args.at(1))?);
+                return Ok((Verb::Add { is_queued, mode, events: args.at(2) }, 3));
+            }
+            (b"BLOCK", 3..) => return Ok((Verb::Block(ClientMode::parse(args.at(1))?), 2)),
+            (b"OPEN", 1) => Verb::Open,
+            (b"BEGIN", 3) => lock(Locking::Begin)?,
+            (b"AWAIT", 3) => lock(Locking::Await)?,
+            (b"LOCK", 3) => lock(Locking::More)?,
+            (b"TRACK", 2 | 3) => Verb::Track { client: number(args.at(1))?, key: args.get(2) },
+            (b"TIME", 3) => {
+                Verb::Time { unix_ms: number(args.at(1))?, elapsed_ms: number(args.at(2))? }
+            }
+            (b"PREPARE", 4) => Verb::Prepare {
+                epoch: number(args.at(1))?,
+                parties: args.at(2),
+                needs_room: args.is(3, "1"),
+            },
+            (b"COMMIT", 2) => Verb::Commit { bytes_max: number(args.at(1))? },
+            (b"END", 1) => Verb::End,
+            (b"SEAL", 1) => Verb::Seal,
+            (b"PROBE", 4) => {
+                let kind = [Kind::List, Kind::Zset]
+                    .into_iter()
+                    .find(|it| args.at(2) == it.name().as_bytes());
+                let (&[db], Some(kind)) = (args.at(1), kind) else { return Err(Error::SYNTAX) };
+                Verb::Probe { db: database(db)?, kind, key: args.at(3) }
+            }
+            (b"CANCEL", 1) => Verb::Cancel,
+            (b"FORGET", 1) => Verb::Forget,
+            _ => return Err(Error::SYNTAX),
+        };
+        Ok((verb, args.len()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::resp::ArgsBuf;
+
+    /// Members of the last release send and expect these words.
+    #[test]
+    fn verbs_keep_their_spelling() {
+        let mode = ClientMode { db: 5, proto: Proto::Resp3, is_quiet: true };
+        let lock = |how| Verb::Lock { how, epoch: 7, slots: b"s" };
+        for (verb, line) in [
+            (Verb::Open, "OPEN"),
+            (lock(Locking::Begin), "BEGIN 7 s"),
+            (lock(Locking::Await), "AWAIT 7 s"),
+            (lock(Locking::More), "LOCK 7 s"),
+            (Verb::Add { is_queued: true, mode, events: b"e" }, "QUEUE \x05\x03\x01 e GET k"),
+            (Verb::Add { is_queued: false, mode, events: b"" }, "RUN \x05\x03\x01  GET k"),
+            (Verb::Track { client: 4, key: None }, "TRACK 4"),
+            (Verb::Track { client: 4, key: Some(b"k") }, "TRACK 4 k"),
+            (Verb::Time { unix_ms: 9, elapsed_ms: 2 }, "TIME 9 2"),
+            (Verb::Prepare { epoch: 7, parties: b"p", needs_room: true }, "PREPARE 7 p 1"),
+            (Verb::Prepare { epoch: 7, parties: b"p", needs_room: false }, "PREPARE 7 p 0"),
+            (Verb::Commit { bytes_max: 80 }, "COMMIT 80"),
+            (Verb::End, "END"),
+            (Verb::Seal, "SEAL"),
+            (Verb::Probe { db: 5, kind: Kind::Zset, key: b"k" }, "PROBE \x05 zset k"),
+            (Verb::Block(mode), "BLOCK \x05\x03\x01 BLPOP k 0"),
+            (Verb::Cancel, "CANCEL"),
+            (Verb::Forget, "FORGET"),
+        ] {
+            let line = format!("LARDER TXN 12 {line}");
+            let words: Vec<_> = line.split(' ').map(str::as_bytes).collect();
+            let request = ArgsBuf::build(&words);
+            let (parsed, at) = Verb::parse(request.args().inner(3)).unwrap();
+            let (mut ours, mut expected, command) =
+                (BytesMut::new(), BytesMut::new(), &words[3 + at..]);
+            verb.encode(&mut ours, 12, command.len());
+            command.iter().for_each(|word| put_bulk(&mut ours, word));
+            request.args().encode_into(&mut expected);
+            assert_eq!((parsed, ours), (verb, expected));
+        }
+    }
+}
