@@ -11,6 +11,9 @@ use std::{env, fs};
 /// The distance between hashed bytes in `luaS_newlstr`.
 const SAMPLED: &str = "step = (l>>5)+1;";
 const WHOLE: &str = "step = 1;";
+/// Lua's interface does not tell a C function how many results its caller takes. This file sees Lua's own types.
+const WANTED_RESULTS: &str =
+    "int larder_wanted_results(lua_State *L) { return L->ci->nresults; }\n";
 
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed=build.rs");
@@ -23,7 +26,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         return Err(format!("Lua's lstring.c has changed: expected `{SAMPLED}` once").into());
     }
     let adjusted = out.join("lstring.i");
-    fs::write(&adjusted, source.replace(SAMPLED, WHOLE))?;
+    fs::write(&adjusted, source.replace(SAMPLED, WHOLE) + WANTED_RESULTS)?;
     cc::Build::new()
         .file(adjusted)
         .warnings(false)

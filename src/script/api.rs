@@ -131,11 +131,23 @@ fn print(value: f64) -> double::Text {
     double::print(value + 0.0)
 }
 
-/// Executes a command and pushes its reply. Returns whether it is an error.
-fn execute(lua: Stack) -> bool {
+/// Executes a command and pushes its reply. Returns whether it is an error, which the caller then `raises` or not.
+fn execute(lua: Stack, raises: bool) -> bool {
     if let Err(text) = gather(lua) {
         push_error(lua, text.as_bytes());
         return true;
+    }
+    let is_ahead = lua.is_result_discarded()
+        && current().is_some_and(|run| {
+            run.host.call_ahead(
+                Args::in_buffer(&run.state.request, &run.state.ranges),
+                run.proto,
+                raises,
+            )
+        });
+    if is_ahead {
+        lua.push_nil();
+        return false;
     }
     let is_due = current().is_some_and(|run| {
         let state = &mut *run.state;
@@ -160,11 +172,11 @@ fn execute(lua: Stack) -> bool {
 }
 
 extern "C-unwind" fn call(lua: Stack) -> c_int {
-    if execute(lua) { lua.raise() } else { 1 }
+    if execute(lua, true) { lua.raise() } else { 1 }
 }
 
 extern "C-unwind" fn pcall(lua: Stack) -> c_int {
-    execute(lua);
+    execute(lua, false);
     1
 }
 

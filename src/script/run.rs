@@ -11,6 +11,13 @@ pub trait Host {
     /// called next, because the last time was long ago.
     fn call(&mut self, args: Args<'_>, proto: Proto, reply: &mut Output) -> bool;
 
+    /// May take a command whose reply the script discards, and let the script go on at once. Returns whether it has. If the
+    /// command `raises` and fails, the host has to undo all that the script has done.
+    #[doc(hidden)]
+    fn call_ahead(&mut self, _args: Args<'_>, _proto: Proto, _raises: bool) -> bool {
+        false
+    }
+
     /// Returns whether a request is a known command with a valid number of arguments.
     fn knows(&self, args: Args<'_>) -> bool;
 

@@ -84,6 +84,16 @@ impl Stack {
         Ok(Stack(state))
     }
 
+    /// Returns whether the running C function was called as a statement, which discards its results.
+    pub(super) fn is_result_discarded(self) -> bool {
+        unsafe extern "C" {
+            /// `build.rs` adds it to Lua.
+            fn larder_wanted_results(state: *mut lua_State) -> c_int;
+        }
+        // SAFETY: `self.0` is a thread of a state that exists, and such a thread always has a current call.
+        unsafe { larder_wanted_results(self.0) == 0 }
+    }
+
     /// Returns the number of values.
     pub(super) fn top(self) -> i32 {
         // SAFETY: as in every method here, `self.0` is the running thread, or the main thread of a state that exists,

@@ -84,7 +84,7 @@ async fn send(
         let (part, element) = txn.send_part((node, found), request, mode, when).await?;
         sources.push(Source { part, element, keys: share.keys });
     }
-    if when == When::AtCommit {
+    if when != When::Now {
         let own = matches!(found.row.route, Route::LocalAndNodes(_));
         return Ok(Origin::Nodes { sources, join, own });
     }

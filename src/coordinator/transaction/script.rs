@@ -1,6 +1,9 @@
 //! Runs a script or function at the coordinator, with each of its calls as a step of a transaction.
 //!
 //! It may wait for a thread while it holds locks, because a script that has a thread never waits for a lock.
+//!
+//! A script runs ahead of the calls whose replies it discards. If one of them fails, which should have ended the script, the
+//! attempt is aborted, and the next one waits for each call.
 
 mod calls;
 mod thread;
@@ -56,16 +59,30 @@ pub(super) async fn run_with(
     };
     let run = Run::new(&server, program, args);
     let serving = async {
-        let mut thread = run.start(calls.user(), keys, mode.proto).await?;
+        let mut thread = run.start(calls.user(), keys, mode.proto, txn.may_run_ahead).await?;
         loop {
+            if !thread.has_event() {
+                // After a failed call, the script might never make another one.
+                txn.catch_up().await?;
+            }
             match thread.next().await? {
-                Event::Call(call, proto) => {
+                Event::Call(call, proto, when) => {
                     txn.in_script = true;
-                    let reply = calls.execute(txn, call.args(), proto).await;
+                    let reply = calls.execute(txn, call.args(), (proto, when)).await;
                     txn.in_script = false;
-                    thread.answer(reply?);
+                    match (reply?, when) {
+                        (reply, When::Never { raises }) if raises && reply.starts_with(b"-") => {
+                            return Err(Halt::Overrun);
+                        }
+                        (_, When::Never { .. }) => {}
+                        (reply, _) => {
+                            // This reply may not have come from a node.
+                            txn.catch_up().await?;
+                            thread.answer(reply);
+                        }
+                    }
                 }
-                Event::End(result) => return Ok::<_, Halt>(result),
+                Event::End(result) => return txn.catch_up().await.map(|()| result),
             }
         }
     };

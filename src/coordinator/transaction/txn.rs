@@ -43,6 +43,8 @@ pub(crate) enum Halt {
     Conflict,
     /// A slot is moving, or a node has given the attempt up.
     Again,
+    /// A script has run ahead of a call that has failed.
+    Overrun,
     /// The client's own link to this node must be identified first.
     Unlinked(NodeId),
     /// The client gets this error.
@@ -82,6 +84,8 @@ pub(crate) struct Mode<'a> {
 pub(crate) enum When {
     /// From [`Txn::replies`]. The node has to draft it.
     Now,
+    /// Never, but the node drafts it. If it `raises`, an error ends the attempt with [`Halt::Overrun`].
+    Never { raises: bool },
     /// From [`Txn::commit`], if at all.
     AtCommit,
 }
@@ -107,6 +111,10 @@ pub(crate) struct Txn {
     pub(crate) is_full: bool,
     /// The current command comes from a script.
     pub(crate) in_script: bool,
+    /// Scripts may go on without the replies that they discard. Not after an overrun.
+    pub(crate) may_run_ahead: bool,
+    /// For each reply to come that nobody reads, whether it raises.
+    unread: Vec<bool>,
     inbox: Rc<Inbox>,
     participants: Vec<Participant>,
     writes: bool,
@@ -138,6 +146,8 @@ impl Txn {
             repeats_if_full: false,
             is_full: false,
             in_script: false,
+            may_run_ahead: true,
+            unread: Vec::new(),
             inbox: Inbox::new(),
             participants: Vec::new(),
             writes: false,
@@ -196,6 +206,7 @@ impl Txn {
                 self.conflicts += 1;
                 self.router.server().transactions.conflicts.fetch_add(1, Relaxed);
             }
+            Halt::Overrun => self.may_run_ahead = false,
             Halt::Again => self.await_table().await?,
             Halt::Unlinked(node) => {
                 if let Err(error) = self.identify_link(node).await {
@@ -239,6 +250,7 @@ impl Txn {
         }
         (self.writes, self.is_prepared, self.is_committing) = (false, false, false);
         (self.time, self.timed) = (None, 0);
+        self.unread.clear();
         (self.kept, self.allowance) = Default::default();
     }
 
@@ -373,8 +385,11 @@ impl Txn {
         if found.row.has(flag::WRITE) {
             self.track(node, None)?;
         }
-        if when == When::Now {
+        if when != When::AtCommit {
             self.share_time().await?;
+        }
+        if let When::Never { raises } = when {
+            self.unread.push(raises);
         }
         let (is_queued, events) = (when == When::AtCommit, mode.events.as_bytes());
         let mode = ClientMode { db: mode.db, proto: mode.proto, is_quiet: self.is_quiet };
@@ -411,7 +426,26 @@ impl Txn {
     /// Waits for the nodes. Returns the replies to the commands that were sent with [`When::Now`] since the last call.
     pub(crate) async fn replies(&mut self) -> Result<Vec<Bytes>, Halt> {
         let unwrap = |reply: Bytes| reply.slice(reply.len().min(b"*1\r\n".len())..);
-        Ok(self.inbox.replies().await?.into_iter().map(unwrap).collect())
+        let mut replies = self.inbox.replies().await?.into_iter().map(unwrap);
+        // These come first, since others are awaited before the script goes on.
+        if self
+            .unread
+            .drain(..)
+            .zip(&mut replies)
+            .any(|(raises, reply)| raises && reply.starts_with(b"-"))
+        {
+            return Err(Halt::Overrun);
+        }
+        Ok(replies.collect())
+    }
+
+    /// Waits for the replies that nobody reads.
+    pub(crate) async fn catch_up(&mut self) -> Result<(), Halt> {
+        if !self.unread.is_empty() {
+            let others = self.replies().await?;
+            debug_assert!(others.is_empty(), "a reply that somebody waits for is dropped");
+        }
+        Ok(())
     }
 
     /// Waits until it holds all its locks, and the nodes have promised to commit its writes.

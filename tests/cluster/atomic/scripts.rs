@@ -182,3 +182,59 @@ fn a_script_that_loses_a_node_leaves_no_write_and_no_lock() {
     runner.read();
     wait_for("the old value", LIMIT, || other.cmd(&format!("GET {a}")).text() == *a);
 }
+
+#[test]
+fn calls_whose_results_are_discarded_are_pipelined() {
+    let (up, [a, b, _]) = three_nodes(&[], 1);
+    let reads = || -> i64 {
+        let of = |node: &String| {
+            let info = Conn::tcp(node).cmd("INFO stats").text();
+            info.lines()
+                .find_map(|it| it.strip_prefix("total_reads_processed:")?.parse::<i64>().ok())
+                .unwrap()
+        };
+        up.nodes.iter().map(of).sum()
+    };
+    let (mut conn, before) = (up.conn(), reads());
+    let script = "for i = 1, 20000 do redis.call('set', 'k' .. i, i) end \
+                  for i = 2, 20000, 2 do redis.pcall('del', 'k' .. i) end return redis.call('dbsize')";
+    assert_eq!(eval(&mut conn, script, &format!("2 {} {}", a[0], b[0])).int(), 10_000);
+    assert!(reads() - before < 15_000, "{} reads for 30,000 calls", reads() - before);
+    assert_eq!(conn.cmd("GET k19999").text(), "19999");
+}
+
+#[test]
+fn a_discarded_call_that_fails_ends_the_script_there() {
+    let ((up, [a, b, _]), redis) = (three_nodes(&[], 1), Server::redis(&[]));
+    let rest = format!("2 {} {}", a[0], b[0]);
+    let mut conns = [up.conn(), redis.conn()];
+    for body in [
+        "r('lpush',a,1) r('incr',b) return 1",
+        "r('lpush',a,1) while true do end",
+        "r('lpush',a,1) error('later')",
+        "r('lpush',a,1) return r('get',b)",
+        "r('lpush',a,1) if r('ping') then while true do end end",
+        "r('incr',b) r('nosuch') r('incr',b)",
+        "r('incr',b) r('set',b) r('incr',b)",
+        "r('incr',b) r('hgetall',a) r('incr',b)",
+        "r('incr',b) r('rename','missing',b) r('incr',b)",
+        "redis.pcall('lpush',a,1) r('incr',b) redis.pcall('nosuch') return r('incr',b)",
+        "local ok = pcall(function() r('lpush',a,1) r('incr',b) end) r('incr',b) return ok and 1 or 0",
+        "coroutine.resume(coroutine.create(function() r('lpush',a,1) r('incr',b) end)) r('incr',b)",
+        "for i=1,5000 do r('incr',b) if i == 3000 then r('incr',a) end end",
+        "r('select',1) r('set',b,'other') r('select',0) r('del',a,b) r('incr',b) return r('get',b)",
+    ] {
+        let script = format!(
+            "local r,a,b = redis.call,KEYS[1],KEYS[2] r('set',a,'text') r('set',b,0) {body}"
+        );
+        let [ours, theirs] = conns.each_mut().map(|conn| {
+            // Releases of Redis word some errors differently.
+            let reply = match eval(conn, &script, &rest) {
+                Value::Error(text) => Value::Error(text.split(' ').next().unwrap().to_owned()),
+                reply => reply,
+            };
+            (reply, conn.cmd(&format!("MGET {} {}", a[0], b[0])))
+        });
+        assert_eq!(ours, theirs, "{body}");
+    }
+}

@@ -70,22 +70,25 @@ impl<'a> Calls<'a> {
         self.session.user.clone()
     }
 
-    /// Returns the reply to a call, which may be an error.
+    /// Returns the reply to a call, which may be an error. It may be empty if it is never needed.
     pub(super) async fn execute(
         &mut self,
         txn: &mut Txn,
         args: Args<'_>,
-        proto: Proto,
+        (proto, when): (Proto, When),
     ) -> Result<Bytes, Halt> {
         let found = match self.admit(args, txn.is_full) {
             Ok(found) => found,
             Err(error) => return Ok(encode_error(&error)),
         };
         self.mode.proto = proto;
+        // Long replies would pile up.
+        let when = if found.row.is_reply_short(args) { when } else { When::Now };
         let reply = match found.row.route {
             Route::LocalAndNodes(_) => self.execute_everywhere(txn, found, args).await?,
-            _ => match command::submit(txn, (found, args), self.mode, When::Now).await? {
+            _ => match command::submit(txn, (found, args), self.mode, when).await? {
                 Origin::Known(reply) => reply,
+                Origin::Nodes { .. } => Bytes::new(),
                 _ => self.execute_here(found, args),
             },
         };

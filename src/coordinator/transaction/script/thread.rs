@@ -4,6 +4,7 @@ use crate::command::lookup;
 use crate::command::scripting::program::Program;
 use crate::command::scripting::rules::KILLED;
 use crate::config::Id;
+use crate::coordinator::transaction::txn::When;
 use crate::resp::{Args, ArgsBuf, Error, Output, Proto, Reply};
 use crate::script::{Host, Invocation, Running};
 use crate::server::{Server, sleep};
@@ -18,6 +19,9 @@ use tokio::sync::mpsc;
 const CHECK: Duration = Duration::from_millis(50);
 /// For how many checks a script may go on after it was killed, or the server has begun to stop.
 const GRACE: u32 = 20;
+/// How far a script may run ahead, in calls and in their bytes.
+const AHEAD_MAX: usize = 1024;
+const AHEAD_BYTES_MAX: usize = 1 << 20;
 
 const STOPPING: Error = Error::new("ERR the server is stopping; nothing was executed");
 const NO_THREAD: Error = Error::new(
@@ -26,7 +30,7 @@ const NO_THREAD: Error = Error::new(
 
 /// What a script does next.
 pub(super) enum Event {
-    Call(ArgsBuf, Proto),
+    Call(ArgsBuf, Proto, When),
     End(Result<Bytes, Error>),
 }
 
@@ -49,11 +53,20 @@ impl<'a> Run<'a> {
         user: Arc<User>,
         keys: usize,
         proto: Proto,
+        may_run_ahead: bool,
     ) -> Result<Thread, Error> {
-        // The two sides take turns.
-        let ((sender, events), (replies, receiver)) = (mpsc::channel(1), sync_channel(1));
+        // After the calls that it runs ahead of, the script waits for one, or ends.
+        let ((sender, events), (replies, receiver)) =
+            (mpsc::channel(AHEAD_MAX + 1), sync_channel(1));
         let running = self.running.clone();
-        let mut host = Relay { events: sender.clone(), replies: receiver, user, running };
+        let mut host = Relay {
+            events: sender.clone(),
+            replies: receiver,
+            user,
+            running,
+            may_run_ahead,
+            ahead: (0, 0),
+        };
         let (server, program) = (self.server.clone(), self.program.clone());
         let request = self.request.to_owned();
         let work = move || {
@@ -112,6 +125,10 @@ impl Thread {
         self.events.recv().await.ok_or(KILLED)
     }
 
+    pub(super) fn has_event(&self) -> bool {
+        !self.events.is_empty()
+    }
+
     /// Replies to a call.
     pub(super) fn answer(&self, reply: Bytes) {
         drop(self.replies.send(reply));
@@ -124,16 +141,31 @@ struct Relay {
     replies: Receiver<Bytes>,
     user: Arc<User>,
     running: Arc<Running>,
+    may_run_ahead: bool,
+    /// The calls since the last one that it has waited for, and their bytes.
+    ahead: (usize, usize),
 }
 
 impl Host for Relay {
     fn call(&mut self, args: Args<'_>, proto: Proto, reply: &mut Output) -> bool {
-        let sent = self.events.try_send(Event::Call(args.to_owned(), proto)).ok();
+        self.ahead = (0, 0);
+        let sent = self.events.try_send(Event::Call(args.to_owned(), proto, When::Now)).ok();
         match sent.and_then(|()| self.replies.recv().ok()) {
             Some(answer) => reply.extend_shared(&answer),
             None => Reply::new(reply, proto).error(&KILLED),
         }
         self.is_killed()
+    }
+
+    fn call_ahead(&mut self, args: Args<'_>, proto: Proto, raises: bool) -> bool {
+        self.ahead = (self.ahead.0 + 1, self.ahead.1 + args.payload_len());
+        let has_room = self.ahead.0 <= AHEAD_MAX && self.ahead.1 <= AHEAD_BYTES_MAX;
+        self.may_run_ahead
+            && has_room
+            && self
+                .events
+                .try_send(Event::Call(args.to_owned(), proto, When::Never { raises }))
+                .is_ok()
     }
 
     fn knows(&self, args: Args<'_>) -> bool {
