@@ -1,9 +1,9 @@
-//! Changes of directories that survive a power cut.
+//! Changes of files and directories that survive a power cut.
 
-use std::fs::{DirBuilder, File};
+use std::fs::{self, DirBuilder, File};
 use std::io;
-use std::os::unix::fs::DirBuilderExt;
-use std::path::Path;
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
 
 /// Creates a directory and its missing parents, and syncs each into its own parent. Otherwise a power cut could take it
 /// away with all files in it, although these are synced.
@@ -19,4 +19,40 @@ pub(crate) fn create_directory(path: &Path, mode: u32) -> io::Result<()> {
         }
     }
     Ok(())
+}
+
+pub(crate) fn sync_directory(path: &Path) -> io::Result<()> {
+    File::open(path)?.sync_all()
+}
+
+/// A file that replaces another one when it is complete, and is removed otherwise. Only its owner may read it.
+pub(crate) struct Draft {
+    pub(crate) file: File,
+    temporary: PathBuf,
+    target: PathBuf,
+}
+
+impl Draft {
+    /// Both paths must be in one directory. What a crash has left at the first is replaced.
+    pub(crate) fn create(temporary: PathBuf, target: PathBuf) -> io::Result<Self> {
+        // If one stays, the next line fails.
+        drop(fs::remove_file(&temporary));
+        let file = File::options().write(true).create_new(true).mode(0o600).open(&temporary)?;
+        Ok(Draft { file, temporary, target })
+    }
+
+    /// Replaces the target. After a power cut, either the old or the new file is there.
+    pub(crate) fn commit(self) -> io::Result<()> {
+        self.file.sync_all()?;
+        fs::rename(&self.temporary, &self.target)?;
+        let directory = self.target.parent().filter(|it| !it.as_os_str().is_empty());
+        sync_directory(directory.unwrap_or(Path::new(".")))
+    }
+}
+
+impl Drop for Draft {
+    fn drop(&mut self) {
+        // After a commit there is none.
+        drop(fs::remove_file(&self.temporary));
+    }
 }

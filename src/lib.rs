@@ -102,7 +102,7 @@
 //! - [`store`]: the LRU hash table. No I/O, no protocol, no clock.
 //! - [`collections`]: lists, sets, hashes, sorted sets and streams as data structures.
 //! - `net`: the byte streams below all connections.
-//! - `durable`: changes of directories that survive a power cut.
+//! - `durable`: changes of files and directories that survive a power cut.
 //! - [`slot`]: the hash slots of keys.
 //! - `glob`: the patterns of keys and channels.
 //! - `short`: compares and copies short byte strings.

@@ -64,7 +64,7 @@ pub(crate) struct Rules {
 }
 
 pub(crate) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+    data_encoding::HEXLOWER.encode(bytes)
 }
 
 pub(super) fn digest(password: &[u8]) -> Digest {

@@ -2,7 +2,7 @@
 
 use super::Options;
 use super::connection::Connection;
-use super::export::{Draft, SILENCE_MAX, receive};
+use super::export::{SILENCE_MAX, draft, receive};
 use super::human::{bytes, thousands};
 use super::outcome::{exit_code, remark};
 use super::progress::Progress;
@@ -50,7 +50,7 @@ fn to_pipe(options: &Options, path: &Path) -> Result<()> {
 
 fn to_file(options: &Options, path: &Path) -> Result<()> {
     let (began, name) = (Instant::now(), path.display());
-    let mut draft = Draft::create(path).with_context(|| format!("cannot write {name}"))?;
+    let mut draft = draft(path).with_context(|| format!("cannot write {name}"))?;
     let mut left = ATTEMPTS;
     let summary = loop {
         left -= 1;
@@ -63,7 +63,8 @@ fn to_file(options: &Options, path: &Path) -> Result<()> {
             done => break done.with_context(|| format!("{name} was not written"))?,
         }
     };
-    let size = bytes(draft.commit().with_context(|| format!("cannot write {name}"))?);
+    let size = bytes(draft.file.metadata()?.len());
+    draft.commit().with_context(|| format!("cannot write {name}"))?;
     Progress::new(TEXT)
         .print(&format!("Backed up to {name} ({size}): {}", describe(&summary, began)));
     Ok(())

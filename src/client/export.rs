@@ -9,12 +9,12 @@ use super::reply::{Reply, with_advice};
 use crate::command::Exported;
 use crate::dump::StreamFormat;
 use crate::dump::rdb_writer::FieldTtls;
+use crate::durable::Draft;
 use crate::logging::print_line;
 use crate::slot::SLOTS;
 use anyhow::{Context, Result, bail, ensure};
 use std::fs::{self, File};
 use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -38,7 +38,7 @@ pub(crate) fn run(options: &Options, path: &Path, choices: &Choices<'_>) -> Resu
 fn export(options: &Options, path: &Path, choices: &Choices<'_>) -> Result<()> {
     let (started, name) = (Instant::now(), path.display());
     let mut connection = Connection::open(options)?;
-    let mut draft = Draft::create(path).with_context(|| format!("cannot write {name}"))?;
+    let mut draft = draft(path).with_context(|| format!("cannot write {name}"))?;
     let streams = choices.stream_format.into_iter().flat_map(|format| ["STREAMS", format]);
     let words = ["LARDER", "EXPORT"].into_iter().chain(choices.field_ttls).chain(streams);
     connection.send(&words.map(Vec::from).collect::<Vec<_>>())?;
@@ -46,7 +46,8 @@ fn export(options: &Options, path: &Path, choices: &Choices<'_>) -> Result<()> {
     let summary =
         receive(&mut connection, &mut draft.file, Progress::new("of the keys are exported"))
             .with_context(|| format!("{name} was not written"))?;
-    let size = bytes(draft.commit().with_context(|| format!("cannot write {name}"))?);
+    let size = bytes(draft.file.metadata()?.len());
+    draft.commit().with_context(|| format!("cannot write {name}"))?;
     let seconds = started.elapsed().as_secs_f64();
     print_line(&format!("Exported to {name}: {size} in {seconds:.1} s"));
     report(&summary);
@@ -122,44 +123,19 @@ fn report(summary: &Exported) {
     }
 }
 
-/// A file that replaces another one when it is complete, and is removed otherwise.
-pub(super) struct Draft {
-    pub(super) file: File,
-    path: PathBuf,
-    target: PathBuf,
-}
-
-impl Draft {
-    pub(super) fn create(target: &Path) -> Result<Self> {
-        // A symbolic link stays one.
-        let target = fs::canonicalize(target).or_else(|_| std::path::absolute(target))?;
-        let old = fs::metadata(&target).ok();
-        ensure!(old.as_ref().is_none_or(fs::Metadata::is_file), "it is not a regular file");
-        let path = target.with_added_extension(format!("{:08x}.partial", fastrand::u32(..)));
-        remove_at_signal(path.clone())?;
-        let file = File::options().write(true).create_new(true).mode(0o600).open(&path)?;
-        let draft = Draft { file, path, target };
-        if let Some(old) = old {
-            draft.file.set_permissions(old.permissions())?;
-        }
-        Ok(draft)
+/// Begins the file that is to replace `target`.
+pub(super) fn draft(target: &Path) -> Result<Draft> {
+    // A symbolic link stays one.
+    let target = fs::canonicalize(target).or_else(|_| std::path::absolute(target))?;
+    let old = fs::metadata(&target).ok();
+    ensure!(old.as_ref().is_none_or(fs::Metadata::is_file), "it is not a regular file");
+    let path = target.with_added_extension(format!("{:08x}.partial", fastrand::u32(..)));
+    remove_at_signal(path.clone())?;
+    let draft = Draft::create(path, target)?;
+    if let Some(old) = old {
+        draft.file.set_permissions(old.permissions())?;
     }
-
-    /// Returns its size.
-    pub(super) fn commit(self) -> io::Result<u64> {
-        self.file.sync_all()?;
-        fs::rename(&self.path, &self.target)?;
-        if let Some(directory) = self.target.parent() {
-            File::open(directory)?.sync_all()?;
-        }
-        Ok(self.file.metadata()?.len())
-    }
-}
-
-impl Drop for Draft {
-    fn drop(&mut self) {
-        fs::remove_file(&self.path).ok();
-    }
+    Ok(draft)
 }
 
 /// Makes SIGINT and SIGTERM remove a file before they end the process.

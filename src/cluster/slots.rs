@@ -242,7 +242,7 @@ impl SlotTable {
     /// Returns 16 hexadecimal digits that identify the table of a fixed list.
     pub fn fingerprint(&self) -> String {
         let digest = Sha256::digest(self.addresses.join(" ").as_bytes());
-        digest[..8].iter().map(|byte| format!("{byte:02x}")).collect()
+        data_encoding::HEXLOWER.encode(&digest[..8])
     }
 }
 

@@ -5,12 +5,13 @@ use super::options::int;
 use super::row::Context;
 use crate::acl::{self, CATEGORIES, Change, DEFAULT, Selector, hex};
 use crate::config::{ACL_PUBSUB_DEFAULT, ACLFILE, read_text};
+use crate::durable::Draft;
 use crate::resp::{Args, Error, Reply};
 use crate::state::Server;
 use rustix::rand::{GetRandomFlags, getrandom};
-use std::fs::{self, File};
+use std::fs;
 use std::io::{self, Write};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
+use std::os::unix::fs::{MetadataExt, fchown};
 use std::path::Path;
 
 /// Tools know the first sentence from Redis.
@@ -107,20 +108,16 @@ pub(super) fn replace(path: &Path, text: &[u8]) -> io::Result<()> {
     let path = fs::canonicalize(path).or_else(|_| std::path::absolute(path))?;
     // Several servers may share the file.
     let temporary = path.with_extension(format!("{:x}.new", fastrand::u64(..)));
-    let mut file = File::options().write(true).create_new(true).mode(0o600).open(&temporary)?;
-    let mut write = || {
-        if let Ok(old) = fs::metadata(&path) {
-            // As far as this process may.
-            drop(fchown(&file, None, Some(old.gid())));
-            drop(fchown(&file, Some(old.uid()), None));
-            file.set_permissions(old.permissions())?;
-        }
-        file.write_all(text)?;
-        file.sync_all()?;
-        fs::rename(&temporary, &path)
-    };
-    write().inspect_err(|_| drop(fs::remove_file(&temporary)))?;
-    path.parent().map_or(Ok(()), |directory| File::open(directory)?.sync_all())
+    let old = fs::metadata(&path);
+    let mut draft = Draft::create(temporary, path)?;
+    if let Ok(old) = old {
+        // As far as this process may.
+        drop(fchown(&draft.file, None, Some(old.gid())));
+        drop(fchown(&draft.file, Some(old.uid()), None));
+        draft.file.set_permissions(old.permissions())?;
+    }
+    draft.file.write_all(text)?;
+    draft.commit()
 }
 
 fn strings(reply: &mut Reply<'_>, all: impl ExactSizeIterator<Item = impl AsRef<[u8]>>) {

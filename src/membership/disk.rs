@@ -7,7 +7,7 @@ use super::tasks::spawn_blocking;
 use super::wire::node_id;
 use crate::cluster::metadata::Metadata;
 use crate::cluster::{ClusterId, NodeId, Table};
-use crate::durable::create_directory;
+use crate::durable::{Draft, create_directory, sync_directory};
 use anyhow::{Context, Result, anyhow};
 use libp2p::identity::Keypair;
 use parking_lot::Mutex;
@@ -15,7 +15,6 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io::Write;
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -77,7 +76,7 @@ impl DataDir {
         create_directory(path.as_ref(), 0o777).with_context(what)?;
         let path = PathBuf::from(path);
         // The last incarnation may have ended between renaming a file and syncing the directory.
-        sync_dir(&path).with_context(what)?;
+        sync_directory(&path).with_context(what)?;
         let lock = OpenOptions::new().create(true).append(true).open(path.join("lock"));
         let lock = lock.with_context(what)?;
         match lock.try_lock() {
@@ -177,9 +176,7 @@ impl DataDir {
     /// It cannot be written.
     pub(super) fn check_table(&self, table: &Table) -> Result<()> {
         let (path, bytes) = (self.path.join(TABLE), format::encode(table)?);
-        let temporary = temporary(&path);
-        let checked = write_new(&temporary, &bytes).and_then(|_| std::fs::remove_file(&temporary));
-        checked.with_context(|| not_written(&path))
+        draft(&path, &bytes).map(drop).with_context(|| not_written(&path))
     }
 
     /// Returns the metadata: the original if this coordinator decides alone, otherwise a copy.
@@ -233,7 +230,7 @@ impl DataDir {
             } else {
                 std::fs::remove_file(&path)
             };
-            match removed.and_then(|()| sync_dir(&self.path)) {
+            match removed.and_then(|()| sync_directory(&self.path)) {
                 Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
                     return Err(error).with_context(|| path.display().to_string());
                 }
@@ -336,38 +333,18 @@ pub(super) fn incarnation_now() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(1, |time| time.as_millis() as u64).max(1)
 }
 
-/// Syncs a directory, so that the names of its files are on disk.
-pub(super) fn sync_dir(path: &Path) -> std::io::Result<()> {
-    File::open(path)?.sync_all()
-}
-
-/// Replaces a file atomically: writes a temporary file, syncs and renames it, and syncs the directory.
+/// Replaces a file atomically and durably.
 pub(super) fn replace(path: &Path, bytes: &[u8]) -> Result<()> {
-    let temporary = temporary(path);
-    let write = || -> std::io::Result<()> {
-        write_new(&temporary, bytes)?.sync_all()?;
-        std::fs::rename(&temporary, path)?;
-        sync_dir(path.parent().unwrap_or(Path::new(".")))
-    };
-    write().with_context(|| not_written(path))
+    draft(path, bytes).and_then(Draft::commit).with_context(|| not_written(path))
 }
 
-/// Returns the path of the temporary file that replaces a file.
-fn temporary(path: &Path) -> PathBuf {
-    path.with_extension("new")
+fn draft(path: &Path, bytes: &[u8]) -> std::io::Result<Draft> {
+    let mut draft = Draft::create(path.with_extension("new"), path.to_owned())?;
+    draft.file.write_all(bytes)?;
+    Ok(draft)
 }
 
-fn write_new(path: &Path, bytes: &[u8]) -> std::io::Result<File> {
-    let mut options = OpenOptions::new();
-    let mut file = options.write(true).create(true).truncate(true).mode(0o600).open(path)?;
-    file.write_all(bytes)?;
-    Ok(file)
-}
-
-/// Returns the message for a file that could not be written, and removes its temporary file.
 fn not_written(path: &Path) -> String {
-    // The partial file takes space on a disk that may be full. It may not exist.
-    drop(std::fs::remove_file(temporary(path)));
     format!("cannot write {}", path.display())
 }
 

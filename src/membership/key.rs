@@ -101,7 +101,7 @@ impl ClusterKey {
 
     /// Returns the content of a key file.
     pub fn to_text(&self) -> String {
-        let digits: String = self.0.iter().map(|byte| format!("{byte:02x}")).collect();
+        let digits = data_encoding::HEXLOWER.encode(&self.0);
         format!("{HEAD}{digits}\n")
     }
 

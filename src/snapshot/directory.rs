@@ -1,6 +1,6 @@
 //! The files in a node's `--snapshot-dir`, and its lock.
 
-use crate::durable::create_directory;
+use crate::durable::{Draft, create_directory, sync_directory};
 use crate::state::Server;
 use anyhow::{Context, Result, bail};
 use std::fs::{self, File, TryLockError};
@@ -69,7 +69,7 @@ pub(super) fn lock(directory: &Path) -> Result<File> {
     }
     // This also finds a directory that cannot be written now, and not at the stop.
     for name in [FINAL, LATEST, LOG] {
-        Draft::create(directory, name).with_context(unusable)?;
+        draft(directory, name).with_context(unusable)?;
     }
     Ok(file)
 }
@@ -77,7 +77,7 @@ pub(super) fn lock(directory: &Path) -> Result<File> {
 /// Renames a file durably. Returns whether it exists.
 pub(super) fn rename(directory: &Path, from: &str, to: &str) -> Result<bool> {
     let from = directory.join(from);
-    match fs::rename(&from, directory.join(to)).and_then(|()| sync(directory)) {
+    match fs::rename(&from, directory.join(to)).and_then(|()| sync_directory(directory)) {
         Ok(()) => Ok(true),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
         Err(error) => Err(error).context(format!("cannot rename {} to {to}", from.display())),
@@ -87,7 +87,7 @@ pub(super) fn rename(directory: &Path, from: &str, to: &str) -> Result<bool> {
 /// Removes a file durably, if it exists.
 pub(super) fn remove(directory: &Path, name: &str) -> Result<()> {
     let path = directory.join(name);
-    match fs::remove_file(&path).and_then(|()| sync(directory)) {
+    match fs::remove_file(&path).and_then(|()| sync_directory(directory)) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
         done => done.with_context(|| format!("cannot remove {}", path.display())),
     }
@@ -97,41 +97,10 @@ pub(super) fn is_log(path: &Path) -> bool {
     path.extension().is_some_and(|extension| extension == "log")
 }
 
-fn sync(directory: &Path) -> io::Result<()> {
-    File::open(directory)?.sync_all()
-}
-
 fn temporary(directory: &Path, name: &str) -> PathBuf {
     directory.join(format!("{name}.tmp"))
 }
 
-/// A file that gets its name when it is complete, and is removed otherwise.
-pub(super) struct Draft<'a> {
-    pub(super) file: File,
-    directory: &'a Path,
-    name: &'a str,
-}
-
-impl<'a> Draft<'a> {
-    pub(super) fn create(directory: &'a Path, name: &'a str) -> io::Result<Self> {
-        let path = temporary(directory, name);
-        // If one stays, the next line fails.
-        drop(fs::remove_file(&path));
-        let file = File::options().write(true).create_new(true).mode(0o600).open(path)?;
-        Ok(Draft { file, directory, name })
-    }
-
-    /// Durably replaces the file of its name.
-    pub(super) fn commit(self) -> io::Result<()> {
-        self.file.sync_all()?;
-        fs::rename(temporary(self.directory, self.name), self.directory.join(self.name))?;
-        sync(self.directory)
-    }
-}
-
-impl Drop for Draft<'_> {
-    fn drop(&mut self) {
-        // After a commit there is none.
-        drop(fs::remove_file(temporary(self.directory, self.name)));
-    }
+pub(super) fn draft(directory: &Path, name: &str) -> io::Result<Draft> {
+    Draft::create(temporary(directory, name), directory.join(name))
 }

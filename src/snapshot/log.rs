@@ -5,10 +5,11 @@
 
 mod file;
 
-use super::directory::{self, Draft, LATEST, LOG};
+use super::directory::{self, LATEST, LOG};
 use super::format::Rounds;
 use super::kept;
 use crate::config::{APPENDONLY, Setting};
+use crate::durable::Draft;
 use crate::state::replication::Outflow;
 use crate::state::{LogFailure, Server, SyncPolicy};
 use anyhow::{Context, Result, anyhow, ensure};
@@ -119,8 +120,8 @@ struct Keeper<'scope, 'env> {
     /// `None` before the first rewrite, and after a failure.
     file: Option<LogFile>,
     /// Set until that has a state which could be loaded.
-    unnamed: Option<Draft<'env>>,
-    rewrite: Option<ScopedJoinHandle<'scope, Result<(LogFile, Draft<'env>)>>>,
+    unnamed: Option<Draft>,
+    rewrite: Option<ScopedJoinHandle<'scope, Result<(LogFile, Draft)>>>,
     /// When the last sync began, and when a rewrite may be tried again.
     synced_at: Instant,
     retry_at: Instant,
@@ -298,7 +299,7 @@ impl<'scope, 'env> Keeper<'scope, 'env> {
         }
     }
 
-    fn replace(&mut self, mut file: LogFile, draft: Draft<'env>) -> Result<()> {
+    fn replace(&mut self, mut file: LogFile, draft: Draft) -> Result<()> {
         file.complete(self.server, self.outflow)?;
         if self.file.is_none() {
             (self.file, self.unnamed) = (Some(file), Some(draft));

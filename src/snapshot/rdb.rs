@@ -5,7 +5,7 @@
 //!
 //! The node of `larder server` runs meanwhile, and its log or a stop may save a part. So a mark says first that it is loading.
 
-use super::directory::{self, Draft, FINAL, LATEST};
+use super::directory::{self, FINAL, LATEST};
 use super::save::{Content, save};
 use crate::command::Replay;
 use crate::command::scripting::library;
@@ -41,7 +41,7 @@ pub(crate) fn is_due(directory: &Path, files: &RedisFiles) -> bool {
 
 fn write_mark(directory: &Path, mark: &str) -> Result<()> {
     let write = || {
-        let mut draft = Draft::create(directory, MARK)?;
+        let mut draft = directory::draft(directory, MARK)?;
         draft.file.write_all(mark.as_bytes())?;
         draft.commit()
     };

@@ -1,6 +1,6 @@
 //! Writes a snapshot.
 
-use super::directory::{self, Draft, LATEST};
+use super::directory::{self, LATEST};
 use super::format::{RECORDS, Summary, Writer};
 use super::kept;
 use super::note::{self, Note};
@@ -36,7 +36,7 @@ pub(super) fn save(
     let (directory, began) = (directory::of(server)?, Instant::now());
     let _writing = server.saves.writing.lock().unwrap_or_else(PoisonError::into_inner);
     let save = || {
-        let draft = Draft::create(directory, name)?;
+        let draft = directory::draft(directory, name)?;
         let out = BufWriter::with_capacity(BUFFER_BYTES, &draft.file);
         let written = write(server, Writer::new(out)?, content, check)?;
         if name == LATEST {

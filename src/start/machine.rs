@@ -6,6 +6,7 @@ use super::standbys::{NODE_DIR, STANDBY_DIR};
 use super::{addresses, alone, file, memory, sentinel, standbys, warm};
 use crate::cluster::{Owner, SLOTS};
 use crate::config::{APPENDONLY, Config, Id, Misuse, SAVE, SNAPSHOT_DIR, format_size};
+use crate::durable::{Draft, create_directory};
 use crate::logging::{self, say};
 use crate::membership::ClusterKey;
 use crate::server::{Running, Server};
@@ -13,6 +14,7 @@ use crate::snapshot;
 use crate::store::Policy;
 use anyhow::{Context, Result, bail};
 use clap::ArgMatches;
+use std::io::Write;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -60,12 +62,11 @@ pub(super) fn plan(config: &Config, matches: &ArgMatches) -> Result<UpMember> {
 }
 
 fn store(key: &ClusterKey, directory: &str) -> Result<()> {
-    crate::durable::create_directory(directory.as_ref(), 0o700)?;
-    let draft = format!("{directory}/{KEY_FILE}.new");
-    std::fs::remove_file(&draft).ok();
-    key.write(&draft)?;
-    std::fs::File::open(&draft)?.sync_all()?;
-    Ok(std::fs::rename(draft, format!("{directory}/{KEY_FILE}"))?)
+    create_directory(directory.as_ref(), 0o700)?;
+    let path = Path::new(directory).join(KEY_FILE);
+    let mut draft = Draft::create(path.with_added_extension("new"), path)?;
+    draft.file.write_all(key.to_text().as_bytes())?;
+    Ok(draft.commit()?)
 }
 
 /// Refuses a first start with a standby if the default limit, which that halves, would evict the keys.

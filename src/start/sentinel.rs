@@ -44,7 +44,7 @@ pub(super) fn start(coordinator: &mut Running) -> Result<()> {
         "" => "nopass".to_owned(),
         path => {
             let digest = Sha256::digest(SavedPassword::read(path)?.password);
-            digest.iter().fold("#".to_owned(), |text, byte| format!("{text}{byte:02x}"))
+            format!("#{}", data_encoding::HEXLOWER.encode(&digest))
         }
     };
     let store = Arc::new(Store::new(0, Policy::NoEviction));

@@ -157,7 +157,7 @@ pub(crate) fn digest_value(
     for key in args.from(2) {
         let view = cx.keyspace.view(key, Access::Inspect);
         let digest = view.map_or([0; 20], |view| digest(view.value, 0));
-        reply.bulk(digest.iter().map(|byte| format!("{byte:02x}")).collect::<String>().as_bytes());
+        reply.bulk(data_encoding::HEXLOWER.encode(&digest).as_bytes());
     }
     Ok(())
 }

@@ -6,6 +6,7 @@ use super::machine::Machine;
 use super::types::{Entry, LogId, Proposal, VoterAddress, VoterSets, mark, voters};
 use crate::cluster::metadata::Metadata;
 use crate::cluster::{ClusterId, GroupRule, Mark, NodeId, Table, VoterId, holds};
+use crate::durable::sync_directory;
 use anyhow::{Context, Result, bail};
 use openraft::entry::RaftPayload;
 use openraft::{CommittedLeaderId, EntryPayload};
@@ -87,7 +88,7 @@ impl VoterDir {
     }
 
     fn create(path: PathBuf, member: NodeId) -> Result<Self> {
-        let sync = || disk::sync_dir(path.parent().unwrap_or(&path));
+        let sync = || sync_directory(path.parent().unwrap_or(&path));
         std::fs::create_dir_all(&path)
             .and_then(|()| sync())
             .with_context(|| path.display().to_string())?;
@@ -147,7 +148,7 @@ impl VoterDir {
 
     /// Reads the log and the snapshot.
     pub(super) fn read(&self) -> Result<Opened> {
-        disk::sync_dir(&self.path).with_context(|| self.path.display().to_string())?;
+        sync_directory(&self.path).with_context(|| self.path.display().to_string())?;
         let machine = Machine::open(&self.path.join(SNAPSHOT))?;
         let log = Log::open(&self.path.join(LOG), machine.snapshots())?;
         let (vote, last) = log.end();

@@ -2,12 +2,13 @@
 //!
 //! While a member has no valid keys, its rounds get no marks. So the file keeps the last valid state.
 
-use super::super::directory::{self, Draft, LATEST, LOG};
+use super::super::directory::{self, LATEST, LOG};
 use super::super::format::{Mark, Rounds, Summary, Writer};
 use super::super::kept;
 use super::super::note::{self, Note};
 use super::super::save::{BUFFER_BYTES, check_whole, drain};
 use crate::cluster::tenures::Source;
+use crate::durable::Draft;
 use crate::journal;
 use crate::script::{LibraryList, Notice};
 use crate::slot::SlotSet;
@@ -122,11 +123,8 @@ impl LogFile {
     }
 
     /// Writes all keys to a new file, while they change. An error of `check` cancels that.
-    pub(super) fn draft<'a>(
-        server: &'a Server,
-        check: &dyn Fn() -> Result<()>,
-    ) -> Result<(Self, Draft<'a>)> {
-        let draft = Draft::create(directory::of(server)?, LOG)?;
+    pub(super) fn draft(server: &Server, check: &dyn Fn() -> Result<()>) -> Result<(Self, Draft)> {
+        let draft = directory::draft(directory::of(server)?, LOG)?;
         let writer =
             Writer::of_log(BufWriter::with_capacity(BUFFER_BYTES, draft.file.try_clone()?))?;
         let mut log = LogFile::new(server, draft.file.try_clone()?, writer, fastrand::u64(..))?;
