@@ -1,6 +1,7 @@
 //! Rules that the compiler does not check: a description at the top of each file, and a test case for each command.
 
 mod rooms;
+mod syntax;
 
 use larder::command::COMMANDS;
 use std::path::{Path, PathBuf};

@@ -1,6 +1,8 @@
 //! Checks the order of the modules, using the `use` lines and paths in `src`: no module depends on one above it, and
-//! there are no circular dependencies. Tests and test-only code are ignored.
+//! there are no circular dependencies. Also checks what they make public. Tests and test-only code are
+//! ignored.
 
+use super::syntax::{Kind, Source};
 use super::{report, root, sources};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -46,156 +48,8 @@ const LAYERS: [&str; 6] = ["commands", "transaction", "router", "link", "plan", 
 /// Folders whose files implement one type together, and so may need each other.
 const ONE_TYPE: [&str; 3] = ["collections::stream", "collections::zset", "server::connection"];
 
-/// A source text as names, `::` and single characters, without comments, literals and test-only code.
-type Tokens = Vec<String>;
-
-/// Skips a literal or comment that begins at `at`. Returns its end.
-fn skip(text: &[char], at: usize) -> Option<usize> {
-    let next = |behind: usize| text.get(at + behind).copied().unwrap_or(' ');
-    let closing = |from: usize, end: char| {
-        let mut at = from;
-        while at < text.len() && text[at] != end {
-            at += if text[at] == '\\' { 2 } else { 1 };
-        }
-        at + 1
-    };
-    match (text[at], next(1)) {
-        ('/', '/') => Some((at..text.len()).find(|&end| text[end] == '\n').unwrap_or(text.len())),
-        ('/', '*') => {
-            let end = (at + 2..text.len()).find(|&end| text[end - 1] == '*' && text[end] == '/');
-            Some(end.map_or(text.len(), |end| end + 1))
-        }
-        ('"', _) => Some(closing(at + 1, '"')),
-        // A lifetime has no second quote.
-        ('\'', '\\') => Some(closing(at + 1, '\'')),
-        ('\'', _) if next(2) == '\'' => Some(at + 3),
-        ('r', '"' | '#') => {
-            let hashes = text[at + 1..].iter().take_while(|&&c| c == '#').count();
-            if next(1 + hashes) != '"' {
-                return None;
-            }
-            let is_end = |end: &usize| {
-                text[*end] == '"' && text[end + 1..].iter().take(hashes).all(|&c| c == '#')
-            };
-            let end = (at + hashes + 2..text.len()).find(is_end);
-            Some(end.map_or(text.len(), |end| end + 1 + hashes))
-        }
-        _ => None,
-    }
-}
-
-fn tokens(text: &str) -> Tokens {
-    let text: Vec<char> = text.chars().collect();
-    let is_name = |c: char| c.is_alphanumeric() || c == '_';
-    let (mut found, mut at) = (Tokens::new(), 0);
-    while at < text.len() {
-        let follows_name = at > 0 && is_name(text[at - 1]);
-        if let Some(end) = skip(&text, at).filter(|_| !(follows_name && text[at] == 'r')) {
-            at = end;
-        } else if is_name(text[at]) {
-            let end = (at..text.len()).find(|&end| !is_name(text[end])).unwrap_or(text.len());
-            // `r"` and `br"` begin literals.
-            found.push(text[at..end].iter().collect());
-            at = end;
-        } else if text[at] == ':' && text.get(at + 1) == Some(&':') {
-            found.push("::".to_owned());
-            at += 2;
-        } else {
-            if !text[at].is_whitespace() {
-                found.push(text[at].to_string());
-            }
-            at += 1;
-        }
-    }
-    found
-}
-
-/// Returns the end of the item that begins at `at`.
-fn item_end(tokens: &[String], at: usize) -> usize {
-    let is_use = tokens[at..].iter().take(6).any(|token| token == "use");
-    let mut depth = 0i32;
-    for (end, token) in tokens.iter().enumerate().skip(at) {
-        match token.as_str() {
-            "{" | "(" | "[" => depth += 1,
-            "}" | ")" | "]" => depth -= 1,
-            _ => {}
-        }
-        let is_end = match token.as_str() {
-            ";" | "," => depth == 0,
-            "}" => depth == 0 && !is_use,
-            _ => false,
-        };
-        if is_end || depth < 0 {
-            return end + 1;
-        }
-    }
-    tokens.len()
-}
-
-/// Removes test-only code. Also returns the names of test-only modules.
-fn without_tests(all: Tokens) -> (Tokens, Vec<String>) {
-    let (mut kept, mut modules, mut at) = (Tokens::new(), Vec::new(), 0);
-    while at < all.len() {
-        let starts =
-            |words: &[&str]| all[at..].iter().zip(words).all(|(token, word)| token == word);
-        let of_tests = starts(&["#", "[", "cfg", "(", "test", ")", "]"])
-            || starts(&["#", "[", "cfg", "(", "any", "(", "test", ","]);
-        if !of_tests {
-            kept.push(all[at].clone());
-            at += 1;
-            continue;
-        }
-        // Skip all attributes, then the item itself.
-        while all[at] == "#" {
-            at += (at..all.len()).find(|&end| all[end] == "]").map_or(1, |end| end - at + 1);
-        }
-        let end = item_end(&all, at);
-        if let Some(name) = (at..end).find(|&at| all[at] == "mod").and_then(|at| all.get(at + 1)) {
-            modules.push(name.clone());
-        }
-        at = end;
-    }
-    (kept, modules)
-}
-
-/// Returns the paths of a `use`, without renames, and the position after it.
-fn use_paths(tokens: &[String], mut at: usize, prefix: &[String]) -> (Vec<Vec<String>>, usize) {
-    let (mut path, mut found) = (prefix.to_vec(), Vec::new());
-    while at < tokens.len() {
-        match tokens[at].as_str() {
-            "{" => {
-                at += 1;
-                while at < tokens.len() && !matches!(tokens[at].as_str(), "}" | ";") {
-                    let (paths, end) = use_paths(tokens, at, &path);
-                    found.extend(paths);
-                    let has_more = tokens.get(end).is_some_and(|token| token == ",");
-                    at = if has_more { end + 1 } else { end };
-                }
-                return (found, at + 1);
-            }
-            "as" => at += 1,
-            "::" | "*" => {}
-            "," | "}" | ";" => break,
-            name => path.push(name.to_owned()),
-        }
-        at += 1;
-    }
-    (vec![path], at)
-}
-
 /// The path of a module from the root.
 type Name = Vec<String>;
-
-/// How a module refers to another one.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Kind {
-    /// In an expression or a type.
-    Inline,
-    /// By a `use`.
-    Import,
-    /// By a `pub use`. The module may not use the name otherwise.
-    Export,
-}
 
 /// A path that a module refers to.
 struct Mention {
@@ -234,60 +88,38 @@ fn absolute(module: &Name, path: &[String], modules: &BTreeSet<Name>) -> Option<
     Some(base)
 }
 
-/// Returns all modules of `src`, with the paths that they refer to.
-fn modules() -> BTreeMap<Name, Module> {
-    let mut texts = BTreeMap::new();
-    let mut test_only: Vec<Name> = Vec::new();
-    for (file, text) in sources("src") {
-        let Some(path) = file.strip_prefix("src/").and_then(|name| name.strip_suffix(".rs")) else {
-            continue;
-        };
-        let name: Name = match path {
-            "lib" | "main" | "deprecated" => continue,
-            path => path.split('/').map(str::to_owned).collect(),
-        };
-        let (kept, of_tests) = without_tests(tokens(&text));
-        test_only.extend(of_tests.into_iter().map(|child| [name.as_slice(), &[child]].concat()));
-        texts.insert(name, kept);
-    }
-    texts.retain(|name, _| !test_only.iter().any(|module| name.starts_with(module)));
-    let names: BTreeSet<Name> = texts.keys().cloned().collect();
-    texts.into_iter().map(|(name, tokens)| (name.clone(), module(&name, &tokens, &names))).collect()
+/// Returns the modules of `src` that are not only for tests.
+fn product() -> BTreeMap<Name, Source> {
+    let parse = |(file, text): (String, String)| {
+        let path = file.strip_prefix("src/")?.strip_suffix(".rs")?;
+        Some((path.split('/').map(str::to_owned).collect(), Source::parse(&text)))
+    };
+    let mut all: BTreeMap<Name, Source> = sources("src").into_iter().filter_map(parse).collect();
+    let of_tests = |(name, source): (&Name, &Source)| -> Vec<Name> {
+        source
+            .test_modules
+            .iter()
+            .map(|child| [name.as_slice(), std::slice::from_ref(child)].concat())
+            .collect()
+    };
+    let test_only: Vec<Name> = all.iter().flat_map(of_tests).collect();
+    all.retain(|name, _| !test_only.iter().any(|module| name.starts_with(module)));
+    all
 }
 
-fn module(name: &Name, tokens: &[String], names: &BTreeSet<Name>) -> Module {
-    let mut module = Module { mentions: Vec::new(), words: BTreeSet::new() };
-    let mut mention = |path: &[String], kind| {
-        if let Some(path) = absolute(name, path, names) {
-            module.mentions.push(Mention { path, kind });
-        }
+/// Returns those that have a place in the order, with the paths that they refer to.
+fn modules() -> BTreeMap<Name, Module> {
+    let mut all = product();
+    all.retain(|name, _| !["lib", "main", "deprecated"].contains(&&*name[0]));
+    let names: BTreeSet<Name> = all.keys().cloned().collect();
+    let module = |(name, source): (Name, Source)| {
+        let mention = |(path, kind): &(Name, Kind)| {
+            Some(Mention { path: absolute(&name, path, &names)?, kind: *kind })
+        };
+        let mentions = source.paths.iter().filter_map(mention).collect();
+        (name, Module { mentions, words: source.words })
     };
-    let mut at = 0;
-    while at < tokens.len() {
-        // Skip `use<'a>`, which lists the lifetimes that a type captures.
-        if tokens[at] == "use" && tokens.get(at + 1).is_some_and(|token| token != "<") {
-            // `pub use` and `pub(crate) use`.
-            let is_export = at > 0 && matches!(tokens[at - 1].as_str(), "pub" | ")");
-            let (paths, end) = use_paths(tokens, at + 1, &[]);
-            let kind = if is_export { Kind::Export } else { Kind::Import };
-            paths.iter().for_each(|path| mention(path, kind));
-            at = end;
-            continue;
-        }
-        let mut end = at;
-        while tokens.get(end + 1).is_some_and(|token| token == "::") && end + 2 < tokens.len() {
-            end += 2;
-        }
-        let path: Vec<String> = tokens[at..=end].iter().step_by(2).cloned().collect();
-        // Skip `pub(in path)`, which only defines visibility.
-        let is_scope = at > 1 && tokens[at - 1] == "in" && tokens[at - 2] == "(";
-        if path.len() > 1 && !is_scope {
-            mention(&path, Kind::Inline);
-        }
-        module.words.extend(path);
-        at = end + 1;
-    }
-    module
+    all.into_iter().map(module).collect()
 }
 
 /// Returns the module that a path refers to, following re-exports.
@@ -442,19 +274,14 @@ fn lib_rs_lists_the_modules_in_their_order() {
     assert_eq!(listed, ROOMS, "src/lib.rs lists the modules in the order of ROOMS");
 }
 
-/// Tests how source texts are parsed.
+/// A public item can never be removed or changed, so there are no new ones. `public.txt` has those of the releases.
 #[test]
-fn sources_are_understood() {
-    let text = "use crate::a::{b::C, d as e, self}; // use crate::no;\n fn f<'x>() -> char { '\"' }\n\
-                #[cfg(test)]\nmod tests { use crate::never; }\n#[cfg(test)] use x::{y};\n\
-                fn g() { crate::h::i(r#\"crate::j\"#); \"crate::k\" }";
-    let (kept, modules) = without_tests(tokens(text));
-    assert_eq!(modules, ["tests"]);
-    let name: Name = vec!["m".to_owned()];
-    let paths: Vec<String> = module(&name, &kept, &BTreeSet::new())
-        .mentions
-        .iter()
-        .map(|mention| mention.path.join("::"))
-        .collect();
-    assert_eq!(paths, ["a::b::C", "a::d", "a", "h::i"]);
+fn nothing_new_is_public() {
+    let known: BTreeSet<&str> = include_str!("public.txt").split_whitespace().collect();
+    let mut complaints = Vec::new();
+    for (module, source) in product() {
+        let new = source.public.iter().filter(|name| !known.contains(name.as_str()));
+        complaints.extend(new.map(|name| format!("{}: make {name} pub(crate)", module.join("::"))));
+    }
+    report(&complaints);
 }
