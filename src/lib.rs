@@ -65,6 +65,29 @@
 //! 6. The merged reply fills the reserved place (`server/replies.rs`), and the client's connection sends it as soon as
 //!    the replies before it are complete.
 //!
+//! ## A transaction across nodes
+//!
+//! 1. `Router::scope` (`coordinator/router/scope.rs`) finds that the keys of, say, a RENAME are on two nodes.
+//!    `Coordinator::transact` waits for the client's earlier replies, and starts `run_transaction`
+//!    (`coordinator/transaction.rs`) as a task.
+//! 2. `Txn::lock` (`coordinator/transaction/txn.rs`) asks each node for the slots, by a `Verb` (`state/ledger/verb.rs`) on
+//!    a link on which nothing waits. The node's `Ledger` (`state/ledger.rs`) grants them, or reports a conflict: then the
+//!    attempt ends, and the next one waits for its locks in the order of the nodes.
+//! 3. `coordinator/transaction/across.rs` fetches the value, and sends a write to each node. These only keep the commands
+//!    (`node/participant.rs`); one whose reply is needed now runs on a draft of its keys.
+//! 4. `Txn::commit` has all nodes promise, and then execute their commands and unlock. If the coordinator is lost in
+//!    between, the nodes ask each other for the outcome (`cluster/commit.rs`).
+//!
+//! ## A write with a standby
+//!
+//! 1. The owner executes it like the GET above, and its store also notes the change for the journal (`store/journal.rs`).
+//! 2. The connection holds its replies back (`server/connection/holding.rs`).
+//! 3. The stream's thread (`replication/standby.rs`) reads the changes as records (`journal`), and sends them.
+//! 4. The standby applies them (`server/standby.rs`), and confirms how far it has got. That releases the replies
+//!    (`state/replication.rs`). If it stays silent, they wait until the authority has dropped it.
+//!
+//! ## Copies
+//!
 //! For a command with one key, a coordinator copies the request once, into the output of the link, and its reply once,
 //! into the output of the client. Between [`resp`] and the handler nothing is allocated, except for large requests.
 //! These are read into buffers of their own, in which a node keeps the values. A coordinator forwards large requests and
