@@ -308,3 +308,28 @@ impl<F: FnMut(&[u8]) -> bool> Visitor for Names<F> {
         self.wants_more
     }
 }
+
+impl crate::server::Replies {
+    /// Keeps the reply to one of the `count` parts of a request.
+    #[deprecated(note = "only a coordinator needs it")]
+    pub fn keep_part(
+        &mut self,
+        place: u64,
+        index: usize,
+        count: usize,
+        reply: crate::server::PartReply,
+    ) {
+        self.keep_reply(place, index, count, reply.map_err(Into::into));
+    }
+
+    /// Takes the replies to the parts of a request, whose place must be filled next. `None` if the connection is closed.
+    #[deprecated(note = "only a coordinator needs it")]
+    pub fn take_parts(&mut self, place: u64) -> Option<Vec<crate::server::PartReply>> {
+        let replies = self.take_replies(place)?.into_iter();
+        Some(
+            replies
+                .map(|reply| reply.map_err(crate::server::failure::Failure::into_error))
+                .collect(),
+        )
+    }
+}

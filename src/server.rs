@@ -12,6 +12,7 @@ mod cores;
 pub(crate) mod descriptors;
 mod dispatch;
 pub(crate) mod export;
+pub(crate) mod failure;
 mod handle;
 mod heartbeats;
 mod input;

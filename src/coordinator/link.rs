@@ -28,13 +28,13 @@ pub(super) mod withholding;
 use super::backend::control::Control;
 use super::backend::dial::no_room;
 use super::backend::handshake::{Backend, Databases, Opening, connect};
-use super::backend::reply::MAY_HAVE_RUN;
 use super::plan::Envelope;
 use crate::cluster::Epoch;
 use crate::cluster::stop::Phase;
 use crate::net::Stream;
 use crate::resp::{Error, Output, Proto};
 use crate::server::descriptors::Purpose;
+use crate::server::failure::Failure;
 use crate::server::sleep;
 use crate::stats::{Timestamp, WorkerStats};
 use anyhow::{anyhow, ensure};
@@ -251,12 +251,12 @@ impl Link {
         self.ensure_started();
         if !self.is_up() {
             if !self.is_holding() {
-                return finish(target, Err(Error::CLUSTER_DOWN), since, &self.wire.stats);
+                return finish(target, Err(Failure::CLUSTER_DOWN), since, &self.wire.stats);
             }
             self.wire.queue.borrow_mut().announce(self.epoch.get());
         }
         if let Some(error) = self.missing_database(envelope.highest_db) {
-            return finish(target, Err(error), since, &self.wire.stats);
+            return finish(target, Err(error.into()), since, &self.wire.stats);
         }
         let mut queue = self.wire.queue.borrow_mut();
         if self.wire.is_too_large(queue.out.len()) {
@@ -276,7 +276,7 @@ impl Link {
              executed",
             self.addr()
         );
-        finish(target, Err(Error::from(text)), since, &self.wire.stats);
+        finish(target, Err(Error::from(text).into()), since, &self.wire.stats);
     }
 
     /// Makes the next request select its database, because the last one may have selected another.
@@ -339,7 +339,7 @@ impl Link {
         self.databases.set(count);
         self.out_of_range.replace(refusal.clone());
         let refused = self.wire.queue.borrow_mut().take_out_of_range(count);
-        self.finish_with(refused, refusal);
+        self.finish_with(refused, refusal.into());
         self.holding.end();
         // What the client reads now comes after the last invalidation of everything.
         self.wire.tracker.iter().filter(|_| self.has_requests()).for_each(|one| one.note_request());
@@ -352,20 +352,19 @@ impl Link {
     fn fail(&self, all: bool, why: &str) {
         let (sent, unsent) = self.wire.queue.borrow_mut().fail(all);
         self.finish_sent(sent, why);
-        self.finish_with(unsent, Error::CLUSTER_DOWN);
+        self.finish_with(unsent, Failure::CLUSTER_DOWN);
     }
 
     fn finish_sent(&self, sent: VecDeque<InFlight<Target>>, why: &str) {
         if !sent.is_empty() {
-            let text = format!("ERR node {} {why}; {MAY_HAVE_RUN}", self.addr());
-            self.finish_with(sent, Error::from(text));
+            self.finish_with(sent, Failure::MayHaveRun(format!("node {} {why}", self.addr())));
         }
     }
 
     /// Handles a broken connection. Sent requests fail later, when the node has closed its end.
     fn lose(&self, all: bool, why: String) {
         let (sent, unsent) = self.wire.queue.borrow_mut().fail(all);
-        self.finish_with(unsent, Error::CLUSTER_DOWN);
+        self.finish_with(unsent, Failure::CLUSTER_DOWN);
         self.settle();
         self.uncertain.replace(Some((sent, why)));
     }
@@ -385,10 +384,10 @@ impl Link {
         self.settle();
     }
 
-    fn finish_with(&self, failed: VecDeque<InFlight<Target>>, error: Error) {
+    fn finish_with(&self, failed: VecDeque<InFlight<Target>>, failure: Failure) {
         for InFlight { expected, since, .. } in failed {
             if let Expected::Reply(target) | Expected::Unselected(target) = expected {
-                finish(target, Err(error.clone()), since, &self.wire.stats);
+                finish(target, Err(failure.clone()), since, &self.wire.stats);
             }
         }
     }
@@ -523,7 +522,7 @@ impl Link {
         self.enter(State::Idle);
         let (_, unsent) = self.wire.queue.borrow_mut().fail(true);
         self.sent_scripts.take();
-        self.finish_with(unsent, error);
+        self.finish_with(unsent, error.into());
         // With BCAST, the client needs the connection even without a request.
         if self.wire.tracker.as_ref().is_some_and(|tracker| tracker.broadcasts) {
             let attempts = self.attempts.get();

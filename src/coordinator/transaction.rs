@@ -7,7 +7,6 @@ pub(super) mod queue;
 mod script;
 pub(super) mod txn;
 
-use super::backend::reply::encode_error;
 use super::plan::gather::Caller;
 use super::router::Router;
 use crate::command::Found;
@@ -35,6 +34,6 @@ pub(super) async fn run_transaction(
         };
         Ok(origin.reply(mode.proto, &txn.commit().await?))
     };
-    let reply = txn.complete(attempt).await.unwrap_or_else(|error| encode_error(&error));
+    let reply = txn.complete(attempt).await.unwrap_or_else(|failure| failure.encode());
     caller.answer(&reply, Timestamp::now());
 }

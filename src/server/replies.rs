@@ -2,6 +2,7 @@
 //! replies that nodes still owe.
 
 use super::coalesce::Coalescer;
+use super::failure::NodeReply;
 use crate::resp::{Error, Output};
 use bytes::Bytes;
 use std::cell::Cell;
@@ -85,7 +86,7 @@ struct Partial {
     muted: bool,
     short: bool,
     request_bytes: u32,
-    replies: Vec<PartReply>,
+    replies: Vec<NodeReply>,
     /// Memory charged for them.
     memory: usize,
 }
@@ -243,10 +244,10 @@ impl Replies {
 
     /// Stores the reply to one of `count` parts of a request until all have arrived. Drops it if the connection is
     /// closed.
-    pub fn keep_part(&mut self, place: u64, index: usize, count: usize, reply: PartReply) {
+    pub(crate) fn keep_reply(&mut self, place: u64, index: usize, count: usize, reply: NodeReply) {
         let Some(reserved) = self.place_mut(place) else { return };
         if let Place::Waiting { muted, short, request_bytes } = *reserved {
-            let memory = count * size_of::<PartReply>();
+            let memory = count * size_of::<NodeReply>();
             let replies = vec![Ok(Bytes::new()); count];
             let partial = Partial { muted, short, request_bytes, replies, memory };
             *reserved = Place::Partial(Box::new(partial));
@@ -265,7 +266,7 @@ impl Replies {
     }
 
     /// Takes the replies to the parts of a request, whose place must be filled next. `None` if the connection is closed.
-    pub fn take_parts(&mut self, place: u64) -> Option<Vec<PartReply>> {
+    pub(crate) fn take_replies(&mut self, place: u64) -> Option<Vec<NodeReply>> {
         let reserved = self.place_mut(place)?;
         let Place::Partial(partial) = reserved else { return None };
         let Partial { muted, short, request_bytes, memory, .. } = **partial;

@@ -16,13 +16,13 @@ use super::handshake::{Term, connect_control, converse, exchange, text_of, withi
 use super::lag::Lag;
 use super::libraries::{Comparison, Peer};
 use super::login::{Node, is_unknown};
-use super::reply::{MAY_HAVE_RUN, NodeReply};
 use super::settings::Settings;
 use crate::cluster::NodeId;
 use crate::config::Id;
 use crate::net::Stream;
-use crate::resp::{Error, Proto};
+use crate::resp::Proto;
 use crate::server::descriptors::Purpose;
+use crate::server::failure::{Failure, NodeReply};
 use crate::server::{Server, sleep, sleep_to_multiple, spawn_punctual};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use std::collections::HashMap;
@@ -272,8 +272,8 @@ impl Control {
             asked = asking => asked,
             reason = self.lost() => Err(anyhow!("{reason}")),
         };
-        let failed = |error| format!("ERR node {}: {error:#}; {MAY_HAVE_RUN}", self.addr);
-        asked.map(|mut replies| replies.swap_remove(0).freeze()).map_err(|e| Error::from(failed(e)))
+        let failed = |error| Failure::MayHaveRun(format!("node {}: {error:#}", self.addr));
+        asked.map(|mut replies| replies.swap_remove(0).freeze()).map_err(failed)
     }
 
     /// Waits for a new connection of a link. The timeout is extended while the node is busy with a long command, as a

@@ -1,7 +1,7 @@
 //! Connections to a node that clients had for themselves (`coordinator/router/lane.rs`), and that others may use next.
 
-use super::reply::NodeReply;
 use crate::resp::Proto;
+use crate::server::failure::NodeReply;
 use bytes::BytesMut;
 use std::cell::RefCell;
 use tokio::sync::{mpsc, oneshot};

@@ -4,12 +4,6 @@ use crate::resp::{Error, Framer, Output, Proto, Reply, parse_int};
 use bytes::{BufMut, Bytes, BytesMut};
 use std::ops::Range;
 
-/// The end of the error text for a request that was sent but got no reply.
-pub(crate) const MAY_HAVE_RUN: &str = "the command may or may not have run";
-
-/// The reply of a node, which may be an error reply, or the reason why there is none.
-pub(crate) type NodeReply = Result<Bytes, Error>;
-
 /// Returns whether the reply is the error of a node that is busy with a script.
 pub(crate) fn is_busy(reply: &[u8]) -> bool {
     reply.starts_with(b"-BUSY ")

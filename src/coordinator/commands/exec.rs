@@ -4,7 +4,6 @@
 use super::{Retry, subscribing, watching};
 use crate::command::{Found, Runs, queued};
 use crate::coordinator::Coordinator;
-use crate::coordinator::backend::reply::NodeReply;
 use crate::coordinator::link::class::Class;
 use crate::coordinator::link::unsent::UnsentGuard;
 use crate::coordinator::plan::failure::NOT_SENT;
@@ -16,6 +15,7 @@ use crate::coordinator::router::LinkChoice;
 use crate::coordinator::router::lane::{Lane, Lanes, gather};
 use crate::coordinator::transaction::queue::begin;
 use crate::resp::{Args, Error};
+use crate::server::failure::NodeReply;
 use crate::server::{Call, Outcome, Queue};
 use crate::state::Subscription;
 use crate::stats::Timestamp;

@@ -15,13 +15,14 @@ use super::{Retry, switch_links};
 use crate::command::{Found, Group, Route, flag, queued};
 use crate::coordinator::Coordinator;
 use crate::coordinator::backend::dial::is_full;
-use crate::coordinator::backend::reply::{NodeReply, encode_error};
+use crate::coordinator::backend::reply::encode_error;
 use crate::coordinator::link::class::Class;
 use crate::coordinator::link::tracker::Tracker;
 use crate::coordinator::plan::Part;
 use crate::coordinator::plan::gather::{Caller, Sink};
 use crate::coordinator::router::{LinkChoice, Router};
 use crate::resp::{Args, ArgsBuf, Error, Proto};
+use crate::server::failure::{Failure, NodeReply};
 use crate::server::{Call, Outcome, Queue, sleep};
 use crate::state::Caching;
 use crate::stats::Timestamp;
@@ -59,7 +60,7 @@ impl Coordinator {
         tokio::task::spawn_local(async move {
             for answer in asked {
                 // If a node is down, the client is notified when it is back. But the keys of a full one still change.
-                if let Ok(Err(error)) = answer.await
+                if let Ok(Err(Failure::NotRun(error))) = answer.await
                     && is_full(&error.text())
                 {
                     reply = encode_error(&error);

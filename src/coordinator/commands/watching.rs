@@ -3,12 +3,13 @@
 use crate::cluster::slot_of;
 use crate::command::Found;
 use crate::coordinator::Coordinator;
-use crate::coordinator::backend::reply::{MAY_HAVE_RUN, NodeReply, encode_error, text};
+use crate::coordinator::backend::reply::text;
 use crate::coordinator::plan::gather::{Caller, Held, Sink};
 use crate::coordinator::plan::transaction::Transaction;
 use crate::coordinator::plan::{Part, Stop};
 use crate::coordinator::router::lane::{Lane, Lanes, answer, gather};
 use crate::resp::{Args, ArgsBuf, EXEC, Error, MULTI};
+use crate::server::failure::{Failure, NodeReply};
 use crate::server::{Call, Outcome, Session};
 use crate::stats::Timestamp;
 use bytes::{Bytes, BytesMut};
@@ -33,9 +34,9 @@ pub(super) fn has_changed(reply: &NodeReply) -> bool {
     is_changed(reply) || flags.is_some_and(|flags| flags.contains(&b'd'))
 }
 
-/// Returns whether an error says that a lane has no connection.
-fn is_loss(error: &Error) -> bool {
-    *error == Error::CLUSTER_DOWN || error.text().ends_with(MAY_HAVE_RUN)
+/// Returns whether a failure says that a lane has no connection.
+fn is_loss(failure: &Failure) -> bool {
+    *failure == Failure::CLUSTER_DOWN || matches!(failure, Failure::MayHaveRun(_))
 }
 
 impl Lanes {
@@ -114,7 +115,7 @@ impl Coordinator {
                     Ok(_) => {}
                     // The keys count as changed, as they would after the takeover.
                     Err(error) if is_protected && is_loss(&error) => {}
-                    Err(error) => reply = encode_error(&error),
+                    Err(failure) => reply = failure.encode(),
                 }
             }
             drop(unsent);

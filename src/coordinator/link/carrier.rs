@@ -4,9 +4,10 @@ use super::deliver::{Target, finish, hand_over};
 use super::queue::{Expected, InFlight, Queue};
 use super::tracker::Tracker;
 use super::withholding::Withholding;
-use crate::coordinator::backend::reply::{MAY_HAVE_RUN, is_busy};
+use crate::coordinator::backend::reply::is_busy;
 use crate::net::Stream;
-use crate::resp::{Error, Framer};
+use crate::resp::Framer;
+use crate::server::failure::Failure;
 use crate::server::{Server, sleep};
 use crate::state::HANDED_BACK;
 use crate::stats::{Timestamp, WorkerStats};
@@ -50,14 +51,14 @@ const BURST: Duration = Duration::from_millis(500);
 const OOM_REPLIES: [&[u8]; 2] = [b"-OOM ", b"-EXECABORT Transaction discarded because of: OOM "];
 
 /// Returns the error for a request that may have run in another database than its own.
-fn unselected() -> Error {
+fn unselected() -> Failure {
     let why = "the node was busy with a script and did not select the database";
-    Error::from(format!("ERR {why}, so another one may be affected; {MAY_HAVE_RUN}"))
+    Failure::MayHaveRun(format!("{why}, so another one may be affected"))
 }
 
 /// Returns the error for a request whose reply was dropped.
-fn too_large() -> Error {
-    Error::from(format!("ERR the reply is larger than maxmemory-clients; {MAY_HAVE_RUN}"))
+fn too_large() -> Failure {
+    Failure::MayHaveRun("the reply is larger than maxmemory-clients".to_owned())
 }
 
 /// The part of a link that its connections use.

@@ -5,11 +5,12 @@ use crate::cluster::Epoch;
 use crate::config::Id;
 use crate::coordinator::backend::control::Control;
 use crate::coordinator::backend::handshake::{Opening, connect};
-use crate::coordinator::backend::reply::{MAY_HAVE_RUN, first_line, text};
+use crate::coordinator::backend::reply::{first_line, text};
 use crate::coordinator::backend::side::Side;
 use crate::coordinator::backend::socket::Socket;
-use crate::resp::{Args, Error, Proto, parse_int, put_bulk};
+use crate::resp::{Args, Proto, parse_int, put_bulk};
 use crate::server::descriptors::Purpose;
+use crate::server::failure::Failure;
 use crate::server::sleep;
 use crate::state::ledger::verb::{ClientMode, Verb};
 use anyhow::{Context, Result};
@@ -28,7 +29,7 @@ const PAUSE: Duration = Duration::from_millis(20);
 type Step = (Verb<'static>, u64);
 
 /// The reply, `None` if the request was not served, or an error if that is unknown.
-type Outcome = Result<Option<Bytes>, Error>;
+type Outcome = Result<Option<Bytes>, Failure>;
 
 /// A delegated request.
 #[derive(Default)]
@@ -145,10 +146,10 @@ impl DelegationLink {
         }
     }
 
-    fn unknown(&self) -> Error {
-        let node = &self.side.control.addr;
-        Error::from(format!(
-            "ERR node {node} was lost while the client was blocked; {MAY_HAVE_RUN}"
+    fn unknown(&self) -> Failure {
+        Failure::MayHaveRun(format!(
+            "node {} was lost while the client was blocked",
+            self.side.control.addr
         ))
     }
 

@@ -1,9 +1,9 @@
 //! Delivers the reply of a node: to a client, or to the other parts of its request.
 
 use super::queue::Receiver;
-use crate::coordinator::backend::reply::{NodeReply, encode_error};
 use crate::coordinator::plan::gather::{Gather, count};
 use crate::server::Replies;
+use crate::server::failure::NodeReply;
 use crate::stats::{Timestamp, WorkerStats};
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -62,7 +62,7 @@ impl Receiver for Target {
 pub(crate) fn finish(target: Target, reply: NodeReply, now: Timestamp, stats: &WorkerStats) {
     match target {
         Target::Client { replies, place, command, started } => {
-            let reply = reply.unwrap_or_else(|error| encode_error(&error));
+            let reply = reply.unwrap_or_else(|failure| failure.encode());
             count(stats, command, now.ns_since(started), &reply);
             replies.borrow_mut().fill_shared(place, &reply);
         }

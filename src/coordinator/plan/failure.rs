@@ -1,16 +1,17 @@
 //! The error for a transaction that not all nodes have executed. If nothing was executed, it is a node's own error,
 //! such as EXECABORT; otherwise, it lists which commands ran on which node.
 
-use crate::coordinator::backend::reply::{MAY_HAVE_RUN, NodeReply, encode_error};
+use crate::coordinator::backend::reply::encode_error;
 use crate::resp::Error;
+use crate::server::failure::{Failure, NodeReply};
 use bytes::Bytes;
 
 /// Maximum number of commands, or ranges of commands, that are listed per node.
 const NAMED_MAX: usize = 16;
 
 /// Stands for the reply to a part that was not sent because another node refused its own.
-pub(crate) const NOT_SENT: Error =
-    Error::new("ERR not sent, because another node refused its part");
+pub(crate) const NOT_SENT: Failure =
+    Failure::NotRun(Error::new("ERR not sent, because another node refused its part"));
 
 /// The outcome of a node's part.
 #[derive(Clone, Copy, PartialEq)]
@@ -27,13 +28,14 @@ struct Part<'a> {
     commands: Vec<usize>,
     fate: PartOutcome,
     error: Option<Bytes>,
+    why: String,
 }
 
 /// The parts of a transaction that failed.
 #[derive(Default)]
-pub(crate) struct Failure<'a>(Vec<Part<'a>>);
+pub(crate) struct FailedExec<'a>(Vec<Part<'a>>);
 
-impl<'a> Failure<'a> {
+impl<'a> FailedExec<'a> {
     /// Adds the part of a node.
     pub(crate) fn add(&mut self, node: &'a str, commands: Vec<usize>, reply: &NodeReply) {
         let (fate, error) = match reply {
@@ -46,13 +48,14 @@ impl<'a> Failure<'a> {
                 (PartOutcome::Unknown, Some(encode_error(&error)))
             }
             Err(error) if *error == NOT_SENT => (PartOutcome::NotExecuted, None),
-            Err(error) if error.text().ends_with(MAY_HAVE_RUN) => {
-                (PartOutcome::Unknown, Some(encode_error(error)))
-            }
-            // This error means that it was not sent.
-            Err(error) => (PartOutcome::NotExecuted, Some(encode_error(error))),
+            Err(failure @ Failure::MayHaveRun(_)) => (PartOutcome::Unknown, Some(failure.encode())),
+            Err(failure) => (PartOutcome::NotExecuted, Some(failure.encode())),
         };
-        self.0.push(Part { node, commands, fate, error });
+        let why = match reply {
+            Err(Failure::MayHaveRun(why)) => why.clone(),
+            _ => error.as_deref().map_or("it was not sent".to_owned(), reason),
+        };
+        self.0.push(Part { node, commands, fate, error, why });
     }
 
     /// Returns the error reply to EXEC.
@@ -74,8 +77,7 @@ impl<'a> Failure<'a> {
 
 impl Part<'_> {
     fn describe(&self) -> String {
-        let (commands, node) = (self.commands_text(), self.node);
-        let why = self.error.as_deref().map_or("it was not sent".to_owned(), reason);
+        let (commands, node, why) = (self.commands_text(), self.node, &self.why);
         match self.fate {
             PartOutcome::Executed => format!("{commands} ran on node {node}"),
             PartOutcome::Unknown => format!("{commands} may have run on node {node} ({why})"),
@@ -105,7 +107,6 @@ impl Part<'_> {
 fn reason(error: &[u8]) -> String {
     let text = String::from_utf8_lossy(error.get(1..).unwrap_or_default());
     let text = text.trim_end().trim_end_matches('.');
-    let text = text.strip_suffix(MAY_HAVE_RUN).map_or(text, |text| text.trim_end_matches("; "));
     let text = text.strip_prefix("EXECABORT Transaction discarded because of: ").unwrap_or(text);
     text.strip_prefix("ERR ").unwrap_or(text).to_owned()
 }
@@ -122,7 +123,7 @@ mod tests {
 
     fn described(parts: &[(Vec<usize>, NodeReply)]) -> String {
         let nodes: Vec<String> = (0..parts.len()).map(|number| format!("h:{number}")).collect();
-        let mut failure = Failure::default();
+        let mut failure = FailedExec::default();
         for (node, (commands, reply)) in nodes.iter().zip(parts) {
             failure.add(node, commands.clone(), reply);
         }
@@ -131,7 +132,7 @@ mod tests {
 
     #[test]
     fn execabort_means_that_nothing_ran() {
-        let down = || Err(Error::CLUSTER_DOWN);
+        let down = || Err(Failure::CLUSTER_DOWN);
         assert_eq!(described(&[(vec![1], reply(OOM))]), OOM);
         assert_eq!(described(&[(vec![1], reply(OOM)), (vec![2], reply(OOM))]), OOM);
         assert_eq!(described(&[(vec![1], reply(OOM)), (vec![2], down())]), OOM);
@@ -141,13 +142,10 @@ mod tests {
             "-ERR EXEC may be applied in part: commands 1-3, 7 ran on node h:0; command 4 did not run on node h:1 (OOM \
              command not allowed)\r\n"
         );
-        let silent = || {
-            let text = format!("ERR node h:1 did not answer within 9 ms; {MAY_HAVE_RUN}");
-            Err(Error::from(text))
-        };
+        let silent = || Err(Failure::MayHaveRun("node h:1 did not answer within 9 ms".to_owned()));
         assert_eq!(
             described(&[(vec![1], silent())]),
-            format!("-ERR node h:1 did not answer within 9 ms; {MAY_HAVE_RUN}\r\n")
+            "-ERR node h:1 did not answer within 9 ms; the command may or may not have run\r\n"
         );
         assert_eq!(described(&[(vec![1], Err(NOT_SENT)), (vec![2], reply(OOM))]), OOM);
         assert_eq!(

@@ -3,8 +3,9 @@
 use super::merge::{Join, joined, merged};
 use super::transaction::{self, Execute, Transaction};
 use crate::command::Found;
-use crate::coordinator::backend::reply::{NodeReply, encode_error};
+use crate::coordinator::backend::reply::encode_error;
 use crate::resp::{Error, Output, Proto};
+use crate::server::failure::NodeReply;
 use crate::server::{Call, Client, Replies};
 use crate::state::Receipt;
 use crate::stats::{Timestamp, WorkerStats};
@@ -66,12 +67,12 @@ impl Caller {
 
     /// Stores the reply to one of `count` parts, which counts towards the client's memory.
     fn keep_part(&self, index: usize, count: usize, reply: NodeReply) {
-        self.replies.borrow_mut().keep_part(self.place, index, count, reply);
+        self.replies.borrow_mut().keep_reply(self.place, index, count, reply);
     }
 
     /// Takes the replies to all parts. `None` if the client is gone.
     fn take_parts(&self) -> Option<Vec<NodeReply>> {
-        self.replies.borrow_mut().take_parts(self.place)
+        self.replies.borrow_mut().take_replies(self.place)
     }
 
     /// Counts a request whose client has disconnected.
@@ -210,11 +211,11 @@ impl Gather {
         let (bytes, bytes_max) = &mut self.values;
         if let Sink::Client(_, Join::Combine { .. }) = &self.sink {
             if reply.as_ref().is_ok_and(|reply| reply.starts_with(b"-TOOLARGE ")) {
-                return Err(too_large(*bytes_max));
+                return Err(too_large(*bytes_max).into());
             }
             *bytes += reply.as_ref().map_or(0, Bytes::len);
             if *bytes > *bytes_max {
-                return Err(too_large(*bytes_max));
+                return Err(too_large(*bytes_max).into());
             }
         }
         reply

@@ -10,10 +10,11 @@ pub(crate) use latency::Latency;
 
 use crate::command::{Combine, Merge};
 use crate::coordinator::backend::libraries::Change;
-use crate::coordinator::backend::reply::{NodeReply, encode_error, is_busy, text};
+use crate::coordinator::backend::reply::{encode_error, is_busy, text};
 use crate::dump;
 use crate::report::{Form, FullReport, NodeAnswer, Report};
 use crate::resp::{Args, ArgsBuf, Error, Output, Proto, Reply};
+use crate::server::failure::NodeReply;
 use bytes::{Bytes, BytesMut};
 
 /// The end of an error by which a node refuses a request.
@@ -121,7 +122,7 @@ pub(crate) fn merged(join: &Join, proto: Proto, keys: &[Vec<u32>], replies: &[No
         let errors = replies.iter().filter_map(|reply| match reply {
             Ok(bytes) if bytes.first() == Some(&b'-') => Some(bytes.clone()),
             Ok(_) => None,
-            Err(error) => Some(encode_error(error)),
+            Err(failure) => Some(failure.encode()),
         });
         let errors: Vec<Bytes> = errors.collect();
         // That an older node lacks a command may be harmless, and must not hide the failure of another.
@@ -136,7 +137,7 @@ pub(crate) fn merged(join: &Join, proto: Proto, keys: &[Vec<u32>], replies: &[No
         }
     }
     let good: Vec<Bytes> = if is_any {
-        let each = replies.iter().map(|reply| reply.clone().unwrap_or_else(|e| encode_error(&e)));
+        let each = replies.iter().map(|reply| reply.clone().unwrap_or_else(|it| it.encode()));
         each.collect()
     } else {
         replies.iter().flatten().cloned().collect()

@@ -6,7 +6,7 @@
 //! the nodes execute their groups. When they have succeeded, this server executes its own part; until then, the
 //! connection executes nothing else (`coordinator/commands/exec.rs`).
 
-use super::failure::Failure;
+use super::failure::FailedExec;
 use super::merge::{Join, merged};
 use super::users::{as_user, carried};
 use super::{Part, Planned, Stop, one_slot};
@@ -14,9 +14,10 @@ use crate::cluster::SlotTable;
 use crate::command::{
     Found, PredictedSession, Route, flag, queued, script_keys, script_named, with_text,
 };
-use crate::coordinator::backend::reply::{MAY_HAVE_RUN, NodeReply, elements, encode_error, header};
+use crate::coordinator::backend::reply::{elements, encode_error, header};
 use crate::resp::{Args, ArgsBuf, EXEC, Error, MULTI, Output, Proto};
 use crate::script::Digest;
+use crate::server::failure::{Failure, NodeReply};
 use crate::server::{Queue, Server, Session};
 use crate::state::Atomicity;
 use crate::stats::Timestamp;
@@ -264,8 +265,8 @@ impl Transaction {
         Ok(Replies(found))
     }
 
-    fn failure<'a>(&'a self, replies: &'a [NodeReply]) -> Failure<'a> {
-        let mut failure = Failure::default();
+    fn failure<'a>(&'a self, replies: &'a [NodeReply]) -> FailedExec<'a> {
+        let mut failure = FailedExec::default();
         for (part, (reply, &node)) in replies.iter().zip(&self.nodes).enumerate() {
             let of_part = |step: &Step| match &step.origin {
                 Origin::Nodes { sources, .. } => sources.iter().any(|source| source.part == part),
@@ -330,12 +331,9 @@ pub(crate) fn refusal(reply: &NodeReply, reason: &[u8]) -> NodeReply {
     match reply {
         Ok(reply) if reply.starts_with(b"-EXECABORT") => Ok(encode_error(&error.aborting_exec())),
         // Without MULTI, each command was executed or refused separately.
-        Ok(reply) if reply.first() == Some(&b'-') => Err(Error::from_parts(&[
-            b"ERR MULTI was refused (",
-            text,
-            b"); ",
-            MAY_HAVE_RUN.as_bytes(),
-        ])),
+        Ok(reply) if reply.first() == Some(&b'-') => {
+            Err(Failure::MayHaveRun(format!("MULTI was refused ({})", error.text())))
+        }
         other => other.clone(),
     }
 }
@@ -354,6 +352,6 @@ impl Replies<'_> {
         let found = self.0.get(source.part);
         let element = found
             .and_then(|(reply, ranges)| Some(reply.slice(ranges.get(source.element)?.clone())));
-        element.ok_or(Error::new("ERR a node's reply to EXEC is too short"))
+        element.ok_or(Error::new("ERR a node's reply to EXEC is too short").into())
     }
 }

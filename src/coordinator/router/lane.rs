@@ -16,12 +16,12 @@ use crate::coordinator::backend::control::Control;
 use crate::coordinator::backend::dial::no_room;
 use crate::coordinator::backend::handshake::{Opening, connect};
 use crate::coordinator::backend::lane_pool::{Batch, LanePool, channel};
-use crate::coordinator::backend::reply::{MAY_HAVE_RUN, NodeReply};
 use crate::coordinator::backend::socket::Socket;
 use crate::coordinator::link::withholding::{await_published, pass_on};
 use crate::coordinator::plan::gather::{Gather, Sink};
 use crate::resp::{ArgsBuf, Error, Proto};
 use crate::server::descriptors::{Purpose, shortage};
+use crate::server::failure::{Failure, NodeReply};
 use crate::server::{Server, sleep};
 use crate::state::{HANDED_BACK, LANE, Publications};
 use crate::stats::Timestamp;
@@ -96,7 +96,7 @@ impl Lane {
 
 /// Waits for the result of [`Lane::ask`].
 pub(crate) async fn answer(receiver: oneshot::Receiver<NodeReply>) -> NodeReply {
-    let lost = || Error::from(format!("ERR the connection to the node is lost; {MAY_HAVE_RUN}"));
+    let lost = || Failure::MayHaveRun("the connection to the node is lost".to_owned());
     receiver.await.unwrap_or_else(|_| Err(lost()))
 }
 
@@ -156,7 +156,7 @@ impl Line {
                 tracing::debug!(node = control.addr, "cannot connect for a client: {error:#}");
                 if let Some(Batch { answer, .. }) = self.requests.recv().await {
                     let error = no_room(&error, &control.addr).unwrap_or(Error::CLUSTER_DOWN);
-                    answer.send(Err(error)).ok();
+                    answer.send(Err(error.into())).ok();
                 }
                 return true;
             }
@@ -236,8 +236,8 @@ impl Line {
                         _ = control.given_up(backend.term) => {}
                         () = again => {}
                     }
-                    let text = format!("ERR the node {} {error}; {MAY_HAVE_RUN}", control.addr);
-                    answer.send(Err(Error::from(text))).ok();
+                    let text = format!("the node {} {error}", control.addr);
+                    answer.send(Err(Failure::MayHaveRun(text))).ok();
                     return true;
                 }
             }

@@ -4,12 +4,12 @@ use super::{command, script};
 use crate::cluster::slot_of;
 use crate::command::scripting::program::Catalog;
 use crate::command::{PredictedSession, flag, queued};
-use crate::coordinator::backend::reply::{MAY_HAVE_RUN, NodeReply};
 use crate::coordinator::plan::transaction::{Origin, Step, Transaction};
 use crate::coordinator::router::Router;
 use crate::coordinator::router::lane::{Lanes, answer};
 use crate::coordinator::transaction::txn::{Halt, Mode, Txn, When, slots_of};
 use crate::resp::{EXEC, Error, MULTI};
+use crate::server::failure::{Failure, NodeReply};
 use crate::server::{Call, Client, Queue};
 use crate::state::ledger::Slots;
 use std::cell::Cell;
@@ -59,9 +59,13 @@ pub(crate) fn begin(router: &Rc<Router>, call: &mut Call<'_>, queue: &Queue) -> 
 }
 
 /// Returns the reply to an EXEC that has failed.
-fn failure(error: Error) -> Error {
-    let is_plain = matches!(error.code(), "CLUSTERDOWN" | "TRYAGAIN");
-    if is_plain || error.text().ends_with(MAY_HAVE_RUN) { error } else { error.aborting_exec() }
+fn failure(failure: Failure) -> Error {
+    match failure {
+        Failure::NotRun(error) if !matches!(error.code(), "CLUSTERDOWN" | "TRYAGAIN") => {
+            error.aborting_exec()
+        }
+        failure => failure.into_error(),
+    }
 }
 
 impl Exec {

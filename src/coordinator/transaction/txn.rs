@@ -11,12 +11,12 @@ mod tracking;
 use crate::cluster::{NodeId, slot_of};
 use crate::command::{Found, REPEATED_BYTES_MAX, Route, flag, lookup};
 use crate::config::Id;
-use crate::coordinator::backend::reply::MAY_HAVE_RUN;
 use crate::coordinator::link::participants::{Inbox, Line};
 use crate::coordinator::plan::{Part, Stop};
 use crate::coordinator::router::Router;
 use crate::coordinator::router::scope::concerns_all;
 use crate::resp::{Args, Error, Proto};
+use crate::server::failure::Failure;
 use crate::server::sleep;
 use crate::slot::Rules;
 use crate::state::ledger::verb::{ClientMode, Locking, Verb};
@@ -49,6 +49,8 @@ pub(crate) enum Halt {
     Unlinked(NodeId),
     /// The client gets this error.
     Fail(Error),
+    /// A node has not confirmed the commit.
+    InDoubt,
 }
 
 impl From<Error> for Halt {
@@ -169,7 +171,7 @@ impl Txn {
     pub(crate) async fn complete<T>(
         mut self,
         mut attempt: impl AsyncFnMut(&mut Txn) -> Result<T, Halt>,
-    ) -> Result<T, Error> {
+    ) -> Result<T, Failure> {
         loop {
             self.rules = Rules::generation();
             let began = self.router.has_pairs().then(Instant::now);
@@ -188,15 +190,15 @@ impl Txn {
             if let (Some(began), Halt::Fail(_)) = (began, &halt) {
                 self.waited += began.elapsed();
             }
-            if let Err(error) = self.recover(halt).await {
+            if let Err(failure) = self.recover(halt).await {
                 self.router.server().transactions.failed.fetch_add(1, Relaxed);
-                return Err(error);
+                return Err(failure);
             }
         }
     }
 
     /// Prepares for another attempt, if one can help.
-    async fn recover(&mut self, halt: Halt) -> Result<(), Error> {
+    async fn recover(&mut self, halt: Halt) -> Result<(), Failure> {
         match halt {
             Halt::Fail(error) if error == Error::OOM && self.repeats_if_full && !self.is_full => {
                 self.is_full = true;
@@ -205,6 +207,10 @@ impl Txn {
             Halt::Conflict => {
                 self.conflicts += 1;
                 self.router.server().transactions.conflicts.fetch_add(1, Relaxed);
+            }
+            Halt::InDoubt => {
+                let why = "a node did not confirm the commit, which takes effect on all remaining nodes or on none";
+                return Err(Failure::MayHaveRun(why.to_owned()));
             }
             Halt::Overrun => self.may_run_ahead = false,
             Halt::Again => self.await_table().await?,
@@ -484,13 +490,7 @@ impl Txn {
         }
         let is_open = replies.is_err() && self.writes;
         self.end(if is_open { Verb::Seal } else { Verb::End });
-        if is_open {
-            return Err(Halt::Fail(Error::from(format!(
-                "ERR a node did not confirm the commit, which takes effect on all remaining nodes or on none; \
-                 {MAY_HAVE_RUN}"
-            ))));
-        }
-        Ok(replies?)
+        if is_open { Err(Halt::InDoubt) } else { Ok(replies?) }
     }
 }
 

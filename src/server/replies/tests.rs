@@ -84,14 +84,14 @@ fn parts_of_a_reply_are_counted_until_it_is_whole_or_the_connection_closes() {
     let (one, two) = (replies.reserve(10, false), replies.reserve(10, false));
     let idle = replies.held();
     for (place, length) in [(one, 1000), (two, 100_000)] {
-        replies.keep_part(place, 1, 2, Ok(vec![b'x'; length].into()));
+        replies.keep_reply(place, 1, 2, Ok(vec![b'x'; length].into()));
     }
-    let memory = 101_000 + 4 * size_of::<PartReply>();
+    let memory = 101_000 + 4 * size_of::<NodeReply>();
     assert_eq!((replies.held(), replies.waiting()), (idle + memory, 2));
     assert_eq!(replies.bytes(), 0, "nothing can be sent yet");
-    replies.keep_part(one, 0, 2, Err(Error::CLUSTER_DOWN));
-    let parts = replies.take_parts(one).unwrap();
-    assert_eq!(parts[0], Err(Error::CLUSTER_DOWN));
+    replies.keep_reply(one, 0, 2, Err(Error::CLUSTER_DOWN.into()));
+    let parts = replies.take_replies(one).unwrap();
+    assert_eq!(parts[0], Err(Error::CLUSTER_DOWN.into()));
     assert_eq!(parts[1].as_ref().unwrap().len(), 1000);
     replies.fill(one, b"1");
     assert_eq!((replies.ready.take(), replies.waiting()), ("1".into(), 1));
@@ -99,8 +99,8 @@ fn parts_of_a_reply_are_counted_until_it_is_whole_or_the_connection_closes() {
     assert!((100_000..101_000).contains(&held), "{held}");
     replies.close();
     assert_eq!(replies.parts, 0);
-    replies.keep_part(two, 0, 2, Ok(Bytes::from_static(b"late")));
-    assert_eq!((replies.take_parts(two), replies.parts), (None, 0));
+    replies.keep_reply(two, 0, 2, Ok(Bytes::from_static(b"late")));
+    assert_eq!((replies.take_replies(two), replies.parts), (None, 0));
 }
 
 #[test]

@@ -8,7 +8,6 @@ use crate::cluster::slot_of;
 use crate::command::scripting::trial::{NEEDS_OTHERS, SKIPPED};
 use crate::command::{Found, Runs, script_named};
 use crate::coordinator::Coordinator;
-use crate::coordinator::backend::reply::encode_error;
 use crate::coordinator::link::Link;
 use crate::coordinator::link::class::Class;
 use crate::coordinator::link::deliver::{Recipient, Target};
@@ -20,9 +19,9 @@ use crate::coordinator::router::scope::Scope;
 use crate::coordinator::router::{Router, scripts};
 use crate::coordinator::transaction::run_transaction;
 use crate::resp::{Args, ArgsBuf, Error, Output, put_bulk, put_header};
+use crate::server::failure::NodeReply;
 use crate::server::{Call, Client, Outcome};
 use crate::stats::Timestamp;
-use bytes::Bytes;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
@@ -37,9 +36,9 @@ struct Tried {
 }
 
 impl Recipient for Tried {
-    fn receive(self: Box<Self>, reply: Result<Bytes, Error>, now: Timestamp) {
+    fn receive(self: Box<Self>, reply: NodeReply, now: Timestamp) {
         let Tried { router, link, client, caller, request, usage } = *self;
-        let reply = reply.unwrap_or_else(|error| encode_error(&error));
+        let reply = reply.unwrap_or_else(|failure| failure.encode());
         if reply == NEEDS_OTHERS {
             router.returned.remember(usage);
         } else if reply != SKIPPED {

@@ -2,7 +2,7 @@
 
 use super::Waiting;
 use crate::cluster::slot_of;
-use crate::coordinator::backend::reply::{encode_error, is_busy, text};
+use crate::coordinator::backend::reply::{is_busy, text};
 use crate::coordinator::link::wakeups::{POLL, Wakeup};
 use crate::coordinator::plan::Stop;
 use crate::coordinator::transaction::command::submit;
@@ -17,7 +17,7 @@ impl Waiting {
     pub(super) async fn transact(&self, args: Args<'_>) -> Option<Bytes> {
         let attempt = async |txn: &mut Txn| self.commit(txn, args).await;
         let done = Txn::new(&self.router, self.caller.is_quiet).complete(attempt).await;
-        done.unwrap_or_else(|error| Some(encode_error(&error)))
+        done.unwrap_or_else(|failure| Some(failure.encode()))
     }
 
     async fn commit(&self, txn: &mut Txn, args: Args<'_>) -> Result<Option<Bytes>, Halt> {
@@ -37,7 +37,7 @@ impl Waiting {
             let attempt = async |txn: &mut Txn| self.pop_first(txn, &keys, watched).await;
             let error = match Txn::new(&self.router, self.caller.is_quiet).complete(attempt).await {
                 Ok(reply) => return reply,
-                Err(error) => encode_error(&error),
+                Err(failure) => failure.encode(),
             };
             if watched.is_empty() || !(is_busy(&error) || error.starts_with(b"-TRYAGAIN ")) {
                 return Some(error);

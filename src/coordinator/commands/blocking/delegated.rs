@@ -66,7 +66,7 @@ impl Waiting {
         self.caller.started = self.tried;
         match outcome {
             Ok(Some(reply)) => Some(Box::pin(self.deliver(reply)).await),
-            Err(error) if self.found.row.has(flag::WRITE) => Some(encode_error(&error)),
+            Err(failure) if self.found.row.has(flag::WRITE) => Some(failure.encode()),
             _ => ended,
         }
     }
@@ -116,9 +116,9 @@ impl Waiting {
             txn.send(request.args(), self.mode(), When::AtCommit).await?;
             txn.commit().await
         };
-        if let Err(error) = txn.complete(attempt).await {
+        if let Err(failure) = txn.complete(attempt).await {
             tracing::warn!(
-                code = error.code(),
+                code = failure.into_error().code(),
                 "cannot put back what was popped for a client that has left"
             );
         }

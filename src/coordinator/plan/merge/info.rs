@@ -1,9 +1,10 @@
 //! INFO of a coordinator: its own sections, with the sums over the nodes, and a line for each node.
 
 use super::ListedNode;
-use crate::coordinator::backend::reply::{NodeReply, is_busy, text};
+use crate::coordinator::backend::reply::{is_busy, text};
 use crate::inspect::info::human;
 use crate::resp::{Output, Proto, Reply};
+use crate::server::failure::NodeReply;
 use bytes::{Bytes, BytesMut};
 use std::collections::HashMap;
 

@@ -3,8 +3,9 @@
 use crate::cluster::NODES_MAX;
 use crate::command::Merge;
 use crate::config;
-use crate::coordinator::backend::reply::{NodeReply, elements, first_line, header, int, map, text};
+use crate::coordinator::backend::reply::{elements, first_line, header, int, map, text};
 use crate::resp::{Output, Proto, Reply, parse_int, put_bulk};
+use crate::server::failure::NodeReply;
 use bytes::{Bytes, BytesMut};
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -391,7 +392,7 @@ mod tests {
         let all = concat(&arrays(&lists)).unwrap().take();
         assert_eq!(all, "*3\r\n$1\r\na\r\n$1\r\nb\r\n$1\r\nc\r\n");
         assert!(concat(&arrays(&[lists[0], "-ERR no\r\n"])).is_none());
-        assert!(concat(&[Err(Error::CLUSTER_DOWN)]).is_none());
+        assert!(concat(&[Err(Error::CLUSTER_DOWN.into())]).is_none());
         let maps = ["*2\r\n$1\r\na\r\n:1\r\n", "*2\r\n$1\r\na\r\n:2\r\n"];
         assert_eq!(run(Merge::Counts, &maps).unwrap(), "*2\r\n$1\r\na\r\n:3\r\n");
         assert_eq!(run(Merge::Fields, &maps).unwrap(), "*2\r\n$1\r\na\r\n:3\r\n");

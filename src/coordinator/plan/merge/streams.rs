@@ -2,8 +2,9 @@
 //! is an error.
 
 use super::rules::concat;
-use crate::coordinator::backend::reply::{NodeReply, elements};
+use crate::coordinator::backend::reply::elements;
 use crate::resp::{Output, is_nothing};
+use crate::server::failure::NodeReply;
 
 /// [`Merge::Streams`](crate::command::Merge::Streams): concatenates the replies that have entries. If there are none,
 /// the result is a null.
@@ -79,7 +80,7 @@ mod tests {
             // Nothing is lost here.
             assert_eq!(run(delivered, &[empty, ERROR, nothing]), None);
         }
-        let lost = [Err(Error::CLUSTER_DOWN), Ok(Bytes::from_static(SOME[0].as_bytes()))];
+        let lost = [Err(Error::CLUSTER_DOWN.into()), Ok(Bytes::from_static(SOME[0].as_bytes()))];
         assert_eq!(delivered(&lost).unwrap().take(), SOME[0]);
         assert!(found(&lost).is_none());
     }

@@ -12,6 +12,7 @@ use crate::coordinator::plan::Part;
 use crate::coordinator::plan::gather::Sink;
 use crate::coordinator::router::LinkChoice;
 use crate::resp::{Args, ArgsBuf, Error};
+use crate::server::failure::Failure;
 use crate::state::ledger::verb::Verb;
 use crate::stats::Timestamp;
 use std::rc::Rc;
@@ -60,7 +61,7 @@ impl Txn {
         own.scatter(Sink::Task(Some(sender)), choice, vec![part]);
         let reply = match receiver.await {
             Ok(Ok(reply)) if link.is_connected() => reply,
-            Ok(Err(error)) if is_full(&error.text()) => return Err(error),
+            Ok(Err(Failure::NotRun(error))) if is_full(&error.text()) => return Err(error),
             _ => return Err(Error::CLUSTER_DOWN),
         };
         if let Some(refusal) = reply.strip_prefix(b"-") {
