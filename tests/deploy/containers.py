@@ -11,6 +11,7 @@ import shlex
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
 
 import yaml
@@ -155,7 +156,7 @@ def check_image():
     for number, lines in enumerate(starts):
         print(f"Dockerfile: the keys are kept from {lines[0]!r} to {lines[1]!r}")
         mounts = {"/data": volume(f"alone-{number}"), "/files": files}
-        for line, step in zip(lines, (Container.store_keys, Container.check_keys)):
+        for line, step in zip(lines, (Container.store_keys, Container.check_keys), strict=True):
             probes = [HEALTH, ["redis-cli", "-e", "-a", "secret", "ping"]]
             server = Container(["alone"], ENTRYPOINT + shlex.split(line), {"LARDER_REQUIREPASS": "secret"}, mounts, probes)
             server.create()
@@ -178,7 +179,7 @@ def check_cluster(title, servers):
     def settle():
         for server in servers:
             server.wait_healthy()
-            eventually(lambda: is_even(server))
+            eventually(partial(is_even, server))
 
     def come_back(those):
         for server in those:
