@@ -184,23 +184,17 @@ fn a_script_that_loses_a_node_leaves_no_write_and_no_lock() {
 }
 
 #[test]
-fn calls_whose_results_are_discarded_are_pipelined() {
-    let (up, [a, b, _]) = three_nodes(&[], 1);
-    let reads = || -> i64 {
-        let of = |node: &String| {
-            let info = Conn::tcp(node).cmd("INFO stats").text();
-            info.lines()
-                .find_map(|it| it.strip_prefix("total_reads_processed:")?.parse::<i64>().ok())
-                .unwrap()
-        };
-        up.nodes.iter().map(of).sum()
-    };
-    let (mut conn, before) = (up.conn(), reads());
-    let script = "for i = 1, 20000 do redis.call('set', 'k' .. i, i) end \
-                  for i = 2, 20000, 2 do redis.pcall('del', 'k' .. i) end return redis.call('dbsize')";
-    assert_eq!(eval(&mut conn, script, &format!("2 {} {}", a[0], b[0])).int(), 10_000);
-    assert!(reads() - before < 15_000, "{} reads for 30,000 calls", reads() - before);
-    assert_eq!(conn.cmd("GET k19999").text(), "19999");
+fn calls_whose_results_are_discarded_are_not_waited_for() {
+    let cluster = Cluster::start(3);
+    let (keys, mut conn) = (cluster.owned_keys("k", 1), cluster.conn());
+    let rest = format!("2 {} {} {}", keys[0][0], keys[1][0], keys[2][0]);
+    let script = "redis.call('del', ARGV[1]) for i = 1, 100 do redis.call('incr', ARGV[1]) end \
+                  redis.log(redis.LOG_WARNING, 'gone on') return redis.call('get', ARGV[1])";
+    cluster.nodes[2].server.freeze();
+    send(&mut conn, "EVAL", script, &rest);
+    cluster.authority().wait_logged(&["gone on"]);
+    cluster.nodes[2].server.thaw();
+    assert_eq!(conn.read().text(), "100");
 }
 
 #[test]
