@@ -57,9 +57,11 @@ pub(super) async fn run_with(
         Ok(admitted) => admitted,
         Err(error) => return Ok(Origin::Known(encode_error(&error))),
     };
+    // An abort would not undo what a function does to the variables of its library.
+    let may_run_ahead = txn.may_run_ahead && program.function().is_none();
     let run = Run::new(&server, program, args);
     let serving = async {
-        let mut thread = run.start(calls.user(), keys, mode.proto, txn.may_run_ahead).await?;
+        let mut thread = run.start(calls.user(), keys, mode.proto, may_run_ahead).await?;
         loop {
             if !thread.has_event() {
                 // After a failed call, the script might never make another one.
@@ -86,11 +88,12 @@ pub(super) async fn run_with(
             }
         }
     };
-    let mut result = tokio::select! {
+    let served = tokio::select! {
         biased;
-        result = Box::pin(serving) => result?,
+        result = Box::pin(serving) => result,
         error = run.supervise() => return Err(Halt::Fail(error)),
     };
+    let mut result = served.map_err(|halt| if run.is_killed() { halt } else { txn.blame(halt) })?;
     if run.is_killed() {
         let error = result.err().unwrap_or(KILLED);
         if calls.has_written {

@@ -445,6 +445,15 @@ impl Txn {
         Ok(replies.collect())
     }
 
+    /// Returns why an attempt ends that has met an obstacle. A script may have met it only because it has run ahead.
+    pub(crate) fn blame(&self, halt: Halt) -> Halt {
+        if matches!(halt, Halt::Fail(_)) && self.unread.contains(&true) {
+            Halt::Overrun
+        } else {
+            halt
+        }
+    }
+
     /// Waits for the replies that nobody reads.
     pub(crate) async fn catch_up(&mut self) -> Result<(), Halt> {
         if !self.unread.is_empty() {

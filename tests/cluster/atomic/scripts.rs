@@ -232,3 +232,35 @@ fn a_discarded_call_that_fails_ends_the_script_there() {
         assert_eq!(ours, theirs, "{body}");
     }
 }
+
+#[test]
+fn what_follows_a_failed_call_leaves_no_trace() {
+    let (up, [a, b, _]) = three_nodes(&[], 1);
+    let (mut conn, rest) = (up.conn(), format!("2 {} {}", a[0], b[0]));
+    assert_eq!(conn.cmd(&format!("SET {} text", a[0])), ok());
+    let after =
+        |more: &str| format!("pcall(function() redis.call('incr', KEYS[1]) {more} end) return 1");
+
+    assert_eq!(Conn::tcp(&up.nodes[1]).cmd("CONFIG SET client-query-buffer-limit 1mb"), ok());
+    assert_eq!(
+        eval(&mut conn, &after("redis.call('setrange', KEYS[2], 3000000, 'x')"), &rest).int(),
+        1
+    );
+
+    let library =
+        r##"#!lua name=l\nlocal n = 0 redis.register_function('f', function(KEYS) n = n + 1 "##;
+    let body = after("n = n + 100").replace("return 1", "return n");
+    assert_eq!(conn.cmd(&format!("FUNCTION LOAD \"{library}{body} end)\"")).text(), "l");
+    assert_eq!([1, 2].map(|_| conn.cmd(&format!("FCALL f {rest}")).int()), [1, 2]);
+
+    assert_eq!(conn.cmd(&format!("ACL SETUSER app on >secret +@all ~{} ~{}", a[0], b[0])), ok());
+    assert_eq!(conn.cmd("AUTH app secret"), ok());
+    assert_eq!(eval(&mut conn, &after("redis.call('set', 'never', 1)"), &rest).int(), 1);
+    assert!(is_error(
+        &eval(&mut conn, "redis.call('incr', KEYS[2]) redis.call('set', 'once', 1)", &rest),
+        ""
+    ));
+    let log = conn.cmd("ACL LOG");
+    let entry = |it: &Value| (it.field("object").unwrap().text(), it.field("count").unwrap().int());
+    assert_eq!(log.items().iter().map(entry).collect::<Vec<_>>(), [("once".to_owned(), 1)]);
+}

@@ -77,6 +77,16 @@ impl<'a> Calls<'a> {
         args: Args<'_>,
         (proto, when): (Proto, When),
     ) -> Result<Bytes, Halt> {
+        let stays_inside = |found: Found| {
+            matches!(
+                found.row.route,
+                Route::OneSlot | Route::Split(_) | Route::Combine | Route::Channel
+            ) && self.session.user.check(found.id, args).is_ok()
+        };
+        // An abort undoes neither what runs here, nor an entry of ACL LOG.
+        if !lookup(args).is_ok_and(stays_inside) {
+            txn.catch_up().await?;
+        }
         let found = match self.admit(args, txn.is_full) {
             Ok(found) => found,
             Err(error) => return Ok(encode_error(&error)),
@@ -97,6 +107,7 @@ impl<'a> Calls<'a> {
             self.unshown_bytes += call.memory();
             self.unshown.push((self.mode.db, found, call));
             if self.unshown_bytes > UNSHOWN_MAX {
+                txn.catch_up().await?;
                 self.show();
             }
         }

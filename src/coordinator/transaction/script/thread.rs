@@ -162,6 +162,7 @@ impl Host for Relay {
         let has_room = self.ahead.0 <= AHEAD_MAX && self.ahead.1 <= AHEAD_BYTES_MAX;
         self.may_run_ahead
             && has_room
+            && self.allows(args)
             && self
                 .events
                 .try_send(Event::Call(args.to_owned(), proto, When::Never { raises }))
