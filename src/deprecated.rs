@@ -333,3 +333,6 @@ impl crate::server::Replies {
         )
     }
 }
+
+// A private field would take this trait away.
+impl std::panic::UnwindSafe for crate::cluster::ClusterHandle {}
