@@ -18,7 +18,9 @@ pub(crate) use address::{
 };
 pub(crate) use misuse::Misuse;
 pub use param::{Access, BULK_BYTES_MAX, Effect, Id, Kind, Param, REQUEST_BYTES_MAX, Scope};
-pub(crate) use params::{ACL_PUBSUB_DEFAULT, ACLFILE, ACLLOG_MAX_LEN, ATOMICITY, COLOCATE};
+pub(crate) use params::{
+    ACL_PUBSUB_DEFAULT, ACLFILE, ACLLOG_MAX_LEN, ATOMICITY, COLOCATE, COLOCATE_AUTO,
+};
 pub(crate) use params::{
     APPENDONLY, SAVE, SHUTDOWN_ON_SIGINT, SHUTDOWN_ON_SIGTERM, SNAPSHOT_DIR, Setting,
 };
@@ -307,7 +309,7 @@ impl Config {
 impl Param {
     /// Returns whether all members must have the same value, so that only the metadata of a cluster sets it.
     pub(crate) fn is_uniform(&self) -> bool {
-        ATOMICITY.is(self) || COLOCATE.is(self)
+        ATOMICITY.is(self) || COLOCATE.is(self) || COLOCATE_AUTO.is(self)
     }
 
     /// Returns a value as CONFIG GET would show it.

@@ -39,6 +39,7 @@ pub(crate) use backend::socket::Socket;
 
 use crate::cluster::{ClusterHandle, SlotTable};
 use crate::server::Server;
+use crate::state::colocation;
 use router::Router;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -86,6 +87,7 @@ impl Coordinator {
         let mut tables = cluster.routes.subscribe();
         router.adopt(tables.borrow_and_update().clone());
         tokio::task::spawn_local(router.clone().follow(tables));
+        tokio::task::spawn_local(router.clone().follow_rules(colocation::notices()));
         Self::begin(router, server, worker)
     }
 

@@ -65,7 +65,7 @@ impl Node {
         let relay = |cluster| Relay::new(cluster, controls, server, worker);
         let node = Node {
             store,
-            member: Member::of(server.cluster_handle(), worker),
+            member: Member::of(server, worker),
             relay: server.member().map(relay),
             server: server.clone(),
             walks: Arc::new(Semaphore::new(WALKS_MAX)),

@@ -1,6 +1,7 @@
-//! Sends a node's keys to other nodes: those of slots that move to their next owners, and all of them to its standby. Both
-//! read the journal. `membership` decides when.
+//! Sends a node's keys to other nodes: to their next owners when slots move or the rules of `colocate` change, and all of
+//! them to its standby. Each reads the journal. `membership` decides when.
 
 mod clocks;
+pub(crate) mod colocation;
 pub(crate) mod standby;
 pub(crate) mod transfer;

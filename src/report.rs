@@ -13,7 +13,7 @@ pub(crate) use interval::Interval;
 pub use merge::NodeAnswer;
 pub use render::Form;
 pub(crate) use standbys::{Pair, Standbys};
-pub(crate) use transactions::{Candidate, FullReport, Transactions};
+pub(crate) use transactions::{AutomaticRule, Candidate, FullReport, Transactions};
 
 use crate::stats::Snapshot;
 use crate::store::usage::OTHER;

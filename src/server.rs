@@ -7,6 +7,7 @@ mod attendant;
 mod backlog;
 mod balance;
 mod coalesce;
+mod colocation;
 mod connection;
 mod cores;
 pub(crate) mod descriptors;

@@ -1,38 +1,29 @@
 //! Hash slots, as in Redis Cluster: each key belongs to one of them, and each slot to one node.
 
 mod crc;
+mod plain;
 mod rules;
 mod set;
 
-pub(crate) use rules::{PREFIX_BYTES_MAX, Prefixes, Rules};
+pub use plain::SLOTS;
+pub(crate) use plain::{plain_slot, tag};
+pub(crate) use rules::{PREFIX_BYTES_MAX, RULES_MAX, RuleChange, Rules, overlap};
 pub use set::SlotSet;
-
-use crc::crc16;
-use memchr::memchr;
-
-/// The number of slots.
-pub const SLOTS: usize = 16_384;
 
 /// Returns the slot of a key: the CRC16 of the key, or of the part between the first `{` and the next `}` if that is
 /// not empty. So keys with the same tag share a slot. In a member of a cluster, a prefix of `colocate` counts as the tag.
 pub fn slot_of(key: &[u8]) -> u16 {
     if Rules::generation() > 0
-        && let Some(crc) = rules::crc_of(key)
+        && let Some(slot) = rules::ruled_slot(key)
     {
-        return crc % SLOTS as u16;
+        return slot;
     }
-    crc16(tag(key).unwrap_or(key)) % SLOTS as u16
-}
-
-fn tag(key: &[u8]) -> Option<&[u8]> {
-    let open = memchr(b'{', key)?;
-    let rest = &key[open + 1..];
-    let close = memchr(b'}', rest)?;
-    (close > 0).then(|| &rest[..close])
+    plain_slot(key)
 }
 
 #[cfg(test)]
 mod tests {
+    use super::crc::crc16;
     use super::*;
     use proptest::prelude::*;
 

@@ -402,6 +402,12 @@ impl Spec {
         self.group == Group::Scripting && self.has(flag::ADMIN | flag::OPTIONAL_KEYS)
     }
 
+    /// Returns whether its reply lists keys of a whole database.
+    pub(crate) fn lists_keys(&self) -> bool {
+        matches!(self.route, Route::Cursor | Route::AllNodes(Merge::Concat))
+            && self.has(flag::READONLY)
+    }
+
     /// Returns a request as its client has sent it.
     pub(crate) fn unwrapped<'a>(&self, args: Args<'a>) -> Args<'a> {
         // The last mandatory arguments are the command, the script and the number of keys.

@@ -58,6 +58,11 @@ impl Entered<'_> {
         self.fence.check(slot, self.now_ms)
     }
 
+    /// Returns when the batch started.
+    pub(crate) fn now_ms(&self) -> u64 {
+        self.now_ms
+    }
+
     /// Returns whether the replies of the batch may be sent. Called once, at its end.
     pub fn holds(&self) -> bool {
         self.fence.holds(now_ms())

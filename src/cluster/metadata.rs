@@ -10,6 +10,8 @@
 
 use super::colocation::{self, Proposal};
 use crate::acl;
+use crate::report::AutomaticRule;
+use crate::slot::Rules;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -61,6 +63,11 @@ pub(crate) struct Metadata {
     pub(crate) receipts: Vec<Receipt>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) proposal: Option<Proposal>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) automatic: Vec<AutomaticRule>,
+    /// How often keys have moved for other rules of `colocate`.
+    #[serde(default)]
+    pub(crate) rule_changes: u64,
 }
 
 /// The value of a parameter.
@@ -100,6 +107,8 @@ pub(crate) enum Edit {
     Flag(String, String),
     /// A step of the authority towards other rules of `colocate`.
     Propose(Option<Proposal>),
+    /// The authority's own rules of `colocate`.
+    Automatic(Vec<AutomaticRule>),
     /// Raises the feature level.
     Upgrade(u16),
     /// The copy of a member, for an authority that has lost edits with its directory.
@@ -128,8 +137,14 @@ impl Patch {
 
 impl Metadata {
     /// Returns the value of `colocate`.
-    pub(crate) fn rules(&self) -> &str {
+    pub(crate) fn colocate(&self) -> &str {
         self.settings.get(colocation::NAME).map_or("", |setting| setting.value.as_str())
+    }
+
+    /// Returns those rules, and the automatic ones.
+    pub(crate) fn rules(&self) -> Result<Rules, String> {
+        let automatic: Vec<_> = self.automatic.iter().map(|rule| rule.prefix.as_str()).collect();
+        Rules::new(self.colocate(), &automatic.join(" "), self.rule_changes)
     }
 
     /// Returns the users as the text of an ACL file.

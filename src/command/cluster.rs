@@ -6,10 +6,11 @@ mod describe;
 use super::sentinel::Discovery;
 use super::{Context, introspect};
 use crate::cluster::machines::Endpoint;
-use crate::cluster::{Contact, SLOTS, slot_of};
+use crate::cluster::{Contact, SLOTS};
 use crate::config::Id;
 use crate::inspect::replication::Pairing;
 use crate::resp::{Args, Error, Reply};
+use crate::slot::{Rules, plain_slot};
 use describe::Topology;
 use std::net::SocketAddr;
 
@@ -176,7 +177,11 @@ pub(super) fn keyslot(
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
     check_enabled(cx)?;
-    reply.int(slot_of(args.at(2)).into());
+    // Automatic rules are gone before a client can rely on the slot.
+    let (key, rules) = (args.at(2), Rules::in_force());
+    let slot =
+        if rules.automatic_for(key).is_some() { plain_slot(key) } else { rules.slot_of(key) };
+    reply.int(slot.into());
     Ok(())
 }
 

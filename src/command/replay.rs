@@ -6,6 +6,7 @@ use super::room::make_room;
 use super::row::Context;
 use crate::journal::{Applied, Damaged, Edit, Key, Receiver, Record, Records};
 use crate::resp::{ArgsBuf, Error, Output, Proto, Reply};
+use crate::slot::Rules;
 use crate::spec::flag;
 use crate::state::{Client, Server, Session};
 use crate::stats::now_us;
@@ -42,7 +43,7 @@ pub(super) fn apply(
     receiver: &mut Receiver,
     (block, mut scope): (&[u8], Scope<'_>),
 ) -> Result<HashSet<(u8, Vec<u8>)>, Failure> {
-    let mut missing = HashSet::new();
+    let (mut missing, _rules) = (HashSet::new(), Rules::pin());
     let (store, now) = (receiver.store().clone(), now_us() / 1000);
     let mut keyspace = store.lock_none(0, now);
     let (mut records, mut batch) = (Records(block), Vec::with_capacity(PREFETCHED));
@@ -160,7 +161,7 @@ impl Replay {
         words: &[&[u8]],
     ) -> Result<(), Error> {
         let (store, request) = (server.store.as_ref().ok_or(Error::SYNTAX)?, ArgsBuf::build(words));
-        let (args, now) = (request.args(), now_us() / 1000);
+        let (args, now, _rules) = (request.args(), now_us() / 1000, Rules::pin());
         let (found, hash) = (self.index.lookup(args)?, store.hash(args.at(1)));
         let mut keyspace = store.lock_none(db, now);
         keyspace.lock_key(hash).map_err(|Busy| Error::new("BUSY a script is running"))?;

@@ -8,6 +8,7 @@ use super::cluster::slot_is_moving;
 use super::row::Context;
 use crate::cluster::{ClusterHandle, Fence};
 use crate::resp::Error;
+use crate::slot::Rules;
 use crate::store::{Keyspace, SlotCursor, Visitor};
 use std::sync::Arc;
 
@@ -21,6 +22,8 @@ pub(super) struct SlotScan {
     fence: Arc<Fence>,
     start: SlotCursor,
     position: SlotCursor,
+    /// The generation of the rules of `colocate` when the call began, unless its cursor is from other ones.
+    rules: Option<u64>,
 }
 
 impl SlotScan {
@@ -36,13 +39,15 @@ impl SlotScan {
             // Returning the same cursor would make a client loop for as long as its coordinator is cut off.
             return Err(slot_is_moving(slot));
         }
+        let rules = Some(Rules::generation()).filter(|_| !SlotCursor::is_outdated(cursor));
         let start = SlotCursor::decode(cursor, store);
-        Ok(SlotScan { cluster: cluster.clone(), fence, start, position: start })
+        Ok(SlotScan { cluster: cluster.clone(), fence, start, position: start, rules })
     }
 
     /// Returns whether the next slot is one of another node, or there is none.
     pub(super) fn is_over(&self) -> bool {
-        !self.position.slot().is_some_and(|slot| self.fence.slots().has(slot))
+        self.rules.is_none()
+            || !self.position.slot().is_some_and(|slot| self.fence.slots().has(slot))
     }
 
     /// Visits the next few keys.
@@ -53,14 +58,15 @@ impl SlotScan {
     }
 
     /// Returns the cursor for the next call. That repeats this one if the node has lost slots meanwhile: their keys may
-    /// have been removed before they were visited.
+    /// have been removed before they were visited. Under other rules, the scan begins anew.
     pub(super) fn cursor(&self, keyspace: &Keyspace<'_>) -> u64 {
         let current = self.cluster.fences.as_ref().map(|fences| fences.current());
         // It takes at least two tables to lose a slot and get it back.
         let is_complete = current.is_some_and(|current| {
             !self.fence.has_more_than(&current) && current.epoch() <= self.fence.epoch() + 1
         });
-        let next = if is_complete { self.position } else { self.start };
-        keyspace.store().map_or(0, |store| next.encode(store))
+        let encode = |next: SlotCursor| keyspace.store().map_or(0, |store| next.encode(store));
+        let next = encode(if is_complete { self.position } else { self.start });
+        if self.rules == Some(Rules::generation()) { next } else { encode(SlotCursor::start_of(0)) }
     }
 }

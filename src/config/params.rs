@@ -94,6 +94,7 @@ pub(crate) const ACL_PUBSUB_DEFAULT: Setting = Setting::named("acl-pubsub-defaul
 pub(crate) const SNAPSHOT_DIR: Setting = Setting::named("snapshot-dir");
 pub(crate) const ATOMICITY: Setting = Setting::named("atomicity");
 pub(crate) const COLOCATE: Setting = Setting::named("colocate");
+pub(crate) const COLOCATE_AUTO: Setting = Setting::named("colocate-auto");
 pub(crate) const NODE_TIMEOUT: Setting = Setting::named("cluster-node-timeout");
 pub(crate) const SENTINEL_MASTER_NAME: Setting = Setting::named("sentinel-master-name");
 pub(crate) const STANDBY: Setting = Setting::named("standby");

@@ -5,7 +5,7 @@ use super::param::{Access, Effect, Kind, Param, Scope};
 use super::value::{backlog_size, save_rules, shutdown_options, zone};
 use crate::dump::StreamFormat;
 use crate::dump::rdb_writer::FieldTtls;
-use crate::slot::Prefixes;
+use crate::slot::Rules;
 
 /// A parameter, and how the help shows its flag.
 pub(crate) struct Row {
@@ -59,8 +59,10 @@ pub(crate) const ROWS: &[Row] = &[
         "A smaller log is not rewritten automatically"),
     row("Cluster", ("atomicity", "LEVEL"), (Kind::Choice(&["node", "transactions", "strict"]), "transactions"), (Scope::Shared, Access::RunTime),
         "What is atomic across nodes: node, transactions or strict\nWith transactions: EXEC, scripts, and commands with several keys except MGET, MSET, DEL, UNLINK, EXISTS and TOUCH. With strict also those, and pipelined writes keep their order. With node nothing, as in a fixed list. At a coordinator, it holds for the whole cluster."),
-    row("Cluster", ("colocate", "PREFIX"), (Kind::Form(Prefixes::normalize), ""), (Scope::Shared, Access::RunTime),
-        "Keep the keys and channels with this prefix on one node, such as bull:\nRepeat it, or separate up to 64 prefixes by spaces. At a coordinator, it holds for the whole cluster. A prefix can be added or removed only while no key has it."),
+    row("Cluster", ("colocate", "PREFIX"), (Kind::Form(Rules::normalize), ""), (Scope::Shared, Access::RunTime),
+        "Keep the keys and channels with this prefix on one node, such as bull:\nRepeat it, or separate up to 64 prefixes by spaces. At a coordinator, it holds for the whole cluster. Keys move when a prefix is added or removed, and their clients wait meanwhile."),
+    row("Cluster", ("colocate-auto", "yes|no"), (Kind::Bool, "yes"), (Scope::Shared, Access::RunTime),
+        "Keep a small prefix on one node when its transactions keep crossing nodes\nIts rule goes when the prefix grows, or a cluster-aware client uses the nodes. At a coordinator, it holds for the whole cluster."),
     alias("min-slaves-to-write", row("Cluster", ("min-replicas-to-write", "N"), (Kind::Number { min: 0, max: i32::MAX as i64 }, "0"), (Scope::Node, Access::RunTime),
         "With 1, a node refuses writes while it has no standby in sync\nA node has at most one standby, so a higher number refuses all writes.")),
     common(row("Cluster", ("standby", "yes|no"), (Kind::Bool, "no"), (Scope::Node, Access::Start),

@@ -1,6 +1,7 @@
 //! Routes the requests of a worker by the current table: sends them to nodes, or holds them while one of their slots is
 //! moving or being taken over, and routes these again when the table changes.
 
+mod colocation;
 pub(super) mod lane;
 mod planner;
 pub(super) mod publishing;

@@ -89,11 +89,16 @@ impl Transactions {
         server.cluster_handle()?;
         let (stats, colocate) = (&server.transactions, server.config.text_of(COLOCATE));
         let (parts_locked, parts_in_doubt) = server.ledger.census();
+        let automatic = server.metadata.current().automatic.clone();
+        let mut worth_a_rule = stats.worth_a_rule(&colocate);
+        worth_a_rule
+            .retain(|(prefix, _)| !automatic.iter().any(|it| prefix.starts_with(&it.prefix)));
         let candidate = |(prefix, transactions)| Candidate { prefix, transactions };
         Some(Transactions {
             atomicity: server.atomicity().name().to_owned(),
-            worth_a_rule: stats.worth_a_rule(&colocate).into_iter().map(candidate).collect(),
+            worth_a_rule: worth_a_rule.into_iter().map(candidate).collect(),
             colocate,
+            automatic,
             committed: stats.committed.load(Relaxed),
             failed: stats.failed.load(Relaxed),
             conflicts: stats.conflicts.load(Relaxed),

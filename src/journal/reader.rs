@@ -85,6 +85,11 @@ impl Reader {
         self.feed.is_filling()
     }
 
+    /// Records a key of any slot, if it exists, but none of its changes.
+    pub(crate) fn add_key(&self, db: u8, name: &[u8], now_ms: u64) {
+        self.feed.report(db, name, now_ms);
+    }
+
     /// Returns the number of keys that the walk has found.
     pub(crate) fn visited(&self) -> u64 {
         self.visited

@@ -198,7 +198,7 @@ impl<N: Connections> Driver<N> {
             outcome = written(&mut self.decides), if self.is_writing() => self.written(outcome),
             outcome = editing::stored(&mut self.storing) => self.edit_stored(outcome),
             () = self.enrolment.stored() => self.news(0),
-            () = self.server.metadata.submitted.notified() => {}
+            () = self.server.metadata.news.notified() => {}
             Some(order) = self.orders.recv() => self.execute_order(order),
             order = self.cluster.stop.next_order() => self.order_stop(order),
             errand = self.cluster.next_errand() => match errand {

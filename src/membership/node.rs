@@ -2,6 +2,7 @@
 
 mod bequest;
 mod cluster_stop;
+mod colocation;
 mod leaving;
 mod pairing;
 mod recovery;
@@ -36,6 +37,7 @@ use crate::replication::transfer::{self, among};
 use crate::server::Server;
 use crate::slot::slot_of;
 use crate::store::Store;
+use colocation::Colocation;
 use pairing::Pairing;
 use recovery::{RETRY_MS, Recovery};
 use sealing::Seal;
@@ -117,6 +119,7 @@ pub(super) struct Driver {
     /// It leaves for good, so nobody is to wait for its keys.
     is_retired: bool,
     recovery: Recovery,
+    colocation: Colocation,
     /// It was told to stop while its parked keys were not saved.
     is_stop_deferred: bool,
     /// When this process last ran.
@@ -188,6 +191,7 @@ impl Driver {
             departure: None,
             parking,
             recovery: Recovery::default(),
+            colocation: Colocation::default(),
             is_stop_deferred: false,
             last_ms: now_ms(),
         })
@@ -257,7 +261,8 @@ impl Driver {
                     self.act(actions);
                 }
                 swept = ended(&mut self.sweep), if self.sweep.is_some() => self.swept(swept),
-                () = server.metadata.submitted.notified() => {}
+                Some(Ok(done)) = self.colocation.tasks.join_next() => self.colocation.take(done),
+                () = server.metadata.news.notified() => {}
                 () = server.ledger.in_doubt.notified(), if self.recovery.may_ask(now) => self.ask_parties(),
                 Some(answers) = self.recovery.held.join_next() => self.send_inquiries(answers.unwrap_or_default()),
                 () = server.stopped(), if !was_stopping => {}
@@ -422,7 +427,7 @@ impl Driver {
                     let mut profile = profile(&self.server, &self.store, self.transfers.clone());
                     profile.pairing = self.lease.report();
                     self.network.profile = Some(profile);
-                    self.network.set_holding(self.replica.holding());
+                    self.network.set_holding(self.holding());
                     self.network.ask_coordinators(&Request::Heartbeat(heartbeat));
                 }
                 NodeAction::Publish(fence) => {
@@ -460,6 +465,8 @@ impl Driver {
         // Other nodes could not take over slots while this process was paused, so that time does not count.
         let gap = now.saturating_sub(std::mem::replace(&mut self.last_ms, now));
         self.announce_intent(now);
+        let actions = self.advance_colocation(now);
+        self.act(actions);
         self.advance_switchover(now);
         self.check_departure(now, gap);
         if let Some((stop, _)) = self.due_seal {
@@ -476,6 +483,8 @@ impl Driver {
         }
         while let Some(step) = self.steps.front() {
             match step {
+                Step::Copy(_) | Step::HandOver(_) if self.colocation.is_pending => break,
+                Step::Settle(_, runs) if self.colocation.is_pending && !runs.is_empty() => break,
                 Step::Links(epoch, deadline) if now < *deadline => {
                     return tracing::trace!(epoch, "waiting for the links of coordinators");
                 }
@@ -618,7 +627,9 @@ impl Driver {
             slots = slots.without(&self.server.ledger.pinned(false));
         }
         // Requests under the older fence still need the keys, and so does a count of lost ones.
-        let is_needed = self.publishing.is_some() || self.copier.lost().pending > 0;
+        let is_needed = self.publishing.is_some()
+            || self.copier.lost().pending > 0
+            || self.colocation.is_pending;
         if self.sweep.is_none() && !is_needed && !self.pairing.is_mirror() && !slots.is_empty() {
             let (store, server) = (self.store.clone(), self.server.clone());
             let is_urgent = self.is_sweep_urgent.clone();
@@ -630,7 +641,8 @@ impl Driver {
     fn swept(&mut self, slots: Option<SlotSet>) {
         self.sweep = None;
         self.is_sweep_urgent.store(false, Relaxed);
-        if let Some(slots) = slots {
+        let is_spoilt = std::mem::take(&mut self.colocation.spoils_sweep);
+        if let Some(slots) = slots.filter(|_| !is_spoilt) {
             self.dirty = self.dirty.without(&slots);
             self.hide();
         }
@@ -643,6 +655,9 @@ impl Driver {
             if self.pairing.is_mirror() { SlotSet::all() } else { self.cluster.imports.slots() };
         hidden.add(&self.dirty);
         hidden.add(&self.closing);
+        if self.colocation.is_pending {
+            hidden.add(&self.foreign_slots());
+        }
         if hidden == self.hidden {
             return;
         }

@@ -3,7 +3,7 @@
 //! A message is a map. One of its fields depends on the kind of message, and one names the sender's cluster. Most
 //! values are maps, too. So older releases can skip fields and kinds that newer ones add (`cluster/versions.rs`).
 
-use crate::cluster::colocation::Vote;
+use crate::cluster::colocation::{Survey, Vote};
 use crate::cluster::commit::Inquiry;
 use crate::cluster::machines::{Card, Register};
 use crate::cluster::metadata::{Edit, EditId, Edited, Metadata, Stamp};
@@ -33,7 +33,7 @@ pub(super) struct SentRequest {
 }
 
 /// What a heartbeat says about metadata. The default stands for a release that knows none.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Holding {
     /// The highest feature level of the sender's release.
@@ -44,6 +44,7 @@ pub(super) struct Holding {
     pub(super) can_save: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) vote: Option<Vote>,
+    pub(super) survey: Survey,
 }
 
 /// What a grant says about metadata, and to operators.

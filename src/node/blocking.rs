@@ -15,6 +15,7 @@ use crate::command::{
 };
 use crate::resp::{Args, ArgsBuf, Error, Output, Proto, Reply, is_nothing};
 use crate::server::{Call, Client, Outcome, Replies, Server, Session, sleep};
+use crate::state::colocation;
 use crate::state::ledger::Passage;
 use crate::state::{Awaited, BlockingRequest, Ended, Need, Position, Request, Waiter};
 use crate::stats::{Timestamp, WorkerStats};
@@ -154,17 +155,19 @@ fn is_abandoned(blocked: &Request) -> bool {
     blocked.client.is_killed() || blocked.client.has_left() || blocked.ticket.has_lapsed()
 }
 
-/// Returns whether the node has its lease, and the slot of a key.
+/// Returns whether the node has its lease and the slot of a key, which is not about to change.
 fn is_served_here(server: &Server, key: &[u8]) -> bool {
     let fences = server.cluster_handle().and_then(|cluster| cluster.fences.as_ref());
-    fences.is_none_or(|fences| fences.current().check(slot_of(key), now_ms()).is_ok())
+    fences.is_none_or(|fences| {
+        !colocation::is_frozen(key) && fences.current().check(slot_of(key), now_ms()).is_ok()
+    })
 }
 
 /// Locks a further key of a blocked request without waiting. Returns whether it may be used.
 fn try_use(server: &Server, keyspace: &mut Keyspace<'_>, key: &[u8]) -> bool {
-    keyspace.try_include(key)
+    is_served_here(server, key)
+        && keyspace.try_include(key)
         && !server.ledger.is_locked(slot_of(key))
-        && is_served_here(server, key)
 }
 
 impl Node {
@@ -511,6 +514,10 @@ impl Waiting {
     fn try_again(&self) {
         let Request { client, ticket, request, proto, .. } = &*self.blocked;
         let (found, args) = (command_of(&self.blocked), request.args());
+        if found.row.keys.positions(args).any(|at| colocation::is_frozen(args.at(at))) {
+            // All requests are called after the change.
+            return;
+        }
         let now = self.server.wall.ms(Timestamp::now());
         let mut session = Session::new(client.clone(), &self.server);
         if self.is_internal {

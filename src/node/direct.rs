@@ -45,7 +45,7 @@ impl Seat {
         Some(Seat {
             server: server.clone(),
             store: server.store.clone()?,
-            member: Member::of(server.cluster_handle(), number)?,
+            member: Member::of(server, number)?,
             stats: server.stats.worker(number).clone(),
             session: RefCell::new(session),
         })

@@ -3,7 +3,7 @@
 use crate::cluster::{ClusterHandle, Entered, Fences, Refusal, now_ms, slot_of};
 use crate::command::{Found, Group, Route, flag, slot_is_moving};
 use crate::resp::{Args, Error};
-use crate::server::Session;
+use crate::server::{Server, Session};
 use std::sync::Arc;
 
 pub(super) const NO_LEASE: Error =
@@ -13,6 +13,7 @@ pub(super) const NO_LEASE: Error =
 #[derive(Clone)]
 pub(super) struct Member {
     cluster: Arc<ClusterHandle>,
+    server: Arc<Server>,
     worker: usize,
 }
 
@@ -44,9 +45,8 @@ impl LeaseGuard<'_> {
 
 impl Member {
     /// Creates the checks of a worker, if the server is a node of a cluster.
-    pub(super) fn of(cluster: Option<&Arc<ClusterHandle>>, worker: usize) -> Option<Self> {
-        let cluster = cluster.filter(|cluster| cluster.fences.is_some())?;
-        Some(Member { cluster: cluster.clone(), worker })
+    pub(super) fn of(server: &Arc<Server>, worker: usize) -> Option<Self> {
+        Some(Member { cluster: server.member()?.clone(), server: server.clone(), worker })
     }
 
     /// Checks a request that is executed next.
@@ -176,6 +176,9 @@ impl Member {
         if found.row.flags & (flag::WRITE | flag::READONLY) != 0 && self.cluster.stop.is_sealed() {
             return Err(Error::CLUSTER_DOWN);
         }
+        if found.row.lists_keys() && !session.is_internal() {
+            self.server.metadata.note_aware_client(now_ms());
+        }
         let is_flush = found.row.has(flag::WRITE) && found.row.lock.is_whole();
         let is_of_all_keys = is_flush || found.row.has(flag::READONLY);
         let Some(fences) =
@@ -240,8 +243,14 @@ impl Member {
         session: &Session,
         slot: u16,
     ) -> Result<(), Refusal> {
-        let checked = guard.entered.get_or_insert_with(|| fences.enter(self.worker)).check(slot);
-        match checked {
+        let enter = || {
+            let entered = fences.enter(self.worker);
+            if !session.is_internal() {
+                self.server.metadata.note_aware_client(entered.now_ms());
+            }
+            entered
+        };
+        match guard.entered.get_or_insert_with(enter).check(slot) {
             // Copies need no lease, since nobody can read them yet. After a restart of the authority, their current
             // owner may get a lease earlier than this node, and sends the last changes at once.
             Err(_)

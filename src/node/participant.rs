@@ -17,6 +17,7 @@ use crate::cluster::{Fence, now_ms, slot_of};
 use crate::command::{NO_PARTS, flag, lookup};
 use crate::resp::{Args, Error, Output, Proto, Reply};
 use crate::server::{Call, Outcome, Server, Session, sleep};
+use crate::state::colocation;
 use crate::state::ledger::verb::{ClientMode, Locking, Verb, number};
 use crate::state::ledger::{ABORTED, Claim, Slots, Step};
 use crate::store::{Policy, Store};
@@ -110,6 +111,7 @@ impl Node {
             }
             _ if !fence.holds(now_ms()) => return Err(NO_LEASE),
             _ if cluster.stop.is_sealed() => return Err(Error::CLUSTER_DOWN),
+            _ if colocation::hold().is_some_and(|hold| hold.is_frozen) => return Err(ABORTED),
             Verb::Lock { how, epoch, slots } => {
                 let (begins, waits) = (how != Locking::More, how == Locking::Await);
                 let claim = Claim { slots: Slots::decode(slots), epoch, begins, waits };

@@ -10,16 +10,15 @@ pub(crate) mod copier;
 pub(crate) mod pace;
 pub(crate) mod removal;
 mod room;
-mod target;
+pub(super) mod target;
 
 use crate::cluster::{ClusterHandle, Epoch, NodeId, SlotSet, slot_of};
 use crate::config::Id;
-use crate::coordinator::{Member, connect_member};
 use crate::journal::Reader;
 use crate::server::Server;
 use crate::store::DbSet;
-use crate::store::{Classes, DATABASES_MAX, Store};
-use anyhow::{Result, anyhow, bail, ensure};
+use crate::store::{Classes, Store, databases};
+use anyhow::{Result, anyhow, ensure};
 use brake::{Brake, LAG_WANTED};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -29,16 +28,12 @@ use std::time::{Duration, Instant};
 use target::{NO_ROOM, REPLY_MAX, Target, keys_of, now_ms};
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::yield_now;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 /// Interval between the rounds in which changes are sent, after the walk.
 const CHANGES_EVERY: Duration = Duration::from_millis(5);
 /// Interval between queries whether databases were flushed at the next owner.
 const ASK_EVERY: Duration = Duration::from_millis(100);
-/// Interval between queries whether the next owner is ready.
-const ASK_AGAIN: Duration = Duration::from_millis(5);
-/// Maximum time until the next owner is ready. It may have to remove millions of older keys first.
-const READY_MAX: Duration = Duration::from_secs(10);
 /// How long the next owner may lack memory before the transfer fails.
 const PATIENCE: Duration = Duration::from_secs(3);
 
@@ -144,11 +139,6 @@ impl Backlog {
     }
 }
 
-/// Returns the databases of a bit set.
-fn databases(mask: DbSet) -> impl Iterator<Item = u8> {
-    (0..DATABASES_MAX as u8).filter(move |db| mask >> db & 1 == 1)
-}
-
 impl Transfer {
     /// Runs until all slots are handed over.
     ///
@@ -174,7 +164,7 @@ impl Transfer {
     async fn copy(&mut self) -> Result<()> {
         let mut target = self.connect(REPLY_MAX).await?;
         self.report(|progress| progress.has_connected = true);
-        if !self.begin(&mut target).await? {
+        if !target.begin(&self.server, &self.slots).await? {
             return self.hand_over_nothing().await;
         }
         target.check_room(&self.store, &self.slots).await?;
@@ -252,29 +242,8 @@ impl Transfer {
 
     /// Connects to the next owner.
     async fn connect(&self, time: Duration) -> Result<Target> {
-        let (own, secret) = (self.cluster.id, &self.cluster.secret);
-        let member = Member { addr: &self.addr, id: self.to, secret, own };
-        let stream = timeout(time, connect_member(member)).await??;
-        Ok(Target::new(stream, &self.server, &self.steps, &self.must_fit))
-    }
-
-    /// Waits until the next owner accepts copies of the slots. Returns false if its release cannot receive any.
-    async fn begin(&self, target: &mut Target) -> Result<bool> {
-        let name = format!("larder-copier-{}", self.cluster.id);
-        let words = with_slots(&["LARDER", "IMPORT"], &self.slots);
-        let start = Instant::now();
-        loop {
-            // By this name, the next owner recognizes older connections of this node, and takes their slots away.
-            target.ask(&["CLIENT", "SETNAME", &name], REPLY_MAX).await?;
-            let reply = target.ask(&words, REPLY_MAX).await?;
-            let must_wait = ["-TRYAGAIN", "-BUSY"].iter().any(|code| reply.starts_with(code));
-            match &*reply {
-                "+OK" => return Ok(true),
-                _ if must_wait && start.elapsed() < READY_MAX => sleep(ASK_AGAIN).await,
-                text if text.starts_with("-ERR unknown") => return Ok(false),
-                text => bail!("it replied {text}"),
-            }
-        }
+        Target::connect(&self.server, (self.to, &self.addr), time, (&self.steps, &self.must_fit))
+            .await
     }
 
     /// Enables this node's keyspace notifications at the next owner, unless that has some of its own. Applications
@@ -398,15 +367,6 @@ impl Transfer {
         }
         target.settle().await
     }
-}
-
-/// Returns the words of a request, followed by the first and the last slot of each run.
-fn with_slots(words: &[&str], slots: &SlotSet) -> Vec<String> {
-    let mut words: Vec<String> = words.iter().map(|&word| word.to_owned()).collect();
-    for run in slots.runs() {
-        words.extend([run.start.to_string(), (run.end - 1).to_string()]);
-    }
-    words
 }
 
 mod handover;

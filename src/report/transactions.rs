@@ -24,6 +24,7 @@ pub(crate) struct Transactions {
     /// The settings in force.
     pub(crate) atomicity: String,
     pub(crate) colocate: String,
+    pub(crate) automatic: Vec<AutomaticRule>,
     /// Counted by each coordinator for its own clients.
     pub(crate) committed: u64,
     pub(crate) failed: u64,
@@ -33,6 +34,15 @@ pub(crate) struct Transactions {
     pub(crate) parts_in_doubt: u64,
     pub(crate) worth_a_rule: Vec<Candidate>,
     pub(crate) parts: Vec<Parts>,
+}
+
+/// A rule of `colocate` that the authority has added by itself.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct AutomaticRule {
+    pub(crate) prefix: String,
+    /// How many transactions a second had crossed nodes with only such keys.
+    pub(crate) crossed_per_s: u64,
+    pub(crate) since_unix_s: u64,
 }
 
 /// A prefix of all keys of many transactions.

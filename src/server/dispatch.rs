@@ -2,6 +2,7 @@
 
 mod purge;
 
+use super::colocation::Waits;
 use super::export::{Job, Sources};
 use super::input::Usage;
 use super::standby::Inflow;
@@ -271,14 +272,17 @@ pub(super) fn dispatch_in_doubt<'a, S: Service>(
     service: &'a S,
     held: &mut S::Held<'a>,
     call: &mut Call<'_>,
-    args: Args<'_>,
-    found: Found,
-    route_key: u64,
+    (found, args, route_key): (Found, Args<'_>, u64),
+    waits: Option<&Waits>,
 ) -> Outcome {
-    match metadata::is_halted(call.server, call.session, found, call.pending.is_some()) {
+    match waits.map_or(Ok(false), |waits| waits.postpone(call.server, call.session, (found, args)))
+    {
         Ok(false) => {}
         Ok(true) => return Outcome::Wait,
-        Err(error) => return reject_in_doubt(call, found, args, error),
+        Err(error) => {
+            *call.pending = None;
+            return reject_in_doubt(call, found, args, error);
+        }
     }
     // A request that is under way was admitted before.
     if call.pending.is_none() && metadata::is_in_doubt(call.server, call.session) {

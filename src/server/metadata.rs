@@ -2,12 +2,11 @@
 
 use super::replies::Replies;
 use super::timers::sleep;
-use crate::cluster::colocation::HALT_MS;
 use crate::cluster::metadata::Edit;
-use crate::cluster::{LEASE_MS, MARGIN_MS, now_ms};
-use crate::command::{self, Found, Group, NOT_UPGRADED, Route, flag};
+use crate::cluster::{LEASE_MS, MARGIN_MS};
+use crate::command::{self, Found, NOT_UPGRADED, flag};
 use crate::resp::{Args, Error, Output, Reply};
-use crate::state::{IN_DOUBT, Role, Server, Session, colocation};
+use crate::state::{IN_DOUBT, Role, Server, Session};
 use crate::stats::WorkerStats;
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -84,31 +83,6 @@ pub(super) fn retry_soon(session: &Session) {
         sleep(RETRY).await;
         client.wake();
     });
-}
-
-/// Returns whether a request waits for the decision on rules of `colocate`, and if so, has it retried.
-pub(super) fn is_halted(
-    server: &Server,
-    session: &Session,
-    found: Found,
-    is_under_way: bool,
-) -> Result<bool, Error> {
-    let Some(since_ms) = colocation::halted_ms() else { return Ok(false) };
-    let row = found.row;
-    let has_keys = !row.keys.is_none() || row.route == Route::Transaction;
-    let has_names =
-        row.group == Group::Pubsub || row.has(flag::PART) || found.full_name == "larder|await";
-    if !(has_keys || has_names) || is_under_way && server.role == Role::Coordinator {
-        return Ok(false);
-    }
-    // A coordinator does not repeat the steps of its transactions and subscriptions.
-    if now_ms() > since_ms + 2 * HALT_MS && !is_under_way && (has_keys || !session.is_internal()) {
-        return Err(Error::new(
-            "CLUSTERDOWN the authority has not decided on a change of colocate; nothing was executed",
-        ));
-    }
-    retry_soon(session);
-    Ok(true)
 }
 
 /// Returns the edit that a request asks for, or `None` if it is executed as outside a cluster.

@@ -11,7 +11,7 @@ use crate::logging::is_exiting;
 use crate::net::{Accepted, Stream};
 use crate::resp::{Args, Error, parse_int};
 use crate::state::replication::{Copied, Kind, Noted, Phase, Position};
-use crate::state::{Server, Session, colocation};
+use crate::state::{Server, Session};
 use crate::stats::now_us;
 use crate::store::Store;
 use anyhow::{Context, Result, ensure};
@@ -179,7 +179,6 @@ impl Standby<'_> {
                     continue;
                 }
             }
-            self.await_rules();
             self.change(|standby, copied| {
                 copied.position = None;
                 round.drain(..).try_for_each(|(kind, content)| standby.apply(kind, &content))?;
@@ -208,19 +207,6 @@ impl Standby<'_> {
                 inlet.send(&[frame::APPLIED])?;
                 server.replication.count_applied(number, 0);
             }
-        }
-    }
-
-    /// Waits during a change of `colocate`: the owner may have got the new rules first.
-    fn await_rules(&self) {
-        if colocation::is_halted() {
-            self.pulse.work();
-            while colocation::is_halted()
-                && self.server.replication.is_receiving(self.inflow.number)
-            {
-                std::thread::sleep(Duration::from_millis(1));
-            }
-            self.pulse.rest();
         }
     }
 

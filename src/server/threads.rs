@@ -91,7 +91,7 @@ where
             runtime.block_on(async move {
                 let handle = handles[index].clone();
                 if server.cluster_handle().is_some() {
-                    crate::state::colocation::enrol(&server);
+                    crate::state::colocation::enrol();
                 }
                 let worker = Worker::new(server, index, handles.clone(), make(index));
                 tokio::task::spawn_local(worker.coalescer.clone().wake_overdue());

@@ -1,6 +1,6 @@
 //! A set of hash slots, as a bitmap.
 
-use super::SLOTS;
+use super::plain::SLOTS;
 use std::ops::Range;
 
 const WORDS: usize = SLOTS / 64;

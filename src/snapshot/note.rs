@@ -5,10 +5,10 @@ use crate::cluster::pairs::Heritage;
 use crate::cluster::tenures::{Provenance, Source};
 use crate::cluster::{Epoch, Runs};
 use crate::journal::frame;
-use crate::slot::SlotSet;
-use crate::state::Server;
+use crate::slot::{Rules, SlotSet};
 use crate::state::fields::number;
 use crate::state::replication::{Frames, Kind, Subject, View};
+use crate::state::{Server, colocation};
 use serde::de::DeserializeOwned;
 use std::sync::Arc;
 
@@ -44,8 +44,8 @@ impl Note {
     }
 
     /// Returns the rules of `colocate`, by which its keys have their slots.
-    pub(crate) fn rules(&self) -> &str {
-        self.get(Kind::Rules).and_then(|rules| str::from_utf8(rules).ok()).unwrap_or_default()
+    pub(crate) fn rules(&self) -> Result<Rules, String> {
+        Rules::parse(&String::from_utf8_lossy(self.get(Kind::Rules).unwrap_or_default()))
     }
 
     /// Returns for each slot the epoch since which the member had its keys, as the owner or by a ticket; 0 if they are
@@ -75,8 +75,8 @@ pub(super) fn pieces(server: &Server, view: &View, source: Source) -> Option<Fra
     let time = std::mem::take(&mut provenance.position.1).to_le_bytes();
     let frames = view.frames.iter().map(|(&(kind, id, at), it)| ((kind + 1, id, at), it.clone()));
     let mut pieces: Frames = frames.collect();
-    let metadata = server.metadata.current();
-    for (kind, note) in [(Kind::Position, &time[..]), (Kind::Rules, metadata.rules().as_bytes())] {
+    let rules = colocation::stored().to_string();
+    for (kind, note) in [(Kind::Position, &time[..]), (Kind::Rules, rules.as_bytes())] {
         let mut piece = Vec::new();
         frame::note(&mut piece, kind as u8, note);
         pieces.insert((kind as u8 + 1, 0, 0), piece.into());

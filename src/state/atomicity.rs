@@ -1,7 +1,7 @@
 //! What is atomic across nodes.
 
 use super::Server;
-use crate::config::{ATOMICITY, Param};
+use crate::config::{ATOMICITY, COLOCATE_AUTO, Param};
 
 /// The values of `atomicity`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -29,6 +29,8 @@ impl Server {
     pub(crate) fn value_in_force(&self, param: &Param) -> String {
         if ATOMICITY.is(param) {
             self.atomicity().name().to_owned()
+        } else if COLOCATE_AUTO.is(param) && self.cluster_handle().is_none() {
+            "no".to_owned()
         } else {
             self.config.get(param)
         }

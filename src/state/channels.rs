@@ -398,12 +398,6 @@ impl Channels {
         subscribers.for_each(|subscriber| subscriber.client.connection_state.note_surplus());
     }
 
-    /// Returns whether a channel with such a name has subscribers.
-    pub(super) fn has_channel(&self, is_it: impl Fn(&[u8]) -> bool) -> bool {
-        let has = |topic| self.of(topic).iter().any(|(name, _)| is_it(name));
-        has(Topic::Channel) || has(Topic::Shard)
-    }
-
     /// Disconnects all subscribers, because messages may have been lost. Returns their number.
     pub(crate) fn close_all(&self) -> usize {
         let mut closed = 0;

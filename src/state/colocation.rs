@@ -1,203 +1,125 @@
-//! The part of a process in a change of `colocate`, which `cluster/colocation.rs` describes. The servers of `up` share
-//! their rules, so they take each step together, when the first one hears of it.
+//! What requests see of a change of `colocate`, which `cluster/colocation.rs` describes. The servers of a process share
+//! their rules, and so this state. `replication/colocation.rs` sets it.
 
-use super::Server;
-use crate::cluster::colocation::{HALT_MS, Proposal, SEARCH_MS, Vote};
-use crate::cluster::metadata::{Metadata, Stamp};
 use crate::cluster::now_ms;
-use crate::slot::{Prefixes, Rules};
+use crate::slot::{RuleChange, Rules};
 use parking_lot::Mutex;
-use std::cell::Cell;
-use std::sync::atomic::Ordering::{Relaxed, SeqCst};
-use std::sync::atomic::{AtomicBool, AtomicU64};
-use std::sync::mpsc::{RecvTimeoutError, sync_channel};
-use std::sync::{Arc, LazyLock, OnceLock, Weak};
-use std::time::Duration;
-use tokio::runtime::Handle;
+use std::sync::atomic::Ordering::SeqCst;
+use std::sync::atomic::{AtomicU8, AtomicU64};
+use std::sync::mpsc::SyncSender;
+use std::sync::{Arc, LazyLock};
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
-static PROCESS: LazyLock<Mutex<Process>> = LazyLock::new(Mutex::default);
-static WORKERS: Mutex<Vec<(Weak<Server>, Handle)>> = Mutex::new(Vec::new());
-/// Since when requests are to be held back; 0 if not.
-static HALTED_MS: AtomicU64 = AtomicU64::new(0);
+/// For how long a cluster-aware client keeps automatic rules away after its last request.
+const AWARE_MS: u64 = 600_000;
 
-thread_local! {
-    /// A worker's copy. It changes only between batches, whose slots are computed ahead.
-    static OWN_HALTED_MS: Cell<u64> = const { Cell::new(0) };
+/// Whether there is a hold, and whether there are automatic rules.
+static FLAGS: AtomicU8 = AtomicU8::new(0);
+const HELD: u8 = 1;
+const AUTOMATIC: u8 = 2;
+static HOLD: Mutex<Option<Arc<Hold>>> = Mutex::new(None);
+static STORED: LazyLock<Mutex<Arc<Rules>>> = LazyLock::new(Mutex::default);
+static LISTENERS: Mutex<Vec<UnboundedSender<Notice>>> = Mutex::new(Vec::new());
+
+/// Requests that concern the keys of a change must wait. Whoever hashes such a key checks this first, and awaits nothing
+/// until the key is unlocked.
+pub(crate) struct Hold {
+    pub(crate) change: RuleChange,
+    /// So must the requests of coordinators at a node: the keys are being copied, or rehashed.
+    pub(crate) is_frozen: bool,
 }
 
-/// Makes the calling worker take part.
-pub(crate) fn enrol(server: &Arc<Server>) {
-    WORKERS.lock().push((Arc::downgrade(server), Handle::current()));
-    OWN_HALTED_MS.set(HALTED_MS.load(SeqCst));
-}
-
-/// Returns since when the calling worker must hold requests back, if it must.
+/// Returns the hold, from the second stage of a change until this process has acted on the decision.
 #[inline]
-pub(crate) fn halted_ms() -> Option<u64> {
-    Some(OWN_HALTED_MS.get()).filter(|&since| since > 0)
+pub(crate) fn hold() -> Option<Arc<Hold>> {
+    (FLAGS.load(SeqCst) & HELD != 0).then(|| HOLD.lock().clone())?
 }
 
-/// Returns whether the process waits for the decision, for a thread that is no worker.
-pub(crate) fn is_halted() -> bool {
-    HALTED_MS.load(SeqCst) > 0
+/// Returns whether a node may not use a key now.
+#[inline]
+pub(crate) fn is_frozen(key: &[u8]) -> bool {
+    hold().is_some_and(|hold| hold.is_frozen && hold.change.affects(key))
 }
 
-/// Tells all workers whether to halt. Returns whether each has ended its batch within some time.
-fn reach_workers(most_ms: u64) -> bool {
-    let (sender, all) = sync_channel::<()>(0);
-    for (_, worker) in WORKERS.lock().iter() {
-        let sender = sender.clone();
-        worker.spawn(async move {
-            OWN_HALTED_MS.set(HALTED_MS.load(SeqCst));
-            drop(sender);
-        });
-    }
-    drop(sender);
-    all.recv_timeout(Duration::from_millis(most_ms)) == Err(RecvTimeoutError::Disconnected)
+/// Returns whether a request may have to wait: for a hold, or else for the end of automatic rules.
+#[inline(always)]
+pub(crate) fn may_wait(sees_automatic: impl FnOnce() -> bool) -> bool {
+    let flags = FLAGS.load(SeqCst);
+    flags != 0 && (flags & HELD != 0 || sees_automatic())
 }
 
-fn halt() -> bool {
-    HALTED_MS.store(now_ms().max(1), SeqCst);
-    reach_workers(HALT_MS / 2)
+/// Returns the rules that the cluster has stored, as far as this process knows. They are in force, or about to be.
+pub(crate) fn stored() -> Arc<Rules> {
+    STORED.lock().clone()
 }
 
-fn servers() -> Vec<Arc<Server>> {
-    let mut all: Vec<_> =
-        WORKERS.lock().iter().filter_map(|(server, _)| server.upgrade()).collect();
-    all.sort_unstable_by_key(Arc::as_ptr);
-    all.dedup_by_key(|server| Arc::as_ptr(server));
-    all
+pub(crate) fn publish(stored: Arc<Rules>, hold: Option<Hold>) {
+    let has_automatic = stored.automatic().next().is_some();
+    let flags = (u8::from(hold.is_some()) * HELD) | (u8::from(has_automatic) * AUTOMATIC);
+    *STORED.lock() = stored;
+    *HOLD.lock() = hold.map(Arc::new);
+    FLAGS.store(flags, SeqCst);
 }
 
-/// Returns whether a client is subscribed to an affected name, is blocked on one, or has its fill lease.
-fn is_awaited(server: &Server, rules: &Rules) -> bool {
-    [&server.channels, &server.relayed].iter().any(|all| all.has_channel(|name| rules.affect(name)))
-        || server.waiters.keys().iter().any(|key| rules.affect(key))
-        || server.store.as_ref().is_some_and(|store| store.fills.has_name(|key| rules.affect(key)))
+/// What a worker is told between two batches. It drops each receipt when it has done what is asked.
+#[derive(Clone)]
+pub(crate) enum Notice {
+    /// Nothing: the receipt shows that its earlier batches have ended.
+    Mark(#[expect(dead_code, reason = "held, not read")] SyncSender<()>),
+    /// Wait for the replies to the requests that were sent to nodes.
+    Drain(SyncSender<()>),
+    /// A hold has ended, and the rules may be others.
+    Resume,
 }
 
-/// The search for affected names that were in use before a proposal.
+/// Returns the notices for a task of a worker.
+#[expect(
+    clippy::disallowed_methods,
+    reason = "a change has a few, and a receipt must not be dropped unread"
+)]
+pub(crate) fn notices() -> UnboundedReceiver<Notice> {
+    let (sender, receiver) = unbounded_channel();
+    LISTENERS.lock().push(sender);
+    receiver
+}
+
+pub(crate) fn tell(notice: &Notice) {
+    LISTENERS.lock().retain(|listener| listener.send(notice.clone()).is_ok());
+}
+
+/// Makes the calling worker answer marks.
+pub(crate) fn enrol() {
+    let mut notices = notices();
+    tokio::spawn(async move { while notices.recv().await.is_some() {} });
+}
+
+/// The time in which a server counts as used by clients that compute slots by themselves.
 #[derive(Default)]
-struct Search {
-    vote: OnceLock<Vote>,
-    is_cancelled: AtomicBool,
+pub(crate) struct AwareClients {
+    since_ms: AtomicU64,
+    until_ms: AtomicU64,
 }
 
-impl Search {
-    fn run(&self, rules: &Rules) -> Vote {
-        if !reach_workers(SEARCH_MS) {
-            return Vote::Busy;
+impl AwareClients {
+    /// Records such a request. Returns whether it is the first for long.
+    #[inline]
+    pub(crate) fn note(&self, now_ms: u64) -> bool {
+        let until_ms = self.until_ms.load(SeqCst);
+        if until_ms <= now_ms {
+            self.since_ms.store(now_ms, SeqCst);
         }
-        let is_cancelled = || self.is_cancelled.load(Relaxed);
-        for server in servers() {
-            // Their writes are not in the store yet.
-            let earlier = server.ledger.unapplied();
-            while !server.ledger.unapplied().is_disjoint(&earlier) && !is_cancelled() {
-                std::thread::sleep(Duration::from_millis(10));
-            }
-            let store = server.store.as_ref();
-            if store.is_some_and(|store| store.has_name(|key| rules.affect(key) || is_cancelled()))
-            {
-                return Vote::HasKeys;
-            }
-            if store.is_some_and(|store| store.has_watched(|key| rules.affect(key)))
-                || is_awaited(&server, rules)
-            {
-                return Vote::InUse;
-            }
+        // Workers would compete for the cache line if each batch wrote to it.
+        if until_ms + 1000 < now_ms + AWARE_MS {
+            self.until_ms.store(now_ms + AWARE_MS, SeqCst);
         }
-        if rules.is_touched.load(SeqCst) { Vote::InUse } else { Vote::Agreed }
-    }
-}
-
-#[derive(Default)]
-struct Process {
-    stamp: Stamp,
-    rules: Arc<Rules>,
-    proposal: Option<Proposal>,
-    search: Arc<Search>,
-    final_vote: Option<Vote>,
-}
-
-impl Process {
-    fn vote_finally(&self) -> Vote {
-        if self.search.vote.get() != Some(&Vote::Agreed) || !halt() {
-            return Vote::Busy;
-        }
-        if self.rules.is_touched.load(SeqCst) { Vote::InUse } else { Vote::Agreed }
+        until_ms <= now_ms
     }
 
-    /// Prepares for other rules.
-    fn leave_rules(&self, next: &Prefixes) {
-        let has_agreed =
-            self.final_vote == Some(Vote::Agreed) && self.rules.next.as_ref() == Some(next);
-        let (current, next) = (self.rules.current.clone(), Some(next.clone()));
-        let change = Rules { current, next, ..Rules::default() };
-        if !has_agreed {
-            halt();
-        }
-        for server in servers() {
-            // Clients may have cached that a key is missing, which another node now decides.
-            server.tracking.note_flush();
-            if has_agreed {
-                continue;
-            }
-            // The cluster has gone on without this member, so it has lost its slots, and its keys are void.
-            if let Some(store) = &server.store
-                && store.has_name(|key| change.affect(key))
-            {
-                store.lock_none(0, server.now_us() / 1000).try_flush(None);
-                server.replication.spoil_copy();
-            }
-            if is_awaited(&server, &change) {
-                server.relayed.close_all();
-            }
-        }
+    pub(crate) fn are_there(&self) -> bool {
+        now_ms() < self.until_ms.load(SeqCst)
     }
 
-    fn begin_search(&self) {
-        let (search, rules) = (self.search.clone(), self.rules.clone());
-        let run = move || *search.vote.get_or_init(|| search.run(&rules));
-        if std::thread::Builder::new().name("colocate".to_owned()).spawn(run).is_err() {
-            self.search.vote.get_or_init(|| Vote::Busy);
-        }
+    pub(crate) fn since_ms(&self) -> u64 {
+        self.since_ms.load(SeqCst)
     }
-}
-
-/// Takes the step that the metadata of a grant calls for. A member's own copy may be outdated, so nothing is served or
-/// loaded before this.
-pub(crate) fn follow(metadata: &Metadata) -> Result<(), String> {
-    let mut process = PROCESS.lock();
-    if process.stamp.supersedes(&metadata.stamp) {
-        return Ok(());
-    }
-    let (current, proposal) = (Prefixes::parse(metadata.rules())?, metadata.proposal.as_ref());
-    let next = proposal.map(|proposal| Prefixes::parse(&proposal.rules)).transpose()?;
-    let is_changed = current != process.rules.current;
-    if is_changed {
-        process.leave_rules(&current);
-    }
-    if is_changed || proposal.map(|it| it.id) != process.proposal.as_ref().map(|it| it.id) {
-        std::mem::take(&mut process.search).is_cancelled.store(true, Relaxed);
-        process.rules = Rules::install(current, next);
-        process.final_vote = None;
-        HALTED_MS.store(0, SeqCst);
-        reach_workers(0);
-        if proposal.is_some() {
-            process.begin_search();
-        }
-    }
-    if proposal.is_some_and(|proposal| proposal.is_final) && process.final_vote.is_none() {
-        process.final_vote = Some(process.vote_finally());
-    }
-    process.stamp = metadata.stamp;
-    process.proposal = proposal.cloned();
-    Ok(())
-}
-
-/// Returns the vote on a proposal, once there is one.
-pub(crate) fn vote(proposal: &Proposal) -> Option<Vote> {
-    let process = PROCESS.lock();
-    let vote = process.final_vote.or(process.search.vote.get().copied());
-    vote.filter(|_| process.proposal.as_ref() == Some(proposal))
 }

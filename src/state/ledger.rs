@@ -502,6 +502,16 @@ impl Ledger {
         })
     }
 
+    /// Aborts the parts that are not prepared. Returns whether none is left that may still write.
+    pub(crate) fn abort_unprepared(&self) -> bool {
+        self.change(|state| {
+            for id in state.select(|part| part.commit.is_none()) {
+                state.end(id);
+            }
+            state.parts.values().all(|part| part.is_applied)
+        })
+    }
+
     /// Goes on without coordinators, and applies no further part, so that a final snapshot can have the prepared ones.
     pub(crate) fn freeze(&self) {
         self.change(|state| {

@@ -1,5 +1,6 @@
 //! The metadata of its cluster as a member has applied it, and the edits that its clients wait for.
 
+use super::colocation::AwareClients;
 use crate::cluster::metadata::{Edit, Edited, Metadata};
 use crate::cluster::now_ms;
 use crate::resp::Error;
@@ -40,8 +41,10 @@ pub(crate) struct MetadataHandle {
     pub(crate) is_transient: AtomicBool,
     /// The names and values of a coordinator's flags for the whole cluster.
     pub(crate) flags: Mutex<Vec<(String, String)>>,
+    pub(crate) aware_clients: AwareClients,
     edits: Mutex<VecDeque<Submitted>>,
-    pub(crate) submitted: Notify,
+    /// Wakes the membership: there is an edit, or news for a heartbeat.
+    pub(crate) news: Notify,
 }
 
 impl MetadataHandle {
@@ -91,6 +94,19 @@ impl MetadataHandle {
         self.until_ms.load(Acquire) > 0
     }
 
+    /// Returns whether the last grant holds.
+    pub(crate) fn is_granted(&self) -> bool {
+        now_ms() < self.until_ms.load(Acquire)
+    }
+
+    /// Records a request of a client that computes slots by itself.
+    #[inline]
+    pub(crate) fn note_aware_client(&self, now_ms: u64) {
+        if self.aware_clients.note(now_ms) {
+            self.news.notify_one();
+        }
+    }
+
     /// Returns whether the metadata can be [in doubt](Self::is_in_doubt) at all.
     #[inline]
     pub(crate) fn is_guarded(&self) -> bool {
@@ -100,7 +116,7 @@ impl MetadataHandle {
     /// Returns whether the cluster may have other users than this member knows.
     #[inline]
     pub(crate) fn is_in_doubt(&self) -> bool {
-        self.is_guarded() && self.until_ms.load(Acquire) <= now_ms()
+        self.is_guarded() && !self.is_granted()
     }
 
     /// Passes an edit to the authority. The result arrives when it holds on all members.
@@ -109,7 +125,7 @@ impl MetadataHandle {
         let mut edits = self.edits.lock();
         if edits.len() < EDITS_MAX {
             edits.push_back(Submitted { edit, since_ms: now_ms(), done });
-            self.submitted.notify_one();
+            self.news.notify_one();
         } else {
             let text = "TRYAGAIN too many changes wait for the authority: nothing was changed";
             drop(done.send(Err(text.to_owned())));

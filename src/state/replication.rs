@@ -354,13 +354,7 @@ impl Replication {
         }
     }
 
-    /// Records that no stream can continue the copy.
-    pub(crate) fn spoil_copy(&self) {
-        self.state.lock().is_spoilt = true;
-        self.estate.end_round(false);
-    }
-
-    /// Returns whether that has happened since the last call.
+    /// Returns whether anything but a stream may have changed the copy since the last call.
     pub(crate) fn take_spoilt(&self) -> bool {
         std::mem::take(&mut self.state.lock().is_spoilt)
     }

@@ -83,6 +83,14 @@ impl Feed {
         (keys, bytes)
     }
 
+    /// Reports a key as the walk would, if it exists.
+    pub(crate) fn report(&self, db: u8, key: &[u8], now: u64) {
+        let keyspace = self.store.lock_keys(db, now, std::iter::once(key));
+        if let Some(view) = keyspace.view_stored(key) {
+            self.recorder.key(db, key, Change::Found(&view));
+        }
+    }
+
     /// Begins another walk, over a bit set of databases. Keys that the last one has not reached are left out.
     pub(crate) fn refill(&mut self, databases: DbSet) {
         for index in 0..SHARDS {

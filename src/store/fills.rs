@@ -123,11 +123,6 @@ impl Fills {
         }
     }
 
-    /// Returns whether a key with such a name has a lease.
-    pub(crate) fn has_name(&self, is_it: impl Fn(&[u8]) -> bool) -> bool {
-        self.stripes.iter().any(|one| one.lock().leases.values().any(|((_, key), _)| is_it(key)))
-    }
-
     /// Ends some leases that are due. Returns whether there may be more.
     pub(super) fn expire(&self, now: u64) -> bool {
         let mut more = false;

@@ -6,6 +6,7 @@ mod locks;
 mod moves;
 mod objects;
 mod patch;
+mod rehash;
 mod room;
 mod scan;
 mod slots;

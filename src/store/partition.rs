@@ -29,3 +29,12 @@ pub(super) fn indexes(mut shards: u32) -> impl Iterator<Item = usize> {
         Some(index)
     })
 }
+
+/// Returns the databases of a set.
+pub(crate) fn databases(mut set: DbSet) -> impl Iterator<Item = u8> {
+    std::iter::from_fn(move || {
+        let db = (set != 0).then(|| set.trailing_zeros() as u8)?;
+        set &= set - 1;
+        Some(db)
+    })
+}

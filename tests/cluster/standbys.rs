@@ -2,7 +2,7 @@
 
 mod backlog;
 mod blips;
-mod contents;
+pub mod contents;
 mod counters;
 mod faults;
 mod flags;

@@ -186,6 +186,7 @@ fn copies_of_keys(cx: &mut Cx) {
         "ERR this is for nodes of the same cluster",
         &[
             "LARDER FLUSHED",
+            "LARDER COPIED",
             "LARDER IMPORT 0 1",
             "LARDER IMPORTED 7 0 1",
             "LARDER JOURNAL 1 0 x",
@@ -196,6 +197,7 @@ fn copies_of_keys(cx: &mut Cx) {
         ],
     );
     cx.arity("larder|flushed", &["LARDER FLUSHED 0"]);
+    cx.arity("larder|copied", &["LARDER COPIED 0"]);
     cx.arity("larder|import", &["LARDER IMPORT 0"]);
     cx.arity("larder|imported", &["LARDER IMPORTED 7 0"]);
     cx.arity("larder|keys", &["LARDER KEYS 0"]);

@@ -2,12 +2,12 @@
 //! the importer.
 
 use super::loader::Loader;
-use super::snapshot::read;
+use super::snapshot::{newest_rules, read};
 use crate::client::outcome::remark;
 use crate::cluster::tenures::Source;
 use crate::command::lookup;
 use crate::journal::frame;
-use crate::slot::{SLOTS, SlotSet, slot_of};
+use crate::slot::{SLOTS, SlotSet};
 use crate::snapshot::{self, Inspected, Note};
 use crate::state::ledger::{Undecided, undecided};
 use crate::state::replication::Kind;
@@ -117,6 +117,7 @@ fn transactions(copy: &Copy) -> Result<Vec<Undecided>> {
 }
 
 pub(super) fn load(copies: Vec<Copy>, loader: &mut Loader) -> Result<()> {
+    let rules = newest_rules(copies.iter().filter_map(|copy| copy.note.as_ref()))?;
     let mut committed = BTreeSet::new();
     for copy in copies.iter().filter(|copy| !copy.slots.is_empty()) {
         committed.extend(transactions(copy)?.iter().filter(|it| it.is_committed).map(|it| it.id));
@@ -139,7 +140,7 @@ pub(super) fn load(copies: Vec<Copy>, loader: &mut Loader) -> Result<()> {
         }
         let (mut own, mut overlaps) = (SlotSet::default(), false);
         scratch.send_some(loader, true, &mut |key| {
-            let slot = slot_of(key);
+            let slot = rules.slot_of(key);
             own.insert(slot..slot + 1);
             overlaps |= copy.note.is_none() && seen.has(slot);
             copy.slots.has(slot) && !overlaps

@@ -3,7 +3,7 @@
 
 use super::loader::Loader;
 use super::scratch::Scratch;
-use crate::slot::{Prefixes, Rules, SlotSet, slot_of};
+use crate::slot::{Rules, SlotSet};
 use crate::snapshot::{self, Inspected, Note};
 use anyhow::{Error, Result};
 use std::path::Path;
@@ -11,15 +11,20 @@ use std::path::Path;
 pub(super) fn load(path: &Path, loader: &mut Loader) -> Result<()> {
     let file = snapshot::inspect(path)?;
     // The file of a member may also have outdated keys of other slots.
-    let slots = Note::read(&file.summary.note).map_or_else(SlotSet::all, |note| note.slots());
-    read(file, loader)?.send_some(loader, true, &mut |key| slots.has(slot_of(key)))
+    let note = Note::read(&file.summary.note);
+    let slots = note.as_ref().map_or_else(SlotSet::all, Note::slots);
+    let rules = newest_rules(note.iter())?;
+    read(file, loader)?.send_some(loader, true, &mut |key| slots.has(rules.slot_of(key)))
 }
 
-/// Loads a file. Afterwards, keys have the slots that they had in its cluster.
+/// Returns the last rules of `colocate` that some files of a cluster know. As in a recovery, they decide for all of them.
+pub(super) fn newest_rules<'a>(notes: impl Iterator<Item = &'a Note>) -> Result<Rules> {
+    let all = notes.map(Note::rules).collect::<Result<Vec<_>, _>>().map_err(Error::msg)?;
+    Ok(all.into_iter().max_by_key(|rules| rules.number).unwrap_or_default())
+}
+
+/// Loads a file.
 pub(super) fn read(file: Inspected, loader: &mut Loader) -> Result<Scratch> {
-    if let Some(note) = Note::read(&file.summary.note) {
-        Rules::install(Prefixes::parse(note.rules()).map_err(Error::msg)?, None);
-    }
     let scratch = Scratch::default();
     if loader.target.is_changed() {
         loader.target.settle()?;

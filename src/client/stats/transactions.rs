@@ -9,7 +9,9 @@ use serde::Deserialize;
 /// Returns the last part of the overview; empty if there is nothing to say.
 pub(super) fn text(answer: &Answer, terminal: Terminal) -> String {
     let all = Transactions::deserialize(&answer.json["transactions"]).unwrap_or_default();
-    if [all.committed, all.failed, all.conflicts, all.parts_locked] == [0; 4] {
+    if [all.committed, all.failed, all.conflicts, all.parts_locked] == [0; 4]
+        && all.automatic.is_empty()
+    {
         return String::new();
     }
     let mut lines = vec![Line::default()];
@@ -28,6 +30,15 @@ pub(super) fn text(answer: &Answer, terminal: Terminal) -> String {
         let nodes: String = nodes.flat_map(|parts| [", at ", parts.node.as_str()]).collect();
         say(Style::Bad, format!("Parts in doubt: {}{nodes}.", all.parts_in_doubt));
     }
+    for rule in &all.automatic {
+        let (prefix, rate) = (&rule.prefix, count(rule.crossed_per_s));
+        say(
+            Style::Plain,
+            format!(
+                "colocate-auto keeps {prefix} on one node, as {rate} of its transactions a second had crossed nodes."
+            ),
+        );
+    }
     if all.worth_a_rule.is_empty() {
         return paint::text(lines, terminal);
     }
@@ -37,7 +48,7 @@ pub(super) fn text(answer: &Answer, terminal: Terminal) -> String {
         say(Style::Strong, format!("{number} of them had only keys that begin with {prefix}"));
         rules.extend([" ", prefix.as_str()]);
     }
-    let advice = "On one node, they would be faster. While no such key exists, add a rule by --colocate, or by:";
+    let advice = "On one node, they would be faster. Add a rule by --colocate, or by:";
     say(Style::Plain, advice.to_owned());
     // The command must not be wrapped or cut.
     let quoted = harmless(rules.trim_start()).replace('\'', r"'\''");

@@ -194,6 +194,19 @@ pub(crate) fn end(
     Ok(())
 }
 
+/// `LARDER COPIED`: replies as LARDER FLUSHED does, when the standby and the logs have the copies.
+pub(crate) fn copied(
+    cx: &mut Context<'_, '_>,
+    args: Args<'_>,
+    reply: &mut Reply<'_>,
+) -> Result<(), Error> {
+    if !member(cx)?.imports.is_open(cx.session.client.id, &SlotSet::default()) {
+        return Err(NOT_COPIED);
+    }
+    cx.server.reply_durably(cx.session);
+    flushed(cx, args, reply)
+}
+
 /// `LARDER FLUSHED`: replies with a bit set of the databases in which keys that the connection has copied may be
 /// missing.
 pub(crate) fn flushed(

@@ -26,9 +26,9 @@ pub(crate) fn stats(
     let form = Form::parse(args, 2)?;
     let mut report = FullReport::of(cx.server, &form);
     if let Some(transactions) = &mut report.transactions {
-        transactions
-            .worth_a_rule
-            .retain(|it| cx.session.user.permissions.have_key(it.prefix.as_bytes()));
+        let may_see = |prefix: &str| cx.session.user.permissions.have_key(prefix.as_bytes());
+        transactions.worth_a_rule.retain(|it| may_see(&it.prefix));
+        transactions.automatic.retain(|it| may_see(&it.prefix));
     }
     match cx.server.role {
         Role::Node => form.write_sections(&report, reply),
@@ -331,7 +331,7 @@ pub(crate) fn cluster(
     let text = serde_json::to_string(&Description {
         feature_level,
         atomicity: cx.server.atomicity().name().to_owned(),
-        colocate: cx.server.metadata.current().rules().to_owned(),
+        colocate: cx.server.metadata.current().colocate().to_owned(),
         overview,
         warnings,
         lost_keys,

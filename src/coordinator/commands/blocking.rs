@@ -27,8 +27,8 @@ use crate::coordinator::plan::{Part, Stop, one_slot};
 use crate::coordinator::router::Router;
 use crate::coordinator::transaction::txn::Mode;
 use crate::resp::{Args, EXEC, Error, MULTI, Output, Proto, Reply, encode, is_nothing};
-use crate::server::{Call, Client, Outcome, sleep};
-use crate::state::{Awaited, Ended};
+use crate::server::{Call, Client, Outcome, sleep, timeout};
+use crate::state::{Awaited, Ended, colocation};
 use crate::stats::Timestamp;
 use bytes::{Buf, Bytes, BytesMut};
 use std::borrow::Cow;
@@ -181,6 +181,13 @@ impl Waiting {
         !self.blocked.ticket.is_waiting() || self.client.is_killed() || self.client.has_left()
     }
 
+    /// Returns whether the slot of a key is about to change.
+    fn is_held(&self) -> bool {
+        let args = self.blocked.request.args();
+        let mut keys = self.found.row.keys.positions(args).map(|at| args.at(at));
+        colocation::hold().is_some_and(|hold| keys.any(|key| hold.change.affects(key)))
+    }
+
     /// Returns the node of the key with this number.
     fn node(&self, key: usize) -> Result<usize, Stop> {
         self.router.node_of(&self.router.routes(), slot_of(self.blocked.request.key(key)))
@@ -254,6 +261,12 @@ impl Waiting {
     /// Tries the request. `watched` is empty at the first attempt. Returns the reply, if there is one.
     async fn attempt(&mut self, watched: &[Option<Wakeup>]) -> Option<Bytes> {
         if !watched.is_empty() {
+            while self.is_held() {
+                if self.is_over() || self.ends_at.is_some_and(|end| end <= Instant::now()) {
+                    return None;
+                }
+                drop(timeout(POLL, self.router.table_changed()).await);
+            }
             // The time for which the client was blocked does not count as latency.
             self.caller.started = Timestamp::now();
             let (server, args) = (self.router.server(), self.blocked.request.args());

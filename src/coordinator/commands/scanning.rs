@@ -7,6 +7,7 @@ use crate::coordinator::plan::merge::Join;
 use crate::coordinator::plan::{Part, Planned, Scan};
 use crate::resp::Args;
 use crate::server::{Call, Outcome};
+use crate::state::colocation;
 use crate::stats::Timestamp;
 
 impl Coordinator {
@@ -25,7 +26,7 @@ impl Coordinator {
         tokio::task::spawn_local(async move {
             loop {
                 let reply = asked.await;
-                if !scan.add(reply, router.routes().table()) {
+                if !scan.add(reply, router.routes().table()) || colocation::hold().is_some() {
                     break;
                 }
                 let Ok(Planned::Parts(parts, join)) = router.plan(class, found, db, scan.request())

@@ -87,7 +87,7 @@ impl Link {
         });
     }
 
-    pub(super) fn has_requests(&self) -> bool {
+    pub(in crate::coordinator) fn has_requests(&self) -> bool {
         let queue = self.wire.queue.borrow();
         queue.in_flight.iter().any(|one| matches!(one.expected, Expected::Reply(_)))
     }

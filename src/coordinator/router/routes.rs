@@ -153,6 +153,11 @@ impl Routes {
         self.links.iter().flat_map(Links::all).any(|link| link.has_unsent())
     }
 
+    /// Returns the links that wait for replies.
+    pub(crate) fn busy_links(&self) -> Vec<Rc<Link>> {
+        self.links.iter().flat_map(Links::all).filter(|link| link.has_requests()).cloned().collect()
+    }
+
     /// Ends all links. From then on there are no nodes.
     pub(crate) fn retire(&mut self) {
         self.table = Arc::new(SlotTable::nothing());

@@ -30,11 +30,12 @@ use crate::coordinator::backend::socket::Socket;
 use crate::resp::Proto;
 use crate::server::Server;
 use crate::state::{
-    INVALIDATIONS, Subscription, Topic, Unconfirmed, is_like_events, is_of_each_node, is_of_events,
+    INVALIDATIONS, Subscription, Topic, Unconfirmed, colocation, is_like_events, is_of_each_node,
+    is_of_events,
 };
 use anyhow::{Result, bail};
 use std::cell::{Cell, RefCell};
-use std::collections::{HashMap, VecDeque};
+use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -158,8 +159,13 @@ fn follow_one(
     }
     let routes = router.routes();
     let nodes = sources(&routes, &subscription);
+    // Under other rules, messages may come from there before this coordinator knows.
+    let hold = colocation::hold().filter(|hold| hold.change.affects(&subscription.1));
+    let slots = hold.iter().flat_map(|hold| [&hold.change.old, &hold.change.new]);
+    let others = slots.filter_map(|rules| routes.owner(rules.slot_of(&subscription.1)));
+    let nodes: BTreeSet<usize> = nodes.chain(others).collect();
     let nodes: Vec<(usize, Arc<Control>)> =
-        nodes.map(|node| (node, routes.control(node))).collect();
+        nodes.into_iter().map(|node| (node, routes.control(node))).collect();
     if nodes.is_empty() {
         close(server, &subscription);
     }

@@ -8,7 +8,7 @@
 
 mod tracking;
 
-use crate::cluster::{NodeId, slot_of};
+use crate::cluster::{NodeId, now_ms, slot_of};
 use crate::command::{Found, REPEATED_BYTES_MAX, Route, flag, lookup};
 use crate::config::Id;
 use crate::coordinator::link::participants::{Inbox, Line};
@@ -161,7 +161,7 @@ impl Txn {
             conflicts: 0,
             waited: Duration::ZERO,
             rules: Rules::generation(),
-            prefix: router.server().transactions.sample(),
+            prefix: CommonPrefix::default(),
             kept: 0,
             allowance: Allowance::default(),
         }
@@ -176,6 +176,9 @@ impl Txn {
             self.rules = Rules::generation();
             let began = self.router.has_pairs().then(Instant::now);
             let attempted = async {
+                if colocation::hold().is_some() {
+                    return Err(Halt::Again);
+                }
                 if self.conflicts > 0 {
                     self.lock_in_order().await?;
                 }
@@ -231,7 +234,7 @@ impl Txn {
 
     /// Notes the keys of a command for the statistics.
     pub(crate) fn note_keys(&mut self, found: Found, args: Args<'_>) {
-        self.prefix.add(found.row.keys.positions(args).map(|at| args.at(at)));
+        found.row.keys.positions(args).for_each(|at| self.prefix.add(args.at(at)));
     }
 
     async fn await_table(&mut self) -> Result<(), Error> {
@@ -243,7 +246,10 @@ impl Txn {
             () = self.router.table_changed() => {}
             () = sleep(PAUSE) => {}
         }
-        self.waited += since.elapsed();
+        // A change of the rules takes as long as its keys need.
+        if colocation::hold().is_none() || !self.router.server().metadata.is_granted() {
+            self.waited += since.elapsed();
+        }
         Ok(())
     }
 
@@ -465,8 +471,7 @@ impl Txn {
 
     /// Waits until it holds all its locks, and the nodes have promised to commit its writes.
     pub(crate) async fn prepare(&mut self) -> Result<(), Halt> {
-        let has_other_rules =
-            self.rules != Rules::generation() || colocation::halted_ms().is_some();
+        let has_other_rules = colocation::hold().is_some() || self.rules != Rules::generation();
         if has_other_rules && !self.is_prepared {
             return Err(Halt::Again);
         }
@@ -493,9 +498,9 @@ impl Txn {
         let replies = self.inbox.replies().await;
         if replies.is_ok() {
             let server = self.router.server();
-            server
-                .transactions
-                .note_commit(&self.prefix, || server.config.text(Id::StatsSeparator));
+            let (nodes, separator) =
+                (self.participants.len(), server.config.text(Id::StatsSeparator));
+            server.transactions.note_commit(&self.prefix, nodes, &separator, now_ms());
         }
         let is_open = replies.is_err() && self.writes;
         self.end(if is_open { Verb::Seal } else { Verb::End });

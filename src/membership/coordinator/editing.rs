@@ -2,16 +2,20 @@
 //! holds on all members.
 
 use super::Driver;
+use crate::cluster::colocation::Stage;
+use crate::cluster::colocation::planner::{Plan, Planner, Reason, Situation};
 use crate::cluster::machines::Register;
 use crate::cluster::metadata::{Edit, EditId, Edited, LEVEL, Metadata};
 use crate::cluster::{Grant, Heartbeat, NodeId, TICK_MS, now_ms};
-use crate::membership::metadata::ballot::{self, Step};
+use crate::config::COLOCATE_AUTO;
+use crate::membership::metadata::ballot::{Ballot, Refusal, Step};
 use crate::membership::metadata::edits::edited;
 use crate::membership::metadata::replica::{EDIT_MS, Taken};
 use crate::membership::metadata::roll::Spread;
 use crate::membership::network::connections::Connections;
 use crate::membership::tasks::{JoinHandle, spawn_blocking};
 use crate::membership::wire::{Offer, Request};
+use crate::state::Atomicity;
 use std::collections::VecDeque;
 
 /// The metadata at the authority.
@@ -27,6 +31,10 @@ pub(super) struct Editor {
     current: Option<Current>,
     /// The last edit that members have voted against, with the error. A repetition must not succeed.
     outvoted: Option<(EditId, String)>,
+    planner: Planner,
+    /// The planner's change, which has its turn while the queue is empty.
+    plan: Option<Plan>,
+    planned_ms: u64,
 }
 
 /// See [`edited`].
@@ -70,7 +78,7 @@ impl<N: Connections> Driver<N> {
         }
         if is_own {
             self.roll.forget(now_ms());
-            self.network.set_holding(holding);
+            self.network.set_holding(holding.clone());
         }
         let is_new = self.roll.heard(now_ms(), heartbeat, holding);
         // An authority that has lost its directory must learn that others have a table.
@@ -179,9 +187,14 @@ impl<N: Connections> Driver<N> {
     pub(super) fn queue_edit(&mut self, member: NodeId, id: EditId, edit: Edit) {
         let Some(editor) = self.decides.as_mut().map(|decides| &mut decides.editor) else { return };
         let is_same = |other: NodeId, its: EditId| (other, its) == (member, id);
-        if editor.current.iter().any(|current| is_same(current.member, current.id))
-            || editor.queue.iter().any(|&(other, its, ..)| is_same(other, its))
-        {
+        if editor.current.iter().any(|current| is_same(current.member, current.id)) {
+            return;
+        }
+        if let Some((.., at_ms)) = editor.queue.iter_mut().find(|it| is_same(it.0, it.1)) {
+            // Its sender waits for as long as keys move.
+            if editor.metadata.proposal.is_some() {
+                *at_ms = now_ms();
+            }
             return;
         }
         match edit {
@@ -194,7 +207,7 @@ impl<N: Connections> Driver<N> {
     pub(super) fn advance_edits(&mut self) -> u64 {
         let now = now_ms();
         loop {
-            if std::mem::take(&mut self.must_confirm) {
+            if std::mem::take(&mut self.must_confirm) | self.replica.has_news(self.replica.vote()) {
                 self.news(0);
             }
             if let Some((id, edit)) = self.replica.due_edit(now) {
@@ -206,21 +219,26 @@ impl<N: Connections> Driver<N> {
             }
         }
         let editor = self.decides.as_ref().map(|decides| &decides.editor);
-        let is_busy = editor.is_some_and(|it| it.current.is_some() || !it.queue.is_empty());
+        let is_busy = editor
+            .is_some_and(|it| it.current.is_some() || !it.queue.is_empty() || it.plan.is_some());
         if is_busy { now + TICK_MS } else { u64::MAX }
     }
 
     /// Begins the next edit. Returns `None` if there is none, or it has to wait.
     fn begin_edit(&mut self, now: u64) -> Option<()> {
+        self.plan_rules(now);
         let decides = self.decides.as_mut()?;
         let (editor, leader) = (&mut decides.editor, decides.leader);
         // Their senders have given up.
         editor.queue.retain(|(.., at_ms)| now < at_ms + EDIT_MS);
-        if editor.queue.is_empty() && editor.current.is_none() && editor.metadata.proposal.is_some()
-        {
+        let is_idle = editor.queue.is_empty() && editor.current.is_none() && editor.plan.is_none();
+        if is_idle && editor.metadata.proposal.is_some() {
             editor.queue.push_back((self.cluster.id, EditId::default(), Edit::Propose(None), now));
         }
-        let is_restore = matches!(editor.queue.front()?.2, Edit::Restore(_));
+        let is_restore = match editor.plan {
+            Some(_) => false,
+            None => matches!(editor.queue.front()?.2, Edit::Restore(_)),
+        };
         let can_store =
             (decides.is_alone || leader.is_some()) && decides.authority.refused().is_none();
         let is_early = now < editor.from_ms && !is_restore;
@@ -257,12 +275,40 @@ impl<N: Connections> Driver<N> {
         Some(())
     }
 
-    /// Takes the first edit of the queue, or a step that must precede it. Returns `None` while members vote.
+    /// Lets the planner choose a change of the automatic rules. One that is still searched for gives way to any edit.
+    fn plan_rules(&mut self, now: u64) {
+        let Some(editor) = self.decides.as_mut().map(|decides| &mut decides.editor) else { return };
+        let (metadata, is_wanted) = (&editor.metadata, !editor.queue.is_empty());
+        let is_under_way =
+            metadata.proposal.as_ref().is_some_and(|it| it.stage > Some(Stage::Search));
+        editor.plan.take_if(|_| is_wanted && !is_under_way);
+        let is_free = !is_wanted && editor.current.is_none() && editor.plan.is_none();
+        if !is_free || metadata.stamp.level < 2 || now < editor.planned_ms + TICK_MS {
+            return;
+        }
+        let surveys: Vec<_> = self.roll.surveys(now).collect();
+        let situation = Situation {
+            is_on: self.server.config.number_of(COLOCATE_AUTO) != 0
+                && self.server.atomicity() != Atomicity::Node,
+            manual: metadata.colocate(),
+            automatic: &metadata.automatic,
+            surveys: &surveys,
+            unix_s: self.server.now_us() / 1_000_000,
+        };
+        (editor.plan, editor.planned_ms) = (editor.planner.plan(now, &situation), now);
+    }
+
+    /// Takes the planner's edit or the first of the queue, or a step that must precede it. Returns `None` while members
+    /// vote.
     fn take_edit(&mut self, now: u64) -> Option<(NodeId, EditId, Made)> {
-        let blockers = self.blockers();
+        let (blockers, own) = (self.blockers(), EditId::default());
         let decides = self.decides.as_mut()?;
         let (editor, is_whole) = (&mut decides.editor, decides.authority.has_all_processes());
-        let ((member, id, edit, _), current) = (editor.queue.front()?.clone(), &editor.metadata);
+        let (member, id, edit) = match &editor.plan {
+            Some(plan) => (self.cluster.id, own, Edit::Automatic(plan.rules.clone())),
+            None => editor.queue.front().map(|it| (it.0, it.1, it.2.clone()))?,
+        };
+        let current = &editor.metadata;
         let is_made = current
             .receipts
             .iter()
@@ -272,31 +318,45 @@ impl<N: Connections> Driver<N> {
             _ if is_made => Ok(None),
             _ => edited(current, (id, edit), &self.roll, &blockers),
         };
-        if id != EditId::default()
-            && let Ok(Some(wanted)) = &next
-        {
-            let age_ms = now.saturating_sub(editor.since_ms);
-            match ballot::step(
-                (current, age_ms),
-                wanted.rules(),
-                &self.roll,
-                (self.follower.table(), is_whole),
-            ) {
-                Step::Make => {}
-                Step::Wait => return None,
-                Step::Propose(proposal) => {
-                    let own = EditId::default();
-                    let next =
-                        edited(current, (own, Edit::Propose(proposal)), &self.roll, &blockers);
-                    return Some((self.cluster.id, own, next));
+        let ballot = Ballot {
+            now_ms: now,
+            current,
+            age_ms: now.saturating_sub(editor.since_ms),
+            roll: &self.roll,
+            table: self.follower.table(),
+            is_whole,
+            outdated: if current.stamp.level < 2 { &blockers } else { &[] },
+        };
+        let step = match &next {
+            Ok(Some(wanted)) if id != own || editor.plan.is_some() => ballot.step(wanted),
+            _ => Step::Make,
+        };
+        let refusal = match step {
+            Step::Make => None,
+            Step::Refuse(refusal) => Some(refusal),
+            Step::Wait => return None,
+            Step::Propose(proposal) => {
+                let next = edited(current, (own, Edit::Propose(proposal)), &self.roll, &blockers);
+                return Some((self.cluster.id, own, next));
+            }
+        };
+        match (editor.plan.take(), refusal) {
+            (Some(Plan { reason, .. }), None) => {
+                log_change(&reason);
+                editor.planner.made(now, &reason);
+            }
+            (Some(Plan { reason, .. }), Some(refusal)) => {
+                log_refusal(&reason, &refusal);
+                editor.planner.failed(now, &reason, matches!(refusal, Refusal::TooLarge(_)));
+                next = Ok(None);
+            }
+            (None, refusal) => {
+                if let Some(error) = refusal.as_ref().map(Refusal::error) {
+                    (editor.outvoted, next) = (Some((id, error.clone())), Err(error));
                 }
-                Step::Refuse(error) => {
-                    editor.outvoted = Some((id, error.clone()));
-                    next = Err(error);
-                }
+                editor.queue.pop_front();
             }
         }
-        editor.queue.pop_front();
         Some((member, id, next))
     }
 
@@ -353,5 +413,36 @@ impl<N: Connections> Driver<N> {
             true => self.replica.answered(id, result),
             false => self.network.ask(member, Request::Edited(id, result)),
         }
+    }
+}
+
+fn log_change(reason: &Reason) {
+    match reason {
+        Reason::Crossing(prefix) => {
+            tracing::info!(
+                prefix,
+                "colocate-auto gathers a prefix, as its transactions cross nodes"
+            );
+        }
+        Reason::Grown(prefix) => {
+            tracing::info!(prefix, "colocate-auto spreads a prefix again, as it has grown");
+        }
+        Reason::Idle(prefix) => tracing::info!(prefix, "colocate-auto removes an unused rule"),
+        Reason::AwareClients => {
+            tracing::info!(
+                "colocate-auto removes its rules, as a cluster-aware client uses the nodes"
+            );
+        }
+        Reason::Off => tracing::info!("colocate-auto is off, and removes its rules"),
+    }
+}
+
+fn log_refusal(reason: &Reason, refusal: &Refusal) {
+    match (reason, refusal) {
+        (Reason::Crossing(prefix), Refusal::TooLarge(_)) => {
+            tracing::info!(prefix, "colocate-auto leaves a prefix alone, as it is not small");
+        }
+        (_, Refusal::TooLarge(why)) => tracing::warn!(why, "colocate-auto cannot remove a rule"),
+        (_, Refusal::Later(why)) => tracing::debug!(why, "colocate-auto tries again later"),
     }
 }

@@ -218,7 +218,7 @@ impl RaftNetwork<Tables> for RpcClient {
         let (table, metadata) = *snapshot.snapshot;
         let call = match metadata.stamp.level {
             0 => Call::Snapshot(vote, snapshot.meta, table),
-            _ => Call::SnapshotWithMetadata(vote, snapshot.meta, table, metadata),
+            _ => Call::SnapshotWithMetadata(vote, snapshot.meta, table, metadata.into()),
         };
         let answer = tokio::select! {
             biased;
@@ -261,7 +261,7 @@ pub(super) async fn execute(
             raft.install_full_snapshot(vote, snapshot).await.ok().map(Return::Snapshot)
         }
         Call::SnapshotWithMetadata(vote, meta, table, metadata) => {
-            let snapshot = Snapshot { meta, snapshot: Box::new((table, metadata)) };
+            let snapshot = Snapshot { meta, snapshot: Box::new((table, *metadata)) };
             raft.install_full_snapshot(vote, snapshot).await.ok().map(Return::Snapshot)
         }
         Call::Recall | Call::Voters | Call::Follows { .. } => None,

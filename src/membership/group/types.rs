@@ -85,7 +85,7 @@ pub(super) enum Call {
     Vote(VoteRequest<VoterId>),
     /// At feature level 0.
     Snapshot(Vote, Meta, Table),
-    SnapshotWithMetadata(Vote, Meta, Table, Metadata),
+    SnapshotWithMetadata(Vote, Meta, Table, Box<Metadata>),
     /// Asks which progress of the sender's log the receiver knows of.
     Recall,
     /// Asks for the voters according to the receiver's log.

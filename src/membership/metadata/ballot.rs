@@ -2,8 +2,12 @@
 
 use super::roll::Roll;
 use crate::cluster::Table;
-use crate::cluster::colocation::{HALT_MS, Proposal, SEARCH_MS, Vote};
+use crate::cluster::colocation::planner::{SMALL, is_small};
+use crate::cluster::colocation::{HALT_MS, Proposal, SEARCH_MS, Stage, Survey, Vote};
 use crate::cluster::metadata::Metadata;
+use crate::config::format_size;
+use crate::slot::Rules;
+use crate::store::Bulk;
 
 /// What to do about the next edit.
 pub(crate) enum Step {
@@ -11,50 +15,129 @@ pub(crate) enum Step {
     Wait,
     /// Store this first.
     Propose(Option<Proposal>),
-    Refuse(String),
+    Refuse(Refusal),
 }
 
-/// Returns the next step towards the `wanted` rules. Grants have carried `current` for `age_ms`. `is_whole`: the
-/// nodes that vote have all keys in memory.
-pub(crate) fn step(
-    (current, age_ms): (&Metadata, u64),
-    wanted: &str,
-    roll: &Roll,
-    (table, is_whole): (&Table, bool),
-) -> Step {
-    let later = |why: &str| {
-        Step::Refuse(format!("TRYAGAIN colocate cannot change now, as {why}; nothing was changed"))
-    };
-    let proposal = match &current.proposal {
-        Some(proposal) if proposal.rules != wanted => return Step::Propose(None),
-        None if wanted == current.rules() => return Step::Make,
-        _ if table.is_parked() || !is_whole => return later("nodes are stopping or starting"),
-        Some(proposal) => proposal,
-        None => {
-            let (id, rules) = (fastrand::u32(..), wanted.to_owned());
-            return Step::Propose(Some(Proposal { id, rules, is_final: false }));
+/// Why the rules stay as they are.
+#[derive(Clone)]
+pub(crate) enum Refusal {
+    /// For now.
+    Later(String),
+    TooLarge(String),
+}
+
+impl Refusal {
+    /// Returns the reply to a client.
+    pub(crate) fn error(&self) -> String {
+        match self {
+            Refusal::Later(why) => {
+                format!("TRYAGAIN colocate cannot change now, as {why}; nothing was changed")
+            }
+            Refusal::TooLarge(why) => format!(
+                "ERR colocate cannot change, as {why}: raise maxmemory, delete keys or choose a longer prefix; nothing \
+                 was changed"
+            ),
         }
-    };
-    let votes = roll.votes(current.stamp, table);
-    let voter = |vote| votes.iter().find(|(_, its)| *its == vote).map(|(address, _)| address);
-    let refusal = |why: &str| {
-        Step::Refuse(format!(
-            "ERR a rule of colocate can be added or removed only while its prefix is unused, but {why}; nothing was \
-             changed"
-        ))
-    };
-    let is_late = age_ms >= if proposal.is_final { HALT_MS } else { SEARCH_MS };
-    if voter(Some(Vote::HasKeys)).is_some() {
-        refusal("there are such keys: stop their application, and delete them in all databases")
-    } else if voter(None).is_some() && !is_late {
-        Step::Wait
-    } else if voter(Some(Vote::InUse)).is_some() {
-        refusal("clients use, watch or wait for such keys or channels: stop them")
-    } else if let Some(address) = voter(None).or(voter(Some(Vote::Busy))) {
-        later(&format!("the member at {address} is busy or down"))
-    } else if proposal.is_final {
-        Step::Make
-    } else {
-        Step::Propose(Some(Proposal { is_final: true, ..proposal.clone() }))
+    }
+}
+
+/// The state of the cluster during a change.
+pub(crate) struct Ballot<'a> {
+    pub(crate) now_ms: u64,
+    /// The stored metadata, and for how long grants have carried it.
+    pub(crate) current: &'a Metadata,
+    pub(crate) age_ms: u64,
+    pub(crate) roll: &'a Roll,
+    pub(crate) table: &'a Table,
+    /// The nodes that vote have all keys in memory.
+    pub(crate) is_whole: bool,
+    /// Members that may run a release which moves no keys.
+    pub(crate) outdated: &'a [String],
+}
+
+fn later(why: &str) -> Step {
+    Step::Refuse(Refusal::Later(why.to_owned()))
+}
+
+impl Ballot<'_> {
+    /// Returns the next step towards the rules of some metadata.
+    pub(crate) fn step(&self, wanted: &Metadata) -> Step {
+        let Ballot { current, table, .. } = *self;
+        let rules = wanted.rules().unwrap_or_default().to_string();
+        // The prefix for which the planner asks.
+        let added = wanted.automatic.iter().find(|rule| !current.automatic.contains(rule));
+        let added = added.map(|rule| rule.prefix.as_str());
+        let (proposal, stage) = match &current.proposal {
+            Some(it) if it.rules != rules || it.stage.is_none() => return Step::Propose(None),
+            None if wanted.rule_changes == current.rule_changes => return Step::Make,
+            _ if !self.outdated.is_empty() => {
+                let all = self.outdated.join(", ");
+                return later(&format!("these members run an earlier release, or are down: {all}"));
+            }
+            _ if table.is_parked() || !self.is_whole => {
+                return later("nodes are stopping or starting");
+            }
+            Some(proposal) if proposal.epoch != table.epoch => {
+                return later("the slot table has just changed");
+            }
+            Some(proposal) => (proposal, proposal.stage),
+            None => {
+                let (id, keys_max) = (fastrand::u32(..), added.map(|_| SMALL.keys));
+                let (stage, epoch) = (Some(Stage::Search), table.epoch);
+                let proposal = Proposal { id, rules, is_final: false, stage, epoch, keys_max };
+                return Step::Propose(Some(proposal));
+            }
+        };
+        if added.is_some() && self.roll.surveys(self.now_ms).any(|it| it.has_aware_clients) {
+            return later("a cluster-aware client uses the nodes");
+        }
+        let votes = self.roll.votes(self.now_ms, current.stamp, table);
+        let voter = |vote| votes.iter().find(|(_, its)| *its == vote).map(|(address, _)| address);
+        let is_late = self.age_ms >= if stage == Some(Stage::Search) { SEARCH_MS } else { HALT_MS };
+        let next = |stage| Step::Propose(Some(Proposal { stage: Some(stage), ..proposal.clone() }));
+        if let Some(address) = voter(Some(Vote::TooLarge)) {
+            return Step::Refuse(Refusal::TooLarge(format!(
+                "the keys of the node at {address} do not fit on their next one"
+            )));
+        }
+        if let Some(address) = voter(Some(Vote::Busy)).or(voter(None).filter(|_| is_late)) {
+            return later(&format!(
+                "the member at {address} is down, or busy with a move, an export or a transaction"
+            ));
+        }
+        match stage {
+            _ if votes.iter().any(|(_, vote)| *vote != Some(Vote::Agreed)) => Step::Wait,
+            Some(Stage::Search) => self.check_sizes(added).map_or(next(Stage::Drain), Step::Refuse),
+            Some(Stage::Drain) => next(Stage::Copy),
+            _ => Step::Make,
+        }
+    }
+
+    /// Checks what the nodes have found against the memory of its next owners.
+    fn check_sizes(&self, added: Option<&str>) -> Option<Refusal> {
+        let members = self.table.members.iter();
+        let nodes: Vec<(u16, &str, &Survey)> = members
+            .filter_map(|(&number, it)| Some((number, &*it.address, self.roll.survey_of(it.id)?)))
+            .collect();
+        nodes.iter().find_map(|&(number, address, node)| {
+            let (mut all, mut arriving) = (Bulk::default(), Bulk::default());
+            for &(source, _, survey) in &nodes {
+                for &(_, bulk) in survey.found.iter().filter(|(target, _)| *target == number) {
+                    all += bulk;
+                    arriving += if source == number { Bulk::default() } else { bulk };
+                }
+            }
+            let owns = |prefix: &&str| {
+                self.table.slots.get(Rules::slot_of_prefix(prefix)).owner == Some(number)
+            };
+            let is_too_large = node.room.is_some_and(|room| arriving.bytes > room)
+                || added.filter(owns).is_some_and(|prefix| !is_small(prefix, all, node));
+            let (keys, size) = (all.keys, format_size(all.bytes));
+            is_too_large.then(|| {
+                Refusal::TooLarge(format!(
+                    "{keys} keys of {size} do not fit on the node at {address}"
+                ))
+            })
+        })
     }
 }

@@ -4,6 +4,7 @@ use super::roll::Roll;
 use crate::cluster::metadata::{Edit, EditId, Metadata, Receipt, Setting};
 use crate::config::{LOG_NEEDS_LEVEL, SAVE, asks_for_log, find, format_size};
 use crate::server::now_us;
+use crate::slot::overlap;
 
 /// Maximum size of the text of all users. Each change sends it to all members.
 const USERS_BYTES_MAX: usize = 1 << 20;
@@ -71,6 +72,7 @@ pub(crate) fn edited(
             next.settings.insert(name, Setting { value, version: 0 });
         }
         Edit::Propose(proposal) => next.proposal = proposal,
+        Edit::Automatic(rules) => next.automatic = rules,
         Edit::Unset(names) => {
             removed = names.iter().filter_map(|name| next.settings.remove(name)).count() as u64;
         }
@@ -79,7 +81,10 @@ pub(crate) fn edited(
         next.stamp.lineage = fastrand::u64(1..);
     }
     next.stamp.version = version;
+    let manual = next.colocate().to_owned();
+    next.automatic.retain(|rule| !manual.split_whitespace().any(|it| overlap(it, &rule.prefix)));
     if next.rules() != current.rules() {
+        next.rule_changes += 1;
         // A coordinator that was cut off for too long to be asked must not subscribe by the old rules.
         (next.proposal, next.stamp.is_leased) = (None, true);
     }

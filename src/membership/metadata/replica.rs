@@ -1,8 +1,9 @@
 //! A member's side: applies the metadata that grants bring, keeps a copy, and sends the edits of its clients.
 
 use crate::acl::{Change, DEFAULT, parse_line};
+use crate::cluster::colocation::{Survey, Vote};
 use crate::cluster::metadata::{Edit, EditId, Edited, LEVEL, Metadata, Setting, Stamp};
-use crate::cluster::{Grant, LEASE_MS, Table};
+use crate::cluster::{Grant, LEASE_MS, Table, now_ms};
 use crate::command::{adopt_setting, is_own_parameter};
 use crate::config::{ACLFILE, Id, PARAMS, Param, SNAPSHOT_DIR};
 use crate::config_file::has_open_default;
@@ -10,8 +11,9 @@ use crate::membership::disk::DataDir;
 use crate::membership::settings::{Kind, Settings};
 use crate::membership::tasks::spawn_blocking;
 use crate::membership::wire::{Holding, Offer};
+use crate::replication::colocation;
 use crate::server::{Role, Server};
-use crate::state::{Submitted, colocation};
+use crate::state::Submitted;
 use anyhow::{Context, Result, anyhow};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -62,6 +64,8 @@ pub(crate) struct Replica {
     /// The edit that is being sent, and when to send it next.
     sending: Option<(Submitted, u64)>,
     id: EditId,
+    /// What [`Replica::has_news`] has last seen.
+    told: (Option<(u64, Vote)>, bool),
 }
 
 impl Replica {
@@ -82,6 +86,7 @@ impl Replica {
             is_seeded,
             sending: None,
             id,
+            told: (None, false),
         }
     }
 
@@ -113,9 +118,33 @@ impl Replica {
     /// Returns what heartbeats say.
     pub(crate) fn holding(&self) -> Holding {
         let can_save = !self.server.config.text_of(SNAPSHOT_DIR).is_empty();
-        let current = self.server.metadata.current();
-        let vote = current.proposal.as_ref().and_then(colocation::vote);
-        Holding { supports: LEVEL, stamp: current.stamp, can_save, vote }
+        let (shared, now) = (&self.server.metadata, now_ms());
+        let survey = Survey {
+            has_aware_clients: shared.aware_clients.are_there(),
+            crossing: self.server.transactions.crossing(now),
+            idle: colocation::idle(now),
+            ..Survey::default()
+        };
+        Holding {
+            supports: LEVEL,
+            stamp: shared.current().stamp,
+            can_save,
+            vote: self.vote(),
+            survey,
+        }
+    }
+
+    /// Returns the vote of this process on a proposal in the metadata.
+    pub(crate) fn vote(&self) -> Option<Vote> {
+        self.server.metadata.current().proposal.as_ref().and_then(colocation::vote)
+    }
+
+    /// Returns whether a heartbeat is due, since the member has another vote, or its first cluster-aware client.
+    pub(crate) fn has_news(&mut self, vote: Option<Vote>) -> bool {
+        let shared = &self.server.metadata;
+        let vote = vote.map(|vote| (shared.current().stamp.version, vote));
+        let state = (vote, shared.aware_clients.are_there());
+        std::mem::replace(&mut self.told, state) != state
     }
 
     /// Handles the metadata of a grant, before anything else of it.
@@ -153,7 +182,7 @@ impl Replica {
         }
         let shared = &self.server.metadata;
         if (is_new || !shared.was_granted())
-            && let Err(error) = colocation::follow(&shared.current())
+            && let Err(error) = colocation::follow(&self.server, &shared.current())
         {
             tracing::error!(
                 error,
@@ -284,6 +313,11 @@ impl Replica {
                 self.id.number += 1;
             }
             let (submitted, next_ms) = self.sending.as_mut()?;
+            let shared = &self.server.metadata;
+            if shared.is_granted() && shared.current().proposal.is_some() {
+                // Keys move for as long as they need.
+                submitted.since_ms = now_ms;
+            }
             if now_ms < submitted.since_ms + EDIT_MS {
                 return (now_ms >= *next_ms).then(|| {
                     *next_ms = now_ms + REPEAT_MS;

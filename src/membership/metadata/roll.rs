@@ -1,7 +1,7 @@
 //! Which metadata each process has, according to its heartbeats. Every coordinator keeps this, as it may be the next
 //! leader.
 
-use crate::cluster::colocation::Vote;
+use crate::cluster::colocation::{Survey, Vote};
 use crate::cluster::metadata::{LEVEL, Stamp};
 use crate::cluster::{FORGET_MS, Heartbeat, LEASE_MS, MARGIN_MS, NodeId, Role, Table};
 use crate::membership::wire::Holding;
@@ -35,11 +35,11 @@ impl Roll {
     /// Records a heartbeat. Returns whether the sender is new, or has other metadata than before.
     pub(crate) fn heard(&mut self, now_ms: u64, heartbeat: &Heartbeat, holding: Holding) -> bool {
         let Heartbeat { id, role, leaving: is_leaving, .. } = *heartbeat;
-        let address = heartbeat.address.clone();
+        let (address, held) = (heartbeat.address.clone(), (holding.supports, holding.stamp));
         let process =
             Process { address, role, holding, heard_ms: now_ms, is_leaving, is_connected: true };
         let last = self.0.insert((id, heartbeat.incarnation), process);
-        last.is_none_or(|last| last.holding != holding)
+        last.is_none_or(|last| (last.holding.supports, last.holding.stamp) != held)
     }
 
     pub(crate) fn closed(&mut self, id: NodeId) {
@@ -48,7 +48,7 @@ impl Roll {
 
     /// Forgets processes that have long been silent, or whose address another one has taken.
     pub(crate) fn forget(&mut self, now_ms: u64) {
-        let is_recent = |one: &Process| now_ms < one.heard_ms + EXPIRED_MS;
+        let is_recent = |one: &Process| one.is_recent(now_ms);
         let taken: BTreeSet<String> =
             self.0.values().filter(|one| is_recent(one)).map(|one| one.address.clone()).collect();
         self.0.retain(|_, one| {
@@ -84,23 +84,39 @@ impl Roll {
     }
 
     /// Returns the addresses of all that may serve or have keys, with their votes on the proposal in some metadata.
-    pub(crate) fn votes(&self, stamp: Stamp, table: &Table) -> Vec<(String, Option<Vote>)> {
+    pub(crate) fn votes(
+        &self,
+        now_ms: u64,
+        stamp: Stamp,
+        table: &Table,
+    ) -> Vec<(String, Option<Vote>)> {
         let (mut votes, mut asked) = (Vec::new(), BTreeSet::new());
         for (&(id, _), one) in &self.0 {
             let has_keys = one.role == Role::Node && table.member(id).is_some();
             // A node outside the table gets no slots without the newest metadata.
             let is_idle = one.role == Role::Node && !has_keys && one.holding.stamp != stamp;
-            if one.may_serve() && !is_idle && one.holding.supports >= stamp.level {
-                votes.push((
-                    one.address.clone(),
-                    one.holding.vote.filter(|_| one.holding.stamp == stamp),
-                ));
+            let has_lapsed =
+                !one.is_recent(now_ms) && (one.holding.stamp.is_leased || one.role == Role::Node);
+            if one.may_serve() && !is_idle && !has_lapsed && one.holding.supports >= stamp.level {
+                let is_current = one.holding.stamp == stamp && one.is_recent(now_ms);
+                votes.push((one.address.clone(), one.holding.vote.filter(|_| is_current)));
                 asked.insert(id);
             }
         }
         let absent = table.members.values().filter(|node| !asked.contains(&node.id));
         votes.extend(absent.map(|node| (node.address.clone(), None)));
         votes
+    }
+
+    /// Returns what the members that are heard say for the rules of `colocate`.
+    pub(crate) fn surveys(&self, now_ms: u64) -> impl Iterator<Item = &Survey> {
+        let heard = self.0.values().filter(move |one| one.is_connected && one.is_recent(now_ms));
+        heard.map(|one| &one.holding.survey)
+    }
+
+    pub(crate) fn survey_of(&self, id: NodeId) -> Option<&Survey> {
+        let processes = self.0.range((id, 0)..=(id, u64::MAX)).map(|(_, one)| one);
+        processes.max_by_key(|one| one.heard_ms).map(|one| &one.holding.survey)
     }
 
     /// Returns the addresses of processes that do not support a feature level, and may be running.
@@ -125,6 +141,11 @@ impl Roll {
 }
 
 impl Process {
+    /// Returns whether its last grant may still hold.
+    fn is_recent(&self, now_ms: u64) -> bool {
+        now_ms < self.heard_ms + EXPIRED_MS
+    }
+
     /// Returns whether it may be running, and reach keys. A node loses them with its connection.
     fn may_serve(&self) -> bool {
         self.is_connected || self.role == Role::Coordinator && !self.is_leaving

@@ -72,7 +72,7 @@ impl Connections for Network {
     }
 
     fn holding(&self, id: NodeId) -> Option<Holding> {
-        self.contacts.get(&id)?.holding
+        self.contacts.get(&id)?.holding.clone()
     }
 
     fn reaches(&self, id: NodeId) -> bool {
@@ -90,7 +90,7 @@ impl Connections for Network {
     fn ask(&mut self, id: NodeId, request: Request) {
         if let Some(contact) = self.contacts.get(&id) {
             let profile = self.profile.clone().filter(|_| matches!(request, Request::Heartbeat(_)));
-            let holding = self.holding.filter(|_| matches!(request, Request::Heartbeat(_)));
+            let holding = self.holding.clone().filter(|_| matches!(request, Request::Heartbeat(_)));
             let card = self.card.clone().filter(|_| matches!(request, Request::Heartbeat(_)));
             let sent = SentRequest {
                 cluster: self.affiliation.cluster(),

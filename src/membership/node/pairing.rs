@@ -341,7 +341,8 @@ impl Driver {
         };
         inheritance::take_over(&self.server);
         self.cluster.imports.restore(tickets.clone());
-        let mut slots = heritage.slots();
+        // Other rules of `colocate` may give it the keys of any slot.
+        let mut slots = if self.colocation.is_pending { SlotSet::all() } else { heritage.slots() };
         slots.add(&self.cluster.imports.complete_slots());
         self.pairing.bequest.put(heritage, tickets);
         self.pairing.writer = Writer::Snapshot;
@@ -390,7 +391,7 @@ impl Driver {
         self.resting = self.lease.retained();
         // The stream may have ended between the held epochs and the end of their tickets.
         self.resting.runs().into_iter().for_each(|run| self.cluster.imports.settle(run));
-        self.dirty = SlotSet::all().without(&self.resting).without(&self.cluster.imports.slots());
+        self.dirty = self.foreign_slots();
         let event =
             if is_standby { "this standby takes over" } else { "this node is back with its keys" };
         tracing::info!(slots = self.resting.len(), "{event}");

@@ -83,6 +83,23 @@ function showNodes(report, nodes) {
   ]);
 }
 
+/** @param {Stats} report */
+function showRules({ transactions }) {
+  const { colocate = "", automatic = [] } = transactions ?? {};
+  const rules = [
+    ...colocate.split(" ").filter(Boolean).map((prefix) => ({ prefix, reason: "set by colocate" })),
+    ...automatic.map(({ prefix, crossed_per_s: rate }) => ({
+      prefix,
+      reason: `colocate-auto: ${count(rate)} of its transactions a second had crossed nodes`,
+    })),
+  ];
+  byId("rules").hidden = !rules.length;
+  showTable("rules", rules, "", [
+    { title: "Prefix on one node", value: (row) => row.prefix },
+    { title: "Reason", value: (row) => row.reason },
+  ]);
+}
+
 /** @type {(live: Live, nodes: Owner[]) => HTMLElement[]} */
 function slotMap({ slots, cluster }, nodes) {
   if (!cluster) return [];
@@ -130,6 +147,7 @@ export function showCluster(live) {
   update(byId("cluster-note"), summary(live, nodes));
   showMachines(live.machines);
   showNodes(report, nodes);
+  showRules(report);
   update(byId("slots"), ...slotMap(live, nodes));
   const groups = Object.entries({
     Coordinators: cluster?.status ? coordinators(cluster.status) : [],

@@ -29,6 +29,7 @@ interface Stats {
   "big-keys": { key: string; node: string; db: number; bytes: number; type: string; elements: number }[];
   nodes: { addr: string; state: string; cache: Usage; commands_per_s: number; latency: Latency }[];
   standbys?: { pairs: { owner: string; standby: string; state: string }[]; spare: string[] };
+  transactions?: { colocate: string; automatic: { prefix: string; crossed_per_s: number }[] };
 }
 
 type Latency = { p50_us: number; p99_us: number };

@@ -1,9 +1,10 @@
 //! Hands slots over that a table has taken from this node. Their keys must not get lost if this fails at first.
 
-use super::target::{Target, now_ms};
-use super::{Backlog, Taken, Transfer, among, databases, with_slots};
+use super::target::{Target, now_ms, with_slots};
+use super::{Backlog, Taken, Transfer, among};
 use crate::cluster::{Epoch, SlotSet, slot_of};
 use crate::journal::Reader;
+use crate::store::databases;
 use anyhow::{Error, Result, bail, ensure};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -132,7 +133,10 @@ impl Transfer {
             self.report(|progress| progress.handed_over += 1);
             return Ok(());
         }
-        ensure!(self.begin(target).await?, "its release cannot receive copies");
+        ensure!(
+            target.begin(&self.server, &self.slots).await?,
+            "its release cannot receive copies"
+        );
         let mut journal = self.reader(target).await?;
         while journal.fill(now_ms()) {
             self.send_round(&mut journal, target).await?;

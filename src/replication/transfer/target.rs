@@ -2,9 +2,9 @@
 
 use super::pace::Pace;
 use super::room::{Refused, bytes_of};
-use crate::cluster::SlotSet;
+use crate::cluster::{NodeId, SlotSet};
 use crate::config::Id;
-use crate::coordinator::Socket;
+use crate::coordinator::{Member, Socket, connect_member};
 use crate::dump::encode_whole;
 use crate::journal::{self, Key, Records, frozen, shifted};
 use crate::net::Stream;
@@ -20,7 +20,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 /// A batch of requests is sent when it has this many bytes, ...
 const BATCH_BYTES: usize = 256 << 10;
@@ -36,6 +36,10 @@ const BATCHES_IN_FLIGHT: usize = 4;
 pub(crate) const REPLY_MAX: Duration = Duration::from_secs(5);
 /// ... plus a second for this many bytes.
 const BYTES_A_SECOND: u64 = 10 << 20;
+/// Interval between queries whether the next owner is ready.
+const ASK_AGAIN: Duration = Duration::from_millis(5);
+/// Maximum time until it is. It may have to remove millions of older keys first.
+const READY_MAX: Duration = Duration::from_secs(10);
 /// Timeout for removing the keys of a database.
 const RENEW_MAX: Duration = Duration::from_secs(30);
 
@@ -82,7 +86,39 @@ pub(crate) struct Target {
 }
 
 impl Target {
-    pub(crate) fn new(
+    /// Connects a node to another one, within some time.
+    pub(crate) async fn connect(
+        server: &Server,
+        (id, addr): (NodeId, &str),
+        time: Duration,
+        (steps, must_fit): (&Arc<AtomicU64>, &Arc<AtomicBool>),
+    ) -> Result<Self> {
+        let cluster = server.member().context("this server is no member")?;
+        let member = Member { addr, id, secret: &cluster.secret, own: cluster.id };
+        Ok(Target::new(timeout(time, connect_member(member)).await??, server, steps, must_fit))
+    }
+
+    /// Waits until the next owner accepts a node's copies of slots. Returns false if its release cannot receive any.
+    pub(crate) async fn begin(&mut self, server: &Server, slots: &SlotSet) -> Result<bool> {
+        let name =
+            format!("larder-copier-{}", server.member().context("this server is no member")?.id);
+        let words = with_slots(&["LARDER", "IMPORT"], slots);
+        let start = Instant::now();
+        loop {
+            // By this name, the next owner recognizes older connections of this node, and takes their slots away.
+            self.ask(&["CLIENT", "SETNAME", &name], REPLY_MAX).await?;
+            let reply = self.ask(&words, REPLY_MAX).await?;
+            let must_wait = ["-TRYAGAIN", "-BUSY"].iter().any(|code| reply.starts_with(code));
+            match &*reply {
+                "+OK" => return Ok(true),
+                _ if must_wait && start.elapsed() < READY_MAX => sleep(ASK_AGAIN).await,
+                text if text.starts_with("-ERR unknown") => return Ok(false),
+                text => bail!("it replied {text}"),
+            }
+        }
+    }
+
+    fn new(
         stream: Stream,
         server: &Server,
         steps: &Arc<AtomicU64>,
@@ -268,6 +304,11 @@ impl Target {
         self.evicts_none && !self.refused.is_empty() && self.must_fit.load(Relaxed)
     }
 
+    /// Returns whether there was no memory for any key.
+    pub(crate) fn has_refused(&self) -> bool {
+        !self.refused.is_empty()
+    }
+
     /// Returns the number of keys of some slots for which there was no memory, and forgets them.
     pub(crate) fn take_refused(&mut self, slots: &SlotSet) -> usize {
         self.refused.take(slots)
@@ -337,6 +378,15 @@ impl Target {
             outdated => Ok(outdated),
         }
     }
+}
+
+/// Returns the words of a request, followed by the first and the last slot of each run.
+pub(super) fn with_slots(words: &[&str], slots: &SlotSet) -> Vec<String> {
+    let mut words: Vec<String> = words.iter().map(|&word| word.to_owned()).collect();
+    for run in slots.runs() {
+        words.extend([run.start.to_string(), (run.end - 1).to_string()]);
+    }
+    words
 }
 
 /// Returns how much memory a node has left, given its reply to INFO. Returns `None` if it evicts keys or has no limit.

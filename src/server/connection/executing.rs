@@ -4,6 +4,7 @@ use super::batch::{BatchEnd, Progress, Request};
 use super::pause::TURN_REQUESTS;
 use super::{Connection, Gate, Worker};
 use crate::resp::{Error, Output, Reply};
+use crate::server::colocation::Waits;
 use crate::server::dispatch::{
     BATCH_MAX, Call, Outcome, Service, dispatch, dispatch_in_doubt, log_in_if_open, refuse_unknown,
 };
@@ -45,7 +46,12 @@ impl<S: Service> Connection<S> {
     }
 
     /// Executes a batch while there is room for replies. Returns whether all of it was executed.
-    fn execute_batch(&mut self, batch: &[Request], progress: &mut Progress) -> bool {
+    fn execute_batch(
+        &mut self,
+        batch: &[Request],
+        progress: &mut Progress,
+        waits: Option<&Waits>,
+    ) -> bool {
         if batch.is_empty() {
             return true;
         }
@@ -65,7 +71,7 @@ impl<S: Service> Connection<S> {
             return false;
         }
         let was_protected = worker.server.replication.is_protected();
-        let executed = self.execute_each(&worker, &mut held, batch, progress);
+        let executed = self.execute_each(&worker, &mut held, batch, progress, waits);
         if progress.last.is_some() {
             self.note_exposure(batch, was_protected);
         }
@@ -90,13 +96,13 @@ impl<S: Service> Connection<S> {
         held: &mut S::Held<'a>,
         batch: &[Request],
         progress: &mut Progress,
+        waits: Option<&Waits>,
     ) -> bool {
         let server = &*worker.server;
         let began = progress.end;
         let is_seen = !server.monitors.is_empty() || self.session.client.is_tracking();
         let mut is_held = server.pause.is_known();
-        let is_in_doubt = metadata::is_in_doubt(server, &self.session)
-            || crate::state::colocation::halted_ms().is_some();
+        let is_in_doubt = metadata::is_in_doubt(server, &self.session) || waits.is_some();
         let mut is_exact = server.wants_exact_times();
         let mut requests = batch.iter().enumerate();
         while let Some((number, request)) = requests.next() {
@@ -141,9 +147,8 @@ impl<S: Service> Connection<S> {
                     &worker.service,
                     held,
                     &mut call,
-                    args,
-                    found,
-                    request.route_key,
+                    (found, args, request.route_key),
+                    waits,
                 ),
                 Some(found) => {
                     dispatch(&worker.service, held, &mut call, &args, found, request.route_key)
@@ -172,7 +177,7 @@ impl<S: Service> Connection<S> {
                         }
                     } else if S::HAS_BURSTS
                         && let Some(burst) = found.row.run.burst
-                        && !(is_seen || is_held)
+                        && !(is_seen || is_held || is_in_doubt)
                         && let count @ 1.. = self.execute_burst(worker, burst, batch, progress)
                     {
                         requests.nth(count - 1);
@@ -250,8 +255,9 @@ impl<S: Service> Connection<S> {
         loop {
             log_in_if_open(&worker.server, &mut self.session);
             let authenticated = self.session.is_authenticated();
+            let waits = Waits::of(&worker.server, &self.session);
             let end = self.decode_batch(&mut batch, progress.consumed);
-            let executed = self.execute_batch(&batch, &mut progress);
+            let executed = self.execute_batch(&batch, &mut progress, waits.as_ref());
             if !executed || self.session.closing {
                 // Requests that were decoded but not executed will be decoded again later.
                 self.decoder.rewind();

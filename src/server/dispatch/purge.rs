@@ -7,6 +7,7 @@ use super::{Call, Outcome, Service};
 use crate::cluster::{Epoch, SLOTS};
 use crate::command::{Found, PurgeOptions, find, lookup};
 use crate::resp::{Args, ArgsBuf, Error, Reply};
+use crate::server::colocation::Waits;
 use crate::server::metadata;
 use crate::server::replies::Replies;
 use crate::state::{Client, Server};
@@ -225,7 +226,9 @@ impl Purge {
         if server.is_stopping() {
             return Err(Error::new("ERR the server is stopping"));
         }
-        if metadata::is_halted(server, call.session, found, self.pending.is_some())? {
+        if let Some(waits) = Waits::of(server, call.session)
+            && waits.postpone(server, call.session, (found, args))?
+        {
             return Ok(false);
         }
         if metadata::is_in_doubt(server, call.session)

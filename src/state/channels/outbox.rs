@@ -197,6 +197,11 @@ impl Outbox {
         Ok(settled)
     }
 
+    /// Returns whether a message is in flight.
+    pub(crate) fn has_messages(&self) -> bool {
+        self.ledger.bytes.load(Relaxed) > 0
+    }
+
     /// Records that a message for a channel of this slot may be lost.
     pub(crate) fn note_lost(&self, slot: u16) {
         self.ledger.note_lost(slot);

@@ -2,14 +2,8 @@
 
 use super::{Ledger, Part, Slots};
 use crate::slot::SlotSet;
-use std::collections::HashSet;
 
 impl Ledger {
-    /// Returns the transactions that may still write here.
-    pub(crate) fn unapplied(&self) -> HashSet<u64> {
-        self.state.lock().select(|part| !part.is_applied).into_iter().collect()
-    }
-
     /// Returns the slots of prepared parts, or only of those that have lost their coordinator. They must stay here.
     pub(crate) fn pinned(&self, is_in_doubt: bool) -> SlotSet {
         let (state, mut pinned) = (self.state.lock(), SlotSet::default());

@@ -1,6 +1,7 @@
 //! Locks several shards together, and further ones for a script, which may use keys that it has not declared.
 
 use super::Keyspace;
+use crate::slot::Rules;
 use crate::store::{ALL, Busy, Store, indexes, shard_index};
 use parking_lot::{RwLockReadGuard, RwLockWriteGuard};
 
@@ -75,7 +76,14 @@ impl Store {
         now: u64,
         keys: impl Iterator<Item = &'k [u8]>,
     ) -> Keyspace<'a> {
-        self.lock_set(db, now, self.shards_of(keys))
+        let rules = Rules::generation();
+        let keyspace = self.lock_set(db, now, self.shards_of(keys));
+        if rules == Rules::generation() {
+            return keyspace;
+        }
+        // The keys may be in other shards now.
+        drop(keyspace);
+        self.lock_all(db, now)
     }
 
     /// Returns the bit set of the shards of `keys`.

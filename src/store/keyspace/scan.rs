@@ -3,7 +3,7 @@
 
 use super::walk::visit_bucket;
 use super::{Keyspace, Visitor};
-use crate::slot::SLOTS;
+use crate::slot::{Rules, SLOTS};
 use crate::store::index::{POSITION_IN_SLOT_BITS, position_of};
 use crate::store::sweep::{BUCKETS_PER_STEP, ScanCursor};
 use crate::store::{SHARDS, Store};
@@ -11,6 +11,9 @@ use crate::store::{SHARDS, Store};
 /// Where the mark of a cursor begins, and its number of random bits.
 const MARK_AT: u32 = POSITION_IN_SLOT_BITS + SLOTS.ilog2();
 const MARK_BITS: u32 = 16;
+/// The same for the number of the rules, which takes the upper bits of the mark.
+const RULES_AT: u32 = 47;
+const RULES_BITS: u32 = 5;
 
 /// A position in a scan by slot. As a cursor, it is below 2^53, so that Lua and JavaScript can keep it as a number:
 ///
@@ -21,6 +24,9 @@ const MARK_BITS: u32 = 16;
 ///
 /// Each store has its own order within a slot, and recognizes its cursors by their mark. Two stores have the same mark
 /// with a probability of 2^-16.
+///
+/// Other rules of `colocate` may put keys behind a cursor, so its scan has to begin anew. Once a cluster has changed them,
+/// bit 52 is 0, and the five bits below it tell the rules apart.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct SlotCursor {
     /// [`SLOTS`] at the end.
@@ -46,6 +52,11 @@ impl SlotCursor {
         SlotCursor { slot: Self::slot_of(cursor), position }
     }
 
+    /// Returns whether a cursor was issued under other rules than those in force.
+    pub(crate) fn is_outdated(cursor: u64) -> bool {
+        cursor != 0 && rules_mark().is_some_and(|mark| cursor >> RULES_AT != mark)
+    }
+
     /// Returns the cursor for a client, which is 0 only at the end.
     pub fn encode(self, store: &Store) -> u64 {
         let Some(slot) = self.slot() else { return 0 };
@@ -60,7 +71,17 @@ impl SlotCursor {
 
 /// Returns the mark of a store's cursors, and the bit above it.
 fn mark(store: &Store) -> u64 {
-    (1 << MARK_BITS) | (store.hash(b"cursor") % (1 << MARK_BITS))
+    let (random, bits) = (store.hash(b"cursor"), RULES_AT - MARK_AT);
+    match rules_mark() {
+        None => (1 << MARK_BITS) | (random % (1 << MARK_BITS)),
+        Some(rules) => (rules << bits) | (random % (1 << bits)),
+    }
+}
+
+/// Returns the part of the mark that stands for the rules in force, unless they are the cluster's first. It is never 0.
+fn rules_mark() -> Option<u64> {
+    let changes = (Rules::generation() > 0).then(|| Rules::in_force().number)?;
+    Some(1 + changes.checked_sub(1)? % ((1 << RULES_BITS) - 1))
 }
 
 impl Keyspace<'_> {

@@ -29,6 +29,10 @@ impl Stored {
         Stored { value, expires_at: view.expires_at.unwrap_or(0) }
     }
 
+    pub(super) fn is_live(&self, now: u64) -> bool {
+        self.expires_at == 0 || self.expires_at > now
+    }
+
     pub(crate) fn kind(&self) -> Kind {
         match &self.value {
             Owned::Str(..) => Kind::String,

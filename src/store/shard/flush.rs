@@ -89,10 +89,6 @@ impl Shard {
         }
     }
 
-    pub(in crate::store) fn has_watched(&self, is_it: impl Fn(&[u8]) -> bool) -> bool {
-        self.followers.watched.all().into_iter().any(|(_, key)| is_it(&key))
-    }
-
     fn has(&self, tag: u8, key: &[u8]) -> bool {
         let hash = self.parts.hasher.hash(key);
         self.index.find(hash, |handle| self.entries.is(handle, tag, key)).is_some()

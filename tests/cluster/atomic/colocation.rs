@@ -1,7 +1,13 @@
 //! Rules of `colocate`.
 
+pub mod automatic;
+mod failures;
+mod load;
+
 use crate::cluster::harness::{AGREE, Cluster, cluster_status};
 use crate::cluster::metadata::{done, is_error, parameter, refused, served};
+use crate::cluster::standbys::contents::{WRITES, contents};
+use crate::cluster::standbys::{self, wait_in_sync};
 use crate::util::{Conn, Server, Value, larder, ok, wait_for};
 
 const KEYS: i64 = 40;
@@ -22,13 +28,38 @@ fn holders(nodes: &[String], prefix: &str) -> usize {
     nodes.iter().map(keys).filter(|keys| !keys.items().is_empty()).count()
 }
 
-fn set_when_unused(server: &Server, rules: &str) {
-    let request = format!("CONFIG SET colocate \"{rules}\"");
-    wait_for("the rules change", AGREE, || served(server, &[&request]) == ok());
+#[track_caller]
+pub fn set_rules(server: &Server, rules: &str) {
+    done(server, &[&format!("CONFIG SET colocate \"{rules}\"")]);
+}
+
+fn addresses(cluster: &Cluster) -> Vec<String> {
+    cluster.nodes.iter().map(|node| node.server.addr.clone()).collect()
+}
+
+/// Stores strings with a prefix, each with its number.
+fn store(conn: &mut Conn, prefix: &str, count: usize) {
+    for first in (0..count).step_by(500) {
+        let pairs: String =
+            (first..count.min(first + 500)).map(|at| format!(" {prefix}{at} {at}")).collect();
+        assert_eq!(conn.cmd(&format!("MSET{pairs}")), ok());
+    }
+}
+
+#[track_caller]
+fn assert_stored(server: &Server, prefix: &str, count: usize) {
+    for first in (0..count).step_by(500) {
+        let numbers = first..count.min(first + 500);
+        let keys: String = numbers.clone().map(|at| format!(" {prefix}{at}")).collect();
+        let values = served(server, &[&format!("MGET{keys}")]);
+        for (value, at) in values.items().iter().zip(numbers) {
+            assert_eq!(*value, Value::Bulk(at.to_string().into()), "{prefix}{at}");
+        }
+    }
 }
 
 #[test]
-fn keys_stay_reachable_when_up_restarts_with_other_flags() {
+fn keys_move_when_up_restarts_with_other_flags() {
     let dir = tempfile::tempdir().unwrap();
     let start = |flags: &[&str]| {
         Server::up(&[&["--snapshot-dir", dir.path().to_str().unwrap()], flags].concat())
@@ -40,67 +71,158 @@ fn keys_stay_reachable_when_up_restarts_with_other_flags() {
     assert_eq!(["q:", "plain:"].map(|prefix| holders(&up.nodes, prefix)), [1, 3]);
     let slot = |key: &str| Conn::tcp(&up.nodes[0]).cmd(&format!("CLUSTER KEYSLOT {key}")).int();
     assert_eq!(["q:1", "q:{tag}"].map(slot), [slot("{q:}"); 2]);
-    for flags in [&[][..], &["--colocate", "plain:"]] {
+    for (flags, rules, spread) in [
+        (&[][..], "größe: q:", [1, 3]),
+        (&["--colocate", "plain:"], "plain:", [3, 1]),
+        (&[], "plain:", [3, 1]),
+    ] {
         assert!(up.terminate().success());
         up = start(flags);
-        assert_eq!(parameter(&up, "colocate"), "größe: q:");
+        wait_for(rules, AGREE, || parameter(&up, "colocate") == rules);
         assert_eq!(["q:", "plain:"].map(|prefix| on_all(&up, "EXISTS", prefix)), [KEYS; 2]);
+        assert_eq!(["q:", "plain:"].map(|prefix| holders(&up.nodes, prefix)), spread);
     }
-    wait_for("it warns", AGREE, || up.stderr().contains("--colocate has no effect"));
-    assert!(up.terminate().success());
-    let up = start(&["--colocate", "q: new:"]);
-    assert_eq!(parameter(&up, "colocate"), "new: q:");
-    assert_eq!(on_all(&up, "EXISTS", "q:"), KEYS);
 }
 
 #[test]
-fn rules_change_only_while_their_prefix_is_unused() {
-    let mut cluster = Cluster::start_with(2, 1);
-    let (authority, follower) = (&cluster.authority().server, &cluster.coordinators[1].server);
-    done(authority, &["SELECT 3", "SET q:old 1"]);
-    refused(follower, &["CONFIG SET colocate q:"], "there are such keys");
-    assert_eq!(served(authority, &["SELECT 3", "DEL q:old"]).int(), 1);
-    for request in ["SUBSCRIBE q:news", "WATCH q:1", "PING\r\nBLPOP q:1 0"] {
-        let mut client = follower.conn();
-        client.send_raw(format!("{request}\r\n").as_bytes());
-        client.read();
-        refused(authority, &["CONFIG SET colocate q:"], "clients use, watch or wait");
-    }
-    set_when_unused(follower, "q:");
-    fill(follower, "q:");
-    let nodes: Vec<_> = cluster.nodes.iter().map(|node| node.server.addr.clone()).collect();
-    assert_eq!(holders(&nodes, "q:"), 1);
-    let mut subscriber = follower.conn();
-    subscriber.cmd("SUBSCRIBE q:news");
-    assert_eq!(served(authority, &["PUBLISH q:news hello"]).int(), 1);
-    drop(subscriber);
-    refused(follower, &["LARDER UNSET colocate"], "there are such keys");
-    assert!(cluster_status(&follower.addr).1.contains("colocate: q:"));
-
-    cluster.add_node();
-    cluster.wait_settled(3);
-    let authority = &cluster.authority().server;
-    assert_eq!(on_all(authority, "DEL", "q:"), KEYS);
-    set_when_unused(authority, "");
-    fill(authority, "q:");
-    assert_eq!(holders(&nodes, "q:"), 2);
-}
-
-#[test]
-fn a_write_during_a_change_is_never_lost() {
-    let up = Server::up(&[]);
-    let (mut operator, mut writer) = (up.conn(), up.conn());
-    for round in 0..8 {
-        let (rules, prefix) = (parameter(&up, "colocate"), format!("p{round}:"));
-        operator.send(&format!("CONFIG SET colocate \"{rules} {prefix}\""));
-        // The writes meet another step of the change in each round.
-        for _ in 0..round * round * 10 {
-            writer.cmd("INCR other");
+fn keys_of_all_kinds_move_and_standbys_follow() {
+    let mut cluster = standbys::start(2);
+    let (mut conn, mut random) = (cluster.conn(), fastrand::Rng::with_seed(1));
+    let elements: String = (0..100_000).map(|number| format!(" {number}")).collect();
+    conn.args(&format!("RPUSH huge{elements}").split(' ').map(str::as_bytes).collect::<Vec<_>>());
+    for rules in ["h l s t x z", "h1 l p x", "", "g hu lo"] {
+        for write in WRITES.split(';').cycle().take(300) {
+            let digit = |letter| if letter == '#' { random.digit(4) } else { letter };
+            conn.cmd(&write.chars().map(digit).collect::<String>());
         }
-        fill(&up, &prefix);
-        let nodes = if operator.read() == ok() { 1 } else { 3 };
-        assert_eq!((on_all(&up, "EXISTS", &prefix), holders(&up.nodes, &prefix)), (KEYS, nodes));
+        let (before, count) = (contents(&mut conn), conn.cmd("DBSIZE"));
+        set_rules(&cluster.authority().server, rules);
+        assert!(contents(&mut conn) == before, "{rules}");
+        assert_eq!(conn.cmd("DBSIZE"), count);
     }
+    assert!(cluster_status(&cluster.authority().server.addr).1.contains("colocate: g hu lo"));
+    let before = contents(&mut conn);
+    for (owner, _) in wait_in_sync(&cluster, 2) {
+        cluster.nodes[owner].server.kill();
+    }
+    served(&cluster.authority().server, &["KEYS *"]);
+    assert!(contents(&mut conn) == before);
+}
+
+#[test]
+fn a_moved_key_leaves_nothing_behind() {
+    let up = Server::up(&[]);
+    let mut conn = up.conn();
+    for rules in ["q:", "", "q:1", "q:"] {
+        fill(&up, "q:");
+        set_rules(&up, rules);
+        assert_eq!(on_all(&up, "DEL", "q:"), KEYS);
+        set_rules(&up, "q:2");
+        assert_eq!((on_all(&up, "EXISTS", "q:"), conn.cmd("DBSIZE").int()), (0, 0));
+    }
+    // The entries of a flushed database stay in the index for a while.
+    store(&mut conn, "q:", 20_000);
+    done(&up, &["SELECT 1", "SET q:kept 1", "SELECT 0", "FLUSHDB ASYNC", "SWAPDB 0 1"]);
+    set_rules(&up, "q:");
+    assert_eq!(conn.cmd("KEYS *").items(), [Value::Bulk("q:kept".into())]);
+}
+
+#[test]
+fn a_walk_of_the_journal_misses_no_key_that_is_rehashed() {
+    let up = Server::up(&["--nodes", "1", "--enable-debug-command", "yes"]);
+    let mut conn = up.conn();
+    for rules in ["a: b: c: d:", "a: e: f:", ""] {
+        ["a:", "b:", "c:", "d:", "e:", "f:"]
+            .iter()
+            .for_each(|prefix| store(&mut conn, prefix, 2000));
+        assert_eq!(conn.cmd("DEBUG MIRROR 300"), ok());
+        set_rules(&up, rules);
+        ["a:", "b:", "c:", "e:"]
+            .iter()
+            .for_each(|prefix| assert_eq!(on_all(&up, "DEL", prefix), KEYS));
+        assert_eq!(conn.cmd("DEBUG MIRROR 0"), ok(), "{rules}");
+    }
+}
+
+#[test]
+fn a_scan_misses_no_key() {
+    let up = Server::up(&[]);
+    let (mut conn, mut found) = (up.conn(), std::collections::BTreeSet::new());
+    store(&mut conn, "q:", 3000);
+    let (mut cursor, mut changes) = ("0".to_owned(), vec!["", "q:", "q:1 q:2"]);
+    for call in 1.. {
+        let reply = conn.cmd(&format!("SCAN {cursor} COUNT 100"));
+        found.extend(reply.items()[1].items().iter().map(Value::text));
+        cursor = reply.items()[0].text();
+        assert!(cursor.parse::<u64>().unwrap() < 1 << 53 && call < 1000);
+        if cursor == "0" {
+            break;
+        }
+        if call % 15 == 0 {
+            changes.pop().inspect(|rules| set_rules(&up, rules));
+        }
+    }
+    assert_eq!((found.len(), changes.len()), (3000, 0));
+}
+
+#[test]
+fn watches_break_and_caches_are_invalidated_but_waits_go_on() {
+    let cluster = Cluster::start_with(3, 1);
+    let (authority, follower) = (&cluster.authority().server, &cluster.coordinators[1].server);
+    for rules in ["q:", ""] {
+        let [mut watcher, mut cache, mut subscriber] = [(); 3].map(|()| follower.conn3());
+        assert_eq!([watcher.cmd("WATCH q:w"), cache.cmd("CLIENT TRACKING ON")], [ok(), ok()]);
+        cache.cmd("GET q:c");
+        let block = |number| {
+            subscriber.cmd(&format!("SUBSCRIBE q:{number}"));
+            let mut conn = follower.conn();
+            conn.send(&format!("BLPOP q:{number} 0"));
+            conn
+        };
+        let blocked: Vec<_> = (0..8).map(block).collect();
+        wait_for("all wait", AGREE, || {
+            served(follower, &["INFO clients"]).text().contains("blocked_clients:8")
+        });
+        set_rules(authority, rules);
+        assert_eq!(super::exec(&mut watcher, "SET q:w 1"), Value::Null);
+        assert_eq!(cache.read().items()[0].text(), "invalidate");
+        for (number, mut conn) in blocked.into_iter().enumerate() {
+            assert_eq!(served(authority, &[&format!("PUBLISH q:{number} hello")]).int(), 1);
+            assert_eq!(subscriber.read().items()[1].text(), format!("q:{number}"));
+            served(authority, &[&format!("RPUSH q:{number} job")]);
+            assert_eq!(conn.read().items()[1].text(), "job");
+        }
+        fill(follower, "q:");
+        assert_eq!(holders(&addresses(&cluster), "q:"), if rules.is_empty() { 3 } else { 1 });
+        assert_eq!(on_all(authority, "DEL", "q:"), KEYS);
+    }
+}
+
+#[test]
+fn keys_that_do_not_fit_or_are_being_exported_stay() {
+    let cluster = Cluster::start(3);
+    let (authority, mut conn) = (&cluster.authority().server, cluster.conn());
+    done(authority, &["CONFIG SET maxmemory 16mb"]);
+    cluster.wait_settled(3);
+    // An export would compress other values, and end before its client reads.
+    let value: Vec<u8> = std::iter::repeat_with(|| fastrand::u8(..)).take(50_000).collect();
+    for number in 0..600 {
+        assert_eq!(conn.args(&[b"SET", format!("q:{number}").as_bytes(), &value]), ok());
+    }
+    for policy in ["noeviction", "allkeys-lru"] {
+        done(authority, &[&format!("CONFIG SET maxmemory-policy {policy}")]);
+        refused(authority, &["CONFIG SET colocate q:"], "do not fit on the node at");
+    }
+    let mut export = cluster.conn();
+    export.send("LARDER EXPORT");
+    wait_for("the export runs", AGREE, || {
+        conn.cmd("CLIENT LIST").text().contains("cmd=larder|export")
+    });
+    let reply = conn.cmd("CONFIG SET colocate q:1");
+    assert!(is_error(&reply, "TRYAGAIN") && is_error(&reply, "an export"), "{reply:?}");
+    export.abort();
+    set_rules(authority, "q:1");
+    assert_eq!(conn.cmd("DBSIZE").int(), 600);
 }
 
 #[test]
@@ -110,7 +232,7 @@ fn a_node_that_has_missed_a_change_returns_without_its_old_keys() {
     let key = cluster.owned_keys("q:", 1)[1][0].clone();
     done(authority, &["FLUSHALL", &format!("SET {key} old")]);
     node.freeze();
-    set_when_unused(authority, "q:");
+    set_rules(authority, "q:");
     node.thaw();
     cluster.wait_settled(2);
     assert!(served(authority, &["KEYS *"]).items().is_empty());

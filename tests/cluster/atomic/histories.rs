@@ -2,6 +2,7 @@
 //! set as in `faults`: `LARDER_HISTORY_SECONDS=600 LARDER_HISTORY_SEED=7 tests/run cluster::atomic::histories`.
 //! With an even seed, three coordinators vote; with an odd one, one of two decides.
 
+use super::colocation::automatic::automatic;
 use super::workload::{ALL, PROGRESS, Record, Way, Workload};
 use crate::cluster::cuts::{ALONE, Cuts, GROUP};
 use crate::cluster::faults::{Faults, VOTERS};
@@ -9,6 +10,7 @@ use crate::cluster::harness::{Cluster, wait_settled_for};
 use crate::cluster::load::{List, seed_and_seconds};
 use crate::cluster::losses::Losses;
 use crate::cluster::partition::networks;
+use crate::cluster::standbys;
 use crate::util::{ok, wait_for};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -73,6 +75,45 @@ fn while_slots_move_and_a_coordinator_crashes() {
         losses.read_log(&member.server.addr, &member.server.stderr());
     }
     check(&record, &losses);
+}
+
+/// Each owner has a standby in sync when it is killed, so nothing may be lost.
+#[test]
+fn while_rules_come_and_go() {
+    let (seed, seconds) = seed_and_seconds(1);
+    let (mut cluster, mut random) = (standbys::start(2), fastrand::Rng::with_seed(seed));
+    let follower = cluster.home.coordinator(&[&cluster.authority().control], &[]);
+    cluster.coordinators.push(follower);
+    let doors = [0, 1].map(|at| list(vec![cluster.coordinators[at].server.addr.clone()]));
+    let load = Workload::start_with_prefix(
+        (0..CLIENTS).map(|at| (doors[at % 2].clone(), None)).collect(),
+        seed,
+    );
+    let (authority, end) =
+        (&cluster.coordinators[0].server, Instant::now() + Duration::from_secs(seconds));
+    wait_for("an automatic rule", PROGRESS, || !automatic(authority).is_empty());
+    let rules =
+        ["", "tx:", "tx:list:", "tx:account: tx:purse:", "tx:list:1 tx:account:10 tx:purse:15"];
+    for round in (1..).take_while(|&round| round <= 20 || Instant::now() < end) {
+        load.advance(3);
+        let (owner, _) = standbys::wait_in_sync(&cluster, 2)[random.usize(..2)];
+        let mut operator = cluster.conn();
+        let (rules, auto) = (rules[round % rules.len()], ["no", "yes"][random.usize(..2)]);
+        operator.send(&format!("CONFIG SET colocate \"{rules}\" colocate-auto {auto}"));
+        if round % 7 == 0 {
+            std::thread::sleep(Duration::from_millis(random.u64(..60)));
+            let victim = if round % 3 == 0 {
+                &mut cluster.coordinators[1]
+            } else {
+                &mut cluster.nodes[owner]
+            };
+            victim.server.kill();
+            victim.restart();
+        }
+        let reply = operator.read();
+        assert!(reply == ok() || reply.text().starts_with("TRYAGAIN"), "{reply:?}");
+    }
+    check(&load.finish(doors[0].clone()), &Losses::default());
 }
 
 #[test]

@@ -62,8 +62,12 @@ struct Round {
     began: Time,
 }
 
-fn name(kind: &str, key: Key) -> String {
-    format!("{{key:{}}}:{kind}:{}", key.tag, key.round)
+fn name(kind: &str, Key { tag, round }: Key) -> String {
+    if tag < KEYS {
+        format!("{{key:{tag}}}:{kind}:{round}")
+    } else {
+        format!("tx:{kind}:{tag}:{round}")
+    }
 }
 
 fn number(value: &Value) -> i64 {
@@ -77,6 +81,8 @@ fn number(value: &Value) -> i64 {
 /// What all clients have done.
 #[derive(Default)]
 pub struct Record {
+    /// Keys have a prefix in place of a hash tag.
+    has_prefix: bool,
     rounds: Vec<Round>,
     history: Vec<Txn>,
     /// The totals that were not 0.
@@ -91,7 +97,10 @@ impl Record {
         let round = self.rounds.len();
         if self.commits.values().sum::<usize>() >= round * ROUND {
             let tags = fastrand::Rng::with_seed(seed ^ round as u64).choose_multiple(0..KEYS, TAGS);
-            let keys = std::array::from_fn(|at| Key { tag: tags[at], round });
+            let keys = std::array::from_fn(|at| Key {
+                tag: tags[at] + usize::from(self.has_prefix) * KEYS,
+                round,
+            });
             self.rounds.push(Round { keys, began: now() });
         }
         *self.rounds.last().unwrap()
@@ -130,7 +139,16 @@ pub struct Workload {
 
 impl Workload {
     pub fn start(places: Vec<Place>, ways: &'static [Way], seed: u64) -> Workload {
-        let (record, stop) = (Arc::<Mutex<Record>>::default(), Stop::default());
+        Self::start_with(Record::default(), places, ways, seed)
+    }
+
+    /// Starts clients whose keys begin with `tx:` and their kind. No loss can be excused for these.
+    pub fn start_with_prefix(places: Vec<Place>, seed: u64) -> Workload {
+        Self::start_with(Record { has_prefix: true, ..Record::default() }, places, ALL, seed)
+    }
+
+    fn start_with(record: Record, places: Vec<Place>, ways: &'static [Way], seed: u64) -> Workload {
+        let (record, stop) = (Arc::new(Mutex::new(record)), Stop::default());
         let mut random = fastrand::Rng::with_seed(seed);
         let start = |(doors, side): Place| {
             let mut client =

@@ -6,7 +6,7 @@ use crate::util::{Conn, Value, ok, wait_for};
 use std::collections::BTreeMap;
 
 /// Writes of all types. `#` stands for a random number.
-const WRITES: &str = "SET s# v# EX 1000#;APPEND s# x;INCRBYFLOAT n# 0.#;SETBIT b 9999# 1;GETEX s# PERSIST;DEL s#;\
+pub const WRITES: &str = "SET s# v# EX 1000#;APPEND s# x;INCRBYFLOAT n# 0.#;SETBIT b 9999# 1;GETEX s# PERSIST;DEL s#;\
     HSET h# f# #;HEXPIRE h# 1000# FIELDS 1 f#;RPUSH l# # #;LMOVE l# l# LEFT RIGHT;SADD t# # # x#;SPOP t#;\
     SUNIONSTORE t# t# t#;ZINCRBY z# # m#;ZPOPMIN z#;GEOADD g # # p#;PFADD p# ##;PFCOUNT p#;RENAME l# l#;\
     EXPIRE z# 1000#;XADD x MAXLEN ~ 50 * f #;XGROUP CREATE x g# 0 MKSTREAM;XAUTOCLAIM x g# c# 0 0 COUNT 1;\
@@ -35,7 +35,7 @@ fn sorted(reply: &Value) -> Vec<String> {
     texts
 }
 
-fn contents(conn: &mut Conn) -> BTreeMap<(u8, String), Vec<Value>> {
+pub fn contents(conn: &mut Conn) -> BTreeMap<(u8, String), Vec<Value>> {
     let mut all = BTreeMap::new();
     for db in [2, 1, 0] {
         assert_eq!(conn.cmd(&format!("SELECT {db}")), ok());

@@ -64,6 +64,7 @@ impl Waiting {
         let (request, kind) = (&self.blocked.request, self.found.row.group.kind());
         // One that arrives later may be about an element that this attempt does not see.
         let notices: Vec<_> = keys.iter().map(|&key| notice(watched, key)).collect();
+        txn.note_keys(self.found, request.args());
         txn.lock(keys.iter().map(|&key| slot_of(request.key(key))).collect()).await?;
         for key in keys.iter().map(|&key| request.key(key)) {
             txn.ask(slot_of(key), Verb::Probe { db: self.blocked.db, kind, key })?;
