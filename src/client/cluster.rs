@@ -39,8 +39,16 @@ pub fn status(options: &Options, as_json: bool) -> Result<ExitCode> {
     let done = Connection::open(options).and_then(|mut connection| {
         let body = ask(&mut connection, &["LARDER", "CLUSTER"])?;
         let not_understood = "this version of larder does not understand its reply";
-        let Description { overview, warnings, atomicity, colocate, standbys, machines, .. } =
-            serde_json::from_str(&body).context(not_understood)?;
+        let Description {
+            overview,
+            warnings,
+            atomicity,
+            colocate,
+            colocate_auto,
+            standbys,
+            machines,
+            ..
+        } = serde_json::from_str(&body).context(not_understood)?;
         let rescue = overview.status.as_ref().and_then(Status::rescue);
         let waits = warnings.iter().any(|warning| warning.kind == Warning::SLOTS_WAIT);
         is_well = overview.service.serves_all()
@@ -52,9 +60,11 @@ pub fn status(options: &Options, as_json: bool) -> Result<ExitCode> {
         } else {
             show(&mut connection, &overview, &warnings, (standbys.as_ref(), &machines))?;
             // The defaults go without saying.
-            for (name, value, default) in
-                [("atomicity", atomicity, "transactions"), ("colocate", colocate, "")]
-            {
+            for (name, value, default) in [
+                ("atomicity", atomicity, "transactions"),
+                ("colocate", colocate, ""),
+                ("colocate-auto", colocate_auto, "yes"),
+            ] {
                 if !value.is_empty() && value != default {
                     writeln!(io::stdout(), "{name}: {}", paint::harmless(&value))?;
                 }

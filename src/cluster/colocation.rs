@@ -90,7 +90,7 @@ pub(crate) struct Survey {
     /// The affected keys that its search has found, by the member number of their next owner.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) found: Vec<(u16, Bulk)>,
-    /// How much memory further keys may take, during a search; `None` is any.
+    /// How much memory further keys may take, during a search; `None` if it has no limit, or evicts anyway.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) room: Option<u64>,
 }

@@ -306,6 +306,8 @@ pub(crate) struct Description {
     pub(crate) atomicity: String,
     #[serde(default)]
     pub(crate) colocate: String,
+    #[serde(default)]
+    pub(crate) colocate_auto: String,
     /// How many keys the running nodes have lost in moves, as far as their releases count that.
     #[serde(default)]
     pub(crate) lost_keys: Vec<(NodeId, u64)>,

@@ -114,6 +114,10 @@ impl Setting {
         Setting(at)
     }
 
+    pub(crate) fn param(self) -> &'static Param {
+        &PARAMS[self.0]
+    }
+
     pub(crate) fn is(self, param: &Param) -> bool {
         self.0 == param.index
     }

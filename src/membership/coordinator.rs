@@ -368,9 +368,11 @@ impl<N: Connections> Driver<N> {
                     self.act(actions);
                 }
                 if self.follower.closed(now_ms(), id) {
-                    if self.follower.table().is_protected(id) {
+                    let is_expected =
+                        self.follower.table().is_parked() || self.stop.next_ms.is_some();
+                    if !is_expected && self.follower.table().is_protected(id) {
                         tracing::warn!(node = %id, "the connection of a node is closed: requests for its keys wait for its standby");
-                    } else if !self.follower.table().is_parked() && self.stop.next_ms.is_none() {
+                    } else if !is_expected {
                         tracing::warn!(node = %id, "the connection of a node is closed: requests for its keys fail");
                     }
                     self.publish();

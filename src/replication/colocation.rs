@@ -60,6 +60,8 @@ struct Process {
     goal: Option<Goal>,
     outcome: Option<Outcome>,
     has_thread: bool,
+    /// Other rules may be in force, but the hold must last until watches and caches have been told.
+    is_switching: bool,
     /// When each automatic rule was last needed.
     used_ms: BTreeMap<String, u64>,
 }
@@ -77,6 +79,9 @@ impl Process {
 
     /// Derives the goal and the hold from the metadata and the rules in force.
     fn regulate(&mut self) {
+        if self.is_switching {
+            return;
+        }
         let old = Rules::in_force();
         let (proposal, new) = match &self.proposed {
             _ if old != self.stored => (None, Some(&self.stored)),
@@ -155,7 +160,9 @@ fn pursue_goals() {
         job.goal_number = seen;
         let Goal { change, proposal: Some(proposal) } = goal else {
             job.switch();
-            PROCESS.lock().regulate();
+            let mut process = PROCESS.lock();
+            process.is_switching = false;
+            process.regulate();
             continue;
         };
         let Some(vote) = job.take_stage(&proposal) else { continue };

@@ -83,7 +83,8 @@ impl Waits {
             let now = now_ms();
             server.metadata.note_aware_client(now);
             if now >= server.metadata.aware_clients.since_ms() + REMOVAL_MS {
-                return Err(NOT_REMOVED);
+                // A key is then served or redirected, as under any rule.
+                return if asks_by_slot(found) { Err(NOT_REMOVED) } else { Ok(false) };
             }
         } else {
             return Ok(false);

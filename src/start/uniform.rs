@@ -21,7 +21,7 @@ pub(super) fn read(server: &Server, matches: &ArgMatches) -> Result<()> {
         let value = param.normalize(&given.cloned().collect::<Vec<_>>().join(" "));
         let value = value.map_err(|reason| Misuse(format!("--{name}: {reason}")))?;
         if server.role == Role::Node {
-            tracing::warn!("a node ignores --{name}: give it to a coordinator of its cluster");
+            tracing::warn!("a node ignores --{name}: in a cluster, give it to a coordinator");
         } else if server.cluster_handle().is_some() {
             server.metadata.flags.lock().push((name.to_owned(), value));
         } else if value != server.value_in_force(param) {

@@ -202,12 +202,14 @@ fn load(mut input: Input, loader: &mut Loader, request: &Request, login: &Option
         );
         remark(&text);
     }
+    let mut settings = header.settings.len();
     // The slots of keys may depend on them.
     for (name, value) in &header.settings {
         let reply = loader.target.ask(&[b"CONFIG", b"SET", name.as_bytes(), value.as_bytes()])?;
         let error = text(&reply);
         if reply.is_error() && error.contains("it needs a cluster") {
             remark(&format!("{name} is not restored, as the target is no cluster."));
+            settings -= 1;
         } else if reply.is_error() {
             bail!("cannot set {name}: {error}. --keys-only leaves the settings out");
         }
@@ -231,7 +233,7 @@ fn load(mut input: Input, loader: &mut Loader, request: &Request, login: &Option
             text(&reply)
         );
     }
-    let [users, settings] = [(users.len(), "user"), (header.settings.len(), "setting")]
+    let [users, settings] = [(users.len(), "user"), (settings, "setting")]
         .map(|(count, noun)| counted(count as u64, noun));
     let has_more = !header.users.is_empty() || !header.settings.is_empty();
     if has_more && !loader.target.has_slots {

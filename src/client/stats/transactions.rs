@@ -48,7 +48,7 @@ pub(super) fn text(answer: &Answer, terminal: Terminal) -> String {
         say(Style::Strong, format!("{number} of them had only keys that begin with {prefix}"));
         rules.extend([" ", prefix.as_str()]);
     }
-    let advice = "On one node, they would be faster. Add a rule by --colocate, or by:";
+    let advice = "On one node, they would be faster. If they fit there, and no cluster-aware client uses them:";
     say(Style::Plain, advice.to_owned());
     // The command must not be wrapped or cut.
     let quoted = harmless(rules.trim_start()).replace('\'', r"'\''");

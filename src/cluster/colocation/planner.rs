@@ -19,7 +19,7 @@ const BARRED_MS: u64 = 600_000;
 /// How long nothing is tried after a change has failed for another reason. That doubles, too.
 const REST_MS: u64 = 1000;
 const DOUBLINGS_MAX: u32 = 7;
-/// The same for a removal, which clients may wait for.
+/// The same for a removal whose attempts cost nothing, as clients may wait for it.
 const REMOVAL_DOUBLINGS_MAX: u32 = 2;
 /// Maximum number of barred prefixes that are remembered.
 const BARRED_MAX: usize = 1024;
@@ -51,6 +51,16 @@ pub(crate) enum Reason {
     Idle(String),
     AwareClients,
     Off,
+}
+
+/// How a change has failed.
+#[derive(Clone, Copy)]
+pub(crate) enum Setback {
+    /// Before any request was held back.
+    Early,
+    /// In the pause.
+    Late,
+    TooLarge,
 }
 
 /// A wait that doubles whenever it begins again.
@@ -173,12 +183,12 @@ impl Planner {
     }
 
     /// Records that it was not.
-    pub(crate) fn failed(&mut self, now_ms: u64, reason: &Reason, is_too_large: bool) {
-        match reason {
-            Reason::Crossing(prefix) if is_too_large => self.bar(now_ms, prefix),
-            Reason::Crossing(_) => self.additions.begin(now_ms, REST_MS, DOUBLINGS_MAX),
-            _ if is_too_large => self.removals.begin(now_ms, REST_MS, DOUBLINGS_MAX),
-            _ => self.removals.begin(now_ms, REST_MS / 4, REMOVAL_DOUBLINGS_MAX),
+    pub(crate) fn failed(&mut self, now_ms: u64, reason: &Reason, setback: Setback) {
+        match (reason, setback) {
+            (Reason::Crossing(prefix), Setback::TooLarge) => self.bar(now_ms, prefix),
+            (Reason::Crossing(_), _) => self.additions.begin(now_ms, REST_MS, DOUBLINGS_MAX),
+            (_, Setback::Early) => self.removals.begin(now_ms, REST_MS / 4, REMOVAL_DOUBLINGS_MAX),
+            _ => self.removals.begin(now_ms, REST_MS, DOUBLINGS_MAX),
         }
     }
 
@@ -202,6 +212,23 @@ mod tests {
         rules: Vec<AutomaticRule>,
         manual: &'static str,
         now_ms: u64,
+    }
+
+    #[test]
+    fn a_removal_that_keeps_failing_in_the_pause_becomes_rare() {
+        let rule = AutomaticRule { prefix: "q:".into(), crossed_per_s: 1, since_unix_s: 1 };
+        let (automatic, surveys) = (&[rule], &[]);
+        let situation = Situation { is_on: false, manual: "", automatic, surveys, unix_s: 1 };
+        let attempts = |setback| {
+            let mut planner = Planner::default();
+            let mut attempt = |now_ms| {
+                planner
+                    .plan(now_ms, &situation)
+                    .map(|it| planner.failed(now_ms, &it.reason, setback))
+            };
+            (0..600).filter_map(|second| attempt(second * 1000)).count()
+        };
+        assert_eq!([attempts(Setback::Early), attempts(Setback::Late)], [600, 11]);
     }
 
     impl World {

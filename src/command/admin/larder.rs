@@ -7,6 +7,7 @@ use crate::command::connection::WRONGPASS;
 use crate::command::options::{db, int};
 use crate::command::row::Context;
 use crate::command::types::streams::stream_id;
+use crate::config::COLOCATE_AUTO;
 use crate::report::{Form, FullReport};
 use crate::resp::{Args, Error, Reply};
 use crate::state::{Awaited, Need, Notice, PROCESS_SECRET, Role, Server, User, Waiter};
@@ -332,6 +333,7 @@ pub(crate) fn cluster(
         feature_level,
         atomicity: cx.server.atomicity().name().to_owned(),
         colocate: cx.server.metadata.current().colocate().to_owned(),
+        colocate_auto: cx.server.value_in_force(COLOCATE_AUTO.param()),
         overview,
         warnings,
         lost_keys,

@@ -3,7 +3,7 @@
 
 use super::Driver;
 use crate::cluster::colocation::Stage;
-use crate::cluster::colocation::planner::{Plan, Planner, Reason, Situation};
+use crate::cluster::colocation::planner::{Plan, Planner, Reason, Setback, Situation};
 use crate::cluster::machines::Register;
 use crate::cluster::metadata::{Edit, EditId, Edited, LEVEL, Metadata};
 use crate::cluster::{Grant, Heartbeat, NodeId, TICK_MS, now_ms};
@@ -340,6 +340,12 @@ impl<N: Connections> Driver<N> {
                 return Some((self.cluster.id, own, next));
             }
         };
+        let has_paused = current.proposal.as_ref().is_some_and(|it| it.stage > Some(Stage::Search));
+        if let (None, Ok(Some(next)), None) = (&editor.plan, &next, &refusal) {
+            for rule in current.automatic.iter().filter(|rule| !next.automatic.contains(rule)) {
+                tracing::info!(prefix = rule.prefix, "colocate replaces an automatic rule");
+            }
+        }
         match (editor.plan.take(), refusal) {
             (Some(Plan { reason, .. }), None) => {
                 log_change(&reason);
@@ -347,7 +353,12 @@ impl<N: Connections> Driver<N> {
             }
             (Some(Plan { reason, .. }), Some(refusal)) => {
                 log_refusal(&reason, &refusal);
-                editor.planner.failed(now, &reason, matches!(refusal, Refusal::TooLarge(_)));
+                let setback = match refusal {
+                    Refusal::TooLarge(_) => Setback::TooLarge,
+                    Refusal::Later(_) if has_paused => Setback::Late,
+                    Refusal::Later(_) => Setback::Early,
+                };
+                editor.planner.failed(now, &reason, setback);
                 next = Ok(None);
             }
             (None, refusal) => {

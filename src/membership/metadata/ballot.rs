@@ -131,6 +131,7 @@ impl Ballot<'_> {
                 self.table.slots.get(Rules::slot_of_prefix(prefix)).owner == Some(number)
             };
             let is_too_large = node.room.is_some_and(|room| arriving.bytes > room)
+                || node.bytes_max > 0 && arriving.keys > 0 && all.bytes > node.bytes_max
                 || added.filter(owns).is_some_and(|prefix| !is_small(prefix, all, node));
             let (keys, size) = (all.keys, format_size(all.bytes));
             is_too_large.then(|| {

@@ -17,8 +17,13 @@ use tokio::task::JoinSet;
 
 /// The keys of automatic rules are measured at this interval, ...
 const MEASURE_MS: u64 = 500;
-/// ... and for at most this part of the time.
-const MEASURE_PART: u64 = 50;
+/// ... or at this multiple of the time that it takes, ...
+const MEASURE_TIMES: u64 = 50;
+/// ... up to a limit: that time includes waits for scripts.
+const MEASURE_MAX_MS: u64 = 5000;
+
+/// This part of the free memory is left for the index, which grows with the keys.
+const INDEX_PART: u64 = 8;
 
 /// A node's work for a proposal.
 struct Work {
@@ -43,6 +48,8 @@ pub(super) struct Colocation {
     pub(super) is_pending: bool,
     /// The generation of the rules under which the node knows which slots have keys.
     generation: Option<u64>,
+    /// Other rules have left keys in foreign slots, which are not marked for a sweep yet.
+    has_leftovers: bool,
     /// A sweep that began under other rules may miss keys.
     pub(super) spoils_sweep: bool,
     work: Option<Work>,
@@ -83,9 +90,13 @@ impl Driver {
         let generation = Rules::generation();
         if self.colocation.generation.replace(generation).is_some_and(|last| last != generation) {
             self.colocation.spoils_sweep = self.sweep.is_some();
-            if !self.pairing.is_mirror() && !self.lease.table().is_parked() {
-                self.dirty.add(&self.foreign_slots());
-            }
+            self.colocation.has_leftovers = true;
+        }
+        if !self.lease.table().is_parked()
+            && std::mem::take(&mut self.colocation.has_leftovers)
+            && !self.pairing.is_mirror()
+        {
+            self.dirty.add(&self.foreign_slots());
         }
         self.measure(now);
         let metadata = self.server.metadata.current();
@@ -175,9 +186,11 @@ impl Driver {
         let (survey, limit) = (&mut holding.survey, budget.limit());
         (survey.gathered, survey.bytes_max) = (self.colocation.gathered.clone(), limit);
         if let Some(work) = &self.colocation.work {
-            let kept = if budget.policy() == Policy::NoEviction { budget.used() as u64 } else { 0 };
+            // A full cache evicts for every new key, and would otherwise never get or lose a rule.
+            let is_full_cache = budget.policy() != Policy::NoEviction && budget.is_nearly_full();
+            let free = limit.saturating_sub(budget.used() as u64);
             survey.found.clone_from(&work.found);
-            survey.room = (limit > 0).then(|| limit.saturating_sub(kept));
+            survey.room = (limit > 0 && !is_full_cache).then_some(free - free / INDEX_PART);
         }
         Holding { vote: self.vote(), ..holding }
     }
@@ -202,7 +215,8 @@ impl Driver {
                 (prefix, bulk)
             };
             let gathered = own.into_iter().map(measure).collect();
-            Done::Measured(gathered, now + MEASURE_MS.max((now_ms() - now) * MEASURE_PART))
+            let interval_ms = (now_ms() - now) * MEASURE_TIMES;
+            Done::Measured(gathered, now + interval_ms.clamp(MEASURE_MS, MEASURE_MAX_MS))
         });
     }
 }

@@ -1,7 +1,7 @@
 //! Copies the keys whose slots other rules would change to their next owners. These take them as in a move of this node's
 //! slots that never completes: they hide them, and would remove them.
 
-use crate::cluster::colocation::Vote;
+use crate::cluster::colocation::{HALT_MS, Vote};
 use crate::cluster::{Member, SlotSet, Table};
 use crate::journal::Reader;
 use crate::replication::transfer::target::{REPLY_MAX, Target, now_ms};
@@ -12,7 +12,9 @@ use anyhow::{Context, Result, ensure};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::time::Duration;
 use tokio::task::JoinSet;
+use tokio::time::timeout;
 
 /// Number of keys that are read at a time.
 const KEYS_PER_ROUND: usize = 256;
@@ -45,7 +47,8 @@ pub(crate) async fn copy(
         });
     }
     // A copy must not outlast the rest of the request that has written it.
-    ensure!(server.settled().await == [true; 2], "its standby or its log has failed");
+    let settled = timeout(REPLY_MAX, server.settled()).await;
+    ensure!(settled == Ok([true; 2]), "its standby or its log has failed");
     while let Some(fits) = sending.join_next().await {
         if !fits?? {
             return Ok(Vote::TooLarge);
@@ -58,7 +61,9 @@ pub(crate) async fn copy(
 async fn send(server: &Server, to: &Member, slots: &SlotSet, names: Names) -> Result<bool> {
     let store = server.store.clone().context("it has no keys")?;
     let counters = (&Arc::default(), &Arc::new(AtomicBool::new(true)));
-    let mut target = Target::connect(server, (to.id, &to.address), REPLY_MAX, counters).await?;
+    let connecting = Target::connect(server, (to.id, &to.address), REPLY_MAX, counters);
+    let connecting = timeout(Duration::from_millis(HALT_MS), connecting);
+    let mut target = connecting.await.context("it does not answer")??;
     ensure!(target.begin(server, slots).await?, "its release cannot receive copies");
     target.negotiate().await?;
     let (mut journal, mut block) = (Reader::new(store, SlotSet::default()), Vec::new());

@@ -177,6 +177,8 @@ impl Job {
     /// Puts the new rules in force.
     pub(super) fn switch(&mut self) -> Option<()> {
         self.await_workers(Notice::Mark)?;
+        self.search(None, false)?;
+        PROCESS.lock().is_switching = true;
         let unpinned = loop {
             self.search(None, false)?;
             // A node that has just had its first grant may have begun to load keys.

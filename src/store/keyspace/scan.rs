@@ -10,23 +10,25 @@ use crate::store::{SHARDS, Store};
 
 /// Where the mark of a cursor begins, and its number of random bits.
 const MARK_AT: u32 = POSITION_IN_SLOT_BITS + SLOTS.ilog2();
-const MARK_BITS: u32 = 16;
+const MARK_BITS: u32 = 15;
 /// The same for the number of the rules, which takes the upper bits of the mark.
 const RULES_AT: u32 = 47;
-const RULES_BITS: u32 = 5;
+const RULES_BITS: u32 = 4;
+/// Set in the cursors of a release that knows no other rules.
+const UNRULED: u64 = 1 << 52;
 
 /// A position in a scan by slot. As a cursor, it is below 2^53, so that Lua and JavaScript can keep it as a number:
 ///
 /// ```text
-/// 52  51      36 35      22 21                  0
+/// 51  50      36 35      22 21                  0
 /// | 1 | mark    | slot     | position in the slot |
 /// ```
 ///
 /// Each store has its own order within a slot, and recognizes its cursors by their mark. Two stores have the same mark
-/// with a probability of 2^-16.
+/// with a probability of 2^-15.
 ///
 /// Other rules of `colocate` may put keys behind a cursor, so its scan has to begin anew. Once a cluster has changed them,
-/// bit 52 is 0, and the five bits below it tell the rules apart.
+/// bit 51 is 0, and the four bits below it tell the rules apart.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct SlotCursor {
     /// [`SLOTS`] at the end.
@@ -54,7 +56,8 @@ impl SlotCursor {
 
     /// Returns whether a cursor was issued under other rules than those in force.
     pub(crate) fn is_outdated(cursor: u64) -> bool {
-        cursor != 0 && rules_mark().is_some_and(|mark| cursor >> RULES_AT != mark)
+        (1..UNRULED).contains(&cursor)
+            && rules_mark().is_some_and(|mark| cursor >> RULES_AT != mark)
     }
 
     /// Returns the cursor for a client, which is 0 only at the end.

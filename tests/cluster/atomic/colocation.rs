@@ -226,6 +226,24 @@ fn keys_that_do_not_fit_or_are_being_exported_stay() {
 }
 
 #[test]
+fn only_a_full_cache_evicts_for_a_rule() {
+    let up = Server::up(&["--maxmemory", "16mb"]);
+    let mut conn = up.conn();
+    let mut put = |prefix: &str, count: usize| {
+        (0..count).for_each(|at| _ = conn.cmd(&format!("SETRANGE {prefix}{at} 9999 x")));
+    };
+    // The prefix alone would fit on a node, but not beside the others.
+    put("q:", 1200);
+    put("other:", 1500);
+    refused(&up, &["CONFIG SET colocate q:"], "do not fit on the node at");
+    assert_eq!(served(&up, &["DBSIZE"]).int(), 2700);
+    put("more:", 8000);
+    put("hot:", 300);
+    set_rules(&up, "hot:");
+    assert_eq!(served(&up, &["KEYS hot:*"]).items().len(), 300);
+}
+
+#[test]
 fn a_node_that_has_missed_a_change_returns_without_its_old_keys() {
     let cluster = Cluster::start(2);
     let (authority, node) = (&cluster.authority().server, &cluster.nodes[1].server);

@@ -78,6 +78,9 @@ fn queues_get_their_own_rules_which_are_shown_and_kept() {
     assert_eq!(automatic(&up), ["bull:b:"]);
     done(&up, &["CONFIG SET colocate-auto no"]);
     work_until(&up, &queues, &[]);
+    assert!(up.stderr().contains("replaces an automatic rule"));
+    let status = larder(&["cluster", "status", &up.addr]).output().unwrap().stdout;
+    assert!(String::from_utf8(status).unwrap().contains("colocate-auto: no"));
     assert_eq!(served(&up, &["GET bull:a:{tag}"]).text(), "1");
 }
 
@@ -139,4 +142,19 @@ fn a_cluster_aware_client_finds_each_key_where_it_expects_it() {
         }
         assert!(automatic(&up).is_empty());
     }
+}
+
+#[test]
+fn a_silent_node_does_not_keep_a_direct_client_from_its_keys() {
+    let cluster = Cluster::start(3);
+    let authority = &cluster.authority().server;
+    done(authority, &["CONFIG SET cluster-node-timeout 600000"]);
+    work_until(authority, &["q:#"], &["q:"]);
+    let count = work(&mut cluster.conn(), &["q:#"]).to_string();
+    let has_them = |node: &&Server| node.conn().cmd("INFO keyspace").text().contains("keys=12,");
+    let (owner, others): (Vec<_>, Vec<_>) =
+        cluster.nodes.iter().map(|node| &node.server).partition(has_them);
+    others[0].freeze();
+    assert_eq!(owner[0].conn().cmd("GET q:0").text(), count);
+    others[0].thaw();
 }
