@@ -66,7 +66,7 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode> {
         logging::warn(&warning);
     }
     match matches.subcommand() {
-        Some(("client", matches)) => client::run(target::client_options(matches)?),
+        Some(("client", matches)) => client::start(&target::client_options(matches)?),
         Some(("config", matches)) => config::run(&command, matches),
         Some(("import", matches)) => import::run(matches),
         Some(("backup", matches)) => backup::backup(matches),
@@ -75,18 +75,18 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode> {
         Some(("export", matches)) => export(matches),
         Some(("stats", matches)) => {
             let (addr, view) = stats_view(matches)?;
-            stats::run(&target::options(addr, matches)?, &view)
+            stats::display(&target::options(addr, matches)?, &view)
         }
         Some(("cluster", matches)) => match matches.subcommand() {
             Some(("keygen", matches)) => keygen(matches.get_one::<String>("file")),
             Some(("status", matches)) => {
                 let login = login_options(matches)?;
-                cluster::status(&login, matches.get_flag("json"))
+                cluster::run(&login, matches.get_flag("json"))
             }
             Some(("leave", matches)) => {
                 let login = login_options(matches)?;
                 let wait = !matches.get_flag("no-wait");
-                leave::leave(&login, &text(matches, "node"), wait, matches.get_flag("force"))
+                leave::run(&login, &text(matches, "node"), wait, matches.get_flag("force"))
             }
             Some(("failover", matches)) => {
                 client::failover::failover(&login_options(matches)?, &text(matches, "node"))
@@ -95,7 +95,7 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode> {
                 let login = login_options(matches)?;
                 let nodes = matches.get_one::<u16>("nodes").copied().map(usize::from);
                 let (dry_run, force) = (matches.get_flag("dry-run"), matches.get_flag("force"));
-                rebalance::rebalance(&login, dry_run, force, nodes)
+                rebalance::run(&login, dry_run, force, nodes)
             }
             Some(("stop", matches)) => {
                 client::stop::stop(&login_options(matches)?, matches.get_flag("force"))
@@ -121,10 +121,10 @@ fn change_voters(matches: &ArgMatches) -> Result<ExitCode> {
         Some(("add", matches)) => (voters::Action::Add, matches),
         Some(("remove", matches)) => (voters::Action::Remove, matches),
         Some(("promote", matches)) => (voters::Action::Promote, matches),
-        _ => return voters::show(&login_options(matches)?),
+        _ => return voters::list(&login_options(matches)?),
     };
     let login = login_options(matches)?;
-    voters::change(&login, action, &text(matches, "coordinator"))
+    voters::order(&login, action, &text(matches, "coordinator"))
 }
 
 fn purge(matches: &ArgMatches) -> Result<ExitCode> {
@@ -214,6 +214,6 @@ fn stats_view(matches: &ArgMatches) -> Result<(Option<String>, stats::Selection)
     Ok((addr, stats::Selection { by, watch, count, json: matches.get_flag("json") }))
 }
 
-fn login_options(matches: &ArgMatches) -> Result<client::Options> {
+fn login_options(matches: &ArgMatches) -> Result<client::ClientOptions> {
     target::options(target::given_addr(matches), matches)
 }

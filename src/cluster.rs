@@ -230,7 +230,7 @@ pub(crate) use service::JoinFailure;
 pub use service::{Change, Monitor, Service, Situation, Unreachable};
 pub use slots::{NODES_MAX, Owner, SlotTable};
 pub(crate) use status::{Description, MERGE_ADVICE, Machine};
-pub use status::{MemberState, MemberStatus, Overview, Status, View};
+pub use status::{MemberState, MemberStatus, Status, View};
 pub use table::{ClusterId, Epoch, Loss, Member, NodeId, Slot, Table, Update};
 pub(crate) use tenures::Recovery;
 pub(crate) use transfers::{LostKeys, Transfers};

@@ -33,9 +33,7 @@ mod transaction;
 
 pub use backend::control::Controls;
 pub(crate) use backend::handshake::{Member, connect_member};
-pub(crate) use backend::reply;
 pub use backend::settings::{NodePassword, PasswordFile, Settings};
-pub(crate) use backend::socket::Socket;
 
 use crate::cluster::{ClusterHandle, SlotTable};
 use crate::server::Server;

@@ -3,7 +3,9 @@
 
 #![allow(deprecated, missing_docs, reason = "each note names the item that is documented")]
 
-use crate::cluster::{Authority, ClusterHandle, Epoch, Imports, NodeId, Owner};
+use crate::cluster::{
+    Authority, AuthorityAction, ClusterHandle, Epoch, Heartbeat, Imports, NodeId, Owner,
+};
 use crate::config::{Config, OutputLimit};
 use crate::membership::DataDir;
 use crate::resp::Error;
@@ -17,27 +19,9 @@ use bytes::Bytes;
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 
-pub(crate) mod client_cluster {
-    #[deprecated(note = "use `client::leave::leave`")]
-    pub fn leave(
-        options: &crate::client::Options,
-        id: &str,
-    ) -> anyhow::Result<std::process::ExitCode> {
-        crate::client::leave::leave(options, id, false, false)
-    }
-}
-
-pub(crate) mod client_stats {
-    #[deprecated(note = "use `client::stats::Selection`")]
-    pub type View = crate::client::stats::Selection;
-}
-
-pub(crate) mod cluster {
-    #[deprecated(note = "use `cluster::ClusterHandle`")]
-    pub type Local = crate::cluster::ClusterHandle;
-    #[deprecated(note = "use `cluster::HEARTBEAT_GAP_MS`")]
-    pub const HURRY_MS: u64 = crate::cluster::HEARTBEAT_GAP_MS;
-}
+pub(crate) mod client;
+pub(crate) mod cluster;
+pub(crate) mod report;
 
 pub(crate) mod command {
     #[deprecated(note = "use `command::LastCommand`")]
@@ -111,6 +95,11 @@ impl<D: crate::cluster::TableAuthority> Authority<D> {
     #[deprecated(note = "use `step_down`")]
     pub fn stand_down(&mut self, other: NodeId) {
         self.step_down(other);
+    }
+
+    #[deprecated(note = "it knows nothing of standbys and snapshots")]
+    pub fn heartbeat(&mut self, now_ms: u64, heartbeat: Heartbeat) -> Vec<AuthorityAction> {
+        self.heard(now_ms, heartbeat, Default::default())
     }
 }
 

@@ -1,7 +1,7 @@
 //! The HTTP server of `--metrics`: the live page, metrics for Prometheus, the same report as JSON, a health check, and a
 //! dashboard for Grafana. It has its own thread, so that a scrape takes no time from workers.
 //!
-//! Each response contains a fresh [`Report`]. A node generates its own. A coordinator sends itself `LARDER STATS JSON`,
+//! Each response contains a fresh [`Statistics`]. A node generates its own. A coordinator sends itself `LARDER STATS JSON`,
 //! over an internal connection, to get the same answer as its clients. Neither server counts these requests; the nodes
 //! of a coordinator do, as it queries them with a command.
 
@@ -13,13 +13,13 @@ mod page;
 mod problems;
 mod slow;
 
-use crate::cluster::{Overview, Status, Warning};
+use crate::cluster::{Description, Status, Warning};
 use crate::config::Id;
 use crate::coordinator::Settings;
 use crate::inspect::replication::Pairing;
 use crate::net::Stream;
 use crate::net::tls::TlsStream;
-use crate::report::{Form, FullReport, NodeReport, Report, Transactions};
+use crate::report::{Form, NodeReport, Statistics, Transactions};
 use crate::resp::ArgsBuf;
 use crate::server::descriptors::Purpose;
 use crate::server::{
@@ -288,10 +288,10 @@ impl Source {
     async fn metrics(&self, format: Format) -> Response<Full<Bytes>> {
         // If the data of the keys or of the nodes is unavailable, that of the server itself is still useful.
         let (report, has_keys) = match self.report(&EXPORTED).await {
-            Ok(full) => (full.report, self.server.role == Role::Node),
+            Ok(full) => (full, self.server.role == Role::Node),
             Err(error) => {
                 tracing::warn!("the metrics are incomplete: {error:#}");
-                (Report::without_keys(&self.server), false)
+                (Statistics::without_keys(&self.server), false)
             }
         };
         let warnings = self.warnings(&report.nodes);
@@ -326,7 +326,7 @@ impl Source {
         let serves = self.server.cluster_handle().is_none_or(|it| it.service_report().serving);
         let mut nodes = Vec::new();
         if serves && self.server.role != Role::Node {
-            nodes = self.report(&["nodes"]).await?.report.nodes;
+            nodes = self.report(&["nodes"]).await?.nodes;
         }
         Ok(match self.findings(&nodes) {
             (false, lines) => unavailable(&anyhow!(lines.join("\n"))),
@@ -378,13 +378,13 @@ impl Source {
         let (report, slow, doctor) =
             tokio::join!(self.report(&[]), self.ask(&slow::REQUEST), doctor);
         let report = report?;
-        live.chart(&report.report, began, self.server.now_us() / 1000);
+        live.chart(&report, began, self.server.now_us() / 1000);
         if let Some(reply) = doctor {
             live.symptoms.note_doctor(reply.ok());
         }
         let handle = self.server.cluster_handle();
-        let cluster = handle.map(|cluster| Overview::of(cluster));
-        let findings = self.findings(&report.report.nodes);
+        let cluster = handle.map(|cluster| Description::of(cluster));
+        let findings = self.findings(&report.nodes);
         let view = handle.map(|cluster| cluster.view());
         let table = view.as_ref().map(|view| &view.table);
         Ok(Sample {
@@ -438,7 +438,7 @@ impl Source {
 
     /// Returns the report of a node, or of a coordinator's whole cluster. For the latter, `sections` selects parts of
     /// it; an empty list selects all.
-    async fn report(&self, sections: &[&str]) -> Result<FullReport> {
+    async fn report(&self, sections: &[&str]) -> Result<Statistics> {
         if self.server.role == Role::Node {
             return timeout(REPORT_MAX, self.own_report()).await.map_err(|_| {
                 anyhow!("no report in {REPORT_MAX:?}: does a long script keep the keys locked?")
@@ -452,12 +452,12 @@ impl Source {
     }
 
     /// Returns the report of a node. It is made on another thread, as it waits for locked keys.
-    async fn own_report(&self) -> Result<FullReport> {
+    async fn own_report(&self) -> Result<Statistics> {
         let permit = self.answers.clone().acquire_owned().await?;
         let server = self.server.clone();
         let report = spawn_blocking(move || {
             let _permit = permit;
-            FullReport::of(&server, &Form::JSON)
+            Statistics::of(&server, &Form::JSON)
         });
         Ok(report.await?)
     }
@@ -479,7 +479,7 @@ impl Source {
 
     async fn round_trip(&self, words: &[&str]) -> Result<Vec<u8>> {
         let _permit = self.answers.acquire().await?;
-        let mut stream = crate::net::Accepted::Unix(self.loopback.connect()?).register()?;
+        let mut stream = crate::net::StdStream::Unix(self.loopback.connect()?).register()?;
         let mut request = BytesMut::new();
         let words: Vec<&[u8]> = words.iter().map(|word| word.as_bytes()).collect();
         ArgsBuf::build(&words).args().encode_into(&mut request);

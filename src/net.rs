@@ -9,21 +9,22 @@
 
 mod borrowed;
 pub(crate) mod names;
+mod std_stream;
 pub(crate) mod tls;
 
 pub(crate) use borrowed::{BorrowedSocket, Loan};
+pub(crate) use std_stream::StdStream;
 
 use rustix::buffer::spare_capacity;
 use rustix::net::{RecvFlags, SendFlags, Shutdown, recv, send, shutdown};
 use socket2::{SockRef, TcpKeepalive};
-use std::io::{self, IoSlice, Read, Write};
+use std::io::{self, IoSlice};
 use std::net::{IpAddr, SocketAddr};
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
 use std::pin::Pin;
-use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
-use tls::{Session, TlsStream};
+use tls::TlsStream;
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use tokio::net::{TcpStream, UnixStream};
 
@@ -54,61 +55,13 @@ pub(crate) enum Stream {
     Tls(TlsStream),
 }
 
-/// A connection without a runtime. Its socket is non-blocking.
-pub(crate) enum Accepted {
-    /// A TCP socket.
-    Tcp(std::net::TcpStream),
-    /// A Unix socket.
-    Unix(std::os::unix::net::UnixStream),
-    /// A TCP socket with TLS.
-    Tls(Arc<Session>),
-}
-
-impl Accepted {
-    /// Returns the descriptor of the socket.
-    pub(crate) fn descriptor(&self) -> i32 {
-        match self {
-            Accepted::Tcp(stream) => stream.as_raw_fd(),
-            Accepted::Unix(stream) => stream.as_raw_fd(),
-            Accepted::Tls(session) => session.as_raw_fd(),
-        }
-    }
-
-    /// Reads available bytes.
-    pub(crate) fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        match self {
-            Accepted::Tcp(stream) => stream.read(buffer),
-            Accepted::Unix(stream) => stream.read(buffer),
-            Accepted::Tls(session) => session.read(buffer),
-        }
-    }
-
-    /// Writes as much as the socket accepts at once.
-    pub(crate) fn write(&mut self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
-        match self {
-            Accepted::Tcp(stream) => stream.write_vectored(slices),
-            Accepted::Unix(stream) => stream.write_vectored(slices),
-            Accepted::Tls(session) => session.write(slices),
-        }
-    }
-
-    /// Registers the socket with the runtime of this thread.
-    pub(crate) fn register(self) -> io::Result<Stream> {
-        Ok(match self {
-            Accepted::Tcp(stream) => Stream::Tcp(TcpStream::from_std(stream)?),
-            Accepted::Unix(stream) => Stream::Unix(UnixStream::from_std(stream)?),
-            Accepted::Tls(session) => Stream::Tls(TlsStream::register(session)?),
-        })
-    }
-}
-
 impl Stream {
     /// Removes the connection from the runtime of this thread.
-    pub(crate) fn unregister(self) -> io::Result<Accepted> {
+    pub(crate) fn unregister(self) -> io::Result<StdStream> {
         Ok(match self {
-            Stream::Tcp(stream) => Accepted::Tcp(stream.into_std()?),
-            Stream::Unix(stream) => Accepted::Unix(stream.into_std()?),
-            Stream::Tls(stream) => Accepted::Tls(stream.unregister()),
+            Stream::Tcp(stream) => StdStream::Tcp(stream.into_std()?),
+            Stream::Unix(stream) => StdStream::Unix(stream.into_std()?),
+            Stream::Tls(stream) => StdStream::Tls(stream.unregister()),
         })
     }
 
@@ -121,7 +74,9 @@ impl Stream {
             tracing::debug!(%error, "cannot set keep-alive probes");
         }
         match tls::connector() {
-            Some(connector) => Accepted::Tls(connector.begin(stream.into_std()?, addr)?).register(),
+            Some(connector) => {
+                StdStream::Tls(connector.begin(stream.into_std()?, addr)?).register()
+            }
             None => Ok(Stream::Tcp(stream)),
         }
     }

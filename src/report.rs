@@ -1,6 +1,6 @@
 //! The statistics of a server or cluster, as used by `LARDER STATS`, the metrics and `larder stats`.
 //!
-//! A node builds a [`Report`] of itself; a coordinator requests those of its nodes, as JSON, and merges them into its
+//! A node builds a [`Statistics`] of itself; a coordinator requests those of its nodes, as JSON, and merges them into its
 //! own. So the data is in a form that can be added exactly: histograms, not percentiles.
 
 mod interval;
@@ -9,13 +9,15 @@ mod render;
 mod standbys;
 mod transactions;
 
+pub use crate::deprecated::report::*;
 pub(crate) use interval::Interval;
-pub use merge::NodeAnswer;
+pub(crate) use merge::NodeStatistics;
 pub use render::Form;
 pub(crate) use standbys::{Pair, Standbys};
-pub(crate) use transactions::{AutomaticRule, Candidate, FullReport, Transactions};
+pub(crate) use transactions::{AutomaticRule, Candidate, Transactions};
 
 use crate::stats::Snapshot;
+use crate::store::FillStats;
 use crate::store::usage::OTHER;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -49,36 +51,42 @@ pub(crate) const KEYS_MAX: usize = 16;
 /// The statistics of a server or cluster.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "kebab-case")]
-pub struct Report {
+pub(crate) struct Statistics {
     /// The server that replies.
-    pub server: ReportingServer,
+    pub(crate) server: ReportingServer,
     /// The state of a cluster member; `None` for other servers.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub cluster: Option<ClusterReport>,
+    pub(crate) cluster: Option<ClusterReport>,
     /// Its traffic.
-    pub traffic: Traffic,
+    pub(crate) traffic: Traffic,
     /// Its data; for a coordinator, the total of its nodes.
-    pub cache: Cache,
+    pub(crate) cache: Cache,
     /// Commands that were called or rejected, as its clients see them.
-    pub commands: Vec<CommandReport>,
+    pub(crate) commands: Vec<CommandReport>,
     /// The latency of all commands.
-    pub latency: Latency,
+    pub(crate) latency: Latency,
     /// Error replies by their code.
-    pub errors: BTreeMap<String, u64>,
+    pub(crate) errors: BTreeMap<String, u64>,
     /// Use and memory by key prefix.
-    pub prefixes: Prefixes,
+    pub(crate) prefixes: Prefixes,
     /// Keys and memory by the type of their values, those with most memory first.
-    pub types: Vec<TypeReport>,
+    pub(crate) types: Vec<TypeReport>,
     /// Idle times of evicted keys.
-    pub ages: Ages,
+    pub(crate) ages: Ages,
     /// Hit ratios for other memory sizes.
-    pub curve: Curve,
+    pub(crate) curve: Curve,
     /// The most used keys, the hottest first.
-    pub hot_keys: Vec<HotKey>,
+    pub(crate) hot_keys: Vec<HotKey>,
     /// The largest keys, the biggest first.
-    pub big_keys: Vec<BigKey>,
+    pub(crate) big_keys: Vec<BigKey>,
     /// The nodes of a coordinator, including those that are down.
-    pub nodes: Vec<NodeReport>,
+    pub(crate) nodes: Vec<NodeReport>,
+    /// Only a member of a cluster has this section, and the next.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) transactions: Option<Transactions>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) standbys: Option<Standbys>,
+    pub(crate) leases: FillStats,
 }
 
 /// The server that replies.

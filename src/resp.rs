@@ -4,7 +4,9 @@ mod args;
 mod decode;
 mod frame;
 mod output;
+pub(crate) mod raw;
 mod reply;
+mod socket;
 
 pub use args::{Args, ArgsBuf};
 pub(crate) use args::{EXEC, MULTI, encode};
@@ -14,6 +16,7 @@ pub use frame::{BadReply, Framer};
 pub use output::Output;
 pub use reply::{Error, Proto, Reply};
 pub(crate) use reply::{is_nothing, put_bulk, put_header};
+pub(crate) use socket::Socket;
 
 /// The version of Redis reported to clients and scripts. redis-py permits client-side caching, which uses CLIENT
 /// TRACKING, only from 7.4 on.

@@ -3,7 +3,7 @@
 use super::help::flag;
 use super::target;
 use crate::client::import::restore::{self, Request};
-use crate::client::{self, Options};
+use crate::client::{self, ClientOptions};
 use crate::config::{Misuse, port_of};
 use anyhow::{Context, Result, bail};
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
@@ -57,7 +57,7 @@ pub(super) fn restore_command() -> Command {
         ])
 }
 
-fn options(addr: Option<String>, matches: &ArgMatches) -> Result<Options> {
+fn options(addr: Option<String>, matches: &ArgMatches) -> Result<ClientOptions> {
     if target::server(addr.clone(), matches)?.db.is_some_and(|db| db > 0) {
         bail!(Misuse("a backup has all databases: leave the number out of the URL".to_owned()));
     }

@@ -2,7 +2,6 @@
 
 use super::help::flag;
 use super::redis_url::RedisUrl;
-use crate::client;
 use crate::config::{Misuse, pem};
 use crate::net::tls::{Authorities, Check, Connector, provider};
 use crate::start::{is_given, text};
@@ -42,14 +41,14 @@ pub(super) fn source_flags() -> [Arg; 3] {
     .map(|arg| arg.value_name("FILE").help_heading(HEADING).hide_short_help(true))
 }
 
-/// Encrypts the connections to a server if the command line asks for that.
-pub(super) fn prepare(server: &RedisUrl, matches: &ArgMatches) -> Result<()> {
+/// Returns how to encrypt the connections to a server, if the command line asks for that.
+pub(super) fn of_server(server: &RedisUrl, matches: &ArgMatches) -> Result<Option<Connector>> {
     if !server.has_tls && !matches.get_flag("tls") {
         let source = matches.try_get_raw("source").ok().flatten().and_then(|mut all| all.next());
         let source = source.and_then(|url| RedisUrl::parse(url.to_str()?, true).ok());
         let are_for_source = source.is_some_and(|source| source.has_tls);
         return if are_for_source {
-            Ok(())
+            Ok(None)
         } else {
             refuse(&flags(), matches, "--tls or rediss://")
         };
@@ -60,27 +59,25 @@ pub(super) fn prepare(server: &RedisUrl, matches: &ArgMatches) -> Result<()> {
     );
     let mut connector = connector(matches, "cacert", ["cert", "key"])?;
     connector.name = matches.get_one::<String>("sni").cloned();
-    client::use_tls(&server.addr, connector);
-    Ok(())
+    Ok(Some(connector))
 }
 
 /// Does the same for the source of an import.
-pub(super) fn prepare_source(source: &RedisUrl, matches: &ArgMatches) -> Result<()> {
+pub(super) fn of_source(source: &RedisUrl, matches: &ArgMatches) -> Result<Option<Connector>> {
     if !source.has_tls {
         return refuse(&source_flags(), matches, "a source with rediss://");
     }
     let ca = if matches.contains_id("source-cacert") { "source-cacert" } else { "cacert" };
     let has_own = matches.contains_id("source-cert");
     let identity = if has_own { ["source-cert", "source-key"] } else { ["cert", "key"] };
-    client::use_tls(&source.addr, connector(matches, ca, identity)?);
-    Ok(())
+    connector(matches, ca, identity).map(Some)
 }
 
 /// Whoever gives one of these flags does not expect a password to be sent in clear text.
-fn refuse(flags: &[Arg], matches: &ArgMatches, missing: &str) -> Result<()> {
+fn refuse(flags: &[Arg], matches: &ArgMatches, missing: &str) -> Result<Option<Connector>> {
     match flags.iter().map(Arg::get_id).find(|id| is_given(matches, id.as_str())) {
         Some(id) => bail!(Misuse(format!("--{id} needs {missing}"))),
-        None => Ok(()),
+        None => Ok(None),
     }
 }
 

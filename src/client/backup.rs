@@ -1,6 +1,6 @@
 //! `larder backup`: saves the file that a server sends (`server/export/backup.rs`).
 
-use super::Options;
+use super::ClientOptions;
 use super::connection::Connection;
 use super::export::{SILENCE_MAX, draft, receive};
 use super::human::{bytes, thousands};
@@ -23,7 +23,7 @@ const TEXT: &str = "of the keys are saved";
 const TRY_AGAIN: &str = "TRYAGAIN ";
 
 /// `-` is standard output.
-pub(crate) fn run(options: &Options, path: &Path) -> Result<ExitCode> {
+pub(crate) fn run(options: &ClientOptions, path: &Path) -> Result<ExitCode> {
     let is_pipe =
         path == Path::new("-") || path.metadata().is_ok_and(|it| !it.is_file() && !it.is_dir());
     let done = if is_pipe { to_pipe(options, path) } else { to_file(options, path) };
@@ -32,7 +32,7 @@ pub(crate) fn run(options: &Options, path: &Path) -> Result<ExitCode> {
     )
 }
 
-fn to_pipe(options: &Options, path: &Path) -> Result<()> {
+fn to_pipe(options: &ClientOptions, path: &Path) -> Result<()> {
     let (began, name) = (Instant::now(), path.display());
     let mut pipe = match path == Path::new("-") {
         true => File::from(io::stdout().as_fd().try_clone_to_owned()?),
@@ -48,7 +48,7 @@ fn to_pipe(options: &Options, path: &Path) -> Result<()> {
     Ok(())
 }
 
-fn to_file(options: &Options, path: &Path) -> Result<()> {
+fn to_file(options: &ClientOptions, path: &Path) -> Result<()> {
     let (began, name) = (Instant::now(), path.display());
     let mut draft = draft(path).with_context(|| format!("cannot write {name}"))?;
     let mut left = ATTEMPTS;
@@ -70,7 +70,7 @@ fn to_file(options: &Options, path: &Path) -> Result<()> {
     Ok(())
 }
 
-fn attempt(options: &Options, file: &mut File, progress: Progress) -> Result<Exported> {
+fn attempt(options: &ClientOptions, file: &mut File, progress: Progress) -> Result<Exported> {
     let mut connection = Connection::open(options)?;
     connection.send(&["LARDER", "EXPORT", "BACKUP"].map(Vec::from))?;
     connection.allow_silence(SILENCE_MAX)?;

@@ -1,8 +1,8 @@
 //! `larder cluster status`.
 
-pub use crate::deprecated::client_cluster::*;
+pub use crate::deprecated::client::cluster::*;
 
-use super::Options;
+use super::ClientOptions;
 use super::connection::Connection;
 use super::human;
 use super::overview::{ask, node_reports, short, wide_terminal};
@@ -12,9 +12,7 @@ use super::standbys;
 use super::stats::json;
 use super::table::{Kind, Table};
 use super::voters;
-use crate::cluster::{
-    Description, Machine, Member, MemberState, MemberStatus, Overview, Role, Status, Warning,
-};
+use crate::cluster::{Description, Member, MemberState, MemberStatus, Role, Status, Warning};
 use crate::report::{NodeReport, Standbys};
 use anyhow::{Context, Result};
 use std::io::{self, Write};
@@ -34,23 +32,14 @@ const NOT_SERVING: u8 = 3;
 /// # Errors
 ///
 /// The server cannot be reached, refuses the login, or is not a member of a cluster.
-pub fn status(options: &Options, as_json: bool) -> Result<ExitCode> {
+pub(crate) fn run(options: &ClientOptions, as_json: bool) -> Result<ExitCode> {
     let mut is_well = true;
     let done = Connection::open(options).and_then(|mut connection| {
         let body = ask(&mut connection, &["LARDER", "CLUSTER"])?;
         let not_understood = "this version of larder does not understand its reply";
-        let Description {
-            overview,
-            warnings,
-            atomicity,
-            colocate,
-            colocate_auto,
-            standbys,
-            machines,
-            ..
-        } = serde_json::from_str(&body).context(not_understood)?;
+        let overview: Description = serde_json::from_str(&body).context(not_understood)?;
         let rescue = overview.status.as_ref().and_then(Status::rescue);
-        let waits = warnings.iter().any(|warning| warning.kind == Warning::SLOTS_WAIT);
+        let waits = overview.warnings.iter().any(|warning| warning.kind == Warning::SLOTS_WAIT);
         is_well = overview.service.serves_all()
             && overview.service.authority_heard
             && rescue.is_none()
@@ -58,15 +47,15 @@ pub fn status(options: &Options, as_json: bool) -> Result<ExitCode> {
         if as_json {
             writeln!(io::stdout(), "{}", json::pretty(&serde_json::from_str(&body)?))?;
         } else {
-            show(&mut connection, &overview, &warnings, (standbys.as_ref(), &machines))?;
+            show(&mut connection, &overview)?;
             // The defaults go without saying.
             for (name, value, default) in [
-                ("atomicity", atomicity, "transactions"),
-                ("colocate", colocate, ""),
-                ("colocate-auto", colocate_auto, "yes"),
+                ("atomicity", &overview.atomicity, "transactions"),
+                ("colocate", &overview.colocate, ""),
+                ("colocate-auto", &overview.colocate_auto, "yes"),
             ] {
                 if !value.is_empty() && value != default {
-                    writeln!(io::stdout(), "{name}: {}", paint::harmless(&value))?;
+                    writeln!(io::stdout(), "{name}: {}", paint::harmless(value))?;
                 }
             }
         }
@@ -76,30 +65,20 @@ pub fn status(options: &Options, as_json: bool) -> Result<ExitCode> {
     Ok(if is_well { code } else { ExitCode::from(NOT_SERVING) })
 }
 
-fn show(
-    connection: &mut Connection,
-    overview: &Overview,
-    warnings: &[Warning],
-    (standbys, machines): (Option<&Standbys>, &[Machine]),
-) -> Result<()> {
+fn show(connection: &mut Connection, overview: &Description) -> Result<()> {
     // The page is useful without the statistics, too.
     let nodes = node_reports(connection);
     let terminal = wide_terminal();
-    let mut lines = lines(overview, warnings, &nodes, (standbys, machines), terminal.width);
-    lines.extend(standbys.into_iter().flat_map(|all| standbys::lines(all, terminal.width)));
+    let mut lines = lines(overview, &nodes, terminal.width);
+    lines.extend(overview.standbys.iter().flat_map(|all| standbys::lines(all, terminal.width)));
     let page = paint::text(lines, terminal);
     io::stdout().write_all(page.as_bytes())?;
     Ok(())
 }
 
 /// Returns the lines of the page.
-fn lines(
-    overview: &Overview,
-    warnings: &[Warning],
-    nodes: &[NodeReport],
-    (standbys, machines): (Option<&Standbys>, &[Machine]),
-    width: usize,
-) -> Vec<Line> {
+fn lines(overview: &Description, nodes: &[NodeReport], width: usize) -> Vec<Line> {
+    let (standbys, machines) = (overview.standbys.as_ref(), &overview.machines[..]);
     let mut lines = Vec::new();
     let problem = &overview.service.problem;
     if !problem.is_empty() {
@@ -109,7 +88,7 @@ fn lines(
         lines.extend(paint::wrap(Style::Bad, &paint::harmless(&text), width));
     }
     let group = overview.status.as_ref().and_then(|status| status.group.as_ref());
-    for Warning { text, .. } in warnings {
+    for Warning { text, .. } in &overview.warnings {
         // The advice about voters is shown below.
         if !problem.contains(text) && group.is_none_or(|group| group.advice != *text) {
             lines.extend(paint::wrap(
@@ -156,7 +135,7 @@ fn lines(
         }
         if !group.advice.is_empty() && ![problem, &rescue].contains(&&group.advice) {
             let advice = paint::sentence(&paint::harmless(&group.advice));
-            let is_warning = warnings.iter().any(|warning| warning.text == group.advice);
+            let is_warning = overview.warnings.iter().any(|warning| warning.text == group.advice);
             let style = if is_warning { Style::Bad } else { Style::Plain };
             lines.extend(paint::wrap(style, &advice, width));
         }
@@ -178,7 +157,7 @@ fn lines(
     lines
 }
 
-fn headline(overview: &Overview, members: &[MemberStatus]) -> Line {
+fn headline(overview: &Description, members: &[MemberStatus]) -> Line {
     let with_slots = overview.nodes.iter().filter(|(_, slots)| *slots > 0).count();
     let nodes = || members.iter().filter(|member| member.role == Role::Node);
     let up = match nodes().count() {
@@ -204,7 +183,12 @@ fn serves(state: MemberState) -> bool {
 }
 
 /// Returns a summary of ongoing changes. A bar shows how many of the moving keys have been copied, if there is room.
-fn changes(overview: &Overview, status: &Status, nodes: &[NodeReport], width: usize) -> Vec<Line> {
+fn changes(
+    overview: &Description,
+    status: &Status,
+    nodes: &[NodeReport],
+    width: usize,
+) -> Vec<Line> {
     let mut changes = Vec::new();
     for (state, what) in [
         (MemberState::Joining, "joining"),
@@ -349,7 +333,7 @@ fn heard(member: &MemberStatus) -> String {
 }
 
 /// Returns the members that a node knows of.
-fn of_node(overview: &Overview) -> Table {
+fn of_node(overview: &Description) -> Table {
     let mut table = Table::new(&[
         ("member", Kind::Name(8)),
         ("address", Kind::Name(14)),
@@ -402,13 +386,13 @@ mod tests {
         let mut report = NodeReport { addr: address.clone(), up: true, ..NodeReport::default() };
         (report.cache.keys, report.cache.used_bytes) = (2400, 10 << 20);
         let (local, _) = ClusterHandle::new(NodeId([9; 20]), address, Secret::of(b"key"), None);
-        let mut overview = Overview::of(&local);
+        let mut overview = Description::of(&local);
         overview.service.authority_heard = true;
         overview
             .nodes
             .push((Member { id: node.id, address: node.address.clone(), capacity: 1 }, 1));
         let mut status = Status { members: vec![node], planned: 8192, ..Status::default() };
-        let page = |overview: &Overview, status: &Status, width| {
+        let page = |overview: &Description, status: &Status, width| {
             let lines = changes(overview, status, std::slice::from_ref(&report), width);
             lines.iter().map(|line| line.paint(false) + "\n").collect::<String>()
         };
@@ -429,7 +413,7 @@ mod tests {
     fn a_node_that_knows_no_others_shows_no_table() {
         let own =
             ClusterHandle::new(NodeId([9; 20]), "h:1".to_owned(), Secret::of(b"key"), Some(1));
-        let page = lines(&Overview::of(&own.0), &[], &[], (None, &[]), 80);
+        let page = lines(&Description::of(&own.0), &[], 80);
         let page: Vec<String> = page.iter().map(|line| line.paint(false)).collect();
         assert!(page.iter().any(|line| line.starts_with("A node knows only")), "{page:?}");
         assert!(!page.windows(2).any(|pair| pair == ["", ""]), "{page:?}");

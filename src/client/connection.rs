@@ -1,7 +1,7 @@
 //! The connection to a server: login, requests and replies. Reconnects once if the server has closed it while it was
 //! idle.
 
-use std::io::{self, ErrorKind, Read, Write};
+use std::io::{self, ErrorKind, Read};
 use std::os::unix::ffi::OsStringExt;
 use std::time::Duration;
 
@@ -9,18 +9,21 @@ use anyhow::{Result, anyhow, bail};
 use bytes::BytesMut;
 use redis_protocol::resp2::{encode, types::BytesFrame};
 
-use super::Options;
+use super::ClientOptions;
 use super::outcome::remark;
 use super::reply::{self, Received, Reply};
-use super::socket::{Socket, reason};
+use super::socket::{self, reason};
 use super::state::State;
 use crate::config::Misuse;
+use crate::net::StdStream;
+use crate::net::tls::Connector;
 
 pub(super) struct Connection {
     addr: String,
+    tls: Option<Connector>,
     user: Option<String>,
     timeout: Duration,
-    socket: Option<Socket>,
+    socket: Option<StdStream>,
     received: Received,
     state: State,
     is_advised: bool,
@@ -28,7 +31,7 @@ pub(super) struct Connection {
 
 impl Connection {
     /// Connects and logs in.
-    pub(super) fn open(options: &Options) -> Result<Connection> {
+    pub(super) fn open(options: &ClientOptions) -> Result<Connection> {
         // Other errors would show the address, and a URL may contain a password.
         if options.addr.contains("://") {
             let text =
@@ -37,6 +40,7 @@ impl Connection {
         }
         let mut connection = Connection {
             addr: options.addr.clone(),
+            tls: options.tls.clone(),
             user: options.user.clone(),
             timeout: options.timeout,
             socket: None,
@@ -49,7 +53,7 @@ impl Connection {
     }
 
     /// Returns the socket, for a caller that goes on by itself after the login.
-    pub(super) fn into_socket(self) -> Result<Socket> {
+    pub(super) fn into_socket(self) -> Result<StdStream> {
         self.socket.ok_or_else(|| anyhow!("not connected"))
     }
 
@@ -117,7 +121,7 @@ impl Connection {
 
     fn connect(&mut self) -> Result<()> {
         self.close();
-        self.socket = Some(Socket::connect(&self.addr, self.timeout)?);
+        self.socket = Some(socket::connect(&self.addr, self.tls.as_ref(), self.timeout)?);
         let done = self.log_in();
         if done.is_err() {
             self.close();
@@ -199,7 +203,7 @@ impl Connection {
 
     fn set_timeout(&self, timeout: Option<Duration>) -> Result<()> {
         if let Some(socket) = &self.socket {
-            socket.set_timeout(timeout)?;
+            socket.options().set_read_timeout(timeout)?;
         }
         Ok(())
     }
@@ -210,7 +214,7 @@ impl Connection {
         encode::extend_encode(&mut wire, &BytesFrame::Array(words), false)
             .map_err(|error| anyhow!("the request can't be sent: {}", error.details()))?;
         let Some(socket) = &mut self.socket else { bail!("not connected") };
-        match socket.write_all(&wire) {
+        match socket.send(&wire) {
             Ok(()) => Ok(()),
             // The server may have sent a reason before it disconnected, so read first.
             Err(error) if is_hang_up(&error) => Ok(()),
@@ -248,14 +252,15 @@ impl Connection {
         let Some(socket) = &self.socket else {
             return false;
         };
-        if socket.set_nonblocking(true).is_err() {
+        if socket.options().set_nonblocking(true).is_err() {
             return false;
         }
         let open = match self.read_some() {
             Ok(count) => count > 0,
             Err(error) => error.kind() == ErrorKind::WouldBlock,
         };
-        let blocking = self.socket.as_ref().is_some_and(|s| s.set_nonblocking(false).is_ok());
+        let blocking =
+            self.socket.as_ref().is_some_and(|s| s.options().set_nonblocking(false).is_ok());
         // The server may have sent a last message before it closed the connection, such as an error: read that first.
         (open && blocking) || !self.received.is_empty()
     }

@@ -1,6 +1,6 @@
 //! `larder export`: saves the RDB file that a server sends.
 
-use super::Options;
+use super::ClientOptions;
 use super::connection::Connection;
 use super::human::{bytes, thousands};
 use super::outcome::{exit_code, remark};
@@ -31,11 +31,11 @@ pub(crate) struct Choices<'a> {
 }
 
 /// Exports the keys of a server.
-pub(crate) fn run(options: &Options, path: &Path, choices: &Choices<'_>) -> Result<ExitCode> {
+pub(crate) fn run(options: &ClientOptions, path: &Path, choices: &Choices<'_>) -> Result<ExitCode> {
     exit_code(export(options, path, choices).map(|()| true))
 }
 
-fn export(options: &Options, path: &Path, choices: &Choices<'_>) -> Result<()> {
+fn export(options: &ClientOptions, path: &Path, choices: &Choices<'_>) -> Result<()> {
     let (started, name) = (Instant::now(), path.display());
     let mut connection = Connection::open(options)?;
     let mut draft = draft(path).with_context(|| format!("cannot write {name}"))?;

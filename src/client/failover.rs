@@ -1,11 +1,11 @@
 //! `larder cluster failover`: makes a node and its standby change roles, and waits for that.
 
-use super::Options;
+use super::ClientOptions;
 use super::connection::Connection;
 use super::members::announced;
 use super::overview::{ask, description};
 use super::paint::harmless;
-use crate::cluster::{Description, NodeId};
+use crate::cluster::NodeId;
 use crate::logging::print_line;
 use anyhow::{Result, anyhow, bail};
 use std::process::ExitCode;
@@ -21,9 +21,9 @@ const WAIT_MAX: Duration = Duration::from_secs(60);
 /// # Errors
 ///
 /// The server cannot be reached or refuses, or the standby has not taken over.
-pub(crate) fn failover(options: &Options, node: &str) -> Result<ExitCode> {
+pub(crate) fn failover(options: &ClientOptions, node: &str) -> Result<ExitCode> {
     super::exit_code(Connection::open(options).and_then(|mut connection| {
-        let node = announced(&description(&mut connection)?.overview, node)?;
+        let node = announced(&description(&mut connection)?, node)?;
         let standby = match ask(&mut connection, &["LARDER", "FAILOVER", &node]) {
             Err(error) if error.to_string().contains("unknown subcommand") => {
                 bail!("{} runs an earlier release, which has no standbys", connection.addr())
@@ -44,8 +44,8 @@ pub(crate) fn failover(options: &Options, node: &str) -> Result<ExitCode> {
 fn watch(connection: &mut Connection, id: NodeId) -> Result<String> {
     let (asked, mut is_told, mut promoted) = (Instant::now(), false, None);
     loop {
-        let Description { overview, standbys, .. } = description(connection)?;
-        let mut pairs = standbys.iter().flat_map(|all| &all.pairs);
+        let overview = description(connection)?;
+        let mut pairs = overview.standbys.iter().flat_map(|all| &all.pairs);
         if let Some((node, _)) = overview.nodes.iter().find(|(node, _)| node.id == id) {
             let epoch = *promoted.get_or_insert(overview.epoch);
             // A node does not know which tables others have confirmed.

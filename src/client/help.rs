@@ -37,7 +37,7 @@ pub(super) fn groups() -> Vec<&'static str> {
 pub(super) fn answer(words: &[impl AsRef<str>]) -> String {
     let words: Vec<&str> = words.iter().map(AsRef::as_ref).collect();
     match words.as_slice() {
-        [] => overview(),
+        [] => description(),
         [word, ..] if word.starts_with('@') => group(&word[1..]),
         words => match find(words) {
             Some((_, 1)) if words.len() > 1 => unknown(&words.join(" ")),
@@ -47,7 +47,7 @@ pub(super) fn answer(words: &[impl AsRef<str>]) -> String {
     }
 }
 
-fn overview() -> String {
+fn description() -> String {
     let mut text = "Type a command, such as: set greeting \"hello world\"\n\n".to_owned();
     for (word, meaning) in OWN_WORDS.iter().filter(|(word, _)| *word != "quit") {
         line(&mut text, word, meaning, 8);

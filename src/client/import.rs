@@ -28,7 +28,7 @@ mod wire;
 
 pub(crate) use aof::read_appended;
 
-use super::Options;
+use super::ClientOptions;
 use super::outcome::exit_code;
 use anyhow::{Result, anyhow};
 use loader::Loader;
@@ -40,11 +40,11 @@ pub(crate) enum Source {
     /// A file or an append-only directory; `-` is standard input.
     File(PathBuf),
     /// A snapshot that a server sends to a replica.
-    Snapshot(Options),
+    Snapshot(ClientOptions),
     /// The same, and the writes after it.
-    Follow(Options),
+    Follow(ClientOptions),
     /// A server's replies to SCAN and DUMP.
-    Scan(Options),
+    Scan(ClientOptions),
 }
 
 /// The flags that apply to every source.
@@ -56,11 +56,11 @@ pub(crate) struct Rules {
 }
 
 /// Runs an import, and prints its summary.
-pub(crate) fn run(source: &Source, target: &Options, rules: Rules) -> Result<ExitCode> {
+pub(crate) fn run(source: &Source, target: &ClientOptions, rules: Rules) -> Result<ExitCode> {
     exit_code(import(source, target, rules).map(|()| true))
 }
 
-fn import(source: &Source, target: &Options, rules: Rules) -> Result<()> {
+fn import(source: &Source, target: &ClientOptions, rules: Rules) -> Result<()> {
     // Before a target that has keys makes the user flush it.
     if let Source::File(path) = source
         && path.as_os_str() != "-"

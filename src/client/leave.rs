@@ -1,6 +1,8 @@
 //! `larder cluster leave`: makes a node hand its slots to others and stop, and waits for that.
 
-use super::Options;
+pub use crate::deprecated::client::leave::*;
+
+use super::ClientOptions;
 use super::connection::Connection;
 use super::human;
 use super::losses::Losses;
@@ -9,7 +11,7 @@ use super::members::announced;
 use super::overview::{ask, description, node_reports};
 use super::progress::Progress;
 use super::rebalance::{failure, is_stuck};
-use crate::cluster::{Description, MemberState, NodeId, Overview, Warning};
+use crate::cluster::{Description, MemberState, NodeId, Warning};
 use crate::logging::print_line;
 use crate::report::Standbys;
 use anyhow::{Result, bail, ensure};
@@ -70,11 +72,15 @@ impl Departure {
 /// # Errors
 ///
 /// The server cannot be reached or refuses, the keys do not fit, or the node does not stop.
-pub fn leave(options: &Options, node: &str, wait: bool, force: bool) -> Result<ExitCode> {
+pub(crate) fn run(
+    options: &ClientOptions,
+    node: &str,
+    wait: bool,
+    force: bool,
+) -> Result<ExitCode> {
     super::exit_code(Connection::open(options).and_then(|mut connection| {
         let before = description(&mut connection)?;
-        let Some(machine) = machines::find(&before.machines, &announced(&before.overview, node)?)
-        else {
+        let Some(machine) = machines::find(&before.machines, &announced(&before, node)?) else {
             return leave_node(options, node, wait, force);
         };
         ensure!(wait, "the nodes of a machine leave one after the other: remove --no-wait");
@@ -85,10 +91,10 @@ pub fn leave(options: &Options, node: &str, wait: bool, force: bool) -> Result<E
 }
 
 /// Returns whether all keys are kept.
-fn leave_node(options: &Options, node: &str, wait: bool, force: bool) -> Result<bool> {
+fn leave_node(options: &ClientOptions, node: &str, wait: bool, force: bool) -> Result<bool> {
     let mut connection = Connection::open(options)?;
-    let Description { overview: before, lost_keys, standbys, warnings, .. } =
-        description(&mut connection)?;
+    let before = description(&mut connection)?;
+    let Description { lost_keys, standbys, warnings, .. } = &before;
     let node = &*announced(&before, node)?;
     let waits =
         warnings.iter().any(|it| it.kind == Warning::SLOTS_WAIT) || find(&before, node).is_none();
@@ -125,7 +131,7 @@ fn leave_node(options: &Options, node: &str, wait: bool, force: bool) -> Result<
     };
     let is_asked = before.id.to_string() == id;
     let mut departure = watch(&mut connection, &id, is_asked, force)?;
-    let counted = lost_by(&lost_keys, &id);
+    let counted = lost_by(lost_keys, &id);
     let lost = departure.lost_keys.saturating_sub(counted.unwrap_or(0));
     if lost == 0 && departure.left == 0 && departure.lost == 0 && counted.is_some() {
         // The failure has passed. A node that does not count its losses may have given up.
@@ -164,7 +170,7 @@ struct Awaited {
 }
 
 /// Returns the owner that is down, if it or its standby has this name.
-fn awaited(overview: &Overview, standbys: Option<&Standbys>, name: &str) -> Option<Awaited> {
+fn awaited(overview: &Description, standbys: Option<&Standbys>, name: &str) -> Option<Awaited> {
     let mut down = overview.nodes.iter().filter(|(owner, _)| overview.down.contains(&owner.id));
     down.find_map(|(owner, slots)| {
         let pair = standbys.iter().flat_map(|all| &all.pairs).find(|it| it.owner == owner.address);
@@ -187,7 +193,7 @@ fn watch_abandoned(connection: &mut Connection, owner: &Awaited, wait: bool) -> 
     }
     let asked = Instant::now();
     let nodes = loop {
-        let overview = description(connection)?.overview;
+        let overview = description(connection)?;
         if !overview.down.contains(&owner.id) {
             break overview.nodes;
         }
@@ -236,12 +242,12 @@ fn watch(connection: &mut Connection, id: &str, is_asked: bool, force: bool) -> 
         if is_asked && !connection.still_open() {
             return Ok(departure);
         }
-        let Description { overview, lost_keys, is_draining, standbys, .. } =
-            match description(connection) {
-                Ok(description) => description,
-                Err(_) if is_asked => return Ok(departure),
-                Err(error) => return Err(error),
-            };
+        let overview = match description(connection) {
+            Ok(description) => description,
+            Err(_) if is_asked => return Ok(departure),
+            Err(error) => return Err(error),
+        };
+        let Description { ref lost_keys, is_draining, ref standbys, .. } = overview;
         if overview.nodes.iter().any(|(node, _)| Some(node.id.to_string()) == heir) {
             bail!(
                 "the standby of the node has taken over its remaining slots and keys: to move them, make that leave"
@@ -251,7 +257,7 @@ fn watch(connection: &mut Connection, id: &str, is_asked: bool, force: bool) -> 
         let mut pairs = standbys.iter().flat_map(|all| &all.pairs);
         let pair = node.and_then(|(node, _)| pairs.find(|pair| pair.owner == node.address));
         heir = pair.map(|pair| pair.standby_id.clone()).or(heir);
-        departure.lost_keys = departure.lost_keys.max(lost_by(&lost_keys, id).unwrap_or(0));
+        departure.lost_keys = departure.lost_keys.max(lost_by(lost_keys, id).unwrap_or(0));
         let slots = node.map_or(0, |(_, slots)| *slots);
         let status = overview.status.as_ref();
         let member = status
@@ -323,7 +329,7 @@ fn lost_by(lost_keys: &[(NodeId, u64)], id: &str) -> Option<u64> {
 }
 
 /// Returns the full id of the given node, if the server knows it. A new node may have the address of one that is down.
-fn find(overview: &Overview, node: &str) -> Option<String> {
+fn find(overview: &Description, node: &str) -> Option<String> {
     let members = || overview.status.iter().flat_map(|status| &status.members);
     let is_down = |id: NodeId| {
         overview.down.contains(&id)
@@ -346,7 +352,7 @@ mod tests {
             format!(r#"[{{"id": "{id}", "address": "{address}", "capacity": 1}}, 5]"#)
         };
         let [old, new] = [1, 0xAB].map(|number| member(number, "Host1:6379"));
-        let overview: Overview = serde_json::from_str(&format!(
+        let overview: Description = serde_json::from_str(&format!(
             r#"{{"id": "{id}", "is_coordinator": true, "service": {{}}, "epoch": 1, "nodes": [{old}, {new}],
                 "down": ["{down}"], "has_lease": null, "status": null}}"#,
             id = "02".repeat(20),

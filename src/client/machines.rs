@@ -8,7 +8,7 @@ use super::paint::{Line, Style, harmless};
 use super::progress::Progress;
 use super::rebalance::failure;
 use super::table::{Kind, Table};
-use super::{Options, voters};
+use super::{ClientOptions, voters};
 use crate::cluster::{Description, Machine};
 use crate::logging::print_line;
 use anyhow::{Result, bail, ensure};
@@ -55,21 +55,20 @@ pub(super) fn find<'a>(machines: &'a [Machine], name: &str) -> Option<&'a Machin
 
 /// Removes a server. `leave_node` removes one of its nodes, and returns whether all keys are kept. So does this.
 pub(super) fn leave(
-    options: &Options,
+    options: &ClientOptions,
     (machine, before): (&Machine, &Description),
-    leave_node: impl Fn(&Options, &str) -> Result<bool>,
+    leave_node: impl Fn(&ClientOptions, &str) -> Result<bool>,
 ) -> Result<bool> {
     let is_other =
         |it: &&Machine| it.address != machine.address && it.is_server && it.state == "up";
     let is_asked = before
-        .overview
         .status
         .iter()
         .flat_map(|status| &status.members)
-        .any(|member| member.id == before.overview.id && member.address == machine.address);
+        .any(|member| member.id == before.id && member.address == machine.address);
     // Its own coordinator ends with its last node.
     let options = &match before.machines.iter().find(is_other).filter(|_| is_asked) {
-        Some(other) => Options { addr: other.address.clone(), ..options.clone() },
+        Some(other) => ClientOptions { addr: other.address.clone(), ..options.clone() },
         None => options.clone(),
     };
     let is_down = machine.state == "down";
@@ -104,11 +103,11 @@ pub(super) fn leave(
 }
 
 /// Takes a server that is down out of the voters, if it is one.
-fn remove_voter(options: &Options, machine: &Machine) -> Result<()> {
-    let status = description(&mut Connection::open(options)?)?.overview.status;
+fn remove_voter(options: &ClientOptions, machine: &Machine) -> Result<()> {
+    let status = description(&mut Connection::open(options)?)?.status;
     let mut all = status.iter().flat_map(|it| &it.group).flat_map(|it| &it.voters);
     if all.any(|voter| voter.is_voter && voter.address == machine.address) {
-        let removed = voters::change(options, voters::Action::Remove, &machine.address)?;
+        let removed = voters::order(options, voters::Action::Remove, &machine.address)?;
         ensure!(removed == ExitCode::SUCCESS, "the machine is still a voter");
     }
     Ok(())
@@ -116,18 +115,18 @@ fn remove_voter(options: &Options, machine: &Machine) -> Result<()> {
 
 /// Has the cluster forget a server that is down, and waits until it has one owner less, if it has one too many. Returns
 /// whether all keys are kept.
-fn shrink(options: &Options, machine: &Machine) -> Result<bool> {
+fn shrink(options: &ClientOptions, machine: &Machine) -> Result<bool> {
     let (mut connection, mut progress) =
         (Connection::open(options)?, Progress::new("of an owner's keys copied"));
     let nodes = node_reports(&mut connection);
     let (mut first, mut best, mut since, mut is_accepted) = (None, None, Instant::now(), false);
     loop {
-        let Description { overview, machines, .. } = description(&mut connection)?;
-        let up = || machines.iter().filter(|it| it.is_server && it.state == "up");
+        let overview = description(&mut connection)?;
+        let up = || overview.machines.iter().filter(|it| it.is_server && it.state == "up");
         let is_surplus = up().any(|it| it.owners > 1) && up().all(|it| it.owners > 0);
         let planned = overview.status.as_ref().map_or(0, |it| it.planned + it.unowned);
         let is_draining = planned > 0 || overview.nodes.iter().any(|(_, slots)| *slots == 0);
-        let listed = machines.iter().find(|it| it.address == machine.address);
+        let listed = overview.machines.iter().find(|it| it.address == machine.address);
         let is_shown = listed.is_some_and(|it| !it.nodes.is_empty());
         let has_shrunk = overview.nodes.len() < *first.get_or_insert(overview.nodes.len());
         if !is_shown && (has_shrunk || !is_surplus && !is_draining) {

@@ -1,24 +1,27 @@
 //! The options that all commands of the client share.
 
+use crate::net::tls::Connector;
 use std::time::Duration;
 
 /// The options from the command line.
-#[derive(Debug, Clone)]
-pub struct Options {
+#[derive(Clone)]
+pub(crate) struct ClientOptions {
     /// `HOST:PORT`, or the path of a Unix socket.
-    pub addr: String,
+    pub(crate) addr: String,
+    /// How to encrypt the connection, if at all.
+    pub(crate) tls: Option<Connector>,
     /// The command to run. If empty, runs a prompt or a script from standard input.
-    pub command: Vec<Vec<u8>>,
+    pub(crate) command: Vec<Vec<u8>>,
     /// The user to log in as. Only used with a password.
-    pub user: Option<String>,
+    pub(crate) user: Option<String>,
     /// The password to log in with. Without one, that in `REDISCLI_AUTH` is tried.
-    pub password: Option<String>,
+    pub(crate) password: Option<String>,
     /// The database to select.
-    pub db: u32,
+    pub(crate) db: u32,
     /// Whether to use RESP3.
-    pub resp3: bool,
+    pub(crate) resp3: bool,
     /// Timeout for connecting, for logging in, and for the reply to `stats`. Other commands may take any time.
-    pub timeout: Duration,
+    pub(crate) timeout: Duration,
 }
 
 /// The default address of a server.

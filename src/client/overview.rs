@@ -3,8 +3,8 @@
 use super::connection::Connection;
 use super::paint::{self, Terminal};
 use super::reply;
-use crate::cluster::{Description, NodeId, Overview};
-use crate::report::{NodeReport, Report};
+use crate::cluster::{Description, NodeId};
+use crate::report::{NodeReport, Statistics};
 use anyhow::{Context, Result, bail};
 use std::io::{self, IsTerminal};
 
@@ -12,11 +12,6 @@ use std::io::{self, IsTerminal};
 const WHOLE_WIDTH: usize = 200;
 
 /// Returns the queried server's view of its cluster.
-pub(super) fn overview(connection: &mut Connection) -> Result<Overview> {
-    Ok(description(connection)?.overview)
-}
-
-/// Returns the same with warnings and losses.
 pub(super) fn description(connection: &mut Connection) -> Result<Description> {
     let body = ask(connection, &["LARDER", "CLUSTER"])?;
     serde_json::from_str(&body).context("this version of larder does not understand its reply")
@@ -33,7 +28,7 @@ pub(super) fn ask(connection: &mut Connection, args: &[&str]) -> Result<String> 
 }
 
 /// Explains why a server has no status from the authority. `what` is what it does not know therefore.
-pub(super) fn no_status(overview: &Overview, what: &str) -> String {
+pub(super) fn no_status(overview: &Description, what: &str) -> String {
     let problem = paint::harmless(&overview.service.problem);
     match overview.is_coordinator {
         false => format!("a node does not know {what}: ask a coordinator"),
@@ -54,7 +49,7 @@ pub(super) fn wide_terminal() -> Terminal {
 /// Returns the statistics of each node, or nothing.
 pub(super) fn node_reports(connection: &mut Connection) -> Vec<NodeReport> {
     let text = ask(connection, &["LARDER", "STATS", "JSON"]).ok();
-    let report: Option<Report> = text.and_then(|text| serde_json::from_str(&text).ok());
+    let report: Option<Statistics> = text.and_then(|text| serde_json::from_str(&text).ok());
     report.map(|report| report.nodes).unwrap_or_default()
 }
 

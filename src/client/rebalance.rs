@@ -3,15 +3,17 @@
 //! The authority moves slots automatically. An operator only needs this command if moves fail because keys cannot be
 //! copied: it makes the nodes retry at once.
 
-use super::Options;
+pub use crate::deprecated::client::rebalance::*;
+
+use super::ClientOptions;
 use super::connection::Connection;
 use super::human;
 use super::losses::Losses;
-use super::overview::{ask, no_status, node_reports, overview, short, wide_terminal};
+use super::overview::{ask, description, no_status, node_reports, short, wide_terminal};
 use super::paint::{self, Line, Style};
 use super::progress::Progress;
 use super::table::{Kind, Table};
-use crate::cluster::{MemberState, MemberStatus, NodeId, Overview, Role, Status};
+use crate::cluster::{Description, MemberState, MemberStatus, NodeId, Role, Status};
 use crate::logging::print_line;
 use crate::report::NodeReport;
 use anyhow::{Result, bail};
@@ -41,8 +43,8 @@ const MISSING: Duration = Duration::from_secs(300);
 /// # Errors
 ///
 /// The server cannot be reached or refuses, no slot can move, or keys cannot be copied.
-pub fn rebalance(
-    options: &Options,
+pub(crate) fn run(
+    options: &ClientOptions,
     dry_run: bool,
     force: bool,
     nodes: Option<usize>,
@@ -75,7 +77,7 @@ pub fn rebalance(
 fn wait_for_nodes(connection: &mut Connection, wanted: usize) -> Result<()> {
     let (mut last, mut changed, mut printed) = (None, Instant::now(), Vec::new());
     loop {
-        let overview = overview(connection)?;
+        let overview = description(connection)?;
         if overview.status.is_none() {
             movable(&overview)?;
         }
@@ -106,7 +108,7 @@ fn wait_for_nodes(connection: &mut Connection, wanted: usize) -> Result<()> {
 }
 
 /// Returns why nodes that are up do not count.
-fn problems(overview: &Overview) -> Vec<String> {
+fn problems(overview: &Description) -> Vec<String> {
     let service = &overview.service;
     let unreachable = (!service.unreachable.is_empty()).then(|| service.problem.clone());
     let members = overview.status.iter().flat_map(|status| &status.members);
@@ -114,7 +116,7 @@ fn problems(overview: &Overview) -> Vec<String> {
 }
 
 /// Counts the nodes that are up, in the table, and not known to be unreachable.
-fn present(overview: &Overview) -> usize {
+fn present(overview: &Description) -> usize {
     let members = overview.status.iter().flat_map(|status| &status.members);
     let is_present = |member: &&MemberStatus| {
         let in_table = overview.nodes.iter().any(|(node, _)| node.id == member.id);
@@ -149,10 +151,10 @@ impl LostSlots {
 }
 
 /// Returns the status after each node has sent a heartbeat. CONFIG SET may just have changed the memory of a node.
-fn news(connection: &mut Connection) -> Result<Overview> {
+fn news(connection: &mut Connection) -> Result<Description> {
     let began = Instant::now();
     loop {
-        let overview = overview(connection)?;
+        let overview = description(connection)?;
         let waited = began.elapsed();
         let is_old = |member: &MemberStatus| {
             let is_up = !matches!(member.state, MemberState::Down | MemberState::NotHeard);
@@ -168,7 +170,7 @@ fn news(connection: &mut Connection) -> Result<Overview> {
 }
 
 /// Returns the status of the cluster if slots can move.
-fn movable(overview: &Overview) -> Result<&Status> {
+fn movable(overview: &Description) -> Result<&Status> {
     let Some(status) = &overview.status else {
         bail!(no_status(overview, "how slots are shared out"));
     };
@@ -299,7 +301,7 @@ fn watch(connection: &mut Connection, force: bool, mut lost: LostSlots) -> Resul
     let (mut left, mut copied, mut given_up) = (None, None, None);
     let mut progress = Progress::new("of their keys copied");
     loop {
-        let overview = overview(connection)?;
+        let overview = description(connection)?;
         let status = overview.status.as_ref().filter(|_| overview.service.authority_heard);
         if let Some(status) = status {
             let lost = lost.update(status);
@@ -348,7 +350,7 @@ fn watch(connection: &mut Connection, force: bool, mut lost: LostSlots) -> Resul
 mod tests {
     use super::*;
     use crate::cluster::Member;
-    use crate::report::ClusterReport;
+    use crate::cluster::{ClusterHandle, Secret};
 
     fn node(number: u8, slots: u16, share: u16) -> MemberStatus {
         MemberStatus {
@@ -386,20 +388,12 @@ mod tests {
             let (id, address) = (member.id, member.address.clone());
             (Member { id, address, capacity: 1 }, 1)
         };
-        let mut overview = Overview {
-            id: NodeId([9; 20]),
-            is_coordinator: true,
-            service: ClusterReport::default(),
-            cluster: None,
-            epoch: 7,
+        let mut overview = Description {
             nodes: members.iter().map(in_table).collect(),
-            down: Vec::new(),
-            has_lease: None,
             status: Some(Status { members, ..Status::default() }),
-            member_protocol: None,
-            protocols: Vec::new(),
-            incompatible: Vec::new(),
-            strangers: Vec::new(),
+            ..Description::of(
+                &ClusterHandle::new(NodeId([9; 20]), "h:1".to_owned(), Secret::of(b"key"), None).0,
+            )
         };
         assert_eq!(present(&overview), 2);
         overview.nodes.remove(0);

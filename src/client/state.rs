@@ -1,7 +1,7 @@
 //! The state of a connection (login, database, protocol, transaction), so that the prompt can show it and a new
 //! connection can restore it.
 
-use super::Options;
+use super::ClientOptions;
 use super::reply::Reply;
 
 #[derive(Debug)]
@@ -27,7 +27,7 @@ enum Muted {
 }
 
 impl State {
-    pub(super) fn new(options: &Options) -> State {
+    pub(super) fn new(options: &ClientOptions) -> State {
         let user = options.user.as_ref().map(|user| user.as_bytes().to_vec());
         State {
             login: options.password.as_ref().map(|word| (user, word.as_bytes().to_vec())),

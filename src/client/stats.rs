@@ -12,20 +12,18 @@ mod transactions;
 mod view;
 mod watch;
 
-pub use crate::deprecated::client_stats::*;
+pub use crate::deprecated::client::stats::*;
 
 use std::io::{self, Write};
 use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Result;
-use serde::Deserialize;
 
-use super::Options;
+use super::ClientOptions;
 use super::connection::Connection;
 use super::paint::{self, Terminal};
 use super::standbys;
-use crate::report::Standbys;
 
 /// The requested view of the statistics.
 #[derive(Debug, Clone, Default)]
@@ -68,7 +66,7 @@ impl By {
 /// # Errors
 ///
 /// The server cannot be reached, refuses the login or returns no statistics.
-pub fn run(options: &Options, view: &Selection) -> Result<ExitCode> {
+pub(crate) fn display(options: &ClientOptions, view: &Selection) -> Result<ExitCode> {
     let done = Connection::open(options).and_then(|connection| match view.watch {
         Some(interval) => watch::run(connection, view, interval),
         None => once(connection, view).map(|()| true),
@@ -94,8 +92,8 @@ fn once(mut connection: Connection, view: &Selection) -> Result<()> {
 
 /// Returns the end of the overview: the sections that not every server has.
 fn extras(answer: &source::Answer, terminal: Terminal) -> String {
-    let all = Standbys::deserialize(&answer.json["standbys"]);
-    let standbys = all.map(|all| paint::text(standbys::lines(&all, terminal.width), terminal));
+    let all = answer.report.standbys.as_ref();
+    let standbys = all.map(|all| paint::text(standbys::lines(all, terminal.width), terminal));
     fills::text(answer, terminal)
         + &standbys.unwrap_or_default()
         + &transactions::text(answer, terminal)

@@ -1,6 +1,6 @@
 //! `larder cluster upgrade`: raises the feature level of a cluster.
 
-use super::Options;
+use super::ClientOptions;
 use super::connection::Connection;
 use super::overview::{ask, description};
 use crate::cluster::Description;
@@ -13,7 +13,7 @@ use std::process::ExitCode;
 /// # Errors
 ///
 /// The server cannot be reached, or not all members support the level.
-pub(crate) fn upgrade(options: &Options) -> Result<ExitCode> {
+pub(crate) fn upgrade(options: &ClientOptions) -> Result<ExitCode> {
     super::exit_code(Connection::open(options).and_then(|mut connection| {
         let had_atomicity = description(&mut connection).is_ok_and(|it| it.feature_level > 0);
         match ask(&mut connection, &["LARDER", "UPGRADE"]) {

@@ -1,12 +1,14 @@
 //! `larder cluster voters`: shows and changes the coordinators that decide on the slot table.
 
-use super::Options;
+pub use crate::deprecated::client::voters::*;
+
+use super::ClientOptions;
 use super::connection::Connection;
 use super::members::announced;
-use super::overview::{ask, no_status, overview, short, wide_terminal};
+use super::overview::{ask, description, no_status, short, wide_terminal};
 use super::paint::{self, Line, Style};
 use super::table::{Kind, Table};
-use crate::cluster::{GroupStatus, ORDER_MS, Overview, VoterStatus};
+use crate::cluster::{Description, GroupStatus, ORDER_MS, VoterStatus};
 use crate::logging::print_line;
 use anyhow::{Result, bail};
 use std::io::{self, Write};
@@ -56,9 +58,9 @@ impl Action {
 /// # Errors
 ///
 /// The server cannot be reached, refuses the login or is no coordinator of a cluster.
-pub fn show(options: &Options) -> Result<ExitCode> {
+pub(crate) fn list(options: &ClientOptions) -> Result<ExitCode> {
     super::exit_code(Connection::open(options).and_then(|mut connection| {
-        let overview = overview(&mut connection)?;
+        let overview = description(&mut connection)?;
         let terminal = wide_terminal();
         let page = paint::text(lines(&overview, terminal.width)?, terminal);
         io::stdout().write_all(page.as_bytes())?;
@@ -71,9 +73,9 @@ pub fn show(options: &Options) -> Result<ExitCode> {
 /// # Errors
 ///
 /// The server cannot be reached, refuses, or the change is not made in time.
-pub fn change(options: &Options, action: Action, names: &str) -> Result<ExitCode> {
+pub(crate) fn order(options: &ClientOptions, action: Action, names: &str) -> Result<ExitCode> {
     super::exit_code(Connection::open(options).and_then(|mut connection| {
-        let before = overview(&mut connection).ok();
+        let before = description(&mut connection).ok();
         let names = names.split(',').map(str::trim).map(|name| match &before {
             Some(before) => announced(before, name),
             None => Ok(name.to_owned()),
@@ -85,7 +87,7 @@ pub fn change(options: &Options, action: Action, names: &str) -> Result<ExitCode
         ask(&mut connection, &request)?;
         let began = Instant::now();
         loop {
-            let status = overview(&mut connection)?.status;
+            let status = description(&mut connection)?.status;
             // A new leader is listed only with its first heartbeat. Until then, other commands would be refused.
             let is_led =
                 status.iter().flat_map(|status| &status.members).any(|member| member.is_authority);
@@ -134,7 +136,7 @@ pub(super) fn summary(group: &GroupStatus) -> String {
     }
 }
 
-fn lines(overview: &Overview, width: usize) -> Result<Vec<Line>> {
+fn lines(overview: &Description, width: usize) -> Result<Vec<Line>> {
     let Some(status) = &overview.status else { bail!(no_status(overview, "the voters")) };
     let Some(group) = status.group.as_ref().filter(|group| group.term > 0) else {
         let text = "One coordinator decides on the slot table. With three that have a --data-dir, they decide together.";

@@ -308,13 +308,8 @@ impl<T: TableAuthority> Authority<T> {
         }
     }
 
-    /// Handles a heartbeat.
-    pub fn heartbeat(&mut self, now_ms: u64, heartbeat: Heartbeat) -> Vec<Action> {
-        self.heartbeat_with(now_ms, heartbeat, Report::default())
-    }
-
     /// Handles a heartbeat, and the report that came with it.
-    pub(crate) fn heartbeat_with(
+    pub(crate) fn heard(
         &mut self,
         now_ms: u64,
         heartbeat: Heartbeat,

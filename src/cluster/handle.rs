@@ -13,7 +13,7 @@ use super::proof::Secret;
 use super::protection;
 use super::service::{Service, Unreachable};
 use super::slots::SlotTable;
-use super::status::{Machine, MemberState, MemberStatus, Overview, Status, View};
+use super::status::{Description, Machine, MemberState, MemberStatus, Status, View};
 use super::stop::{self, Phase};
 use super::table::{Epoch, NodeId, Table};
 use super::versions::{MEMBER_PROTOCOL, NegotiatedVersions};
@@ -434,9 +434,13 @@ impl ClusterHandle {
     }
 }
 
-impl Overview {
-    /// Describes the cluster as a server sees it now.
-    pub fn of(cluster: &ClusterHandle) -> Self {
+impl Description {
+    /// Describes the cluster as a member sees it now, without the warnings and settings of its server.
+    pub(crate) fn of(cluster: &ClusterHandle) -> Self {
+        // Before the view, so that a standby that takes over is in one of them.
+        let standbys = cluster.standbys();
+        let (lost_keys, is_draining, machines) =
+            (cluster.lost_keys(), cluster.is_draining(), cluster.machines());
         let mut leavers = cluster.leavers.lock();
         let (view, now_ms) = (cluster.view(), now_ms());
         let shares = view.table.shares();
@@ -447,7 +451,7 @@ impl Overview {
         let spoken = cluster.spoken.borrow().clone();
         let mut status = view.status.as_ref().map(|status| status.aged(age_ms, cluster.id));
         status.iter_mut().for_each(|status| leavers.mark(now_ms, status));
-        Overview {
+        Description {
             id: cluster.id,
             is_coordinator: fence.is_none(),
             service: cluster.service_report(),
@@ -461,6 +465,15 @@ impl Overview {
             protocols: spoken.protocols,
             incompatible: spoken.incompatible,
             strangers: spoken.strangers,
+            warnings: Vec::new(),
+            feature_level: 0,
+            atomicity: String::new(),
+            colocate: String::new(),
+            colocate_auto: String::new(),
+            lost_keys,
+            is_draining,
+            standbys,
+            machines,
         }
     }
 }

@@ -221,47 +221,68 @@ impl View {
     }
 }
 
-/// A server's description of its cluster.
+/// A server's description of its cluster: the reply to `LARDER CLUSTER`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Overview {
+pub(crate) struct Description {
     /// Its own identifier.
-    pub id: NodeId,
+    pub(crate) id: NodeId,
     /// Whether it is a coordinator.
-    pub is_coordinator: bool,
+    pub(crate) is_coordinator: bool,
     /// Whether it serves, and when it last heard the authority.
-    pub service: ClusterReport,
+    pub(crate) service: ClusterReport,
     /// The id of the cluster, if it has one.
     #[serde(default)]
-    pub cluster: Option<ClusterId>,
+    pub(crate) cluster: Option<ClusterId>,
     /// The newest table that it knows.
-    pub epoch: Epoch,
+    pub(crate) epoch: Epoch,
     /// The nodes of that table, and the number of slots that each owns.
-    pub nodes: Vec<(Member, u16)>,
+    pub(crate) nodes: Vec<(Member, u16)>,
     /// Those of them that are unavailable, as far as it knows.
-    pub down: Vec<NodeId>,
+    pub(crate) down: Vec<NodeId>,
     /// Whether this node holds a lease. `None` on coordinators.
-    pub has_lease: Option<bool>,
+    pub(crate) has_lease: Option<bool>,
     /// The last status from the authority. `None` on nodes.
-    pub status: Option<Status>,
+    pub(crate) status: Option<Status>,
     /// The versions of the member protocol that this server supports.
     #[serde(default)]
-    pub member_protocol: Option<Versions>,
+    pub(crate) member_protocol: Option<Versions>,
     /// The version that it uses with each connected member.
     #[serde(default)]
-    pub protocols: Vec<(NodeId, u16)>,
+    pub(crate) protocols: Vec<(NodeId, u16)>,
     /// Members that have no version in common with it.
     #[serde(default)]
-    pub incompatible: Vec<Incompatible>,
+    pub(crate) incompatible: Vec<Incompatible>,
     /// The addresses of members of other clusters that have the same key, and were refused.
     #[serde(default)]
-    pub strangers: Vec<String>,
+    pub(crate) strangers: Vec<String>,
+    #[serde(default)]
+    pub(crate) warnings: Vec<Warning>,
+    #[serde(default)]
+    pub(crate) feature_level: u16,
+    /// The settings in force; empty from an earlier release.
+    #[serde(default)]
+    pub(crate) atomicity: String,
+    #[serde(default)]
+    pub(crate) colocate: String,
+    #[serde(default)]
+    pub(crate) colocate_auto: String,
+    /// How many keys the running nodes have lost in moves, as far as their releases count that.
+    #[serde(default)]
+    pub(crate) lost_keys: Vec<(NodeId, u64)>,
+    /// Whether the server is a node that is leaving.
+    #[serde(default)]
+    pub(crate) is_draining: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) standbys: Option<Standbys>,
+    #[serde(default)]
+    pub(crate) machines: Vec<Machine>,
 }
 
 /// What to do about two clusters with the same key. Neither knows which of them matters.
 pub(crate) const MERGE_ADVICE: &str = "To have only one, leave the cluster that has your keys running, and start the members \
      of the other again with --join to it, an empty --data-dir and no --authority; a `larder server` with an empty --dir";
 
-impl Overview {
+impl Description {
     /// Returns why this server does not talk to some members, a sentence each.
     pub(crate) fn refused_members(&self) -> impl Iterator<Item = String> {
         let strangers = self.strangers.iter().map(|address| {
@@ -290,32 +311,4 @@ pub(crate) struct Machine {
     pub(crate) slots: u16,
     /// The addresses of its nodes, the owners first.
     pub(crate) nodes: Vec<String>,
-}
-
-/// The reply to `LARDER CLUSTER`.
-#[derive(Serialize, Deserialize)]
-pub(crate) struct Description {
-    #[serde(flatten)]
-    pub(crate) overview: Overview,
-    #[serde(default)]
-    pub(crate) warnings: Vec<Warning>,
-    #[serde(default)]
-    pub(crate) feature_level: u16,
-    /// The settings in force; empty from an earlier release.
-    #[serde(default)]
-    pub(crate) atomicity: String,
-    #[serde(default)]
-    pub(crate) colocate: String,
-    #[serde(default)]
-    pub(crate) colocate_auto: String,
-    /// How many keys the running nodes have lost in moves, as far as their releases count that.
-    #[serde(default)]
-    pub(crate) lost_keys: Vec<(NodeId, u64)>,
-    /// Whether the server is a node that is leaving.
-    #[serde(default)]
-    pub(crate) is_draining: bool,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) standbys: Option<Standbys>,
-    #[serde(default)]
-    pub(crate) machines: Vec<Machine>,
 }

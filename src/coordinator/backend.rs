@@ -1,4 +1,4 @@
-//! What all connections to a node share: login, handshake, the reading of replies, and whether the node is up.
+//! What all connections to a node share: login, handshake, and whether the node is up.
 
 mod closing;
 pub(super) mod control;
@@ -9,7 +9,5 @@ mod lag;
 pub(super) mod lane_pool;
 pub(super) mod libraries;
 pub(super) mod login;
-pub(crate) mod reply;
 pub(super) mod settings;
 pub(super) mod side;
-pub(super) mod socket;

@@ -346,7 +346,10 @@ pub(super) fn local_and_nodes(
                 let request = if is_larder(node) { &request } else { &sign_of_life };
                 Part::whole(node, db, request.args())
             });
-            Planned::Parts(parts.collect(), Join::Report { own: Bytes::new(), form, addrs, all })
+            Planned::Parts(
+                parts.collect(),
+                Join::Statistics { own: Bytes::new(), form, addrs, all },
+            )
         }
         Merge::ConfigGet => {
             let of_nodes = PARAMS.iter().filter(|param| param.is_read_from_nodes());
@@ -483,7 +486,7 @@ mod tests {
             let table = table();
             let known = Nodes { table: &table, up: vec![0, 2], down: vec![] };
             let planned = local_and_nodes(&known, is_larder, 0, args.args(), merge);
-            let Ok(Planned::Parts(parts, Join::Report { .. })) = planned else {
+            let Ok(Planned::Parts(parts, Join::Statistics { .. })) = planned else {
                 panic!("not a report")
             };
             assert_eq!(parts[0].request.front(), b"*1\r\n$4\r\nPING\r\n");

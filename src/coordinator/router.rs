@@ -13,7 +13,6 @@ pub(super) mod subscriptions;
 pub(super) mod waiting;
 
 use super::backend::control::Controls;
-use super::backend::reply::encode_error;
 use super::backend::settings::Settings;
 use super::link::Link;
 use super::link::class::Class;
@@ -28,6 +27,7 @@ use super::plan::{Part, Planned, Stop};
 use crate::cluster::{Owner, SlotTable};
 use crate::command::{Found, Runs, queued, script_named};
 use crate::config::Id;
+use crate::resp::raw::encode_error;
 use crate::resp::{Args, Error, Proto};
 use crate::server::{Client, Queue, Server, sleep};
 use crate::stats::Timestamp;

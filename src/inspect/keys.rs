@@ -3,7 +3,7 @@
 use crate::logging::is_unprintable;
 use crate::report::{
     Ages, BigKey, Curve, CurvePoint, Form, HotKey, KEYS_MAX, Latency, PrefixReport, Prefixes,
-    Report, TypeReport, ratio,
+    Statistics, TypeReport, ratio,
 };
 use crate::state::Server;
 use crate::store::usage::{CURVE_TIMES, OTHER, PrefixUse};
@@ -14,7 +14,7 @@ use std::fmt::Write;
 /// Maximum number of bytes shown of a key.
 const KEY_BYTES_MAX: usize = 128;
 
-impl Report {
+impl Statistics {
     /// Adds the statistics of a node's keys.
     pub(super) fn add_keys(
         &mut self,

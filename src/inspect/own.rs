@@ -2,7 +2,7 @@
 
 use crate::config::{COLOCATE, Id};
 use crate::report::{
-    Cache, Candidate, CommandReport, Form, FullReport, Latency, Report, ReportingServer, Traffic,
+    Cache, Candidate, CommandReport, Form, Latency, ReportingServer, Statistics, Traffic,
     Transactions,
 };
 use crate::state::Server;
@@ -12,11 +12,11 @@ use std::sync::atomic::Ordering::Relaxed;
 /// The sections that need data of the store.
 const OF_KEYS: [&str; 7] = ["cache", "prefixes", "types", "ages", "curve", "hot-keys", "big-keys"];
 
-impl Report {
+impl Statistics {
     /// Returns the report of a server. Statistics of its keys are only included if this form needs them. On a node,
     /// this locks one shard after another, each only briefly, but waits while a script has them locked.
-    pub fn of(server: &Server, form: &Form) -> Self {
-        let mut report = Report::without_keys(server);
+    pub(crate) fn of(server: &Server, form: &Form) -> Self {
+        let mut report = Statistics::without_keys(server);
         if let Some(store) = server.store.as_ref().filter(|_| form.wants(&OF_KEYS)) {
             let budget = &store.budget;
             let mut keyspace = store.lock_none(0, server.now_us() / 1000);
@@ -39,11 +39,14 @@ impl Report {
             };
             report.add_keys(server, form, store, &ages);
         }
+        report.transactions = Transactions::of(server);
+        report.standbys = server.cluster_handle().and_then(|cluster| cluster.standbys());
+        report.leases = server.store.as_ref().map(|store| store.fills.stats()).unwrap_or_default();
         report
     }
 
     /// Returns the report of a server without statistics of its keys. Waits for nothing.
-    pub fn without_keys(server: &Server) -> Self {
+    pub(crate) fn without_keys(server: &Server) -> Self {
         let commands: Vec<CommandReport> = server
             .stats
             .commands()
@@ -58,7 +61,7 @@ impl Report {
             .collect();
         let sum_us = commands.iter().map(|command| command.latency.sum_us).sum();
         let lost_in_moves = server.cluster_handle().map_or(0, |cluster| cluster.imports.lost());
-        Report {
+        Statistics {
             server: answering(server),
             cluster: server.cluster_handle().map(|cluster| cluster.service_report()),
             traffic: traffic(server),
@@ -66,19 +69,7 @@ impl Report {
             latency: Latency { sum_us, ..Latency::new(server.stats.latency(), 0) },
             commands,
             errors: server.stats.errors(),
-            ..Report::default()
-        }
-    }
-}
-
-impl FullReport {
-    /// See [`Report::of`].
-    pub(crate) fn of(server: &Server, form: &Form) -> Self {
-        FullReport {
-            report: Report::of(server, form),
-            transactions: Transactions::of(server),
-            standbys: server.cluster_handle().and_then(|cluster| cluster.standbys()),
-            leases: server.store.as_ref().map(|store| store.fills.stats()).unwrap_or_default(),
+            ..Statistics::default()
         }
     }
 }
@@ -157,7 +148,7 @@ mod tests {
             Server::new(Role::Node, Config::default(), Some(store), 1, crate::command::entries());
         let counted = |sections: &[&[u8]]| {
             let form = Form::parse(ArgsBuf::build(sections).args(), 0).unwrap();
-            let report = Report::of(&server, &form);
+            let report = Statistics::of(&server, &form);
             (report.cache.keys, report.prefixes.list.len(), report.types.len())
         };
         assert_eq!(counted(&[]), (1, 1, 1));

@@ -279,7 +279,7 @@ impl<N: Connections> Driver<N> {
             self.network.ask_coordinators(&Request::Heartbeat(heartbeat.clone()));
         }
         if let Some(decides) = &mut self.decides {
-            let actions = decides.authority.heartbeat(now_ms(), heartbeat);
+            let actions = decides.authority.heard(now_ms(), heartbeat, Default::default());
             self.act(actions);
         }
     }
@@ -444,7 +444,7 @@ impl<N: Connections> Driver<N> {
             self.network.answer(unanswered, Answer::Noted);
         }
         decides.authority.set_transfers(id, transfers);
-        let actions = decides.authority.heartbeat_with(now_ms(), heartbeat, report);
+        let actions = decides.authority.heard(now_ms(), heartbeat, report);
         if is_new {
             // `larder up` is not ready before its nodes have joined.
             decides.check_ports(now, &self.cluster);

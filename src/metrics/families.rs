@@ -7,7 +7,7 @@
 
 use super::histogram::Histogram;
 use crate::cluster::Warning;
-use crate::report::{Ages, PrefixReport, Report, Standbys, Transactions, TypeReport};
+use crate::report::{Ages, PrefixReport, Standbys, Statistics, Transactions, TypeReport};
 use crate::state::{LogStatus, SaveStatus};
 use crate::stats::process;
 use crate::store::FillStats;
@@ -63,7 +63,7 @@ pub(super) struct TableState {
 /// What is exported.
 #[derive(Debug)]
 pub(super) struct Figures {
-    pub(super) report: Report,
+    pub(super) report: Statistics,
     /// Whether the report includes statistics of a node's keys.
     pub(super) has_keys: bool,
     /// Set by nodes with a directory for snapshots.
@@ -290,7 +290,7 @@ impl Families<'_> {
         self.one(("larder_snapshot_size", Some(Unit::Bytes), help), gauge(saved.bytes))
     }
 
-    fn server(&mut self, report: &Report) -> Result {
+    fn server(&mut self, report: &Statistics) -> Result {
         let server = &report.server;
         let labels = vec![("role", server.role.as_str()), ("version", server.version.as_str())];
         self.each(
@@ -306,7 +306,7 @@ impl Families<'_> {
         )
     }
 
-    fn traffic(&mut self, report: &Report) -> Result {
+    fn traffic(&mut self, report: &Statistics) -> Result {
         let traffic = &report.traffic;
         let role = || vec![("role", report.server.role.as_str())];
         let bytes = Some(Unit::Bytes);
@@ -355,7 +355,7 @@ impl Families<'_> {
         )
     }
 
-    fn cache(&mut self, report: &Report) -> Result {
+    fn cache(&mut self, report: &Statistics) -> Result {
         let cache = &report.cache;
         for (name, unit, help, value) in [
             ("larder_keys", None, "Keys in all databases", cache.keys),
@@ -437,7 +437,7 @@ impl Families<'_> {
         )
     }
 
-    fn curve(&mut self, report: &Report) -> Result {
+    fn curve(&mut self, report: &Statistics) -> Result {
         let points = report.curve.points.iter();
         let points: Vec<_> =
             points.map(|point| (format!("{}x", point.times), point.hit_ratio)).collect();
@@ -451,7 +451,7 @@ impl Families<'_> {
     }
 
     /// Writes the shares of the hottest and the biggest key. Their names would create ever new time series.
-    fn extremes(&mut self, report: &Report) -> Result {
+    fn extremes(&mut self, report: &Statistics) -> Result {
         let share = report.hot_keys.first().map_or(0.0, |key| key.share);
         let help = "Share of the hottest key in recent accesses";
         self.one(("larder_hottest_key_share", None, help), ConstGauge::new(share))?;
@@ -461,7 +461,7 @@ impl Families<'_> {
     }
 
     /// Writes the standard process metrics of Prometheus. The servers of `larder up` share a process.
-    fn process(&mut self, report: &Report) -> Result {
+    fn process(&mut self, report: &Statistics) -> Result {
         let server = &report.server;
         let cpu_s = server.cpu_user_s + server.cpu_system_s;
         let (bytes, seconds) = (Some(Unit::Bytes), Some(Unit::Seconds));
@@ -488,11 +488,11 @@ mod tests {
     use std::collections::BTreeSet;
 
     /// Returns a report with data in all sections.
-    fn report(role: Role) -> Report {
+    fn report(role: Role) -> Statistics {
         let mut histogram = Snapshot::default();
         [900, 1_100, 5_000_000, 30_000_000_000].iter().for_each(|&ns| histogram.record(ns));
         let latency = Latency::new(histogram, 35_000_002_000);
-        let mut report = Report::default();
+        let mut report = Statistics::default();
         report.server.role = role.name().to_owned();
         report.commands = vec![CommandReport {
             name: "config|get".to_owned(),

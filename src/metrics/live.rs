@@ -3,8 +3,8 @@
 
 use super::problems::{Problem, Symptoms};
 use super::slow;
-use crate::cluster::{Machine, Overview, Table};
-use crate::report::{FullReport, Interval, Report};
+use crate::cluster::{Description, Machine, Table};
+use crate::report::{Interval, Statistics};
 use anyhow::{Result, anyhow};
 use serde::Serialize;
 use std::collections::VecDeque;
@@ -20,8 +20,8 @@ const GAP: Duration = Duration::from_secs(75);
 #[derive(Serialize)]
 pub(super) struct Sample {
     pub(super) problems: Vec<Problem>,
-    pub(super) report: FullReport,
-    pub(super) cluster: Option<Overview>,
+    pub(super) report: Statistics,
+    pub(super) cluster: Option<Description>,
     pub(super) machines: Vec<Machine>,
     pub(super) slots: Vec<Run>,
     pub(super) slow: slow::Log,
@@ -64,7 +64,7 @@ struct Point {
 
 impl Point {
     fn of(interval: &Interval) -> Self {
-        let Report { traffic, cache, latency, errors, .. } = &interval.report;
+        let Statistics { traffic, cache, latency, errors, .. } = &interval.report;
         let reads = cache.hits.saturating_add(cache.misses);
         Point {
             requests: Some(interval.rate(traffic.commands)),
@@ -100,10 +100,10 @@ impl Live {
     }
 
     /// Adds the point for the report of the next sample.
-    pub(super) fn chart(&mut self, report: &Report, at: Instant, at_ms: u64) {
+    pub(super) fn chart(&mut self, report: &Statistics, at: Instant, at_ms: u64) {
         let passed = self.charted.replace(at).map(|before| at - before).filter(|&it| it < GAP);
         let interval = self.sample().ok().zip(passed).and_then(|(before, passed)| {
-            Interval::between(report, &before.report.report, passed.as_secs_f64())
+            Interval::between(report, &before.report, passed.as_secs_f64())
         });
         if let Some(interval) = &interval {
             self.symptoms.note_interval(&interval.report);

@@ -1,8 +1,8 @@
 //! The problems at the top of the page: those of the health check, the cluster's status and MEMORY DOCTOR, and what the
 //! report shows of nodes and refused clients.
 
-use crate::cluster::{Overview, Table};
-use crate::report::{FullReport, NodeReport, Report};
+use crate::cluster::{Description, Table};
+use crate::report::{NodeReport, Statistics};
 use redis_protocol::resp2::types::OwnedFrame;
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -49,7 +49,7 @@ impl Symptoms {
     }
 
     /// Takes a report whose counters are those of an interval.
-    pub(super) fn note_interval(&mut self, report: &Report) {
+    pub(super) fn note_interval(&mut self, report: &Statistics) {
         if report.errors.contains_key("OOM") {
             self.refusals.insert(NO_MEMORY, Instant::now());
         }
@@ -80,8 +80,8 @@ fn diagnoses(text: &str) -> Vec<String> {
 /// Returns all problems, the severe ones first. The first argument is the result of the health check.
 pub(super) fn list(
     (is_healthy, findings): (bool, Vec<String>),
-    full: &FullReport,
-    cluster: Option<&Overview>,
+    full: &Statistics,
+    cluster: Option<&Description>,
     table: Option<&Table>,
     symptoms: &Symptoms,
 ) -> Vec<Problem> {
@@ -99,7 +99,7 @@ pub(super) fn list(
         add(at == 0 && !is_healthy, text);
     }
     // Without the authority no node holds a lease, which is one problem.
-    for node in full.report.nodes.iter().filter(|node| !(is_cut_off && node.answers())) {
+    for node in full.nodes.iter().filter(|node| !(is_cut_off && node.answers())) {
         if let Some(text) = of_node(node, cluster.zip(table)) {
             add(!node.up, text);
         }
@@ -128,7 +128,7 @@ pub(super) fn list(
     all
 }
 
-fn of_node(node: &NodeReport, cluster: Option<(&Overview, &Table)>) -> Option<String> {
+fn of_node(node: &NodeReport, cluster: Option<(&Description, &Table)>) -> Option<String> {
     let addr = &node.addr;
     if node.up {
         return (!node.has_figures()).then(|| {
@@ -156,7 +156,7 @@ fn of_node(node: &NodeReport, cluster: Option<(&Overview, &Table)>) -> Option<St
 }
 
 /// Describes what became of the keys of a node that is down. The table remembers only the latest events.
-fn fate_of_keys(addr: &str, cluster: &Overview, table: &Table) -> String {
+fn fate_of_keys(addr: &str, cluster: &Description, table: &Table) -> String {
     let members = || cluster.status.iter().flat_map(|status| &status.members);
     let takeovers = table.members.iter().filter_map(|(&number, heir)| {
         let takeover = table.takeovers(number).last()?;

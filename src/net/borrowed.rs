@@ -1,6 +1,6 @@
 //! Sockets that are used by others than the task of their connection.
 
-use super::Accepted;
+use super::StdStream;
 use super::tls::Session;
 use parking_lot::{RwLock, RwLockReadGuard};
 use rustix::io::Errno;
@@ -51,21 +51,23 @@ impl LoanGuard<'_> {
     }
 }
 
-impl Accepted {
+impl StdStream {
     pub(crate) fn socket(&self) -> BorrowedSocket<'_> {
         match self {
-            Accepted::Tcp(stream) => BorrowedSocket(stream.as_fd(), None),
-            Accepted::Unix(stream) => BorrowedSocket(stream.as_fd(), None),
-            Accepted::Tls(session) => BorrowedSocket(session.socket.as_fd(), Some(session.clone())),
+            StdStream::Tcp(stream) => BorrowedSocket(stream.as_fd(), None),
+            StdStream::Unix(stream) => BorrowedSocket(stream.as_fd(), None),
+            StdStream::Tls(session) => {
+                BorrowedSocket(session.socket.as_fd(), Some(session.clone()))
+            }
         }
     }
 
     /// Returns another handle of the connection.
     pub(crate) fn try_clone(&self) -> io::Result<Self> {
         Ok(match self {
-            Accepted::Tcp(stream) => Accepted::Tcp(stream.try_clone()?),
-            Accepted::Unix(stream) => Accepted::Unix(stream.try_clone()?),
-            Accepted::Tls(session) => Accepted::Tls(session.clone()),
+            StdStream::Tcp(stream) => StdStream::Tcp(stream.try_clone()?),
+            StdStream::Unix(stream) => StdStream::Unix(stream.try_clone()?),
+            StdStream::Tls(session) => StdStream::Tls(session.clone()),
         })
     }
 }

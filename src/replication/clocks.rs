@@ -1,7 +1,7 @@
 //! Compares the clock of this node with that of a node which gets its keys.
 
-use crate::coordinator::Socket;
 use crate::net::Stream;
+use crate::resp::Socket;
 use crate::stats::now_us;
 use anyhow::{Context, Result};
 use std::borrow::BorrowMut;

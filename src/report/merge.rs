@@ -1,28 +1,28 @@
 //! Merges the reports of nodes into a coordinator's own. A peer may send any number, so the additions saturate.
 
-use super::{Ages, BigKey, Cache, Curve, HotKey, Latency, NodeReport, Prefixes, Report};
+use super::{Ages, BigKey, Cache, Curve, HotKey, Latency, NodeReport, Prefixes, Statistics};
 use super::{KEYS_MAX, TypeReport, ratio};
 use std::collections::BTreeMap;
 
 /// A node's reply to a coordinator.
-pub struct NodeAnswer {
+pub(crate) struct NodeStatistics {
     /// Its address.
-    pub addr: String,
+    pub(crate) addr: String,
     /// Whether it replies.
-    pub up: bool,
+    pub(crate) up: bool,
     /// For how many seconds it has not been heard, if it is down; 0 if unknown.
-    pub down_s: u64,
+    pub(crate) down_s: u64,
     /// Why it does not reply, if it is down; empty if unknown.
-    pub problem: String,
+    pub(crate) problem: String,
     /// Its report, if it is a Larder node.
-    pub report: Option<Report>,
+    pub(crate) report: Option<Statistics>,
 }
 
-impl Report {
+impl Statistics {
     /// Returns the report of a cluster: the coordinator's own, with the data of its nodes. Connections, commands and
     /// latencies remain those of the coordinator, as its clients see them.
-    pub fn of_cluster(mut own: Report, nodes: Vec<NodeAnswer>) -> Self {
-        for NodeAnswer { addr, up, down_s, problem, report } in nodes {
+    pub(crate) fn of_cluster(mut own: Statistics, nodes: Vec<NodeStatistics>) -> Self {
+        for NodeStatistics { addr, up, down_s, problem, report } in nodes {
             let Some(report) = report else {
                 let node = NodeReport { addr, up, ..NodeReport::default() };
                 own.nodes.push(match up {
@@ -33,6 +33,10 @@ impl Report {
             };
             let has_lease = report.cluster.as_ref().is_none_or(|cluster| cluster.serving);
             own.cache.add(&report.cache);
+            own.leases.add(&report.leases);
+            if let Some((sum, its)) = own.transactions.as_mut().zip(report.transactions.as_ref()) {
+                sum.add_node(&addr, its);
+            }
             own.prefixes.merge(report.prefixes);
             report.types.into_iter().for_each(|report| own.add_type(report));
             own.ages.add(&report.ages);
@@ -161,9 +165,9 @@ impl Latency {
 mod tests {
     use super::*;
 
-    fn node(text: &str) -> NodeAnswer {
+    fn node(text: &str) -> NodeStatistics {
         let report = Some(serde_json::from_str(text).unwrap());
-        NodeAnswer { addr: String::new(), up: true, down_s: 0, problem: String::new(), report }
+        NodeStatistics { addr: String::new(), up: true, down_s: 0, problem: String::new(), report }
     }
 
     #[test]
@@ -171,9 +175,9 @@ mod tests {
         let with = |limit| {
             node(&format!(r#"{{"cache": {{"policy": "noeviction", "max_bytes": {limit}}}}}"#))
         };
-        let limit = |nodes| Report::of_cluster(Report::default(), nodes).cache.max_bytes;
+        let limit = |nodes| Statistics::of_cluster(Statistics::default(), nodes).cache.max_bytes;
         assert_eq!(limit(vec![with(10), with(0), with(20)]), 0);
-        assert_eq!(limit(vec![with(10), NodeAnswer { report: None, ..with(0) }, with(20)]), 30);
+        assert_eq!(limit(vec![with(10), NodeStatistics { report: None, ..with(0) }, with(20)]), 30);
     }
 
     #[test]
@@ -183,7 +187,7 @@ mod tests {
             node(r#"{"curve": {"reads": 100.0, "points": [{"times": 2.0, "hits": 80.0}]}}"#),
             node(r#"{"curve": {"reads": 50.0, "tracked": 1}}"#),
         ];
-        let curve = Report::of_cluster(Report::default(), nodes).curve;
+        let curve = Statistics::of_cluster(Statistics::default(), nodes).curve;
         assert_eq!((curve.reads, curve.points[0].hit_ratio), (100.0, 0.8));
     }
 
@@ -201,8 +205,8 @@ mod tests {
                 "ages": {{"sum_s": {most}, "buckets": [[1, {most}], [7, {most}]]}},
                 "curve": {{"tracked": {most}, "points": [{{"times": 1.0, "bytes": {most}}}]}}}}"#
         );
-        let node = || Some(serde_json::from_str::<Report>(&text).unwrap());
-        let answer = |addr: &str| NodeAnswer {
+        let node = || Some(serde_json::from_str::<Statistics>(&text).unwrap());
+        let answer = |addr: &str| NodeStatistics {
             addr: addr.to_owned(),
             up: true,
             down_s: 0,
@@ -210,7 +214,7 @@ mod tests {
             report: node(),
         };
         let nodes = vec![answer("a:1"), answer("b:1")];
-        let sum = Report::of_cluster(Report::default(), nodes);
+        let sum = Statistics::of_cluster(Statistics::default(), nodes);
         assert_eq!((sum.cache.keys, sum.cache.recent_uses, sum.ages.sum_s), (most, most, most));
         assert_eq!((sum.ages.count, sum.ages.p10_s, sum.curve.points[0].bytes), (most, 1, most));
         assert_eq!((sum.types.len(), sum.types[0].keys, sum.types[0].bytes), (1, most, most));

@@ -1,6 +1,6 @@
 //! Renders a report as RESP, JSON or text, all from its JSON value, so that they have the same content.
 
-use super::{Report, SECTIONS};
+use super::SECTIONS;
 use crate::logging::is_unprintable;
 use crate::resp::{Args, Error, Reply};
 use serde_json::{Map, Value};
@@ -72,11 +72,6 @@ impl Form {
     }
 
     /// Writes a report in this form.
-    pub fn write(&self, report: &Report, reply: &mut Reply<'_>) {
-        self.write_sections(report, reply);
-    }
-
-    /// Does the same for a report with further sections.
     pub(crate) fn write_sections(&self, report: &impl serde::Serialize, reply: &mut Reply<'_>) {
         let mut all = match serde_json::to_value(report) {
             Ok(Value::Object(all)) => all,

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Standbys {
     /// The slots whose owner has no standby in sync, and their runs, such as `0-99 200-200`.
@@ -14,7 +14,7 @@ pub(crate) struct Standbys {
 }
 
 /// An owner and its standby, by their addresses.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Pair {
     pub(crate) owner: String,

@@ -1,24 +1,8 @@
 //! The section about transactions across nodes, which only members of a cluster have.
 
-use super::Report;
-use super::standbys::Standbys;
-use crate::store::FillStats;
 use serde::{Deserialize, Serialize};
 
-/// A report with the sections for which the public type has no field.
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct FullReport {
-    #[serde(flatten)]
-    pub(crate) report: Report,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) transactions: Option<Transactions>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) standbys: Option<Standbys>,
-    #[serde(default)]
-    pub(crate) leases: FillStats,
-}
-
-#[derive(Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Transactions {
     /// The settings in force.
@@ -46,14 +30,14 @@ pub(crate) struct AutomaticRule {
 }
 
 /// A prefix of all keys of many transactions.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Candidate {
     pub(crate) prefix: String,
     pub(crate) transactions: u64,
 }
 
 /// The parts of transactions at a node.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Parts {
     pub(crate) node: String,
     pub(crate) locked: u64,

@@ -6,7 +6,7 @@ use super::listener::prepare;
 use super::timers::sleep;
 use super::{Listeners, Server};
 use crate::config::Id;
-use crate::net::Accepted;
+use crate::net::StdStream;
 use std::io;
 use std::net::{SocketAddr, TcpStream};
 use std::os::unix::net::UnixStream;
@@ -78,7 +78,7 @@ pub(super) fn set_up(server: &Server, stream: &TcpStream) -> io::Result<String> 
 fn by_tcp(server: &Server, stream: TcpStream, peer: SocketAddr) -> io::Result<Newcomer> {
     let local = set_up(server, &stream)?;
     Ok(Newcomer {
-        stream: Accepted::Tcp(stream),
+        stream: StdStream::Tcp(stream),
         peer: peer.to_string(),
         local,
         ip: Some(peer.ip()),
@@ -87,7 +87,7 @@ fn by_tcp(server: &Server, stream: TcpStream, peer: SocketAddr) -> io::Result<Ne
 
 fn by_unix(server: &Server, stream: UnixStream) -> Newcomer {
     let path = format!("{}:0", server.config.text(Id::Unixsocket));
-    Newcomer { stream: Accepted::Unix(stream), peer: path.clone(), local: path, ip: None }
+    Newcomer { stream: StdStream::Unix(stream), peer: path.clone(), local: path, ip: None }
 }
 
 /// Accepts a pending connection, if there is one, without the runtime. Skips connections that are refused.

@@ -10,10 +10,10 @@ use super::pending::{Pending, PendingLimits, Registration};
 use super::timers::{self, sleep};
 use super::{Client, DENIED, Role, Server};
 use crate::config::Id;
-use crate::net::Accepted;
+use crate::net::StdStream;
 use crate::resp::Error;
 use crate::state::TOO_MANY_CLIENTS;
-use std::io::{ErrorKind, IoSlice};
+use std::io::{ErrorKind, Read, Write};
 use std::net::IpAddr;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, LazyLock};
@@ -34,7 +34,7 @@ static SURPLUS: LazyLock<Pending> = LazyLock::new(|| {
 
 /// A connection that was accepted.
 pub(super) struct Newcomer {
-    pub(super) stream: Accepted,
+    pub(super) stream: StdStream,
     pub(super) peer: String,
     pub(super) local: String,
     /// The address of the peer; `None` on a Unix socket.
@@ -71,10 +71,10 @@ impl Newcomer {
 
     fn refuse(mut self, error: &Error) {
         // Unread requests would turn the close into a reset, which may discard the error.
-        self.stream.read(&mut [0; 4096]).ok();
+        let _discarded = self.stream.read(&mut [0; 4096]);
         // As much as the socket accepts at once; the connection is closed in any case.
         let text = format!("-{}\r\n", error.text());
-        let written = self.stream.write(&[IoSlice::new(text.as_bytes())]);
+        let written = self.stream.write(text.as_bytes());
         tracing::debug!(peer = self.peer, ?written, "refused a connection");
     }
 

@@ -11,12 +11,12 @@ use super::handle::{Arrival, Moving, WorkerHandle};
 use super::replies::REPLY_BYTES_ASSUMED;
 use super::{DENIED, Listeners, Server, metadata};
 use crate::command::{Context, Found, Group, Lock, lookup, with_node};
-use crate::net::{Accepted, BorrowedSocket};
+use crate::net::{BorrowedSocket, StdStream};
 use crate::resp::{Args, Decoder, Error, Output, Proto, Reply};
 use crate::spec::{Route, flag};
 use crate::state::{Attend, Client, Session};
 use crate::store::Keyspace;
-use std::io::{self, ErrorKind};
+use std::io::{self, ErrorKind, Read, Write};
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::{Duration, Instant};
@@ -38,7 +38,7 @@ const VISITORS_MAX: usize = 1_000;
 
 /// A client whose connection no worker has begun to serve.
 struct Visitor {
-    stream: Accepted,
+    stream: StdStream,
     session: Session,
     input: Vec<u8>,
     output: Output,
@@ -185,7 +185,7 @@ impl Visitor {
     }
 
     fn execute(&mut self, server: &Server) -> io::Result<()> {
-        self.output.write_to(|slices| self.stream.write(slices))?;
+        self.output.write_to(|slices| self.stream.write_vectored(slices))?;
         if !self.output.is_empty() {
             // The client must read its replies first.
             return Ok(());
@@ -233,7 +233,7 @@ impl Visitor {
             self.paused_until = Some(Instant::now() + pause);
             return Ok(());
         }
-        self.output.write_to(|slices| self.stream.write(slices))?;
+        self.output.write_to(|slices| self.stream.write_vectored(slices))?;
         if self.session.closing { Err(ErrorKind::ConnectionAborted.into()) } else { Ok(()) }
     }
 }

@@ -2,7 +2,7 @@
 
 use super::descriptors::Purpose;
 use super::replies::REPLY_BYTES_ASSUMED;
-use crate::net::Accepted;
+use crate::net::StdStream;
 use crate::state::{Client, Server, Session};
 use parking_lot::Mutex;
 use std::future::poll_fn;
@@ -19,7 +19,7 @@ const HANDOVER_MAX: usize = 65_536;
 pub(super) enum Arrival {
     /// It has just been accepted.
     New {
-        stream: Accepted,
+        stream: StdStream,
         client: Arc<Client>,
         /// Only a coordinator of the cluster may use it.
         restricted: bool,
@@ -46,7 +46,7 @@ impl Arrival {
 
 /// A connection on its way from one worker to another.
 pub(super) struct Moving {
-    pub(super) stream: Accepted,
+    pub(super) stream: StdStream,
     pub(super) session: Session,
     /// Input that was read but not executed.
     pub(super) rest: Vec<u8>,
@@ -123,7 +123,7 @@ impl LoopbackConnector {
         ours.set_nonblocking(true)?;
         theirs.set_nonblocking(true)?;
         let client = Client::inner(self.server.now_us() / 1000);
-        let stream = Accepted::Unix(theirs);
+        let stream = StdStream::Unix(theirs);
         let taken = self.handle.take(Arrival::New { stream, client, restricted: false });
         taken.map_err(|_| std::io::Error::other("the worker has no room or has stopped"))?;
         Ok(ours)
@@ -143,7 +143,7 @@ mod tests {
         let client = Client::inner(0);
         for _ in 0..2000 {
             let (stream, _) = UnixStream::pair().unwrap();
-            let (stream, client) = (Accepted::Unix(stream), client.clone());
+            let (stream, client) = (StdStream::Unix(stream), client.clone());
             assert!(handle.take(Arrival::New { stream, client, restricted: false }).is_ok());
         }
     }

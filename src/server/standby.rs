@@ -8,7 +8,7 @@ pub(super) mod inlet;
 use crate::command::Replay;
 use crate::journal::{self, Damaged, frame, shifted};
 use crate::logging::is_exiting;
-use crate::net::{Accepted, Stream};
+use crate::net::{StdStream, Stream};
 use crate::resp::{Args, Error, parse_int};
 use crate::state::replication::{Copied, Kind, Noted, Phase, Position};
 use crate::state::{Server, Session};
@@ -83,7 +83,7 @@ impl Inflow {
         }
     }
 
-    fn run(self, server: &Server, socket: Accepted) -> Result<Infallible> {
+    fn run(self, server: &Server, socket: StdStream) -> Result<Infallible> {
         let store = server.store.as_ref().context("this server has no keys")?;
         inlet::serve(server, self.number, socket, |inlet, pulse| {
             let replay = Replay::new(server).shifted(self.shift_ms);

@@ -9,7 +9,7 @@ use super::admission::{Newcomer, admit, give};
 use super::descriptors::Purpose;
 use super::handle::WorkerHandle;
 use super::pending::{Pending, PendingLimits, Registration};
-use crate::net::Accepted;
+use crate::net::StdStream;
 use crate::net::tls::TlsStream;
 use parking_lot::Mutex;
 use std::io::{self, ErrorKind};
@@ -107,7 +107,7 @@ async fn handshake(
     let config = server.config.tls().clients.clone().ok_or(ErrorKind::Unsupported)?;
     let session = TlsStream::accept(socket, config, HINT).await?.unregister();
     let local = set_up(server, &session.socket)?;
-    let stream = Accepted::Tls(session);
+    let stream = StdStream::Tls(session);
     Ok(Newcomer { stream, peer: peer.to_string(), local, ip: Some(peer.ip()) })
 }
 

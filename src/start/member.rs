@@ -8,7 +8,7 @@ use crate::config::{Config, Id, Misuse, SNAPSHOT_DIR, check_address, port_of, sp
 use crate::durable::create_directory;
 use crate::logging::detail;
 use crate::membership::{ClusterKey, DataDir, Kind, Member, Settings};
-use crate::net::{Accepted, reachable};
+use crate::net::{StdStream, reachable};
 use crate::node::direct::OwnNodes;
 use crate::server::{Role, Running, Server};
 use anyhow::{Context, Result, bail};
@@ -326,7 +326,7 @@ pub(super) async fn formed(coordinator: &Server, nodes: &[Running]) {
 /// Waits until the coordinator of `up` has connected to nodes that were not listening yet when it read its table.
 pub(super) async fn reconnected(coordinator: &Running) {
     let is_refused = async || {
-        let mut stream = Accepted::Unix(coordinator.loopback.connect()?).register()?;
+        let mut stream = StdStream::Unix(coordinator.loopback.connect()?).register()?;
         let mut reply = Vec::new();
         stream.write_all(b"DBSIZE\r\n").await?;
         stream.shutdown().await?;

@@ -7,7 +7,7 @@ use super::replica::{self, Feed};
 use super::spool::Spool;
 use super::target::OWN_TIME;
 use super::wire::{open_source, patience, text};
-use crate::client::Options;
+use crate::client::ClientOptions;
 use crate::client::human::bytes;
 use crate::dump::rdb::{Reader, Record};
 use crate::resp::{Decoder, Limits};
@@ -31,13 +31,13 @@ const IDLE: Duration = Duration::from_millis(50);
 const REPEAT: Duration = Duration::from_secs(1);
 
 /// Loads a snapshot of the source.
-pub(super) fn copy(source: &Options, loader: &mut Loader) -> Result<()> {
+pub(super) fn copy(source: &ClientOptions, loader: &mut Loader) -> Result<()> {
     let feed = start(source, loader, false)?;
     load(&feed, loader, false).map(drop)
 }
 
 /// Does the same, and follows the source.
-pub(super) fn follow(source: &Options, loader: &mut Loader) -> Result<()> {
+pub(super) fn follow(source: &ClientOptions, loader: &mut Loader) -> Result<()> {
     let feed = start(source, loader, true)?;
     let positions = position::watch(source)?;
     loader.target.skipped.keys = Some(BTreeMap::new());
@@ -68,7 +68,7 @@ pub(super) fn follow(source: &Options, loader: &mut Loader) -> Result<()> {
     }
 }
 
-fn start(source: &Options, loader: &mut Loader, follows: bool) -> Result<Arc<Feed>> {
+fn start(source: &ClientOptions, loader: &mut Loader, follows: bool) -> Result<Arc<Feed>> {
     let info = text(&open_source(source)?.ask("INFO")?);
     if follows {
         check_role(source, Role::of(&info))?;
@@ -78,7 +78,7 @@ fn start(source: &Options, loader: &mut Loader, follows: bool) -> Result<Arc<Fee
     replica::start(source, follows)
 }
 
-fn check_role(source: &Options, role: Role) -> Result<()> {
+fn check_role(source: &ClientOptions, role: Role) -> Result<()> {
     if role == Role::Writable {
         bail!(
             "{} is a replica that takes writes, which it does not pass on: follow its master, or set \
@@ -246,7 +246,7 @@ impl<'a> Follower<'a> {
 
     /// Returns the moment after which no update may come, and their number until then. A replica may lag itself, so
     /// its master must have been heard since the target has caught up.
-    fn quiet_since(&mut self, source: &Options) -> Result<Option<(Instant, u64)>> {
+    fn quiet_since(&mut self, source: &ClientOptions) -> Result<Option<(Instant, u64)>> {
         let Some((caught_up, _)) = self.caught_up.filter(|_| self.role != Role::Master) else {
             return Ok(self.caught_up);
         };
@@ -267,7 +267,7 @@ impl<'a> Follower<'a> {
     }
 
     /// Returns whether the target is known to have all writes.
-    fn is_done(&mut self, source: &Options, signalled: Instant) -> Result<bool> {
+    fn is_done(&mut self, source: &ClientOptions, signalled: Instant) -> Result<bool> {
         let (addr, offset) = (&source.addr, self.offset);
         let is_drained = offset + self.unread.len() as u64 >= self.feed.received.load(Relaxed);
         if is_drained && self.heard.max(signalled).elapsed() > source.timeout.max(REPEAT) {

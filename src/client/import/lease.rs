@@ -1,7 +1,7 @@
 //! The importer's lease on the nodes, and the thread that renews it.
 
 use super::wire::{Wire, items, text};
-use crate::client::Options;
+use crate::client::ClientOptions;
 use crate::client::reply::Reply;
 use anyhow::{Result, anyhow, bail};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -13,7 +13,7 @@ const LEASE_MIN: Duration = Duration::from_secs(2);
 
 pub(super) struct Lease {
     pub(super) token: String,
-    options: Options,
+    options: ClientOptions,
     /// Present while the lease is renewed.
     shared: Option<Arc<Shared>>,
 }
@@ -27,7 +27,7 @@ struct Shared {
 
 impl Lease {
     /// Closes all nodes to other writers, and holds their clocks at `time`.
-    pub(super) fn take(options: &Options, time: u64) -> Result<Self> {
+    pub(super) fn take(options: &ClientOptions, time: u64) -> Result<Self> {
         let token = format!("{:x}", fastrand::u64(..));
         let mut wire = Wire::open(options)?;
         // If only some nodes agree, dropping it releases them.

@@ -3,13 +3,14 @@
 
 use super::spool::Spool;
 use super::wire::{connect, no_password, patience};
-use crate::client::Options;
+use crate::client::ClientOptions;
 use crate::client::outcome::remark;
-use crate::client::socket::{START_HINT, Socket, reason};
+use crate::client::socket::{START_HINT, reason};
+use crate::net::StdStream;
 use crate::resp::encode;
 use anyhow::{Context, Result, anyhow, bail};
 use bytes::BytesMut;
-use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
+use std::io::{self, BufRead, BufReader, ErrorKind, Read};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
@@ -34,7 +35,7 @@ pub(super) struct Feed {
 }
 
 /// Asks for a snapshot, and returns when it begins to arrive.
-pub(super) fn start(source: &Options, follows: bool) -> Result<Arc<Feed>> {
+pub(super) fn start(source: &ClientOptions, follows: bool) -> Result<Arc<Feed>> {
     let (mut link, addr) = (Link::open(source)?, &source.addr);
     if !follows {
         link.ask("REPLCONF rdb-only 1")?;
@@ -67,12 +68,12 @@ pub(super) fn start(source: &Options, follows: bool) -> Result<Arc<Feed>> {
 }
 
 struct Link {
-    socket: BufReader<Socket>,
-    source: Options,
+    socket: BufReader<StdStream>,
+    source: ClientOptions,
 }
 
 impl Link {
-    fn open(source: &Options) -> Result<Self> {
+    fn open(source: &ClientOptions) -> Result<Self> {
         let socket = BufReader::with_capacity(256 << 10, connect(source)?);
         let mut link = Link { socket, source: source.clone() };
         // Each may be refused. Without a version, Valkey sends no hash whose fields have TTLs.
@@ -86,7 +87,7 @@ impl Link {
     fn send(&mut self, line: &str) -> io::Result<()> {
         let (mut request, words) = (BytesMut::new(), line.split(' ').collect::<Vec<_>>());
         encode(&mut request, words.into_iter().map(str::as_bytes));
-        self.socket.get_mut().write_all(&request)
+        self.socket.get_mut().send(&request)
     }
 
     fn ask(&mut self, line: &str) -> Result<String> {
@@ -179,7 +180,7 @@ impl Replica {
 
     /// Returns why the connection has ended.
     fn take_commands(&mut self) -> Result<io::Error> {
-        self.link.socket.get_ref().set_timeout(Some(ACK_EVERY))?;
+        self.link.socket.get_ref().options().set_read_timeout(Some(ACK_EVERY))?;
         let (mut heard, mut acknowledged) = (Instant::now(), Instant::now());
         loop {
             let is_patient = heard.elapsed() < patience(&self.link.source);

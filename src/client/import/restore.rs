@@ -7,7 +7,7 @@ use super::scratch::Scratch;
 use super::wire::{items, text};
 use super::{Rules, backup, conclude};
 use crate::acl;
-use crate::client::Options;
+use crate::client::ClientOptions;
 use crate::client::human::{bytes, duration, thousands};
 use crate::client::outcome::{exit_code, remark};
 use crate::client::progress::Progress;
@@ -31,7 +31,7 @@ const REPORT_EVERY: Duration = Duration::from_millis(500);
 pub(crate) struct Request {
     pub(crate) paths: Vec<PathBuf>,
     /// `None` only checks the source.
-    pub(crate) target: Option<Options>,
+    pub(crate) target: Option<ClientOptions>,
     pub(crate) merges: bool,
     /// Leaves the users and settings of the target as they are.
     pub(crate) keys_only: bool,
@@ -183,7 +183,12 @@ fn check_files(copies: Vec<Copy>, missing: usize) -> Result<()> {
     Ok(())
 }
 
-fn load(mut input: Input, loader: &mut Loader, request: &Request, login: &Options) -> Result<()> {
+fn load(
+    mut input: Input,
+    loader: &mut Loader,
+    request: &Request,
+    login: &ClientOptions,
+) -> Result<()> {
     let cannot_read = || format!("cannot restore {}", input.name);
     let (reader, mut header) = BackupReader::open(&mut input.reader).with_context(cannot_read)?;
     if request.keys_only {
@@ -248,7 +253,11 @@ fn load(mut input: Input, loader: &mut Loader, request: &Request, login: &Option
 
 /// Returns how these users would keep the own one from changing them again, or let anybody in. `is_open`: the target
 /// does that already.
-fn lockout(users: &str, (own, login): (&str, &Options), is_open: bool) -> Result<Option<String>> {
+fn lockout(
+    users: &str,
+    (own, login): (&str, &ClientOptions),
+    is_open: bool,
+) -> Result<Option<String>> {
     let server = Scratch::default().server;
     server
         .install_users(users)

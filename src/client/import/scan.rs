@@ -4,7 +4,7 @@ use super::loader::Loader;
 use super::skipped::name_key;
 use super::target::dumped;
 use super::wire::{Wire, databases, items, no_password, open_source, text};
-use crate::client::Options;
+use crate::client::ClientOptions;
 use crate::client::outcome::remark;
 use crate::client::reply::Reply;
 use crate::dump::decode_libraries;
@@ -15,7 +15,7 @@ use anyhow::{Result, anyhow, bail};
 /// The source may have to buffer the payloads of so many keys.
 const COUNT: usize = 200;
 
-pub(super) fn copy(source: &Options, loader: &mut Loader) -> Result<()> {
+pub(super) fn copy(source: &ClientOptions, loader: &mut Loader) -> Result<()> {
     let mut wire = open_source(source)?;
     let reply = wire.ask("INFO")?;
     let info = text(&reply);

@@ -4,11 +4,11 @@ use super::Rules;
 use super::lease::{Lease, explain};
 use super::skipped::{Skipped, name_key};
 use super::wire::{Wire, databases, field, items, text};
-use crate::client::Options;
+use crate::client::ClientOptions;
 use crate::client::human::thousands;
 use crate::client::progress::Progress;
 use crate::client::reply::{Reply, with_advice};
-use crate::cluster::Overview;
+use crate::cluster::Description;
 use crate::dump::{Decoded, Limits, Parts, Refusal, decode_or_explain};
 use crate::store::DATABASES;
 use anyhow::{Context, Result, bail};
@@ -34,7 +34,8 @@ fn await_nodes(wire: &mut Wire) -> Result<()> {
     let (began, mut is_told) = (Instant::now(), false);
     loop {
         // A fixed list has no status.
-        let overview = serde_json::from_str::<Overview>(&text(&wire.ask("LARDER CLUSTER")?)).ok();
+        let overview =
+            serde_json::from_str::<Description>(&text(&wire.ask("LARDER CLUSTER")?)).ok();
         let Some(status) = overview.and_then(|overview| overview.status) else { return Ok(()) };
         if status.joining == 0
             && status.members.iter().all(|node| node.slots > 0 || node.share.unwrap_or(0) == 0)
@@ -71,7 +72,7 @@ pub(super) struct Stored<'a> {
 
 pub(super) struct Target {
     wire: Wire,
-    options: Options,
+    options: ClientOptions,
     merges: bool,
     /// Whether a command can only use keys of one slot.
     pub(super) has_slots: bool,
@@ -96,7 +97,7 @@ pub(super) struct Target {
 
 impl Target {
     /// Connects, and checks that the server can be filled. Changes nothing.
-    pub(super) fn connect(options: &Options, rules: Rules) -> Result<Self> {
+    pub(super) fn connect(options: &ClientOptions, rules: Rules) -> Result<Self> {
         let (mut wire, addr) = (Wire::open(options)?, &options.addr);
         let info = ask_info(&mut wire, "server larder")?;
         let Some(role) = field(&info, "larder_role") else {

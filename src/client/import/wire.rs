@@ -1,37 +1,30 @@
 //! A pipelined connection. It never reconnects: a write whose outcome is unknown cannot be repeated.
 
-use crate::client::Options;
+use crate::client::ClientOptions;
 use crate::client::connection::Connection;
 use crate::client::reply::{Received, Reply};
-use crate::client::socket::{START_HINT, Socket, reason};
+use crate::client::socket::{START_HINT, reason};
+use crate::net::StdStream;
 use crate::resp::encode;
 use anyhow::{Result, anyhow, bail};
 use bytes::BytesMut;
-use std::io::{self, ErrorKind, Read, Write};
+use std::io::{self, ErrorKind, Read};
 use std::time::Duration;
 
 /// How long a server may be silent, unless `--timeout-ms` is longer. It is `repl-timeout` of Redis.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-pub(super) fn patience(options: &Options) -> Duration {
+pub(super) fn patience(options: &ClientOptions) -> Duration {
     options.timeout.max(PATIENCE)
 }
 
 /// Connects and logs in.
-pub(super) fn connect(options: &Options) -> Result<Socket> {
-    let socket = Connection::open(options)?.into_socket()?;
-    let patience = Some(patience(options));
-    socket.set_timeout(patience)?;
-    match &socket {
-        Socket::Tcp(stream) => stream.set_write_timeout(patience)?,
-        Socket::Unix(stream) => stream.set_write_timeout(patience)?,
-        Socket::Tls(session) => session.socket.set_write_timeout(patience)?,
-    }
-    Ok(socket)
+pub(super) fn connect(options: &ClientOptions) -> Result<StdStream> {
+    Ok(Connection::open(options)?.into_socket()?.blocking(patience(options))?)
 }
 
 /// Connects to a source for the first time. The usual advice, to start Larder, would not help.
-pub(super) fn open_source(source: &Options) -> Result<Wire> {
+pub(super) fn open_source(source: &ClientOptions) -> Result<Wire> {
     Wire::open(source).map_err(|error| {
         anyhow!("the source: {}", format!("{error:#}").trim_end_matches(START_HINT))
     })
@@ -44,14 +37,14 @@ pub(super) fn no_password(addr: &str) -> anyhow::Error {
 
 pub(super) struct Wire {
     pub(super) addr: String,
-    socket: Socket,
+    socket: StdStream,
     timeout: Duration,
     unsent: BytesMut,
     received: Received,
 }
 
 impl Wire {
-    pub(super) fn open(options: &Options) -> Result<Self> {
+    pub(super) fn open(options: &ClientOptions) -> Result<Self> {
         Ok(Wire {
             addr: options.addr.clone(),
             socket: connect(options)?,
@@ -64,7 +57,7 @@ impl Wire {
     /// Sets how long it waits for a reply.
     pub(super) fn set_timeout(&mut self, timeout: Duration) -> Result<()> {
         self.timeout = timeout;
-        Ok(self.socket.set_timeout(Some(timeout))?)
+        Ok(self.socket.options().set_read_timeout(Some(timeout))?)
     }
 
     /// Queues a request. Returns the number of queued bytes.
@@ -79,7 +72,7 @@ impl Wire {
     }
 
     pub(super) fn send(&mut self) -> Result<()> {
-        let sent = self.socket.write_all(&self.unsent);
+        let sent = self.socket.send(&self.unsent);
         self.unsent.clear();
         sent.map_err(|error| self.failure(&error))
     }

@@ -3,12 +3,10 @@
 use super::super::human::count;
 use super::super::paint::{self, Line, Style, Terminal, wrap};
 use super::source::Answer;
-use crate::store::FillStats;
-use serde::Deserialize;
 
 /// Returns a part of the overview; empty if no lease was granted.
 pub(super) fn text(answer: &Answer, terminal: Terminal) -> String {
-    let all = FillStats::deserialize(&answer.json["leases"]).unwrap_or_default();
+    let all = &answer.report.leases;
     if all.granted == 0 {
         return String::new();
     }

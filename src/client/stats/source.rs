@@ -7,14 +7,14 @@ use serde_json::Value;
 use super::super::connection::Connection;
 use super::super::reply::{self, Reply};
 use super::info;
-use crate::report::Report;
+use crate::report::Statistics;
 
 /// The statistics of a server.
 pub(super) struct Answer {
     /// The original JSON.
     pub(super) json: Value,
     /// The report, with the address used to connect, as the server may listen on `0.0.0.0`.
-    pub(super) report: Report,
+    pub(super) report: Statistics,
 }
 
 /// A server that is queried repeatedly.
@@ -53,7 +53,7 @@ fn report(connection: &mut Connection) -> Result<Option<Answer>> {
     let not_understood =
         || format!("{addr} gives statistics that this version of larder does not understand");
     let json: Value = serde_json::from_str(&body).with_context(not_understood)?;
-    let mut report = Report::deserialize(&json).with_context(not_understood)?;
+    let mut report = Statistics::deserialize(&json).with_context(not_understood)?;
     report.server.addr = addr.to_owned();
     Ok(Some(Answer { json, report }))
 }

@@ -4,13 +4,13 @@ use super::super::human::{age, bytes, count, latency, percent, ratio};
 use super::super::paint::{Line, Style, wrap};
 use super::super::table::Kind::{Name, Number};
 use super::super::table::Table;
-use crate::report::{Cache, Latency, Report};
+use crate::report::{Cache, Latency, Statistics};
 
 /// Number of hot keys, and of big keys, shown.
 const KEYS_SHOWN: usize = 5;
 
 /// Returns a row for each node, and one for the total.
-pub(super) fn nodes(report: &Report, width: usize) -> Vec<Line> {
+pub(super) fn nodes(report: &Statistics, width: usize) -> Vec<Line> {
     if report.nodes.is_empty() {
         return Vec::new();
     }
@@ -76,7 +76,7 @@ pub(super) fn nodes(report: &Report, width: usize) -> Vec<Line> {
 }
 
 /// Returns the table of key prefixes.
-pub(super) fn prefixes(report: &Report, width: usize) -> Vec<Line> {
+pub(super) fn prefixes(report: &Statistics, width: usize) -> Vec<Line> {
     let prefixes = &report.prefixes;
     let mut table = Table::new(&[
         ("prefix", Name(12)),
@@ -124,7 +124,7 @@ pub(super) fn prefixes(report: &Report, width: usize) -> Vec<Line> {
 }
 
 /// Returns the table of commands, ordered by total time.
-pub(super) fn commands(report: &Report, width: usize) -> Vec<Line> {
+pub(super) fn commands(report: &Statistics, width: usize) -> Vec<Line> {
     let mut table = Table::new(&[
         ("command", Name(16)),
         ("calls", Number),
@@ -158,7 +158,7 @@ pub(super) fn commands(report: &Report, width: usize) -> Vec<Line> {
 }
 
 /// Returns the table of types. It is empty if all keys are strings.
-pub(super) fn types(report: &Report, width: usize) -> Vec<Line> {
+pub(super) fn types(report: &Statistics, width: usize) -> Vec<Line> {
     let mut table =
         Table::new(&[("type", Name(6)), ("keys", Number), ("memory", Number), ("share", Number)]);
     let total: f64 = report.types.iter().map(|of| of.bytes as f64).sum();
@@ -171,7 +171,7 @@ pub(super) fn types(report: &Report, width: usize) -> Vec<Line> {
 }
 
 /// Returns the most used keys.
-pub(super) fn hot_keys(report: &Report, width: usize) -> Vec<Line> {
+pub(super) fn hot_keys(report: &Statistics, width: usize) -> Vec<Line> {
     let mut table = Table::new(&[
         ("hot key", Name(16)),
         ("share", Number),
@@ -186,7 +186,7 @@ pub(super) fn hot_keys(report: &Report, width: usize) -> Vec<Line> {
 }
 
 /// Returns the largest keys.
-pub(super) fn big_keys(report: &Report, width: usize) -> Vec<Line> {
+pub(super) fn big_keys(report: &Statistics, width: usize) -> Vec<Line> {
     let mut table = Table::new(&[
         ("big key", Name(16)),
         ("type", Name(6)),

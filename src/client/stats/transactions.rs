@@ -3,12 +3,10 @@
 use super::super::human::count;
 use super::super::paint::{self, Line, Style, Terminal, harmless, wrap};
 use super::source::Answer;
-use crate::report::Transactions;
-use serde::Deserialize;
 
 /// Returns the last part of the overview; empty if there is nothing to say.
 pub(super) fn text(answer: &Answer, terminal: Terminal) -> String {
-    let all = Transactions::deserialize(&answer.json["transactions"]).unwrap_or_default();
+    let Some(all) = &answer.report.transactions else { return String::new() };
     if [all.committed, all.failed, all.conflicts, all.parts_locked] == [0; 4]
         && all.automatic.is_empty()
     {

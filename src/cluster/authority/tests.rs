@@ -101,7 +101,7 @@ impl Tester {
     ) -> Option<Grant> {
         let mut heartbeat = self.heartbeat(node, now_ms);
         change(&mut heartbeat);
-        granted(self.authority.heartbeat(now_ms, heartbeat))
+        granted(self.authority.heard(now_ms, heartbeat, Default::default()))
     }
 
     fn beat(&mut self, now_ms: u64, node: u8) -> Option<Grant> {
@@ -306,9 +306,11 @@ fn what_comes_late_or_twice_is_not_heard() {
     let mut tester = Tester::with_two();
     let old = tester.heartbeat(1, BEGIN);
     let new = tester.heartbeat(1, BEGIN + 500);
-    assert!(granted(tester.authority.heartbeat(BEGIN + 500, new.clone())).is_some());
-    assert_eq!(granted(tester.authority.heartbeat(BEGIN + 510, old)), None);
-    assert_eq!(granted(tester.authority.heartbeat(BEGIN + 520, new)), None);
+    assert!(
+        granted(tester.authority.heard(BEGIN + 500, new.clone(), Default::default())).is_some()
+    );
+    assert_eq!(granted(tester.authority.heard(BEGIN + 510, old, Default::default())), None);
+    assert_eq!(granted(tester.authority.heard(BEGIN + 520, new, Default::default())), None);
 }
 
 #[test]
@@ -320,7 +322,10 @@ fn refuses_to_go_on_with_an_old_file() {
     let mut tester = Tester::new(file);
     assert_eq!(tester.beat_with(10, 1, |heartbeat| heartbeat.epoch = epoch), None);
     let newer = Heartbeat { seen: epoch + 1, ..tester.heartbeat(2, 20) };
-    assert_eq!(tester.authority.heartbeat(20, newer), [Action::Refuse(id(2), epoch + 1)]);
+    assert_eq!(
+        tester.authority.heard(20, newer, Default::default()),
+        [Action::Refuse(id(2), epoch + 1)]
+    );
     assert_eq!(tester.authority.refused(), Some((id(2), epoch + 1)));
     assert_eq!(tester.beat(BEGIN + 10, 1), None);
     assert_eq!(tester.write(BEGIN + 20), []);
@@ -417,7 +422,7 @@ fn a_group_confirms_its_leader_once_for_several_heartbeats() {
     let mut beat = |authority: &mut Authority<_>, now_ms, node, epoch| {
         let role = if node == 1 { Role::Node } else { Role::Coordinator };
         let heartbeat = Heartbeat { epoch, role, ..tester.heartbeat(node, now_ms) };
-        authority.heartbeat(now_ms, heartbeat);
+        authority.heard(now_ms, heartbeat, Default::default());
     };
     for now in (0..=BEGIN).step_by(TICK_MS as usize) {
         authority.tick(now);

@@ -164,7 +164,7 @@ impl World {
                     follower.heard(now_ms, &heartbeat);
                 }
                 self.with_authority(process, |authority, now_ms| {
-                    authority.heartbeat_with(now_ms, heartbeat, *report)
+                    authority.heard(now_ms, heartbeat, *report)
                 });
             }
             Message::Grant(grant, _) => drop(follower.grant(now_ms, &grant)),

@@ -2,7 +2,7 @@
 //! (`state/leases.rs` is the node's side).
 
 use super::handshake::text_of;
-use super::reply::elements;
+use crate::resp::raw::elements;
 use bytes::BytesMut;
 use std::collections::BTreeMap;
 use tokio::sync::oneshot;

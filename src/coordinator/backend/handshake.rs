@@ -2,11 +2,11 @@
 
 use super::dial::{Full, dial, is_full};
 use super::login::{Handshake, Node, is_unknown, log_in};
-use super::reply::is_busy;
 use super::settings::Settings;
-use super::socket::Socket;
 use crate::cluster::{Epoch, NodeId, Secret};
 use crate::net::Stream;
+use crate::resp::Socket;
+use crate::resp::raw::is_busy;
 use crate::resp::{ArgsBuf, Error, Proto};
 use crate::server::descriptors::Purpose;
 use crate::server::{sleep, timeout};

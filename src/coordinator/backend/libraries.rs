@@ -4,12 +4,12 @@
 
 use super::handshake::{connect_control, converse, within};
 use super::login::Node;
-use super::reply::{elements, text};
 use super::settings::Settings;
 use crate::cluster::NodeId;
 use crate::command::scripting::libraries;
 use crate::config::Id;
 use crate::net::Stream;
+use crate::resp::raw::{elements, text};
 use crate::script::LibraryList;
 use crate::server::{Role, Server};
 use anyhow::{Result, anyhow};

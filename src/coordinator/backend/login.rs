@@ -7,9 +7,9 @@
 
 use super::dial::{Full, is_full};
 use super::settings::{NodePassword, PasswordFile, Settings};
-use super::socket::Socket;
 use crate::cluster::{Asked, NodeId, Secret, Versions};
 use crate::net::Stream;
+use crate::resp::Socket;
 use crate::resp::{ArgsBuf, parse_int};
 use crate::state::PROCESS_SECRET;
 use anyhow::{Context, Result, anyhow, bail};

@@ -1,7 +1,7 @@
 //! A side connection: one beside the links, on which a coordinator registers interests and a node pushes news.
 
 use super::control::Control;
-use super::socket::Socket;
+use crate::resp::Socket;
 use crate::resp::encode;
 use crate::server::sleep_until;
 use anyhow::{Result, anyhow};

@@ -9,9 +9,9 @@ use crate::command::{Caches, Found, needs_authority, remove_node};
 use crate::config::Id;
 use crate::coordinator::Coordinator;
 use crate::coordinator::backend::handshake::text_of;
-use crate::coordinator::backend::reply::text;
 use crate::coordinator::plan::Planned;
-use crate::report::Report;
+use crate::report::Statistics;
+use crate::resp::raw::text;
 use crate::resp::{Args, ArgsBuf, Error};
 use crate::server::{Call, Outcome};
 use anyhow::{Context, Result, bail};
@@ -138,7 +138,7 @@ async fn ask_nodes(cluster: &Arc<ClusterHandle>, patience: Duration) -> Result<C
     Ok(caches)
 }
 
-fn report(reply: &[u8]) -> Result<Report> {
+fn report(reply: &[u8]) -> Result<Statistics> {
     if reply.starts_with(b"-") {
         bail!("{}", text_of(reply));
     }

@@ -4,10 +4,10 @@
 use crate::cluster::SLOTS;
 use crate::command::{Copies, Found, is_logging};
 use crate::coordinator::Coordinator;
-use crate::coordinator::backend::reply::int;
 use crate::coordinator::link::class::Class;
 use crate::coordinator::plan::Planned;
 use crate::coordinator::router::LinkChoice;
+use crate::resp::raw::int;
 use crate::resp::{Args, ArgsBuf, Proto};
 use crate::server::{Call, Outcome};
 use crate::stats::Timestamp;

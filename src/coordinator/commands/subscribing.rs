@@ -3,10 +3,10 @@
 use crate::cluster::slot_of;
 use crate::command::{Found, Route};
 use crate::coordinator::Coordinator;
-use crate::coordinator::backend::reply::encode_error;
 use crate::coordinator::link::class::Class;
 use crate::coordinator::plan::Stop;
 use crate::coordinator::plan::gather::Caller;
+use crate::resp::raw::encode_error;
 use crate::resp::{Args, Error, Output};
 use crate::server::{Call, Outcome, Session};
 use crate::state::{INVALIDATIONS, Subscription, Topic, is_of_events};

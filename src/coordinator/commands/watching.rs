@@ -3,11 +3,11 @@
 use crate::cluster::slot_of;
 use crate::command::Found;
 use crate::coordinator::Coordinator;
-use crate::coordinator::backend::reply::text;
 use crate::coordinator::plan::gather::{Caller, Held, Sink};
 use crate::coordinator::plan::transaction::Transaction;
 use crate::coordinator::plan::{Part, Stop};
 use crate::coordinator::router::lane::{Lane, Lanes, answer, gather};
+use crate::resp::raw::text;
 use crate::resp::{Args, ArgsBuf, EXEC, Error, MULTI};
 use crate::server::failure::{Failure, NodeReply};
 use crate::server::{Call, Outcome, Session};

@@ -2,7 +2,7 @@
 
 use crate::collections::Kind;
 use crate::command::stream_id;
-use crate::coordinator::backend::reply::{elements, first_id, int, text};
+use crate::resp::raw::{elements, first_id, int, text};
 use crate::resp::{ArgsBuf, is_nothing};
 use crate::state::Awaited;
 use bytes::BytesMut;

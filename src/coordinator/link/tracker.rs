@@ -1,6 +1,6 @@
 //! Receives invalidation messages for a client with tracking, which has its own links (`coordinator/commands/tracking.rs`).
 
-use crate::coordinator::backend::reply::{elements, text};
+use crate::resp::raw::{elements, text};
 use crate::resp::{ArgsBuf, Proto};
 use crate::state::{Follower, TRACKING_LINK};
 use std::cell::{Cell, RefCell};

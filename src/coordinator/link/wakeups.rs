@@ -9,7 +9,7 @@ use super::polling;
 use crate::command::entry_after;
 use crate::coordinator::backend::control::Control;
 use crate::coordinator::backend::side::Side;
-use crate::coordinator::backend::socket::Socket;
+use crate::resp::Socket;
 use crate::resp::{ArgsBuf, parse_int};
 use crate::server::sleep;
 use crate::state::{Awaited, BlockingRequest, Ticket};

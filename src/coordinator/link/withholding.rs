@@ -6,8 +6,8 @@
 use super::deliver::{Target, finish};
 use super::queue::Expected;
 use crate::config::Id;
-use crate::coordinator::backend::reply::{elements, text};
 use crate::coordinator::plan::gather::{Gather, Sink};
+use crate::resp::raw::{elements, text};
 use crate::server::{Server, timeout};
 use crate::slot::slot_of;
 use crate::state::Publications;

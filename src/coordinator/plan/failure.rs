@@ -1,8 +1,8 @@
 //! The error for a transaction that not all nodes have executed. If nothing was executed, it is a node's own error,
 //! such as EXECABORT; otherwise, it lists which commands ran on which node.
 
-use crate::coordinator::backend::reply::encode_error;
 use crate::resp::Error;
+use crate::resp::raw::encode_error;
 use crate::server::failure::{Failure, NodeReply};
 use bytes::Bytes;
 

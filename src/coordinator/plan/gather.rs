@@ -3,7 +3,7 @@
 use super::merge::{Join, joined, merged};
 use super::transaction::{self, Execute, Transaction};
 use crate::command::Found;
-use crate::coordinator::backend::reply::encode_error;
+use crate::resp::raw::encode_error;
 use crate::resp::{Error, Output, Proto};
 use crate::server::failure::NodeReply;
 use crate::server::{Call, Client, Replies};

@@ -70,7 +70,7 @@ fn resets(nodes: &[String], db: u8, args: Args<'_>) -> Vec<Part> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::coordinator::backend::reply::{elements, text};
+    use crate::resp::raw::{elements, text};
 
     fn nodes() -> Vec<String> {
         vec!["x:1".to_owned(), "y:1".to_owned()]

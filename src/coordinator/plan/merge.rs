@@ -10,9 +10,9 @@ pub(crate) use latency::Latency;
 
 use crate::command::{Combine, Merge};
 use crate::coordinator::backend::libraries::Change;
-use crate::coordinator::backend::reply::{encode_error, is_busy, text};
 use crate::dump;
-use crate::report::{Form, FullReport, NodeAnswer, Report};
+use crate::report::{Form, NodeStatistics, Statistics};
+use crate::resp::raw::{encode_error, is_busy, text};
 use crate::resp::{Args, ArgsBuf, Error, Output, Proto, Reply};
 use crate::server::failure::NodeReply;
 use bytes::{Bytes, BytesMut};
@@ -62,7 +62,7 @@ pub(crate) enum Join {
     /// INFO: the sections of this server, the addresses that were asked, and all nodes.
     Info { own: Bytes, sections: Vec<&'static str>, addrs: Vec<String>, all: Vec<ListedNode> },
     /// LARDER STATS: this server's report, the requested form, the addresses that were asked, and all nodes.
-    Report { own: Bytes, form: Form, addrs: Vec<String>, all: Vec<ListedNode> },
+    Statistics { own: Bytes, form: Form, addrs: Vec<String>, all: Vec<ListedNode> },
 }
 
 impl Join {
@@ -72,7 +72,7 @@ impl Join {
             self,
             Join::Config { .. }
                 | Join::Info { .. }
-                | Join::Report { .. }
+                | Join::Statistics { .. }
                 | Join::Own { .. }
                 | Join::Running { .. }
                 | Join::Known { .. }
@@ -87,7 +87,7 @@ impl Join {
         }
         if let Join::Config { own, .. }
         | Join::Info { own, .. }
-        | Join::Report { own, .. }
+        | Join::Statistics { own, .. }
         | Join::Own { own, .. }
         | Join::Running { own }
         | Join::Known { own } = self
@@ -183,7 +183,7 @@ pub(crate) fn merged(join: &Join, proto: Proto, keys: &[Vec<u32>], replies: &[No
         Join::Info { own, sections, addrs, all } => {
             info::merge(own, sections, addrs, all, replies, proto, &mut out)
         }
-        Join::Report { own, form, addrs, all } => {
+        Join::Statistics { own, form, addrs, all } => {
             report(own, form, addrs, all, replies, proto, &mut out)
         }
     };
@@ -239,8 +239,7 @@ fn report(
     proto: Proto,
     out: &mut BytesMut,
 ) -> Option<()> {
-    let read = |reply: &[u8]| serde_json::from_slice::<FullReport>(text(reply)?).ok();
-    let FullReport { report: own, mut transactions, standbys, mut leases } = read(own)?;
+    let read = |reply: &[u8]| serde_json::from_slice::<Statistics>(text(reply)?).ok();
     let answer = |addr: &String| {
         let index = addrs.iter().position(|asked| asked == addr)?;
         replies.get(index)?.as_ref().ok()
@@ -250,21 +249,15 @@ fn report(
         let unknown = |reply: &Bytes| reply.starts_with(b"-ERR unknown");
         let up = answer
             .is_some_and(|reply| reply.first() != Some(&b'-') || unknown(reply) || is_busy(reply));
-        let full = answer.and_then(|reply| read(reply));
-        if let Some(sum) = &mut transactions
-            && let Some(FullReport { transactions: Some(its), .. }) = &full
-        {
-            sum.add_node(addr, its);
-        }
-        full.iter().for_each(|full| leases.add(&full.leases));
-        let report = full.map(|full| full.report);
-        NodeAnswer { addr: addr.clone(), up, down_s: *down_s, problem: problem.clone(), report }
+        let report = answer.and_then(|reply| read(reply));
+        NodeStatistics { addr: addr.clone(), up, down_s: *down_s, problem: problem.clone(), report }
     };
     let nodes = all.iter().map(node).collect();
     let mut output = Output::default();
-    let full =
-        FullReport { report: Report::of_cluster(own, nodes), transactions, standbys, leases };
-    form.write_sections(&full, &mut Reply::new(&mut output, proto));
+    form.write_sections(
+        &Statistics::of_cluster(read(own)?, nodes),
+        &mut Reply::new(&mut output, proto),
+    );
     out.extend_from_slice(&output.take());
     Some(())
 }

@@ -14,7 +14,7 @@ use crate::cluster::SlotTable;
 use crate::command::{
     Found, PredictedSession, Route, flag, queued, script_keys, script_named, with_text,
 };
-use crate::coordinator::backend::reply::{elements, encode_error, header};
+use crate::resp::raw::{elements, encode_error, header};
 use crate::resp::{Args, ArgsBuf, EXEC, Error, MULTI, Output, Proto};
 use crate::script::Digest;
 use crate::server::failure::{Failure, NodeReply};

@@ -4,7 +4,7 @@ use super::merge::Join;
 use super::{Part, Planned, Stop};
 use crate::cluster::{NODES_MAX, Owner, SlotTable};
 use crate::command::{scan_bytes_max, scan_cursor};
-use crate::coordinator::backend::reply::{elements, first_line, header, text};
+use crate::resp::raw::{elements, first_line, header, text};
 use crate::resp::{Args, ArgsBuf, parse_int, put_bulk};
 use crate::server::Server;
 use crate::store::SlotCursor;

@@ -24,10 +24,10 @@ use crate::config::SENTINEL_MASTER_NAME;
 use crate::coordinator::backend::control::Control;
 use crate::coordinator::backend::dial::Full;
 use crate::coordinator::backend::handshake::exchange;
-use crate::coordinator::backend::reply::{is_busy, text};
 use crate::coordinator::backend::side::Side;
-use crate::coordinator::backend::socket::Socket;
 use crate::resp::Proto;
+use crate::resp::Socket;
+use crate::resp::raw::{is_busy, text};
 use crate::server::Server;
 use crate::state::{
     INVALIDATIONS, Subscription, Topic, Unconfirmed, colocation, is_like_events, is_of_each_node,

@@ -1,8 +1,8 @@
 //! A fake node: logs the requests that it receives, and replies from keys that all fake nodes share.
 
 use crate::cluster::{Challenge, Secret};
-use crate::coordinator::backend::reply::{elements, text};
 use crate::resp::Framer;
+use crate::resp::raw::{elements, text};
 use std::collections::HashMap;
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};

@@ -2,12 +2,12 @@
 
 use super::across;
 use crate::command::{Found, Lock, Route};
-use crate::coordinator::backend::reply::encode_error;
 use crate::coordinator::link::class::Class;
 use crate::coordinator::plan::merge::merged;
 use crate::coordinator::plan::transaction::{Origin, Source};
 use crate::coordinator::plan::{Planned, Scan, Stop};
 use crate::coordinator::transaction::txn::{Halt, Mode, Txn, When, slots_of};
+use crate::resp::raw::encode_error;
 use crate::resp::{Args, Error};
 use bytes::Bytes;
 

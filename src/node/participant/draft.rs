@@ -6,7 +6,7 @@ use super::{condense, listing};
 use crate::cluster::slot_of;
 use crate::command::{Context, Found, Route, flag, glob_matches, lookup};
 use crate::config::Id;
-use crate::coordinator::reply::{elements, text};
+use crate::resp::raw::{elements, text};
 use crate::resp::{Args, ArgsBuf, Error, Output, Reply, parse_int};
 use crate::server::{Call, Server};
 use crate::state::Topic;

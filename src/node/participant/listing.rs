@@ -2,7 +2,7 @@
 
 use super::apply::execute;
 use crate::command::{Context, Found, GlobPattern, lookup, scan_cursor};
-use crate::coordinator::reply::{elements, int, text};
+use crate::resp::raw::{elements, int, text};
 use crate::resp::{Args, ArgsBuf, Output, Reply};
 use crate::slot::{SLOTS, slot_of};
 use crate::state::ledger::{Layer, Step};

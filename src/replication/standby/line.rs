@@ -2,10 +2,11 @@
 
 use crate::cluster;
 use crate::config::Setting;
-use crate::coordinator::{Member, Socket, connect_member};
+use crate::coordinator::{Member, connect_member};
 use crate::journal::{self, frame};
 use crate::net::Stream;
 use crate::replication::clocks::measure_shift;
+use crate::resp::Socket;
 use crate::resp::encode;
 use crate::state::Server;
 use crate::state::replication::Keeper;

@@ -6,10 +6,10 @@
 
 use super::file::{Census, Key, PATIENCE, Sink};
 use super::keys::OwnKeys;
-use super::outlet::{Blocking, Outlet, blocking, is_pause};
+use super::outlet::{Outlet, is_pause};
 use crate::dump::StreamFormat;
 use crate::dump::rdb_writer::{Dialect, PART_BYTES};
-use crate::net::Accepted;
+use crate::net::StdStream;
 use crate::slot::SLOTS;
 use crate::store::{DATABASES, DATABASES_MAX};
 use anyhow::{Context, Result, anyhow, bail, ensure};
@@ -92,12 +92,12 @@ pub(crate) enum Frame<'a> {
 }
 
 /// The coordinator's end.
-pub(crate) struct Feed(BufReader<Blocking>);
+pub(crate) struct Feed(BufReader<StdStream>);
 
 impl Feed {
     /// Begins on a connection that is logged in. Without a dialect, it is for a backup.
-    pub(crate) fn open(socket: Accepted, dialect: Option<Dialect>) -> Result<(Self, Census)> {
-        let mut socket = blocking(socket, PATIENCE)?;
+    pub(crate) fn open(socket: StdStream, dialect: Option<Dialect>) -> Result<(Self, Census)> {
+        let mut socket = socket.blocking(PATIENCE)?;
         let choice = dialect.map_or("BACKUP", |dialect| dialect.field_ttls.name());
         let mut request = format!("LARDER EXPORT {choice} FEED");
         if let Some(dialect) = dialect.filter(|it| it.streams != StreamFormat::Refuse) {

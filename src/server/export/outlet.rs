@@ -1,12 +1,10 @@
 //! The blocking socket of an export. No wait outlasts CLIENT KILL or the server.
 
-use crate::net::Accepted;
+use crate::net::StdStream;
 use crate::state::replication::{Keeper, Verdict};
 use crate::state::{Client, Server};
 use anyhow::{Context, Result, ensure};
-use rustix::net::{RecvFlags, recv};
-use socket2::SockRef;
-use std::io::{self, ErrorKind, IoSlice, Read, Write};
+use std::io::{self, ErrorKind, Read, Write};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -22,7 +20,7 @@ const STANDBY_PAUSE: Duration = Duration::from_micros(200);
 pub(super) type Check<'a> = &'a mut dyn FnMut() -> Result<()>;
 
 pub(super) struct Outlet {
-    socket: Blocking,
+    socket: StdStream,
     server: Arc<Server>,
     pub(super) client: Arc<Client>,
     /// What has not been sent yet.
@@ -32,11 +30,11 @@ pub(super) struct Outlet {
 
 impl Outlet {
     pub(super) fn new(
-        socket: Accepted,
+        socket: StdStream,
         server: Arc<Server>,
         client: Arc<Client>,
     ) -> io::Result<Self> {
-        let socket = blocking(socket, TICK)?;
+        let socket = socket.blocking(TICK)?;
         Ok(Outlet { socket, server, client, unsent: Vec::new(), flushed_at: Instant::now() })
     }
 
@@ -113,53 +111,6 @@ impl Outlet {
         ensure!(!self.server.is_stopping(), "the server is stopping");
         ensure!(!self.client.is_killed(), "the connection was killed");
         Ok(())
-    }
-}
-
-/// Makes the calls on a socket block, each for a limited time.
-pub(in crate::server) fn blocking(accepted: Accepted, limit: Duration) -> io::Result<Blocking> {
-    let socket = match &accepted {
-        Accepted::Tcp(stream) => SockRef::from(stream),
-        Accepted::Unix(stream) => SockRef::from(stream),
-        Accepted::Tls(session) => SockRef::from(&session.socket),
-    };
-    socket.set_nonblocking(false)?;
-    socket.set_read_timeout(Some(limit))?;
-    socket.set_write_timeout(Some(limit))?;
-    Ok(Blocking(accepted))
-}
-
-pub(in crate::server) struct Blocking(Accepted);
-
-impl Blocking {
-    /// Reads available bytes without removing them. Does not wait.
-    pub(super) fn peek(&self, buffer: &mut [u8]) -> io::Result<usize> {
-        let flags = RecvFlags::PEEK | RecvFlags::DONTWAIT;
-        match &self.0 {
-            Accepted::Tcp(stream) => Ok(recv(stream, buffer, flags)?.0),
-            Accepted::Unix(stream) => Ok(recv(stream, buffer, flags)?.0),
-            Accepted::Tls(session) => {
-                session.socket.set_nonblocking(true)?;
-                let seen = session.peek(buffer);
-                session.socket.set_nonblocking(false).and(seen)
-            }
-        }
-    }
-}
-
-impl Read for Blocking {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        self.0.read(buffer)
-    }
-}
-
-impl Write for Blocking {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0.write(&[IoSlice::new(bytes)])
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        if let Accepted::Tls(session) = &self.0 { session.flush() } else { Ok(()) }
     }
 }
 

@@ -1,8 +1,8 @@
 //! The blocking socket of a standby. It shows the owner that a long round makes progress.
 
 use crate::journal::frame;
-use crate::net::Accepted;
-use crate::server::export::outlet::{Blocking, TICK, blocking, is_pause};
+use crate::net::StdStream;
+use crate::server::export::outlet::{TICK, is_pause};
 use crate::state::Server;
 use anyhow::{Result, ensure};
 use parking_lot::Mutex;
@@ -36,7 +36,7 @@ impl Pulse {
         *self.0.lock() = 0;
     }
 
-    fn beat(&self, connection: &Accepted) {
+    fn beat(&self, connection: &StdStream) {
         let mut left = self.0.lock();
         if *left > 0 {
             *left -= 1;
@@ -50,11 +50,11 @@ impl Pulse {
 pub(super) fn serve<T>(
     server: &Server,
     stream: u64,
-    socket: Accepted,
+    socket: StdStream,
     follow: impl FnOnce(&mut Inlet<'_>, &Pulse) -> Result<T>,
 ) -> Result<T> {
     let (twin, pulse) = (socket.try_clone()?, &Pulse::default());
-    let socket = BufReader::with_capacity(READ_BYTES, blocking(socket, TICK)?);
+    let socket = BufReader::with_capacity(READ_BYTES, socket.blocking(TICK)?);
     let mut inlet = Inlet { server, stream, socket, unanswered: None };
     let followed = std::thread::scope(|scope| -> Result<T> {
         let (_running, ended) = sync_channel::<()>(0);
@@ -74,7 +74,7 @@ pub(super) fn serve<T>(
 pub(super) struct Inlet<'a> {
     server: &'a Server,
     stream: u64,
-    socket: BufReader<Blocking>,
+    socket: BufReader<StdStream>,
     /// When the first bytes arrived that the owner has got no sign of.
     unanswered: Option<Instant>,
 }

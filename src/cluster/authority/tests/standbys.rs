@@ -35,7 +35,7 @@ impl Scene {
                 let caught_up = tester.table().stream_from(id(node)).map(|stream| stream.number);
                 let heartbeat = Heartbeat { epoch, address, ..tester.heartbeat(node, *now) };
                 let report = Report { is_standby, caught_up, ..Report::default() };
-                tester.authority.heartbeat_with(*now, heartbeat, report);
+                tester.authority.heard(*now, heartbeat, report);
             }
             tester.write(*now);
         }

@@ -2,11 +2,11 @@
 
 use super::Waiting;
 use crate::cluster::slot_of;
-use crate::coordinator::backend::reply::{is_busy, text};
 use crate::coordinator::link::wakeups::{POLL, Wakeup};
 use crate::coordinator::plan::Stop;
 use crate::coordinator::transaction::command::submit;
 use crate::coordinator::transaction::txn::{Halt, Txn, When};
+use crate::resp::raw::{is_busy, text};
 use crate::resp::{Args, Error, is_nothing};
 use crate::server::sleep;
 use crate::state::ledger::verb::Verb;

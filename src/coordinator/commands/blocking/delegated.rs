@@ -3,10 +3,10 @@
 use super::Waiting;
 use crate::cluster::slot_of;
 use crate::command::flag;
-use crate::coordinator::backend::reply::{elements, encode_error, first_line, text};
 use crate::coordinator::link::delegation::{Delegation, DelegationLink};
 use crate::coordinator::link::wakeups::POLL;
 use crate::coordinator::transaction::txn::{Txn, When};
+use crate::resp::raw::{elements, encode_error, first_line, text};
 use crate::resp::{Args, ArgsBuf};
 use crate::server::sleep;
 use crate::state::ledger::verb::ClientMode;

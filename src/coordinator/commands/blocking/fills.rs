@@ -2,11 +2,11 @@
 //! the value for each waiting client.
 
 use super::Waiting;
-use crate::coordinator::backend::reply::{encode_error, is_busy};
 use crate::coordinator::link::wakeups::{POLL, Wakeup};
 use crate::coordinator::plan::merge::Join;
 use crate::coordinator::plan::{Part, Stop};
 use crate::resp::is_nothing;
+use crate::resp::raw::{encode_error, is_busy};
 use crate::server::sleep;
 use bytes::Bytes;
 use std::time::Instant;

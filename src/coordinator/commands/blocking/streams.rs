@@ -3,10 +3,10 @@
 
 use super::Waiting;
 use crate::command::flag;
-use crate::coordinator::backend::reply::{encode_error, first_id, is_busy};
 use crate::coordinator::link::wakeups::{Blocked, Wakeup};
 use crate::coordinator::plan::merge::Join;
 use crate::coordinator::plan::{Part, Planned, Stop};
+use crate::resp::raw::{encode_error, first_id, is_busy};
 use crate::resp::{Args, ArgsBuf, is_nothing};
 use crate::server::sleep;
 use bytes::Bytes;

@@ -1,8 +1,8 @@
 //! INFO of a coordinator: its own sections, with the sums over the nodes, and a line for each node.
 
 use super::ListedNode;
-use crate::coordinator::backend::reply::{is_busy, text};
 use crate::inspect::info::human;
+use crate::resp::raw::{is_busy, text};
 use crate::resp::{Output, Proto, Reply};
 use crate::server::failure::NodeReply;
 use bytes::{Bytes, BytesMut};

@@ -1,7 +1,7 @@
 //! Merges the replies of nodes to LATENCY.
 
 use crate::command::no_samples;
-use crate::coordinator::backend::reply::{elements, encode_error, header, int, text};
+use crate::resp::raw::{elements, encode_error, header, int, text};
 use crate::resp::{Output, Proto, Reply, put_bulk};
 use crate::stats::{Sample, Series};
 use bytes::{Bytes, BytesMut};

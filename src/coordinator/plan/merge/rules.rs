@@ -3,7 +3,7 @@
 use crate::cluster::NODES_MAX;
 use crate::command::Merge;
 use crate::config;
-use crate::coordinator::backend::reply::{elements, first_line, header, int, map, text};
+use crate::resp::raw::{elements, first_line, header, int, map, text};
 use crate::resp::{Output, Proto, Reply, parse_int, put_bulk};
 use crate::server::failure::NodeReply;
 use bytes::{Bytes, BytesMut};

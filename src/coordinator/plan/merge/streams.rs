@@ -2,7 +2,7 @@
 //! is an error.
 
 use super::rules::concat;
-use crate::coordinator::backend::reply::elements;
+use crate::resp::raw::elements;
 use crate::resp::{Output, is_nothing};
 use crate::server::failure::NodeReply;
 

@@ -3,8 +3,8 @@
 use super::nodes::Nodes;
 use crate::collections::Kind;
 use crate::command::{Found, KeyRange};
-use crate::coordinator::backend::reply::encode_error;
 use crate::coordinator::transaction::txn::Halt;
+use crate::resp::raw::encode_error;
 use crate::resp::{Args, ArgsBuf, Error, put_bulk};
 use bytes::{Bytes, BytesMut};
 

@@ -2,10 +2,10 @@
 
 use crate::collections::Kind;
 use crate::config::Id;
-use crate::coordinator::backend::reply::{elements, int, text};
 use crate::coordinator::plan::MEMORY_PER_BYTE;
 use crate::coordinator::plan::gather::too_large;
 use crate::coordinator::transaction::txn::{Halt, Mode, Txn, When};
+use crate::resp::raw::{elements, int, text};
 use crate::resp::{Args, ArgsBuf, Error, Proto, is_nothing};
 use bytes::Bytes;
 

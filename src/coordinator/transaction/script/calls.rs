@@ -2,13 +2,13 @@
 
 use crate::command::scripting::rules::{self, ARITY, NOT_ALLOWED, UNKNOWN};
 use crate::command::{Context, Found, Route, flag, lookup, with_wrong_arity};
-use crate::coordinator::backend::reply::encode_error;
 use crate::coordinator::link::class::Class;
 use crate::coordinator::plan::Planned;
 use crate::coordinator::plan::merge::merged;
 use crate::coordinator::plan::transaction::Origin;
 use crate::coordinator::transaction::command;
 use crate::coordinator::transaction::txn::{Halt, Mode, Txn, When};
+use crate::resp::raw::encode_error;
 use crate::resp::{Args, ArgsBuf, Error, Output, Proto, Reply};
 use crate::script::Flags;
 use crate::server::{Client, Server, Session};

@@ -4,10 +4,11 @@
 //! at most. Other nodes can wait, and copy all slots at once: clients notice each handover.
 
 use crate::cluster::{ClusterHandle, NodeId, SLOTS, SlotSet, slot_of};
-use crate::coordinator::{Member, Socket, connect_member};
+use crate::coordinator::{Member, connect_member};
 use crate::replication::transfer::pace::Pace;
 use crate::replication::transfer::room::size_of_copy;
 use crate::replication::transfer::target::REPLY_MAX;
+use crate::resp::Socket;
 use crate::server::Server;
 use crate::store::{DATABASES_MAX, ScanCursor, Store, Visited, Visitor};
 use anyhow::{Result, ensure};

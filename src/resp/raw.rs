@@ -1,4 +1,4 @@
-//! Parses and writes the replies of nodes.
+//! Parses and writes replies that are kept as bytes, such as those of other servers.
 
 use crate::resp::{Error, Framer, Output, Proto, Reply, parse_int};
 use bytes::{BufMut, Bytes, BytesMut};

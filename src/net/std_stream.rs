@@ -1,0 +1,100 @@
+//! A connection without a runtime: a new one, one that changes its worker, or one of a thread that may block.
+
+use super::Stream;
+use super::tls::{Session, TlsStream};
+use rustix::net::{RecvFlags, recv};
+use socket2::SockRef;
+use std::io::{self, IoSlice, Read, Write};
+use std::os::fd::AsRawFd;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::net::{TcpStream, UnixStream};
+
+/// See the module. TLS may keep written bytes until [`Write::flush`].
+#[derive(Debug)]
+pub(crate) enum StdStream {
+    Tcp(std::net::TcpStream),
+    Unix(std::os::unix::net::UnixStream),
+    Tls(Arc<Session>),
+}
+
+impl StdStream {
+    /// Returns the socket, for its options.
+    pub(crate) fn options(&self) -> SockRef<'_> {
+        match self {
+            StdStream::Tcp(stream) => SockRef::from(stream),
+            StdStream::Unix(stream) => SockRef::from(stream),
+            StdStream::Tls(session) => SockRef::from(&session.socket),
+        }
+    }
+
+    /// Returns the descriptor of the socket.
+    pub(crate) fn descriptor(&self) -> i32 {
+        self.options().as_raw_fd()
+    }
+
+    /// Makes reads and writes block, each for a limited time.
+    pub(crate) fn blocking(self, limit: Duration) -> io::Result<Self> {
+        let socket = self.options();
+        socket.set_nonblocking(false)?;
+        socket.set_read_timeout(Some(limit))?;
+        socket.set_write_timeout(Some(limit))?;
+        Ok(self)
+    }
+
+    /// Reads the available bytes of a blocking socket without removing them. Does not wait.
+    pub(crate) fn peek(&self, buffer: &mut [u8]) -> io::Result<usize> {
+        let StdStream::Tls(session) = self else {
+            return Ok(recv(&*self.options(), buffer, RecvFlags::PEEK | RecvFlags::DONTWAIT)?.0);
+        };
+        session.socket.set_nonblocking(true)?;
+        let seen = session.peek(buffer);
+        session.socket.set_nonblocking(false).and(seen)
+    }
+
+    /// Writes and flushes.
+    pub(crate) fn send(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.write_all(bytes).and_then(|()| self.flush())
+    }
+
+    /// Registers a socket that does not block with the runtime of this thread.
+    pub(crate) fn register(self) -> io::Result<Stream> {
+        Ok(match self {
+            StdStream::Tcp(stream) => Stream::Tcp(TcpStream::from_std(stream)?),
+            StdStream::Unix(stream) => Stream::Unix(UnixStream::from_std(stream)?),
+            StdStream::Tls(session) => Stream::Tls(TlsStream::register(session)?),
+        })
+    }
+}
+
+impl Read for StdStream {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        match self {
+            StdStream::Tcp(stream) => stream.read(buffer),
+            StdStream::Unix(stream) => stream.read(buffer),
+            StdStream::Tls(session) => session.read(buffer),
+        }
+    }
+}
+
+impl Write for StdStream {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        match self {
+            StdStream::Tcp(stream) => stream.write(bytes),
+            StdStream::Unix(stream) => stream.write(bytes),
+            StdStream::Tls(session) => session.write(&[IoSlice::new(bytes)]),
+        }
+    }
+
+    fn write_vectored(&mut self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
+        match self {
+            StdStream::Tcp(stream) => stream.write_vectored(slices),
+            StdStream::Unix(stream) => stream.write_vectored(slices),
+            StdStream::Tls(session) => session.write(slices),
+        }
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        if let StdStream::Tls(session) = self { session.flush() } else { Ok(()) }
+    }
+}
