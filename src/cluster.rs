@@ -1,6 +1,6 @@
 //! Hash slots, and which node owns each of them.
 //!
-//! Coordinators with a fixed list of nodes derive the same fixed [`SlotTable`] from it. A cluster has a [`Table`] that
+//! Coordinators with a fixed list of nodes derive the same fixed [`SlotTable`] from it. A cluster has a [`ClusterTable`] that
 //! changes, and leases. State machines without I/O or a clock make its decisions: messages and times go in, messages
 //! and actions come out.
 //!
@@ -195,6 +195,7 @@ mod warnings;
 
 pub use crate::deprecated::cluster::*;
 pub use crate::slot::{SLOTS, SlotSet, slot_of};
+pub(crate) use annex::Annex;
 pub use authority::{
     Action as AuthorityAction, Authority, Conflict, Decider, Decision, FileAuthority,
     GroupAuthority, Peer, TableAuthority,
@@ -225,13 +226,14 @@ pub use rules::{
     IDLE_TICK_MS, LEASE_MS, MARGIN_MS, PEERS_MAX, SILENT_MS, STALL_MS, STEP_MS, STEP_SLOTS,
     TICK_MS, holds,
 };
-pub use runs::Runs;
+pub(crate) use runs::SlotRuns;
 pub(crate) use service::JoinFailure;
 pub use service::{Change, Monitor, Service, Situation, Unreachable};
 pub use slots::{NODES_MAX, Owner, SlotTable};
-pub(crate) use status::{Description, MERGE_ADVICE, Machine};
-pub use status::{MemberState, MemberStatus, Status, View};
-pub use table::{ClusterId, Epoch, Loss, Member, NodeId, Slot, Table, Update};
+pub(crate) use status::{ClusterView, Description, MERGE_ADVICE, Machine};
+pub use status::{MemberState, MemberStatus, Status};
+pub(crate) use table::ClusterTable;
+pub use table::{ClusterId, Epoch, Loss, Member, NodeId, Slot, Update};
 pub(crate) use tenures::Recovery;
 pub(crate) use transfers::{LostKeys, Transfers};
 pub use versions::{Incompatible, LINK_PROTOCOL, MEMBER_PROTOCOL, NegotiatedVersions, Versions};

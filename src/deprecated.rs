@@ -22,6 +22,7 @@ use std::sync::Arc;
 pub(crate) mod client;
 pub(crate) mod cluster;
 pub(crate) mod report;
+pub(crate) mod table;
 
 pub(crate) mod command {
     #[deprecated(note = "use `command::LastCommand`")]

@@ -52,7 +52,7 @@ pub use key::ClusterKey;
 pub use node::LINKS_MS;
 pub use settings::{Kind, Settings};
 
-use crate::cluster::{ClusterHandle, Identity, NodeId, Order, Table};
+use crate::cluster::{ClusterHandle, ClusterTable, Identity, NodeId, Order};
 use crate::server::Server;
 use anyhow::{Context, Result, anyhow};
 use group::{Group, VoterAddress};
@@ -95,10 +95,10 @@ impl Member {
     ///
     /// # Errors
     /// The table cannot be read.
-    fn table(&self) -> Result<Table> {
+    fn table(&self) -> Result<ClusterTable> {
         match &self.settings.data {
-            Some(data) => Ok(data.table()?.unwrap_or_default()),
-            None => Ok(Table::default()),
+            Some(data) => Ok(data.read_table()?.unwrap_or_default()),
+            None => Ok(ClusterTable::default()),
         }
     }
 
@@ -137,7 +137,7 @@ impl Member {
                 Ok(runtime) => runtime,
                 Err(error) => return drop(started.send(Err(error))),
             };
-            runtime.spawn_local(prefetch::run(handle.view.subscribe()));
+            runtime.spawn_local(prefetch::run(handle.views.subscribe()));
             // Waking the future of `block_on` would take a system call each time.
             let participation = runtime.spawn_local(async move {
                 let Member { settings, pair, incarnation } = self;

@@ -385,7 +385,7 @@ impl Source {
         let handle = self.server.cluster_handle();
         let cluster = handle.map(|cluster| Description::of(cluster));
         let findings = self.findings(&report.nodes);
-        let view = handle.map(|cluster| cluster.view());
+        let view = handle.map(|cluster| cluster.cluster_view());
         let table = view.as_ref().map(|view| &view.table);
         Ok(Sample {
             problems: problems::list(findings, &report, cluster.as_ref(), table, &live.symptoms),
@@ -416,7 +416,7 @@ impl Source {
 
     /// Returns what a coordinator of a cluster knows of the slot table. `None` for all other servers.
     fn table_state(&self) -> Option<TableState> {
-        let view = self.server.cluster_handle()?.view();
+        let view = self.server.cluster_handle()?.cluster_view();
         let status = view.status.as_ref()?;
         let is_writable = status.unwritable.is_none();
         Some(TableState {
@@ -431,7 +431,7 @@ impl Source {
     /// to a node that is up, or cannot write its directory.
     fn flaws(&self) -> Vec<String> {
         let Some(cluster) = self.server.cluster_handle() else { return Vec::new() };
-        let (service, view) = (cluster.service_report(), cluster.view());
+        let (service, view) = (cluster.service_report(), cluster.cluster_view());
         let problem = (service.serving && !service.problem.is_empty()).then_some(service.problem);
         problem.into_iter().chain(view.status.iter().flat_map(Status::flaws)).collect()
     }

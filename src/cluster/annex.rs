@@ -8,7 +8,7 @@ use std::ops::Range;
 
 /// Below feature level 2, it is neither stored nor sent in a cluster that has never had a standby.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(super) struct Annex {
+pub(crate) struct Annex {
     /// By the number of the member.
     pub(super) pairs: BTreeMap<u16, Pair>,
     /// The oldest is first.

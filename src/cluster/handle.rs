@@ -13,9 +13,9 @@ use super::proof::Secret;
 use super::protection;
 use super::service::{Service, Unreachable};
 use super::slots::SlotTable;
-use super::status::{Description, Machine, MemberState, MemberStatus, Status, View};
+use super::status::{ClusterView, Description, Machine, MemberState, MemberStatus, Status};
 use super::stop::{self, Phase};
-use super::table::{Epoch, NodeId, Table};
+use super::table::{ClusterTable, Epoch, NodeId};
 use super::versions::{MEMBER_PROTOCOL, NegotiatedVersions};
 use super::voters::{VoterOrder, outage};
 use super::warnings::{Profile, Warning};
@@ -88,7 +88,11 @@ pub struct ClusterHandle {
     /// its epoch is 0 there.
     pub routes: watch::Sender<Arc<SlotTable>>,
     /// The source of CLUSTER and `LARDER CLUSTER`.
-    pub view: watch::Sender<Arc<View>>,
+    pub(crate) views: watch::Sender<Arc<ClusterView>>,
+    /// A copy of that.
+    #[deprecated(note = "read `LARDER CLUSTER`")]
+    #[allow(deprecated, reason = "so is its type")]
+    pub view: watch::Sender<Arc<super::View>>,
     /// Whether this member serves, as last determined by its membership.
     pub service: watch::Sender<Service>,
     /// The connected members.
@@ -151,6 +155,8 @@ impl ClusterHandle {
             imports: Imports::default(),
             ports: watch::Sender::new(workers.is_none().then(Ports::default)),
             routes: watch::Sender::new(Arc::new(SlotTable::awaited())),
+            views: watch::Sender::default(),
+            #[allow(deprecated, reason = "only `publish_view` writes it")]
             view: watch::Sender::default(),
             service: watch::Sender::new(Service::starting(now_ms())),
             contacts: watch::Sender::default(),
@@ -181,25 +187,31 @@ impl ClusterHandle {
     }
 
     /// Returns this member's view of the cluster.
-    pub fn view(&self) -> Arc<View> {
-        self.view.borrow().clone()
+    pub(crate) fn cluster_view(&self) -> Arc<ClusterView> {
+        self.views.borrow().clone()
+    }
+
+    /// Replaces the view, and returns the one before.
+    pub(crate) fn publish_view(&self, view: Arc<ClusterView>) -> Arc<ClusterView> {
+        self.publish_deprecated_view(&view);
+        self.views.send_replace(view)
     }
 
     /// Publishes the table that a node has received. `own` is the address at which its own machine reaches it, which
     /// may differ from the announced one.
-    pub fn adopt(&self, table: &Table, own: Option<String>) {
-        let view = View { table: table.clone(), at_ms: now_ms(), ..View::default() };
-        let before = self.view.send_replace(Arc::new(view));
+    pub(crate) fn take_table(&self, table: &ClusterTable, own: Option<String>) {
+        let view = ClusterView { table: table.clone(), at_ms: now_ms(), ..ClusterView::default() };
+        let before = self.publish_view(Arc::new(view));
         if !table.has_slots(self.id) {
             self.outages.note(&before.table, self.id);
         }
-        let mut known = Table { epoch: 0, ..table.clone() };
+        let mut known = ClusterTable { epoch: 0, ..table.clone() };
         let here = known.members.values_mut().find(|member| member.id == self.id);
         if let Some((member, own)) = here.zip(own) {
             member.address = own;
         }
         let route = |slot| table.slots.get(slot).owner.map_or(Route::Wait, Route::To);
-        self.routes.send_replace(Arc::new(SlotTable::of(&known, |_| false, route)));
+        self.routes.send_replace(Arc::new(SlotTable::of_table(&known, |_| false, route)));
     }
 
     /// Returns whether this node has a slot, whether or not it may serve it just now. False on coordinators.
@@ -220,7 +232,7 @@ impl ClusterHandle {
             service.note_lease(now, fences.current().until_ms());
         }
         let mut report = service.report(now, crate::stats::now_us() / 1_000_000);
-        let view = self.view.borrow();
+        let view = self.views.borrow();
         let rescue = view.status.as_ref().and_then(Status::rescue);
         let has_own_problem =
             rescue.is_some() || view.status.iter().any(|status| status.refused.is_some());
@@ -241,7 +253,7 @@ impl ClusterHandle {
     }
 
     /// Explains what parked slots wait for.
-    fn why_parked(&self, view: &View) -> String {
+    fn why_parked(&self, view: &ClusterView) -> String {
         if self.stop.phase().is_some_and(|phase| phase != Phase::Failed) {
             return "the cluster is stopping: nothing is served while its nodes save their keys"
                 .to_owned();
@@ -287,7 +299,7 @@ impl ClusterHandle {
     pub(crate) fn has_other_processes(&self) -> bool {
         let own = self.own_nodes.get().map_or(&[][..], |(nodes, _)| nodes);
         let is_other = |id: NodeId| id != self.id && own.iter().all(|node| node.id != id);
-        let view = self.view();
+        let view = self.cluster_view();
         let members = view.status.iter().flat_map(|status| &status.members);
         let up = members.filter(|member| member.state != MemberState::Down).map(|it| it.id);
         up.chain(view.table.members.values().map(|member| member.id)).any(is_other)
@@ -326,7 +338,7 @@ impl ClusterHandle {
 
     /// Returns the machines. A node knows none.
     pub(crate) fn machines(&self) -> Vec<Machine> {
-        let (view, register) = (self.view(), self.register.lock().clone());
+        let (view, register) = (self.cluster_view(), self.register.lock().clone());
         let age_ms = now_ms().saturating_sub(view.at_ms);
         view.status
             .as_ref()
@@ -335,14 +347,14 @@ impl ClusterHandle {
 
     /// Returns the standbys, if the cluster uses any.
     pub(crate) fn standbys(&self) -> Option<Standbys> {
-        protection::standbys(&self.view(), &self.profiles.lock())
+        protection::standbys(&self.cluster_view(), &self.profiles.lock())
     }
 
     /// Returns the warnings of this member. `has_password` says whether it asks its own clients for one.
     pub(crate) fn warnings(&self, has_password: bool) -> Vec<Warning> {
         let mistake = |text: &str| Warning::new(Warning::WRONG_JOIN, text.to_owned());
         let mut warnings: Vec<Warning> = self.service.borrow().mistakes().map(mistake).collect();
-        let view = self.view();
+        let view = self.cluster_view();
         let Some(status) = &view.status else { return warnings };
         warnings.extend(
             self.level_advice.lock().clone().map(|text| Warning::new(Warning::FEATURE_LEVEL, text)),
@@ -416,7 +428,7 @@ impl ClusterHandle {
         if failures.is_empty() {
             return Vec::new();
         }
-        let view = self.view();
+        let view = self.cluster_view();
         let unreachable = |member: &MemberStatus| {
             let is_up = matches!(member.state, MemberState::Up | MemberState::Leaving);
             let (id, address) = (member.id, member.address.clone());
@@ -442,7 +454,7 @@ impl Description {
         let (lost_keys, is_draining, machines) =
             (cluster.lost_keys(), cluster.is_draining(), cluster.machines());
         let mut leavers = cluster.leavers.lock();
-        let (view, now_ms) = (cluster.view(), now_ms());
+        let (view, now_ms) = (cluster.cluster_view(), now_ms());
         let shares = view.table.shares();
         let share = |number: &u16| shares.get(number).copied().unwrap_or(0);
         let members = view.table.members.iter();
@@ -501,7 +513,7 @@ mod tests {
         };
         let group = GroupStatus { voters: (1..4).map(voter).collect(), ..GroupStatus::default() };
         let status = Some(Status { group: Some(group), ..Status::default() });
-        cluster.view.send_replace(Arc::new(View { status, ..View::default() }));
+        cluster.publish_view(Arc::new(ClusterView { status, ..ClusterView::default() }));
         let problem = cluster.service_report().problem;
         assert!(problem.contains("start the coordinators at h:2 and h:3 again"), "{problem}");
     }

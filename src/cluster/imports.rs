@@ -18,8 +18,8 @@
 //! the epoch that LARDER IMPORTED named: then nobody can have changed the keys since. Otherwise it removes them, like
 //! the keys of all slots that are not complete.
 
-use super::runs::Runs;
-use super::table::{Epoch, Slot, Table};
+use super::runs::SlotRuns;
+use super::table::{ClusterTable, Epoch, Slot};
 use crate::slot::SlotSet;
 use crate::store::DbSet;
 use std::collections::BTreeMap;
@@ -75,14 +75,14 @@ struct State {
     /// The number of keys that were not copied, because there was no memory for them.
     lost: u64,
     /// For each complete slot, the epoch in which its owner lost it; 0 for all others.
-    complete: Runs<Epoch>,
+    complete: SlotRuns<Epoch>,
     /// What the standby knows of them.
-    told: Option<Runs<Epoch>>,
+    told: Option<SlotRuns<Epoch>>,
 }
 
 impl Default for Imports {
     fn default() -> Self {
-        let complete = Runs::new(0);
+        let complete = SlotRuns::new(0);
         let [asked, admitted, open] = [BTreeMap::new(), BTreeMap::new(), BTreeMap::new()];
         let (databases, flushes, members) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
         let replaced = SlotSet::default();
@@ -183,12 +183,12 @@ impl Imports {
         slots.runs().into_iter().for_each(|run| state.complete.set(run, epoch));
     }
 
-    pub(crate) fn tickets(&self) -> Runs<Epoch> {
+    pub(crate) fn tickets(&self) -> SlotRuns<Epoch> {
         self.state().complete.clone()
     }
 
     /// Replaces the tickets, as a standby does with those of its owner.
-    pub(crate) fn restore(&self, tickets: Runs<Epoch>) {
+    pub(crate) fn restore(&self, tickets: SlotRuns<Epoch>) {
         self.state().complete = tickets;
     }
 
@@ -313,11 +313,11 @@ impl Imports {
 
     /// Gives up slots that will not be completed because their connection is closed, and complete slots that were
     /// assigned to another node. Returns the slots whose keys must be removed.
-    pub fn give_up(
+    pub(crate) fn abandon(
         &self,
         is_there: impl Fn(u64) -> bool,
         own: Option<u16>,
-        table: &Table,
+        table: &ClusterTable,
     ) -> SlotSet {
         let mut state = self.state();
         let mut gone = SlotSet::default();
@@ -346,7 +346,7 @@ impl Imports {
     }
 
     /// Calls `tell` with the tickets, if they have changed since the last call, or `again`. They cannot change meanwhile.
-    pub(crate) fn tell_tickets(&self, again: bool, tell: impl FnOnce(&Runs<Epoch>)) {
+    pub(crate) fn tell_tickets(&self, again: bool, tell: impl FnOnce(&SlotRuns<Epoch>)) {
         let mut state = self.state();
         if again || state.told.as_ref() != Some(&state.complete) {
             tell(&state.complete);

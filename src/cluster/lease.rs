@@ -12,8 +12,8 @@ use super::fence::Fence;
 use super::message::{Copied, Grant, Heartbeat, Move, Role};
 use super::pairs::Report;
 use super::rules::{ENDING_MS, HEARTBEAT_GAP_MS, HEARTBEAT_MS, LEASE_MS, Rules};
-use super::runs::Runs;
-use super::table::{Epoch, NodeId, Slot, Table};
+use super::runs::SlotRuns;
+use super::table::{ClusterTable, Epoch, NodeId, Slot};
 use crate::slot::SLOTS;
 use std::ops::Range;
 use std::sync::Arc;
@@ -60,11 +60,11 @@ pub struct Lease {
     identity: Identity,
     capacity: u64,
     rules: Rules,
-    table: Table,
+    table: ClusterTable,
     /// The epoch that heartbeats report.
     settled: Epoch,
     /// For each slot, the epoch under which its keys in the store were written. Kept when the node loses the slot.
-    held: Runs<Epoch>,
+    held: SlotRuns<Epoch>,
     fence: Arc<Fence>,
     seen: Epoch,
     beat: u64,
@@ -99,9 +99,9 @@ impl Lease {
             identity,
             capacity,
             rules,
-            table: Table::default(),
+            table: ClusterTable::default(),
             settled: 0,
-            held: Runs::new(0),
+            held: SlotRuns::new(0),
             fence: Arc::new(Fence::none()),
             seen: 0,
             beat: 0,
@@ -127,7 +127,7 @@ impl Lease {
     }
 
     /// Returns the newest table that came with a lease.
-    pub fn table(&self) -> &Table {
+    pub(crate) fn cluster_table(&self) -> &ClusterTable {
         &self.table
     }
 
@@ -279,7 +279,7 @@ impl Lease {
     }
 
     /// Switches to a newer table.
-    fn adopt(&mut self, table: Table, until_ms: u64, actions: &mut Vec<Action>) {
+    fn adopt(&mut self, table: ClusterTable, until_ms: u64, actions: &mut Vec<Action>) {
         let duty = self.duty();
         let last = std::mem::replace(&mut self.table, table);
         self.follow_pairs(&last, &duty);
@@ -335,7 +335,7 @@ impl Lease {
     }
 
     /// Returns the node's slots in a table.
-    fn slots_of(&self, table: &Table) -> Vec<(Range<u16>, Slot)> {
+    fn slots_of(&self, table: &ClusterTable) -> Vec<(Range<u16>, Slot)> {
         let number = table.number(self.identity.id);
         number.map_or_else(Vec::new, |number| table.owned_by(number).collect())
     }
@@ -354,7 +354,7 @@ impl Lease {
 
     /// Returns slots that the node owned in the last table, whose keys it has, and that nobody owns now, with the epoch
     /// in which they were taken.
-    fn taken(&self, last: &Table) -> Vec<(Range<u16>, Epoch)> {
+    fn taken(&self, last: &ClusterTable) -> Vec<(Range<u16>, Epoch)> {
         let mut taken = Vec::new();
         for (run, was) in self.slots_of(last) {
             for (run, is) in self.table.slots.within(run) {
@@ -387,8 +387,8 @@ mod tests {
     }
 
     /// A table in which this node, or another one, owns the slots.
-    fn table(last: &Table, epoch: Epoch, slots: Range<u16>, is_ours: bool) -> Table {
-        let mut table = Table { epoch, ..last.clone() };
+    fn table(last: &ClusterTable, epoch: Epoch, slots: Range<u16>, is_ours: bool) -> ClusterTable {
+        let mut table = ClusterTable { epoch, ..last.clone() };
         if table.members.is_empty() {
             for id in [ME, NodeId([2; 20])] {
                 table.admit(Member { id, address: "h:1".to_owned(), capacity: 1 });
@@ -398,7 +398,7 @@ mod tests {
         table
     }
 
-    fn grant(sent_ms: u64, table: &Table) -> Grant {
+    fn grant(sent_ms: u64, table: &ClusterTable) -> Grant {
         let update = Some(table.update_since(0));
         Grant {
             incarnation: 5,
@@ -424,7 +424,7 @@ mod tests {
     fn serves_what_it_was_given_once_that_is_empty() {
         let mut lease = lease();
         assert_eq!(lease.fence().check(0, 0), Err(Refusal::NoLease));
-        let first = table(&Table::default(), 3, 0..100, true);
+        let first = table(&ClusterTable::default(), 3, 0..100, true);
         assert_eq!(to_drop(lease.grant(10, &grant(5, &first))), Some(Vec::from_iter(0..100)));
         assert_eq!(lease.fence().check(0, 20), Err(Refusal::NotMine(3)));
         let actions = lease.settled(30, 3);
@@ -443,7 +443,7 @@ mod tests {
 
     #[test]
     fn reports_a_stall_only_while_it_hears_the_authority() {
-        let (mut lease, first) = (lease(), table(&Table::default(), 3, 0..100, true));
+        let (mut lease, first) = (lease(), table(&ClusterTable::default(), 3, 0..100, true));
         lease.stalled(100, 7);
         lease.grant(110, &grant(90, &first));
         assert_eq!(lease.report().stalled, None);
@@ -455,7 +455,7 @@ mod tests {
     #[test]
     fn drops_what_was_away() {
         let mut lease = lease();
-        let first = table(&Table::default(), 3, 0..100, true);
+        let first = table(&ClusterTable::default(), 3, 0..100, true);
         lease.grant(0, &grant(0, &first));
         lease.settled(0, 3);
         lease.settled(0, 3);
@@ -480,7 +480,7 @@ mod tests {
     #[test]
     fn gives_up_and_keeps_to_it() {
         let mut lease = lease();
-        let first = table(&Table::default(), 3, 0..100, true);
+        let first = table(&ClusterTable::default(), 3, 0..100, true);
         lease.grant(0, &grant(0, &first));
         lease.settled(0, 3);
         lease.settled(0, 3);
@@ -508,9 +508,9 @@ mod tests {
         };
         assert_eq!(seen(lease.news(0, 900)), 0);
         // An authority without a table does not keep the node from joining another one.
-        lease.grant(10, &Grant { update: None, ..grant(0, &Table::default()) });
+        lease.grant(10, &Grant { update: None, ..grant(0, &ClusterTable::default()) });
         assert!(lease.fence().holds(10) && !lease.is_bound(10));
-        lease.grant(10, &grant(0, &table(&Table::default(), 3, 0..100, false)));
+        lease.grant(10, &grant(0, &table(&ClusterTable::default(), 3, 0..100, false)));
         assert!(lease.is_bound(10));
         assert_eq!(
             seen(lease.linked(10, 900)),
@@ -523,7 +523,7 @@ mod tests {
     #[test]
     fn takes_no_table_without_a_lease() {
         let mut lease = lease();
-        let first = table(&Table::default(), 3, 0..100, true);
+        let first = table(&ClusterTable::default(), 3, 0..100, true);
         assert!(lease.grant(LEASE_MS, &grant(0, &first)).is_empty(), "it has ended");
         assert!(
             lease.grant(0, &Grant { incarnation: 4, ..grant(0, &first) }).is_empty(),
@@ -534,6 +534,6 @@ mod tests {
             "the table is missing"
         );
         assert!(lease.linked(0, 3).len() == 1, "it asks for the table");
-        assert_eq!((lease.table().epoch, lease.fence().until_ms()), (0, 0));
+        assert_eq!((lease.cluster_table().epoch, lease.fence().until_ms()), (0, 0));
     }
 }

@@ -2,8 +2,8 @@
 
 use super::annex::{Annex, KeptRole, Pair};
 pub(crate) use super::annex::{Stream, Takeover};
-use super::runs::Runs;
-use super::table::{Epoch, Member, NodeId, Slot, Table};
+use super::runs::SlotRuns;
+use super::table::{ClusterTable, Epoch, Member, NodeId, Slot};
 use super::tenures::Provenance;
 use crate::slot::SlotSet;
 use serde::{Deserialize, Serialize};
@@ -80,19 +80,19 @@ pub(crate) enum Duty {
 /// The state of an owner's lease that its standby needs. The stream carries it, in order with the keys.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Heritage {
-    pub(super) held: Runs<Epoch>,
+    pub(super) held: SlotRuns<Epoch>,
     pub(super) kept: Vec<(Range<u16>, Epoch)>,
 }
 
 impl Default for Heritage {
     fn default() -> Self {
-        Heritage { held: Runs::new(0), kept: Vec::new() }
+        Heritage { held: SlotRuns::new(0), kept: Vec::new() }
     }
 }
 
 impl Heritage {
     /// Returns the slots, each with the epoch since which the owner had had it; 0 for others.
-    pub(crate) fn held(&self) -> &Runs<Epoch> {
+    pub(crate) fn held(&self) -> &SlotRuns<Epoch> {
         &self.held
     }
 
@@ -111,24 +111,24 @@ impl Pair {
     }
 }
 
-impl Runs<Slot> {
+impl Annex {
+    pub(super) fn stream(&self, number: u16) -> Option<&Stream> {
+        self.pairs.get(&number)?.stream.as_ref()
+    }
+}
+
+impl ClusterTable {
     fn pair(&self, number: u16) -> Option<&Pair> {
         self.annex.as_ref()?.pairs.get(&number)
     }
 
-    pub(super) fn stream(&self, number: u16) -> Option<&Stream> {
-        self.pair(number)?.stream.as_ref()
-    }
-}
-
-impl Table {
     /// Returns whether any member has or had a standby.
     pub(crate) fn has_pairs(&self) -> bool {
         self.pairs().next().is_some()
     }
 
     pub(super) fn pairs(&self) -> impl Iterator<Item = (u16, &Member, &Pair)> {
-        let pairs = self.slots.annex.iter().flat_map(|annex| &annex.pairs);
+        let pairs = self.annex.iter().flat_map(|annex| &annex.pairs);
         pairs.filter_map(|(number, pair)| Some((*number, self.members.get(number)?, pair)))
     }
 
@@ -138,7 +138,7 @@ impl Table {
 
     /// Returns the stream of the member with this number.
     pub(crate) fn stream(&self, number: u16) -> Option<&Stream> {
-        self.slots.stream(number)
+        self.annex.as_ref()?.stream(number)
     }
 
     /// Returns all streams, with their owners.
@@ -161,7 +161,7 @@ impl Table {
 
     /// Returns whether a node is a standby, with an owner or without. `has_flag`: it was started with `--standby`.
     pub(crate) fn is_standby(&self, id: NodeId, address: &str, has_flag: bool) -> bool {
-        let is_meant = self.slots.annex.as_ref().map_or(has_flag, |annex| {
+        let is_meant = self.annex.as_ref().map_or(has_flag, |annex| {
             let by_id = annex.roles.iter().find(|role| role.id == id);
             let role = by_id.or_else(|| annex.roles.iter().find(|role| role.address == address));
             // An owner may be back, with another id, before its standby has taken over.
@@ -175,7 +175,7 @@ impl Table {
 
     /// Returns the latest takeovers of a member's number, in order.
     pub(crate) fn takeovers(&self, number: u16) -> &[Takeover] {
-        self.slots.pair(number).map_or(&[], |pair| &pair.takeovers)
+        self.pair(number).map_or(&[], |pair| &pair.takeovers)
     }
 
     /// Returns the member that has the state which a node had under the table of `epoch`. It may be that node.
@@ -189,7 +189,7 @@ impl Table {
 
     /// Returns a slot as clients experience it: a takeover is a move, and during a switchover there is no owner.
     pub(super) fn served(&self, slot: Slot) -> Slot {
-        let Some(pair) = slot.owner.and_then(|number| self.slots.pair(number)) else { return slot };
+        let Some(pair) = slot.owner.and_then(|number| self.pair(number)) else { return slot };
         let is_switching = pair.stream.as_ref().is_some_and(|stream| stream.is_switching);
         let owner = slot.owner.filter(|_| !is_switching);
         if pair.since <= slot.since {
@@ -199,7 +199,7 @@ impl Table {
     }
 
     pub(super) fn annex_mut(&mut self) -> &mut Annex {
-        self.slots.annex.get_or_insert_default()
+        self.annex.get_or_insert_default()
     }
 
     /// Begins, changes or revokes a member's stream, in this table's epoch.
@@ -214,7 +214,7 @@ impl Table {
     }
 
     /// Forgets what members offered when they took over, if their shares have changed since an earlier table.
-    pub(super) fn forget_offers(&mut self, before: &Table) {
+    pub(super) fn forget_offers(&mut self, before: &ClusterTable) {
         let is_changed = |id, capacity| before.member(id).is_some_and(|it| it.capacity != capacity);
         let changed = self.members.iter().filter(|(_, it)| is_changed(it.id, it.capacity));
         let changed =
@@ -265,7 +265,7 @@ impl Table {
     /// Removes a member, and releases its standby.
     pub(super) fn dismiss(&mut self, number: u16) {
         self.members.remove(&number);
-        if let Some(annex) = &mut self.slots.annex {
+        if let Some(annex) = &mut self.annex {
             annex.pairs.remove(&number);
             annex.tenures.remove(&number);
         }

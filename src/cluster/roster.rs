@@ -4,7 +4,7 @@
 use super::message::Role;
 use super::slots::NODES_MAX;
 use super::status::{MemberState, MemberStatus, Status};
-use super::table::{NodeId, Table};
+use super::table::{ClusterTable, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The nodes that an authority has known.
@@ -19,7 +19,13 @@ pub struct Roster {
 impl Roster {
     /// Completes the status: adds recently lost nodes, and removes those that have left in order, were replaced at
     /// their address, or have been down for longer than `forget_ms`. Members of the table stay.
-    pub fn complete(&mut self, now_ms: u64, table: &Table, forget_ms: u64, status: &mut Status) {
+    pub(crate) fn fill_in(
+        &mut self,
+        now_ms: u64,
+        table: &ClusterTable,
+        forget_ms: u64,
+        status: &mut Status,
+    ) {
         for member in status.members.iter().filter(|member| member.role == Role::Node) {
             let heard_ms = member.heard_ms.map(|heard_ms| now_ms.saturating_sub(heard_ms));
             // For a node that has not been heard since this authority started: when it was first missed.
@@ -125,8 +131,8 @@ mod tests {
         }
     }
 
-    fn table(numbers: &[u8]) -> Table {
-        let mut table = Table::default();
+    fn table(numbers: &[u8]) -> ClusterTable {
+        let mut table = ClusterTable::default();
         for &number in numbers {
             table.admit(Member { id: id(number), address: "h:1".to_owned(), capacity: 1 });
         }
@@ -137,11 +143,11 @@ mod tests {
     fn shown(
         roster: &mut Roster,
         now_ms: u64,
-        table: &Table,
+        table: &ClusterTable,
         members: &[MemberStatus],
     ) -> Vec<(u8, MemberState, u64)> {
         let mut status = Status { members: members.to_vec(), ..Status::default() };
-        roster.complete(now_ms, table, FORGET_MS, &mut status);
+        roster.fill_in(now_ms, table, FORGET_MS, &mut status);
         let row = |member: &MemberStatus| (member.id.0[0], member.state, member.heard_ms.unwrap());
         status.members.iter().map(row).collect()
     }

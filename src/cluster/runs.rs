@@ -2,7 +2,6 @@
 //! wire.
 
 use super::SLOTS;
-use super::annex::Annex;
 use serde::{Deserialize, Serialize};
 use std::ops::Range;
 
@@ -16,21 +15,19 @@ const END: u16 = SLOTS as u16;
     into = "Vec<(u16, T)>",
     bound = "T: Copy + PartialEq + Serialize + for<'a> Deserialize<'a>"
 )]
-pub struct Runs<T> {
+pub(crate) struct SlotRuns<T> {
     /// The first slot and the value of each run, in order, starting with slot 0.
     runs: Vec<(u16, T)>,
-    /// Only the slots of a table have one. The table serializes it, but cannot have a private field of its own.
-    pub(super) annex: Option<Box<Annex>>,
 }
 
-impl<T: Copy + PartialEq> Runs<T> {
+impl<T: Copy + PartialEq> SlotRuns<T> {
     /// Assigns the same value to all slots.
-    pub fn new(value: T) -> Self {
-        Runs { runs: vec![(0, value)], annex: None }
+    pub(crate) fn new(value: T) -> Self {
+        SlotRuns { runs: vec![(0, value)] }
     }
 
     /// Returns the value of a slot.
-    pub fn get(&self, slot: u16) -> T {
+    pub(crate) fn get(&self, slot: u16) -> T {
         self.runs[self.run_of(slot)].1
     }
 
@@ -38,7 +35,7 @@ impl<T: Copy + PartialEq> Runs<T> {
     ///
     /// # Panics
     /// If the slots are out of range.
-    pub fn set(&mut self, slots: Range<u16>, value: T) {
+    pub(crate) fn set(&mut self, slots: Range<u16>, value: T) {
         assert!(slots.end <= END, "slots end at {END}");
         if slots.is_empty() {
             return;
@@ -55,12 +52,12 @@ impl<T: Copy + PartialEq> Runs<T> {
     }
 
     /// Returns all runs with their values.
-    pub fn iter(&self) -> impl Iterator<Item = (Range<u16>, T)> + '_ {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (Range<u16>, T)> + '_ {
         self.within(0..END)
     }
 
     /// Returns the runs of some slots.
-    pub fn within(&self, slots: Range<u16>) -> impl Iterator<Item = (Range<u16>, T)> + '_ {
+    pub(crate) fn within(&self, slots: Range<u16>) -> impl Iterator<Item = (Range<u16>, T)> + '_ {
         let from = if slots.is_empty() { self.runs.len() } else { self.run_of(slots.start) };
         let ends = self.runs[from..].iter().skip(1).map(|&(first, _)| first).chain([END]);
         self.runs[from..]
@@ -75,13 +72,13 @@ impl<T: Copy + PartialEq> Runs<T> {
     }
 }
 
-impl<T> From<Runs<T>> for Vec<(u16, T)> {
-    fn from(runs: Runs<T>) -> Self {
+impl<T> From<SlotRuns<T>> for Vec<(u16, T)> {
+    fn from(runs: SlotRuns<T>) -> Self {
         runs.runs
     }
 }
 
-impl<T: Copy + PartialEq> TryFrom<Vec<(u16, T)>> for Runs<T> {
+impl<T: Copy + PartialEq> TryFrom<Vec<(u16, T)>> for SlotRuns<T> {
     type Error = &'static str;
 
     fn try_from(runs: Vec<(u16, T)>) -> Result<Self, Self::Error> {
@@ -89,7 +86,7 @@ impl<T: Copy + PartialEq> TryFrom<Vec<(u16, T)>> for Runs<T> {
         let ends = runs.last().is_some_and(|&(first, _)| first < END);
         let continues = |pair: &[(u16, T)]| pair[0].0 < pair[1].0 && pair[0].1 != pair[1].1;
         if starts && ends && runs.windows(2).all(continues) {
-            Ok(Runs { runs, annex: None })
+            Ok(SlotRuns { runs })
         } else {
             Err("these are not runs of all slots, in order")
         }
@@ -107,7 +104,7 @@ mod tests {
             steps in prop::collection::vec((0u16..=END, 0u16..=END, 0u8..4), 0..40),
             (from, to) in (0u16..=END, 0u16..=END),
         ) {
-            let mut runs = Runs::new(0u8);
+            let mut runs = SlotRuns::new(0u8);
             let mut array = vec![0u8; SLOTS];
             for (from, to, value) in steps {
                 runs.set(from..to, value);
@@ -121,7 +118,7 @@ mod tests {
             prop_assert_eq!(runs.iter().map(|(run, _)| run.len()).sum::<usize>(), SLOTS);
             prop_assert_eq!(runs.within(from..to).map(|(run, _)| run.len()).sum::<usize>(), (from..to).len());
             let text = serde_json::to_string(&runs).unwrap();
-            prop_assert_eq!(&serde_json::from_str::<Runs<u8>>(&text).unwrap(), &runs);
+            prop_assert_eq!(&serde_json::from_str::<SlotRuns<u8>>(&text).unwrap(), &runs);
         }
     }
 
@@ -135,7 +132,7 @@ mod tests {
             "[[0,0],[16384,1]]",
             "[[0,0],[7,1],[6,2]]",
         ] {
-            assert!(serde_json::from_str::<Runs<u8>>(text).is_err(), "{text}");
+            assert!(serde_json::from_str::<SlotRuns<u8>>(text).is_err(), "{text}");
         }
     }
 }

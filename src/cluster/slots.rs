@@ -1,8 +1,9 @@
 //! The owners of hash slots, in the form in which coordinators route by them.
 
+use super::annex::{Annex, Stream};
 use super::follower::Route;
-use super::runs::Runs;
-use super::table::{Epoch, Member, NodeId, Slot, Table};
+use super::runs::SlotRuns;
+use super::table::{ClusterTable, Epoch, Member, NodeId, Slot};
 use crate::slot::SLOTS;
 use sha2::{Digest, Sha256};
 use std::ops::RangeInclusive;
@@ -45,7 +46,8 @@ pub struct SlotTable {
     nodes: Vec<Node>,
     owners: Box<[u16]>,
     /// When each slot last changed its owner.
-    slots: Runs<Slot>,
+    slots: SlotRuns<Slot>,
+    annex: Option<Box<Annex>>,
 }
 
 impl SlotTable {
@@ -71,7 +73,8 @@ impl SlotTable {
             epoch: 0,
             nodes: (0..nodes.len() as u16).map(node).collect(),
             addresses: nodes,
-            slots: Table::default().slots,
+            annex: None,
+            slots: ClusterTable::default().slots,
             owners,
         })
     }
@@ -101,7 +104,8 @@ impl SlotTable {
             addresses: vec![],
             nodes: vec![],
             owners: [owner; SLOTS].into(),
-            slots: Table::default().slots,
+            annex: None,
+            slots: ClusterTable::default().slots,
         }
     }
 
@@ -133,8 +137,8 @@ impl SlotTable {
 
     /// Converts a cluster's table for a coordinator, based on what this knows of the nodes, for example by
     /// [`super::Follower::is_down`] and [`super::Follower::route`].
-    pub fn of(
-        table: &Table,
+    pub(crate) fn of_table(
+        table: &ClusterTable,
         is_down: impl Fn(NodeId) -> bool,
         route: impl Fn(u16) -> Route,
     ) -> Self {
@@ -164,15 +168,20 @@ impl SlotTable {
         SlotTable {
             epoch: table.epoch,
             slots,
+            annex: table.annex.clone(),
             nodes: members.iter().map(node).collect(),
             addresses: members.iter().map(|(_, member)| member.address.clone()).collect(),
             owners,
         }
     }
 
+    fn stream(&self, number: u16) -> Option<&Stream> {
+        self.annex.as_ref()?.stream(number)
+    }
+
     /// Returns whether any node has or had a standby.
     pub(crate) fn has_pairs(&self) -> bool {
-        self.slots.annex.as_ref().is_some_and(|annex| !annex.pairs.is_empty())
+        self.annex.as_ref().is_some_and(|annex| !annex.pairs.is_empty())
     }
 
     /// Returns whether the node at a position is being replaced by its standby, or has replaced another but does not
@@ -183,7 +192,7 @@ impl SlotTable {
         }
         let Node { number, is_down, .. } = self.nodes[index];
         let mut own = self.slots.iter().filter(|(_, slot)| slot.owner == Some(number)).peekable();
-        self.slots.stream(number).is_some_and(|it| it.is_switching || it.is_in_sync && is_down)
+        self.stream(number).is_some_and(|it| it.is_switching || it.is_in_sync && is_down)
             || own.peek().is_some()
                 && own.all(|(run, _)| self.owner(run.start) == Owner::Unassigned)
     }
@@ -195,7 +204,7 @@ impl SlotTable {
 
     /// Returns whether the node at a position has a standby in sync.
     pub(crate) fn is_protected(&self, index: usize) -> bool {
-        self.slots.stream(self.nodes[index].number).is_some_and(|stream| stream.is_in_sync)
+        self.stream(self.nodes[index].number).is_some_and(|stream| stream.is_in_sync)
     }
 
     /// Returns whether a slot has left the owner that it had in an `older` table, even if it is back.

@@ -3,7 +3,7 @@
 use super::message::Role;
 use super::ports;
 use super::rules::SILENT_MS;
-use super::table::{ClusterId, Epoch, Member, NodeId, Table};
+use super::table::{ClusterId, ClusterTable, Epoch, Member, NodeId};
 use super::versions::{Incompatible, Versions};
 use super::voters::GroupStatus;
 use super::warnings::Warning;
@@ -193,27 +193,34 @@ impl Status {
 
 /// A member's view of the cluster.
 #[derive(Clone, Debug, Default)]
-pub struct View {
+pub(crate) struct ClusterView {
     /// The newest table that this member knows.
-    pub table: Table,
+    pub(crate) table: ClusterTable,
     /// Its members that are unavailable, as far as this member knows.
-    pub down: Vec<NodeId>,
+    pub(crate) down: Vec<NodeId>,
     /// The last status from the authority, updated by this member. `None` on nodes.
-    pub status: Option<Status>,
+    pub(crate) status: Option<Status>,
     /// The time of this view, by [`now_ms`](super::now_ms).
-    pub at_ms: u64,
+    pub(crate) at_ms: u64,
 }
 
-impl View {
+impl ClusterView {
     /// Returns the addresses of the nodes that are down, and for how many milliseconds each has been silent. A node is
     /// omitted if another one that is up has its address.
-    pub fn down_nodes(&self, now_ms: u64) -> Vec<(&str, Option<u64>)> {
-        let members = || self.status.iter().flat_map(|status| &status.members);
+    pub(crate) fn down_nodes(&self, now_ms: u64) -> Vec<(&str, Option<u64>)> {
+        let age_ms = now_ms.saturating_sub(self.at_ms);
+        self.status.as_ref().map_or(Vec::new(), |status| status.down_nodes(age_ms))
+    }
+}
+
+impl Status {
+    /// See [`ClusterView::down_nodes`].
+    pub(crate) fn down_nodes(&self, age_ms: u64) -> Vec<(&str, Option<u64>)> {
+        let members = || self.members.iter();
         let is_replaced = |address: &str| {
             let mut nodes = members().filter(|member| member.role == Role::Node);
             nodes.any(|member| member.address == address && member.state != MemberState::Down)
         };
-        let age_ms = now_ms.saturating_sub(self.at_ms);
         members()
             .filter(|member| member.is_down_node() && !is_replaced(&member.address))
             .map(|member| (&*member.address, member.heard_ms.map(|heard_ms| heard_ms + age_ms)))

@@ -1,12 +1,12 @@
 //! The slot table of a cluster: which member owns each slot, and since which epoch.
 //!
 //! Each change of the table gets a new epoch, and each slot has the epoch of its last change. So the changes since an
-//! epoch are the slots with a later one ([`Table::update_since`]), and an owner that finds an unknown epoch has lost
+//! epoch are the slots with a later one ([`ClusterTable::update_since`]), and an owner that finds an unknown epoch has lost
 //! the slot in between, even if it did not notice.
 
 use super::annex::Annex;
 pub use super::member::{Epoch, Member, NodeId};
-use super::runs::Runs;
+use super::runs::SlotRuns;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -81,54 +81,39 @@ pub struct Slot {
 
 /// Which member owns which slot.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(from = "TableFields", into = "TableFields")]
-pub struct Table {
+pub(crate) struct ClusterTable {
     /// The cluster. `None` in the empty table, and in clusters that an earlier release has founded.
-    pub cluster: Option<ClusterId>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) cluster: Option<ClusterId>,
     /// Its epoch.
-    pub epoch: Epoch,
+    pub(crate) epoch: Epoch,
     /// The nodes by number. A new member may get the number of a former one: slots of the former have another `since`.
-    pub members: BTreeMap<u16, Member>,
+    pub(crate) members: BTreeMap<u16, Member>,
     /// All slots.
-    pub slots: Runs<Slot>,
+    pub(crate) slots: SlotRuns<Slot>,
     /// The losses in the latest table that had any. It is for the log: the leader that proposes a table may never learn
     /// that it was committed, and others cannot tell a lost node from one that has left.
-    pub losses: Vec<Loss>,
-}
-
-/// The serialized form of a table.
-#[derive(Serialize, Deserialize)]
-struct TableFields {
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    cluster: Option<ClusterId>,
-    epoch: Epoch,
-    members: BTreeMap<u16, Member>,
-    slots: Runs<Slot>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    losses: Vec<Loss>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    standbys: Option<Box<Annex>>,
+    pub(crate) losses: Vec<Loss>,
+    #[serde(rename = "standbys", default, skip_serializing_if = "Option::is_none")]
+    pub(crate) annex: Option<Box<Annex>>,
+    /// For deprecated methods that lend a public table.
+    #[serde(skip)]
+    pub(crate) lent: crate::deprecated::table::Lent,
 }
 
-impl From<Table> for TableFields {
-    fn from(Table { cluster, epoch, members, mut slots, losses }: Table) -> Self {
-        let standbys = slots.annex.take();
-        TableFields { cluster, epoch, members, slots, losses, standbys }
-    }
-}
-
-impl From<TableFields> for Table {
-    fn from(fields: TableFields) -> Self {
-        let TableFields { cluster, epoch, members, mut slots, losses, standbys } = fields;
-        slots.annex = standbys;
-        Table { cluster, epoch, members, slots, losses }
-    }
-}
-
-impl Default for Table {
+impl Default for ClusterTable {
     fn default() -> Self {
-        let slots = Runs::new(Slot { owner: None, since: 0, after: 0, next: None });
-        Table { cluster: None, epoch: 0, members: BTreeMap::new(), slots, losses: Vec::new() }
+        let slots = SlotRuns::new(Slot { owner: None, since: 0, after: 0, next: None });
+        ClusterTable {
+            cluster: None,
+            epoch: 0,
+            members: BTreeMap::new(),
+            slots,
+            losses: Vec::new(),
+            annex: None,
+            lent: Default::default(),
+        }
     }
 }
 
@@ -159,40 +144,40 @@ impl Update {
     }
 }
 
-impl Table {
+impl ClusterTable {
     /// Returns the number of a member.
-    pub fn number(&self, id: NodeId) -> Option<u16> {
+    pub(crate) fn number(&self, id: NodeId) -> Option<u16> {
         self.members.iter().find(|(_, member)| member.id == id).map(|(&number, _)| number)
     }
 
     /// Returns the entry of a member.
-    pub fn member(&self, id: NodeId) -> Option<&Member> {
+    pub(crate) fn member(&self, id: NodeId) -> Option<&Member> {
         self.members.values().find(|member| member.id == id)
     }
 
     /// Returns the member that may serve a slot.
-    pub fn owner(&self, slot: u16) -> Option<&Member> {
+    pub(crate) fn owner(&self, slot: u16) -> Option<&Member> {
         self.members.get(&self.slots.get(slot).owner?)
     }
 
     /// Returns the slots of a member.
-    pub fn owned_by(&self, number: u16) -> impl Iterator<Item = (Range<u16>, Slot)> + '_ {
+    pub(crate) fn owned_by(&self, number: u16) -> impl Iterator<Item = (Range<u16>, Slot)> + '_ {
         self.slots.iter().filter(move |(_, slot)| slot.owner == Some(number))
     }
 
     /// Returns whether a member owns slots.
-    pub fn has_slots(&self, id: NodeId) -> bool {
+    pub(crate) fn has_slots(&self, id: NodeId) -> bool {
         self.number(id).is_some_and(|number| self.owned_by(number).next().is_some())
     }
 
     /// Returns the members that own slots.
-    pub fn owners(&self) -> impl Iterator<Item = &Member> {
+    pub(crate) fn owners(&self) -> impl Iterator<Item = &Member> {
         let shares = self.shares().into_iter().filter(|&(_, share)| share > 0);
         shares.filter_map(|(number, _)| self.members.get(&number))
     }
 
     /// Returns the number of slots that each member owns, which may be none.
-    pub fn shares(&self) -> BTreeMap<u16, u16> {
+    pub(crate) fn shares(&self) -> BTreeMap<u16, u16> {
         let mut shares: BTreeMap<u16, u16> =
             self.members.keys().map(|&number| (number, 0)).collect();
         for (run, slot) in self.slots.iter() {
@@ -204,12 +189,12 @@ impl Table {
     }
 
     /// Changes the owner of slots, in this table's epoch.
-    pub fn set_owner(&mut self, slots: Range<u16>, owner: Option<u16>) {
+    pub(crate) fn set_owner(&mut self, slots: Range<u16>, owner: Option<u16>) {
         self.change(slots, owner, None);
     }
 
     /// Takes slots from their owner, in this table's epoch. `next` is their next owner.
-    pub fn take(&mut self, slots: Range<u16>, next: Option<u16>) {
+    pub(crate) fn take(&mut self, slots: Range<u16>, next: Option<u16>) {
         self.change(slots, None, next);
     }
 
@@ -221,7 +206,7 @@ impl Table {
     }
 
     /// Adds a member under the lowest free number, and returns the number.
-    pub fn admit(&mut self, member: Member) -> u16 {
+    pub(crate) fn admit(&mut self, member: Member) -> u16 {
         let taken = self.members.keys().zip(0..).take_while(|&(&number, at)| number == at);
         let number = taken.count() as u16;
         self.members.insert(number, member);
@@ -229,26 +214,26 @@ impl Table {
     }
 
     /// Returns the changes since the table of an earlier epoch, or everything for 0.
-    pub fn update_since(&self, base: Epoch) -> Update {
+    pub(crate) fn update_since(&self, base: Epoch) -> Update {
         let slots = self.slots.iter().filter(|(_, slot)| slot.since > base).collect();
-        let Table { cluster, epoch, .. } = *self;
+        let ClusterTable { cluster, epoch, .. } = *self;
         let (members, losses) = (self.members.clone(), self.losses.clone());
-        Update { cluster, base, epoch, members, slots, losses, standbys: self.slots.annex.clone() }
+        Update { cluster, base, epoch, members, slots, losses, standbys: self.annex.clone() }
     }
 
     /// Returns the table that results from applying an update to this one.
     ///
     /// # Errors
     /// The update is for a later table than this one, or contains slots or owners that do not exist.
-    pub fn updated(&self, update: &Update) -> Result<Table, &'static str> {
-        let mut table = if update.base == 0 { Table::default() } else { self.clone() };
+    pub(crate) fn updated(&self, update: &Update) -> Result<ClusterTable, &'static str> {
+        let mut table = if update.base == 0 { ClusterTable::default() } else { self.clone() };
         if update.base > table.epoch {
             return Err("the update is for a later table");
         }
         // An earlier release leaves the cluster out.
         (table.cluster, table.epoch) = (update.cluster.or(self.cluster), update.epoch);
         (table.members, table.losses) = (update.members.clone(), update.losses.clone());
-        table.slots.annex.clone_from(&update.standbys);
+        table.annex.clone_from(&update.standbys);
         for (run, slot) in &update.slots {
             if run.end > super::SLOTS as u16 {
                 return Err("the update names slots that do not exist");
@@ -294,9 +279,10 @@ mod tests {
 
     #[test]
     fn a_cluster_keeps_its_id_if_an_earlier_release_leaves_it_out() {
-        let table = Table { cluster: Some(ClusterId(7)), epoch: 5, ..Table::default() };
-        let update = Table { cluster: None, epoch: 6, ..table.clone() }.update_since(0);
-        assert_eq!(table.updated(&update).unwrap(), Table { epoch: 6, ..table });
+        let table =
+            ClusterTable { cluster: Some(ClusterId(7)), epoch: 5, ..ClusterTable::default() };
+        let update = ClusterTable { cluster: None, epoch: 6, ..table.clone() }.update_since(0);
+        assert_eq!(table.updated(&update).unwrap(), ClusterTable { epoch: 6, ..table });
     }
 
     #[test]
@@ -312,7 +298,7 @@ mod tests {
 
     #[test]
     fn numbers_are_given_again() {
-        let mut table = Table::default();
+        let mut table = ClusterTable::default();
         assert_eq!([0, 1, 2].map(|n| table.admit(member(n))), [0, 1, 2]);
         table.members.remove(&1);
         assert_eq!(table.admit(member(3)), 1);
@@ -321,7 +307,7 @@ mod tests {
 
     #[test]
     fn a_new_member_owns_nothing() {
-        let mut table = Table::default();
+        let mut table = ClusterTable::default();
         assert_eq!([0, 1, 2].map(|number| table.admit(member(number))), [0, 1, 2]);
         table.set_owner(0..9, Some(1));
         assert_eq!(table.owners().map(|owner| owner.id).collect::<Vec<_>>(), [NodeId([1; 20])]);
@@ -335,7 +321,7 @@ mod tests {
             at in 0usize..20,
             on in 0usize..20,
         ) {
-            let mut tables = vec![Table::default()];
+            let mut tables = vec![ClusterTable::default()];
             for (first, length, owner) in steps {
                 let mut table = tables.last().unwrap().clone();
                 table.cluster = Some(ClusterId(7));

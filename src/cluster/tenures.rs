@@ -4,7 +4,7 @@
 
 use super::annex::Gap;
 pub(crate) use super::annex::Tenure;
-use super::table::{ClusterId, Epoch, NodeId, Slot, Table};
+use super::table::{ClusterId, ClusterTable, Epoch, NodeId, Slot};
 use serde::{Deserialize, Serialize};
 use std::ops::Range;
 
@@ -55,7 +55,7 @@ pub(crate) struct Provenance {
 
 impl Provenance {
     /// Returns whether it has every write that was acknowledged or read, for the node that brings it.
-    pub(crate) fn is_exact(&self, table: &Table, node: NodeId) -> bool {
+    pub(crate) fn is_exact(&self, table: &ClusterTable, node: NodeId) -> bool {
         self.named(table, node).is_some_and(|(incarnation, logs)| {
             // A log that was turned off on a failing disk may still be there.
             let is_whole = self.source == Source::Final || self.source == Source::SyncedLog && logs;
@@ -64,12 +64,12 @@ impl Provenance {
     }
 
     /// Returns whether the table names its tenure, or its stream as in sync.
-    pub(super) fn is_current(&self, table: &Table, node: NodeId) -> bool {
+    pub(super) fn is_current(&self, table: &ClusterTable, node: NodeId) -> bool {
         self.named(table, node).is_some()
     }
 
     /// Returns the incarnation that the table has for that tenure or stream, and whether it keeps a log.
-    fn named(&self, table: &Table, node: NodeId) -> Option<(u64, bool)> {
+    fn named(&self, table: &ClusterTable, node: NodeId) -> Option<(u64, bool)> {
         let tenure =
             table.tenure_of(node).filter(|it| [it.since, it.heir_of].contains(&self.basis));
         let stream =
@@ -80,7 +80,7 @@ impl Provenance {
     }
 
     /// Returns the tenure that has its lineage now, unless the keys have been given up since.
-    pub(super) fn successor(&self, table: &Table, node: NodeId) -> Option<Tenure> {
+    pub(super) fn successor(&self, table: &ClusterTable, node: NodeId) -> Option<Tenure> {
         let tenure = table.tenure_at(self.lineage.0).filter(|it| it.origin == self.lineage.1);
         tenure.filter(|_| (self.cluster, self.node) == (table.cluster, node))
     }
@@ -100,7 +100,7 @@ impl Provenance {
     }
 
     /// Explains why it is not loaded.
-    pub(crate) fn why_void(&self, table: &Table, node: NodeId) -> &'static str {
+    pub(crate) fn why_void(&self, table: &ClusterTable, node: NodeId) -> &'static str {
         let why = why_void((self.cluster, self.node), table, node);
         let is_alone = table.number(node) == Some(self.lineage.0) && !table.is_protected(node);
         match self.successor(table, node) {
@@ -116,7 +116,7 @@ impl Provenance {
 /// Explains why a node may not load the final snapshot that a `writer` in some cluster has left.
 pub(super) fn why_void(
     (cluster, writer): (Option<ClusterId>, NodeId),
-    table: &Table,
+    table: &ClusterTable,
     node: NodeId,
 ) -> &'static str {
     if cluster != table.cluster {
@@ -135,9 +135,9 @@ impl Tenure {
     }
 }
 
-impl Table {
+impl ClusterTable {
     pub(crate) fn has_tenures(&self) -> bool {
-        self.slots.annex.as_ref().is_some_and(|annex| !annex.tenures.is_empty())
+        self.annex.as_ref().is_some_and(|annex| !annex.tenures.is_empty())
     }
 
     /// Returns whether slots go back to their owner if their handover fails.
@@ -156,7 +156,7 @@ impl Table {
     }
 
     pub(super) fn tenure_at(&self, number: u16) -> Option<Tenure> {
-        self.slots.annex.as_ref()?.tenures.get(&number).copied()
+        self.annex.as_ref()?.tenures.get(&number).copied()
     }
 
     /// Admits a process as a member, in this table's epoch. It has a directory or not, and a log or not.
@@ -174,11 +174,11 @@ impl Table {
 
     /// Returns the slots between two owners, with the number of the member that had them.
     pub(super) fn givers(&self) -> &[(Range<u16>, u16)] {
-        self.slots.annex.as_ref().map_or(&[], |annex| &annex.givers)
+        self.annex.as_ref().map_or(&[], |annex| &annex.givers)
     }
 
     /// Records these for the table that follows `last`.
-    pub(super) fn note_givers(&mut self, last: &Table) {
+    pub(super) fn note_givers(&mut self, last: &ClusterTable) {
         let mut givers = Vec::new();
         for (run, _) in self.slots.iter().filter(|(_, slot)| slot.owner.is_none()) {
             let taken = last.slots.within(run.clone());

@@ -402,7 +402,7 @@ pub(super) fn local_and_nodes(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::{Member, NodeId, Owner, Route, Table};
+    use crate::cluster::{ClusterTable, Member, NodeId, Owner, Route};
     use crate::command::lookup;
 
     fn table() -> SlotTable {
@@ -503,12 +503,12 @@ mod tests {
     #[test]
     fn an_address_is_one_node() {
         // A node was restarted without its directory: its former member is still in the table.
-        let mut members = Table::default();
+        let mut members = ClusterTable::default();
         for (number, address) in ["h:1", "h:2", "h:1"].into_iter().enumerate() {
             let id = NodeId([number as u8; 20]);
             members.admit(Member { id, address: address.to_owned(), capacity: 1 });
         }
-        let table = SlotTable::of(&members, |_| false, |_| Route::Wait);
+        let table = SlotTable::of_table(&members, |_| false, |_| Route::Wait);
         let shown = |addr: &str, down_s| ListedNode {
             addr: addr.to_owned(),
             down_s,

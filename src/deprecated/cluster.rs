@@ -1,5 +1,7 @@
 //! Views of a cluster.
 
+pub use super::table::{Runs, Table, View};
+
 use crate::cluster::{
     ClusterHandle, ClusterId, Description, Epoch, Incompatible, Member, NodeId, Status, Versions,
 };

@@ -26,8 +26,9 @@ use super::tasks::{JoinHandle, sleep, timeout};
 use super::wire::{Answer, Origin, Request};
 use crate::cluster::commit::Inquiry;
 use crate::cluster::{
-    ClusterHandle, Epoch, Errand, Follower, Grant, Heartbeat, Identity, LostKeys, Monitor, NodeId,
-    Order, PendingOrders, Ports, Role, Situation, SlotTable, Status, Table, View, now_ms,
+    ClusterHandle, ClusterTable, ClusterView, Epoch, Errand, Follower, Grant, Heartbeat, Identity,
+    LostKeys, Monitor, NodeId, Order, PendingOrders, Ports, Role, Situation, SlotTable, Status,
+    now_ms,
 };
 use crate::server::Server;
 use authority::{AuthorityState, written};
@@ -101,7 +102,7 @@ impl<N: Connections> Driver<N> {
         cluster: Arc<ClusterHandle>,
         orders: Receiver<Order>,
         settings: Settings,
-        table: Table,
+        table: ClusterTable,
         group: Option<Group>,
         replica: Replica,
     ) -> Self {
@@ -369,8 +370,8 @@ impl<N: Connections> Driver<N> {
                 }
                 if self.follower.closed(now_ms(), id) {
                     let is_expected =
-                        self.follower.table().is_parked() || self.stop.next_ms.is_some();
-                    if !is_expected && self.follower.table().is_protected(id) {
+                        self.follower.cluster_table().is_parked() || self.stop.next_ms.is_some();
+                    if !is_expected && self.follower.cluster_table().is_protected(id) {
                         tracing::warn!(node = %id, "the connection of a node is closed: requests for its keys wait for its standby");
                     } else if !is_expected {
                         tracing::warn!(node = %id, "the connection of a node is closed: requests for its keys fail");
@@ -478,14 +479,14 @@ impl<N: Connections> Driver<N> {
 
     fn granted(&mut self, grant: &Grant) {
         self.monitor.note_news();
-        let before = self.follower.table().epoch;
+        let before = self.follower.cluster_table().epoch;
         let is_news = self.follower.grant(now_ms(), grant);
-        self.losses.note(self.follower.table());
+        self.losses.note(self.follower.cluster_table());
         self.belong();
         if is_news {
             self.publish();
         }
-        let epoch = self.follower.table().epoch;
+        let epoch = self.follower.cluster_table().epoch;
         if before != epoch {
             tracing::debug!(epoch, before, "another slot table");
         }
@@ -504,7 +505,7 @@ impl<N: Connections> Driver<N> {
     /// Tells the network the cluster of this coordinator: that of its slot table.
     fn belong(&mut self) {
         let own = self.decides.as_ref().and_then(|decides| decides.authority.cluster());
-        self.network.belong(own.or(self.follower.table().cluster));
+        self.network.belong(own.or(self.follower.cluster_table().cluster));
     }
 
     /// Checks whether this coordinator serves, and publishes the result.
@@ -512,12 +513,13 @@ impl<N: Connections> Driver<N> {
         let (now, follower) = (now_ms(), &self.follower);
         let (status, decides, cluster) = (&self.status, &self.decides, &self.cluster);
         let change = self.monitor.check(now, || {
-            let table = follower.table();
+            let table = follower.cluster_table();
             let starts_ms =
                 status.as_ref().map_or(0, |(status, at_ms)| at_ms + status.starts_in_ms);
             Situation {
                 owners: table.owners().map(|node| (node.id, follower.is_down(node.id))).collect(),
-                has_nodes: !table.members.is_empty() || !cluster.view().down_nodes(now).is_empty(),
+                has_nodes: !table.members.is_empty()
+                    || !cluster.cluster_view().down_nodes(now).is_empty(),
                 refuses: decides
                     .as_ref()
                     .is_some_and(|decides| decides.authority.refused().is_some()),
@@ -536,7 +538,7 @@ impl<N: Connections> Driver<N> {
 
     /// Returns whether there is a voter without a connection to this coordinator.
     fn misses_voter(&self) -> bool {
-        let view = self.cluster.view();
+        let view = self.cluster.cluster_view();
         let group = view.status.as_ref().and_then(|status| status.group.as_ref());
         let mut voters = group.into_iter().flat_map(|group| &group.voters);
         voters.any(|voter| voter.member != self.cluster.id && !self.network.reaches(voter.member))
@@ -550,8 +552,8 @@ impl<N: Connections> Driver<N> {
         let table = match follower.awaits_table() {
             _ if self.founding.is_second => SlotTable::nothing(),
             true => SlotTable::awaited(),
-            false => SlotTable::of(
-                follower.table(),
+            false => SlotTable::of_table(
+                follower.cluster_table(),
                 |id| follower.is_down(id),
                 |slot| follower.route(slot),
             ),
@@ -563,16 +565,16 @@ impl<N: Connections> Driver<N> {
             }
             is_new
         });
-        let members = follower.table().members.values();
-        let view = Arc::new(View {
-            table: follower.table().clone(),
+        let members = follower.cluster_table().members.values();
+        let view = Arc::new(ClusterView {
+            table: follower.cluster_table().clone(),
             down: members.map(|member| member.id).filter(|&id| follower.is_down(id)).collect(),
             status,
             at_ms: now_ms(),
         });
         self.cluster.set_profiles(self.network.profiles());
-        self.cluster.outages.compare(&self.cluster.view(), &view);
-        self.cluster.view.send_replace(view.clone());
+        self.cluster.outages.compare(&self.cluster.cluster_view(), &view);
+        self.cluster.publish_view(view.clone());
         if let Some(status) = &view.status {
             self.cluster.leavers.lock().forget(status);
         }
@@ -582,7 +584,7 @@ impl<N: Connections> Driver<N> {
         match order {
             Order::Leave(id) => self.network.ask(id, Request::Leave),
             Order::Rebalance(force) => {
-                let nodes = self.follower.table().members.values();
+                let nodes = self.follower.cluster_table().members.values();
                 nodes.for_each(|node| self.network.ask(node.id, Request::Rebalance(force)));
             }
             Order::Voters(order) => {

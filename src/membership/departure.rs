@@ -1,6 +1,6 @@
 //! Decides when a leaving node must stop, even if other nodes have not taken over all of its slots.
 
-use crate::cluster::{NodeId, Table};
+use crate::cluster::{ClusterTable, NodeId};
 
 /// Unless `drain-timeout` sets a limit, the remaining slots move without their keys after this long without progress. It
 /// suffices to find out that a next owner does not reply, and to turn to another one.
@@ -94,7 +94,7 @@ impl Departure {
 
 /// Returns the log line of a node that stops with this table. `has_asked` is set if it has asked the authority to let it
 /// leave.
-pub(super) fn outcome(table: &Table, own: NodeId, has_asked: bool) -> &'static str {
+pub(super) fn outcome(table: &ClusterTable, own: NodeId, has_asked: bool) -> &'static str {
     // If all nodes leave at once, the last ones may have given up their slots for others that have gone since.
     let is_last = table.epoch > 0 && table.members.values().all(|member| member.id == own);
     match is_last {
@@ -116,9 +116,10 @@ mod tests {
 
     #[test]
     fn a_cluster_without_nodes_takes_over_no_slots() {
-        let (own, empty) = (NodeId::default(), Table { epoch: 7, ..Table::default() });
+        let (own, empty) =
+            (NodeId::default(), ClusterTable { epoch: 7, ..ClusterTable::default() });
         assert!(outcome(&empty, own, true).contains("its keys are gone"));
-        assert!(outcome(&Table::default(), own, false).contains("has no slots"));
+        assert!(outcome(&ClusterTable::default(), own, false).contains("has no slots"));
     }
 
     #[test]

@@ -6,7 +6,7 @@ pub(super) mod format;
 use super::tasks::spawn_blocking;
 use super::wire::node_id;
 use crate::cluster::metadata::Metadata;
-use crate::cluster::{ClusterId, NodeId, Table};
+use crate::cluster::{ClusterId, ClusterTable, NodeId};
 use crate::durable::{Draft, create_directory, sync_directory};
 use anyhow::{Context, Result, anyhow};
 use libp2p::identity::Keypair;
@@ -135,7 +135,7 @@ impl DataDir {
     ///
     /// # Errors
     /// The file cannot be read, or is damaged.
-    pub fn table(&self) -> Result<Option<Table>> {
+    pub(crate) fn read_table(&self) -> Result<Option<ClusterTable>> {
         if self.is_superseded()? { Ok(None) } else { self.read(TABLE, TABLE_HELP) }
     }
 
@@ -165,7 +165,7 @@ impl DataDir {
     ///
     /// # Errors
     /// The file may contain either table.
-    pub fn write_table(&self, table: &Table) -> Result<()> {
+    pub(crate) fn store_table(&self, table: &ClusterTable) -> Result<()> {
         self.write(TABLE, table)
     }
 
@@ -174,7 +174,7 @@ impl DataDir {
     ///
     /// # Errors
     /// It cannot be written.
-    pub(super) fn check_table(&self, table: &Table) -> Result<()> {
+    pub(super) fn check_table(&self, table: &ClusterTable) -> Result<()> {
         let (path, bytes) = (self.path.join(TABLE), format::encode(table)?);
         draft(&path, &bytes).map(drop).with_context(|| not_written(&path))
     }
@@ -362,16 +362,16 @@ mod tests {
         assert!(format!("{taken:#}").contains("another process"), "{taken:#}");
         let (id, incarnation) =
             (first.identity().unwrap().public(), first.next_incarnation().unwrap());
-        assert!(first.table().unwrap().is_none() && first.coordinators().unwrap().is_empty());
-        let table = Table { epoch: 7, ..Table::default() };
-        first.write_table(&table).unwrap();
+        assert!(first.read_table().unwrap().is_none() && first.coordinators().unwrap().is_empty());
+        let table = ClusterTable { epoch: 7, ..ClusterTable::default() };
+        first.store_table(&table).unwrap();
         first.write_coordinators(&["h:1".to_owned()]);
         drop(first);
         let second = DataDir::open(path).unwrap();
         assert_eq!(second.identity().unwrap().public(), id);
         assert!(second.next_incarnation().unwrap() > incarnation);
         assert_eq!(
-            (second.table().unwrap(), second.coordinators().unwrap()),
+            (second.read_table().unwrap(), second.coordinators().unwrap()),
             (Some(table), vec!["h:1".to_owned()])
         );
     }
@@ -419,7 +419,7 @@ mod tests {
         let write_all = || {
             data.identity().unwrap();
             data.next_incarnation().unwrap();
-            data.write_table(&Table { epoch: 7, ..Table::default() }).unwrap();
+            data.store_table(&ClusterTable { epoch: 7, ..ClusterTable::default() }).unwrap();
             data.write_coordinators(&["h:1".to_owned()]);
             data.join(&["h:1".to_owned()], true).unwrap();
         };
@@ -427,7 +427,7 @@ mod tests {
         let read = |name: &str| match name {
             IDENTITY => data.identity().map(drop),
             INCARNATION => data.next_incarnation().map(drop),
-            TABLE => data.table().map(drop),
+            TABLE => data.read_table().map(drop),
             JOIN => data.join(&[], true),
             _ => data.coordinators().map(drop),
         };
@@ -449,14 +449,14 @@ mod tests {
     fn a_write_that_fails_leaves_the_file_and_no_other() {
         let dir = tempfile::tempdir().unwrap();
         let data = DataDir::open(dir.path().to_str().unwrap()).unwrap();
-        let table = Table { epoch: 7, ..Table::default() };
-        data.write_table(&table).unwrap();
+        let table = ClusterTable { epoch: 7, ..ClusterTable::default() };
+        data.store_table(&table).unwrap();
         // A file cannot replace a directory.
         let blocked = dir.path().join(COORDINATORS);
         std::fs::create_dir(&blocked).unwrap();
         assert!(data.write_list(COORDINATORS, &["h:1".to_owned()]).is_err());
         assert!(!blocked.with_extension("new").exists());
-        assert_eq!(data.table().unwrap(), Some(table));
+        assert_eq!(data.read_table().unwrap(), Some(table));
     }
 
     #[test]
@@ -464,11 +464,11 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("data");
         let data = DataDir::open(path.to_str().unwrap()).unwrap();
-        let table = Table { epoch: 7, ..Table::default() };
-        data.write_table(&table).unwrap();
-        data.check_table(&Table::default()).unwrap();
+        let table = ClusterTable { epoch: 7, ..ClusterTable::default() };
+        data.store_table(&table).unwrap();
+        data.check_table(&ClusterTable::default()).unwrap();
         assert!(!path.join("table.new").exists());
-        assert_eq!(data.table().unwrap(), Some(table.clone()));
+        assert_eq!(data.read_table().unwrap(), Some(table.clone()));
         std::fs::rename(&path, dir.path().join("away")).unwrap();
         let error = format!("{:#}", data.check_table(&table).unwrap_err());
         assert!(error.contains("cannot write") && error.contains("table.json"), "{error}");

@@ -358,8 +358,8 @@ impl Driver {
             return Vec::new();
         }
         self.lease.set_wanted(origin.wants_file);
-        let was_member = self.lease.table().member(self.cluster.id).is_some();
-        let epoch = self.lease.table().epoch;
+        let was_member = self.lease.cluster_table().member(self.cluster.id).is_some();
+        let epoch = self.lease.cluster_table().epoch;
         let mut actions = self.lease.grant(now, grant);
         if is_new {
             actions.extend(self.lease.news(now, 0));
@@ -367,8 +367,8 @@ impl Driver {
         let is_draining = self.departure.as_ref().is_some_and(|it| !it.is_finished());
         if is_draining
             && was_member
-            && self.lease.table().member(self.cluster.id).is_none()
-            && self.lease.table().successor(self.cluster.id, epoch).is_none()
+            && self.lease.cluster_table().member(self.cluster.id).is_none()
+            && self.lease.cluster_table().successor(self.cluster.id, epoch).is_none()
         {
             // It has slots left if it was silent for so long that it counted as lost.
             self.copier.abandon(self.remaining_slots());
@@ -376,7 +376,7 @@ impl Driver {
         }
         self.check_level();
         self.follow_duty();
-        self.network.belong(self.lease.table().cluster);
+        self.network.belong(self.lease.cluster_table().cluster);
         prolong(now, &self.published, &self.steps, self.lease.fence());
         actions
     }
@@ -389,7 +389,7 @@ impl Driver {
 
     /// Ends a node whose log could never be loaded.
     fn check_level(&self) {
-        let (server, table) = (&self.server, self.lease.table());
+        let (server, table) = (&self.server, self.lease.cluster_table());
         let is_old = table.epoch > 0 && !table.has_tenures() && server.metadata.level() < 2;
         if is_old && server.config.number_of(APPENDONLY) != 0 && !server.has_failed() {
             tracing::error!("--appendonly: {LOG_NEEDS_LEVEL}");
@@ -418,9 +418,9 @@ impl Driver {
                     if self.parking.is_loading() {
                         // The authority waits for this node until it confirms the table.
                         heartbeat.epoch = 0;
-                    } else if self.recovery.delays_fence && self.lease.table().is_parked() {
+                    } else if self.recovery.delays_fence && self.lease.cluster_table().is_parked() {
                         // No other node gets parked slots, and a dead party is removed only after they are given back.
-                        heartbeat.epoch = self.lease.table().epoch;
+                        heartbeat.epoch = self.lease.cluster_table().epoch;
                     }
                     // CONFIG SET may just have changed it.
                     heartbeat.capacity = capacity(self.server.config.number(Id::Maxmemory));
@@ -439,14 +439,14 @@ impl Driver {
                 }
                 NodeAction::Copy(moves) => self.steps.push_back(Step::Copy(moves)),
                 NodeAction::HandOver(taken) => {
-                    self.parking.note_taken(self.lease.table());
+                    self.parking.note_taken(self.lease.cluster_table());
                     self.steps.extend([Step::Replicate, Step::HandOver(taken)]);
                 }
                 NodeAction::Settle(epoch, runs) => {
                     self.steps.extend([Step::Replicate, Step::Settle(epoch, runs)]);
                 }
                 // It began to leave just as its slots were parked.
-                NodeAction::Left if self.lease.table().is_parked() => {}
+                NodeAction::Left if self.lease.cluster_table().is_parked() => {}
                 NodeAction::Left => self.finish_departure(now_ms()),
             }
         }
@@ -509,18 +509,18 @@ impl Driver {
                 // The keys have been counted as lost.
                 Step::Copy(_) | Step::HandOver(_)
                     if self.departure.as_ref().is_some_and(Departure::is_finished) => {}
-                Step::Copy(moves) => self.copier.set_moves(moves, self.lease.table()),
+                Step::Copy(moves) => self.copier.set_moves(moves, self.lease.cluster_table()),
                 Step::HandOver(taken) if self.parking.is_for(taken) => {
                     self.dirty = self.dirty.without(&self.parking.keep(taken));
-                    self.parking.advance(self.lease.table());
+                    self.parking.advance(self.lease.cluster_table());
                 }
                 Step::HandOver(taken)
                     if !self.copier.is_handing_over()
-                        && self.recovery.forfeits(taken, self.lease.table()) => {}
+                        && self.recovery.forfeits(taken, self.lease.cluster_table()) => {}
                 Step::HandOver(taken) => {
-                    self.copier.follow_table(taken, self.lease.table());
-                    self.copier.give_up_lost(self.lease.table());
-                    if self.lease.table().has_tenures() {
+                    self.copier.follow_table(taken, self.lease.cluster_table());
+                    self.copier.give_up_lost(self.lease.cluster_table());
+                    if self.lease.cluster_table().has_tenures() {
                         self.copier.withhold(&self.down, || self.server.ledger.pinned(false));
                     }
                     if self.copier.hand_over(taken, now) {
@@ -667,10 +667,10 @@ impl Driver {
 
     /// Admits connections that copy keys to this node, and gives up copies that will never be completed.
     fn check_imports(&mut self) {
-        let (imports, table) = (&self.cluster.imports, self.lease.table());
+        let (imports, table) = (&self.cluster.imports, self.lease.cluster_table());
         let own = table.number(self.cluster.id);
         let is_there = |client: u64| self.server.clients.find(client).is_some();
-        self.dirty.add(&imports.give_up(is_there, own, table));
+        self.dirty.add(&imports.abandon(is_there, own, table));
         if self.publishing.is_none() {
             let replaced = imports.take_replaced();
             if !replaced.is_empty() {
@@ -706,13 +706,13 @@ impl Driver {
             publish_service(&self.cluster, &self.monitor, change);
             publish_versions(&self.cluster, self.network.spoken());
         }
-        let table = self.lease.table();
-        let before = self.cluster.view();
+        let table = self.lease.cluster_table();
+        let before = self.cluster.cluster_view();
         // A new incarnation begins without a table.
         if [0, before.table.epoch].contains(&table.epoch) {
             return;
         }
-        let share = |table: &crate::cluster::Table| {
+        let share = |table: &crate::cluster::ClusterTable| {
             let mut slots = SlotSet::default();
             if let Some(number) = table.number(self.cluster.id) {
                 table.owned_by(number).for_each(|(run, _)| slots.insert(run));
@@ -731,7 +731,7 @@ impl Driver {
         {
             warn_of_default(table, self.cluster.id, is, why);
         }
-        self.cluster.adopt(table, self.server.addr().as_ref().map(reachable));
+        self.cluster.take_table(table, self.server.addr().as_ref().map(reachable));
     }
 }
 

@@ -3,7 +3,7 @@
 
 use super::member_file::{await_flushes, count_keys};
 use crate::cluster::stop::Readiness;
-use crate::cluster::{Claim, ClusterHandle, SlotSet, Table};
+use crate::cluster::{Claim, ClusterHandle, ClusterTable, SlotSet};
 use crate::replication::transfer::Taken;
 use crate::server::Server;
 use crate::snapshot;
@@ -79,7 +79,7 @@ impl Parking {
     }
 
     /// Returns whether the process can end without losing a key.
-    pub(super) fn is_saved(&self, table: &Table) -> bool {
+    pub(super) fn is_saved(&self, table: &ClusterTable) -> bool {
         match self.file {
             File::Found(_) if table.epoch == 0 => true,
             File::Found(claim) | File::Loading(claim) | File::Saved(claim) => {
@@ -90,12 +90,12 @@ impl Parking {
     }
 
     /// Returns whether parked keys are only in memory.
-    pub(super) fn has_unsaved(&self, table: &Table) -> bool {
+    pub(super) fn has_unsaved(&self, table: &ClusterTable) -> bool {
         self.served.is_some_and(|claim| claim.epoch == table.epoch) && !self.is_saved(table)
     }
 
     /// Notes a table that takes slots from this node.
-    pub(super) fn note_taken(&mut self, table: &Table) {
+    pub(super) fn note_taken(&mut self, table: &ClusterTable) {
         if let Some(claim) = Claim::of(table, self.cluster.id) {
             (self.served, self.is_due, self.failure) = (Some(claim), false, None);
         }
@@ -116,7 +116,7 @@ impl Parking {
     }
 
     /// Begins what the newest table calls for.
-    pub(super) fn advance(&mut self, table: &Table) {
+    pub(super) fn advance(&mut self, table: &ClusterTable) {
         if table.epoch == 0 {
             return;
         }
@@ -183,7 +183,7 @@ impl Parking {
     }
 
     /// Returns the answer to an authority that leads a stop.
-    pub(super) fn readiness(&self, table: &Table) -> Readiness {
+    pub(super) fn readiness(&self, table: &ClusterTable) -> Readiness {
         let (valid, is_saved) = (Claim::of(table, self.cluster.id), self.is_saved(table));
         let failure = match &self.failure {
             Some((claim, error)) if Some(*claim) == valid => Some(error.clone()),

@@ -3,7 +3,7 @@
 
 use super::problems::{Problem, Symptoms};
 use super::slow;
-use crate::cluster::{Description, Machine, Table};
+use crate::cluster::{ClusterTable, Description, Machine};
 use crate::report::{Interval, Statistics};
 use anyhow::{Result, anyhow};
 use serde::Serialize;
@@ -35,7 +35,7 @@ pub(super) struct Run {
     owner: Option<String>,
 }
 
-pub(super) fn runs(table: &Table) -> Vec<Run> {
+pub(super) fn runs(table: &ClusterTable) -> Vec<Run> {
     let mut runs: Vec<Run> = Vec::new();
     for (slots, _) in table.slots.iter() {
         let owner = table.owner(slots.start).map(|owner| owner.address.to_string());

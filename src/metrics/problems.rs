@@ -1,7 +1,7 @@
 //! The problems at the top of the page: those of the health check, the cluster's status and MEMORY DOCTOR, and what the
 //! report shows of nodes and refused clients.
 
-use crate::cluster::{Description, Table};
+use crate::cluster::{ClusterTable, Description};
 use crate::report::{NodeReport, Statistics};
 use redis_protocol::resp2::types::OwnedFrame;
 use serde::Serialize;
@@ -82,7 +82,7 @@ pub(super) fn list(
     (is_healthy, findings): (bool, Vec<String>),
     full: &Statistics,
     cluster: Option<&Description>,
-    table: Option<&Table>,
+    table: Option<&ClusterTable>,
     symptoms: &Symptoms,
 ) -> Vec<Problem> {
     let mut all: Vec<Problem> = Vec::new();
@@ -128,7 +128,7 @@ pub(super) fn list(
     all
 }
 
-fn of_node(node: &NodeReport, cluster: Option<(&Description, &Table)>) -> Option<String> {
+fn of_node(node: &NodeReport, cluster: Option<(&Description, &ClusterTable)>) -> Option<String> {
     let addr = &node.addr;
     if node.up {
         return (!node.has_figures()).then(|| {
@@ -156,7 +156,7 @@ fn of_node(node: &NodeReport, cluster: Option<(&Description, &Table)>) -> Option
 }
 
 /// Describes what became of the keys of a node that is down. The table remembers only the latest events.
-fn fate_of_keys(addr: &str, cluster: &Description, table: &Table) -> String {
+fn fate_of_keys(addr: &str, cluster: &Description, table: &ClusterTable) -> String {
     let members = || cluster.status.iter().flat_map(|status| &status.members);
     let takeovers = table.members.iter().filter_map(|(&number, heir)| {
         let takeover = table.takeovers(number).last()?;

@@ -275,7 +275,7 @@ impl Member {
             (Refusal::NotMine(_), true) => return slot_is_moving(slot),
             (Refusal::NotMine(_), false) => {}
         }
-        let view = self.cluster.view();
+        let view = self.cluster.cluster_view();
         match view.table.owner(slot) {
             Some(owner) if owner.id != self.cluster.id => {
                 // In Redis's format, an IPv6 address has no brackets.

@@ -67,7 +67,7 @@ impl Relay {
         found: Found,
         args: Args<'_>,
     ) -> Option<Outcome> {
-        let (row, view) = (found.row, self.cluster.view());
+        let (row, view) = (found.row, self.cluster.cluster_view());
         let slot = slot_of(row.keys.first(args)?);
         let blocks = row.run.wait.is_some() && (1..args.len()).any(|at| args.is(at, "BLOCK"));
         let is_plain = row.has(flag::READONLY) && row.run.runs.is_none() && row.lock != Lock::All;

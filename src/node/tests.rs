@@ -7,7 +7,7 @@ mod redis;
 
 use super::Node;
 use crate::cluster::{
-    Asked, ClusterHandle, Fence, INTERNAL_USER, Member, NodeId, Secret, Table, now_ms,
+    Asked, ClusterHandle, ClusterTable, Fence, INTERNAL_USER, Member, NodeId, Secret, now_ms,
 };
 use crate::config::{Config, PARAMS};
 use crate::server::{self, Listeners, Role, Running, Server};
@@ -70,8 +70,8 @@ impl Peer {
         self.cluster.fences.as_ref().unwrap().publish(&fence);
     }
 
-    fn tell(&self, table: &Table) {
-        self.cluster.adopt(table, None);
+    fn tell(&self, table: &ClusterTable) {
+        self.cluster.take_table(table, None);
     }
 
     fn conn(&self) -> Conn {
@@ -95,8 +95,8 @@ impl Drop for Peer {
     }
 }
 
-fn table(owners: &[(&Peer, Range<u16>)]) -> Table {
-    let mut table = Table { epoch: 7, ..Table::default() };
+fn table(owners: &[(&Peer, Range<u16>)]) -> ClusterTable {
+    let mut table = ClusterTable { epoch: 7, ..ClusterTable::default() };
     for (member, slots) in owners {
         let (id, address) = (member.cluster.id, member.cluster.address.clone());
         let number = table.admit(Member { id, address, capacity: 1 });

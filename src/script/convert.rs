@@ -244,7 +244,7 @@ fn write_value(
         return None;
     }
     if lua.kind(-1) == Kind::Table {
-        let level = write_table(lua, &mut reply);
+        let level = store_table(lua, &mut reply);
         if level.is_some() {
             return level;
         }
@@ -276,7 +276,7 @@ fn to_int(value: f64) -> i64 {
 }
 
 /// Writes a table that represents a single value. For any other table, writes the header and returns its level.
-fn write_table(lua: Stack, reply: &mut Reply<'_>) -> Option<Level> {
+fn store_table(lua: Stack, reply: &mut Reply<'_>) -> Option<Level> {
     let is = |name: &str, kind| {
         lua.raw_field(-1, name);
         let found = lua.kind(-1) == kind;

@@ -76,7 +76,7 @@ fn has_keys(server: &Server) -> bool {
 fn is_moving(server: &Server) -> bool {
     server.member().is_some_and(|cluster| {
         !cluster.imports.slots().is_empty()
-            || cluster.view().table.slots.iter().any(|(_, slot)| slot.owner.is_none())
+            || cluster.cluster_view().table.slots.iter().any(|(_, slot)| slot.owner.is_none())
     })
 }
 

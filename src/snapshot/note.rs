@@ -3,7 +3,7 @@
 
 use crate::cluster::pairs::Heritage;
 use crate::cluster::tenures::{Provenance, Source};
-use crate::cluster::{Epoch, Runs};
+use crate::cluster::{Epoch, SlotRuns};
 use crate::journal::frame;
 use crate::slot::{Rules, SlotSet};
 use crate::state::fields::number;
@@ -50,9 +50,9 @@ impl Note {
 
     /// Returns for each slot the epoch since which the member had its keys, as the owner or by a ticket; 0 if they are
     /// not valid.
-    pub(crate) fn epochs(&self) -> Runs<Epoch> {
+    pub(crate) fn epochs(&self) -> SlotRuns<Epoch> {
         let mut epochs = self.parse::<Heritage>(Kind::Held).unwrap_or_default().held().clone();
-        let tickets = self.parse(Kind::Tickets).unwrap_or_else(|| Runs::new(0));
+        let tickets = self.parse(Kind::Tickets).unwrap_or_else(|| SlotRuns::new(0));
         tickets.iter().filter(|&(_, it)| it > 0).for_each(|(run, epoch)| epochs.set(run, epoch));
         epochs
     }

@@ -23,7 +23,7 @@ pub(super) fn prepare(config: &Config, layout: &Layout) -> Result<()> {
         return Ok(());
     }
     let data = DataDir::open(&path)?;
-    let Some(table) = data.table()? else { return Ok(()) };
+    let Some(table) = data.read_table()? else { return Ok(()) };
     let nodes = [NODE_DIR, STANDBY_DIR].map(|name| format!("{name}1"));
     let open = |name| DataDir::open(&format!("{path}/{name}"));
     let own = nodes.iter().filter(|name| Path::new(&path).join(name).exists()).map(open);

@@ -137,7 +137,7 @@ pub(super) async fn serving(coordinator: &Running, nodes: &[Running]) {
         }
         let why = cluster.waits.lock().first().cloned().unwrap_or(report.problem);
         if began.elapsed() >= due && !why.is_empty() {
-            let is_new = cluster.view().table.epoch == 0 && cluster.home.get().is_none();
+            let is_new = cluster.cluster_view().table.epoch == 0 && cluster.home.get().is_none();
             say(&format!("Not serving yet: {}{why}", if is_new { FOUNDING } else { "" }));
             due = began.elapsed() + REMINDER;
         }
@@ -165,7 +165,8 @@ pub(super) async fn serving(coordinator: &Running, nodes: &[Running]) {
 }
 
 fn has_all_slots(node: &Server) -> bool {
-    node.member().is_some_and(|own| own.view().table.members.values().map(|it| it.id).eq([own.id]))
+    node.member()
+        .is_some_and(|own| own.cluster_view().table.members.values().map(|it| it.id).eq([own.id]))
 }
 
 fn is_dump_due(node: &Server) -> bool {

@@ -138,7 +138,7 @@ impl Part {
         // A coordinator that belongs to a group does not decide alone, and the group knows the table.
         let is_in_group = data.as_ref().map(DataDir::is_in_group).transpose()?.unwrap_or(false);
         // No error: the directory of a retired coordinator may serve a node, which leaves the table and the log alone.
-        let has_table = |data: &DataDir| matches!(data.table(), Ok(Some(_)));
+        let has_table = |data: &DataDir| matches!(data.read_table(), Ok(Some(_)));
         if role == Role::Node && (is_in_group || data.as_ref().is_some_and(has_table)) {
             tracing::warn!(
                 "this node has the data directory and the id of a coordinator, but neither votes nor decides: start \
@@ -149,7 +149,7 @@ impl Part {
             && !is_in_group
             && (is_authority
                 || join.is_empty()
-                || matches!(&data, Some(data) if data.table()?.is_some()));
+                || matches!(&data, Some(data) if data.read_table()?.is_some()));
         // A coordinator that decides, or belongs to a group, stays in its cluster.
         if let Some(data) = data.as_ref().filter(|_| up.is_none() && !decides && !is_in_group) {
             data.join(&join, role == Role::Node)?;
@@ -160,7 +160,7 @@ impl Part {
         {
             // Others may have got its key, and have leases.
             let own = [1, 2].map(|number| layout.announced(number, layout.node(number).port()));
-            let members = data.table()?.unwrap_or_default().members;
+            let members = data.read_table()?.unwrap_or_default().members;
             is_new_cluster &= !is_in_group && members.values().all(|it| own.contains(&it.address));
         }
         if decides && data.is_none() && !is_new_cluster {
@@ -302,14 +302,14 @@ fn announced(config: &Config, addr: SocketAddr, up: Option<&UpMember>) -> Result
 /// store from then on is kept.
 pub(super) async fn formed(coordinator: &Server, nodes: &[Running]) {
     let Some(cluster) = coordinator.cluster_handle() else { return };
-    let mut view = cluster.view.subscribe();
+    let mut view = cluster.views.subscribe();
     let mut next = Instant::now() + STILL_WAITING;
     while !has_formed(cluster, nodes) {
         match timeout_at(next, view.changed()).await {
             Ok(Ok(())) => {}
             Ok(Err(_)) => return,
             Err(_) => {
-                let table = cluster.view().table.clone();
+                let table = cluster.cluster_view().table.clone();
                 let joined =
                     nodes.iter().filter(|node| has_its_place(&table, &node.server)).count();
                 tracing::warn!(
@@ -333,7 +333,8 @@ pub(super) async fn reconnected(coordinator: &Running) {
         stream.read_to_end(&mut reply).await?;
         std::io::Result::Ok(reply.starts_with(b"-CLUSTERDOWN"))
     };
-    let has_restarted = |cluster: &Arc<ClusterHandle>| cluster.view().table.has_readmitted();
+    let has_restarted =
+        |cluster: &Arc<ClusterHandle>| cluster.cluster_view().table.has_readmitted();
     if coordinator.server.cluster_handle().is_some_and(has_restarted) {
         let deadline = Instant::now() + STILL_WAITING;
         while Instant::now() < deadline && is_refused().await.unwrap_or(false) {
@@ -343,7 +344,7 @@ pub(super) async fn reconnected(coordinator: &Running) {
 }
 
 fn has_formed(cluster: &ClusterHandle, nodes: &[Running]) -> bool {
-    let view = cluster.view();
+    let view = cluster.cluster_view();
     let is_quiet = view.status.as_ref().is_some_and(|status| {
         status.joining == 0 && status.releasing == 0 && status.unowned == 0 && status.planned == 0
     });

@@ -1,6 +1,6 @@
 //! `--standby`, `--zone`, and the standbys of `up --replicas`.
 
-use crate::cluster::Table;
+use crate::cluster::ClusterTable;
 use crate::config::{Config, Id, Misuse, STANDBY, ZONE};
 use crate::server::Server;
 use anyhow::{Result, bail};
@@ -32,7 +32,7 @@ pub(super) fn replicas(matches: &ArgMatches) -> u16 {
 }
 
 /// Returns whether a node is an owner, a standby in sync, or a standby that no owner needs.
-pub(super) fn has_its_place(table: &Table, node: &Server) -> bool {
+pub(super) fn has_its_place(table: &ClusterTable, node: &Server) -> bool {
     let Some(cluster) = node.member() else { return true };
     let id = cluster.id;
     let is_spare = || {

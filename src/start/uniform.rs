@@ -39,7 +39,7 @@ pub(super) async fn submit(server: Arc<Server>) {
     let (metadata, flags) = (&server.metadata, server.metadata.flags.lock().clone());
     for (name, value) in flags {
         let is_starting = || {
-            let view = cluster.view();
+            let view = cluster.cluster_view();
             view.table.is_parked() || !view.down.is_empty()
         };
         while !metadata.was_granted() || metadata.level() == 0 || is_starting() {

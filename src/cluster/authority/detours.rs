@@ -2,7 +2,7 @@
 //! shares are restored by later moves.
 
 use super::super::message::Move;
-use super::super::table::{NodeId, Table};
+use super::super::table::{ClusterTable, NodeId};
 use super::super::transfers::slots_of;
 use super::Peer;
 use super::moves::Moves;
@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 /// Plans the moves for a table, considering what the owners report about their transfers, and who is `absent`.
 pub(super) fn replan(
     last: &Moves,
-    table: &Table,
+    table: &ClusterTable,
     (leaving, absent): (&[NodeId], &[NodeId]),
     peers: &BTreeMap<NodeId, Peer>,
 ) -> Moves {
@@ -53,7 +53,7 @@ pub(super) fn replan(
 /// drain. If nodes come and go faster than a batch is copied, none would ever arrive.
 fn avoid_newcomers(
     moves: &mut Moves,
-    table: &Table,
+    table: &ClusterTable,
     from: &Peer,
     staying: &[&Peer],
     aborted: &SlotSet,
@@ -70,7 +70,7 @@ fn avoid_newcomers(
 /// nowhere goes to the largest node, which can evict the most.
 fn avoid_obstacles(
     moves: &mut Moves,
-    table: &Table,
+    table: &ClusterTable,
     from: &Peer,
     (staying, failing): (&[&Peer], &[NodeId]),
 ) {

@@ -1,14 +1,26 @@
 //! The interface through which tables are decided, and its simplest implementation: a single process with a file.
 
-use super::super::table::{ClusterId, Epoch, Table};
+use super::super::table::{ClusterId, ClusterTable, Epoch};
 
 /// Decides on tables: at most one per epoch, each based on the previous one, and never forgotten.
 ///
 /// [`super::GroupAuthority`] replaces the file by a group of processes with a replicated log. Then only the leader of
 /// the group has an [`super::Authority`].
+#[allow(
+    deprecated,
+    private_interfaces,
+    reason = "other crates implement the deprecated methods, and Larder the hidden ones"
+)]
 pub trait TableAuthority {
     /// Returns the current table.
-    fn table(&self) -> &Table;
+    #[doc(hidden)]
+    fn cluster_table(&self) -> &ClusterTable {
+        self.table().as_private()
+    }
+
+    /// Returns a view of the current table.
+    #[deprecated(note = "it has no use outside of Larder")]
+    fn table(&self) -> &crate::cluster::Table;
 
     /// Returns the epoch of the next table. No table that was ever proposed elsewhere has this epoch.
     fn next_epoch(&self) -> Epoch;
@@ -20,7 +32,17 @@ pub trait TableAuthority {
     ///
     /// # Errors
     /// Another table is in force, or a decision is pending.
-    fn propose(&mut self, expected: Epoch, next: Table) -> Result<(), Conflict>;
+    #[doc(hidden)]
+    fn submit(&mut self, expected: Epoch, next: ClusterTable) -> Result<(), Conflict> {
+        self.propose(expected, next.to_public())
+    }
+
+    /// Proposes a table that is given as a view.
+    ///
+    /// # Errors
+    /// Another table is in force, or a decision is pending.
+    #[deprecated(note = "it has no use outside of Larder")]
+    fn propose(&mut self, expected: Epoch, next: crate::cluster::Table) -> Result<(), Conflict>;
 
     /// Starts to verify that nobody else can have decided on a table so far. Returns the number of this confirmation.
     /// [`Self::watch`] returns it on success.
@@ -54,20 +76,20 @@ pub enum Decision {
 pub(super) const JUMP: u64 = 1 << 20;
 
 /// Keeps tables in a file that only one process uses. It does no I/O: the driver writes the tables from
-/// [`FileAuthority::take_unwritten`] (to a temporary file, with fsync, renamed, and the directory synced), and reports
+/// [`FileAuthority::next_to_write`] (to a temporary file, with fsync, renamed, and the directory synced), and reports
 /// the result.
 ///
 /// If the file is restored from an old copy, its next tables would get epochs that were already used. So epochs jump by
 /// a random distance at each start. Then the epoch of a table from before the restore is recognised as unknown, whether
 /// it is higher or lower than the current one.
 pub struct FileAuthority {
-    table: Table,
+    table: ClusterTable,
     /// The last epoch on file at the start, and the first new one.
     on_file: Epoch,
     first: Epoch,
     /// The id of the cluster, if the next table is its first one.
     new_cluster: ClusterId,
-    writing: Option<Table>,
+    writing: Option<ClusterTable>,
     is_handed_out: bool,
     done: Option<Decision>,
     confirmations: u64,
@@ -77,7 +99,7 @@ pub struct FileAuthority {
 impl FileAuthority {
     /// Continues from the table on file, or from the empty one. `seed` must be random: the first table gets it as the
     /// id of the cluster.
-    pub fn new(table: Table, seed: u64) -> Self {
+    pub(crate) fn with_table(table: ClusterTable, seed: u64) -> Self {
         let on_file = table.epoch;
         FileAuthority {
             table,
@@ -93,7 +115,7 @@ impl FileAuthority {
     }
 
     /// Returns a table to write, once.
-    pub fn take_unwritten(&mut self) -> Option<&Table> {
+    pub(crate) fn next_to_write(&mut self) -> Option<&ClusterTable> {
         if std::mem::replace(&mut self.is_handed_out, true) { None } else { self.writing.as_ref() }
     }
 
@@ -114,8 +136,11 @@ impl FileAuthority {
     }
 }
 
+#[allow(private_interfaces, reason = "see the trait")]
 impl TableAuthority for FileAuthority {
-    fn table(&self) -> &Table {
+    crate::deprecated::table::authority_views!();
+
+    fn cluster_table(&self) -> &ClusterTable {
         &self.table
     }
 
@@ -127,7 +152,7 @@ impl TableAuthority for FileAuthority {
         epoch <= self.on_file || (self.first..=self.table.epoch).contains(&epoch)
     }
 
-    fn propose(&mut self, expected: Epoch, mut next: Table) -> Result<(), Conflict> {
+    fn submit(&mut self, expected: Epoch, mut next: ClusterTable) -> Result<(), Conflict> {
         if expected != self.table.epoch || next.epoch != self.next_epoch() || self.writing.is_some()
         {
             return Err(Conflict);
@@ -161,33 +186,40 @@ impl TableAuthority for FileAuthority {
 mod tests {
     use super::*;
 
-    fn after(authority: &FileAuthority) -> Table {
-        Table { epoch: authority.next_epoch(), ..authority.table().clone() }
+    fn after(authority: &FileAuthority) -> ClusterTable {
+        ClusterTable { epoch: authority.next_epoch(), ..authority.cluster_table().clone() }
     }
 
     #[test]
     fn a_table_is_in_force_once_it_is_on_disk() {
-        let mut authority = FileAuthority::new(Table { epoch: 7, ..Table::default() }, 4);
-        assert!(authority.take_unwritten().is_none());
+        let mut authority =
+            FileAuthority::with_table(ClusterTable { epoch: 7, ..ClusterTable::default() }, 4);
+        assert!(authority.next_to_write().is_none());
         let next = after(&authority);
         assert_eq!(next.epoch, 12, "it jumped by 4 more than 1");
-        assert_eq!(authority.propose(6, next.clone()), Err(Conflict));
-        assert_eq!(authority.propose(7, Table { epoch: 8, ..next.clone() }), Err(Conflict));
-        assert_eq!(authority.propose(7, next.clone()), Ok(()));
-        assert_eq!(authority.propose(7, next.clone()), Err(Conflict));
-        assert_eq!(authority.take_unwritten(), Some(&next));
-        assert_eq!(authority.take_unwritten(), None);
+        assert_eq!(authority.submit(6, next.clone()), Err(Conflict));
+        assert_eq!(authority.submit(7, ClusterTable { epoch: 8, ..next.clone() }), Err(Conflict));
+        assert_eq!(authority.submit(7, next.clone()), Ok(()));
+        assert_eq!(authority.submit(7, next.clone()), Err(Conflict));
+        assert_eq!(authority.next_to_write(), Some(&next));
+        assert_eq!(authority.next_to_write(), None);
         assert_eq!(
-            (authority.table().epoch, authority.watch(), authority.knows(12)),
+            (authority.cluster_table().epoch, authority.watch(), authority.knows(12)),
             (7, None, false)
         );
         authority.written(false);
-        assert_eq!((authority.watch(), authority.table().epoch), (Some(Decision::Dropped), 7));
-        authority.propose(7, next.clone()).unwrap();
-        assert_eq!(authority.take_unwritten(), Some(&next));
+        assert_eq!(
+            (authority.watch(), authority.cluster_table().epoch),
+            (Some(Decision::Dropped), 7)
+        );
+        authority.submit(7, next.clone()).unwrap();
+        assert_eq!(authority.next_to_write(), Some(&next));
         authority.written(true);
         assert!(!authority.is_idle(), "a group in its place would never report the decision");
-        assert_eq!((authority.watch(), authority.table().epoch), (Some(Decision::Decided), 12));
+        assert_eq!(
+            (authority.watch(), authority.cluster_table().epoch),
+            (Some(Decision::Decided), 12)
+        );
         assert!(authority.is_idle());
         assert_eq!(after(&authority).epoch, 13);
         // Epochs in the gap come from a file that is gone.
@@ -199,22 +231,23 @@ mod tests {
 
     #[test]
     fn the_first_table_founds_a_cluster() {
-        let mut authority = FileAuthority::new(Table::default(), 4);
+        let mut authority = FileAuthority::with_table(ClusterTable::default(), 4);
         for cluster in [None, Some(ClusterId(4)), Some(ClusterId(4))] {
-            assert_eq!(authority.table().cluster, cluster);
+            assert_eq!(authority.cluster_table().cluster, cluster);
             let next = after(&authority);
-            authority.propose(authority.table().epoch, next).unwrap();
+            authority.submit(authority.cluster_table().epoch, next).unwrap();
             authority.written(true);
         }
         // The cluster of an earlier release has none, and gets none: members of both releases may decide.
-        let mut authority = FileAuthority::new(Table { epoch: 7, ..Table::default() }, 4);
-        authority.propose(7, after(&authority)).unwrap();
-        assert_eq!(authority.take_unwritten().unwrap().cluster, None);
+        let mut authority =
+            FileAuthority::with_table(ClusterTable { epoch: 7, ..ClusterTable::default() }, 4);
+        authority.submit(7, after(&authority)).unwrap();
+        assert_eq!(authority.next_to_write().unwrap().cluster, None);
     }
 
     #[test]
     fn confirms_at_once() {
-        let mut authority = FileAuthority::new(Table::default(), 0);
+        let mut authority = FileAuthority::with_table(ClusterTable::default(), 0);
         assert_eq!(authority.watch(), None);
         let number = authority.confirm_leadership();
         assert_eq!(

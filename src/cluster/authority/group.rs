@@ -1,7 +1,7 @@
 //! The slot tables of a Raft group of coordinators, for its leader.
 
 use super::super::rules::TICK_MS;
-use super::super::table::{ClusterId, Epoch, Table, Update};
+use super::super::table::{ClusterId, ClusterTable, Epoch, Update};
 use super::file::{Conflict, Decision, FileAuthority, JUMP, TableAuthority};
 
 /// The table authority of a leader, for one term. It does no I/O: the driver proposes the tables of
@@ -9,11 +9,11 @@ use super::file::{Conflict, Decision, FileAuthority, JUMP, TableAuthority};
 /// asks for it, and reports both results. It is dropped when the term ends. The next leader learns from the log whether
 /// the last proposal was committed.
 pub struct GroupAuthority {
-    table: Table,
+    table: ClusterTable,
     /// The epoch of the first table, and the id of the cluster, if there is none yet.
     first: Epoch,
     new_cluster: ClusterId,
-    proposed: Option<Table>,
+    proposed: Option<ClusterTable>,
     is_handed_out: bool,
     done: Option<Decision>,
     /// Confirmations: the last one requested, begun, successful, and returned by `watch`.
@@ -29,7 +29,7 @@ pub struct GroupAuthority {
 impl GroupAuthority {
     /// Starts with the last committed table. `seed` is random: the first table gets it as the id of the cluster, and a
     /// random epoch.
-    pub fn new(table: Table, seed: u64) -> Self {
+    pub(crate) fn with_table(table: ClusterTable, seed: u64) -> Self {
         GroupAuthority {
             table,
             first: 1 + seed % JUMP,
@@ -86,8 +86,11 @@ impl GroupAuthority {
     }
 }
 
+#[allow(private_interfaces, reason = "see the trait")]
 impl TableAuthority for GroupAuthority {
-    fn table(&self) -> &Table {
+    crate::deprecated::table::authority_views!();
+
+    fn cluster_table(&self) -> &ClusterTable {
         &self.table
     }
 
@@ -103,7 +106,7 @@ impl TableAuthority for GroupAuthority {
         epoch <= self.table.epoch || !self.is_behind
     }
 
-    fn propose(&mut self, expected: Epoch, mut next: Table) -> Result<(), Conflict> {
+    fn submit(&mut self, expected: Epoch, mut next: ClusterTable) -> Result<(), Conflict> {
         let fits = expected == self.table.epoch && next.epoch == self.next_epoch();
         if !fits || self.proposed.is_some() {
             return Err(Conflict);
@@ -162,9 +165,12 @@ impl Decider {
     }
 }
 
+#[allow(private_interfaces, reason = "see the trait")]
 impl TableAuthority for Decider {
-    fn table(&self) -> &Table {
-        self.inner().table()
+    crate::deprecated::table::authority_views!();
+
+    fn cluster_table(&self) -> &ClusterTable {
+        self.inner().cluster_table()
     }
 
     fn next_epoch(&self) -> Epoch {
@@ -175,8 +181,8 @@ impl TableAuthority for Decider {
         self.inner_mut().knows(epoch)
     }
 
-    fn propose(&mut self, expected: Epoch, next: Table) -> Result<(), Conflict> {
-        self.inner_mut().propose(expected, next)
+    fn submit(&mut self, expected: Epoch, next: ClusterTable) -> Result<(), Conflict> {
+        self.inner_mut().submit(expected, next)
     }
 
     fn confirm_leadership(&mut self) -> u64 {
@@ -198,30 +204,34 @@ mod tests {
 
     #[test]
     fn a_table_is_in_force_once_the_group_has_it() {
-        let mut group = GroupAuthority::new(Table { epoch: 7, ..Table::default() }, 3);
-        let next = Table { epoch: 8, ..Table::default() };
-        assert_eq!(group.propose(6, next.clone()), Err(Conflict));
-        assert_eq!(group.propose(7, next.clone()), Ok(()));
+        let mut group =
+            GroupAuthority::with_table(ClusterTable { epoch: 7, ..ClusterTable::default() }, 3);
+        let next = ClusterTable { epoch: 8, ..ClusterTable::default() };
+        assert_eq!(group.submit(6, next.clone()), Err(Conflict));
+        assert_eq!(group.submit(7, next.clone()), Ok(()));
         assert_eq!(group.take_unwritten(), Some((7, next.update_since(7))));
-        assert_eq!((group.take_unwritten(), group.watch(), group.table().epoch), (None, None, 7));
+        assert_eq!(
+            (group.take_unwritten(), group.watch(), group.cluster_table().epoch),
+            (None, None, 7)
+        );
         group.written(true);
-        assert_eq!((group.watch(), group.table().epoch), (Some(Decision::Decided), 8));
+        assert_eq!((group.watch(), group.cluster_table().epoch), (Some(Decision::Decided), 8));
     }
 
     #[test]
     fn the_first_table_founds_a_cluster() {
-        let mut group = GroupAuthority::new(Table::default(), 3);
-        group.propose(0, Table { epoch: 4, ..Table::default() }).unwrap();
+        let mut group = GroupAuthority::with_table(ClusterTable::default(), 3);
+        group.submit(0, ClusterTable { epoch: 4, ..ClusterTable::default() }).unwrap();
         let (_, update) = group.take_unwritten().unwrap();
         group.written(true);
-        assert_eq!(group.table().cluster, Some(ClusterId(3)));
+        assert_eq!(group.cluster_table().cluster, Some(ClusterId(3)));
         // The other voters learn it from the log.
-        assert_eq!(&Table::default().updated(&update).unwrap(), group.table());
+        assert_eq!(&ClusterTable::default().updated(&update).unwrap(), group.cluster_table());
     }
 
     #[test]
     fn a_confirmation_that_fails_is_begun_again() {
-        let mut group = GroupAuthority::new(Table::default(), 3);
+        let mut group = GroupAuthority::with_table(ClusterTable::default(), 3);
         assert_eq!((group.take_confirmation(), group.next_epoch()), (None, 4));
         let number = group.confirm_leadership();
         assert_eq!((group.take_confirmation(), group.take_confirmation()), (Some(number), None));
@@ -233,7 +243,8 @@ mod tests {
 
     #[test]
     fn a_table_that_the_group_never_decided_on_stops_it() {
-        let mut group = GroupAuthority::new(Table { epoch: 7, ..Table::default() }, 3);
+        let mut group =
+            GroupAuthority::with_table(ClusterTable { epoch: 7, ..ClusterTable::default() }, 3);
         let before = group.confirm_leadership();
         assert!(group.knows(7) && group.knows(9), "another leader may have it");
         // This confirmation began before the epoch was reported, so it proves nothing.

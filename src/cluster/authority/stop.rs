@@ -92,7 +92,7 @@ impl<T: TableAuthority> Authority<T> {
 
     /// Returns whether the nodes seal for a stop. No table changes meanwhile, so that all snapshots stay exact.
     pub(super) fn is_sealing(&self) -> bool {
-        self.is_ready_to_park() && self.decider.table().has_tenures()
+        self.is_ready_to_park() && self.decider.cluster_table().has_tenures()
     }
 
     /// Advances the stop. Returns what to tell all members, if there is one.
@@ -120,7 +120,7 @@ impl<T: TableAuthority> Authority<T> {
         if self.refused.is_some() {
             return stop.fail("the authority refuses to decide".to_owned());
         }
-        let table = self.decider.table();
+        let table = self.decider.cluster_table();
         stop.is_checked = true;
         for (&id, peer) in &self.peers {
             let (address, is_member) = (&peer.heartbeat.address, table.number(id).is_some());
@@ -167,7 +167,7 @@ impl<T: TableAuthority> Authority<T> {
 
     /// Waits until all snapshots are on disk.
     fn check_saves(&mut self, stop: &mut Stop, now_ms: u64) {
-        let table = self.decider.table();
+        let table = self.decider.cluster_table();
         let epoch = if table.has_tenures() { stop.progress.number.into() } else { table.epoch };
         let has_saved =
             |id| stop.answers.get(&id).is_some_and(|it| it.epoch == epoch && it.is_saved);

@@ -5,7 +5,7 @@ use super::super::message::{Copied, Grant, Heartbeat, Role};
 use super::super::ports::{Port, Ports};
 use super::super::rules::{DEBOUNCE_MAX_MS, DEBOUNCE_MS, LEASE_MS, MARGIN_MS, STEP_SLOTS};
 use super::super::status::MemberStatus;
-use super::super::table::{Member, NodeId, Table};
+use super::super::table::{ClusterTable, Member, NodeId};
 use super::*;
 use std::ops::Range;
 
@@ -26,8 +26,8 @@ fn id(number: u8) -> NodeId {
 }
 
 /// A table in which node 1 owns all slots.
-fn with_one_owner() -> Table {
-    let mut table = Table { epoch: 5, ..Table::default() };
+fn with_one_owner() -> ClusterTable {
+    let mut table = ClusterTable { epoch: 5, ..ClusterTable::default() };
     let number = table.admit(Member { id: id(1), address: "h:1".to_owned(), capacity: 1 << 30 });
     table.set_owner(0..16384, Some(number));
     table
@@ -40,13 +40,16 @@ struct Tester {
 }
 
 impl Tester {
-    fn new(table: Table) -> Self {
-        Tester { authority: Authority::new(FileAuthority::new(table, 0), STEP_SLOTS, 0), beats: 0 }
+    fn new(table: ClusterTable) -> Self {
+        Tester {
+            authority: Authority::new(FileAuthority::with_table(table, 0), STEP_SLOTS, 0),
+            beats: 0,
+        }
     }
 
     /// Creates one with members 1 and 2 that have leases, at [`BEGIN`].
     fn with_two() -> Self {
-        let mut tester = Tester::new(Table::default());
+        let mut tester = Tester::new(ClusterTable::default());
         for time in [BEGIN - 1100, BEGIN] {
             tester.beat_all(time, 1..3);
         }
@@ -59,14 +62,14 @@ impl Tester {
         tester
     }
 
-    fn table(&mut self) -> &Table {
-        self.authority.decider().table()
+    fn table(&mut self) -> &ClusterTable {
+        self.authority.decider().cluster_table()
     }
 
     /// Performs all pending writes.
     fn write(&mut self, now_ms: u64) -> Vec<Action> {
         let mut actions = self.authority.tick(now_ms);
-        while self.authority.decider().take_unwritten().is_some() {
+        while self.authority.decider().next_to_write().is_some() {
             self.authority.decider().written(true);
             actions.extend(self.authority.tick(now_ms));
         }
@@ -148,7 +151,7 @@ fn granted(actions: Vec<Action>) -> Option<Grant> {
 
 #[test]
 fn a_start_waits_for_the_leases_of_the_last_life() {
-    let mut tester = Tester::new(Table::default());
+    let mut tester = Tester::new(ClusterTable::default());
     assert_eq!(tester.beat(BEGIN - 1, 1), None);
     let news = tester.authority.tick(BEGIN);
     assert_eq!(news, [Action::News(id(1), 0)]);
@@ -156,7 +159,10 @@ fn a_start_waits_for_the_leases_of_the_last_life() {
     assert_eq!((grant.sent_ms, grant.lease_ms, grant.incarnation), (BEGIN + 10, LEASE_MS, 1));
     // Coordinators get their answer at once, without a lease.
     let coordinator = |heartbeat: &mut Heartbeat| heartbeat.role = Role::Coordinator;
-    assert_eq!(Tester::new(Table::default()).beat_with(1, 3, coordinator).unwrap().lease_ms, 0);
+    assert_eq!(
+        Tester::new(ClusterTable::default()).beat_with(1, 3, coordinator).unwrap().lease_ms,
+        0
+    );
 }
 
 #[test]
@@ -239,7 +245,7 @@ fn who_loses_slots_gets_no_lease_while_that_is_decided() {
     let end = BEGIN + LEASE_MS + MARGIN_MS;
     (1..=17).for_each(|n| drop(tester.beat(BEGIN + n * 99, 1)));
     tester.authority.tick(end);
-    assert_eq!(tester.authority.decider().take_unwritten().unwrap().members.len(), 1);
+    assert_eq!(tester.authority.decider().next_to_write().unwrap().members.len(), 1);
     assert_eq!(tester.beat(end + 1, 2), None);
     assert!(tester.beat(end + 1, 1).is_some());
     tester.authority.decider().written(false);
@@ -333,7 +339,10 @@ fn refuses_to_go_on_with_an_old_file() {
 
 #[test]
 fn a_table_stays_valid_when_another_authority_appears() {
-    assert!(!Tester::new(Table::default()).authority.has_valid_table(), "it has decided nothing");
+    assert!(
+        !Tester::new(ClusterTable::default()).authority.has_valid_table(),
+        "it has decided nothing"
+    );
     let mut tester = Tester::with_two();
     let (file, foreign) = (tester.table().clone(), tester.table().epoch + 1000);
     assert!(tester.authority.has_valid_table());
@@ -417,8 +426,8 @@ fn confirm(authority: &mut Authority<GroupAuthority>, now_ms: u64) -> Option<Vec
 
 #[test]
 fn a_group_confirms_its_leader_once_for_several_heartbeats() {
-    let (mut tester, group) = (Tester::new(Table::default()), with_one_owner());
-    let mut authority = Authority::new(GroupAuthority::new(group, 0), STEP_SLOTS, 0);
+    let (mut tester, group) = (Tester::new(ClusterTable::default()), with_one_owner());
+    let mut authority = Authority::new(GroupAuthority::with_table(group, 0), STEP_SLOTS, 0);
     let mut beat = |authority: &mut Authority<_>, now_ms, node, epoch| {
         let role = if node == 1 { Role::Node } else { Role::Coordinator };
         let heartbeat = Heartbeat { epoch, role, ..tester.heartbeat(node, now_ms) };

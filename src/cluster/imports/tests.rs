@@ -123,23 +123,23 @@ fn what_is_taken_is_not_open() {
 
 #[test]
 fn gives_up_what_leads_to_nothing() {
-    let mut table = Table { epoch: 7, ..Table::default() };
+    let mut table = ClusterTable { epoch: 7, ..ClusterTable::default() };
     for number in 0..2 {
         let id = NodeId([number; 20]);
         table.admit(Member { id, address: "h:1".to_owned(), capacity: 1 });
     }
     table.set_owner(0..5, None);
     let imports = begun();
-    assert!(imports.give_up(|_| true, Some(0), &table).is_empty());
-    assert_eq!(imports.give_up(|_| false, Some(0), &table), set(5..10));
+    assert!(imports.abandon(|_| true, Some(0), &table).is_empty());
+    assert_eq!(imports.abandon(|_| false, Some(0), &table), set(5..10));
     table.epoch = 8;
     table.set_owner(0..3, Some(0));
     table.set_owner(3..5, Some(1));
-    assert_eq!(imports.give_up(|_| true, Some(0), &table), set(3..5));
+    assert_eq!(imports.abandon(|_| true, Some(0), &table), set(3..5));
     assert_eq!(imports.slots(), set(0..3));
     // The slots are assigned to this node, but another table takes them before it has served them.
     assert!(imports.close(0..3, 7).is_empty());
     table.epoch = 9;
     table.set_owner(0..3, Some(1));
-    assert_eq!(imports.give_up(|_| true, Some(0), &table), set(0..3));
+    assert_eq!(imports.abandon(|_| true, Some(0), &table), set(0..3));
 }

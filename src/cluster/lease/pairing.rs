@@ -1,8 +1,8 @@
 //! A node's part in a pair, as the owner or as the standby.
 
 use super::super::pairs::{Duty, Heritage, Report, Stream};
-use super::super::runs::Runs;
-use super::super::table::{Epoch, Member, Table};
+use super::super::runs::SlotRuns;
+use super::super::table::{ClusterTable, Epoch, Member};
 use super::{Action, Lease};
 use crate::slot::SlotSet;
 use std::ops::Range;
@@ -128,7 +128,7 @@ impl Lease {
     }
 
     /// Notices that a new table has promoted or replaced this node, which had another duty under the `last` one.
-    pub(super) fn follow_pairs(&mut self, last: &Table, duty: &Duty) {
+    pub(super) fn follow_pairs(&mut self, last: &ClusterTable, duty: &Duty) {
         let (id, table) = (self.identity.id, &self.table);
         self.report.kept.retain(|(run, epoch)| {
             table.slots.within(run.clone()).any(|(_, slot)| slot.since == *epoch)
@@ -142,7 +142,7 @@ impl Lease {
             }
             // Its standby may have changed the keys, under the same `since`.
             Duty::Send { .. } if self.rules.depose && table.number(id) != last.number(id) => {
-                (self.held, self.report.kept) = (Runs::new(0), Vec::new());
+                (self.held, self.report.kept) = (SlotRuns::new(0), Vec::new());
             }
             _ => {}
         }

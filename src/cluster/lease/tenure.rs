@@ -3,8 +3,8 @@
 use super::super::fence::Fence;
 use super::super::message::Grant;
 use super::super::pairs::{Duty, Report};
-use super::super::runs::Runs;
-use super::super::table::{Epoch, NodeId, Table};
+use super::super::runs::SlotRuns;
+use super::super::table::{ClusterTable, Epoch, NodeId};
 use super::super::tenures::{Provenance, Source};
 use super::{Action, Identity, Lease};
 use std::sync::Arc;
@@ -152,7 +152,8 @@ impl Lease {
             return false;
         }
         let Some(brought) = &self.report.provenance else { return true };
-        let table = grant.update.as_ref().and_then(|update| Table::default().updated(update).ok());
+        let table =
+            grant.update.as_ref().and_then(|update| ClusterTable::default().updated(update).ok());
         let Some(table) = table.filter(|it| it.epoch > 0 && !matches!(self.verdict, Some(Err(_))))
         else {
             return false;
@@ -168,7 +169,7 @@ impl Lease {
     }
 
     /// Returns whether a table has admitted this process with the keys of a tenure or a stream.
-    pub(super) fn is_heir(&self, table: &Table, of: Epoch) -> bool {
+    pub(super) fn is_heir(&self, table: &ClusterTable, of: Epoch) -> bool {
         let tenure = table.tenure_of(self.identity.id);
         tenure.is_some_and(|it| (it.incarnation, it.heir_of) == (self.identity.incarnation, of))
     }
@@ -187,7 +188,7 @@ impl Lease {
         let last = std::mem::replace(&mut self.basis, since);
         // Without a tenure so far, it has either no keys, or has had them since before the feature level was raised.
         if ![0, since].contains(&last) && self.rules.lineage {
-            (self.held, self.report.kept, self.readmitted) = (Runs::new(0), Vec::new(), since);
+            (self.held, self.report.kept, self.readmitted) = (SlotRuns::new(0), Vec::new(), since);
         }
     }
 }

@@ -118,9 +118,11 @@ impl World {
             self.seal(process);
             deadline = u64::MAX;
         } else if node.sealed.is_none() && !stays {
-            self.with_lease(process, |lease, now_ms| match lease.table().is_protected(id) {
-                true => lease.switch_over(now_ms),
-                false => lease.leave(now_ms),
+            self.with_lease(process, |lease, now_ms| {
+                match lease.cluster_table().is_protected(id) {
+                    true => lease.switch_over(now_ms),
+                    false => lease.leave(now_ms),
+                }
             });
         } else if node.sealed.is_some() && deadline == u64::MAX && node.is_idle() {
             self.save(process);

@@ -272,7 +272,7 @@ impl World {
         let taken = std::mem::take(&mut node.leaving);
         node.replication.handover = Some((taken.clone(), taken.clone(), deadline));
         for run in taken {
-            let table = self.node(process).lease.table();
+            let table = self.node(process).lease.cluster_table();
             let next =
                 table.slots.get(run.0.start).next.and_then(|it| Some(table.members.get(&it)?.id));
             if let Some(to) = next.and_then(|id| self.current[self.host(id)]) {

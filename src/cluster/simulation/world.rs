@@ -1,8 +1,8 @@
 //! The world: hosts, their processes, a network, a disk, and the queue of events.
 
 use super::super::{
-    Authority, FileAuthority, HEARTBEAT_GAP_MS, Heartbeat, Identity, NodeId, STEP_SLOTS, TICK_MS,
-    Table,
+    Authority, ClusterTable, FileAuthority, HEARTBEAT_GAP_MS, Heartbeat, Identity, NodeId,
+    STEP_SLOTS, TICK_MS,
 };
 use super::Message;
 pub(super) use super::config::Config;
@@ -160,8 +160,8 @@ pub(super) struct World {
     pub(super) slow: (u64, u64),
     pub(super) disk_max_us: u64,
     /// Every state of the epoch file, and the table being written.
-    pub(super) files: Vec<Table>,
-    pub(super) writing: Option<Table>,
+    pub(super) files: Vec<ClusterTable>,
+    pub(super) writing: Option<ClusterTable>,
     /// The newest table that was in force.
     pub(super) newest: u64,
     pub(super) refused_at: Option<u64>,
@@ -211,7 +211,7 @@ impl World {
             cuts: BTreeMap::new(),
             slow: (0, 1),
             disk_max_us: config.disk_us,
-            files: vec![Table::default()],
+            files: vec![ClusterTable::default()],
             writing: None,
             newest: 0,
             refused_at: None,
@@ -493,7 +493,7 @@ impl World {
                 Identity { id: self.id(host), incarnation, address: "coordinator".to_owned() };
             let authority = (host == 0).then(|| {
                 let file = self.files.last().cloned().unwrap_or_default();
-                let decider = FileAuthority::new(file, self.rng.u64(..));
+                let decider = FileAuthority::with_table(file, self.rng.u64(..));
                 let mut authority = Authority::with_rules(decider, self.step_slots, now_ms, rules);
                 authority.set_level(self.config.level);
                 authority.set_recovery(self.config.logs.recovery);

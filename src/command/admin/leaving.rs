@@ -4,7 +4,8 @@
 
 use super::NO_MEMBER;
 use crate::cluster::{
-    ClusterHandle, Errand, Machine, Member, MemberState, NodeId, Order, View, capacity, now_ms,
+    ClusterHandle, ClusterView, Errand, Machine, Member, MemberState, NodeId, Order, capacity,
+    now_ms,
 };
 use crate::command::row::Context;
 use crate::config::format_size;
@@ -68,7 +69,7 @@ fn is_forced(args: Args<'_>) -> Result<bool, Error> {
 /// Returns whether the authority has to decide on this request: FORCE removes any node, and while no slot can move,
 /// only a node without slots can leave.
 pub(crate) fn needs_authority(cluster: &ClusterHandle, args: Args<'_>) -> bool {
-    is_forced(args) == Ok(false) && obstacle(cluster, &cluster.view()).is_none()
+    is_forced(args) == Ok(false) && obstacle(cluster, &cluster.cluster_view()).is_none()
 }
 
 /// Makes a node leave. `caches` says how much memory the nodes use; only the authority knows that.
@@ -85,7 +86,7 @@ pub(crate) fn remove_node(
     let cluster = server.cluster_handle().ok_or(NO_MEMBER)?;
     // Locked until the end, so that two requests at the same time cannot remove the last two nodes.
     let mut leavers = cluster.leavers.lock();
-    let (view, now) = (cluster.view(), now_ms());
+    let (view, now) = (cluster.cluster_view(), now_ms());
     if view.table.is_parked() {
         return Err(Error::new("ERR no node can leave while the cluster stops or starts"));
     }
@@ -162,7 +163,7 @@ pub(crate) fn remove_node(
 }
 
 /// Returns why no slot can move, if so.
-pub(super) fn obstacle(cluster: &ClusterHandle, view: &View) -> Option<String> {
+pub(super) fn obstacle(cluster: &ClusterHandle, view: &ClusterView) -> Option<String> {
     let service = cluster.service_report();
     if !service.serving || !service.authority_heard {
         return Some(service.problem);
@@ -181,7 +182,7 @@ struct Full {
 }
 
 impl Full {
-    fn refusal(&self, view: &View) -> Error {
+    fn refusal(&self, view: &ClusterView) -> Error {
         let address = view.table.member(self.id).map_or("a node", |member| &member.address);
         let (part, free) = (format_size(self.part), format_size(self.free));
         Error::from(format!(
@@ -214,7 +215,7 @@ fn without_room(caches: &Caches, leaving: &BTreeSet<NodeId>) -> Option<Full> {
 }
 
 /// Finds the one node of this name for which slots may wait: an owner that is down, or its standby.
-fn awaited(view: &View, wanted: &str) -> Option<NodeId> {
+fn awaited(view: &ClusterView, wanted: &str) -> Option<NodeId> {
     let down = view.table.members.values().filter(|owner| view.down.contains(&owner.id));
     let is_meant = |owner: &&Member| {
         let standby = view.table.stream_from(owner.id).map(|stream| &stream.standby);
@@ -228,7 +229,7 @@ fn awaited(view: &View, wanted: &str) -> Option<NodeId> {
 }
 
 /// Finds a node by its address or an id prefix.
-pub(super) fn find_node(view: &View, wanted: &str) -> Result<NodeId, Error> {
+pub(super) fn find_node(view: &ClusterView, wanted: &str) -> Result<NodeId, Error> {
     let status = || view.status.iter().flat_map(|status| &status.members);
     if let Some(other) = status().find(|member| {
         member.role != crate::cluster::Role::Node && member.id.is_meant(&member.address, wanted)

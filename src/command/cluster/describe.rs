@@ -1,7 +1,9 @@
 //! Describes the cluster in the formats of Redis Cluster: CLUSTER INFO, NODES, SLOTS and SHARDS.
 
 use crate::cluster::machines::Endpoint;
-use crate::cluster::{ClusterHandle, Epoch, Member, NodeId, SLOTS, Table, View, now_ms};
+use crate::cluster::{
+    ClusterHandle, ClusterTable, ClusterView, Epoch, Member, NodeId, SLOTS, now_ms,
+};
 use crate::inspect::replication::Pairing;
 use crate::resp::{Error, Reply};
 use std::sync::Arc;
@@ -11,7 +13,7 @@ const BUS_PORT_OFFSET: u32 = 10_000;
 
 /// A node's view of its cluster.
 pub(super) struct Topology {
-    view: Arc<View>,
+    view: Arc<ClusterView>,
     myself: NodeId,
     /// Whether this node holds a lease.
     serves: bool,
@@ -61,7 +63,7 @@ impl Node {
 impl Topology {
     /// Returns the current view of a node.
     pub(super) fn of(cluster: &ClusterHandle, own: &Pairing) -> Self {
-        let view = cluster.view();
+        let view = cluster.cluster_view();
         let table = &view.table;
         let mut nodes: Vec<Node> = table
             .members
@@ -116,8 +118,8 @@ impl Topology {
         let id = run_id.parse().unwrap_or(NodeId([0; 20]));
         let member = Member { id, address, capacity: 0 };
         let node = Node { runs: vec![(0, SLOTS as u16 - 1)], ..Node::new(member, 1, Duty::Owner) };
-        let table = Table { epoch: 1, ..Table::default() };
-        let view = Arc::new(View { table, ..View::default() });
+        let table = ClusterTable { epoch: 1, ..ClusterTable::default() };
+        let view = Arc::new(ClusterView { table, ..ClusterView::default() });
         Topology { view, myself: id, serves: true, nodes: vec![node] }
     }
 
@@ -137,7 +139,10 @@ impl Topology {
                 ..Node::new(Member { id, address, capacity: 0 }, epoch, duty)
             }
         };
-        let view = Arc::new(View { table: Table { epoch, ..Table::default() }, ..View::default() });
+        let view = Arc::new(ClusterView {
+            table: ClusterTable { epoch, ..ClusterTable::default() },
+            ..ClusterView::default()
+        });
         Topology { view, myself, serves: true, nodes: all.into_iter().map(node).collect() }
     }
 

@@ -73,14 +73,19 @@ impl Nodes {
         let Some(cluster) = self.server.cluster_handle() else {
             return self.table().nodes().iter().map(|addr| (addr.clone(), None)).collect();
         };
-        cluster.view().table.owners().map(|node| (node.address.clone(), Some(node.id))).collect()
+        cluster
+            .cluster_view()
+            .table
+            .owners()
+            .map(|node| (node.address.clone(), Some(node.id)))
+            .collect()
     }
 
     /// Fails if a node has failed, and connects to new ones.
     fn check(&mut self) -> Result<()> {
         if let Some(cluster) = self.server.cluster_handle()
             && let Some(loss) =
-                cluster.view().table.losses.iter().find(|loss| loss.epoch > self.epoch)
+                cluster.cluster_view().table.losses.iter().find(|loss| loss.epoch > self.epoch)
         {
             bail!("cannot export the node {}: it has failed, and its keys are lost", loss.address);
         }
@@ -192,7 +197,8 @@ impl Source for Nodes {
     fn open(&mut self, dialect: Dialect) -> Result<Census> {
         ensure!(!self.owners().is_empty(), "no node has slots yet: see `larder cluster status`");
         self.dialect = Some(dialect);
-        self.epoch = self.server.cluster_handle().map_or(0, |cluster| cluster.view().table.epoch);
+        self.epoch =
+            self.server.cluster_handle().map_or(0, |cluster| cluster.cluster_view().table.epoch);
         self.check()?;
         Ok(std::mem::take(&mut self.census))
     }

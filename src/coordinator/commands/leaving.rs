@@ -83,7 +83,7 @@ impl Coordinator {
 
 /// Returns the authority, if there is one.
 fn authority(cluster: &ClusterHandle) -> Option<Peer> {
-    let view = cluster.view();
+    let view = cluster.cluster_view();
     let authority = view.status.as_ref()?.members.iter().find(|member| member.is_authority)?;
     Some(Peer { id: authority.id, addr: authority.address.clone() })
 }
@@ -106,7 +106,7 @@ async fn pass_on(
 
 /// Asks all nodes at the same time how much memory they use. Those that are down are omitted.
 async fn ask_nodes(cluster: &Arc<ClusterHandle>, patience: Duration) -> Result<Caches, Error> {
-    let view = cluster.view();
+    let view = cluster.cluster_view();
     let nodes = view.table.members.values().filter(|member| !view.down.contains(&member.id));
     let asked: Vec<_> = nodes
         .map(|node| {
@@ -125,7 +125,7 @@ async fn ask_nodes(cluster: &Arc<ClusterHandle>, patience: Duration) -> Result<C
         match report {
             Ok(report) => drop(caches.insert(node.id, report.cache)),
             // It has just left.
-            Err(_) if cluster.view().table.member(node.id).is_none() => {}
+            Err(_) if cluster.cluster_view().table.member(node.id).is_none() => {}
             Err(error) => {
                 return Err(Error::from(format!(
                     "ERR the node at {} cannot be asked how much memory it uses: {error:#}. FORCE (--force) removes a node \

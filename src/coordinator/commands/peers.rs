@@ -188,7 +188,7 @@ fn add_lines(lines: &mut String, reply: &[u8], coordinator: &str) {
 /// Returns the other coordinators, except those known to be down. `None` if the members of the cluster are not known
 /// yet.
 pub(super) fn peers(cluster: &ClusterHandle) -> Option<Vec<Peer>> {
-    let view = cluster.view();
+    let view = cluster.cluster_view();
     let members = view.status.as_ref()?.members.iter();
     let others = members.filter(|member| {
         member.role == Role::Coordinator
@@ -281,7 +281,7 @@ async fn relay_all(
     answers: Vec<Answer>,
     mut over: oneshot::Receiver<()>,
 ) {
-    let mut view = cluster.view.subscribe();
+    let mut view = cluster.views.subscribe();
     let begin = |answer: Answer| Relay::new(&cluster, &client, answer.peer.clone(), Some(answer));
     let mut relays: Vec<Relay> = answers.into_iter().map(begin).collect();
     loop {

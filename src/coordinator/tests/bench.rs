@@ -1,7 +1,9 @@
 //! A test bench: a coordinator whose slot tables come from the test, with fake nodes and clients.
 
 use super::fake::{Fake, World};
-use crate::cluster::{ClusterHandle, Member, NodeId, Order, Route, Secret, SlotTable, Table};
+use crate::cluster::{
+    ClusterHandle, ClusterTable, Member, NodeId, Order, Route, Secret, SlotTable,
+};
 use crate::config::{Config, Id, PARAMS};
 use crate::coordinator::{Controls, Coordinator};
 use crate::resp::{ArgsBuf, Framer};
@@ -20,7 +22,7 @@ pub(super) struct Bench {
     pub(super) world: Arc<World>,
     pub(super) fakes: Vec<Arc<Fake>>,
     /// The current table.
-    pub(super) table: Table,
+    pub(super) table: ClusterTable,
     pub(super) cluster: Arc<ClusterHandle>,
     _orders: mpsc::Receiver<Order>,
     running: Option<Running>,
@@ -51,7 +53,7 @@ impl Bench {
             (cluster.clone(), Arc::<Controls>::default(), server.clone());
         let make = move |worker| Coordinator::of_cluster(&part, &controls, &shared, worker);
         let running = Some(server::start(server, listeners, make).unwrap());
-        Bench { world, fakes, table: Table::default(), cluster, _orders: orders, running }
+        Bench { world, fakes, table: ClusterTable::default(), cluster, _orders: orders, running }
     }
 
     /// Changes how long nodes may be silent, and how long requests may wait for a slot.
@@ -99,7 +101,7 @@ impl Bench {
             None if self.table.members.is_empty() => Route::Down,
             None => Route::Wait,
         };
-        let table = SlotTable::of(&self.table, |id| down.contains(&id), route);
+        let table = SlotTable::of_table(&self.table, |id| down.contains(&id), route);
         self.cluster.routes.send_replace(Arc::new(table));
     }
 

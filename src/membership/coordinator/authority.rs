@@ -10,9 +10,9 @@ use super::Driver;
 use super::editing::Editor;
 use crate::cluster::metadata::Metadata;
 use crate::cluster::{
-    Authority, AuthorityAction, ClusterHandle, Decider, Epoch, FileAuthority, Grant, HEARTBEAT_MS,
-    MemberState, NodeId, Recovery, Roster, SILENT_MS, STEP_SLOTS, Status, Table, TableAuthority,
-    now_ms,
+    Authority, AuthorityAction, ClusterHandle, ClusterTable, Decider, Epoch, FileAuthority, Grant,
+    HEARTBEAT_MS, MemberState, NodeId, Recovery, Roster, SILENT_MS, STEP_SLOTS, Status,
+    TableAuthority, now_ms,
 };
 use crate::config::{Config, Id, NODE_TIMEOUT, Setting};
 use crate::membership::network::connections::{Channel, Connections};
@@ -66,7 +66,7 @@ impl AuthorityState {
     /// Creates the state of a coordinator that decides alone.
     pub(super) fn alone(
         settings: &Settings,
-        table: Table,
+        table: ClusterTable,
         metadata: &Metadata,
         now_ms: u64,
     ) -> Self {
@@ -78,17 +78,17 @@ impl AuthorityState {
 
     /// Creates the state of a coordinator that founds a cluster while it runs.
     pub(super) fn founding(metadata: &Metadata, now_ms: u64) -> Self {
-        Self::with_file(Authority::new, Table::default(), metadata, now_ms)
+        Self::with_file(Authority::new, ClusterTable::default(), metadata, now_ms)
     }
 
     fn with_file(
         new: fn(Decider, u16, u64) -> Authority<Decider>,
-        table: Table,
+        table: ClusterTable,
         metadata: &Metadata,
         now_ms: u64,
     ) -> Self {
         let narrator = Narrator::new(table.clone());
-        let file = Decider::File(FileAuthority::new(table, fastrand::u64(..)));
+        let file = Decider::File(FileAuthority::with_table(table, fastrand::u64(..)));
         let mut authority = new(file, STEP_SLOTS, now_ms);
         authority.set_level(metadata.stamp.level);
         let editor = Editor::new(metadata.clone(), now_ms, authority.lease_from_ms());
@@ -198,7 +198,7 @@ impl<N: Connections> Driver<N> {
     /// Logs changes of the cluster, if there is a new table.
     fn log_changes(&mut self) {
         let Some(AuthorityState { authority, narrator, .. }) = &mut self.decides else { return };
-        let table = authority.decider().table();
+        let table = authority.decider().cluster_table();
         self.losses.note(table);
         if narrator.is_new(table) {
             narrator.note(table.clone());
@@ -260,8 +260,8 @@ impl<N: Connections> Driver<N> {
             self.monitor.amend(now, own, &mut status);
         }
         let forget_ms = self.server.config.number(Id::ForgetNodeAfter).saturating_mul(1000);
-        let table = decides.authority.decider().table();
-        decides.roster.complete(now, table, forget_ms, &mut status);
+        let table = decides.authority.decider().cluster_table();
+        decides.roster.fill_in(now, table, forget_ms, &mut status);
         Some(status)
     }
 
@@ -272,18 +272,18 @@ impl<N: Connections> Driver<N> {
         match decides.authority.decider() {
             Decider::File(_) if decides.writing.is_some() => {}
             Decider::File(file) => {
-                let next = file.take_unwritten().cloned();
+                let next = file.next_to_write().cloned();
                 let is_check = next.is_none();
                 if is_check && (self.data.is_none() || now_ms() < decides.check_ms) {
                     return;
                 }
                 let (table, data) =
-                    (next.unwrap_or_else(|| file.table().clone()), self.data.clone());
+                    (next.unwrap_or_else(|| file.cluster_table().clone()), self.data.clone());
                 decides.is_check = is_check;
                 decides.writing = Some(spawn_blocking(move || {
                     let written = match data {
                         Some(data) if is_check => data.check_table(&table),
-                        Some(data) => data.write_table(&table),
+                        Some(data) => data.store_table(&table),
                         // Without a data directory, the cluster ends with this process and needs no file.
                         None => Ok(()),
                     };

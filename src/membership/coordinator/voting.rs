@@ -9,8 +9,8 @@ use super::Driver;
 use super::authority::AuthorityState;
 use super::editing::Editor;
 use crate::cluster::{
-    Authority, Candidate, Decider, GroupAuthority, GroupStatus, IDLE_TICK_MS, NodeId, RaftMember,
-    SILENT_MS, STEP_SLOTS, Table, TableAuthority, VOTERS, VoterId, VoterOrder, VoterStatus,
+    Authority, Candidate, ClusterTable, Decider, GroupAuthority, GroupStatus, IDLE_TICK_MS, NodeId,
+    RaftMember, SILENT_MS, STEP_SLOTS, TableAuthority, VOTERS, VoterId, VoterOrder, VoterStatus,
     VotersChange, next_change, now_ms, outage,
 };
 use crate::membership::network::connections::{Channel, Connections};
@@ -162,7 +162,7 @@ impl<N: Connections> Driver<N> {
     pub(super) fn step_down(&mut self) {
         // Operators see the last status until the next leader sends one. If the log has failed, the voters cannot be
         // determined any more.
-        let view = self.cluster.view();
+        let view = self.cluster.cluster_view();
         self.status = view.status.clone().map(|mut status| {
             let voters = status.group.iter_mut().flat_map(|group| &mut group.voters);
             voters.for_each(|voter| voter.is_leader = false);
@@ -187,7 +187,7 @@ impl<N: Connections> Driver<N> {
     }
 
     /// Starts to decide as the leader, from the last committed table.
-    fn take_over(&mut self, leader: Leader, table: &Table) {
+    fn take_over(&mut self, leader: Leader, table: &ClusterTable) {
         let Some(group) = self.group.as_ref().filter(|group| group.leading() == Some(leader))
         else {
             return;
@@ -201,7 +201,7 @@ impl<N: Connections> Driver<N> {
             return self.act(Vec::new());
         }
         let editor = Editor::new(group.metadata(), now, now + EXPIRED_MS);
-        let decider = Decider::Group(GroupAuthority::new(table.clone(), fastrand::u64(..)));
+        let decider = Decider::Group(GroupAuthority::with_table(table.clone(), fastrand::u64(..)));
         let is_starting = group.is_only_voter() && now < self.started_ms + STARTING_MS;
         let authority = if is_starting {
             Authority::new(decider, STEP_SLOTS, now)
@@ -214,7 +214,7 @@ impl<N: Connections> Driver<N> {
         );
         // The last leader may not have learned that its last table was committed, and then has not logged it.
         self.losses.inherit(table);
-        let known = self.follower.table();
+        let known = self.follower.cluster_table();
         let is_next = known.epoch + 1 == table.epoch;
         let narrator = Narrator::new(if is_next { known } else { table }.clone());
         let decides = AuthorityState::leading(authority, narrator, editor, Some(leader), now);
@@ -282,7 +282,7 @@ impl<N: Connections> Driver<N> {
             && decides.authority.refused().is_none();
         let table = match decides.authority.decider() {
             Decider::File(file) if up >= VOTERS && is_idle && file.is_idle() => {
-                file.table().clone()
+                file.cluster_table().clone()
             }
             _ => return,
         };
@@ -297,7 +297,7 @@ impl<N: Connections> Driver<N> {
             "there are {VOTERS} coordinators: they will decide on the slot table together"
         );
         *decides.authority.decider() =
-            Decider::Group(GroupAuthority::new(table, fastrand::u64(..)));
+            Decider::Group(GroupAuthority::with_table(table, fastrand::u64(..)));
         decides.is_alone = false;
         decides.unwritable = None;
     }

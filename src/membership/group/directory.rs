@@ -5,7 +5,7 @@ use super::log::{Log, forget_leading};
 use super::machine::Machine;
 use super::types::{Entry, LogId, Proposal, VoterAddress, VoterSets, mark, voters};
 use crate::cluster::metadata::Metadata;
-use crate::cluster::{ClusterId, GroupRule, Mark, NodeId, Table, VoterId, holds};
+use crate::cluster::{ClusterId, ClusterTable, GroupRule, Mark, NodeId, VoterId, holds};
 use crate::durable::sync_directory;
 use anyhow::{Context, Result, bail};
 use openraft::entry::RaftPayload;
@@ -130,7 +130,7 @@ impl VoterDir {
     pub(super) fn found(
         &mut self,
         endpoint: VoterAddress,
-        table: &Table,
+        table: &ClusterTable,
         metadata: &Metadata,
     ) -> Result<()> {
         let first = CommittedLeaderId::new(0, 0);
@@ -226,7 +226,7 @@ impl DataDir {
         let bytes = std::fs::read(self.group_dir().join(VOTER)).unwrap_or_default();
         let identity = serde_json::from_slice::<VoterIdentity>(&bytes);
         // A table in the file means that founding the group was not completed.
-        Ok(identity.is_ok_and(|identity| identity.group != 0) && self.table()?.is_none())
+        Ok(identity.is_ok_and(|identity| identity.group != 0) && self.read_table()?.is_none())
     }
 }
 

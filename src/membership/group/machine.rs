@@ -3,7 +3,7 @@
 use super::super::{disk, tasks};
 use super::types::{Entry, LogId, Membership, Meta, StorageError, Tables};
 use crate::cluster::metadata::Metadata;
-use crate::cluster::{ClusterId, GroupRule, Table, holds};
+use crate::cluster::{ClusterId, ClusterTable, GroupRule, holds};
 use anyhow::Result;
 use openraft::storage::RaftStateMachine;
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder, Snapshot, StorageIOError};
@@ -18,7 +18,7 @@ struct State {
     last: Option<LogId>,
     membership: Membership,
     metadata: Arc<Metadata>,
-    table: Table,
+    table: ClusterTable,
 }
 
 impl State {
@@ -59,7 +59,7 @@ impl State {
 #[derive(Clone, Serialize, Deserialize)]
 struct Stored {
     meta: Meta,
-    table: Table,
+    table: ClusterTable,
     #[serde(default)]
     metadata: Metadata,
 }
@@ -78,7 +78,8 @@ impl Snapshots {
     #[cfg(test)]
     pub(super) fn up_to(last: LogId) -> Self {
         let meta = Meta { last_log_id: Some(last), ..Meta::default() };
-        let stored = Some(Stored { meta, table: Table::default(), metadata: Metadata::default() });
+        let stored =
+            Some(Stored { meta, table: ClusterTable::default(), metadata: Metadata::default() });
         Snapshots { stored: Arc::new(Mutex::new(stored)), ..Snapshots::default() }
     }
 
@@ -110,7 +111,7 @@ pub(super) struct Machine {
     state: State,
     snapshots: Snapshots,
     /// Publishes the last committed table.
-    table: watch::Sender<Arc<Table>>,
+    table: watch::Sender<Arc<ClusterTable>>,
     metadata: watch::Sender<Arc<Metadata>>,
 }
 
@@ -141,7 +142,7 @@ impl Machine {
     }
 
     /// Subscribes to the last committed table.
-    pub(super) fn tables(&self) -> watch::Receiver<Arc<Table>> {
+    pub(super) fn tables(&self) -> watch::Receiver<Arc<ClusterTable>> {
         self.table.subscribe()
     }
 
@@ -191,14 +192,16 @@ impl RaftStateMachine<Tables> for Machine {
         Builder { state: self.state.clone(), snapshots: self.snapshots() }
     }
 
-    async fn begin_receiving_snapshot(&mut self) -> Result<Box<(Table, Metadata)>, StorageError> {
+    async fn begin_receiving_snapshot(
+        &mut self,
+    ) -> Result<Box<(ClusterTable, Metadata)>, StorageError> {
         Ok(Box::default())
     }
 
     async fn install_snapshot(
         &mut self,
         meta: &Meta,
-        content: Box<(Table, Metadata)>,
+        content: Box<(ClusterTable, Metadata)>,
     ) -> Result<(), StorageError> {
         let (table, metadata) = *content;
         let stored =
@@ -246,8 +249,8 @@ mod tests {
     use super::*;
     use openraft::CommittedLeaderId;
 
-    fn proposal(index: u64, proposer: u64, last: &Table, epoch: u64) -> Entry {
-        let next = Table { epoch, ..last.clone() };
+    fn proposal(index: u64, proposer: u64, last: &ClusterTable, epoch: u64) -> Entry {
+        let next = ClusterTable { epoch, ..last.clone() };
         let (leader, of) = (CommittedLeaderId::new(proposer, 1), CommittedLeaderId::new(2, 1));
         let update = next.update_since(last.epoch);
         let proposal = Proposal { leader, expected: last.epoch, update, patch: None };
@@ -259,8 +262,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("snapshot");
         let mut machine = Machine::open(&path).unwrap();
-        let none = Table::default();
-        let first = Table { epoch: 5, ..none.clone() };
+        let none = ClusterTable::default();
+        let first = ClusterTable { epoch: 5, ..none.clone() };
         let entries = [
             proposal(0, 1, &none, 4),
             proposal(1, 2, &none, 5),

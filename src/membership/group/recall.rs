@@ -152,7 +152,7 @@ mod tests {
     use super::super::directory::VoterDir;
     use super::super::types::VoterAddress;
     use super::*;
-    use crate::cluster::Table;
+    use crate::cluster::ClusterTable;
     use crate::membership::DataDir;
 
     const MEMBER: NodeId = NodeId([1; 20]);
@@ -162,7 +162,9 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let data = DataDir::open(dir.path().to_str().unwrap()).unwrap();
         let mut directory = VoterDir::open(&data, MEMBER).unwrap();
-        directory.found(VoterAddress::default(), &Table::default(), &Default::default()).unwrap();
+        directory
+            .found(VoterAddress::default(), &ClusterTable::default(), &Default::default())
+            .unwrap();
         let mut opened = directory.read().unwrap();
         opened.voters = vec![others.iter().chain(&[1]).map(|&id| (id, MEMBER)).collect()];
         Recall::new(1, opened)

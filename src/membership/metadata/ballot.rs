@@ -1,7 +1,7 @@
 //! The authority's part in a change of `colocate`, which `cluster/colocation.rs` describes.
 
 use super::roll::Roll;
-use crate::cluster::Table;
+use crate::cluster::ClusterTable;
 use crate::cluster::colocation::planner::{SMALL, is_small};
 use crate::cluster::colocation::{HALT_MS, Proposal, SEARCH_MS, Stage, Survey, Vote};
 use crate::cluster::metadata::Metadata;
@@ -48,7 +48,7 @@ pub(crate) struct Ballot<'a> {
     pub(crate) current: &'a Metadata,
     pub(crate) age_ms: u64,
     pub(crate) roll: &'a Roll,
-    pub(crate) table: &'a Table,
+    pub(crate) table: &'a ClusterTable,
     /// The nodes that vote have all keys in memory.
     pub(crate) is_whole: bool,
     /// Members that may run a release which moves no keys.

@@ -3,7 +3,7 @@
 use crate::acl::{Change, DEFAULT, parse_line};
 use crate::cluster::colocation::{Survey, Vote};
 use crate::cluster::metadata::{Edit, EditId, Edited, LEVEL, Metadata, Setting, Stamp};
-use crate::cluster::{Grant, LEASE_MS, Table, now_ms};
+use crate::cluster::{ClusterTable, Grant, LEASE_MS, now_ms};
 use crate::command::{adopt_setting, is_own_parameter};
 use crate::config::{ACLFILE, Id, PARAMS, Param, SNAPSHOT_DIR};
 use crate::config_file::has_open_default;
@@ -94,7 +94,11 @@ impl Replica {
     ///
     /// # Errors
     /// The file cannot be read or written, or is not for this release.
-    pub(crate) fn open(server: Arc<Server>, settings: &Settings, table: &Table) -> Result<Self> {
+    pub(crate) fn open(
+        server: Arc<Server>,
+        settings: &Settings,
+        table: &ClusterTable,
+    ) -> Result<Self> {
         let data = settings.data.as_ref();
         let mut metadata = data.map(DataDir::metadata).transpose()?.unwrap_or_default();
         if settings.kind == Kind::Authority && table.epoch == 0 && metadata.stamp.level == 0 {

@@ -3,7 +3,7 @@
 
 use crate::cluster::colocation::{Survey, Vote};
 use crate::cluster::metadata::{LEVEL, Stamp};
-use crate::cluster::{FORGET_MS, Heartbeat, LEASE_MS, MARGIN_MS, NodeId, Role, Table};
+use crate::cluster::{ClusterTable, FORGET_MS, Heartbeat, LEASE_MS, MARGIN_MS, NodeId, Role};
 use crate::membership::wire::Holding;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -88,7 +88,7 @@ impl Roll {
         &self,
         now_ms: u64,
         stamp: Stamp,
-        table: &Table,
+        table: &ClusterTable,
     ) -> Vec<(String, Option<Vote>)> {
         let (mut votes, mut asked) = (Vec::new(), BTreeSet::new());
         for (&(id, _), one) in &self.0 {

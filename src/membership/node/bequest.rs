@@ -2,7 +2,7 @@
 //! of slots that were handed to it.
 
 use crate::cluster::pairs::Heritage;
-use crate::cluster::{Epoch, Runs};
+use crate::cluster::{Epoch, SlotRuns};
 use crate::journal::Damaged;
 use crate::server::Server;
 use crate::state::replication::{Kind, Noted};
@@ -15,7 +15,7 @@ struct Held(Arc<Mutex<Heritage>>);
 
 /// The tickets that were last received.
 #[derive(Clone, Default)]
-struct Tickets(Arc<Mutex<Option<Runs<Epoch>>>>);
+struct Tickets(Arc<Mutex<Option<SlotRuns<Epoch>>>>);
 
 #[derive(Default)]
 pub(super) struct Bequest {
@@ -42,14 +42,14 @@ impl Bequest {
     }
 
     /// Keeps the state of a node that has sealed, as if it had been received.
-    pub(super) fn put(&self, heritage: Heritage, tickets: Runs<Epoch>) {
+    pub(super) fn put(&self, heritage: Heritage, tickets: SlotRuns<Epoch>) {
         *self.held.0.lock() = heritage;
         *self.tickets.0.lock() = Some(tickets);
     }
 
     /// Removes what was received, and returns it.
-    pub(super) fn take(&self) -> (Heritage, Runs<Epoch>) {
-        let tickets = self.tickets.0.lock().take().unwrap_or_else(|| Runs::new(0));
+    pub(super) fn take(&self) -> (Heritage, SlotRuns<Epoch>) {
+        let tickets = self.tickets.0.lock().take().unwrap_or_else(|| SlotRuns::new(0));
         (std::mem::take(&mut *self.held.0.lock()), tickets)
     }
 }

@@ -17,7 +17,7 @@ impl Driver {
         if is_authority && progress.is_sealing {
             self.seal_for(progress, now);
         }
-        let table = self.lease.table();
+        let table = self.lease.cluster_table();
         let readiness = match progress.is_sealing {
             true => self.readiness(progress.number),
             false => self.parking.readiness(table),
@@ -70,7 +70,7 @@ impl Driver {
 
     /// Handles a request to leave. Returns false if no slots are parked, and the node leaves as usual.
     pub(super) fn stop_if_parked(&mut self) -> bool {
-        let table = self.lease.table();
+        let table = self.lease.cluster_table();
         self.is_stop_deferred = self.parking.has_unsaved(table);
         let is_parked = table.is_parked() || self.parking.is_saved(table);
         if is_parked && !self.is_stop_deferred {
@@ -82,7 +82,7 @@ impl Driver {
 
     /// Works on the final snapshot. A deferred stop goes on when that is saved, or the slots are back.
     pub(super) fn advance_parking(&mut self) {
-        self.parking.advance(self.lease.table());
+        self.parking.advance(self.lease.cluster_table());
         if self.is_stop_deferred {
             let actions = self.leave();
             self.act(actions);

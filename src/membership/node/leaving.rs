@@ -51,7 +51,7 @@ impl Driver {
             return self.begin_seal(None);
         }
         let has_asked = self.departure.is_some();
-        let (table, own) = (self.lease.table(), self.cluster.id);
+        let (table, own) = (self.lease.cluster_table(), self.cluster.id);
         let outcome = outcome(table, own, has_asked);
         let keys = self.store.lock_none(0, 0).keys_of(&self.remaining_slots());
         let saves = |id| id != own && table.tenure_of(id).is_some_and(|it| it.saves);
@@ -67,12 +67,12 @@ impl Driver {
     }
 
     fn is_last(&self) -> bool {
-        self.lease.table().members.values().map(|one| one.id).eq([self.cluster.id])
+        self.lease.cluster_table().members.values().map(|one| one.id).eq([self.cluster.id])
     }
 
     /// Returns whether the node owns slots in the last table, or has the keys of some that are between two owners.
     fn has_slots(&self) -> bool {
-        self.lease.table().has_slots(self.cluster.id)
+        self.lease.cluster_table().has_slots(self.cluster.id)
             || self.cluster.imports.has_complete()
             || self.steps.iter().any(|step| matches!(step, Step::HandOver(_)))
     }
@@ -80,7 +80,7 @@ impl Driver {
     /// Returns whether the node can count on an authority, and how long it waits for one otherwise.
     pub(super) fn patience(&self, now: u64, has_slots: bool) -> (bool, u64) {
         let has_lease = self.lease.fence().holds(now);
-        if !self.lease.table().has_tenures() {
+        if !self.lease.cluster_table().has_tenures() {
             return (has_lease, if has_slots { UNLEASED_MS } else { BRIEF_MS });
         }
         let patience_ms = match (self.is_ending(), self.is_deserted) {
@@ -105,10 +105,10 @@ impl Driver {
         if departure.is_finished() {
             return self.finish_departure(now);
         }
-        if gap >= LEASE_MS || self.lease.table().is_parked() {
+        if gap >= LEASE_MS || self.lease.cluster_table().is_parked() {
             departure.note_pause(gap);
         }
-        let progress_ms = self.copier.progress_ms(now, self.lease.table());
+        let progress_ms = self.copier.progress_ms(now, self.lease.cluster_table());
         // The slots of a transaction in doubt stay until its other party returns, or is given up.
         let is_pinned =
             now >= progress_ms + BRIEF_MS && !self.server.ledger.pinned(true).is_empty();

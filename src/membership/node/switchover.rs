@@ -19,7 +19,7 @@ impl Driver {
     /// Handles a signal, or SHUTDOWN.
     pub(super) fn end(&mut self, now: u64) -> Vec<NodeAction> {
         self.was_deserted = self.is_deserted;
-        let stream = self.lease.table().stream_from(self.cluster.id);
+        let stream = self.lease.cluster_table().stream_from(self.cluster.id);
         let stream = stream.filter(|_| self.departure.is_none() && self.seal.is_none());
         let Some(stream) = stream else { return self.leave() };
         tracing::info!(standby = stream.standby.address, "stopping: the standby takes over first");
@@ -43,7 +43,7 @@ impl Driver {
         }
         let ((has_lease, patience_ms), can_seal) = (self.patience(now, true), self.can_seal());
         let Some(attempt) = &mut self.switchover else { return };
-        let stream = self.lease.table().stream_from(self.cluster.id);
+        let stream = self.lease.cluster_table().stream_from(self.cluster.id);
         let is_in_sync = stream.filter(|it| it.number == attempt.stream).map(|it| it.is_in_sync);
         let acknowledged = self.server.replication.status().acknowledged;
         if !attempt.is_asked

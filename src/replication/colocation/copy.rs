@@ -2,7 +2,7 @@
 //! slots that never completes: they hide them, and would remove them.
 
 use crate::cluster::colocation::{HALT_MS, Vote};
-use crate::cluster::{Member, SlotSet, Table};
+use crate::cluster::{ClusterTable, Member, SlotSet};
 use crate::journal::Reader;
 use crate::replication::transfer::target::{REPLY_MAX, Target, now_ms};
 use crate::slot::RuleChange;
@@ -24,7 +24,7 @@ pub(crate) async fn copy(
     server: Arc<Server>,
     names: Names,
     change: &RuleChange,
-    table: &Table,
+    table: &ClusterTable,
 ) -> Result<Vote> {
     let own = server.member().context("it is no member")?.id;
     let (mut slots, mut by_owner) = (SlotSet::default(), BTreeMap::<u16, Names>::new());

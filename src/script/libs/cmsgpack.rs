@@ -58,14 +58,14 @@ fn write(lua: Stack, out: &mut Vec<u8>, depth: usize) {
         }
         Kind::Number => write_number(out, lua.number(-1), lua.integer(-1)),
         Kind::Boolean => out.push(0xc2 | u8::from(lua.boolean(-1))),
-        Kind::Table if depth < NESTED_MAX => write_table(lua, out, depth),
+        Kind::Table if depth < NESTED_MAX => store_table(lua, out, depth),
         _ => out.push(0xc0),
     }
     lua.pop(1);
 }
 
 /// Packs a table: as an array if its keys are 1 to n, else as a map.
-fn write_table(lua: Stack, out: &mut Vec<u8>, depth: usize) {
+fn store_table(lua: Stack, out: &mut Vec<u8>, depth: usize) {
     if !lua.has_room(4) {
         lua.fail(&[b"stack overflow"]);
     }

@@ -116,7 +116,7 @@ impl Source for OwnKeys {
     }
 
     fn write(&mut self, db: u8, file: &mut File) -> Result<()> {
-        let view = || self.server.member().map(|cluster| cluster.view());
+        let view = || self.server.member().map(|cluster| cluster.cluster_view());
         let before = view();
         for run in self.slots.runs() {
             let reached = self.walk((db, run.clone()), file.dialect(), file)?;

@@ -132,7 +132,7 @@ fn a_table_that_cannot_be_written_is_tried_again_with_longer_pauses() {
     for now in (begin..begin + 20_000).step_by(50) {
         tester.beat(now, 1);
         tester.authority.tick(now);
-        if tester.authority.decider().take_unwritten().is_some() {
+        if tester.authority.decider().next_to_write().is_some() {
             tester.authority.decider().written(false);
             attempts.push(now);
         }
@@ -148,7 +148,7 @@ fn a_table_that_cannot_be_written_is_tried_again_with_longer_pauses() {
 
 #[test]
 fn the_first_table_waits_for_all_that_are_expected() {
-    let mut tester = Tester::new(Table::default());
+    let mut tester = Tester::new(ClusterTable::default());
     tester.authority.expect(3);
     tester.pass(BEGIN..BEGIN + 10_000, 1..3);
     assert_eq!(tester.members(), 0);

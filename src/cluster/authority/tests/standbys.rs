@@ -13,14 +13,14 @@ const STANDBY: Node = (2, 2, true);
 struct Scene(Tester, u64);
 
 impl Scene {
-    fn of(table: Table) -> Self {
+    fn of(table: ClusterTable) -> Self {
         let mut tester = Tester::new(table);
         tester.authority.set_level(1);
         Scene(tester, 0)
     }
 
     fn paired() -> Self {
-        let mut scene = Scene::of(Table::default());
+        let mut scene = Scene::of(ClusterTable::default());
         assert_eq!(scene.run(4000, &[OWNER, STANDBY]), [(1, Some(2))]);
         scene
     }
@@ -48,7 +48,7 @@ impl Scene {
 
 #[test]
 fn a_standby_waits_for_the_feature_level_and_for_its_port() {
-    let mut scene = Scene(Tester::new(Table::default()), 0);
+    let mut scene = Scene(Tester::new(ClusterTable::default()), 0);
     assert_eq!(scene.run(4000, &[OWNER, STANDBY]), [(1, None)]);
     assert!(!serde_json::to_string(scene.0.table()).unwrap().contains("standbys"));
     scene.0.authority.set_level(1);
@@ -68,7 +68,7 @@ fn nodes_that_return_with_other_ids_keep_their_roles() {
     assert_eq!(scene.run(4000, &[]), []);
     assert_eq!(scene.run(4000, &[(4, 1, false), (5, 2, true)]), [(5, Some(4))]);
     assert_eq!(scene.run(4000, &[(4, 1, false)]), [(4, None)]);
-    assert_eq!(scene.0.table().slots.annex.as_ref().unwrap().roles, []);
+    assert_eq!(scene.0.table().annex.as_ref().unwrap().roles, []);
 }
 
 #[test]
@@ -94,7 +94,7 @@ fn roles_outlast_a_stop_of_the_cluster() {
 #[test]
 fn a_new_leader_promotes_when_the_last_leases_have_ended() {
     let Scene(mut tester, now) = Scene::paired();
-    let decider = FileAuthority::new(tester.table().clone(), 0);
+    let decider = FileAuthority::with_table(tester.table().clone(), 0);
     let heard = tester.authority.peers().values().map(|peer| (peer.heartbeat.clone(), now));
     tester.authority = Authority::succeed(decider, STEP_SLOTS, now, heard);
     let mut scene = Scene(tester, now);
@@ -112,7 +112,7 @@ fn successors_chain_and_count_as_moves() {
     assert_eq!(last.successor(id(1), first.epoch).map(|member| member.id), Some(id(3)));
     assert_eq!(last.successor(id(1), last.epoch), None);
     let [first, last] =
-        [&first, last].map(|table| SlotTable::of(table, |_| false, |_| Route::To(0)));
+        [&first, last].map(|table| SlotTable::of_table(table, |_| false, |_| Route::To(0)));
     assert!(last.has_moved(0, &first) && last.has_new_owners(&first) && last.hides_moves(&first));
 }
 

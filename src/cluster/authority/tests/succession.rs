@@ -5,17 +5,17 @@ use super::super::super::table::Member;
 use super::*;
 
 /// A table of members 1 and 2, each with half of the slots.
-fn table() -> Table {
+fn table() -> ClusterTable {
     Tester::with_two().table().clone()
 }
 
 /// A leader that is elected at 10 s, and received these heartbeats half a second before.
-fn elected(table: Table, heard: &[(u8, Epoch)]) -> Tester {
-    let mut tester = Tester::new(Table::default());
+fn elected(table: ClusterTable, heard: &[(u8, Epoch)]) -> Tester {
+    let mut tester = Tester::new(ClusterTable::default());
     let heartbeat =
         |&(node, epoch): &(u8, Epoch)| (Heartbeat { epoch, ..tester.heartbeat(node, 9500) }, 9500);
     let heard: Vec<(Heartbeat, u64)> = heard.iter().map(heartbeat).collect();
-    let decider = FileAuthority::new(table, 0);
+    let decider = FileAuthority::with_table(table, 0);
     tester.authority = Authority::succeed(decider, STEP_SLOTS, 10_000, heard);
     tester
 }
@@ -57,7 +57,7 @@ fn slots_move_when_older_leases_have_ended() {
 #[test]
 fn slots_between_two_owners_wait_for_all_members() {
     let before = table();
-    let mut table = Table { epoch: before.epoch + 1, ..before.clone() };
+    let mut table = ClusterTable { epoch: before.epoch + 1, ..before.clone() };
     table.set_owner(0..100, None);
     let epoch = table.epoch;
     let mut tester = elected(table, &[(1, epoch), (2, before.epoch)]);
@@ -99,7 +99,7 @@ fn slots_go_where_their_keys_are() {
     // Nobody owns the first slots, and node 1 has copied the next ones.
     table.take(0..100, number);
     let epoch = table.epoch;
-    let mut tester = Tester::new(Table::default());
+    let mut tester = Tester::new(ClusterTable::default());
     let copied = |slots: Range<u16>| {
         let slots = vec![Move { slots, to: id(3) }];
         Some(Box::new(Copied { slots, steps: 1, ..Copied::default() }))
@@ -108,7 +108,7 @@ fn slots_go_where_their_keys_are() {
     let slots = planned[0].slots.clone();
     assert_eq!(planned[0].to, id(4), "without the keys it would be another one");
     let heard = Heartbeat { epoch, copied: copied(slots.clone()), ..tester.heartbeat(1, 9500) };
-    let decider = FileAuthority::new(table, 0);
+    let decider = FileAuthority::with_table(table, 0);
     tester.authority = Authority::succeed(decider, STEP_SLOTS, 10_000, [(heard, 9500)]);
     let grant = tester.beat_with(10_010, 1, |heartbeat| heartbeat.epoch = epoch).unwrap();
     assert_eq!(grant.moves, [Move { slots, to: id(3) }]);
@@ -131,8 +131,8 @@ fn the_last_heartbeat_of_a_former_owner_does_not_redirect_slots() {
     table.take(0..100, table.number(id(4)));
     let slots = vec![Move { slots: 0..100, to: id(3) }];
     let copied = Some(Box::new(Copied { slots, ..Copied::default() }));
-    let heard = Heartbeat { copied, ..Tester::new(Table::default()).heartbeat(9, 0) };
+    let heard = Heartbeat { copied, ..Tester::new(ClusterTable::default()).heartbeat(9, 0) };
     let authority =
-        Authority::succeed(FileAuthority::new(table, 0), STEP_SLOTS, 10_000, [(heard, 0)]);
+        Authority::succeed(FileAuthority::with_table(table, 0), STEP_SLOTS, 10_000, [(heard, 0)]);
     assert_eq!(authority.moves.next_owner(0), Some(id(4)));
 }

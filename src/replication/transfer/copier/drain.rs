@@ -2,7 +2,7 @@
 
 use super::losses::Uncopied;
 use super::{Copier, Destination, Running, moves};
-use crate::cluster::{HEARTBEAT_MS, LEASE_MS, SlotSet, Table, Transfers};
+use crate::cluster::{ClusterTable, HEARTBEAT_MS, LEASE_MS, SlotSet, Transfers};
 
 /// The time that the authority has to find another node for refused slots. If it is down, the lease ends before.
 const DETOUR_MS: u64 = LEASE_MS + HEARTBEAT_MS;
@@ -37,7 +37,7 @@ impl Copier {
     }
 
     /// Returns when the drain last made progress.
-    pub(crate) fn progress_ms(&mut self, now_ms: u64, table: &Table) -> u64 {
+    pub(crate) fn progress_ms(&mut self, now_ms: u64, table: &ClusterTable) -> u64 {
         self.note_steps(now_ms);
         // The authority takes no slots while those of another node are between two owners.
         let is_waiting = self.destinations.values().all(|destination| destination.slots.is_empty())
