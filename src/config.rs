@@ -8,27 +8,22 @@ mod param;
 mod params;
 pub(crate) mod pem;
 mod redis;
+mod row;
 mod secret;
-mod settings;
 mod tls;
 mod value;
 
+pub use crate::deprecated::config::*;
 pub(crate) use address::{
     DEFAULT_HOST, DEFAULT_PORT, canonical, check_address, join_address, port_of, split_addresses,
 };
 pub(crate) use misuse::Misuse;
-pub use param::{Access, BULK_BYTES_MAX, Effect, Id, Kind, Param, REQUEST_BYTES_MAX, Scope};
-pub(crate) use params::{
-    ACL_PUBSUB_DEFAULT, ACLFILE, ACLLOG_MAX_LEN, ATOMICITY, COLOCATE, COLOCATE_AUTO,
-};
-pub(crate) use params::{
-    APPENDONLY, SAVE, SHUTDOWN_ON_SIGINT, SHUTDOWN_ON_SIGTERM, SNAPSHOT_DIR, Setting,
-};
+pub use param::{Access, BULK_BYTES_MAX, Effect, Kind, Param, REQUEST_BYTES_MAX, Scope};
 pub use params::{DEBUG_LOCAL, DEBUG_YES, PARAMS};
-pub(crate) use params::{NODE_TIMEOUT, SENTINEL_MASTER_NAME, STANDBY, ZONE};
+pub(crate) use params::{ROWS, SETTINGS, Setting};
+pub(crate) use row::Row;
 pub use secret::read_secret;
 pub(crate) use secret::{BOM, SavedPassword, decode_text, read_text};
-pub(crate) use settings::ROWS;
 pub use value::{OutputLimit, format_size, parse_size};
 
 use value::Value;
@@ -48,7 +43,7 @@ pub(crate) const LOG_NEEDS_LEVEL: &str =
 
 /// Returns whether a value turns the log on.
 pub(crate) fn asks_for_log(param: &Param, text: &str) -> bool {
-    APPENDONLY.is(param) && text.eq_ignore_ascii_case("yes")
+    Setting::Appendonly.is(param) && text.eq_ignore_ascii_case("yes")
 }
 
 /// A larger `maxmemory` is reduced to this, a petabyte.
@@ -95,85 +90,75 @@ impl Default for Config {
 
 impl Config {
     /// Returns the value of a number, size, boolean (0 or 1) or choice (its index).
-    #[inline]
-    pub fn number(&self, id: Id) -> u64 {
-        self.number_of(id.into())
-    }
-
-    /// Does the same for any parameter.
     #[inline(always)]
     pub(crate) fn number_of(&self, setting: Setting) -> u64 {
-        self.numbers[setting.0].load(Relaxed)
+        self.numbers[setting as usize].load(Relaxed)
     }
 
     /// Returns how many standbys must be in sync for a write.
     #[inline(always)]
     pub(crate) fn min_replicas_to_write(&self) -> u64 {
-        self.number_of(const { Setting::named("min-replicas-to-write") })
+        self.number_of(Setting::MinReplicasToWrite)
     }
 
     /// Applies the parameters of a store.
     pub fn apply_to(&self, store: &Store) {
         let budget = &store.budget;
-        let policy = Policy::from_index(self.number(Id::MaxmemoryPolicy));
+        let policy = Policy::from_index(self.number_of(Setting::MaxmemoryPolicy));
         let before = (budget.limit(), budget.policy());
-        budget.configure(self.number(Id::Maxmemory).min(MAXMEMORY_MOST), policy);
+        budget.configure(self.number_of(Setting::Maxmemory).min(MAXMEMORY_MOST), policy);
         if before != (budget.limit(), budget.policy()) {
             // Reads with the old memory or policy say nothing about the new one.
             store.usage.restart_curve();
         }
         // The maximum of each of them fits into 32 bits.
-        let lfu = [Id::MaxmemorySamples, Id::LfuLogFactor, Id::LfuDecayTime];
-        let [samples, log_factor, decay_minutes] = lfu.map(|id| self.number(id) as u32);
+        let lfu = [Setting::MaxmemorySamples, Setting::LfuLogFactor, Setting::LfuDecayTime];
+        let [samples, log_factor, decay_minutes] = lfu.map(|id| self.number_of(id) as u32);
         budget.configure_lfu(samples, log_factor, decay_minutes);
-        let classes = Classes::from_bits(self.number(Id::NotifyKeyspaceEvents));
-        store.events.configure(classes, self.number(Id::TrackingTableMaxKeys));
+        let classes = Classes::from_bits(self.number_of(Setting::NotifyKeyspaceEvents));
+        store.events.configure(classes, self.number_of(Setting::TrackingTableMaxKeys));
         store.watch(Settings {
-            sampled: self.number(Id::StatsSampleEvery) as u32,
-            curve: self.is_on(Id::StatsCurve),
-            separator: Separator::new(self.text(Id::StatsSeparator).as_bytes()),
+            sampled: self.number_of(Setting::StatsSampleEvery) as u32,
+            curve: self.is_yes(Setting::StatsCurve),
+            separator: Separator::new(self.text_of(Setting::StatsSeparator).as_bytes()),
         });
     }
 
     /// Returns whether a boolean is `yes`.
-    pub fn is_on(&self, id: Id) -> bool {
-        self.number(id) != 0
+    pub(crate) fn is_yes(&self, setting: Setting) -> bool {
+        self.number_of(setting) != 0
     }
 
     /// Returns the value of a text.
-    pub fn text(&self, id: Id) -> String {
-        self.text_of(id.into())
-    }
-
-    /// Does the same for any parameter.
     pub(crate) fn text_of(&self, setting: Setting) -> String {
-        lock(&self.texts[setting.0]).clone()
+        lock(&self.texts[setting as usize]).clone()
     }
 
     /// Returns whether a value asks for snapshots, although there is no directory for them.
     pub(crate) fn lacks_snapshot_dir(&self, param: &Param, text: &str) -> bool {
-        let is_of_stop = SHUTDOWN_ON_SIGINT.is(param) || SHUTDOWN_ON_SIGTERM.is(param);
+        let is_of_stop =
+            Setting::ShutdownOnSigint.is(param) || Setting::ShutdownOnSigterm.is(param);
         let asks = |word: &str| {
-            SAVE.is(param)
+            Setting::Save.is(param)
                 || asks_for_log(param, word)
                 || is_of_stop && word.eq_ignore_ascii_case("save")
         };
-        text.split_whitespace().any(asks) && self.text_of(SNAPSHOT_DIR).is_empty()
+        text.split_whitespace().any(asks) && self.text_of(Setting::SnapshotDir).is_empty()
     }
 
     /// Returns the limits for unsent output: those of normal clients, and those of subscribers.
     pub fn output_limits(&self) -> [OutputLimit; 2] {
-        let text = lock(&self.texts[Id::ClientOutputBufferLimit as usize]);
+        let text = lock(&self.texts[Setting::ClientOutputBufferLimit as usize]);
         ["normal", "pubsub"].map(|class| value::class_limit(&text, class))
     }
 
     /// Returns the memory limit for all clients together, in bytes; 0 means no limit.
     pub fn clients_limit(&self) -> u64 {
-        let limit = match self.number(Id::MaxmemoryClients) as i64 {
+        let limit = match self.number_of(Setting::MaxmemoryClients) as i64 {
             0 => return 0,
             bytes @ 1.. => bytes as u64,
             percent => {
-                let whole = match self.number(Id::Maxmemory) {
+                let whole = match self.number_of(Setting::Maxmemory) {
                     0 => self.usable_memory.load(Relaxed),
                     maxmemory => maxmemory,
                 };
@@ -192,8 +177,8 @@ impl Config {
     }
 
     /// Sets a number that the server itself has determined at start.
-    pub fn set_number(&self, id: Id, value: u64) {
-        self.numbers[id as usize].store(value, Relaxed);
+    pub(crate) fn set_number_of(&self, setting: Setting, value: u64) {
+        self.numbers[setting as usize].store(value, Relaxed);
     }
 
     /// Sets a parameter from text. Errors have the wording of Redis.
@@ -217,9 +202,9 @@ impl Config {
     /// Sets the number of clients that the system allows. Lowers `maxclients` if necessary. Returns whether it did.
     pub fn set_clients_max(&self, most: u64) -> bool {
         self.clients_max.store(most, Relaxed);
-        let is_lowered = self.number(Id::Maxclients) > most;
+        let is_lowered = self.number_of(Setting::Maxclients) > most;
         if is_lowered {
-            self.set_number(Id::Maxclients, most);
+            self.set_number_of(Setting::Maxclients, most);
         }
         is_lowered
     }
@@ -235,7 +220,7 @@ impl Config {
             },
         };
         let most = self.clients_max.load(Relaxed);
-        if param.index == Id::Maxclients as usize
+        if param.index == Setting::Maxclients as usize
             && text.parse().is_ok_and(|wanted: u64| wanted > most)
         {
             return Err(format!(
@@ -309,7 +294,7 @@ impl Config {
 impl Param {
     /// Returns whether all members must have the same value, so that only the metadata of a cluster sets it.
     pub(crate) fn is_uniform(&self) -> bool {
-        ATOMICITY.is(self) || COLOCATE.is(self) || COLOCATE_AUTO.is(self)
+        Setting::Atomicity.is(self) || Setting::Colocate.is(self) || Setting::ColocateAuto.is(self)
     }
 
     /// Returns a value as CONFIG GET would show it.
@@ -376,7 +361,7 @@ mod tests {
             assert_eq!(config.get(param), shown);
         }
         assert!(config.set(find(b"TIMEOUT").unwrap(), "x").is_err());
-        assert_eq!(config.number(Id::Timeout), 30);
+        assert_eq!(config.number_of(Setting::Timeout), 30);
     }
 
     #[test]
@@ -387,7 +372,7 @@ mod tests {
         assert_eq!((config.clients_limit(), limit("5%")), (0, Ok(0)));
         config.set_usable_memory(1 << 30);
         assert_eq!((limit("50%"), limit("1gb")), (Ok(1 << 29), Ok(1 << 30)));
-        config.set_number(Id::Maxmemory, 100 << 20);
+        config.set_number_of(Setting::Maxmemory, 100 << 20);
         assert_eq!((limit("100%"), limit("1")), (Ok(100 << 20), Ok(CLIENTS_LIMIT_MIN)));
         for wrong in ["101%", "-1", "abc", "5%%", "%", "-5%", "5 %"] {
             assert!(limit(wrong).is_err(), "{wrong}");

@@ -21,6 +21,7 @@ use std::sync::Arc;
 
 pub(crate) mod client;
 pub(crate) mod cluster;
+pub(crate) mod config;
 pub(crate) mod report;
 pub(crate) mod table;
 

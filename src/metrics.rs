@@ -14,7 +14,7 @@ mod problems;
 mod slow;
 
 use crate::cluster::{Description, Status, Warning};
-use crate::config::Id;
+use crate::config::Setting;
 use crate::coordinator::Settings;
 use crate::inspect::replication::Pairing;
 use crate::net::Stream;
@@ -465,7 +465,7 @@ impl Source {
     /// Sends the server a request. An error reply is an error.
     async fn ask(&self, words: &[&str]) -> Result<OwnedFrame> {
         let role = self.server.role.name();
-        let nodes_may_take = self.server.config.number(Id::BackendTimeoutMs);
+        let nodes_may_take = self.server.config.number_of(Setting::BackendTimeoutMs);
         let limit = (Duration::from_millis(nodes_may_take) + ANSWER).min(ANSWER_MAX);
         let reply = timeout(limit, self.round_trip(words))
             .await

@@ -33,7 +33,7 @@ pub(crate) use member::{Found, begin_member, find, load_found, save_estate, set_
 pub(crate) use note::Note;
 pub(crate) use rdb::{Take, is_due, load_redis_files_once};
 
-use crate::config::SAVE;
+use crate::config::Setting;
 use crate::slot::SlotSet;
 use crate::state::Server;
 use anyhow::{Result, anyhow, ensure};
@@ -49,7 +49,7 @@ pub(crate) fn open(server: &Arc<Server>, path: &Path) -> Result<()> {
     server.saves.set_directory(path.to_owned(), lock);
     let has_final = has_final(path)?;
     let is_alone = server.member().is_none();
-    let has_rules = !server.config.text_of(SAVE).is_empty() || log::is_wanted(server);
+    let has_rules = !server.config.text_of(Setting::Save).is_empty() || log::is_wanted(server);
     let loads_latest = is_alone && (has_rules || directory::has(path, LOG)?);
     server.saves.is_suspended.store(has_final || loads_latest, Relaxed);
     // The cluster decides on a member's file. The next save of the empty node would replace any other one.

@@ -21,7 +21,7 @@ mod warm;
 pub(crate) use addresses::{has_address_flags, is_given};
 
 use crate::cluster::SlotTable;
-use crate::config::{Config, Id, Misuse, PARAMS, SavedPassword, check_address, format_size};
+use crate::config::{Config, Misuse, PARAMS, SavedPassword, Setting, check_address, format_size};
 use crate::coordinator::{Controls, Coordinator, NodePassword, PasswordFile, Settings};
 use crate::logging::{self, detail, say};
 use crate::membership::ClusterKey;
@@ -80,7 +80,7 @@ pub(crate) fn text(matches: &ArgMatches, name: &str) -> String {
 /// Returns the parameters from the command line and the environment.
 fn configure(matches: &ArgMatches) -> Result<Config> {
     let config = Config::default();
-    config.set_number(Id::Loglevel, logging::number_of(&text(matches, "log-level")));
+    config.set_number_of(Setting::Loglevel, logging::number_of(&text(matches, "log-level")));
     for param in PARAMS.iter().filter(|param| param.is_flag() && !param.is_uniform()) {
         let given = matches.try_get_one::<String>(param.name).ok().flatten();
         if let Some(value) = given {
@@ -94,7 +94,7 @@ fn configure(matches: &ArgMatches) -> Result<Config> {
     standbys::check(&config, addresses::own_nodes(matches).is_some())?;
     config.set_usable_memory(process::usable_memory());
     if matches.try_get_one::<String>("maxmemory-clients").ok().flatten().is_none() {
-        config.set_number(Id::MaxmemoryClients, memory::default_for_clients(matches));
+        config.set_number_of(Setting::MaxmemoryClients, memory::default_for_clients(matches));
     }
     if let Some(path) = matches.get_one::<String>("requirepass-file") {
         config.set_password(saved_password(path)?);
@@ -140,11 +140,11 @@ fn load_users(server: &Server) -> Result<()> {
 }
 
 fn workers(config: &Config, default: usize) -> usize {
-    let workers = match config.number(Id::Workers) as usize {
+    let workers = match config.number_of(Setting::Workers) as usize {
         0 => default,
         given => given,
     };
-    config.set_number(Id::Workers, workers as u64);
+    config.set_number_of(Setting::Workers, workers as u64);
     workers
 }
 
@@ -155,9 +155,9 @@ fn cores() -> usize {
 /// Sets the parameters by which CONFIG GET shows the address and the number of workers.
 fn note_address(config: &Config, listeners: &Listeners, workers: usize) -> Result<()> {
     for (id, value) in [
-        (Id::Port, listeners.plain_port().to_string()),
-        (Id::Bind, listeners.hosts()),
-        (Id::IoThreads, workers.to_string()),
+        (Setting::Port, listeners.plain_port().to_string()),
+        (Setting::Bind, listeners.hosts()),
+        (Setting::IoThreads, workers.to_string()),
     ] {
         config.set(&PARAMS[id as usize], &value).map_err(|reason| anyhow!(reason))?;
     }
@@ -174,21 +174,24 @@ fn start_node(
     let config = configure(matches)?;
     let given = matches.get_one::<String>("maxmemory").is_some();
     let (limit, why) = match memory::default_for_keys(matches) {
-        _ if given => (config.number(Id::Maxmemory), String::new()),
+        _ if given => (config.number_of(Setting::Maxmemory), String::new()),
         (limit, why) if why.is_empty() => (limit, why),
         (limit, why) => (limit, format!(" ({why})")),
     };
     let layout = up.and_then(|up| up.layout.as_deref());
-    config.set_number(Id::Maxmemory, limit);
+    config.set_number_of(Setting::Maxmemory, limit);
     let is_standby = up.is_some_and(UpMember::is_standby);
     if let Some(param) = crate::config::find(b"standby").filter(|_| is_standby) {
         config.set(param, "yes").map_err(|reason| anyhow!(reason))?;
     }
     if number.is_some() {
         // In `up`, only the coordinator listens on the Unix socket.
-        config.set(&PARAMS[Id::Unixsocket as usize], "").map_err(|reason| anyhow!(reason))?;
+        config.set(Setting::Unixsocket.param(), "").map_err(|reason| anyhow!(reason))?;
         // The coordinator may need more connections to a node than it has clients.
-        config.set_number(Id::Maxclients, config.number(Id::Maxclients).max(UP_NODE_CLIENTS));
+        config.set_number_of(
+            Setting::Maxclients,
+            config.number_of(Setting::Maxclients).max(UP_NODE_CLIENTS),
+        );
     }
     let workers = workers(&config, if number.is_some() && layout.is_none() { 1 } else { cores() });
     let listeners = if layout.is_some() {
@@ -206,7 +209,7 @@ fn start_node(
     let metrics = bind_metrics(&config, number.unwrap_or(0) * layout.map_or(1, |_| layout::STEP))?;
     let addr = listeners.addr;
     note_address(&config, &listeners, workers)?;
-    let policy = Policy::from_index(config.number(Id::MaxmemoryPolicy));
+    let policy = Policy::from_index(config.number_of(Setting::MaxmemoryPolicy));
     let policy_name = policy.name();
     let memory = match limit {
         0 => "no memory limit".to_owned(),
@@ -242,7 +245,7 @@ fn start_node(
     );
     load_users(&server)?;
     if let Some(part) = &part {
-        server.config.set_number(Id::ClusterEnabled, 1);
+        server.config.set_number_of(Setting::ClusterEnabled, 1);
         server.metadata.has_own_maxmemory.store(given, std::sync::atomic::Ordering::Relaxed);
         if !why.is_empty() {
             server.default_maxmemory.get_or_init(|| why);
@@ -290,12 +293,12 @@ fn start_coordinator(
     }
     let config = configure(matches)?;
     if addresses::is_server(matches)
-        && crate::config::port_of(&config.text(Id::ClusterAnnounce)).is_none()
+        && crate::config::port_of(&config.text_of(Setting::ClusterAnnounce)).is_none()
     {
         // It names only the host, which a client that has connected knows.
-        config.set(&PARAMS[Id::ClusterAnnounce as usize], "").map_err(|reason| anyhow!(reason))?;
+        config.set(Setting::ClusterAnnounce.param(), "").map_err(|reason| anyhow!(reason))?;
     }
-    config.set_number(Id::ClusterEnabled, config.number(Id::ClusterMode));
+    config.set_number_of(Setting::ClusterEnabled, config.number_of(Setting::ClusterMode));
     let workers = workers(&config, default_workers);
     tls::prepare(&config, matches, addr, 0)?;
     let (table, password, in_cluster) = match over {
@@ -384,7 +387,7 @@ fn node_password(
         return Ok(Some(NodePassword::OfNodes(addrs.iter().cloned().zip(servers).collect())));
     }
     let Some(path) = matches.get_one::<String>("node-password-file") else { return Ok(None) };
-    let only_proof = config.number(Id::NodeAuth) != 0;
+    let only_proof = config.number_of(Setting::NodeAuth) != 0;
     Ok(Some(NodePassword::File(PasswordFile::read(path, only_proof)?)))
 }
 
@@ -535,10 +538,10 @@ fn literal(node: &str) -> Option<SocketAddr> {
 
 fn warn_if_open(server: &Server, addr: SocketAddr) {
     let is_local = |host: &str| host.parse().is_ok_and(|ip: std::net::IpAddr| ip.is_loopback());
-    if server.config.text(Id::Bind).split(' ').all(is_local) || server.has_password() {
+    if server.config.text_of(Setting::Bind).split(' ').all(is_local) || server.has_password() {
         return;
     }
-    if server.config.is_on(Id::ProtectedMode) {
+    if server.config.is_yes(Setting::ProtectedMode) {
         tracing::warn!(%addr, "no password: only clients at 127.0.0.1, ::1 or a Unix socket are accepted (protected mode)");
     } else {
         tracing::warn!(%addr, "no password and no protected mode: everybody who reaches this port can use it");

@@ -65,7 +65,7 @@ pub use tracking::{Caching, CachingMode, Follower, Tracking};
 pub use user::User;
 
 use crate::cluster::ClusterHandle;
-use crate::config::{Config, Id};
+use crate::config::{Config, Setting};
 use crate::resp::{Args, Error};
 use crate::script::Scripts;
 use crate::spec::{Entry, flag};
@@ -208,14 +208,14 @@ impl Server {
         commands: &'static [Entry],
     ) -> Arc<Self> {
         let stats = Stats::new(workers + guests, commands);
-        stats.set_tracking(config.is_on(Id::LatencyTracking));
+        stats.set_tracking(config.is_yes(Setting::LatencyTracking));
         let events = store.as_ref().map(|store| store.events.clone());
         let relayed = Arc::new(Channels::new(true));
         let channels = match role {
             Role::Node => Arc::new(Channels::new(false)),
             Role::Coordinator => relayed.clone(),
         };
-        let workers_min = workers.min(config.number(Id::WorkersMin) as usize);
+        let workers_min = workers.min(config.number_of(Setting::WorkersMin) as usize);
         let log = Arc::<Log>::default();
         let marked = log.clone();
         let mark_log = Box::new(move || marked.mark());
@@ -306,7 +306,9 @@ impl Server {
 
     /// Applies the settings of the log.
     pub(crate) fn reconsider_log(&self) {
-        self.log.is_wanted.store(self.config.number_of(crate::config::APPENDONLY) != 0, Relaxed);
+        self.log
+            .is_wanted
+            .store(self.config.number_of(crate::config::Setting::Appendonly) != 0, Relaxed);
         self.regulate_log();
         // Its next round says whether replies wait for it.
         self.log.mark();
@@ -346,8 +348,8 @@ impl Server {
     /// Returns whether each command must be timed separately, even if several of a kind arrive together. This is needed
     /// if SLOWLOG includes commands of less than a millisecond, or for LATENCY, which records the longest one.
     pub(crate) fn wants_exact_times(&self) -> bool {
-        self.config.number(Id::SlowlogLogSlowerThan) < EXACT_BELOW_US
-            || self.config.number(Id::LatencyMonitorThreshold) > 0
+        self.config.number_of(Setting::SlowlogLogSlowerThan) < EXACT_BELOW_US
+            || self.config.number_of(Setting::LatencyMonitorThreshold) > 0
     }
 
     /// Returns whether a duration may be long enough for SLOWLOG or LATENCY.
@@ -361,10 +363,10 @@ impl Server {
         if self.store.is_none() {
             return;
         }
-        let least = self.config.number(Id::SlowlogLogSlowerThan) as i64;
+        let least = self.config.number_of(Setting::SlowlogLogSlowerThan) as i64;
         let (us, spec) = (ns / 1000, || self.commands[usize::from(command)].spec);
         if least >= 0 && us >= least as u64 {
-            let most = self.config.number(Id::SlowlogMaxLen) as usize;
+            let most = self.config.number_of(Setting::SlowlogMaxLen) as usize;
             let name = (client.addr.as_str(), client.name());
             self.slowlog.note(most, (us, now_us()), spec(), spec().unwrapped(args), name);
         }
@@ -376,7 +378,7 @@ impl Server {
 
     /// Returns whether a duration is long enough for LATENCY.
     fn is_event(&self, ns: u64) -> bool {
-        let least_ms = self.config.number(Id::LatencyMonitorThreshold);
+        let least_ms = self.config.number_of(Setting::LatencyMonitorThreshold);
         least_ms > 0 && ns / 1_000_000 >= least_ms
     }
 
@@ -386,7 +388,7 @@ impl Server {
 
     /// Calls a function, and records an event if it took long. Reads the clock only if events are recorded.
     pub(crate) fn timed<T>(&self, event: Event, work: impl FnOnce() -> T) -> T {
-        if self.config.number(Id::LatencyMonitorThreshold) == 0 {
+        if self.config.number_of(Setting::LatencyMonitorThreshold) == 0 {
             return work();
         }
         let start = Instant::now();
@@ -439,7 +441,7 @@ impl Server {
 
     /// Returns whether clients see a Redis Cluster: on its nodes, and on a coordinator that imitates one.
     pub fn is_cluster(&self) -> bool {
-        self.config.number(Id::ClusterEnabled) != 0
+        self.config.number_of(Setting::ClusterEnabled) != 0
     }
 
     /// Records the address on which it listens.

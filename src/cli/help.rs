@@ -1,19 +1,9 @@
 //! The layout of `-h` and `--help`: the group of each parameter, and which ones the short screen shows.
 
-use super::values::Unit;
 use super::variables;
 use crate::cluster::colocation;
-use crate::config::{Id, Kind, PARAMS, Param, ROWS, Scope};
+use crate::config::{Param, ROWS, Row, Scope};
 use clap::{Arg, ArgAction};
-
-/// Parameters under one heading, in the order in which they are shown.
-struct Group {
-    heading: &'static str,
-    /// The parameters on the short screen.
-    common: &'static [Id],
-    /// The parameters on the long screen only.
-    more: &'static [Id],
-}
 
 pub(super) const CLUSTER: &str = "Cluster";
 pub(super) const NODES: &str = "Nodes behind a coordinator";
@@ -22,51 +12,17 @@ pub(super) const LOGGING: &str = "Logging";
 pub(super) const CONNECTION: &str = "Connection";
 pub(super) const OUTPUT: &str = "Output";
 
-#[rustfmt::skip]
-const GROUPS: [Group; 8] = [
-    Group {
-        heading: "Memory",
-        common: &[Id::Maxmemory, Id::MaxmemoryPolicy],
-        more: &[Id::MaxmemoryClients, Id::MaxmemorySamples, Id::LfuLogFactor, Id::LfuDecayTime],
-    },
-    Group {
-        heading: CLUSTER,
-        common: &[Id::ClusterKeyFile, Id::Join, Id::DataDir, Id::ClusterAddr, Id::ClusterAnnounce],
-        more: &[Id::ForgetNodeAfter, Id::DrainTimeout, Id::ClusterMode],
-    },
-    Group {
-        heading: NODES,
-        common: &[Id::BackendTimeoutMs],
-        more: &[Id::NodeAuth, Id::ConnectTimeoutMs, Id::PipelineMax, Id::GatherMax],
-    },
-    Group {
-        heading: SECURITY,
-        common: &[Id::ProtectedMode],
-        more: &[Id::Requirepass, Id::EnableDebugCommand],
-    },
-    Group {
-        heading: "Network",
-        common: &[Id::Workers, Id::Maxclients, Id::Unixsocket],
-        more: &[Id::WorkersMin, Id::PollIntervalUs, Id::Unixsocketperm, Id::Timeout, Id::TcpKeepalive, Id::TcpBacklog],
-    },
-    Group {
-        heading: "Limits of a request",
-        common: &[],
-        more: &[Id::ProtoMaxBulkLen, Id::ClientQueryBufferLimit, Id::ClientOutputBufferLimit],
-    },
-    Group {
-        heading: "Scripts",
-        common: &[],
-        more: &[Id::BusyReplyThreshold, Id::ScriptMemoryMax],
-    },
-    Group {
-        heading: "Monitoring",
-        common: &[Id::Metrics],
-        more: &[
-            Id::SlowlogLogSlowerThan, Id::SlowlogMaxLen, Id::LatencyMonitorThreshold, Id::LatencyTracking,
-            Id::StatsSampleEvery, Id::StatsCurve, Id::StatsSeparator, Id::NotifyKeyspaceEvents,
-        ],
-    },
+/// The headings of the parameters, in the order in which they are shown.
+const HEADINGS: [&str; 9] = [
+    "Memory",
+    CLUSTER,
+    NODES,
+    SECURITY,
+    "Network",
+    "Limits of a request",
+    "Scripts",
+    "Monitoring",
+    "TLS",
 ];
 
 /// The last line of every help screen of a server.
@@ -76,21 +32,10 @@ pub(super) const VARIABLES: &str =
 /// Returns the flags of the parameters that belong to these servers.
 pub(super) fn params(scopes: &[Scope]) -> Vec<Arg> {
     let mut args = Vec::new();
-    for group in &GROUPS {
-        let common = group.common.iter().map(|id| (id, false));
-        for (id, is_hidden) in common.chain(group.more.iter().map(|id| (id, true))) {
-            let param = &PARAMS[*id as usize];
-            if scopes.contains(&param.scope) {
-                let arg = flag(param.name, default_of(param), param.help);
-                args.push(
-                    arg.value_name(value_name(param))
-                        .help_heading(group.heading)
-                        .hide_short_help(is_hidden),
-                );
-            }
-        }
-    }
-    for row in ROWS.iter().filter(|row| row.param.is_flag() && scopes.contains(&row.param.scope)) {
+    let is_shown = |row: &&Row| row.param.is_flag() && scopes.contains(&row.param.scope);
+    let mut rows: Vec<&Row> = ROWS.iter().filter(is_shown).collect();
+    rows.sort_by_key(|row| (HEADINGS.iter().position(|it| *it == row.heading), !row.is_common));
+    for row in rows {
         let mut arg = flag(row.param.name, default_of(&row.param), row.param.help);
         if row.param.name == "standby" {
             arg = arg.num_args(0..=1).require_equals(true).default_missing_value("yes");
@@ -134,43 +79,15 @@ fn default_of(param: &Param) -> Option<&'static str> {
     (!is_described && !param.default.is_empty()).then_some(param.default)
 }
 
-fn value_name(param: &Param) -> &'static str {
-    match &param.kind {
-        Kind::Number { .. } if param.name.ends_with("-ms") => "MS",
-        Kind::Number { .. } if Unit::of(param).is_some_and(Unit::is_seconds) => "SECONDS",
-        Kind::Number { .. } => "NUMBER",
-        Kind::Size { .. } | Kind::SizeOrPercent => "SIZE",
-        Kind::Bool => "yes|no",
-        Kind::Choice(_) => "NAME",
-        Kind::Form(_) => "MODE",
-        Kind::Events => "CLASSES",
-        Kind::OutputLimits => "LIMITS",
-        Kind::Secret => "PASSWORD",
-        Kind::Separator => "TEXT",
-        Kind::Text => match param.name {
-            "data-dir" => "DIR",
-            "cluster-key-file" => "FILE",
-            "unixsocket" => "PATH",
-            _ => "HOST:PORT",
-        },
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::PARAMS;
 
     #[test]
-    fn every_flag_is_in_one_group() {
-        for param in PARAMS.iter().filter(|param| param.is_flag()) {
-            let ids = GROUPS.iter().flat_map(|group| group.common.iter().chain(group.more));
-            let count = ids.filter(|id| **id as usize == param.index).count();
-            let rows = ROWS.iter().filter(|row| row.param.name == param.name).count();
-            assert_eq!(count + rows, 1, "{}", param.name);
-        }
-        let ids = GROUPS.iter().flat_map(|group| group.common.iter().chain(group.more));
-        for id in ids {
-            assert!(PARAMS[*id as usize].is_flag(), "{}", PARAMS[*id as usize].name);
+    fn every_flag_has_a_known_heading() {
+        for row in ROWS {
+            assert_eq!(HEADINGS.contains(&row.heading), row.param.is_flag(), "{}", row.param.name);
         }
     }
 

@@ -1,6 +1,6 @@
 //! The values of flags, as people write them: `512Mi`, `30s`, `true`. CONFIG SET takes only the syntax of Redis.
 
-use crate::config::{Config, Id, Kind, Param, parse_size};
+use crate::config::{Config, Kind, Param, Setting, parse_size};
 use std::sync::LazyLock;
 use std::time::Duration;
 
@@ -14,28 +14,24 @@ const SECONDS: Unit = Unit(Duration::from_secs(1), "seconds");
 const MINUTES: Unit = Unit(Duration::from_secs(60), "minutes");
 
 /// The parameters that are times.
-const TIMES: [(Id, Unit); 11] = [
-    (Id::PollIntervalUs, MICROSECONDS),
-    (Id::SlowlogLogSlowerThan, MICROSECONDS),
-    (Id::BackendTimeoutMs, MILLISECONDS),
-    (Id::ConnectTimeoutMs, MILLISECONDS),
-    (Id::LatencyMonitorThreshold, MILLISECONDS),
-    (Id::BusyReplyThreshold, MILLISECONDS),
-    (Id::Timeout, SECONDS),
-    (Id::TcpKeepalive, SECONDS),
-    (Id::ForgetNodeAfter, SECONDS),
-    (Id::DrainTimeout, SECONDS),
-    (Id::LfuDecayTime, MINUTES),
+const TIMES: [(Setting, Unit); 11] = [
+    (Setting::PollIntervalUs, MICROSECONDS),
+    (Setting::SlowlogLogSlowerThan, MICROSECONDS),
+    (Setting::BackendTimeoutMs, MILLISECONDS),
+    (Setting::ConnectTimeoutMs, MILLISECONDS),
+    (Setting::LatencyMonitorThreshold, MILLISECONDS),
+    (Setting::BusyReplyThreshold, MILLISECONDS),
+    (Setting::Timeout, SECONDS),
+    (Setting::TcpKeepalive, SECONDS),
+    (Setting::ForgetNodeAfter, SECONDS),
+    (Setting::DrainTimeout, SECONDS),
+    (Setting::LfuDecayTime, MINUTES),
 ];
 
 impl Unit {
     /// Returns the unit of a parameter that is a time.
     pub(super) fn of(param: &Param) -> Option<Unit> {
         TIMES.iter().find(|(id, _)| *id as usize == param.index).map(|(_, unit)| *unit)
-    }
-
-    pub(super) fn is_seconds(self) -> bool {
-        self.0 == SECONDS.0
     }
 
     /// Converts a time to a number of this unit. Nothing is rounded, since 0 often turns a feature off.

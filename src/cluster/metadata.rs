@@ -58,7 +58,7 @@ pub(crate) struct Metadata {
     /// The lines of an ACL file. `None` until users are defined: each member then has its own.
     pub(crate) users: Option<BTreeSet<String>>,
     /// By the name of the parameter.
-    pub(crate) settings: BTreeMap<String, Setting>,
+    pub(crate) settings: BTreeMap<String, StoredSetting>,
     /// The last edits of the latest senders. They repeat an edit until it is answered, also to the next leader.
     pub(crate) receipts: Vec<Receipt>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -72,9 +72,9 @@ pub(crate) struct Metadata {
 
 /// The value of a parameter.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Setting {
+pub(crate) struct StoredSetting {
     pub(crate) value: String,
-    /// When it was set; 0 if by a flag. Setting the same value again overrides what was set at single nodes since.
+    /// When it was set; 0 if by a flag. StoredSetting the same value again overrides what was set at single nodes since.
     pub(crate) version: u64,
 }
 

@@ -7,7 +7,7 @@ use super::sentinel::Discovery;
 use super::{Context, introspect};
 use crate::cluster::machines::Endpoint;
 use crate::cluster::{Contact, SLOTS};
-use crate::config::Id;
+use crate::config::Setting;
 use crate::inspect::replication::Pairing;
 use crate::resp::{Args, Error, Reply};
 use crate::slot::{Rules, plain_slot};
@@ -41,7 +41,7 @@ fn topology(cx: &Context<'_, '_>) -> Result<Topology, Error> {
             return Ok(Topology::of_coordinators(cluster.id, epoch, coordinators));
         }
     }
-    let announced = cx.server.config.text(Id::ClusterAnnounce);
+    let announced = cx.server.config.text_of(Setting::ClusterAnnounce);
     let laddr = &cx.session.client.laddr;
     let address = match cx.server.addr() {
         _ if !announced.is_empty() => announced,

@@ -8,9 +8,6 @@ use crate::resp::{Args, Error, Reply};
 use crate::state::{Server, Session};
 use serde::{Deserialize, Serialize};
 
-const FIELD_TTLS: Setting = Setting::named("export-field-ttls");
-const STREAM_FORMAT: Setting = Setting::named("export-stream-format");
-
 const NO_REPLICAS: Error = Error::new(
     "ERR Larder sends no changes, so a replica of it would go stale; for a copy, use `larder export` or `redis-cli --rdb`",
 );
@@ -67,7 +64,7 @@ pub(crate) struct Exported {
 }
 
 pub(super) fn stream_format(server: &Server) -> StreamFormat {
-    StreamFormat::ALL[server.config.number_of(STREAM_FORMAT) as usize]
+    StreamFormat::ALL[server.config.number_of(Setting::ExportStreamFormat) as usize]
 }
 
 impl Export {
@@ -80,7 +77,7 @@ impl Export {
             1 => Framing::Marks,
             _ => Framing::Replies,
         };
-        let field_ttls = FieldTtls::ALL[server.config.number_of(FIELD_TTLS) as usize];
+        let field_ttls = FieldTtls::ALL[server.config.number_of(Setting::ExportFieldTtls) as usize];
         let mut dialect = Dialect { field_ttls, streams: stream_format(server) };
         let mut words = args.from(args.len().min(2));
         let mut is_backup = false;

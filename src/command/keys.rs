@@ -153,7 +153,7 @@ pub(super) fn copy(
 ) -> Result<(), Error> {
     let source_db = cx.keyspace.db;
     let (target_db, replace) =
-        copy_options(args, cx.server.config.number(crate::config::Id::Databases))?;
+        copy_options(args, cx.server.config.number_of(crate::config::Setting::Databases))?;
     let target_db = target_db.unwrap_or(source_db);
     if target_db != source_db && has_one_db(cx) {
         let text = "ERR Copying to another database is not allowed in cluster mode";

@@ -2,7 +2,7 @@
 
 use super::row::Context;
 use crate::collections::Object;
-use crate::config::Id;
+use crate::config::Setting;
 use crate::resp::{Args, Error, Reply, parse_int};
 use crate::state::Server;
 use crate::store::{Access, Keyspace, Str};
@@ -78,7 +78,7 @@ pub(super) fn limit(args: Args<'_>, at: usize) -> Result<usize, Error> {
 
 /// Parses the number of a database that clients can use.
 pub(super) fn selectable(server: &crate::state::Server, arg: &[u8]) -> Result<u8, Error> {
-    db_below(server.config.number(crate::config::Id::Databases), arg)
+    db_below(server.config.number_of(crate::config::Setting::Databases), arg)
 }
 
 pub(super) fn db_below(count: u64, arg: &[u8]) -> Result<u8, Error> {
@@ -174,7 +174,7 @@ pub(super) fn padding(
     (offset, len): (usize, usize),
 ) -> usize {
     let end = offset.saturating_add(len);
-    if end as u64 > server.config.number(Id::ProtoMaxBulkLen) {
+    if end as u64 > server.config.number_of(Setting::ProtoMaxBulkLen) {
         return 0;
     }
     if !could_hold(keyspace, key, end) {
@@ -220,7 +220,7 @@ pub(super) fn len_max(cx: &Context<'_, '_>) -> u64 {
     if cx.session.is_import() {
         crate::config::BULK_BYTES_MAX
     } else {
-        cx.server.config.number(Id::ProtoMaxBulkLen)
+        cx.server.config.number_of(Setting::ProtoMaxBulkLen)
     }
 }
 

@@ -4,7 +4,7 @@
 use super::Context;
 use super::options::{int, timeout_ms};
 use crate::cluster::now_ms;
-use crate::config::APPENDONLY;
+use crate::config::Setting;
 use crate::inspect::replication::{Pairing, is_standby};
 use crate::resp::{Args, Error, Reply};
 use crate::state::Server;
@@ -27,7 +27,7 @@ pub(crate) fn is_logging(server: &Server) -> bool {
             let table = &cluster.cluster_view().table;
             table.owners().any(|owner| table.tenure_of(owner.id).is_some_and(|it| it.logs))
         }
-        None => server.config.number_of(APPENDONLY) != 0,
+        None => server.config.number_of(Setting::Appendonly) != 0,
     }
 }
 

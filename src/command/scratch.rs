@@ -21,7 +21,7 @@ impl Default for Scratch {
     fn default() -> Self {
         let store = Arc::new(Store::new(0, Policy::NoEviction));
         let config = Config::default();
-        config.set_number(crate::config::Id::Databases, crate::store::DATABASES_MAX as u64);
+        config.set_number_of(crate::config::Setting::Databases, crate::store::DATABASES_MAX as u64);
         let server = Server::new(Role::Node, config, Some(store.clone()), 1, entries());
         let session =
             Session::new(server.clients.register(String::new(), String::new(), 0), &server);

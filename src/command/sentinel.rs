@@ -7,7 +7,7 @@
 use super::Context;
 use crate::cluster::machines::{Endpoint, Masters};
 use crate::cluster::now_ms;
-use crate::config::{Id, SENTINEL_MASTER_NAME, port_of};
+use crate::config::{Setting, port_of};
 use crate::resp::{Args, Error, Reply};
 use crate::state::{Client, Server};
 use std::net::SocketAddr;
@@ -89,12 +89,13 @@ impl Discovery {
         let cluster = server.cluster_handle();
         // A client of the Unix socket gets the address for TCP.
         let mut local: SocketAddr = client.laddr.parse().ok().or(server.addr())?;
-        let (plain, tls) = (server.config.number(Id::Port) as u16, server.config.tls_port());
+        let (plain, tls) =
+            (server.config.number_of(Setting::Port) as u16, server.config.tls_port());
         if watched.is_some() {
             local.set_port(if has_tls { tls } else { plain });
         }
         let id = cluster.map_or_else(|| server.run_id.clone(), |one| one.id.to_string());
-        let announced = Instance::at(id.clone(), &server.config.text(Id::ClusterAnnounce));
+        let announced = Instance::at(id.clone(), &server.config.text_of(Setting::ClusterAnnounce));
         let mut own = announced.or_else(|| Instance::at(id, &crate::net::reachable(&local)))?;
         if plain != 0 && (own.port == tls) != (local.port() == tls) {
             own.port = local.port();
@@ -118,7 +119,7 @@ impl Discovery {
             _ => None,
         };
         let (names, is_at_sentinel) =
-            (server.config.text_of(SENTINEL_MASTER_NAME), watched.is_some());
+            (server.config.text_of(Setting::SentinelMasterName), watched.is_some());
         let is_coordinator = server.store.is_none();
         is_coordinator.then_some(Discovery {
             names,
@@ -191,7 +192,7 @@ impl Discovery {
 
 /// Tells the subscribers of a coordinator, and of its Sentinel, about the masters that have changed.
 pub(crate) fn announce_masters(coordinator: &Server, before: &Masters, now: &Masters) {
-    for name in coordinator.config.text_of(SENTINEL_MASTER_NAME).split_whitespace() {
+    for name in coordinator.config.text_of(Setting::SentinelMasterName).split_whitespace() {
         let Some((old, new)) = before.of(name).zip(now.of(name)) else { continue };
         if old.address == new.address {
             continue;

@@ -4,7 +4,7 @@ use super::index::Index;
 use super::options::int;
 use super::row::Context;
 use crate::acl::{self, CATEGORIES, Change, DEFAULT, Selector, hex};
-use crate::config::{ACL_PUBSUB_DEFAULT, ACLFILE, read_text};
+use crate::config::{Setting, read_text};
 use crate::durable::Draft;
 use crate::resp::{Args, Error, Reply};
 use crate::state::Server;
@@ -24,11 +24,11 @@ const WOULD_OPEN: Error = Error::new(
 );
 
 fn all_channels(server: &Server) -> bool {
-    server.config.number_of(ACL_PUBSUB_DEFAULT) == 0
+    server.config.number_of(Setting::AclPubsubDefault) == 0
 }
 
 fn file(server: &Server) -> Result<String, Error> {
-    Some(server.config.text_of(ACLFILE)).filter(|path| !path.is_empty()).ok_or(NO_FILE)
+    Some(server.config.text_of(Setting::Aclfile)).filter(|path| !path.is_empty()).ok_or(NO_FILE)
 }
 
 /// Returns the users that the ACL file or the directives of a server define, as they are stored.

@@ -1,72 +1,6 @@
-//! What describes a parameter: its id, type, scope and access.
+//! What describes a parameter: its type, scope and access.
 
-/// A parameter, as an index into [`super::PARAMS`].
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[allow(missing_docs, reason = "each is described where it is defined, in PARAMS")]
-pub enum Id {
-    Maxmemory,
-    MaxmemoryPolicy,
-    MaxmemorySamples,
-    LfuLogFactor,
-    LfuDecayTime,
-    Requirepass,
-    ProtectedMode,
-    Maxclients,
-    Timeout,
-    TcpKeepalive,
-    TcpBacklog,
-    Workers,
-    WorkersMin,
-    PollIntervalUs,
-    Unixsocket,
-    Unixsocketperm,
-    Metrics,
-    Join,
-    ClusterKeyFile,
-    ClusterAddr,
-    ClusterAnnounce,
-    DataDir,
-    NodeAuth,
-    BackendTimeoutMs,
-    ConnectTimeoutMs,
-    ProtoMaxBulkLen,
-    ClientQueryBufferLimit,
-    ClientOutputBufferLimit,
-    MaxmemoryClients,
-    PipelineMax,
-    GatherMax,
-    ForgetNodeAfter,
-    DrainTimeout,
-    ClusterMode,
-    Databases,
-    Port,
-    Bind,
-    IoThreads,
-    ClusterEnabled,
-    Loglevel,
-    LatencyTrackingInfoPercentiles,
-    Hz,
-    HashMaxListpackEntries,
-    HashMaxListpackValue,
-    SetMaxIntsetEntries,
-    ZsetMaxListpackEntries,
-    ZsetMaxListpackValue,
-    StreamNodeMaxBytes,
-    StreamNodeMaxEntries,
-    HllSparseMaxBytes,
-    SlowlogLogSlowerThan,
-    SlowlogMaxLen,
-    LatencyMonitorThreshold,
-    LatencyTracking,
-    StatsSampleEvery,
-    StatsCurve,
-    StatsSeparator,
-    EnableDebugCommand,
-    BusyReplyThreshold,
-    ScriptMemoryMax,
-    NotifyKeyspaceEvents,
-    TrackingTableMaxKeys,
-}
+use super::Setting;
 
 /// The type of a parameter's values.
 #[derive(Clone, Copy)]
@@ -195,7 +129,7 @@ impl Param {
 
     /// Returns whether CONFIG GET at a coordinator shows the value of the nodes. Most scripts run there.
     pub(crate) fn is_read_from_nodes(&self) -> bool {
-        let of_scripts = [Id::BusyReplyThreshold as usize, Id::ScriptMemoryMax as usize];
+        let of_scripts = [Setting::BusyReplyThreshold as usize, Setting::ScriptMemoryMax as usize];
         self.scope == Scope::Node || of_scripts.contains(&self.index)
     }
 

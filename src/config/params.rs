@@ -1,58 +1,13 @@
-//! The table of parameters.
+//! The table of parameters. One row gives a parameter its flag, variable, help, CONFIG and documentation.
 
-use super::param::{Access, BULK_BYTES_MAX, Effect, Id, Kind, Param, REQUEST_BYTES_MAX, Scope};
+use super::param::{Access, BULK_BYTES_MAX, Effect, Kind, Param, REQUEST_BYTES_MAX, Scope};
 use super::redis::WITHOUT_EFFECT;
-use super::settings::ROWS;
-use super::value::{hz, octal, percentiles};
+use super::row::{Row, alias, common, config, encoding, fixed, no_flag, row, unchanged};
+use super::value::{backlog_size, hz, octal, percentiles, save_rules, shutdown_options, zone};
+use crate::dump::StreamFormat;
+use crate::dump::rdb_writer::FieldTtls;
+use crate::slot::Rules;
 use crate::store::Policy;
-
-const fn run_time(
-    id: Id,
-    name: &'static str,
-    kind: Kind,
-    default: &'static str,
-    scope: Scope,
-    help: &'static str,
-) -> Param {
-    let (access, effect) = (Access::RunTime, Effect::Acts);
-    Param { index: id as usize, name, alias: "", kind, default, scope, access, effect, help }
-}
-
-const fn start(
-    id: Id,
-    name: &'static str,
-    kind: Kind,
-    default: &'static str,
-    scope: Scope,
-    help: &'static str,
-) -> Param {
-    Param { access: Access::Start, ..run_time(id, name, kind, default, scope, help) }
-}
-
-const fn config(id: Id, name: &'static str, kind: Kind, default: &'static str) -> Param {
-    Param { access: Access::Config, ..run_time(id, name, kind, default, Scope::Server, "") }
-}
-
-const fn fixed(id: Id, name: &'static str, kind: Kind, default: &'static str) -> Param {
-    Param { access: Access::Fixed, ..config(id, name, kind, default) }
-}
-
-/// Returns a parameter that limits a compact encoding of collections in Redis. Here it only affects OBJECT ENCODING.
-const fn encoding(
-    id: Id,
-    (name, alias): (&'static str, &'static str),
-    default: &'static str,
-) -> Param {
-    let effect = Effect::None("it only changes the reply of OBJECT ENCODING");
-    let kind = Kind::Number { min: 0, max: i64::MAX };
-    Param { alias, effect, scope: Scope::Node, ..config(id, name, kind, default) }
-}
-
-/// Returns a parameter that only accepts its current value.
-const fn unchanged(id: Id, name: &'static str, kind: Kind, default: &'static str) -> Param {
-    let effect = Effect::Refused("a server keeps the address that it was started with");
-    Param { effect, ..config(id, name, kind, default) }
-}
 
 /// Who may use dangerous commands. The order matters: see [`DEBUG_YES`] and [`DEBUG_LOCAL`].
 const PROTECTION: Kind = Kind::Choice(&["no", "yes", "local"]);
@@ -64,179 +19,237 @@ pub const DEBUG_LOCAL: u64 = 2;
 /// Redis's default; the class `slave` only exists for tools that read it.
 const OUTPUT_LIMITS: &str = "normal 0 0 0 slave 268435456 67108864 60 pubsub 33554432 8388608 60";
 
-/// All parameters: those with an [`Id`], in its order, then the others.
-pub static PARAMS: [Param; OWN.len() + ROWS.len() + WITHOUT_EFFECT.len()] = joined();
+/// All parameters: those of the table, then those of Redis that have no effect.
+pub static PARAMS: [Param; ROWS.len() + WITHOUT_EFFECT.len()] = joined();
 
 /// Joins the lists and sets the indexes.
 const fn joined<const N: usize>() -> [Param; N] {
-    let mut all = [OWN[0]; N];
+    let mut all = [ROWS[0].param; N];
     let mut at = 0;
     while at < N {
-        all[at] = match at.checked_sub(OWN.len()) {
-            None => OWN[at],
-            Some(row) if row < ROWS.len() => ROWS[row].param,
-            Some(row) => WITHOUT_EFFECT[row - ROWS.len()],
-        };
-        assert!(at >= OWN.len() || all[at].index == at, "a row out of the order of Id");
+        all[at] = if at < ROWS.len() { ROWS[at].param } else { WITHOUT_EFFECT[at - ROWS.len()] };
         all[at].index = at;
         at += 1;
     }
     all
 }
 
-/// Any parameter, as an index into [`PARAMS`].
-#[derive(Clone, Copy)]
-pub(crate) struct Setting(pub(super) usize);
+macro_rules! table {
+    ($($setting:ident: $row:expr,)*) => {
+        /// A row of the table, as an index into [`PARAMS`].
+        #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+        pub(crate) enum Setting {
+            $($setting,)*
+        }
 
-pub(crate) const ACLFILE: Setting = Setting::named("aclfile");
-pub(crate) const ACLLOG_MAX_LEN: Setting = Setting::named("acllog-max-len");
-pub(crate) const ACL_PUBSUB_DEFAULT: Setting = Setting::named("acl-pubsub-default");
-pub(crate) const SNAPSHOT_DIR: Setting = Setting::named("snapshot-dir");
-pub(crate) const ATOMICITY: Setting = Setting::named("atomicity");
-pub(crate) const COLOCATE: Setting = Setting::named("colocate");
-pub(crate) const COLOCATE_AUTO: Setting = Setting::named("colocate-auto");
-pub(crate) const NODE_TIMEOUT: Setting = Setting::named("cluster-node-timeout");
-pub(crate) const SENTINEL_MASTER_NAME: Setting = Setting::named("sentinel-master-name");
-pub(crate) const STANDBY: Setting = Setting::named("standby");
-pub(crate) const ZONE: Setting = Setting::named("zone");
-pub(crate) const APPENDONLY: Setting = Setting::named("appendonly");
-pub(crate) const SAVE: Setting = Setting::named("save");
-pub(crate) const SHUTDOWN_ON_SIGINT: Setting = Setting::named("shutdown-on-sigint");
-pub(crate) const SHUTDOWN_ON_SIGTERM: Setting = Setting::named("shutdown-on-sigterm");
+        pub(crate) const SETTINGS: &[Setting] = &[$(Setting::$setting,)*];
+        pub(crate) const ROWS: &[Row] = &[$($row,)*];
+    };
+}
 
 impl Setting {
-    /// Finds a parameter, for a constant: an unknown name does not compile.
-    pub(crate) const fn named(name: &str) -> Self {
-        let mut at = 0;
-        while !PARAMS[at].name.eq_ignore_ascii_case(name) {
-            at += 1;
-        }
-        Setting(at)
-    }
-
     pub(crate) fn param(self) -> &'static Param {
-        &PARAMS[self.0]
+        &PARAMS[self as usize]
     }
 
     pub(crate) fn is(self, param: &Param) -> bool {
-        self.0 == param.index
+        self as usize == param.index
     }
 }
 
-impl From<Id> for Setting {
-    #[inline(always)]
-    fn from(id: Id) -> Self {
-        Setting(id as usize)
-    }
-}
-
-#[rustfmt::skip]
-const OWN: &[Param] = &[
-    run_time(Id::Maxmemory, "maxmemory", Kind::Size { min: 0, max: u64::MAX }, "0", Scope::Node,
-        "Memory for keys and values: 256mb, 4gb; 0 is no limit\nDefault: 60 % of the cgroup's limit, or without one 25 % of the memory available at start; with `up` 256mb for each node. Entries, the index and large values count. Buffers of clients come on top, see --maxmemory-clients."),
-    run_time(Id::MaxmemoryPolicy, "maxmemory-policy", Kind::Choice(Policy::NAMES), "allkeys-lru", Scope::Node,
-        "Eviction policy when memory is full\nAs in Redis: allkeys- and volatile- with lru, lfu, lrm (least recently modified) or random, volatile-ttl, noeviction; and allkeys-s3fifo, which resists scans. volatile-* evict only keys with a TTL; with noeviction, writes fail with -OOM."),
-    run_time(Id::MaxmemorySamples, "maxmemory-samples", Kind::Number { min: 1, max: 64 }, "10", Scope::Node,
+// The deprecated `Id` has the indexes of the first rows, so new ones go behind `TrackingTableMaxKeys`.
+table! {
+    Maxmemory: common(row("Memory", ("maxmemory", "SIZE"), (Kind::Size { min: 0, max: u64::MAX }, "0"), (Scope::Node, Access::RunTime),
+        "Memory for keys and values: 256mb, 4gb; 0 is no limit\nDefault: 60 % of the cgroup's limit, or without one 25 % of the memory available at start; with `up` 256mb for each node. Entries, the index and large values count. Buffers of clients come on top, see --maxmemory-clients.")),
+    MaxmemoryPolicy: common(row("Memory", ("maxmemory-policy", "NAME"), (Kind::Choice(Policy::NAMES), "allkeys-lru"), (Scope::Node, Access::RunTime),
+        "Eviction policy when memory is full\nAs in Redis: allkeys- and volatile- with lru, lfu, lrm (least recently modified) or random, volatile-ttl, noeviction; and allkeys-s3fifo, which resists scans. volatile-* evict only keys with a TTL; with noeviction, writes fail with -OOM.")),
+    MaxmemorySamples: row("Memory", ("maxmemory-samples", "NUMBER"), (Kind::Number { min: 1, max: 64 }, "10"), (Scope::Node, Access::RunTime),
         "Number of keys that the LFU policies and volatile-ttl compare for each eviction\nAt most 64. The other policies need no samples."),
-    run_time(Id::LfuLogFactor, "lfu-log-factor", Kind::Number { min: 0, max: i32::MAX as i64 }, "10", Scope::Node,
+    LfuLogFactor: row("Memory", ("lfu-log-factor", "NUMBER"), (Kind::Number { min: 0, max: i32::MAX as i64 }, "10"), (Scope::Node, Access::RunTime),
         "How slowly the LFU counter of a key grows"),
-    run_time(Id::LfuDecayTime, "lfu-decay-time", Kind::Number { min: 0, max: i32::MAX as i64 }, "1", Scope::Node,
+    LfuDecayTime: row("Memory", ("lfu-decay-time", "NUMBER"), (Kind::Number { min: 0, max: i32::MAX as i64 }, "1"), (Scope::Node, Access::RunTime),
         "Minutes without use that lower an LFU counter by one; 0 disables this"),
-    run_time(Id::Requirepass, "requirepass", Kind::Secret, "", Scope::Server,
+    Requirepass: row("Security", ("requirepass", "PASSWORD"), (Kind::Secret, ""), (Scope::Server, Access::RunTime),
         "Password that clients must give with AUTH or HELLO\nOther users of the machine can see the command line: prefer --requirepass-file or the environment."),
-    run_time(Id::ProtectedMode, "protected-mode", Kind::Bool, "yes", Scope::Server,
-        "Without a password, refuse clients of other machines"),
-    run_time(Id::Maxclients, "maxclients", Kind::Number { min: 1, max: u32::MAX as i64 }, "10000", Scope::Server,
-        "Maximum number of clients"),
-    run_time(Id::Timeout, "timeout", Kind::Number { min: 0, max: i32::MAX as i64 }, "0", Scope::Server,
+    ProtectedMode: common(row("Security", ("protected-mode", "yes|no"), (Kind::Bool, "yes"), (Scope::Server, Access::RunTime),
+        "Without a password, refuse clients of other machines")),
+    Maxclients: common(row("Network", ("maxclients", "NUMBER"), (Kind::Number { min: 1, max: u32::MAX as i64 }, "10000"), (Scope::Server, Access::RunTime),
+        "Maximum number of clients")),
+    Timeout: row("Network", ("timeout", "SECONDS"), (Kind::Number { min: 0, max: i32::MAX as i64 }, "0"), (Scope::Server, Access::RunTime),
         "Close clients that have been idle for this many seconds; 0 disables this\nSubscribers, monitors and clients that are blocked or wait for a reply stay connected."),
-    run_time(Id::TcpKeepalive, "tcp-keepalive", Kind::Number { min: 0, max: i32::MAX as i64 }, "300", Scope::Server,
+    TcpKeepalive: row("Network", ("tcp-keepalive", "SECONDS"), (Kind::Number { min: 0, max: i32::MAX as i64 }, "300"), (Scope::Server, Access::RunTime),
         "Seconds between TCP keepalive probes; 0 disables them\nA change applies to new connections."),
-    start(Id::TcpBacklog, "tcp-backlog", Kind::Number { min: 1, max: 65_535 }, "511", Scope::Server,
+    TcpBacklog: row("Network", ("tcp-backlog", "NUMBER"), (Kind::Number { min: 1, max: 65_535 }, "511"), (Scope::Server, Access::Start),
         "Maximum number of connections that wait to be accepted"),
-    start(Id::Workers, "workers", Kind::Number { min: 0, max: 256 }, "0", Scope::Server,
-        "Maximum number of worker threads\nA server uses as few of them as the load needs. Default: one for each core; with `up` one for each server."),
-    start(Id::WorkersMin, "workers-min", Kind::Number { min: 1, max: 256 }, "1", Scope::Server,
+    Workers: common(row("Network", ("workers", "NUMBER"), (Kind::Number { min: 0, max: 256 }, "0"), (Scope::Server, Access::Start),
+        "Maximum number of worker threads\nA server uses as few of them as the load needs. Default: one for each core; with `up` one for each server.")),
+    WorkersMin: row("Network", ("workers-min", "NUMBER"), (Kind::Number { min: 1, max: 256 }, "1"), (Scope::Server, Access::Start),
         "Number of worker threads that are always used\nAt most `workers`. With more than one, a burst need not wait for connections to spread, but each request takes more CPU time."),
-    run_time(Id::PollIntervalUs, "poll-interval-us", Kind::Number { min: 0, max: 1000 }, "150", Scope::Server,
+    PollIntervalUs: row("Network", ("poll-interval-us", "NUMBER"), (Kind::Number { min: 0, max: 1000 }, "150"), (Scope::Server, Access::RunTime),
         "How long a busy worker may collect requests; 0 disables this\nIn microseconds. With many active connections, a worker polls for input at most once in this time. That saves CPU time, but a request may wait this much longer, at a coordinator twice. A worker with little load or few connections never waits."),
-    start(Id::Unixsocket, "unixsocket", Kind::Text, "", Scope::Server,
-        "Also listen on a Unix socket at this path"),
-    start(Id::Unixsocketperm, "unixsocketperm", Kind::Form(octal), "0", Scope::Server,
+    Unixsocket: common(row("Network", ("unixsocket", "PATH"), (Kind::Text, ""), (Scope::Server, Access::Start),
+        "Also listen on a Unix socket at this path")),
+    Unixsocketperm: row("Network", ("unixsocketperm", "MODE"), (Kind::Form(octal), "0"), (Scope::Server, Access::Start),
         "Permissions of the Unix socket, in octal; 0 leaves them to the umask"),
-    start(Id::Metrics, "metrics", Kind::Text, "", Scope::Server,
-        "Serve the live page and metrics for Prometheus on this address\nThe page is at /. These paths need no password: /metrics, /stats.json, /healthz, /dashboard.json. With `up` this is the coordinator's address, and the nodes use the following ports. By default, `up` serves the page on 127.0.0.1:8379, where its login also covers /metrics and /stats.json; `no` turns that off."),
-    start(Id::Join, "join", Kind::Text, "", Scope::Server,
-        "Join a cluster through the --cluster-addr of any member\nSeveral addresses can be given, separated by commas; one that answers is enough. Coordinators that all have the same list of them all found a cluster together. Without --join and with an empty --data-dir, a coordinator founds one alone."),
-    start(Id::ClusterKeyFile, "cluster-key-file", Kind::Text, "", Scope::Server,
-        "File with the cluster's key: makes this server a member\n`larder cluster keygen` makes the key. All members need the same one."),
-    start(Id::ClusterAddr, "cluster-addr", Kind::Text, "", Scope::Server,
-        "Where to listen for other members\nDefault: the host of ADDR, and its port + 10000."),
-    start(Id::ClusterAnnounce, "cluster-announce", Kind::Text, "", Scope::Server,
-        "Address at which members and clients reach this server\nDefault: ADDR. Required when ADDR is 0.0.0.0 or [::]."),
-    start(Id::DataDir, "data-dir", Kind::Text, "", Scope::Server,
-        "Directory for a member's identity and slot table\nIt never holds keys. Required for the first coordinator, and for those that are to decide with it. Each member needs a directory of its own."),
-    start(Id::NodeAuth, "node-auth", Kind::Choice(&["any", "proof"]), "any", Scope::Coordinator,
+    Metrics: common(row("Monitoring", ("metrics", "HOST:PORT"), (Kind::Text, ""), (Scope::Server, Access::Start),
+        "Serve the live page and metrics for Prometheus on this address\nThe page is at /. These paths need no password: /metrics, /stats.json, /healthz, /dashboard.json. With `up` this is the coordinator's address, and the nodes use the following ports. By default, `up` serves the page on 127.0.0.1:8379, where its login also covers /metrics and /stats.json; `no` turns that off.")),
+    Join: common(row("Cluster", ("join", "HOST:PORT"), (Kind::Text, ""), (Scope::Server, Access::Start),
+        "Join a cluster through the --cluster-addr of any member\nSeveral addresses can be given, separated by commas; one that answers is enough. Coordinators that all have the same list of them all found a cluster together. Without --join and with an empty --data-dir, a coordinator founds one alone.")),
+    ClusterKeyFile: common(row("Cluster", ("cluster-key-file", "FILE"), (Kind::Text, ""), (Scope::Server, Access::Start),
+        "File with the cluster's key: makes this server a member\n`larder cluster keygen` makes the key. All members need the same one.")),
+    ClusterAddr: common(row("Cluster", ("cluster-addr", "HOST:PORT"), (Kind::Text, ""), (Scope::Server, Access::Start),
+        "Where to listen for other members\nDefault: the host of ADDR, and its port + 10000.")),
+    ClusterAnnounce: common(row("Cluster", ("cluster-announce", "HOST:PORT"), (Kind::Text, ""), (Scope::Server, Access::Start),
+        "Address at which members and clients reach this server\nDefault: ADDR. Required when ADDR is 0.0.0.0 or [::].")),
+    DataDir: common(row("Cluster", ("data-dir", "DIR"), (Kind::Text, ""), (Scope::Server, Access::Start),
+        "Directory for a member's identity and slot table\nIt never holds keys. Required for the first coordinator, and for those that are to decide with it. Each member needs a directory of its own.")),
+    NodeAuth: row("Nodes behind a coordinator", ("node-auth", "NAME"), (Kind::Choice(&["any", "proof"]), "any"), (Scope::Coordinator, Access::Start),
         "How to log in to nodes of a fixed list: any or proof\n`any` sends the password to nodes that cannot prove that they know it, such as redis-servers, unless a node at that address has proved it before. `proof` never sends the password."),
-    run_time(Id::BackendTimeoutMs, "backend-timeout-ms", Kind::Number { min: 1, max: 3_600_000 }, "1000", Scope::Coordinator,
-        "Silence after which a node counts as down\nIn milliseconds, 50 at least. Requests in flight to that node then fail. A slow command does not count as silence. Requests for a slot that is being moved wait at most this long, too, and so do those that reach a coordinator before it knows the slot table. In a cluster with standbys, they may wait for 6 s."),
-    run_time(Id::ConnectTimeoutMs, "connect-timeout-ms", Kind::Number { min: 1, max: 3_600_000 }, "500", Scope::Coordinator,
+    BackendTimeoutMs: common(row("Nodes behind a coordinator", ("backend-timeout-ms", "MS"), (Kind::Number { min: 1, max: 3_600_000 }, "1000"), (Scope::Coordinator, Access::RunTime),
+        "Silence after which a node counts as down\nIn milliseconds, 50 at least. Requests in flight to that node then fail. A slow command does not count as silence. Requests for a slot that is being moved wait at most this long, too, and so do those that reach a coordinator before it knows the slot table. In a cluster with standbys, they may wait for 6 s.")),
+    ConnectTimeoutMs: row("Nodes behind a coordinator", ("connect-timeout-ms", "MS"), (Kind::Number { min: 1, max: 3_600_000 }, "500"), (Scope::Coordinator, Access::RunTime),
         "Longest time to connect to a node, handshake included"),
-    run_time(Id::ProtoMaxBulkLen, "proto-max-bulk-len", Kind::Size { min: 1 << 20, max: BULK_BYTES_MAX }, "512mb", Scope::Shared,
+    ProtoMaxBulkLen: row("Limits of a request", ("proto-max-bulk-len", "SIZE"), (Kind::Size { min: 1 << 20, max: BULK_BYTES_MAX }, "512mb"), (Scope::Shared, Access::RunTime),
         "Largest argument and largest value\nMust be the same on coordinators and nodes."),
-    run_time(Id::ClientQueryBufferLimit, "client-query-buffer-limit", Kind::Size { min: 1 << 20, max: REQUEST_BYTES_MAX }, "1gb", Scope::Server,
+    ClientQueryBufferLimit: row("Limits of a request", ("client-query-buffer-limit", "SIZE"), (Kind::Size { min: 1 << 20, max: REQUEST_BYTES_MAX }, "1gb"), (Scope::Server, Access::RunTime),
         "Largest request; a client that sends a larger one is closed"),
-    run_time(Id::ClientOutputBufferLimit, "client-output-buffer-limit", Kind::OutputLimits, OUTPUT_LIMITS, Scope::Server,
+    ClientOutputBufferLimit: row("Limits of a request", ("client-output-buffer-limit", "LIMITS"), (Kind::OutputLimits, OUTPUT_LIMITS), (Scope::Server, Access::RunTime),
         "Close clients that do not read their replies\nWritten as in Redis: `normal HARD SOFT SECONDS` closes a client at once above HARD bytes, or after SECONDS above SOFT; 0 is no limit. In any case a client with 1 MB of unread replies gets no further requests executed; up to 256 MB of requests are read ahead, then it is closed. What MONITOR and client-side caching send to a client may grow to 64 MB."),
-    run_time(Id::MaxmemoryClients, "maxmemory-clients", Kind::SizeOrPercent, "0", Scope::Server,
+    MaxmemoryClients: row("Memory", ("maxmemory-clients", "SIZE"), (Kind::SizeOrPercent, "0"), (Scope::Server, Access::RunTime),
         "Memory for the buffers of all clients together; 0 is no limit\nA size (256mb), or a percentage (5%) of maxmemory; where maxmemory is 0, and on a coordinator, of the memory that the process may use. Default: 20 % of the cgroup's limit, or of the memory available at start; the servers of `up` share it. Requests, replies and queued commands count; above the limit, the clients with the largest buffers are closed."),
-    run_time(Id::PipelineMax, "pipeline-max", Kind::Number { min: 1, max: 1_000_000 }, "1024", Scope::Coordinator,
+    PipelineMax: row("Nodes behind a coordinator", ("pipeline-max", "NUMBER"), (Kind::Number { min: 1, max: 1_000_000 }, "1024"), (Scope::Coordinator, Access::RunTime),
         "Requests of one client that may be in flight at nodes\nFurther requests of that client stay unread meanwhile."),
-    run_time(Id::GatherMax, "gather-max", Kind::Size { min: 1 << 10, max: 1 << 30 }, "64mb", Scope::Coordinator,
+    GatherMax: row("Nodes behind a coordinator", ("gather-max", "SIZE"), (Kind::Size { min: 1 << 10, max: 1 << 30 }, "64mb"), (Scope::Coordinator, Access::RunTime),
         "Largest size of the values that one command gathers from several nodes\nFor SINTER, ZUNIONSTORE, BITOP, PFCOUNT, SORT and similar commands: the coordinator fetches the values and computes the result. A command that needs more gets an error. Keys in one slot (with a {tag}) need no gathering."),
-    run_time(Id::ForgetNodeAfter, "forget-node-after", Kind::Number { min: 0, max: 31_536_000 }, "900", Scope::Coordinator,
+    ForgetNodeAfter: row("Cluster", ("forget-node-after", "SECONDS"), (Kind::Number { min: 0, max: 31_536_000 }, "900"), (Scope::Coordinator, Access::RunTime),
         "How many seconds to show a lost node as down\nIts slots move to other nodes in any case. It is forgotten earlier when it comes back, when another node takes its address, or when it was shut down. The authority's value counts for the whole cluster."),
-    run_time(Id::DrainTimeout, "drain-timeout", Kind::Number { min: 0, max: 86_400 }, "0", Scope::Node,
+    DrainTimeout: row("Cluster", ("drain-timeout", "SECONDS"), (Kind::Number { min: 0, max: 86_400 }, "0"), (Scope::Node, Access::RunTime),
         "How long a node that stops may copy its keys to other nodes\nIn seconds. Default: until it has made no progress for 40 seconds. Slots whose keys are not copied by then move without them."),
-    start(Id::ClusterMode, "cluster-mode", Kind::Bool, "no", Scope::Coordinator,
+    ClusterMode: row("Cluster", ("cluster-mode", "yes|no"), (Kind::Bool, "no"), (Scope::Coordinator, Access::Start),
         "Look like a Redis Cluster of one node that has all slots: yes or no\nFor applications whose client speaks to Redis Cluster only. Clients are told the address that they have connected to, or --cluster-announce."),
-    fixed(Id::Databases, "databases", Kind::Number { min: 1, max: i32::MAX as i64 }, "16"),
-    unchanged(Id::Port, "port", Kind::Number { min: 0, max: 65_535 }, "0"),
-    unchanged(Id::Bind, "bind", Kind::Text, ""),
-    fixed(Id::IoThreads, "io-threads", Kind::Number { min: 1, max: 256 }, "1"),
-    fixed(Id::ClusterEnabled, "cluster-enabled", Kind::Bool, "no"),
-    config(Id::Loglevel, "loglevel", Kind::Choice(crate::logging::LEVELS), "notice"),
-    config(Id::LatencyTrackingInfoPercentiles, "latency-tracking-info-percentiles", Kind::Form(percentiles), "50 99 99.9"),
-    Param { effect: Effect::None("timers drive expiry and maintenance"), ..config(Id::Hz, "hz", Kind::Form(hz), "10") },
-    encoding(Id::HashMaxListpackEntries, ("hash-max-listpack-entries", "hash-max-ziplist-entries"), "512"),
-    Param { kind: Kind::Size { min: 0, max: i64::MAX as u64 }, ..encoding(Id::HashMaxListpackValue, ("hash-max-listpack-value", "hash-max-ziplist-value"), "64") },
-    encoding(Id::SetMaxIntsetEntries, ("set-max-intset-entries", ""), "512"),
-    encoding(Id::ZsetMaxListpackEntries, ("zset-max-listpack-entries", "zset-max-ziplist-entries"), "128"),
-    Param { kind: Kind::Size { min: 0, max: i64::MAX as u64 }, ..encoding(Id::ZsetMaxListpackValue, ("zset-max-listpack-value", "zset-max-ziplist-value"), "64") },
-    Param { scope: Scope::Node, ..config(Id::StreamNodeMaxBytes, "stream-node-max-bytes", Kind::Size { min: 0, max: i64::MAX as u64 }, "4096") },
-    Param { scope: Scope::Node, ..config(Id::StreamNodeMaxEntries, "stream-node-max-entries", Kind::Number { min: 0, max: i64::MAX }, "100") },
-    Param { scope: Scope::Node, ..config(Id::HllSparseMaxBytes, "hll-sparse-max-bytes", Kind::Size { min: 0, max: i64::MAX as u64 }, "3000") },
-    run_time(Id::SlowlogLogSlowerThan, "slowlog-log-slower-than", Kind::Number { min: -1, max: i64::MAX }, "10000", Scope::Node,
+    Databases: no_flag(fixed("databases", Kind::Number { min: 1, max: i32::MAX as i64 }, "16")),
+    Port: no_flag(unchanged("port", Kind::Number { min: 0, max: 65_535 }, "0")),
+    Bind: no_flag(unchanged("bind", Kind::Text, "")),
+    IoThreads: no_flag(fixed("io-threads", Kind::Number { min: 1, max: 256 }, "1")),
+    ClusterEnabled: no_flag(fixed("cluster-enabled", Kind::Bool, "no")),
+    Loglevel: no_flag(config("loglevel", Kind::Choice(crate::logging::LEVELS), "notice")),
+    LatencyTrackingInfoPercentiles: no_flag(config("latency-tracking-info-percentiles", Kind::Form(percentiles), "50 99 99.9")),
+    Hz: no_flag(Param { effect: Effect::None("timers drive expiry and maintenance"), ..config("hz", Kind::Form(hz), "10") }),
+    HashMaxListpackEntries: no_flag(encoding(("hash-max-listpack-entries", "hash-max-ziplist-entries"), "512")),
+    HashMaxListpackValue: no_flag(Param { kind: Kind::Size { min: 0, max: i64::MAX as u64 }, ..encoding(("hash-max-listpack-value", "hash-max-ziplist-value"), "64") }),
+    SetMaxIntsetEntries: no_flag(encoding(("set-max-intset-entries", ""), "512")),
+    ZsetMaxListpackEntries: no_flag(encoding(("zset-max-listpack-entries", "zset-max-ziplist-entries"), "128")),
+    ZsetMaxListpackValue: no_flag(Param { kind: Kind::Size { min: 0, max: i64::MAX as u64 }, ..encoding(("zset-max-listpack-value", "zset-max-ziplist-value"), "64") }),
+    StreamNodeMaxBytes: no_flag(Param { scope: Scope::Node, ..config("stream-node-max-bytes", Kind::Size { min: 0, max: i64::MAX as u64 }, "4096") }),
+    StreamNodeMaxEntries: no_flag(Param { scope: Scope::Node, ..config("stream-node-max-entries", Kind::Number { min: 0, max: i64::MAX }, "100") }),
+    HllSparseMaxBytes: no_flag(Param { scope: Scope::Node, ..config("hll-sparse-max-bytes", Kind::Size { min: 0, max: i64::MAX as u64 }, "3000") }),
+    SlowlogLogSlowerThan: row("Monitoring", ("slowlog-log-slower-than", "NUMBER"), (Kind::Number { min: -1, max: i64::MAX }, "10000"), (Scope::Node, Access::RunTime),
         "Microseconds from which SLOWLOG keeps a command; 0 all, -1 none\nBelow 1000, each command is timed by itself; otherwise short commands of one kind that arrive together are timed together."),
-    run_time(Id::SlowlogMaxLen, "slowlog-max-len", Kind::Number { min: 0, max: i64::MAX }, "128", Scope::Node,
+    SlowlogMaxLen: row("Monitoring", ("slowlog-max-len", "NUMBER"), (Kind::Number { min: 0, max: i64::MAX }, "128"), (Scope::Node, Access::RunTime),
         "Maximum number of commands that SLOWLOG keeps"),
-    run_time(Id::LatencyMonitorThreshold, "latency-monitor-threshold", Kind::Number { min: 0, max: i64::MAX }, "0", Scope::Node,
+    LatencyMonitorThreshold: row("Monitoring", ("latency-monitor-threshold", "NUMBER"), (Kind::Number { min: 0, max: i64::MAX }, "0"), (Scope::Node, Access::RunTime),
         "Milliseconds from which LATENCY keeps an event; 0 disables this"),
-    run_time(Id::LatencyTracking, "latency-tracking", Kind::Bool, "yes", Scope::Server,
+    LatencyTracking: row("Monitoring", ("latency-tracking", "yes|no"), (Kind::Bool, "yes"), (Scope::Server, Access::RunTime),
         "Keep latency histograms for each command"),
-    run_time(Id::StatsSampleEvery, "stats-sample-every", Kind::Number { min: 0, max: 1_000_000 }, "256", Scope::Node,
+    StatsSampleEvery: row("Monitoring", ("stats-sample-every", "NUMBER"), (Kind::Number { min: 0, max: 1_000_000 }, "256"), (Scope::Node, Access::RunTime),
         "Sample one access in this many for statistics; 1 samples all, 0 none\nFor hot keys and for the statistics by prefix. Each sample counts as that many accesses."),
-    run_time(Id::StatsCurve, "stats-curve", Kind::Bool, "yes", Scope::Node,
+    StatsCurve: row("Monitoring", ("stats-curve", "yes|no"), (Kind::Bool, "yes"), (Scope::Node, Access::RunTime),
         "Keep the miss-ratio curve\nIt estimates the hit ratio for other memory sizes."),
-    run_time(Id::StatsSeparator, "stats-separator", Kind::Separator, ":", Scope::Node,
+    StatsSeparator: row("Monitoring", ("stats-separator", "TEXT"), (Kind::Separator, ":"), (Scope::Node, Access::RunTime),
         "Separator after the prefix of a key, for statistics by prefix; 1 to 7 bytes"),
-    start(Id::EnableDebugCommand, "enable-debug-command", PROTECTION, "no", Scope::Server,
+    EnableDebugCommand: row("Security", ("enable-debug-command", "NAME"), (PROTECTION, "no"), (Scope::Server, Access::Start),
         "Who may use DEBUG: no (nobody), yes (everybody) or local\n`local` is clients of this machine. A coordinator decides for its clients, and for the nodes of its cluster. Nodes of a fixed list decide for themselves, and see the coordinator as the client."),
-    Param { alias: "lua-time-limit", ..run_time(Id::BusyReplyThreshold, "busy-reply-threshold", Kind::Number { min: 0, max: i64::MAX }, "5000", Scope::Shared,
-        "Milliseconds that a script may run before other clients get -BUSY\nThey can then end it with SCRIPT KILL. With 0, they wait until it ends.") },
-    run_time(Id::ScriptMemoryMax, "script-memory-max", Kind::Size { min: 1 << 20, max: 1 << 40 }, "256mb", Scope::Shared,
+    BusyReplyThreshold: alias("lua-time-limit", row("Scripts", ("busy-reply-threshold", "NUMBER"), (Kind::Number { min: 0, max: i64::MAX }, "5000"), (Scope::Shared, Access::RunTime),
+        "Milliseconds that a script may run before other clients get -BUSY\nThey can then end it with SCRIPT KILL. With 0, they wait until it ends.")),
+    ScriptMemoryMax: row("Scripts", ("script-memory-max", "SIZE"), (Kind::Size { min: 1 << 20, max: 1 << 40 }, "256mb"), (Scope::Shared, Access::RunTime),
         "Memory that the scripts of one worker may use\nA script that needs more ends with an error, and so does one with a larger result."),
-    run_time(Id::NotifyKeyspaceEvents, "notify-keyspace-events", Kind::Events, "", Scope::Node,
+    NotifyKeyspaceEvents: row("Monitoring", ("notify-keyspace-events", "CLASSES"), (Kind::Events, ""), (Scope::Node, Access::RunTime),
         "Classes of keyspace notifications to publish, such as KEA; none if empty\nAs in Redis: K publishes to __keyspace@DB__:KEY, E to __keyevent@DB__:EVENT. The other letters are classes of events: g generic, $ strings, l lists, s sets, h hashes, z sorted sets, t streams, x expired, e evicted, A all of these; n new keys, m misses, o overwritten keys, c changed types. As in Redis 8.8, S, T, I and V publish the fields of hashes to the __subkey channels."),
-    Param { scope: Scope::Node, ..config(Id::TrackingTableMaxKeys, "tracking-table-max-keys", Kind::Number { min: 0, max: i64::MAX }, "1000000") },
-];
+    TrackingTableMaxKeys: no_flag(Param { scope: Scope::Node, ..config("tracking-table-max-keys", Kind::Number { min: 0, max: i64::MAX }, "1000000") }),
+    Aclfile: row("Security", ("aclfile", "FILE"), (Kind::Text, ""), (Scope::Server, Access::Start),
+        "File with users, in lines such as `user app on >password ~app:* +@all`\nACL LOAD reads it again, and ACL SAVE replaces it. Unless it defines the user `default`, that has the password of --requirepass."),
+    AcllogMaxLen: row("Security", ("acllog-max-len", "N"), (Kind::Number { min: 0, max: i64::MAX }, "128"), (Scope::Server, Access::RunTime),
+        "Maximum number of entries that ACL LOG keeps"),
+    AclPubsubDefault: row("Security", ("acl-pubsub-default", "RULE"), (Kind::Choice(&["allchannels", "resetchannels"]), "resetchannels"), (Scope::Server, Access::RunTime),
+        "Channels of a new user: allchannels, or resetchannels for none"),
+    SnapshotDir: common(row("Memory", ("snapshot-dir", "DIR"), (Kind::Text, ""), (Scope::Node, Access::Start),
+        "Directory for snapshots: keys survive an orderly restart\nIt is created if necessary. Each node needs one of its own; `up` makes one inside for each of its nodes. Without it, no key is written to disk.")),
+    Save: row("Memory", ("save", "RULES"), (Kind::Form(save_rules), ""), (Scope::Node, Access::RunTime),
+        "When to save a snapshot: pairs of seconds and changes, such as \"3600 1 60 10000\"\nNeeds --snapshot-dir. A node outside a cluster that starts with rules loads its latest snapshot after a crash, which brings back values that were overwritten since."),
+    Appendonly: row("Memory", ("appendonly", "yes|no"), (Kind::Bool, "no"), (Scope::Node, Access::RunTime),
+        "Log all changes, so that keys survive a power cut\nNeeds --dir or --snapshot-dir."),
+    Appendfsync: row("Memory", ("appendfsync", "WHEN"), (Kind::Choice(&["everysec", "always", "no"]), "everysec"), (Scope::Node, Access::RunTime),
+        "When the log is synced: always, everysec or no\nWith always, replies wait for the disk, and a power cut loses nothing. With everysec, it loses the writes of two seconds at most. With no, the system decides."),
+    AutoAofRewritePercentage: row("Memory", ("auto-aof-rewrite-percentage", "PERCENT"), (Kind::Number { min: 0, max: i32::MAX as i64 }, "100"), (Scope::Node, Access::RunTime),
+        "By how much the log may grow before it is rewritten; 0 is without limit"),
+    AutoAofRewriteMinSize: row("Memory", ("auto-aof-rewrite-min-size", "SIZE"), (Kind::Size { min: 0, max: i64::MAX as u64 }, "67108864"), (Scope::Node, Access::RunTime),
+        "A smaller log is not rewritten automatically"),
+    Atomicity: row("Cluster", ("atomicity", "LEVEL"), (Kind::Choice(&["node", "transactions", "strict"]), "transactions"), (Scope::Shared, Access::RunTime),
+        "What is atomic across nodes: node, transactions or strict\nWith transactions: EXEC, scripts, and commands with several keys except MGET, MSET, DEL, UNLINK, EXISTS and TOUCH. With strict also those, and pipelined writes keep their order. With node nothing, as in a fixed list. At a coordinator, it holds for the whole cluster."),
+    Colocate: row("Cluster", ("colocate", "PREFIX"), (Kind::Form(Rules::normalize), ""), (Scope::Shared, Access::RunTime),
+        "Keep the keys and channels with this prefix on one node, such as bull:\nRepeat it, or separate up to 64 prefixes by spaces. At a coordinator, it holds for the whole cluster. Keys move when a prefix is added or removed, and their clients wait meanwhile."),
+    ColocateAuto: row("Cluster", ("colocate-auto", "yes|no"), (Kind::Bool, "yes"), (Scope::Shared, Access::RunTime),
+        "Keep a small prefix on one node when its transactions keep crossing nodes\nIts rule goes when the prefix grows, or a cluster-aware client uses the nodes. At a coordinator, it holds for the whole cluster."),
+    MinReplicasToWrite: alias("min-slaves-to-write", row("Cluster", ("min-replicas-to-write", "N"), (Kind::Number { min: 0, max: i32::MAX as i64 }, "0"), (Scope::Node, Access::RunTime),
+        "With 1, a node refuses writes while it has no standby in sync\nA node has at most one standby, so a higher number refuses all writes.")),
+    Standby: common(row("Cluster", ("standby", "yes|no"), (Kind::Bool, "no"), (Scope::Node, Access::Start),
+        "Mirror another node, and take over if it fails\nNeeds --join, and as much --maxmemory as that node. The cluster chooses the node, and remembers when the two have changed roles.")),
+    Zone: row("Cluster", ("zone", "NAME"), (Kind::Form(zone), ""), (Scope::Node, Access::Start),
+        "Name for the nodes that may fail together, such as eu-west-1a\nA node gets its standby from another zone if there is one, and otherwise from another host. Needs --join."),
+    StandbyTimeout: row("Cluster", ("standby-timeout", "MS"), (Kind::Number { min: 50, max: 60_000 }, "250"), (Scope::Node, Access::RunTime),
+        "How many milliseconds a node's replies wait for a standby that makes no progress\nThen it goes on without a standby, until that has caught up. A higher value keeps a standby in sync through longer pauses, and makes clients wait for as long."),
+    ReplBacklogSize: row("Cluster", ("repl-backlog-size", "SIZE"), (Kind::Form(backlog_size), "33554432"), (Scope::Node, Access::RunTime),
+        "Memory for the changes that a dropped standby lacks\nWhile they fit, it catches up from them; otherwise it is filled anew. The memory is used only meanwhile, and is not a part of --maxmemory."),
+    ClusterNodeTimeout: row("Cluster", ("cluster-node-timeout", "MS"), (Kind::Number { min: 0, max: i64::MAX }, "15000"), (Scope::Shared, Access::RunTime),
+        "How many milliseconds the slots of a silent node wait for it\nThey are not served meanwhile, and then start empty on other nodes. A standby in sync takes over without this wait, and a node whose port refuses connections is not waited for."),
+    ResumeTimeout: row("Cluster", ("resume-timeout", "SECONDS"), (Kind::Number { min: 0, max: 31_536_000 }, "60"), (Scope::Shared, Access::RunTime),
+        "How many seconds the slots of a stopped node wait for it and its snapshot\nThey are not served meanwhile, and then start empty on other nodes. The time starts anew with each node that returns. A node with a log is awaited without limit."),
+    Recovery: row("Cluster", ("recovery", "CHOICE"), (Kind::Choice(&["auto", "exact", "latest"]), "auto"), (Scope::Shared, Access::RunTime),
+        "What the slots of a cluster start with if no exact copy of their keys is left: exact, latest or auto\nWith exact they start empty, so an overwritten value never returns. With latest they get the newest log, snapshot or dropped standby, which may lack the last writes. auto is latest for nodes with --appendonly, and exact for others."),
+    SentinelMasterName: row("Cluster", ("sentinel-master-name", "NAMES"), (Kind::Text, "mymaster"), (Scope::Coordinator, Access::RunTime),
+        "Names, separated by spaces, under which clients of Redis Sentinel find a coordinator\nGive all the same. Different names get different coordinators. Without any, it refuses SENTINEL."),
+    SentinelPort: row("Cluster", ("sentinel-port", "PORT"), (Kind::Number { min: 0, max: 65_535 }, "0"), (Scope::Coordinator, Access::Start),
+        "Also listen on this port as a Sentinel; 0 is none\nIt is usually 26379, and serves no keys. It has TLS if clients have no plain port, or with --tls-cluster."),
+    SentinelPasswordFile: row("Security", ("sentinel-password-file", "FILE"), (Kind::Text, ""), (Scope::Coordinator, Access::Start),
+        "File with the password for --sentinel-port\nWithout it, anybody can ask there for the addresses of the coordinators."),
+    ShutdownOnSigint: row("Memory", ("shutdown-on-sigint", "OPTIONS"), (Kind::Form(shutdown_options), "default"), (Scope::Server, Access::RunTime),
+        "With nosave, Ctrl-C writes no final snapshot\nThe options now and force have no effect."),
+    ShutdownOnSigterm: row("Memory", ("shutdown-on-sigterm", "OPTIONS"), (Kind::Form(shutdown_options), "default"), (Scope::Server, Access::RunTime),
+        "With nosave, SIGTERM writes no final snapshot\nThe options now and force have no effect."),
+    ExportFieldTtls: row("Memory", ("export-field-ttls", "CHOICE"), (Kind::Choice(&FieldTtls::NAMES), "refuse"), (Scope::Server, Access::RunTime),
+        "How hash fields with a TTL are exported: redis, valkey, drop or refuse\nRedis and Valkey have no common format for them. It applies to `redis-cli --rdb`, and to `larder export` without --field-ttls."),
+    ExportStreamFormat: row("Memory", ("export-stream-format", "CHOICE"), (Kind::Choice(&StreamFormat::NAMES), "refuse"), (Scope::Shared, Access::RunTime),
+        "For whom streams with fields of a few rare lengths are exported: old, new or refuse\nRedis 8.8 and Valkey 9.1 read only the new format of these, earlier versions only the old one. It applies to `redis-cli --rdb`, to `larder export` without --stream-format, and to DUMP, which writes the old one instead of refusing."),
+    TlsPort: row("TLS", ("tls-port", "PORT"), (Kind::Number { min: 0, max: 65_535 }, "0"), (Scope::Server, Access::RunTime),
+        "Port for connections with TLS; 0 is none\nWith it, --port 0 turns the plain port off. A change needs a restart."),
+    TlsCertFile: row("TLS", ("tls-cert-file", "FILE"), (Kind::Text, ""), (Scope::Server, Access::RunTime),
+        "Certificate of this server, followed by its chain\nAll files of TLS are read again when they change."),
+    TlsKeyFile: row("TLS", ("tls-key-file", "FILE"), (Kind::Text, ""), (Scope::Server, Access::RunTime),
+        "Private key of that certificate, without a passphrase"),
+    TlsCaCertFile: row("TLS", ("tls-ca-cert-file", "FILE"), (Kind::Text, ""), (Scope::Server, Access::RunTime),
+        "The CAs whose certificates are accepted from clients and other servers"),
+    TlsCaCertDir: row("TLS", ("tls-ca-cert-dir", "DIR"), (Kind::Text, ""), (Scope::Server, Access::RunTime),
+        "A directory of such CAs, indexed by `openssl rehash`"),
+    TlsAuthClients: row("TLS", ("tls-auth-clients", "WHEN"), (Kind::Choice(&["no", "yes", "optional"]), "yes"), (Scope::Server, Access::RunTime),
+        "Whether clients need a certificate: yes, no or optional"),
+    TlsCluster: row("TLS", ("tls-cluster", "yes|no"), (Kind::Bool, "no"), (Scope::Server, Access::RunTime),
+        "Connect to nodes and other members by TLS\nA member then announces its TLS port. Must be the same on all members. A change needs a restart."),
+    TlsVerifyNames: row("TLS", ("tls-verify-names", "yes|no"), (Kind::Bool, "no"), (Scope::Server, Access::RunTime),
+        "Require that the certificates of other servers name their hosts"),
+    TlsClientCertFile: row("TLS", ("tls-client-cert-file", "FILE"), (Kind::Text, ""), (Scope::Server, Access::RunTime),
+        "Certificate for connecting to other servers, instead of --tls-cert-file"),
+    TlsClientKeyFile: row("TLS", ("tls-client-key-file", "FILE"), (Kind::Text, ""), (Scope::Server, Access::RunTime),
+        "Private key of --tls-client-cert-file"),
+    TlsMetrics: row("TLS", ("tls-metrics", "MODE"), (Kind::Choice(&["no", "yes", "mutual"]), "no"), (Scope::Server, Access::Start),
+        "Serve --metrics by HTTPS: no, yes or mutual\nWith mutual, its clients need a certificate."),
+    TlsProtocols: row("TLS", ("tls-protocols", "LIST"), (Kind::Text, ""), (Scope::Server, Access::RunTime),
+        "Versions to permit: TLSv1.2, TLSv1.3; both if empty"),
+    TlsCiphers: row("TLS", ("tls-ciphers", "LIST"), (Kind::Text, ""), (Scope::Server, Access::RunTime),
+        "Cipher suites to permit for TLS 1.2, by OpenSSL's names; all if empty"),
+    TlsCiphersuites: row("TLS", ("tls-ciphersuites", "LIST"), (Kind::Text, ""), (Scope::Server, Access::RunTime),
+        "Cipher suites to permit for TLS 1.3; all if empty"),
+    TlsPreferServerCiphers: row("TLS", ("tls-prefer-server-ciphers", "yes|no"), (Kind::Bool, "no"), (Scope::Server, Access::RunTime),
+        "Choose the cipher suite by the server's order, not the client's"),
+    TlsSessionCaching: row("TLS", ("tls-session-caching", "yes|no"), (Kind::Bool, "yes"), (Scope::Server, Access::RunTime),
+        "Let clients resume recent sessions"),
+}

@@ -16,23 +16,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use webpki::KeyUsage;
 
-const PORT: Setting = Setting::named("tls-port");
-const CLUSTER: Setting = Setting::named("tls-cluster");
-const METRICS: Setting = Setting::named("tls-metrics");
-const CERT: Setting = Setting::named("tls-cert-file");
-const KEY: Setting = Setting::named("tls-key-file");
-const CLIENT_CERT: Setting = Setting::named("tls-client-cert-file");
-const CLIENT_KEY: Setting = Setting::named("tls-client-key-file");
-const CA_FILE: Setting = Setting::named("tls-ca-cert-file");
-const CA_DIR: Setting = Setting::named("tls-ca-cert-dir");
-const AUTH_CLIENTS: Setting = Setting::named("tls-auth-clients");
-const VERIFY_NAMES: Setting = Setting::named("tls-verify-names");
-const PROTOCOLS: Setting = Setting::named("tls-protocols");
-const CIPHERS: Setting = Setting::named("tls-ciphers");
-const CIPHERSUITES: Setting = Setting::named("tls-ciphersuites");
-const PREFER_SERVER: Setting = Setting::named("tls-prefer-server-ciphers");
-const CACHING: Setting = Setting::named("tls-session-caching");
-
 impl Param {
     pub(crate) fn is_of_tls(&self) -> bool {
         self.name.starts_with("tls-")
@@ -42,22 +25,24 @@ impl Param {
 impl Config {
     /// Returns the port for TLS, or 0.
     pub(crate) fn tls_port(&self) -> u16 {
-        self.number_of(PORT) as u16
+        self.number_of(Setting::TlsPort) as u16
     }
 
     /// Returns whether connections to other servers are encrypted.
     pub(crate) fn has_tls_cluster(&self) -> bool {
-        self.number_of(CLUSTER) != 0
+        self.number_of(Setting::TlsCluster) != 0
     }
 
     /// Sets these two, before the server starts.
     pub(crate) fn set_tls(&self, port: u16, has_cluster: bool) {
-        self.numbers[PORT.0].store(port.into(), Relaxed);
-        self.numbers[CLUSTER.0].store(has_cluster.into(), Relaxed);
+        self.numbers[Setting::TlsPort as usize].store(port.into(), Relaxed);
+        self.numbers[Setting::TlsCluster as usize].store(has_cluster.into(), Relaxed);
     }
 
     pub(crate) fn uses_tls(&self) -> bool {
-        [PORT, CLUSTER, METRICS].into_iter().any(|setting| self.number_of(setting) != 0)
+        [Setting::TlsPort, Setting::TlsCluster, Setting::TlsMetrics]
+            .into_iter()
+            .any(|setting| self.number_of(setting) != 0)
     }
 
     pub(crate) fn tls(&self) -> Arc<Loaded> {
@@ -76,9 +61,9 @@ impl Config {
             wanted.set(param, &self.get(param))?;
         }
         apply(&wanted)?;
-        for setting in [PORT, CLUSTER, METRICS] {
+        for setting in [Setting::TlsPort, Setting::TlsCluster, Setting::TlsMetrics] {
             if wanted.number_of(setting) != self.number_of(setting) {
-                return Err(format!("a change of {} needs a restart", PARAMS[setting.0].name));
+                return Err(format!("a change of {} needs a restart", setting.param().name));
             }
         }
         if self.uses_tls() {
@@ -107,9 +92,17 @@ fn stamp(config: &Config) -> u64 {
     for param in PARAMS.iter().filter(|param| param.is_of_tls()) {
         config.get(param).hash(&mut hasher);
     }
-    let files = [CERT, KEY, CLIENT_CERT, CLIENT_KEY, CA_FILE];
+    let files = [
+        Setting::TlsCertFile,
+        Setting::TlsKeyFile,
+        Setting::TlsClientCertFile,
+        Setting::TlsClientKeyFile,
+        Setting::TlsCaCertFile,
+    ];
     let files = files.into_iter().map(|file| PathBuf::from(config.text_of(file)));
-    for path in files.chain(pem::hashed_files(&config.text_of(CA_DIR)).unwrap_or_default()) {
+    for path in
+        files.chain(pem::hashed_files(&config.text_of(Setting::TlsCaCertDir)).unwrap_or_default())
+    {
         let file = path.metadata().ok();
         file.map(|it| (it.ino(), it.len(), it.ctime(), it.ctime_nsec())).hash(&mut hasher);
     }
@@ -117,23 +110,27 @@ fn stamp(config: &Config) -> u64 {
 }
 
 fn load(config: &Config) -> Result<Loaded> {
-    let text = |setting: Setting| config.get(&PARAMS[setting.0]);
+    let text = |setting: Setting| config.get(setting.param());
     let is_on = |setting: Setting| config.number_of(setting) != 0;
-    let versions = algorithms::versions(&text(PROTOCOLS))?;
-    let cipher_suites = algorithms::suites(&text(CIPHERSUITES), &text(CIPHERS))?;
+    let versions = algorithms::versions(&text(Setting::TlsProtocols))?;
+    let cipher_suites =
+        algorithms::suites(&text(Setting::TlsCiphersuites), &text(Setting::TlsCiphers))?;
     let provider = Arc::new(provider_of(cipher_suites));
 
     let mut own = Vec::new();
     let mut identity = |cert: Setting, key: Setting| -> Result<_> {
-        let (one, other) = (PARAMS[cert.0].name, PARAMS[key.0].name);
+        let (one, other) = (cert.param().name, key.param().name);
         let (cert, key) = (text(cert), text(key));
         ensure!(cert.is_empty() == key.is_empty(), "give both {one} and {other}");
         let found = (!cert.is_empty()).then(|| pem::identity(&cert, &key)).transpose()?;
         own.extend(found.as_ref().map(|found| (cert, found.cert[0].clone())));
         Ok(found)
     };
-    let (as_server, as_client) = (identity(CERT, KEY)?, identity(CLIENT_CERT, CLIENT_KEY)?);
-    let trusted = pem::authorities(&text(CA_FILE), &text(CA_DIR))?;
+    let (as_server, as_client) = (
+        identity(Setting::TlsCertFile, Setting::TlsKeyFile)?,
+        identity(Setting::TlsClientCertFile, Setting::TlsClientKeyFile)?,
+    );
+    let trusted = pem::authorities(&text(Setting::TlsCaCertFile), &text(Setting::TlsCaCertDir))?;
     let has_ca = !trusted.is_empty();
     let mut trusted = Authorities::new(trusted, provider.clone());
     let [as_server, as_client] =
@@ -149,7 +146,7 @@ fn load(config: &Config) -> Result<Loaded> {
             permits(&identity.cert[0], KeyUsage::server_auth()),
             "{}: the certificate's extendedKeyUsage lacks serverAuth, so clients would refuse it: give tls-cert-file \
              one that has it",
-            text(CERT)
+            text(Setting::TlsCertFile)
         );
         let builder = ServerConfig::builder_with_provider(provider.clone())
             .with_protocol_versions(&versions)?;
@@ -160,30 +157,36 @@ fn load(config: &Config) -> Result<Loaded> {
             builder.with_client_cert_verifier(trusted.for_clients(auth == "yes")?)
         };
         let mut server = builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(identity)));
-        server.ignore_client_order = is_on(PREFER_SERVER);
-        if !is_on(CACHING) {
+        server.ignore_client_order = is_on(Setting::TlsPreferServerCiphers);
+        if !is_on(Setting::TlsSessionCaching) {
             server.session_storage = Arc::new(NoServerSessionStorage {});
             server.send_tls13_tickets = 0;
         }
         Ok(Arc::new(server))
     };
     let mut loaded = Loaded { own, ..Loaded::default() };
-    if is_on(PORT) {
-        loaded.clients = Some(server(&text(AUTH_CLIENTS), "set tls-auth-clients to no")?);
+    if is_on(Setting::TlsPort) {
+        loaded.clients =
+            Some(server(&text(Setting::TlsAuthClients), "set tls-auth-clients to no")?);
     }
-    if is_on(METRICS) {
-        let auth = if text(METRICS) == "mutual" { "yes" } else { "no" };
+    if is_on(Setting::TlsMetrics) {
+        let auth = if text(Setting::TlsMetrics) == "mutual" { "yes" } else { "no" };
         loaded.metrics = Some(server(auth, "set tls-metrics to yes")?);
     }
-    if is_on(CLUSTER) {
+    if is_on(Setting::TlsCluster) {
         const IMPLIED: &str =
             ". Only tls-cluster needs that, which `up` implies if it has no plain port";
         ensure!(has_ca, "give tls-ca-cert-file to verify the certificates of nodes{IMPLIED}");
-        let check = if is_on(VERIFY_NAMES) { Check::IssuerAndName } else { Check::Issuer };
-        let path = text(if as_client.is_some() { CLIENT_CERT } else { CERT });
+        let check =
+            if is_on(Setting::TlsVerifyNames) { Check::IssuerAndName } else { Check::Issuer };
+        let path = text(if as_client.is_some() {
+            Setting::TlsClientCertFile
+        } else {
+            Setting::TlsCertFile
+        });
         let shown = as_client.or(as_server);
         // The other servers presumably ask for a certificate if this one does.
-        if let Some(shown) = shown.as_ref().filter(|_| text(AUTH_CLIENTS) != "no") {
+        if let Some(shown) = shown.as_ref().filter(|_| text(Setting::TlsAuthClients) != "no") {
             ensure!(
                 permits(&shown.cert[0], KeyUsage::client_auth()),
                 "{path}: the certificate's extendedKeyUsage lacks clientAuth, so other servers would refuse it: give \

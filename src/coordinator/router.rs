@@ -26,7 +26,7 @@ use super::plan::merge::Join;
 use super::plan::{Part, Planned, Stop};
 use crate::cluster::{Owner, SlotTable};
 use crate::command::{Found, Runs, queued, script_named};
-use crate::config::Id;
+use crate::config::Setting;
 use crate::resp::raw::encode_error;
 use crate::resp::{Args, Error, Proto};
 use crate::server::{Client, Queue, Server, sleep};
@@ -189,7 +189,8 @@ impl Router {
 
     /// Returns how long a request may wait for a slot. A takeover also holds up moves.
     pub(super) fn wait_max(&self) -> Duration {
-        let allowed = Duration::from_millis(self.server.config.number(Id::BackendTimeoutMs));
+        let allowed =
+            Duration::from_millis(self.server.config.number_of(Setting::BackendTimeoutMs));
         if self.has_pairs() { allowed.max(TAKEOVER_MAX) } else { allowed }
     }
 
@@ -308,7 +309,7 @@ impl Router {
     pub(super) fn scatter(&self, sink: Sink, choice: LinkChoice, parts: Vec<Part>) {
         let LinkChoice { proto, class, started, is_quiet } = choice;
         let keys = parts.iter().map(|part| part.keys.clone()).collect();
-        let bytes_max = self.server.config.number(Id::GatherMax) as usize;
+        let bytes_max = self.server.config.number_of(Setting::GatherMax) as usize;
         let gather = Gather::new(sink, keys, bytes_max);
         let routes = self.routes();
         for (index, mut part) in parts.into_iter().enumerate() {

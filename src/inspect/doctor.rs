@@ -1,7 +1,7 @@
 //! LATENCY DOCTOR and MEMORY DOCTOR, in the style of Redis.
 
 use super::info;
-use crate::config::Id;
+use crate::config::Setting;
 use crate::state::Server;
 use crate::stats::{Event, Series, process};
 use crate::store::{Keyspace, Policy};
@@ -42,7 +42,7 @@ fn analyze(series: &Series, now_s: u64) -> Analysis {
 
 /// Returns the report of LATENCY DOCTOR.
 pub fn latency(server: &Server, now_s: u64) -> String {
-    let threshold_ms = server.config.number(Id::LatencyMonitorThreshold);
+    let threshold_ms = server.config.number_of(Setting::LatencyMonitorThreshold);
     let events = server.events.latest();
     if events.is_empty() {
         return match threshold_ms {
@@ -81,9 +81,9 @@ pub fn latency(server: &Server, now_s: u64) -> String {
 
 /// Returns advice if the slow log is configured not to show the events that LATENCY counts.
 fn slowlog_setting(server: &Server, threshold_ms: u64) -> Option<String> {
-    let slower_us = server.config.number(Id::SlowlogLogSlowerThan) as i64;
+    let slower_us = server.config.number_of(Setting::SlowlogLogSlowerThan) as i64;
     let want = format!("CONFIG SET slowlog-log-slower-than {}", threshold_ms.saturating_mul(1000));
-    if slower_us < 0 || server.config.number(Id::SlowlogMaxLen) == 0 {
+    if slower_us < 0 || server.config.number_of(Setting::SlowlogMaxLen) == 0 {
         return Some(format!(
             "- There are latency issues with potentially slow commands you are using. Try to enable the Slow Log \
              using the command '{want}'. If the Slow Log is disabled, slow commands are not logged for you.\n"

@@ -1,7 +1,6 @@
 //! The text of INFO, with the sections and fields that tools read.
 
-use crate::config::APPENDONLY;
-use crate::config::Id;
+use crate::config::Setting;
 use crate::resp::REDIS_VERSION;
 use crate::state::{Client, Server, Topic};
 use crate::stats::process;
@@ -106,7 +105,7 @@ fn server_section(server: &Server, out: &mut String) -> Written {
     )?;
     writeln!(out, "server_time_usec:{}\r", server.now_us())?;
     writeln!(out, "uptime_in_seconds:{uptime}\r\nuptime_in_days:{}\r", uptime / 86_400)?;
-    let hz = server.config.text(Id::Hz);
+    let hz = server.config.text_of(Setting::Hz);
     // Redis's LRU clock: 24 bits of the time in seconds.
     let clock = (server.now_us() / 1_000_000) & 0x00ff_ffff;
     writeln!(out, "hz:{hz}\r\nconfigured_hz:{hz}\r\nlru_clock:{clock}\r")?;
@@ -142,7 +141,7 @@ pub fn overhead(server: &Server, keyspace: &Keyspace<'_>) -> (u64, u64, u64) {
 }
 
 fn clients_section(server: &Server, out: &mut String) -> Written {
-    let max = server.config.number(Id::Maxclients);
+    let max = server.config.number_of(Setting::Maxclients);
     let (query, output) = buffers(server)
         .fold((0, 0), |most, (query, output)| (query.max(most.0), output.max(most.1)));
     writeln!(out, "connected_clients:{}\r\ncluster_connections:0\r", server.clients.len())?;
@@ -250,7 +249,7 @@ fn persistence_section(server: &Server, keyspace: &Keyspace<'_>, out: &mut Strin
 }
 
 fn log_fields(server: &Server, out: &mut String) -> Written {
-    let (status, is_on) = (server.log.status(), server.config.number_of(APPENDONLY) != 0);
+    let (status, is_on) = (server.log.status(), server.config.number_of(Setting::Appendonly) != 0);
     let running = status.rewriting_since.map(|since| since.elapsed());
     // Scripts wait for the end of a rewrite as soon as they have asked for it.
     let is_due = status.is_rewrite_requested || !status.is_open && status.failed_rewrites == 0;
@@ -380,10 +379,10 @@ fn errorstats_section(server: &Server, out: &mut String) -> Written {
 }
 
 fn latencystats_section(server: &Server, out: &mut String) -> Written {
-    if !server.config.is_on(Id::LatencyTracking) {
+    if !server.config.is_yes(Setting::LatencyTracking) {
         return Ok(());
     }
-    let percentiles = server.config.text(Id::LatencyTrackingInfoPercentiles);
+    let percentiles = server.config.text_of(Setting::LatencyTrackingInfoPercentiles);
     for command in server.stats.commands().iter().filter(|command| command.calls > 0) {
         let shown = percentiles.split(' ').filter_map(|percent| {
             let us = command.latency.percentile_us(percent.parse().ok()?);

@@ -1,6 +1,6 @@
 //! Builds a server's own report.
 
-use crate::config::{COLOCATE, Id};
+use crate::config::Setting;
 use crate::report::{
     Cache, Candidate, CommandReport, Form, Latency, ReportingServer, Statistics, Traffic,
     Transactions,
@@ -78,7 +78,7 @@ impl Transactions {
     /// Returns the section of a member of a cluster.
     pub(crate) fn of(server: &Server) -> Option<Self> {
         server.cluster_handle()?;
-        let (stats, colocate) = (&server.transactions, server.config.text_of(COLOCATE));
+        let (stats, colocate) = (&server.transactions, server.config.text_of(Setting::Colocate));
         let (parts_locked, parts_in_doubt) = server.ledger.census();
         let automatic = server.metadata.current().automatic.clone();
         let mut worth_a_rule = stats.worth_a_rule(&colocate);
@@ -120,7 +120,7 @@ fn traffic(server: &Server) -> Traffic {
     let [commands, bytes_in, bytes_out] = server.stats.traffic();
     Traffic {
         clients: server.clients.len() as u64,
-        clients_max: server.config.number(Id::Maxclients),
+        clients_max: server.config.number_of(Setting::Maxclients),
         connections: server.stats.connections.load(Relaxed),
         connections_rejected: server.stats.rejected_connections.load(Relaxed),
         commands,

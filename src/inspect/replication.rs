@@ -1,7 +1,7 @@
 //! A node's part in its pair, in the terms of Redis: for ROLE, HELLO and INFO.
 
 use crate::cluster::Member;
-use crate::config::STANDBY;
+use crate::config::Setting;
 use crate::state::Server;
 use crate::state::replication::{Phase, Status};
 use std::fmt::{Result, Write};
@@ -13,7 +13,7 @@ const NO_BACKLOG: &str = "master_replid2:000000000000000000000000000000000000000
 /// Returns whether a server is a standby, with or without an owner.
 pub(crate) fn is_standby(server: &Server) -> bool {
     server.member().is_some_and(|cluster| {
-        let has_flag = server.config.number_of(STANDBY) != 0;
+        let has_flag = server.config.number_of(Setting::Standby) != 0;
         cluster.cluster_view().table.is_standby(cluster.id, &cluster.address, has_flag)
     })
 }

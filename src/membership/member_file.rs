@@ -3,7 +3,7 @@
 
 use crate::cluster::SlotSet;
 use crate::cluster::tenures::{Provenance, SERVED, Source};
-use crate::config::SNAPSHOT_DIR;
+use crate::config::Setting;
 use crate::journal::{Damaged, frame};
 use crate::server::Server;
 use crate::snapshot::{self, Found};
@@ -116,7 +116,7 @@ impl MemberFile {
                     keys = Some(file.summary.keys).filter(|&keys| keys > 0),
                     "this node starts empty. Its file is not loaded, as its values may be outdated: {why}. To load the keys \
                      nevertheless, with the directories of all nodes: larder restore --unloaded {} COORDINATOR",
-                    server.config.text_of(SNAPSHOT_DIR)
+                    server.config.text_of(Setting::SnapshotDir)
                 );
             }
             Ok(())

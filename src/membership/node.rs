@@ -28,7 +28,7 @@ use crate::cluster::{
     ClusterHandle, Epoch, Fence, Grant, Identity, Lease, Monitor, NodeAction, NodeId, Order,
     SILENT_MS, SlotSet, Transfers, capacity, now_ms,
 };
-use crate::config::{APPENDONLY, Id, LOG_NEEDS_LEVEL, STANDBY, ZONE};
+use crate::config::{LOG_NEEDS_LEVEL, Setting};
 use crate::net::reachable;
 use crate::node::inheritance;
 use crate::replication::transfer::copier::Copier;
@@ -143,8 +143,11 @@ impl Driver {
         inheritance::register(&server);
         let copier = Copier::new(server.clone(), cluster.clone(), store.clone());
         let mut lease =
-            Lease::new(identity, capacity(server.config.number(Id::Maxmemory)), now_ms());
-        lease.offer(server.config.number_of(STANDBY) != 0, server.config.text_of(ZONE));
+            Lease::new(identity, capacity(server.config.number_of(Setting::Maxmemory)), now_ms());
+        lease.offer(
+            server.config.number_of(Setting::Standby) != 0,
+            server.config.text_of(Setting::Zone),
+        );
         if cluster.has_sibling.load(Relaxed) {
             lease.set_machine(cluster.card().machine);
         }
@@ -391,7 +394,7 @@ impl Driver {
     fn check_level(&self) {
         let (server, table) = (&self.server, self.lease.cluster_table());
         let is_old = table.epoch > 0 && !table.has_tenures() && server.metadata.level() < 2;
-        if is_old && server.config.number_of(APPENDONLY) != 0 && !server.has_failed() {
+        if is_old && server.config.number_of(Setting::Appendonly) != 0 && !server.has_failed() {
             tracing::error!("--appendonly: {LOG_NEEDS_LEVEL}");
             server.fail();
         }
@@ -423,7 +426,7 @@ impl Driver {
                         heartbeat.epoch = self.lease.cluster_table().epoch;
                     }
                     // CONFIG SET may just have changed it.
-                    heartbeat.capacity = capacity(self.server.config.number(Id::Maxmemory));
+                    heartbeat.capacity = capacity(self.server.config.number_of(Setting::Maxmemory));
                     let mut profile = profile(&self.server, &self.store, self.transfers.clone());
                     profile.pairing = self.lease.report();
                     self.network.profile = Some(profile);
@@ -569,7 +572,7 @@ impl Driver {
         self.cluster.set_lost_keys(self.transfers.lost.total());
         self.act(actions);
         // CONFIG SET may have changed it.
-        let offered = capacity(self.server.config.number(Id::Maxmemory));
+        let offered = capacity(self.server.config.number_of(Setting::Maxmemory));
         let actions = self.lease.resize(now, offered);
         self.act(actions);
         let actions = self.lease.set_sweeping(now, !self.dirty.is_empty());

@@ -6,7 +6,7 @@ use crate::cluster::{
     Change, ClusterHandle, ClusterTable, Monitor, NegotiatedVersions, NodeId, Profile, SlotSet,
     Transfers, slot_of,
 };
-use crate::config::{Id, format_size};
+use crate::config::{Setting, format_size};
 use crate::logging::{is_exiting, is_starting};
 use crate::server::Server;
 use crate::store::Store;
@@ -93,10 +93,10 @@ pub(super) fn profile(server: &Server, store: &Store, transfers: Transfers) -> P
     Profile {
         policy: store.budget.policy().name().to_owned(),
         has_password: server.has_password(),
-        is_protected: is_loopback || server.config.is_on(Id::ProtectedMode),
+        is_protected: is_loopback || server.config.is_yes(Setting::ProtectedMode),
         clock_ms: Some(server.now_us() / 1000),
         transfers,
-        databases: Some(server.config.number(Id::Databases)),
+        databases: Some(server.config.number_of(Setting::Databases)),
         ..Profile::default()
     }
 }

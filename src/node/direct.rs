@@ -5,7 +5,7 @@ use super::member::{LeaseGuard, Member};
 use super::{blocking, prefetch};
 use crate::cluster::{Owner, SlotTable};
 use crate::command::{self, Context, Found, Route, flag, stored_bytes};
-use crate::config::Id;
+use crate::config::Setting;
 use crate::coordinator::Coordinator;
 use crate::resp::{Args, Error, Reply};
 use crate::server::{BATCH_MAX, Call, Outcome, Queue, Service, Usage, for_keeping};
@@ -63,7 +63,7 @@ impl Seat {
             || server.pause.is_known())
             && server.monitors.is_empty()
             // The client's next write, at another node, would often be notified first.
-            && server.config.number(Id::NotifyKeyspaceEvents) == 0
+            && server.config.number_of(Setting::NotifyKeyspaceEvents) == 0
             && server.check_writable().is_ok()
     }
 

@@ -32,8 +32,8 @@ struct Peer {
 impl Peer {
     fn start(id: u8, workers: usize, settings: &[(&str, &str)]) -> Self {
         let config = Config::default();
-        config.set_number(crate::config::Id::EnableDebugCommand, crate::config::DEBUG_YES);
-        config.set_number(crate::config::Id::ClusterEnabled, 1);
+        config.set_number_of(crate::config::Setting::EnableDebugCommand, crate::config::DEBUG_YES);
+        config.set_number_of(crate::config::Setting::ClusterEnabled, 1);
         for &(name, value) in settings {
             let param = PARAMS.iter().find(|param| param.name == name).unwrap();
             config.set(param, value).unwrap();

@@ -13,7 +13,7 @@ mod room;
 pub(super) mod target;
 
 use crate::cluster::{ClusterHandle, Epoch, NodeId, SlotSet, slot_of};
-use crate::config::Id;
+use crate::config::Setting;
 use crate::journal::Reader;
 use crate::server::Server;
 use crate::store::DbSet;
@@ -251,7 +251,7 @@ impl Transfer {
     /// The cluster does not store it at feature level 0, or if cluster-aware clients set it at each node.
     async fn pass_on_events(&self, target: &mut Target) -> Result<()> {
         const NAME: &str = "notify-keyspace-events";
-        let own = Classes::from_bits(self.server.config.number(Id::NotifyKeyspaceEvents));
+        let own = Classes::from_bits(self.server.config.number_of(Setting::NotifyKeyspaceEvents));
         if !self.server.metadata.current().settings.contains_key(NAME)
             && own != Classes::default()
             && target.ask(&["CONFIG", "GET", NAME], REPLY_MAX).await?.ends_with("$0")

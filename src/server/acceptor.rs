@@ -5,7 +5,7 @@ use super::handle::{Arrival, WorkerHandle};
 use super::listener::prepare;
 use super::timers::sleep;
 use super::{Listeners, Server};
-use crate::config::Id;
+use crate::config::Setting;
 use crate::net::StdStream;
 use std::io;
 use std::net::{SocketAddr, TcpStream};
@@ -71,7 +71,7 @@ async fn accept_unix(unix: Option<&UnixListener>) -> std::io::Result<tokio::net:
 
 /// Sets the options of a client's socket. Returns the address that it has connected to.
 pub(super) fn set_up(server: &Server, stream: &TcpStream) -> io::Result<String> {
-    prepare(stream, server.config.number(Id::TcpKeepalive))?;
+    prepare(stream, server.config.number_of(Setting::TcpKeepalive))?;
     Ok(stream.local_addr()?.to_string())
 }
 
@@ -86,7 +86,7 @@ fn by_tcp(server: &Server, stream: TcpStream, peer: SocketAddr) -> io::Result<Ne
 }
 
 fn by_unix(server: &Server, stream: UnixStream) -> Newcomer {
-    let path = format!("{}:0", server.config.text(Id::Unixsocket));
+    let path = format!("{}:0", server.config.text_of(Setting::Unixsocket));
     Newcomer { stream: StdStream::Unix(stream), peer: path.clone(), local: path, ip: None }
 }
 

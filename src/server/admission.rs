@@ -9,7 +9,7 @@ use super::handle::{Arrival, WorkerHandle};
 use super::pending::{Pending, PendingLimits, Registration};
 use super::timers::{self, sleep};
 use super::{Client, DENIED, Role, Server};
-use crate::config::Id;
+use crate::config::Setting;
 use crate::net::StdStream;
 use crate::resp::Error;
 use crate::state::TOO_MANY_CLIENTS;
@@ -45,7 +45,7 @@ impl Newcomer {
     /// Returns whether protected mode applies to it.
     fn is_foreign(&self, server: &Server) -> bool {
         self.ip.is_some_and(|ip| !ip.to_canonical().is_loopback())
-            && server.config.is_on(Id::ProtectedMode)
+            && server.config.is_yes(Setting::ProtectedMode)
             && !server.has_password()
     }
 
@@ -90,7 +90,7 @@ pub(super) fn is_full(server: &Server) -> bool {
 }
 
 fn is_at_maxclients(server: &Server) -> bool {
-    server.clients.len() as u64 >= server.config.number(Id::Maxclients)
+    server.clients.len() as u64 >= server.config.number_of(Setting::Maxclients)
 }
 
 /// Registers a connection. Returns `None` if it is refused, or is surplus and may be given to a worker later.

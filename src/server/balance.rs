@@ -15,7 +15,7 @@
 use super::Server;
 use super::cores::Cores;
 use super::handle::WorkerHandle;
-use crate::config::Id;
+use crate::config::Setting;
 use rustix::time::{ClockId, clock_gettime};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -204,7 +204,8 @@ impl Balancer {
         match self.policy.decide(&load, workers) {
             Decision::Stay => {}
             Decision::Spread { from, to } => spread(server, from, to),
-            Decision::Gather { .. } if in_use as u64 <= server.config.number(Id::WorkersMin) => {}
+            Decision::Gather { .. }
+                if in_use as u64 <= server.config.number_of(Setting::WorkersMin) => {}
             Decision::Gather { to } => gather(server, in_use - 1, to),
         }
     }

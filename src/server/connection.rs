@@ -16,7 +16,7 @@ use super::dispatch::Service;
 use super::input::{Input, READ_BYTES};
 use super::{Replies, Session};
 use crate::command::{LastCommand, watch_link};
-use crate::config::Id;
+use crate::config::Setting;
 use crate::net::Stream;
 use crate::resp::Decoder;
 use crate::stats::{Timestamp, WorkerStats};
@@ -257,7 +257,7 @@ impl<S: Service> Connection<S> {
     /// Returns whether another request may be executed.
     #[inline(always)]
     pub(super) fn has_room(&self) -> bool {
-        let most = || self.worker.server.config.number(Id::PipelineMax) as usize;
+        let most = || self.worker.server.config.number_of(Setting::PipelineMax) as usize;
         self.replies.borrow().has_room(most)
     }
 }

@@ -8,7 +8,7 @@ use super::input::Usage;
 use super::standby::Inflow;
 use super::{DENIED, Queue, Replies, ReplyMode, Server, Session, metadata, replicas, saving};
 use crate::command::{self, Command, Copies, Found, Route, find, flag, with_node};
-use crate::config::{BULK_BYTES_MAX, DEBUG_LOCAL, DEBUG_YES, Id};
+use crate::config::{BULK_BYTES_MAX, DEBUG_LOCAL, DEBUG_YES, Setting};
 use crate::resp::{Args, Error, Limits, Reply};
 use crate::stats::{Timestamp, WorkerStats};
 use std::any::Any;
@@ -154,7 +154,7 @@ impl Call<'_> {
     fn is_allowed(&self, row: &Command) -> bool {
         !row.has(flag::PROTECTED)
             || self.session.is_internal()
-            || match self.server.config.number(Id::EnableDebugCommand) {
+            || match self.server.config.number_of(Setting::EnableDebugCommand) {
                 DEBUG_LOCAL => self.session.client.is_local(),
                 allowed => allowed == DEBUG_YES,
             }
@@ -306,7 +306,7 @@ fn reject_in_doubt(call: &mut Call<'_>, found: Found, args: Args<'_>, error: Err
 /// turned off. It could not, as AUTH fails if there is no password.
 #[inline]
 pub(super) fn log_in_if_open(server: &Server, session: &mut Session) {
-    let is_denied = || session.is_restricted() && server.config.is_on(Id::ProtectedMode);
+    let is_denied = || session.is_restricted() && server.config.is_yes(Setting::ProtectedMode);
     if !session.is_authenticated()
         && !is_denied()
         && let Some(user) = server.open_user()
@@ -319,8 +319,11 @@ pub(super) fn log_in_if_open(server: &Server, session: &mut Session) {
 /// coordinator on a link, or a node that copies keys here. Refusing one would close the connection, and fail all others.
 #[inline]
 pub(super) fn limits(server: &Server, authenticated: bool, is_prechecked: bool) -> Limits {
-    let bulk_max =
-        if is_prechecked { BULK_BYTES_MAX } else { server.config.number(Id::ProtoMaxBulkLen) };
+    let bulk_max = if is_prechecked {
+        BULK_BYTES_MAX
+    } else {
+        server.config.number_of(Setting::ProtoMaxBulkLen)
+    };
     Limits { bulk_max: bulk_max as i64, authenticated }
 }
 
@@ -534,7 +537,7 @@ fn enqueue(
         call.stats.rejected(found.id);
         return reject(call, args, error);
     }
-    let limit = call.server.config.number(Id::ClientQueryBufferLimit) as usize;
+    let limit = call.server.config.number_of(Setting::ClientQueryBufferLimit) as usize;
     if let Some(queue) = &mut call.session.queue {
         if queue.bytes > limit {
             let text = "ERR the queued commands are larger than client-query-buffer-limit";

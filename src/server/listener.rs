@@ -1,6 +1,6 @@
 //! Listening sockets.
 
-use crate::config::{Config, Id, check_address, join_address, port_of};
+use crate::config::{Config, Setting, check_address, join_address, port_of};
 use crate::config_file::{self, further_hosts};
 use anyhow::{Context, Result, anyhow, bail};
 use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
@@ -47,7 +47,7 @@ impl Listeners {
         by: &str,
         for_clients: bool,
     ) -> Result<Self> {
-        let backlog = config.number(Id::TcpBacklog) as i32;
+        let backlog = config.number_of(Setting::TcpBacklog) as i32;
         if config.uses_tls() {
             config.reload_tls(&[]).map_err(|why| anyhow!(why))?;
         }
@@ -70,11 +70,11 @@ impl Listeners {
             true => (on_all_hosts(tcp, backlog)?, on_all_hosts(tls, backlog)?),
             false => (Vec::from_iter(tcp), Vec::from_iter(tls)),
         };
-        let path = config.text(Id::Unixsocket);
+        let path = config.text_of(Setting::Unixsocket);
         let (unix, unix_path) = if path.is_empty() {
             (None, None)
         } else {
-            (Some(bind_unix(&path, &config.text(Id::Unixsocketperm))?), Some(path))
+            (Some(bind_unix(&path, &config.text_of(Setting::Unixsocketperm))?), Some(path))
         };
         Ok(Listeners { tcp, tls, unix, unix_path, addr: local })
     }

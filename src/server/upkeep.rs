@@ -5,7 +5,7 @@ use super::attendant::has_input;
 use super::balance::Balancer;
 use super::timers::{interval, sleep};
 use super::{Client, Server};
-use crate::config::Id;
+use crate::config::Setting;
 use crate::stats::{Event, SAMPLE_MS, process};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -45,7 +45,7 @@ pub(super) async fn upkeep(server: Arc<Server>, mut balancer: Balancer) {
 /// Closes clients that have been idle for the `timeout`, or whose output has exceeded the soft limit for too long. If
 /// the server is full, also closes idle ones without a login: they would keep out all others.
 async fn close_overdue(server: &Server) {
-    let timeout_ms = server.config.number(Id::Timeout) * 1000;
+    let timeout_ms = server.config.number_of(Setting::Timeout) * 1000;
     let is_full = is_full(server);
     if timeout_ms == 0 && !is_full && !server.clients.memory.has_owing() {
         return;
@@ -136,7 +136,7 @@ mod tests {
     #[tokio::test]
     async fn idle_connections_without_a_login_do_not_keep_others_out() {
         let config = Config::default();
-        config.set_number(Id::Maxclients, 4);
+        config.set_number_of(Setting::Maxclients, 4);
         let server = Server::new(Role::Node, config, None, 1, crate::command::entries());
         let now = server.now_us() / 1000;
         let connect = |is_logged_in: bool, since: u64| {

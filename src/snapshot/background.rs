@@ -3,7 +3,7 @@
 use super::directory::{self, LATEST, LOG};
 use super::kept::{self, Known};
 use super::save::{Content, NO_KEYS, save};
-use crate::config::SAVE;
+use crate::config::Setting;
 use crate::slot::SlotSet;
 use crate::state::{Saved, Server};
 use anyhow::{Context, Result, ensure};
@@ -56,7 +56,7 @@ fn is_suspended(server: &Server) -> bool {
 /// Returns whether a rule asks for a save, this long after the last one.
 fn is_due(server: &Server, elapsed: Duration) -> bool {
     let Some(store) = server.store.as_ref().filter(|_| !is_suspended(server)) else { return false };
-    let rules = server.config.text_of(SAVE);
+    let rules = server.config.text_of(Setting::Save);
     let numbers: Vec<u64> = rules.split(' ').filter_map(|word| word.parse().ok()).collect();
     let ripe = numbers.as_chunks().0.iter().filter(|[seconds, _]| elapsed.as_secs() >= *seconds);
     let least = ripe.map(|[_, changes]| *changes).min();

@@ -8,7 +8,7 @@ mod file;
 use super::directory::{self, LATEST, LOG};
 use super::format::Rounds;
 use super::kept;
-use crate::config::{APPENDONLY, Setting};
+use crate::config::Setting;
 use crate::durable::Draft;
 use crate::state::replication::Outflow;
 use crate::state::{LogFailure, Server, SyncPolicy};
@@ -21,9 +21,6 @@ use std::thread::{Builder, Scope, ScopedJoinHandle};
 use std::time::{Duration, Instant};
 use tokio::runtime::Runtime;
 
-const PERCENTAGE: Setting = Setting::named("auto-aof-rewrite-percentage");
-const MIN_SIZE: Setting = Setting::named("auto-aof-rewrite-min-size");
-
 /// Interval at which changes that nobody waits for are written; and the same after a second without any.
 const TICK: Duration = Duration::from_millis(10);
 const IDLE_TICK: Duration = Duration::from_millis(50);
@@ -34,7 +31,7 @@ const WATCH: Duration = Duration::from_millis(100);
 const RETRY_MAX: Duration = Duration::from_secs(16);
 
 pub(super) fn is_wanted(server: &Server) -> bool {
-    server.config.number_of(APPENDONLY) != 0
+    server.config.number_of(Setting::Appendonly) != 0
 }
 
 /// Starts the thread, for a node that does not serve yet. If it is to have a log, that has all keys when this returns.
@@ -257,10 +254,11 @@ impl<'scope, 'env> Keeper<'scope, 'env> {
     fn is_rewrite_due(&self) -> bool {
         let config = &self.server.config;
         let has_grown = |file: &LogFile| {
-            let (percent, bytes) = (config.number_of(PERCENTAGE), file.bytes());
+            let (percent, bytes) =
+                (config.number_of(Setting::AutoAofRewritePercentage), file.bytes());
             let growth = u128::from(bytes - file.base_bytes) * 100;
             percent > 0
-                && bytes >= config.number_of(MIN_SIZE)
+                && bytes >= config.number_of(Setting::AutoAofRewriteMinSize)
                 && growth >= u128::from(file.base_bytes) * u128::from(percent)
                 && file.has_grown()
         };

@@ -9,7 +9,7 @@ use super::directory::{self, FINAL, LATEST};
 use super::save::{Content, save};
 use crate::command::Replay;
 use crate::command::scripting::library;
-use crate::config::{Id, format_size};
+use crate::config::{Setting, format_size};
 use crate::dump::aof::RedisFiles;
 use crate::dump::rdb::{Key, Reader, Record};
 use crate::slot::SlotSet;
@@ -161,7 +161,7 @@ fn restore(server: &Server, replay: &mut Replay, key: &Key) -> Result<bool> {
     if (1..=server.now_us() / 1000).contains(&key.expires_at) {
         return Ok(true);
     }
-    let count = server.config.number(Id::Databases);
+    let count = server.config.number_of(Setting::Databases);
     ensure!(
         key.db < count,
         "there is no database {}: `databases` is {count}, and may be {DATABASES_MAX} at most",

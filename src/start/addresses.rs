@@ -1,6 +1,6 @@
 //! The addresses on the command line of a server: its own, and those of a coordinator's nodes.
 
-use crate::config::{DEFAULT_HOST, DEFAULT_PORT, Id, Misuse, join_address, split_addresses};
+use crate::config::{DEFAULT_HOST, DEFAULT_PORT, Misuse, Setting, join_address, split_addresses};
 use crate::server::Server;
 use anyhow::{Context, Result, bail};
 use clap::ArgMatches;
@@ -88,7 +88,7 @@ pub(super) fn nodes(matches: &ArgMatches) -> Result<Vec<String>> {
 /// Returns the command with which redis-cli connects to a server.
 pub(super) fn client_command(server: &Server) -> String {
     if server.port() == 0 {
-        return format!("redis-cli -s {}", server.config.text(Id::Unixsocket));
+        return format!("redis-cli -s {}", server.config.text_of(Setting::Unixsocket));
     }
     // Without -h, redis-cli connects to 127.0.0.1.
     let ip = server.addr().map_or(Ipv4Addr::LOCALHOST.into(), |addr| addr.ip());

@@ -3,7 +3,7 @@
 
 use super::layout::Layout;
 use super::standbys::{NODE_DIR, STANDBY_DIR};
-use crate::config::{ACLFILE, Config, Id, SNAPSHOT_DIR, find};
+use crate::config::{Config, Setting, find};
 use crate::config_file::FILE;
 use crate::membership::DataDir;
 use crate::snapshot;
@@ -13,8 +13,8 @@ use std::path::{Path, PathBuf};
 
 /// Prepares such a directory, before the members open it.
 pub(super) fn prepare(config: &Config, layout: &Layout) -> Result<()> {
-    let snapshots = config.text_of(SNAPSHOT_DIR);
-    let path = match config.text(Id::DataDir) {
+    let snapshots = config.text_of(Setting::SnapshotDir);
+    let path = match config.text_of(Setting::DataDir) {
         path if !path.is_empty() => path,
         _ if snapshots.is_empty() => return Ok(()),
         _ => format!("{snapshots}/member"),
@@ -45,8 +45,8 @@ pub(super) fn prepare(config: &Config, layout: &Layout) -> Result<()> {
         content.is_some_and(|it| it.values.contains_key(name) || it.overridden.contains(name))
             && find(name.as_bytes()).is_some_and(|param| !param.is_uniform())
     };
-    let has_users =
-        !config.text_of(ACLFILE).is_empty() || content.is_some_and(|it| !it.users.is_empty());
+    let has_users = !config.text_of(Setting::Aclfile).is_empty()
+        || content.is_some_and(|it| !it.users.is_empty());
     for (member, is_original) in [(&data, true)].into_iter().chain(own.iter().map(|it| (it, false)))
     {
         member.forget_metadata(is_given, has_users, is_original)?;

@@ -2,7 +2,7 @@
 
 use super::addresses;
 use crate::client::import::read_appended;
-use crate::config::{ACLFILE, Config, Id, PARAMS, Param, SavedPassword, read_text};
+use crate::config::{Config, PARAMS, Param, SavedPassword, Setting, read_text};
 use crate::config_file::{Content, FILE, File, Location, Saved, Values, has_open_default};
 use crate::dump::aof::RedisFiles;
 use crate::durable::create_directory;
@@ -125,7 +125,7 @@ pub(crate) fn check(role: &str, loaded: &Loaded) -> Result<()> {
         config.set_tls(config.tls_port(), true);
     }
     config.reload_tls(&[]).map_err(Error::msg)?;
-    let path = config.text_of(ACLFILE);
+    let path = config.text_of(Setting::Aclfile);
     if !path.is_empty() {
         let text = read_text(&path).with_context(|| format!("cannot read the ACL file {path}"))?;
         loaded.compile(&acl::lines_of(&path, &text).map_err(Error::msg)?)?;
@@ -159,7 +159,9 @@ pub(super) fn configure(config: &Config) -> Result<()> {
     config.set_users(at_start.users.clone());
     let has_flag = |param: &Param| {
         param.is_flag()
-            || [Id::Port, Id::Bind, Id::Loglevel].map(|id| id as usize).contains(&param.index)
+            || [Setting::Port, Setting::Bind, Setting::Loglevel]
+                .map(|id| id as usize)
+                .contains(&param.index)
     };
     for param in PARAMS.iter().filter(|param| !has_flag(param)) {
         if let Some(value) = at_start.values.get(param.name) {

@@ -1,6 +1,6 @@
 //! Opens the HTTP port of a server: that of `--metrics`, or the one that `up` has by default.
 
-use crate::config::{Config, Id, Misuse, PARAMS};
+use crate::config::{Config, Misuse, Setting};
 use crate::logging::{detail, say};
 use crate::metrics::Metrics;
 use crate::net::reachable;
@@ -30,7 +30,7 @@ pub(super) fn serve_metrics(metrics: Option<Metrics>, running: &mut Running) -> 
 
 /// Binds the address of `--metrics`. Adds `offset` to the port, so that each node of `up` has its own.
 pub(super) fn bind_metrics(config: &Config, offset: u16) -> Result<Option<Metrics>> {
-    let mut addr = config.text(Id::Metrics);
+    let mut addr = config.text_of(Setting::Metrics);
     if addr.is_empty() || addr == OFF {
         return Ok(None);
     }
@@ -46,7 +46,7 @@ pub(super) fn bind_metrics(config: &Config, offset: u16) -> Result<Option<Metric
     }
     let metrics = Metrics::bind(&addr)?;
     config
-        .set(&PARAMS[Id::Metrics as usize], &metrics.addr.to_string())
+        .set(Setting::Metrics.param(), &metrics.addr.to_string())
         .map_err(|reason| anyhow!(reason))?;
     Ok(Some(metrics))
 }
@@ -54,7 +54,7 @@ pub(super) fn bind_metrics(config: &Config, offset: u16) -> Result<Option<Metric
 /// Prints the address of the page of `up`, and serves it if `--metrics` does not. Must be called after all servers have
 /// their ports. No failure stops the start.
 pub(super) fn offer_page(coordinator: &mut Running, is_any_port: bool) {
-    let addr = match coordinator.server.config.text(Id::Metrics).as_str() {
+    let addr = match coordinator.server.config.text_of(Setting::Metrics).as_str() {
         OFF => return,
         "" => serve_page(coordinator, if is_any_port { ANY_PORT } else { PAGE }),
         given => given.parse::<SocketAddr>().map_err(anyhow::Error::from),
@@ -68,7 +68,7 @@ pub(super) fn offer_page(coordinator: &mut Running, is_any_port: bool) {
 
 fn serve_page(coordinator: &mut Running, addr: &str) -> Result<SocketAddr> {
     let server = &coordinator.server;
-    let is_tls_only = server.config.tls_port() != 0 && server.config.number(Id::Port) == 0;
+    let is_tls_only = server.config.tls_port() != 0 && server.config.number_of(Setting::Port) == 0;
     // Certificates may be all that keeps other users of this machine from the keys.
     if is_tls_only && !server.has_password() && server.config.tls().metrics.is_none() {
         bail!("clients need TLS, so give --tls-metrics, --metrics or a password");

@@ -2,7 +2,9 @@
 //! of one host do not collide.
 
 use super::addresses;
-use crate::config::{Config, Id, Misuse, check_address, join_address, port_of, split_addresses};
+use crate::config::{
+    Config, Misuse, Setting, check_address, join_address, port_of, split_addresses,
+};
 use crate::config_file::further_hosts;
 use crate::server::resolve;
 use anyhow::{Context, Result, bail};
@@ -36,7 +38,7 @@ impl Layout {
         let (plain, tls) =
             (matches.get_one::<u16>("port").copied().unwrap_or(0), config.tls_port());
         let port = if tls != 0 && (config.has_tls_cluster() || plain == 0) { tls } else { plain };
-        let (given, listed) = (config.text(Id::ClusterAddr), config.text(Id::Join));
+        let (given, listed) = (config.text_of(Setting::ClusterAddr), config.text_of(Setting::Join));
         let mut hosts = vec![addresses::with_port(matches, 0)?];
         hosts.extend(further_hosts().flat_map(|host| join_address(host, 0)));
         let base = if given.is_empty() {
@@ -60,7 +62,7 @@ impl Layout {
         let ips =
             hosts.iter().map(|host| Ok(resolve(host)?[0].ip())).collect::<Result<Vec<_>>>()?;
         let mut ip = ips.iter().copied().find(|ip| !ip.is_loopback()).unwrap_or(ips[0]);
-        let announced = config.text(Id::ClusterAnnounce);
+        let announced = config.text_of(Setting::ClusterAnnounce);
         let announced_port = port_of(&announced);
         let host = match announced_port {
             Some(_) => host_of(&announced).to_owned(),

@@ -5,7 +5,7 @@ use super::member::{self, UpMember};
 use super::standbys::{NODE_DIR, STANDBY_DIR};
 use super::{addresses, alone, file, memory, sentinel, standbys, warm};
 use crate::cluster::{Owner, SLOTS};
-use crate::config::{APPENDONLY, Config, Id, Misuse, SAVE, SNAPSHOT_DIR, format_size};
+use crate::config::{Config, Misuse, Setting, format_size};
 use crate::durable::{Draft, create_directory};
 use crate::logging::{self, say};
 use crate::membership::ClusterKey;
@@ -31,7 +31,8 @@ const FOUNDING: &str = "a new cluster begins when all machines of --join run, ea
 /// Returns the part of the coordinator.
 pub(super) fn plan(config: &Config, matches: &ArgMatches) -> Result<UpMember> {
     let layout = Layout::new(config, matches)?;
-    let (given, directory) = (config.text(Id::ClusterKeyFile), config.text_of(SNAPSHOT_DIR));
+    let (given, directory) =
+        (config.text_of(Setting::ClusterKeyFile), config.text_of(Setting::SnapshotDir));
     let stored = format!("{directory}/{KEY_FILE}");
     let key = if !given.is_empty() {
         ClusterKey::read(&given)?
@@ -50,7 +51,10 @@ pub(super) fn plan(config: &Config, matches: &ArgMatches) -> Result<UpMember> {
         }
         key
     };
-    if !layout.join.is_empty() && directory.is_empty() && config.text(Id::DataDir).is_empty() {
+    if !layout.join.is_empty()
+        && directory.is_empty()
+        && config.text_of(Setting::DataDir).is_empty()
+    {
         bail!(Misuse(
             "--join needs --dir, where the machine remembers its cluster. With `--save \"\"`, no key is written there".to_owned()
         ));
@@ -105,18 +109,19 @@ pub(super) fn introduce(coordinator: &Server, nodes: &[Running], layout: &Layout
         let ports: Vec<_> = ports.iter().map(u16::to_string).collect();
         say(&format!("Ports to open for the other machines: {}", ports.join(", ")));
     }
-    let limit = match node.config.number(Id::Maxmemory) {
+    let limit = match node.config.number_of(Setting::Maxmemory) {
         0 => "no limit".to_owned(),
         bytes if node.metadata.current().settings.contains_key("maxmemory") => format_size(bytes),
         bytes => format_size(bytes) + node.default_maxmemory.get().map_or("", String::as_str),
     };
-    let policy = Policy::from_index(node.config.number(Id::MaxmemoryPolicy)).name();
+    let policy = Policy::from_index(node.config.number_of(Setting::MaxmemoryPolicy)).name();
     let standby = if nodes.len() > 1 { "; a standby takes as much again" } else { "" };
     say(&format!("Memory for keys: {limit}, {policy}{standby}"));
-    let (directory, rules) = (config.text_of(SNAPSHOT_DIR), node.config.text_of(SAVE));
+    let (directory, rules) =
+        (config.text_of(Setting::SnapshotDir), node.config.text_of(Setting::Save));
     say(&match directory.as_str() {
         "" => "On disk: no keys, so a stop loses them. --dir keeps them".to_owned(),
-        _ if node.config.number_of(APPENDONLY) != 0 => {
+        _ if node.config.number_of(Setting::Appendonly) != 0 => {
             format!("On disk, in {directory}: a log of all changes")
         }
         _ if rules.is_empty() => format!("On disk, in {directory}: a snapshot at each stop"),
@@ -179,7 +184,7 @@ fn is_dump_due(node: &Server) -> bool {
 /// Makes clients wait, if the server is about to load the files of Redis.
 pub(super) fn hold_clients(coordinator: &Server) {
     let directory =
-        Path::new(&coordinator.config.text_of(SNAPSHOT_DIR)).join(format!("{NODE_DIR}1"));
+        Path::new(&coordinator.config.text_of(Setting::SnapshotDir)).join(format!("{NODE_DIR}1"));
     if file::dump().is_some_and(|files| snapshot::is_due(&directory, files)) {
         coordinator.begin_pause(u64::MAX, true, 0);
     }

@@ -4,7 +4,7 @@ use super::layout::{CONTROL_PORT_OFFSET, Layout};
 use super::standbys::{NODE_DIR, STANDBY_DIR, has_its_place};
 use crate::cluster::machines::Card;
 use crate::cluster::{ClusterHandle, ClusterId, Order, Owner, SLOTS, Secret};
-use crate::config::{Config, Id, Misuse, SNAPSHOT_DIR, check_address, port_of, split_addresses};
+use crate::config::{Config, Misuse, Setting, check_address, port_of, split_addresses};
 use crate::durable::create_directory;
 use crate::logging::detail;
 use crate::membership::{ClusterKey, DataDir, Kind, Member, Settings};
@@ -94,10 +94,10 @@ impl Part {
         is_authority: bool,
         up: Option<&UpMember>,
     ) -> Result<Option<Self>> {
-        let key_file = config.text(Id::ClusterKeyFile);
+        let key_file = config.text_of(Setting::ClusterKeyFile);
         let layout = up.and_then(|up| up.layout.as_deref());
-        let mut join =
-            layout.map_or_else(|| split_addresses(&config.text(Id::Join)), |it| it.join.clone());
+        let mut join = layout
+            .map_or_else(|| split_addresses(&config.text_of(Setting::Join)), |it| it.join.clone());
         let key = match up {
             Some(up) => up.key.clone(),
             None if !key_file.is_empty() => ClusterKey::read(&key_file)?,
@@ -107,8 +107,8 @@ impl Part {
                     .to_owned()
             )),
             None => {
-                for id in [Id::ClusterAddr, Id::ClusterAnnounce, Id::DataDir] {
-                    if !config.text(id).is_empty() {
+                for id in [Setting::ClusterAddr, Setting::ClusterAnnounce, Setting::DataDir] {
+                    if !config.text_of(id).is_empty() {
                         let name = crate::config::PARAMS[id as usize].name;
                         bail!(Misuse(format!(
                             "--{name} is for members of a cluster: --cluster-key-file FILE is missing"
@@ -238,7 +238,7 @@ impl Part {
 
 /// Describes a member that listens on one address, and announces another.
 fn card(config: &Config, machine: String, (addr, announced): (SocketAddr, &str)) -> Card {
-    let [plain_port, tls_port] = [config.number(Id::Port) as u16, config.tls_port()]
+    let [plain_port, tls_port] = [config.number_of(Setting::Port) as u16, config.tls_port()]
         .map(|port| port_of(announced).filter(|_| port == addr.port()).unwrap_or(port));
     let (release, sentinel_port) = (env!("RELEASE").to_owned(), super::sentinel::port(config));
     Card { release, machine, plain_port, tls_port, sentinel_port }
@@ -246,7 +246,8 @@ fn card(config: &Config, machine: String, (addr, announced): (SocketAddr, &str))
 
 /// Opens the data directory of a member. In `up`, each node has its own subdirectory.
 fn data_dir(config: &Config, up: Option<&UpMember>) -> Result<Option<DataDir>> {
-    let (mut path, snapshots) = (config.text(Id::DataDir), config.text_of(SNAPSHOT_DIR));
+    let (mut path, snapshots) =
+        (config.text_of(Setting::DataDir), config.text_of(Setting::SnapshotDir));
     if path.is_empty() && !snapshots.is_empty() {
         // A snapshot loads only for the same id and slot table.
         let created = create_directory(snapshots.as_ref(), 0o700);
@@ -261,7 +262,7 @@ fn data_dir(config: &Config, up: Option<&UpMember>) -> Result<Option<DataDir>> {
 }
 
 fn control_addr(config: &Config, addr: SocketAddr, up: Option<&UpMember>) -> Result<SocketAddr> {
-    let given = config.text(Id::ClusterAddr);
+    let given = config.text_of(Setting::ClusterAddr);
     let is_flag_mine = up.is_none_or(|up| up.number == 0);
     if !given.is_empty() && is_flag_mine {
         check_address(&given, 0, "127.0.0.1:16379").context("--cluster-addr")?;
@@ -282,7 +283,7 @@ fn control_addr(config: &Config, addr: SocketAddr, up: Option<&UpMember>) -> Res
 }
 
 fn announced(config: &Config, addr: SocketAddr, up: Option<&UpMember>) -> Result<String> {
-    let given = config.text(Id::ClusterAnnounce);
+    let given = config.text_of(Setting::ClusterAnnounce);
     if !given.is_empty() && up.is_none() {
         check_address(&given, 1, "10.0.0.1:5000").context("--cluster-announce")?;
         return Ok(given);

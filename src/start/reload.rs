@@ -6,7 +6,7 @@ use super::file::Loaded;
 use super::memory;
 use crate::acl::{self, DEFAULT};
 use crate::command::{is_own_parameter, reconfigure};
-use crate::config::{ACLFILE, Access, Effect, Id, Kind, PARAMS, Param, find};
+use crate::config::{Access, Effect, Kind, Param, Setting, find};
 use crate::config_file::{File, Location, Saved, with_path};
 use crate::server::{Role, Running, Server};
 use anyhow::{Error, Result, anyhow, ensure};
@@ -65,7 +65,8 @@ fn apply(file: &File, saved: &mut Saved, loaded: &Loaded, servers: &[&Server]) -
             None => new.values.remove(name),
         };
     }
-    let has_acl_file = at_restart.contains(&"aclfile") || !main.config.text_of(ACLFILE).is_empty();
+    let has_acl_file =
+        at_restart.contains(&"aclfile") || !main.config.text_of(Setting::Aclfile).is_empty();
     if new.users != saved.users && (has_acl_file || cluster.users.is_some()) {
         ensure!(
             !changes
@@ -112,12 +113,12 @@ fn decides_login(file: &Saved) -> bool {
 
 /// Returns the value that a parameter would have after a start.
 fn complete(param: &Param, value: Option<&String>, loaded: &Loaded) -> String {
-    let is = |id: Id| param.index == id as usize;
+    let is = |id: Setting| param.index == id as usize;
     match value {
-        Some(value) if is(Id::ClientOutputBufferLimit) => format!("{} {value}", param.default),
+        Some(value) if is(Setting::ClientOutputBufferLimit) => format!("{} {value}", param.default),
         Some(value) => value.clone(),
-        None if is(Id::Maxmemory) => memory::default_for_keys(&loaded.matches).0.to_string(),
-        None if is(Id::MaxmemoryClients) => {
+        None if is(Setting::Maxmemory) => memory::default_for_keys(&loaded.matches).0.to_string(),
+        None if is(Setting::MaxmemoryClients) => {
             memory::default_for_clients(&loaded.matches).to_string()
         }
         None => param.default.to_owned(),
@@ -135,8 +136,10 @@ fn change(
     for &(param, value) in changes {
         // The coordinator may need more connections to a node than it has clients.
         let is_kept = is_node_of_up
-            && param.index == Id::Maxclients as usize
-            && value.parse().is_ok_and(|most: u64| most < server.config.number(Id::Maxclients));
+            && param.index == Setting::Maxclients as usize
+            && value
+                .parse()
+                .is_ok_and(|most: u64| most < server.config.number_of(Setting::Maxclients));
         if matches!(param.kind, Kind::Secret) {
             password = Some(value);
         } else if is_own_parameter(server, param) && !is_kept {
@@ -145,9 +148,7 @@ fn change(
     }
     reconfigure(server, own).map_err(|error| anyhow!("{}", error.text()))?;
     let require = |password: Option<&str>| match password {
-        Some(text) => {
-            server.config.set(&PARAMS[Id::Requirepass as usize], text).map_err(Error::msg)
-        }
+        Some(text) => server.config.set(Setting::Requirepass.param(), text).map_err(Error::msg),
         None => Ok(()),
     };
     // In this order, the server is never open while a password replaces `user default`, or the reverse.

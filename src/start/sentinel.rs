@@ -1,7 +1,7 @@
 //! `--sentinel-port`: a second server beside a coordinator. It is an empty node whose only user has the commands of a
 //! Sentinel, so its subscriptions need no other member.
 
-use crate::config::{Config, Id, Misuse, PARAMS, SavedPassword, Setting, join_address};
+use crate::config::{Config, Misuse, PARAMS, SavedPassword, Setting, join_address};
 use crate::coordinator::Controls;
 use crate::node::Node;
 use crate::server::{self, Listeners, Role, Running, Server};
@@ -10,19 +10,17 @@ use anyhow::{Context, Error, Result, anyhow, bail};
 use sha2::{Digest, Sha256};
 use std::sync::Arc;
 
-const PORT: Setting = Setting::named("sentinel-port");
-const PASSWORD_FILE: Setting = Setting::named("sentinel-password-file");
 const RULES: &str = "&* +sentinel +info +role +ping +command +acl|whoami +subscribe +unsubscribe +psubscribe +punsubscribe \
                      +client|id +client|getname +client|setname +client|setinfo";
 
 pub(super) fn port(config: &Config) -> u16 {
-    config.number_of(PORT) as u16
+    config.number_of(Setting::SentinelPort) as u16
 }
 
 /// Starts it, if the coordinator is to have one. It ends with that.
 pub(super) fn start(coordinator: &mut Running) -> Result<()> {
     let main = coordinator.server.clone();
-    let (port, file) = (port(&main.config), main.config.text_of(PASSWORD_FILE));
+    let (port, file) = (port(&main.config), main.config.text_of(Setting::SentinelPasswordFile));
     let Some(addr) = main.addr().filter(|_| port != 0) else {
         if !file.is_empty() {
             bail!(Misuse("--sentinel-password-file needs --sentinel-port".to_owned()));
@@ -35,9 +33,9 @@ pub(super) fn start(coordinator: &mut Running) -> Result<()> {
     }
     let has_tls = addr.port() == main.config.tls_port();
     config.set_tls(if has_tls { port } else { 0 }, false);
-    let is_protected = main.config.is_on(Id::ProtectedMode) && !main.has_password();
-    config.set_number(Id::ProtectedMode, is_protected.into());
-    config.set_number(Id::Maxclients, main.config.number(Id::Maxclients));
+    let is_protected = main.config.is_yes(Setting::ProtectedMode) && !main.has_password();
+    config.set_number_of(Setting::ProtectedMode, is_protected.into());
+    config.set_number_of(Setting::Maxclients, main.config.number_of(Setting::Maxclients));
     let plain = join_address(&addr.ip().to_string(), if has_tls { 0 } else { port })?;
     let listeners = Listeners::bind_by(&plain, &config, "--sentinel-port")?;
     let login = match file.as_str() {

@@ -5,7 +5,7 @@ use super::systemd::Systemd;
 use super::{addresses, machine, member, snapshots, uniform, warm};
 use crate::cluster::ClusterHandle;
 use crate::cluster::stop::Phase;
-use crate::config::{Id, SHUTDOWN_ON_SIGINT, SHUTDOWN_ON_SIGTERM};
+use crate::config::Setting;
 use crate::logging::{self, say};
 use crate::server::Running;
 use anyhow::{Context, Result};
@@ -76,7 +76,7 @@ impl Signals {
             let mut ready = pin!(announce_ready(role, &main, &others));
             let (mut is_ready, mut is_leaving) = (false, false);
             // It may wait for other machines.
-            if role == "server" && !main.server.config.text(Id::Join).is_empty() {
+            if role == "server" && !main.server.config.text_of(Setting::Join).is_empty() {
                 systemd.started(&main.server);
             }
             loop {
@@ -90,8 +90,8 @@ impl Signals {
                         reload(reread, &main, &others);
                         continue;
                     }
-                    _ = self.terminate.recv() => ("SIGTERM", SHUTDOWN_ON_SIGTERM),
-                    _ = self.interrupt.recv() => ("interrupted", SHUTDOWN_ON_SIGINT),
+                    _ = self.terminate.recv() => ("SIGTERM", Setting::ShutdownOnSigterm),
+                    _ = self.interrupt.recv() => ("interrupted", Setting::ShutdownOnSigint),
                     () = main.server.stopped() => break,
                     () = machine::nodes_ended(&others), if role == "server" && !is_leaving => {
                         // After a stop of the cluster, the coordinator ends by itself.
@@ -172,7 +172,9 @@ async fn announce_ready(role: &str, running: &Running, others: &[Running]) {
             }
         }
         let flags = tokio::spawn(uniform::submit(main.clone()));
-        if main.metadata.level() > 0 && (role == "up" || main.config.text(Id::Join).is_empty()) {
+        if main.metadata.level() > 0
+            && (role == "up" || main.config.text_of(Setting::Join).is_empty())
+        {
             drop(flags.await);
         }
         match role {

@@ -3,7 +3,7 @@
 
 use super::standbys::{NODE_DIR, STANDBY_DIR};
 use crate::cluster::SlotTable;
-use crate::config::{Config, Misuse, PARAMS, SNAPSHOT_DIR, Setting};
+use crate::config::{Config, Misuse, PARAMS, Setting};
 use crate::server::{Running, Server};
 use crate::slot::SlotSet;
 use crate::snapshot;
@@ -16,7 +16,7 @@ use std::sync::Arc;
 const SLOTS: &str = "slots-";
 
 fn directory(config: &Config) -> Option<PathBuf> {
-    Some(config.text_of(SNAPSHOT_DIR)).filter(|path| !path.is_empty()).map(PathBuf::from)
+    Some(config.text_of(Setting::SnapshotDir)).filter(|path| !path.is_empty()).map(PathBuf::from)
 }
 
 /// Refuses flags that ask for snapshots without a directory.

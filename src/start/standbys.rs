@@ -1,7 +1,7 @@
 //! `--standby`, `--zone`, and the standbys of `up --replicas`.
 
 use crate::cluster::ClusterTable;
-use crate::config::{Config, Id, Misuse, STANDBY, ZONE};
+use crate::config::{Config, Misuse, Setting};
 use crate::server::Server;
 use anyhow::{Result, bail};
 use clap::ArgMatches;
@@ -12,16 +12,20 @@ pub(super) const STANDBY_DIR: &str = "standby-";
 
 /// Refuses flags that would have no effect.
 pub(super) fn check(config: &Config, is_up: bool) -> Result<()> {
-    let given =
-        [("standby", config.number_of(STANDBY) != 0), ("zone", !config.text_of(ZONE).is_empty())];
+    let given = [
+        ("standby", config.number_of(Setting::Standby) != 0),
+        ("zone", !config.text_of(Setting::Zone).is_empty()),
+    ];
     match given.iter().find(|(_, is_given)| *is_given) {
         Some(("standby", _)) if is_up => bail!(Misuse(
             "--standby is for `larder node`: `server` and `up` start standbys with --replicas 1"
                 .to_owned()
         )),
-        Some((name, _)) if !is_up && config.text(Id::Join).is_empty() => bail!(Misuse(format!(
-            "--{name} is for nodes of a cluster: add --join HOST:PORT and --cluster-key-file FILE"
-        ))),
+        Some((name, _)) if !is_up && config.text_of(Setting::Join).is_empty() => {
+            bail!(Misuse(format!(
+                "--{name} is for nodes of a cluster: add --join HOST:PORT and --cluster-key-file FILE"
+            )))
+        }
         _ => Ok(()),
     }
 }
@@ -36,7 +40,7 @@ pub(super) fn has_its_place(table: &ClusterTable, node: &Server) -> bool {
     let Some(cluster) = node.member() else { return true };
     let id = cluster.id;
     let is_spare = || {
-        table.is_standby(id, &cluster.address, node.config.number_of(STANDBY) != 0)
+        table.is_standby(id, &cluster.address, node.config.number_of(Setting::Standby) != 0)
             && table.members.values().all(|owner| table.is_protected(owner.id))
     };
     table.number(id).is_some()

@@ -1,6 +1,6 @@
 //! Chooses the TLS ports of `up`, and checks that members can reach each other.
 
-use crate::config::{Config, Id, Misuse};
+use crate::config::{Config, Misuse, Setting};
 use crate::logging::detail;
 use crate::server::Server;
 use anyhow::{Result, bail};
@@ -17,7 +17,7 @@ pub(super) fn prepare(
     let (port, has_cluster) = (config.tls_port(), config.has_tls_cluster());
     let is_only_port = port != 0 && crate::config::port_of(addr) == Some(0);
     let nodes = super::addresses::own_nodes(matches);
-    let is_member = nodes.is_some() || !config.text(Id::ClusterKeyFile).is_empty();
+    let is_member = nodes.is_some() || !config.text_of(Setting::ClusterKeyFile).is_empty();
     if is_member && has_cluster && port == 0 {
         bail!(Misuse("--tls-cluster needs --tls-port, at which other members connect".to_owned()));
     }
@@ -72,7 +72,7 @@ pub(super) fn prepare_inner(config: &Config, matches: &ArgMatches, addr: &str) -
 /// Prints the ports of a server that has one for TLS.
 pub(super) fn announce(server: &Server, mut addr: SocketAddr) {
     addr.set_port(server.config.tls_port());
-    let plain = match server.config.number(Id::Port) {
+    let plain = match server.config.number_of(Setting::Port) {
         0 => "no plain port".to_owned(),
         port => format!("the plain port {port}, too"),
     };

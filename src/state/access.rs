@@ -3,7 +3,7 @@
 use super::denials::Refusal;
 use super::{Client, Server, Topic, Tracking, User};
 use crate::acl::{Change, Denial, Digest, Rules};
-use crate::config::ACLLOG_MAX_LEN;
+use crate::config::Setting;
 use crate::resp::{Args, Error};
 use rustix::rand::{GetRandomFlags, getrandom};
 use std::sync::{Arc, LazyLock};
@@ -137,7 +137,8 @@ impl Server {
         context: &'static str,
     ) {
         let cut = |text: &[u8]| text[..text.len().min(LOGGED_BYTES_MAX)].to_vec();
-        let (now, most) = (self.now_us() / 1000, self.config.number_of(ACLLOG_MAX_LEN) as usize);
+        let (now, most) =
+            (self.now_us() / 1000, self.config.number_of(Setting::AcllogMaxLen) as usize);
         let refusal = Refusal { reason, context, object: cut(object), user: cut(user) };
         let client = cut(client.describe(now, self.commands).as_bytes());
         self.denials.lock().note(refusal, client, now, most);

@@ -1,7 +1,7 @@
 //! What is atomic across nodes.
 
 use super::Server;
-use crate::config::{ATOMICITY, COLOCATE_AUTO, Param};
+use crate::config::{Param, Setting};
 
 /// The values of `atomicity`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -27,9 +27,9 @@ impl Atomicity {
 impl Server {
     /// Returns the value of a parameter for CONFIG GET.
     pub(crate) fn value_in_force(&self, param: &Param) -> String {
-        if ATOMICITY.is(param) {
+        if Setting::Atomicity.is(param) {
             self.atomicity().name().to_owned()
-        } else if COLOCATE_AUTO.is(param) && self.cluster_handle().is_none() {
+        } else if Setting::ColocateAuto.is(param) && self.cluster_handle().is_none() {
             "no".to_owned()
         } else {
             self.config.get(param)
@@ -39,7 +39,7 @@ impl Server {
     /// Returns the level in force. Outside a cluster, and until its feature level is raised, nodes have no locks.
     #[inline]
     pub(crate) fn atomicity(&self) -> Atomicity {
-        match self.config.number_of(ATOMICITY) {
+        match self.config.number_of(Setting::Atomicity) {
             _ if self.metadata.level() == 0 => Atomicity::Node,
             0 => Atomicity::Node,
             1 => Atomicity::Transactions,

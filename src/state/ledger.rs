@@ -18,7 +18,7 @@ use super::client::Client;
 use super::leases::LeaseGate;
 use crate::cluster::commit::{Commit, Inquiry, Stage};
 use crate::cluster::{Epoch, Fence, NodeId, now_ms};
-use crate::config::{Config, Id};
+use crate::config::{Config, Setting};
 use crate::resp::Error;
 use crate::store::{Hold, Store};
 use locks::{Locks, Woken};
@@ -79,11 +79,11 @@ impl Part {
     /// Returns the error for those who want its slots, if they should not wait any longer.
     fn obstacle(&self, config: &Config, now_ms: u64) -> Option<Error> {
         let exceeds = |since: Option<u64>, id| {
-            let most = config.number(id);
+            let most = config.number_of(id);
             most > 0 && since.is_some_and(|since| now_ms.saturating_sub(since) >= most)
         };
-        let too_long = || exceeds(self.locked_ms, Id::BusyReplyThreshold).then_some(TOO_LONG);
-        exceeds(self.sealed_ms, Id::BackendTimeoutMs).then_some(IN_DOUBT).or_else(too_long)
+        let too_long = || exceeds(self.locked_ms, Setting::BusyReplyThreshold).then_some(TOO_LONG);
+        exceeds(self.sealed_ms, Setting::BackendTimeoutMs).then_some(IN_DOUBT).or_else(too_long)
     }
 
     /// Tells the coordinator that the wait for locks is over.

@@ -24,7 +24,7 @@ pub(crate) enum SyncPolicy {
 
 impl SyncPolicy {
     pub(crate) fn of(config: &Config) -> Self {
-        match config.number_of(const { Setting::named("appendfsync") }) {
+        match config.number_of(Setting::Appendfsync) {
             0 => SyncPolicy::EverySecond,
             1 => SyncPolicy::Always,
             _ => SyncPolicy::Never,

@@ -3,8 +3,8 @@
 use crate::command::row::Context;
 use crate::command::users::{replace, require_password};
 use crate::config::{
-    ACLFILE, APPENDONLY, Access, Config, Effect, Id, Kind, LOG_NEEDS_LEVEL, PARAMS, Param, SAVE,
-    Scope, asks_for_log, find_named,
+    Access, Config, Effect, Kind, LOG_NEEDS_LEVEL, PARAMS, Param, Scope, Setting, asks_for_log,
+    find_named,
 };
 use crate::config_file::{FILE, with_path};
 use crate::glob::Pattern;
@@ -23,7 +23,7 @@ pub(crate) fn is_own(server: &Server, param: &Param) -> bool {
 }
 
 fn needs_disk(param: &Param) -> bool {
-    SAVE.is(param) || APPENDONLY.is(param)
+    Setting::Save.is(param) || Setting::Appendonly.is(param)
 }
 
 pub(crate) fn get(
@@ -139,7 +139,7 @@ fn apply(
     is_for_file: bool,
 ) -> Result<(), Error> {
     let config = &server.config;
-    let level = config.number(Id::Loglevel);
+    let level = config.number_of(Setting::Loglevel);
     // Only the nodes know whether they can save.
     changes.retain(|(param, _)| server.role == Role::Node || !needs_disk(param));
     if let Some((param, _)) =
@@ -151,7 +151,7 @@ fn apply(
         config.reload_tls(&changes).map_err(|reason| failed(param.name, &reason))?;
     }
     if let Some((_, password)) =
-        changes.iter().find(|(param, _)| param.index == Id::Requirepass as usize)
+        changes.iter().find(|(param, _)| param.index == Setting::Requirepass as usize)
     {
         require_password(server, password)?;
     }
@@ -172,9 +172,9 @@ fn apply(
         }
         server.stats.rearm();
     }
-    server.stats.set_tracking(config.is_on(Id::LatencyTracking));
-    if config.number(Id::Loglevel) != level {
-        logging::set_level(config.number(Id::Loglevel));
+    server.stats.set_tracking(config.is_yes(Setting::LatencyTracking));
+    if config.number_of(Setting::Loglevel) != level {
+        logging::set_level(config.number_of(Setting::Loglevel));
     }
     server.limit_clients();
     server.reconsider_log();
@@ -202,8 +202,9 @@ pub(crate) fn rewrite(
     let (file, _) =
         with_path().ok_or(Error::new("ERR The server is running without a config file"))?;
     let is_main = file.is_of_node || cx.server.role != Role::Node;
-    let has_users =
-        is_main && !is_kept_by_cluster(cx.server) && cx.server.config.text_of(ACLFILE).is_empty();
+    let has_users = is_main
+        && !is_kept_by_cluster(cx.server)
+        && cx.server.config.text_of(Setting::Aclfile).is_empty();
     file.rewrite(|| has_users.then(|| cx.server.users.text()), replace)
         .map_err(|error| Error::from(format!("ERR Rewriting config file: {error:#}")))?;
     reply.ok();

@@ -7,7 +7,7 @@ use crate::command::connection::WRONGPASS;
 use crate::command::options::{db, int};
 use crate::command::row::Context;
 use crate::command::types::streams::stream_id;
-use crate::config::COLOCATE_AUTO;
+use crate::config::Setting;
 use crate::report::{Form, Statistics};
 use crate::resp::{Args, Error, Reply};
 use crate::state::{Awaited, Need, Notice, PROCESS_SECRET, Role, Server, User, Waiter};
@@ -329,7 +329,7 @@ pub(crate) fn cluster(
         feature_level,
         atomicity: cx.server.atomicity().name().to_owned(),
         colocate: cx.server.metadata.current().colocate().to_owned(),
-        colocate_auto: cx.server.value_in_force(COLOCATE_AUTO.param()),
+        colocate_auto: cx.server.value_in_force(Setting::ColocateAuto.param()),
         warnings,
         ..Description::of(cluster)
     });

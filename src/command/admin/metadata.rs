@@ -5,7 +5,7 @@ use super::config::{changes, reconfigure};
 use crate::cluster::metadata::{Edit, LEVEL};
 use crate::command::is_logging;
 use crate::command::row::Context;
-use crate::config::{APPENDONLY, Param, SAVE, asks_for_log, find};
+use crate::config::{Param, Setting, asks_for_log, find};
 use crate::resp::{Args, Error, Reply};
 use crate::state::{Role, Server};
 
@@ -45,8 +45,9 @@ fn edit_of(server: &Server, changes: &[(&Param, &str)]) -> Option<Edit> {
     let stored = changes.iter().filter(|(param, _)| param.is_of_cluster());
     // Applications turn saving off when they connect. That must not override the nodes' flags for good.
     let ends_saving = |(param, value): &(&Param, &str)| {
-        let is_idle = APPENDONLY.is(param) && !asks_for_log(param, value) && !is_logging(server);
-        (SAVE.is(param) && value.is_empty() || is_idle)
+        let is_idle =
+            Setting::Appendonly.is(param) && !asks_for_log(param, value) && !is_logging(server);
+        (Setting::Save.is(param) && value.is_empty() || is_idle)
             && !server.metadata.current().settings.contains_key(param.name)
     };
     let values = stored.clone().map(|(param, value)| {

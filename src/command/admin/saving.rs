@@ -1,7 +1,7 @@
 //! SAVE, BGSAVE, LASTSAVE and BGREWRITEAOF.
 
 use crate::command::row::Context;
-use crate::config::APPENDONLY;
+use crate::config::Setting;
 use crate::resp::{Args, Error, Reply};
 
 const NO_DIRECTORY: Error =
@@ -40,7 +40,7 @@ pub(crate) fn bgrewriteaof(
     _: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    if cx.server.config.number_of(APPENDONLY) == 0 {
+    if cx.server.config.number_of(Setting::Appendonly) == 0 {
         return Err(Error::new("ERR there is no log to rewrite, as appendonly is off"));
     }
     let is_in_progress = cx.server.log.update(|status| {

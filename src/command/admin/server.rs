@@ -5,7 +5,7 @@ use crate::command::options::int;
 use crate::command::row::Context;
 use crate::command::row::Walk;
 use crate::command::walk::{Flush, at_once};
-use crate::config::{SAVE, SNAPSHOT_DIR};
+use crate::config::Setting;
 use crate::inspect::doctor;
 use crate::inspect::info;
 use crate::resp::{Args, Error, Reply};
@@ -37,7 +37,7 @@ pub(crate) fn flushall(
     let _flushing = Flushing::note(cx, crate::store::DbSet::MAX)?;
     cx.keyspace.try_flush(None);
     // As in Redis, so that a crash does not bring the keys back.
-    if !cx.server.config.text_of(SAVE).is_empty() {
+    if !cx.server.config.text_of(Setting::Save).is_empty() {
         cx.server.saves.request(None);
     }
     reply.ok();
@@ -224,7 +224,7 @@ pub(crate) fn shutdown(
     if abort {
         return Err(Error::new("ERR No shutdown in progress."));
     }
-    if given("SAVE") && cx.server.config.text_of(SNAPSHOT_DIR).is_empty() {
+    if given("SAVE") && cx.server.config.text_of(Setting::SnapshotDir).is_empty() {
         return Err(Error::new("ERR this cache keeps nothing on disk; use SHUTDOWN NOSAVE"));
     }
     let running = &cx.server.scripts.running;

@@ -6,7 +6,7 @@ use crate::cluster::{Fence, SLOTS, slot_of};
 use crate::command::index::Index;
 use crate::command::room::make_room;
 use crate::command::row::{Command, Context};
-use crate::config::Id;
+use crate::config::Setting;
 use crate::resp::{Args, Error, Output, Proto, Reply};
 use crate::script::{Flags, Host};
 use crate::spec::{Spec, flag};
@@ -323,7 +323,7 @@ impl Host for ScriptHost<'_, '_, '_> {
             return true;
         }
         let server = self.cx.server;
-        let threshold = server.config.number(Id::BusyReplyThreshold);
+        let threshold = server.config.number_of(Setting::BusyReplyThreshold);
         // The clock starts at the first check, so that short scripts need not read it.
         let now = Timestamp::now();
         let elapsed = Duration::from_nanos(now.ns_since(*self.started.get_or_insert(now)));

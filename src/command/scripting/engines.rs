@@ -1,7 +1,7 @@
 //! The Lua states of a worker: one for scripts and one for functions, as in Redis.
 
 use super::rules::NOT_ALLOWED;
-use crate::config::Id;
+use crate::config::Setting;
 use crate::resp::Error;
 use crate::script::{Engine, Libraries};
 use crate::state::Server;
@@ -73,7 +73,7 @@ impl Slot {
         work: impl FnOnce(&mut Engine, &mut u64) -> Result<T, Error>,
     ) -> Result<T, Error> {
         let Slot { engine, seen, noted } = self;
-        let memory = server.config.number(Id::ScriptMemoryMax) as usize;
+        let memory = server.config.number_of(Setting::ScriptMemoryMax) as usize;
         let is_over = |engine: &Engine| engine.is_spent() || engine.memory_limit() != memory;
         if engine.as_ref().is_some_and(is_over) {
             *engine = None;

@@ -2,7 +2,7 @@
 
 use crate::command::options::{int, key, len_max, padding, room_to_grow};
 use crate::command::row::Context;
-use crate::config::Id;
+use crate::config::Setting;
 use crate::resp::{Args, Error, Reply, parse_int};
 use crate::state::Server;
 use crate::store::{Classes, Effect, Keyspace};
@@ -179,7 +179,7 @@ pub(crate) fn bitfield_growth(
     keyspace: &mut Keyspace<'_>,
     args: Args<'_>,
 ) -> usize {
-    let len_max = server.config.number(Id::ProtoMaxBulkLen);
+    let len_max = server.config.number_of(Setting::ProtoMaxBulkLen);
     let steps = Step::parse_all(args, len_max).unwrap_or_default();
     Step::end(&steps).map_or(0, |end| padding(server, keyspace, key(args), (end, 0)))
 }

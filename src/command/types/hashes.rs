@@ -6,16 +6,16 @@ use crate::collections::hash::{Entry, ListpackMax};
 use crate::collections::{Hash, HashRef};
 use crate::command::options::{REPEATED_BYTES_MAX, REPLY_TOO_LARGE, int, key};
 use crate::command::row::Context;
-use crate::config::Id;
+use crate::config::Setting;
 use crate::resp::{Args, Error, Reply, parse_int};
 use crate::store::Effect;
 
 /// Returns the maximum size of a hash that is stored as a listpack.
 pub(crate) fn listpack_max(cx: &Context<'_, '_>) -> ListpackMax {
-    let number = |id| cx.server.config.number(id) as usize;
+    let number = |id| cx.server.config.number_of(id) as usize;
     ListpackMax {
-        entries: number(Id::HashMaxListpackEntries),
-        value: number(Id::HashMaxListpackValue),
+        entries: number(Setting::HashMaxListpackEntries),
+        value: number(Setting::HashMaxListpackValue),
     }
 }
 

@@ -4,7 +4,7 @@ use super::combine::{distinct_values, here};
 use crate::collections::hyperloglog::{Damaged, Mark, Registers, Sketch, SketchRef, keep_estimate};
 use crate::command::options::key;
 use crate::command::row::Context;
-use crate::config::Id;
+use crate::config::Setting;
 use crate::resp::{Args, Error, Reply};
 use crate::spec::Keys;
 use crate::store::{Access, Classes, Expiry, Form, Value};
@@ -18,7 +18,7 @@ impl From<Damaged> for Error {
 
 /// Returns the maximum size of a sparse HyperLogLog, in bytes.
 fn sparse_max(cx: &Context<'_, '_>) -> usize {
-    cx.server.config.number(Id::HllSparseMaxBytes) as usize
+    cx.server.config.number_of(Setting::HllSparseMaxBytes) as usize
 }
 
 fn sketch(string: &[u8]) -> Result<SketchRef<'_>, Error> {

@@ -6,7 +6,7 @@ use super::zset_algebra::{Source, only_in_first};
 use crate::collections::{Collection, Data, Set, SetRef};
 use crate::command::options::{key, key_count, limit, positive, put_result};
 use crate::command::row::Context;
-use crate::config::Id;
+use crate::config::Setting;
 use crate::resp::{Args, Error, Reply};
 use crate::spec::Keys;
 use crate::store::{Classes, Effect, Value};
@@ -14,7 +14,7 @@ use std::collections::HashSet;
 
 /// Returns the maximum number of integers in an intset.
 pub(crate) fn intset_max(cx: &Context<'_, '_>) -> usize {
-    cx.server.config.number(Id::SetMaxIntsetEntries) as usize
+    cx.server.config.number_of(Setting::SetMaxIntsetEntries) as usize
 }
 
 pub(crate) fn sadd(

@@ -13,7 +13,7 @@ pub(crate) use trimming::trimmed_bytes;
 use crate::collections::stream::{BlockLimits, Entry, Id, NewId, NotAdded, NotSet, Stream};
 use crate::command::options::{int, key};
 use crate::command::row::Context;
-use crate::config::Id as Param;
+use crate::config::Setting;
 use crate::resp::{Args, Error, Reply};
 use crate::state::Server;
 use crate::store::{Classes, Effect};
@@ -25,8 +25,8 @@ const ENTRIES_KEPT: usize = 64;
 fn limits(server: &Server) -> BlockLimits {
     let config = &server.config;
     BlockLimits {
-        entries: config.number(Param::StreamNodeMaxEntries) as usize,
-        bytes: config.number(Param::StreamNodeMaxBytes) as usize,
+        entries: config.number_of(Setting::StreamNodeMaxEntries) as usize,
+        bytes: config.number_of(Setting::StreamNodeMaxBytes) as usize,
     }
 }
 

@@ -5,7 +5,7 @@ use crate::collections::zset::Limits;
 use crate::collections::{Zset, ZsetRef, double};
 use crate::command::options::{key, key_count, pop_count, positive};
 use crate::command::row::Context;
-use crate::config::Id;
+use crate::config::Setting;
 use crate::resp::{Args, Error, Reply};
 use crate::store::{Classes, Effect};
 use std::ops::Range;
@@ -14,8 +14,11 @@ const NOT_A_NUMBER: Error = Error::new("ERR resulting score is not a number (NaN
 
 /// Returns the maximum size of a sorted set that is stored as a listpack.
 pub(crate) fn limits(cx: &Context<'_, '_>) -> Limits {
-    let number = |id| cx.server.config.number(id) as usize;
-    Limits { entries: number(Id::ZsetMaxListpackEntries), value: number(Id::ZsetMaxListpackValue) }
+    let number = |id| cx.server.config.number_of(id) as usize;
+    Limits {
+        entries: number(Setting::ZsetMaxListpackEntries),
+        value: number(Setting::ZsetMaxListpackValue),
+    }
 }
 
 /// Replies with members, optionally with their scores.

@@ -18,7 +18,7 @@ use super::libraries::{Comparison, Peer};
 use super::login::{Node, is_unknown};
 use super::settings::Settings;
 use crate::cluster::NodeId;
-use crate::config::Id;
+use crate::config::Setting;
 use crate::net::Stream;
 use crate::resp::Proto;
 use crate::server::descriptors::Purpose;
@@ -134,7 +134,7 @@ impl Controls {
 
 impl Control {
     pub(crate) fn databases(&self) -> u8 {
-        self.server.config.number(Id::Databases) as u8
+        self.server.config.number_of(Setting::Databases) as u8
     }
 
     /// Returns the name by which nodes know this coordinator.
@@ -301,7 +301,7 @@ impl Control {
 
     /// Returns the timeout for connecting to the node.
     fn connect_max(&self) -> Duration {
-        Duration::from_millis(self.server.config.number(Id::ConnectTimeoutMs))
+        Duration::from_millis(self.server.config.number_of(Setting::ConnectTimeoutMs))
     }
 
     /// Returns how long the node's kernel may leave data of a link unacknowledged.
@@ -311,7 +311,8 @@ impl Control {
 
     /// Returns how long the node may be silent.
     fn patience(&self) -> Duration {
-        let patience = Duration::from_millis(self.server.config.number(Id::BackendTimeoutMs));
+        let patience =
+            Duration::from_millis(self.server.config.number_of(Setting::BackendTimeoutMs));
         patience.max(PATIENCE_MIN)
     }
 

@@ -7,7 +7,7 @@ use super::login::Node;
 use super::settings::Settings;
 use crate::cluster::NodeId;
 use crate::command::scripting::libraries;
-use crate::config::Id;
+use crate::config::Setting;
 use crate::net::Stream;
 use crate::resp::raw::{elements, text};
 use crate::script::LibraryList;
@@ -126,7 +126,8 @@ fn numbers(reply: &[u8]) -> Option<Vec<u64>> {
 }
 
 async fn exchange(peer: Arc<Peer>) {
-    let allowed = Duration::from_millis(peer.server.config.number(Id::ConnectTimeoutMs)) * PATIENCE;
+    let allowed =
+        Duration::from_millis(peer.server.config.number_of(Setting::ConnectTimeoutMs)) * PATIENCE;
     let exchanged = within(allowed, try_exchange(&peer)).await;
     if let Err(error) = exchanged.unwrap_or_else(|| Err(anyhow!("it takes too long"))) {
         // The next comparison retries it.

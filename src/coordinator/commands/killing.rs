@@ -3,7 +3,7 @@
 use super::Retry;
 use super::peers::{Answer, Task, ask, encoded, peers};
 use crate::command::Found;
-use crate::config::Id;
+use crate::config::Setting;
 use crate::coordinator::Coordinator;
 use crate::coordinator::plan::Planned;
 use crate::resp::Args;
@@ -45,7 +45,7 @@ impl Coordinator {
 fn ask_others(call: &Call<'_>, args: Args<'_>) -> Option<Task<Vec<Answer>>> {
     let server = call.server;
     let cluster = server.cluster_handle().filter(|_| server.atomicity() != Atomicity::Node)?;
-    let patience = Duration::from_millis(server.config.number(Id::BackendTimeoutMs));
+    let patience = Duration::from_millis(server.config.number_of(Setting::BackendTimeoutMs));
     let mut asked = JoinSet::new();
     for peer in peers(cluster).filter(|peers| !peers.is_empty())? {
         let (cluster, request) = (cluster.clone(), encoded(args));

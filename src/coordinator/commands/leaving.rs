@@ -6,7 +6,7 @@ use super::Retry;
 use super::peers::{Peer, Task, ask, encoded};
 use crate::cluster::ClusterHandle;
 use crate::command::{Caches, Found, needs_authority, remove_node};
-use crate::config::Id;
+use crate::config::Setting;
 use crate::coordinator::Coordinator;
 use crate::coordinator::backend::handshake::text_of;
 use crate::coordinator::plan::Planned;
@@ -46,7 +46,8 @@ impl Coordinator {
         else {
             return self.run_plan(call, found, args, call.started, Ok(Planned::Local));
         };
-        let patience = Duration::from_millis(call.server.config.number(Id::BackendTimeoutMs));
+        let patience =
+            Duration::from_millis(call.server.config.number_of(Setting::BackendTimeoutMs));
         // If the authority has just changed, coordinators could pass the request on in circles.
         let is_passed_on = call.session.is_internal();
         let task = if let Some(Retry::Authority(task)) = Retry::take(call) {

@@ -11,7 +11,7 @@
 use super::Retry;
 use super::peers::peers;
 use crate::command::learn_script;
-use crate::config::Id;
+use crate::config::Setting;
 use crate::coordinator::Coordinator;
 use crate::coordinator::backend::handshake::{Member, connect_member, exchange};
 use crate::coordinator::link::class::Class;
@@ -102,7 +102,7 @@ struct Search {
 impl Search {
     async fn run(self, digest: Digest) {
         let server = self.router.server();
-        let patience = Duration::from_millis(server.config.number(Id::BackendTimeoutMs));
+        let patience = Duration::from_millis(server.config.number_of(Setting::BackendTimeoutMs));
         // A node may be busy with a script, but requests for the others must not wait for it.
         let is_found = timeout(patience / 2, self.ask_nodes()).await;
         // Other coordinators notice a flush a moment later (`coordinator/backend/libraries.rs`).

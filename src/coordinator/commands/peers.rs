@@ -7,7 +7,7 @@
 use super::Retry;
 use crate::cluster::{ClusterHandle, MemberState, NodeId, Role};
 use crate::command::{Found, Merge};
-use crate::config::Id;
+use crate::config::Setting;
 use crate::coordinator::Coordinator;
 use crate::coordinator::backend::dial::Full;
 use crate::coordinator::backend::handshake::{Member, connect_member, text_of, within};
@@ -78,7 +78,8 @@ impl Coordinator {
             if let Err(error) = check(call, args, merge) {
                 return call.refuse(error);
             }
-            let patience = Duration::from_millis(call.server.config.number(Id::BackendTimeoutMs));
+            let patience =
+                Duration::from_millis(call.server.config.number_of(Setting::BackendTimeoutMs));
             let (cluster, request) = (cluster.clone(), encoded(request.args()));
             Task::spawn(call, async move { ask_all(&cluster, &request, patience).await })
         };

@@ -2,7 +2,7 @@
 //! itself serves them. Only the node can tell whether one was served: after a broken connection, the next one asks.
 
 use crate::cluster::Epoch;
-use crate::config::Id;
+use crate::config::Setting;
 use crate::coordinator::backend::control::Control;
 use crate::coordinator::backend::handshake::{Opening, connect};
 use crate::coordinator::backend::side::Side;
@@ -176,7 +176,7 @@ impl DelegationLink {
 
     /// Has the next connection ask for the outcomes of all requests that may have reached the node.
     fn recall(&self, was_connected: bool) {
-        let allowed_ms = self.side.control.server.config.number(Id::BackendTimeoutMs);
+        let allowed_ms = self.side.control.server.config.number_of(Setting::BackendTimeoutMs);
         let open = self.open.borrow().clone();
         for (id, delegation) in open {
             match delegation.cut_off.get() {

@@ -5,7 +5,7 @@
 
 use super::deliver::{Target, finish};
 use super::queue::Expected;
-use crate::config::Id;
+use crate::config::Setting;
 use crate::coordinator::plan::gather::{Gather, Sink};
 use crate::resp::raw::{elements, text};
 use crate::server::{Server, timeout};
@@ -31,7 +31,7 @@ pub(crate) fn pass_on(server: &Server, frame: &[u8], publications: &mut Publicat
 
 /// Waits until messages are published or count as lost, but not as long as their node may be busy.
 pub(crate) async fn await_published(server: &Server, publications: Publications) {
-    let most = Duration::from_millis(server.config.number(Id::BackendTimeoutMs));
+    let most = Duration::from_millis(server.config.number_of(Setting::BackendTimeoutMs));
     timeout(most, publications.settled()).await.ok();
 }
 

@@ -4,7 +4,7 @@ use super::Router;
 use super::routes::Routes;
 use crate::cluster::{now_ms, slot_of};
 use crate::command::{Found, Group, Merge, Route, config_changes, flag};
-use crate::config::Id;
+use crate::config::Setting;
 use crate::coordinator::link::class::Class;
 use crate::coordinator::plan::merge::{Join, ListedNode};
 use crate::coordinator::plan::{self, Part, Planned, Stop, latency};
@@ -82,7 +82,7 @@ impl Router {
                 plan::split(table.nodes().len(), node_of, db, found, args, merge)?
             }
             Route::Combine => {
-                let bytes_max = self.server.config.number(Id::GatherMax);
+                let bytes_max = self.server.config.number_of(Setting::GatherMax);
                 // Links of a single client may not know it.
                 let is_larder = |node: usize| routes.control(node).is_larder();
                 plan::combine(node_of, is_larder, bytes_max, db, found, args)?

@@ -20,7 +20,7 @@ use super::publishing::publish;
 use super::routes::Routes;
 use crate::cluster::{SlotTable, slot_of};
 use crate::command::SWITCH_MASTER;
-use crate::config::SENTINEL_MASTER_NAME;
+use crate::config::Setting;
 use crate::coordinator::backend::control::Control;
 use crate::coordinator::backend::dial::Full;
 use crate::coordinator::backend::handshake::exchange;
@@ -403,7 +403,7 @@ impl Line {
     #[cold]
     fn is_sentinel(&self) -> bool {
         self.server.store.is_none()
-            && !self.server.config.text_of(SENTINEL_MASTER_NAME).trim().is_empty()
+            && !self.server.config.text_of(Setting::SentinelMasterName).trim().is_empty()
     }
 
     /// Handles the reply to the oldest request.

@@ -4,7 +4,7 @@ use super::fake::{Fake, World};
 use crate::cluster::{
     ClusterHandle, ClusterTable, Member, NodeId, Order, Route, Secret, SlotTable,
 };
-use crate::config::{Config, Id, PARAMS};
+use crate::config::{Config, PARAMS, Setting};
 use crate::coordinator::{Controls, Coordinator};
 use crate::resp::{ArgsBuf, Framer};
 use crate::server::{self, Listeners, Role, Running, Server};
@@ -39,7 +39,7 @@ impl Bench {
         let fakes = (0..nodes).map(|number| Fake::start(number, &world)).collect();
         let config = Config::default();
         for (id, value) in
-            [(Id::BackendTimeoutMs, PATIENCE.as_millis()), (Id::ConnectTimeoutMs, 10_000)]
+            [(Setting::BackendTimeoutMs, PATIENCE.as_millis()), (Setting::ConnectTimeoutMs, 10_000)]
         {
             config.set(&PARAMS[id as usize], &value.to_string()).unwrap();
         }
@@ -59,7 +59,7 @@ impl Bench {
     /// Changes how long nodes may be silent, and how long requests may wait for a slot.
     pub(super) fn allow(&self, patience: Duration) {
         let server = &self.running.as_ref().unwrap().server;
-        let param = &PARAMS[Id::BackendTimeoutMs as usize];
+        let param = Setting::BackendTimeoutMs.param();
         server.config.set(param, &patience.as_millis().to_string()).unwrap();
     }
 

@@ -10,7 +10,7 @@ mod tracking;
 
 use crate::cluster::{NodeId, now_ms, slot_of};
 use crate::command::{Found, REPEATED_BYTES_MAX, Route, flag, lookup};
-use crate::config::Id;
+use crate::config::Setting;
 use crate::coordinator::link::participants::{Inbox, Line};
 use crate::coordinator::plan::{Part, Stop};
 use crate::coordinator::router::Router;
@@ -499,7 +499,7 @@ impl Txn {
         if replies.is_ok() {
             let server = self.router.server();
             let (nodes, separator) =
-                (self.participants.len(), server.config.text(Id::StatsSeparator));
+                (self.participants.len(), server.config.text_of(Setting::StatsSeparator));
             server.transactions.note_commit(&self.prefix, nodes, &separator, now_ms());
         }
         let is_open = replies.is_err() && self.writes;

@@ -14,7 +14,7 @@ use crate::cluster::{
     HEARTBEAT_MS, MemberState, NodeId, Recovery, Roster, SILENT_MS, STEP_SLOTS, Status,
     TableAuthority, now_ms,
 };
-use crate::config::{Config, Id, NODE_TIMEOUT, Setting};
+use crate::config::{Config, Setting};
 use crate::membership::network::connections::{Channel, Connections};
 use std::collections::BTreeMap;
 
@@ -23,8 +23,6 @@ pub(super) const SECOND: &str = "this coordinator has founded a second cluster, 
      --data-dir: most members that --join names belong to the first. Leave those running. Stop this coordinator and \
      the nodes that it shows, empty their --data-dir, and start them again without --authority";
 
-const RECOVERY: Setting = Setting::named("recovery");
-const RESUME_TIMEOUT: Setting = Setting::named("resume-timeout");
 /// What a group sends in place of the start time of a single authority. It is the earliest time, so a group always
 /// wins.
 const GROUP: u64 = 0;
@@ -131,10 +129,10 @@ impl AuthorityState {
 
     /// Tells the authority the settings in force.
     pub(super) fn configure(&mut self, config: &Config) {
-        let resume_ms = config.number_of(RESUME_TIMEOUT) * 1000;
-        self.authority.set_timeouts(config.number_of(NODE_TIMEOUT), resume_ms);
+        let resume_ms = config.number_of(Setting::ResumeTimeout) * 1000;
+        self.authority.set_timeouts(config.number_of(Setting::ClusterNodeTimeout), resume_ms);
         let recovery = [Recovery::Auto, Recovery::Exact, Recovery::Latest];
-        self.authority.set_recovery(recovery[config.number_of(RECOVERY) as usize]);
+        self.authority.set_recovery(recovery[config.number_of(Setting::Recovery) as usize]);
         self.authority.set_level(self.editor.metadata.stamp.level);
     }
 
@@ -259,7 +257,7 @@ impl<N: Connections> Driver<N> {
             // The authority does not accept heartbeats any more.
             self.monitor.amend(now, own, &mut status);
         }
-        let forget_ms = self.server.config.number(Id::ForgetNodeAfter).saturating_mul(1000);
+        let forget_ms = self.server.config.number_of(Setting::ForgetNodeAfter).saturating_mul(1000);
         let table = decides.authority.decider().cluster_table();
         decides.roster.fill_in(now, table, forget_ms, &mut status);
         Some(status)

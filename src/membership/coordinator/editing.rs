@@ -7,7 +7,7 @@ use crate::cluster::colocation::planner::{Plan, Planner, Reason, Setback, Situat
 use crate::cluster::machines::Register;
 use crate::cluster::metadata::{Edit, EditId, Edited, LEVEL, Metadata};
 use crate::cluster::{Grant, Heartbeat, NodeId, TICK_MS, now_ms};
-use crate::config::COLOCATE_AUTO;
+use crate::config::Setting;
 use crate::membership::metadata::ballot::{Ballot, Refusal, Step};
 use crate::membership::metadata::edits::edited;
 use crate::membership::metadata::replica::{EDIT_MS, Taken};
@@ -292,7 +292,7 @@ impl<N: Connections> Driver<N> {
         }
         let surveys: Vec<_> = self.roll.surveys(now).collect();
         let situation = Situation {
-            is_on: self.server.config.number_of(COLOCATE_AUTO) != 0
+            is_on: self.server.config.number_of(Setting::ColocateAuto) != 0
                 && self.server.atomicity() != Atomicity::Node,
             manual: metadata.colocate(),
             automatic: &metadata.automatic,

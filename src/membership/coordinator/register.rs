@@ -5,7 +5,7 @@ use super::Driver;
 use crate::cluster::machines::{Endpoint, Register};
 use crate::cluster::{HEARTBEAT_MS, Role};
 use crate::command::announce_masters;
-use crate::config::SENTINEL_MASTER_NAME;
+use crate::config::Setting;
 use crate::membership::network::connections::Connections;
 use std::sync::Arc;
 
@@ -36,7 +36,7 @@ impl<N: Connections> Driver<N> {
         let able = coordinators.iter().filter(|it| !it.leaving).filter_map(|it| {
             Some(Endpoint { id: it.id, address: it.address.clone(), card: card(it.id)?.clone() })
         });
-        let names = self.server.config.text_of(SENTINEL_MASTER_NAME);
+        let names = self.server.config.text_of(Setting::SentinelMasterName);
         let is_heard =
             |id| authority.peers().get(&id).is_some_and(|it| now < it.heard_ms + RECENT_MS);
         let group = view.status.iter().flat_map(|status| &status.group);

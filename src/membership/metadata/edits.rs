@@ -1,8 +1,8 @@
 //! What each edit makes of the metadata, and when the authority refuses it.
 
 use super::roll::Roll;
-use crate::cluster::metadata::{Edit, EditId, Metadata, Receipt, Setting};
-use crate::config::{LOG_NEEDS_LEVEL, SAVE, asks_for_log, find, format_size};
+use crate::cluster::metadata::{Edit, EditId, Metadata, Receipt, StoredSetting};
+use crate::config::{LOG_NEEDS_LEVEL, Setting, asks_for_log, find, format_size};
 use crate::server::now_us;
 use crate::slot::overlap;
 
@@ -60,7 +60,7 @@ pub(crate) fn edited(
                         "ERR CONFIG SET failed (possibly related to argument '{name}') - {reason}"
                     )
                 })?;
-                next.settings.insert(name, Setting { value, version });
+                next.settings.insert(name, StoredSetting { value, version });
             }
         }
         Edit::Flag(name, _) if current.settings.get(&name).is_some_and(|it| it.version > 0) => {
@@ -69,7 +69,7 @@ pub(crate) fn edited(
             ));
         }
         Edit::Flag(name, value) => {
-            next.settings.insert(name, Setting { value, version: 0 });
+            next.settings.insert(name, StoredSetting { value, version: 0 });
         }
         Edit::Propose(proposal) => next.proposal = proposal,
         Edit::Automatic(rules) => next.automatic = rules,
@@ -118,7 +118,8 @@ fn check(name: &str, value: &str, roll: &Roll, level: u16) -> Result<(), String>
     if logs && level < 2 {
         return Err(LOG_NEEDS_LEVEL.to_owned());
     }
-    let saves = find(name.as_bytes()).is_some_and(|param| SAVE.is(param)) && !value.is_empty();
+    let saves =
+        find(name.as_bytes()).is_some_and(|param| Setting::Save.is(param)) && !value.is_empty();
     match roll.node_without_snapshots().filter(|_| saves || logs) {
         Some(node) => {
             Err(format!("this cache keeps nothing on disk without --snapshot-dir (node {node})"))

@@ -2,10 +2,10 @@
 
 use crate::acl::{Change, DEFAULT, parse_line};
 use crate::cluster::colocation::{Survey, Vote};
-use crate::cluster::metadata::{Edit, EditId, Edited, LEVEL, Metadata, Setting, Stamp};
+use crate::cluster::metadata::{Edit, EditId, Edited, LEVEL, Metadata, Stamp, StoredSetting};
 use crate::cluster::{ClusterTable, Grant, LEASE_MS, now_ms};
 use crate::command::{adopt_setting, is_own_parameter};
-use crate::config::{ACLFILE, Id, PARAMS, Param, SNAPSHOT_DIR};
+use crate::config::{PARAMS, Param, Setting};
 use crate::config_file::has_open_default;
 use crate::membership::disk::DataDir;
 use crate::membership::settings::{Kind, Settings};
@@ -43,7 +43,7 @@ fn first_metadata(server: &Server) -> Metadata {
     let mut metadata = Metadata::default();
     metadata.stamp.level = LEVEL;
     for (name, value) in server.metadata.flags.lock().iter().cloned() {
-        metadata.settings.insert(name, Setting { value, version: 0 });
+        metadata.settings.insert(name, StoredSetting { value, version: 0 });
         metadata.stamp.seed = Some(fastrand::u32(..));
     }
     metadata
@@ -121,7 +121,7 @@ impl Replica {
 
     /// Returns what heartbeats say.
     pub(crate) fn holding(&self) -> Holding {
-        let can_save = !self.server.config.text_of(SNAPSHOT_DIR).is_empty();
+        let can_save = !self.server.config.text_of(Setting::SnapshotDir).is_empty();
         let (shared, now) = (&self.server.metadata, now_ms());
         let survey = Survey {
             has_aware_clients: shared.aware_clients.are_there(),
@@ -219,7 +219,7 @@ impl Replica {
         let names: BTreeSet<_> =
             lines.clone().take(NAMED_MAX).filter_map(|line| line.split(' ').nth(1)).collect();
         let more = (lines.count() > NAMED_MAX).then_some("...");
-        let has_file = !self.server.config.text_of(ACLFILE).is_empty();
+        let has_file = !self.server.config.text_of(Setting::Aclfile).is_empty();
         let load =
             if has_file { ", or replace them with those of --aclfile by ACL LOAD" } else { "" };
         tracing::warn!(
@@ -291,7 +291,7 @@ impl Replica {
         let keeps_maxmemory = shared.has_own_maxmemory.load(Relaxed) && !shared.was_granted();
         for (param, own) in &self.own_values {
             let setting = next.settings.get(param.name);
-            let is_kept = keeps_maxmemory && param.index == Id::Maxmemory as usize;
+            let is_kept = keeps_maxmemory && param.index == Setting::Maxmemory as usize;
             if is_kept || setting == last.settings.get(param.name) {
                 continue;
             }

@@ -2,7 +2,7 @@
 
 use super::Driver;
 use crate::cluster::{LEASE_MS, NodeAction, SlotSet, now_ms};
-use crate::config::{Id, NODE_TIMEOUT};
+use crate::config::Setting;
 use crate::membership::departure::{Departure, Time, outcome};
 use crate::membership::network::connections::Connections;
 use crate::membership::steps::Step;
@@ -31,7 +31,7 @@ impl Driver {
             return Vec::new();
         }
         if self.departure.is_none() {
-            let drain_s = self.server.config.number(Id::DrainTimeout);
+            let drain_s = self.server.config.number_of(Setting::DrainTimeout);
             let since = self.ending_ms.filter(|_| drain_s > 0).unwrap_or(now);
             let departure = Departure::new(since, drain_s, self.copier.lost().keys.total());
             tracing::info!(
@@ -86,7 +86,9 @@ impl Driver {
         let patience_ms = match (self.is_ending(), self.is_deserted) {
             (true, true) if self.can_seal() => 0,
             (true, false) if self.can_seal() => SAVING_MS,
-            (true, false) if has_slots => self.server.config.number_of(NODE_TIMEOUT).max(BRIEF_MS),
+            (true, false) if has_slots => {
+                self.server.config.number_of(Setting::ClusterNodeTimeout).max(BRIEF_MS)
+            }
             (true, true) if has_slots && !self.was_deserted => UNLEASED_MS,
             (false, _) if has_slots => u64::MAX,
             _ => BRIEF_MS,

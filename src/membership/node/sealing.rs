@@ -5,7 +5,7 @@ use super::Driver;
 use super::recovery::DELAY_MAX_MS;
 use crate::cluster::tenures::Provenance;
 use crate::cluster::{Fence, NodeAction, SILENT_MS, SlotSet, now_ms};
-use crate::config::APPENDONLY;
+use crate::config::Setting;
 use crate::membership::disk::incarnation_now;
 use crate::membership::member_file::Work;
 use crate::membership::network::connections::Connections;
@@ -226,7 +226,9 @@ impl Driver {
                 }
                 return self.lease.news(now, 0);
             }
-            (Work::Discard, Err(error)) if self.server.config.number_of(APPENDONLY) != 0 => {
+            (Work::Discard, Err(error))
+                if self.server.config.number_of(Setting::Appendonly) != 0 =>
+            {
                 tracing::error!("{error}");
                 self.server.fail();
             }

@@ -2,7 +2,7 @@
 
 use super::Driver;
 use crate::cluster::NodeAction;
-use crate::config::Id;
+use crate::config::Setting;
 use crate::membership::departure::{Departure, Time};
 
 /// The attempt of a stopping owner to switch over.
@@ -24,7 +24,7 @@ impl Driver {
         let Some(stream) = stream else { return self.leave() };
         tracing::info!(standby = stream.standby.address, "stopping: the standby takes over first");
         // The other half is for copying.
-        let most_s = self.server.config.number(Id::DrainTimeout).div_ceil(2);
+        let most_s = self.server.config.number_of(Setting::DrainTimeout).div_ceil(2);
         let (stream, limits) = (stream.number, Departure::new(now, most_s, 0));
         self.switchover.get_or_insert(Switchover {
             stream,

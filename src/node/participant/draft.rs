@@ -5,7 +5,7 @@ use super::apply::{execute, request};
 use super::{condense, listing};
 use crate::cluster::slot_of;
 use crate::command::{Context, Found, Route, flag, glob_matches, lookup};
-use crate::config::Id;
+use crate::config::Setting;
 use crate::resp::raw::{elements, text};
 use crate::resp::{Args, ArgsBuf, Error, Output, Reply, parse_int};
 use crate::server::{Call, Server};
@@ -19,7 +19,7 @@ const KEY_BYTES: usize = 256;
 const CLONE_BYTES_MAX: usize = 8 << 10;
 
 pub(super) fn check_size(server: &Server, work: &mut Work) -> Result<(), Error> {
-    let bytes_max = server.config.number(Id::ClientQueryBufferLimit) as usize;
+    let bytes_max = server.config.number_of(Setting::ClientQueryBufferLimit) as usize;
     if work.bytes <= bytes_max {
         return work.allowance.set(
             (&server.clients.in_transactions, &server.config),

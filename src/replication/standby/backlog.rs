@@ -11,14 +11,13 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::sleep;
 
-const SIZE: Setting = Setting::named("repl-backlog-size");
 /// Frames are written when they have this many bytes.
 const WRITE_BYTES: usize = 128 << 10;
 /// Interval at which a backlog that has overflowed is noticed.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 fn size(server: &Server) -> usize {
-    server.config.text_of(SIZE).parse().unwrap_or(usize::MAX)
+    server.config.text_of(Setting::ReplBacklogSize).parse().unwrap_or(usize::MAX)
 }
 
 /// The changes since the last round that the standby has confirmed.

@@ -21,8 +21,7 @@ use tokio::time::{Interval, MissedTickBehavior, interval, sleep, timeout};
 
 /// Silence is counted in ticks, so a pause of this thread or process counts as only one.
 const TICK: Duration = Duration::from_millis(50);
-/// How long the standby may be silent while output waits for it; and at least while none does, and until it is filled.
-const STALL: Setting = Setting::named("standby-timeout");
+/// How long the standby may be silent at least while no output waits for it, and until it is filled.
 const IDLE_STALL: Duration = Duration::from_secs(1);
 const FILL_STALL: Duration = Duration::from_secs(5);
 /// Pause between attempts to begin. The standby may get its table later than the owner.
@@ -144,7 +143,8 @@ impl<'a> Line<'a> {
                 true => IDLE_STALL,
                 false => FILL_STALL,
             };
-            let patience = least.max(Duration::from_millis(self.server.config.number_of(STALL)));
+            let patience = least
+                .max(Duration::from_millis(self.server.config.number_of(Setting::StandbyTimeout)));
             ensure!(self.silence < patience, "it made no progress for {patience:?}");
             self.silence += TICK;
         }

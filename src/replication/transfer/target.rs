@@ -3,7 +3,7 @@
 use super::pace::Pace;
 use super::room::{Refused, bytes_of};
 use crate::cluster::{NodeId, SlotSet};
-use crate::config::Id;
+use crate::config::Setting;
 use crate::coordinator::{Member, connect_member};
 use crate::dump::encode_whole;
 use crate::journal::{self, Key, Records, frozen, shifted};
@@ -134,7 +134,7 @@ impl Target {
             needs_values: false,
             shift_ms: 0,
             db: 0,
-            value_max: server.config.number(Id::ProtoMaxBulkLen),
+            value_max: server.config.number_of(Setting::ProtoMaxBulkLen),
             must_fit: must_fit.clone(),
             evicts_none: false,
             refused: Refused::default(),

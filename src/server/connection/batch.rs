@@ -3,7 +3,7 @@
 use super::worker::Worker;
 use super::{Connection, Gate};
 use crate::command::{Burst, Found, flag};
-use crate::config::{Id, REQUEST_BYTES_MAX};
+use crate::config::{REQUEST_BYTES_MAX, Setting};
 use crate::resp::{Decoded, Limits, ProtocolError, Reply};
 use crate::server::dispatch::{BATCH_MAX, Service, limits};
 use crate::server::moderation;
@@ -83,7 +83,7 @@ impl<S: Service> Connection<S> {
     pub(super) fn check_incomplete(&self, bytes: usize) {
         // A collection that moves here is a single request, however it was built.
         if !self.session.is_import() {
-            let configured = self.worker.server.config.number(Id::ClientQueryBufferLimit);
+            let configured = self.worker.server.config.number_of(Setting::ClientQueryBufferLimit);
             let limit = if self.session.is_link() { REQUEST_BYTES_MAX } else { configured };
             self.session.client.check_request(bytes as u64, limit);
         }
@@ -157,7 +157,7 @@ impl<S: Service> Connection<S> {
         let queued = session.queue.as_ref().map_or(-1, |queue| queue.commands.len() as i32);
         let watched = session.watching.as_ref().map_or(0, |watching| watching.keys.len());
         session.client.note(now, last.unwrap_or(u16::MAX), queued, watched);
-        let most_us = || server.config.number(Id::PollIntervalUs);
+        let most_us = || server.config.number_of(Setting::PollIntervalUs);
         moderation::note_turn(std::mem::replace(&mut self.executed_at, end), end, most_us);
     }
 

@@ -6,7 +6,7 @@
 
 use super::Connection;
 use super::worker::Worker;
-use crate::config::Id;
+use crate::config::Setting;
 use crate::server::dispatch::Service;
 use crate::server::export::Job;
 use crate::server::handle::{Arrival, Moving};
@@ -75,7 +75,7 @@ impl<S: Service> Connection<S> {
         let (client, server) = (&self.session.client, &self.worker.server);
         let now = server.now_us() / 1000;
         let idle_ms = client.idle_ms(now);
-        if idle_ms <= server.config.number(Id::Timeout) * 1000 {
+        if idle_ms <= server.config.number_of(Setting::Timeout) * 1000 {
             return;
         }
         if self.replies.borrow().waiting() > 0

@@ -4,7 +4,7 @@
 use super::Connection;
 use super::batch::Request;
 use crate::command::{Found, Route, may_write, queued};
-use crate::config::Id;
+use crate::config::Setting;
 use crate::server::dispatch::Service;
 use crate::server::timers::{sleep, timeout};
 use crate::state::{Publications, Server, Session};
@@ -58,7 +58,7 @@ impl Pause {
         }
         let published = session.publications.take().map(|publications| {
             // A coordinator's link has requests of other clients, which must not wait as long as another node is busy.
-            let most = Duration::from_millis(server.config.number(Id::BackendTimeoutMs));
+            let most = Duration::from_millis(server.config.number_of(Setting::BackendTimeoutMs));
             let settled = timeout(most, publications.settled());
             Box::pin(async { settled.await.unwrap_or_default() })
                 as Pin<Box<dyn Future<Output = ()>>>

@@ -2,7 +2,7 @@
 
 use super::holding::exposure;
 use super::{Connection, Gate};
-use crate::config::Id;
+use crate::config::Setting;
 use crate::resp::Output;
 use crate::server::dispatch::Service;
 use crate::server::{metadata, moderation};
@@ -89,7 +89,8 @@ impl<S: Service> Connection<S> {
         if !client.take_more_pushed(DEFERRED_BYTES_MAX) || !client.is_subscriber() {
             return false;
         }
-        let most_us = DEFERRED_INTERVALS_MAX * self.worker.server.config.number(Id::PollIntervalUs);
+        let most_us =
+            DEFERRED_INTERVALS_MAX * self.worker.server.config.number_of(Setting::PollIntervalUs);
         // The lowest bits of the time suffice: if they wrap around, it only defers them once more.
         let now = NonZeroU16::MIN | (Timestamp::now().ns_since(Timestamp::START) / 1000) as u16;
         let since = since.unwrap_or(now);

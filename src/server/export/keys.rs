@@ -46,7 +46,7 @@ impl OwnKeys {
         let keyspace = self.keyspace(0);
         let used = keyspace.databases().iter().rposition(|db| db.keys > 0).map_or(0, |db| db + 1);
         Census {
-            databases: (self.server.config.number(crate::config::Id::Databases) as u8)
+            databases: (self.server.config.number_of(crate::config::Setting::Databases) as u8)
                 .max(used as u8),
             keys: keyspace.shown_databases().iter().map(|db| db.keys).sum(),
             expiring_hashes: (0..DATABASES_MAX as u8).map(|db| keyspace.expiring_hashes(db)).sum(),

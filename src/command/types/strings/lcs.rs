@@ -2,7 +2,7 @@
 
 use crate::command::options::int;
 use crate::command::row::Context;
-use crate::config::Id;
+use crate::config::Setting;
 use crate::resp::{Args, Error, Reply};
 
 /// Bytes per cell in Redis's table, from which the maximum length of the strings is derived.
@@ -112,7 +112,7 @@ pub(crate) fn lcs(
     const OTHER_TYPE: Error = Error::new("ERR The specified keys must contain string values");
     const TOO_LONG: Error =
         Error::new("ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len");
-    let max = cx.server.config.number(Id::ProtoMaxBulkLen);
+    let max = cx.server.config.number_of(Setting::ProtoMaxBulkLen);
     let values = cx.keyspace.read_all(args.from(1).take(2));
     let strings = values.iter().map(|value| value.map(|value| value.string()).transpose());
     let strings = strings.collect::<Result<Vec<_>, _>>().map_err(|_| OTHER_TYPE)?;

@@ -4,7 +4,7 @@ use super::nodes::{Fetched, Nodes, unexpected};
 use crate::cluster::slot_of;
 use crate::collections::Kind;
 use crate::command::{Found, Group, Scratch, flag, lookup};
-use crate::config::{self, Id};
+use crate::config::{self, Setting};
 use crate::coordinator::plan::gather::MERGED_HERE_MAX;
 use crate::coordinator::transaction::txn::{Halt, When};
 use crate::resp::raw::{elements, text};
@@ -90,7 +90,7 @@ impl Job {
     fn run(&self, scratch: &mut Scratch) -> Result<(Bytes, Option<Fetched>), Error> {
         // Only the nodes decide what has expired.
         scratch.now = 0;
-        scratch.server.config.set_number(Id::ProtoMaxBulkLen, self.bulk_max);
+        scratch.server.config.set_number_of(Setting::ProtoMaxBulkLen, self.bulk_max);
         let mut words = texts(&self.encodings);
         while let Some((param, value)) = words.next().and_then(config::find).zip(words.next()) {
             scratch.server.config.set(param, &String::from_utf8_lossy(value)).ok();
@@ -137,7 +137,7 @@ pub(super) async fn execute(
         }
         _ => Bytes::new(),
     };
-    let (proto, bulk_max) = (nodes.proto, nodes.setting(Id::ProtoMaxBulkLen));
+    let (proto, bulk_max) = (nodes.proto, nodes.setting(Setting::ProtoMaxBulkLen));
     let job = Job { values, request: (found, args.to_owned()), proto, bulk_max, encodings };
     let (reply, result) = if job.is_small() {
         SCRATCH.with_borrow_mut(|scratch| {

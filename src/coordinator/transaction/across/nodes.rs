@@ -1,7 +1,7 @@
 //! Reads and writes single keys for a command, within its limits (`command/parcel.rs`).
 
 use crate::collections::Kind;
-use crate::config::Id;
+use crate::config::Setting;
 use crate::coordinator::plan::MEMORY_PER_BYTE;
 use crate::coordinator::plan::gather::too_large;
 use crate::coordinator::transaction::txn::{Halt, Mode, Txn, When};
@@ -62,8 +62,8 @@ impl<'t> Nodes<'t> {
         Nodes { txn, db: mode.db, proto: mode.proto, gathered: 0 }
     }
 
-    pub(super) fn setting(&self, id: Id) -> u64 {
-        self.txn.router.server().config.number(id)
+    pub(super) fn setting(&self, id: Setting) -> u64 {
+        self.txn.router.server().config.number_of(id)
     }
 
     pub(super) fn mode<'e>(&self, events: &'e str) -> Mode<'e> {
@@ -95,7 +95,7 @@ impl<'t> Nodes<'t> {
         value: Fetched,
         events: &str,
     ) -> Result<(), Halt> {
-        let bytes_max = self.setting(Id::ProtoMaxBulkLen);
+        let bytes_max = self.setting(Setting::ProtoMaxBulkLen);
         let Some(parcel) = value.content.filter(|parcel| parcel.len() as u64 <= bytes_max) else {
             return Err(Halt::Fail(Error::from(format!(
                 "ERR the value has to move to another node and takes more than proto-max-bulk-len ({bytes_max} \
@@ -137,7 +137,7 @@ impl<'t> Nodes<'t> {
 
     /// Counts bytes against `gather-max`.
     pub(super) fn count(&mut self, bytes: u64) -> Result<(), Error> {
-        let bytes_max = self.setting(Id::GatherMax);
+        let bytes_max = self.setting(Setting::GatherMax);
         self.gathered = self.gathered.saturating_add(bytes);
         if self.gathered > bytes_max {
             return Err(too_large(bytes_max as usize));
@@ -151,7 +151,7 @@ impl<'t> Nodes<'t> {
         &mut self,
         wanted: &[Wanted<'_>],
     ) -> Result<Vec<Option<Bytes>>, Halt> {
-        let memory_max = self.setting(Id::GatherMax) * MEMORY_PER_BYTE;
+        let memory_max = self.setting(Setting::GatherMax) * MEMORY_PER_BYTE;
         let mut contents = Vec::with_capacity(wanted.len());
         for batch in wanted.chunks(BATCH) {
             let share = memory_max / batch.len() as u64;

@@ -3,7 +3,7 @@
 use super::job;
 use super::nodes::Nodes;
 use crate::command::{Found, copy_options};
-use crate::config::Id;
+use crate::config::Setting;
 use crate::coordinator::transaction::txn::Halt;
 use crate::resp::raw::encode_error;
 use crate::resp::{Args, ArgsBuf};
@@ -36,7 +36,7 @@ pub(super) async fn carry(
 ) -> Result<Bytes, Halt> {
     let (source, target, source_db) = (args.at(1), args.at(2), nodes.db);
     let is_rename = found.row.name == "rename";
-    let (target_db, replaces) = match copy_options(args, nodes.setting(Id::Databases)) {
+    let (target_db, replaces) = match copy_options(args, nodes.setting(Setting::Databases)) {
         Ok((db, replaces)) => (db.unwrap_or(source_db), replaces || is_rename),
         Err(error) => return Ok(encode_error(&error)),
     };
@@ -44,7 +44,7 @@ pub(super) async fn carry(
     let is_taken = nodes.fetch_one((target, "TYPE", None), 0).await?.is_some();
     nodes.db = source_db;
     let is_refused = is_taken && !replaces;
-    let bytes_max = if is_refused { 0 } else { nodes.setting(Id::ProtoMaxBulkLen) };
+    let bytes_max = if is_refused { 0 } else { nodes.setting(Setting::ProtoMaxBulkLen) };
     let (what, event) = if renames { ("KEY", "g:rename_to") } else { ("VALUE", "g:copy_to") };
     let value = match nodes.fetch_one((source, what, None), bytes_max).await? {
         None => return Ok(Bytes::from_static(if_absent)),

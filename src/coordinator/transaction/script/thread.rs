@@ -3,7 +3,7 @@
 use crate::command::lookup;
 use crate::command::scripting::program::Program;
 use crate::command::scripting::rules::KILLED;
-use crate::config::Id;
+use crate::config::Setting;
 use crate::coordinator::transaction::txn::When;
 use crate::resp::{Args, ArgsBuf, Error, Output, Proto, Reply};
 use crate::script::{Host, Invocation, Running};
@@ -89,7 +89,7 @@ impl<'a> Run<'a> {
             sleep(CHECK).await;
             overdue += u32::from(self.is_killed() || self.server.is_stopping());
             let threshold =
-                Duration::from_millis(self.server.config.number(Id::BusyReplyThreshold));
+                Duration::from_millis(self.server.config.number_of(Setting::BusyReplyThreshold));
             if threshold.is_zero() || since.elapsed() < threshold || self.running.is_slow() {
                 continue;
             }

@@ -1,0 +1,62 @@
+//! The forms of rows in the table of parameters.
+
+use super::param::{Access, Effect, Kind, Param, Scope};
+
+/// A parameter, and how the help shows its flag.
+pub(crate) struct Row {
+    pub(crate) param: Param,
+    pub(crate) heading: &'static str,
+    /// What stands for its value: `DIR`.
+    pub(crate) value_name: &'static str,
+    /// Whether the short screen shows it.
+    pub(crate) is_common: bool,
+}
+
+pub(super) const fn row(
+    heading: &'static str,
+    (name, value_name): (&'static str, &'static str),
+    (kind, default): (Kind, &'static str),
+    (scope, access): (Scope, Access),
+    help: &'static str,
+) -> Row {
+    let effect = Effect::Acts;
+    let param = Param { index: 0, name, alias: "", kind, default, scope, access, effect, help };
+    Row { param, heading, value_name, is_common: false }
+}
+
+pub(super) const fn common(row: Row) -> Row {
+    Row { is_common: true, ..row }
+}
+
+pub(super) const fn alias(old: &'static str, row: Row) -> Row {
+    Row { param: Param { alias: old, ..row.param }, ..row }
+}
+
+pub(super) const fn no_flag(param: Param) -> Row {
+    Row { param, heading: "", value_name: "", is_common: false }
+}
+
+/// Returns a parameter that only CONFIG SET changes.
+pub(super) const fn config(name: &'static str, kind: Kind, default: &'static str) -> Param {
+    row("", (name, ""), (kind, default), (Scope::Server, Access::Config), "").param
+}
+
+pub(super) const fn fixed(name: &'static str, kind: Kind, default: &'static str) -> Param {
+    Param { access: Access::Fixed, ..config(name, kind, default) }
+}
+
+/// Returns a parameter that limits a compact encoding of collections in Redis. Here it only affects OBJECT ENCODING.
+pub(super) const fn encoding(
+    (name, alias): (&'static str, &'static str),
+    default: &'static str,
+) -> Param {
+    let effect = Effect::None("it only changes the reply of OBJECT ENCODING");
+    let kind = Kind::Number { min: 0, max: i64::MAX };
+    Param { alias, effect, scope: Scope::Node, ..config(name, kind, default) }
+}
+
+/// Returns a parameter that only accepts its current value.
+pub(super) const fn unchanged(name: &'static str, kind: Kind, default: &'static str) -> Param {
+    let effect = Effect::Refused("a server keeps the address that it was started with");
+    Param { effect, ..config(name, kind, default) }
+}
