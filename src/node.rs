@@ -1,6 +1,7 @@
 //! A node: executes commands on its store. As a member of a cluster, it executes only requests that its fence admits,
 //! and sends the replies only if its lease has not expired meanwhile.
 
+mod admission;
 mod blocking;
 pub(crate) mod direct;
 mod following;

@@ -2,16 +2,15 @@
 //! each. It never waits for a node: whatever is not plain takes the links.
 
 use super::member::{LeaseGuard, Member};
-use super::{blocking, prefetch};
+use super::{admission, prefetch};
 use crate::cluster::{Owner, SlotTable};
-use crate::command::{self, Context, Found, Route, flag, stored_bytes};
-use crate::config::Setting;
+use crate::command::{self, Found, Route, flag};
 use crate::coordinator::Coordinator;
 use crate::resp::{Args, Error, Reply};
 use crate::server::{BATCH_MAX, Call, Outcome, Queue, Service, Usage, for_keeping};
 use crate::slot::{SLOTS, slot_of};
 use crate::state::{Client, Server, Session};
-use crate::stats::{Event, Timestamp, WorkerStats};
+use crate::stats::{Timestamp, WorkerStats};
 use crate::store::{Keyspace, Store, slot_in};
 use smallvec::SmallVec;
 use std::cell::{Cell, OnceCell, RefCell};
@@ -29,7 +28,7 @@ const HASH_MIN: u64 = SLOTS as u64;
 pub(crate) type OwnNodes = SetOnce<Vec<Arc<Server>>>;
 
 /// What a worker of the coordinator has at a node.
-struct Seat {
+struct DirectNode {
     server: Arc<Server>,
     store: Arc<Store>,
     member: Member,
@@ -37,34 +36,18 @@ struct Seat {
     session: RefCell<Session>,
 }
 
-impl Seat {
+impl DirectNode {
     fn new(server: &Arc<Server>, worker: usize) -> Option<Self> {
         let number = server.workers + worker;
         let mut session = Session::new(Client::inner(0), server);
         session.stand_in(true);
-        Some(Seat {
+        Some(DirectNode {
             server: server.clone(),
             store: server.store.clone()?,
             member: Member::of(server, number)?,
             stats: server.stats.worker(number).clone(),
             session: RefCell::new(session),
         })
-    }
-
-    /// Returns whether the node would execute a request and reply at once. Its shard must be locked: a transaction or
-    /// a standby that comes later then sees its change.
-    #[inline(always)]
-    fn is_plain(&self, keyspace: &Keyspace<'_>) -> bool {
-        let server = &*self.server;
-        !(keyspace.is_journaled()
-            || server.replication.is_holding()
-            || server.ledger.is_in_use()
-            || server.intake.is_on()
-            || server.pause.is_known())
-            && server.monitors.is_empty()
-            // The client's next write, at another node, would often be notified first.
-            && server.config.number_of(Setting::NotifyKeyspaceEvents) == 0
-            && server.check_writable().is_ok()
     }
 
     /// Executes a request, or returns `None` without having done so.
@@ -77,22 +60,21 @@ impl Seat {
     ) -> Option<Result<(), Error>> {
         let (server, session) = (&*self.server, &mut *self.session.borrow_mut());
         self.member.admit_slot(guard, session, slot_in(hash)).ok()?;
-        if !(keyspace.try_include_hash(hash) && self.is_plain(keyspace)) {
+        if !keyspace.try_include_hash(hash) || admission::needs_connection(server, keyspace) {
             return None;
         }
         keyspace.switch_to(call.session.db(), server.wall.ms(call.started), args.at(1), hash);
-        if found.row.has(flag::DENYOOM) && !keyspace.has_room(stored_bytes(found.row, args)) {
-            let room = || command::make_room(server, keyspace, found.row, args);
-            server.timed(Event::EvictionCycle, room).ok()?;
-        }
+        let room = |keyspace: &mut Keyspace<'a>| {
+            Ok(command::make_room(server, keyspace, found.row, args)?)
+        };
+        let request = (found, for_keeping(args));
+        let admitted = admission::admit((server, session), keyspace, request, room).ok()?;
         session.set_db(call.session.db());
         session.set_proto(call.session.proto());
         session.is_quiet = call.session.is_quiet;
         let mut replies = call.replies.borrow_mut();
         let reply = &mut Reply::new(replies.writer(), session.proto());
-        let mut cx = Context::new(server, session, keyspace);
-        let result = cx.execute(found, for_keeping(args), reply);
-        blocking::finish(&mut cx);
+        let result = admission::run((server, session), keyspace, admitted, reply);
         // Then the handler has changed nothing, and the node can wait for shards to evict from.
         (result != Err(Error::OOM)).then_some(result)
     }
@@ -110,16 +92,16 @@ impl Seat {
     }
 }
 
-/// The seats of a worker.
-struct Seats {
-    all: OnceCell<Box<[Seat]>>,
-    /// The index of each slot's seat, or a greater number. It may be outdated, since the node's fence decides.
+/// The nodes that a worker reaches directly.
+struct DirectNodes {
+    all: OnceCell<Box<[DirectNode]>>,
+    /// The index of each slot's node, or a greater number. It may be outdated, since the node's fence decides.
     by_slot: Box<[Cell<u16>]>,
 }
 
-impl Seats {
+impl DirectNodes {
     #[inline(always)]
-    fn of(&self, slot: u16) -> Option<&Seat> {
+    fn of(&self, slot: u16) -> Option<&DirectNode> {
         self.all.get()?.get(usize::from(self.by_slot[usize::from(slot)].get()))
     }
 
@@ -131,20 +113,22 @@ impl Seats {
         mut tables: watch::Receiver<Arc<SlotTable>>,
     ) {
         let nodes = nodes.wait().await.iter();
-        let all = self.all.get_or_init(|| nodes.filter_map(|it| Seat::new(it, worker)).collect());
+        let all =
+            self.all.get_or_init(|| nodes.filter_map(|it| DirectNode::new(it, worker)).collect());
         tables.mark_changed();
         while tables.changed().await.is_ok() {
             let table = tables.borrow_and_update().clone();
-            let seat_of = |node: usize| {
-                let is_it =
-                    |seat: &Seat| seat.server.member().map(|it| it.id) == table.node(node).id;
+            let index_of = |node: usize| {
+                let is_it = |direct: &DirectNode| {
+                    direct.server.member().map(|it| it.id) == table.node(node).id
+                };
                 // With a standby, every attempt would be in vain.
                 let index = all.iter().position(is_it).filter(|_| !table.is_protected(node));
                 index.map_or(u16::MAX, |index| index as u16)
             };
-            let by_node: Vec<u16> = (0..table.nodes().len()).map(seat_of).collect();
-            for (slot, seat) in (0..).zip(&self.by_slot) {
-                seat.set(match table.owner(slot) {
+            let by_node: Vec<u16> = (0..table.nodes().len()).map(index_of).collect();
+            for (slot, direct) in (0..).zip(&self.by_slot) {
+                direct.set(match table.owner(slot) {
                     Owner::Node(node) => by_node[node],
                     Owner::Unassigned | Owner::Nobody => u16::MAX,
                 });
@@ -157,12 +141,12 @@ impl Seats {
 pub(crate) struct Direct {
     coordinator: Coordinator,
     server: Arc<Server>,
-    seats: Rc<Seats>,
+    direct_nodes: Rc<DirectNodes>,
 }
 
 /// What a batch holds at a node.
 struct Visit<'a> {
-    seat: &'a Seat,
+    direct: &'a DirectNode,
     keyspace: Keyspace<'a>,
     guard: LeaseGuard<'a>,
 }
@@ -176,13 +160,13 @@ pub(crate) struct Held<'a> {
 
 impl<'a> Held<'a> {
     #[inline(always)]
-    fn at(&mut self, seat: &'a Seat) -> &mut Visit<'a> {
-        let known = self.visits.iter().position(|visit| std::ptr::eq(visit.seat, seat));
+    fn at(&mut self, direct: &'a DirectNode) -> &mut Visit<'a> {
+        let known = self.visits.iter().position(|visit| std::ptr::eq(visit.direct, direct));
         let index = known.unwrap_or(self.visits.len());
         if known.is_none() {
             self.visits.push(Visit {
-                seat,
-                keyspace: seat.store.lock_none(0, 0),
+                direct,
+                keyspace: direct.store.lock_none(0, 0),
                 guard: LeaseGuard::default(),
             });
         }
@@ -207,15 +191,15 @@ impl Direct {
         worker: usize,
     ) -> Self {
         let by_slot = (0..SLOTS).map(|_| Cell::new(u16::MAX)).collect();
-        let seats = Rc::new(Seats { all: OnceCell::new(), by_slot });
+        let direct_nodes = Rc::new(DirectNodes { all: OnceCell::new(), by_slot });
         if let Some(cluster) = server.cluster_handle() {
-            tokio::task::spawn_local(seats.clone().follow(
+            tokio::task::spawn_local(direct_nodes.clone().follow(
                 nodes,
                 worker,
                 cluster.routes.subscribe(),
             ));
         }
-        Direct { coordinator, server, seats }
+        Direct { coordinator, server, direct_nodes }
     }
 
     /// Returns whether a batch may keep its shards. If other workers met them locked, they would take the links.
@@ -237,17 +221,17 @@ impl Direct {
         {
             return None;
         }
-        let seat = self.seats.of(slot_in(hash))?;
-        let visit = held.at(seat);
-        let result = seat.execute(visit, call, request)?;
+        let direct = self.direct_nodes.of(slot_in(hash))?;
+        let visit = held.at(direct);
+        let result = direct.execute(visit, call, request)?;
         if !self.is_alone() {
             visit.keyspace.release();
         }
         let began = std::mem::replace(&mut held.ended, Timestamp::now()).max(call.started);
         let ns = held.ended.ns_since(began);
-        seat.count(&call.session.client, (found, args), ns, result.is_err());
+        direct.count(&call.session.client, (found, args), ns, result.is_err());
         let Err(error) = result else { return Some(Outcome::Done { failed: false }) };
-        seat.stats.error(error.code());
+        direct.stats.error(error.code());
         Some(call.refuse(error))
     }
 }
@@ -270,7 +254,7 @@ impl Service for Direct {
             return self.coordinator.route_key(found, args);
         }
         let slot = slot_of(args.at(1));
-        let hash = self.seats.of(slot).map(|seat| seat.store.hash_in(slot, args.at(1)));
+        let hash = self.direct_nodes.of(slot).map(|direct| direct.store.hash_in(slot, args.at(1)));
         hash.filter(|&hash| hash >= HASH_MIN).unwrap_or(slot.into())
     }
 
@@ -286,18 +270,18 @@ impl Service for Direct {
         let (mut hashes, mut count) = ([0; BATCH_MAX], 0);
         for (_, hash) in batch.filter(|&(_, key)| key >= HASH_MIN) {
             if self
-                .seats
+                .direct_nodes
                 .of(slot_in(hash))
-                .is_some_and(|seat| held.at(seat).keyspace.try_include_hash(hash))
+                .is_some_and(|direct| held.at(direct).keyspace.try_include_hash(hash))
             {
                 hashes[count] = hash;
                 count += 1;
             }
         }
         prefetch::keys(&hashes[..count], |hash, what| {
-            self.seats
+            self.direct_nodes
                 .of(slot_in(hash))
-                .is_some_and(|seat| held.at(seat).keyspace.prefetch(hash, what))
+                .is_some_and(|direct| held.at(direct).keyspace.prefetch(hash, what))
         });
     }
 

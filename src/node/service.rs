@@ -1,12 +1,12 @@
 //! The path of a batch of requests through a node.
 
+use super::admission::{self, Admitted, Obstacle};
 use super::member::LeaseGuard;
-use super::{Node, blocking, intake, locked, prefetch, transaction};
-use crate::command::{Context, Found, Group, flag, queued, stored_bytes};
+use super::{Node, intake, locked, prefetch, transaction};
+use crate::command::{Found, Group, flag, queued};
 use crate::resp::{Args, Error, Reply};
 use crate::server::replicas;
 use crate::server::{BATCH_MAX, Call, Outcome, Queue, Service, Usage};
-use crate::stats::Event;
 use crate::store::{Keyspace, LockSet, Policy};
 
 /// State that is shared by the requests of a batch.
@@ -223,9 +223,8 @@ impl Node {
             }
         }
         let (server, now) = (call.server, call.now);
-        if found.row.has(flag::WRITE)
-            && let Err(error) = server.check_writable()
-            && (!call.session.is_import() || error.code() == "MISCONF")
+        if (found.row.run.walk.is_some() || found.row.run.wait.is_some())
+            && let Err(error) = admission::check_write(server, call.session, found)
         {
             return call.reject_request(error);
         }
@@ -243,18 +242,24 @@ impl Node {
             Ok(is_held) => is_held,
             Err(error) => return call.reject_request(error),
         };
-        let needs_room =
-            found.row.has(flag::DENYOOM) && !keyspace.has_room(stored_bytes(found.row, *args));
-        let room = || self.make_room(keyspace, request, db, now);
-        let outcome = if needs_room && let Err(error) = server.timed(Event::EvictionCycle, room) {
-            call.refuse(error);
-            Outcome::Refused
-        } else if server.ledger.is_in_use()
-            && let Some(outcome) = locked::postpone(&self.server, call, found, *args)
-        {
-            outcome
-        } else {
-            run(call, keyspace, found, args)
+        let room = |keyspace: &mut Keyspace<'a>| self.make_room(keyspace, request, db, now);
+        let outcome = 'done: {
+            let admitted =
+                match admission::admit((server, call.session), keyspace, (found, *args), room) {
+                    Ok(admitted) => admitted,
+                    Err(Obstacle::Unwritable(error)) => break 'done call.reject_request(error),
+                    Err(Obstacle::NoRoom(error)) => {
+                        call.refuse(error);
+                        break 'done Outcome::Refused;
+                    }
+                    Err(Obstacle::Locks(admitted)) => {
+                        match locked::postpone(&self.server, call, found, *args) {
+                            Some(outcome) => break 'done outcome,
+                            None => admitted,
+                        }
+                    }
+                };
+            run(call, keyspace, found, admitted)
         };
         if *is_shared || !is_held {
             keyspace.release();
@@ -263,15 +268,18 @@ impl Node {
     }
 }
 
-/// Runs the handler of a request whose shards are locked, and serves or notifies the clients that it concerns.
+/// Runs a request, and replies if it fails.
 #[inline(always)]
-fn run(call: &mut Call<'_>, keyspace: &mut Keyspace<'_>, found: Found, args: &Args<'_>) -> Outcome {
+fn run(
+    call: &mut Call<'_>,
+    keyspace: &mut Keyspace<'_>,
+    found: Found,
+    admitted: Admitted<'_>,
+) -> Outcome {
     let (server, session) = (call.server, &mut *call.session);
     let mut replies = call.replies.borrow_mut();
     let reply = &mut Reply::new(replies.writer(), session.proto());
-    let mut cx = Context::new(server, session, keyspace);
-    let result = cx.execute(found, *args, reply);
-    blocking::finish(&mut cx);
+    let result = admission::run((server, session), keyspace, admitted, reply);
     drop(replies);
     let Err(error) = result else { return Outcome::Done { failed: false } };
     if std::mem::take(&mut call.session.repeats_script) {
