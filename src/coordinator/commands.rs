@@ -5,7 +5,6 @@ mod atomic;
 mod blocking;
 mod exec;
 mod export;
-mod flushing;
 mod killing;
 mod leaving;
 mod lookups;
@@ -15,13 +14,14 @@ mod replicas;
 mod scanning;
 mod subscribing;
 mod tracking;
+mod unlocked;
 mod watching;
 
 use super::Coordinator;
 use super::backend::libraries::Change;
 use super::link::class::{Class, LARGE_BYTES_MIN};
 use super::link::deliver::Target;
-use super::plan::gather::{Caller, Held, Sink};
+use super::plan::gather::{Caller, Sink};
 use super::plan::merge::{Join, merged};
 use super::plan::users::{NOT_ENFORCED, as_user, carried};
 use super::plan::{self, Envelope, Part, Planned, Stop};
@@ -52,10 +52,8 @@ enum Retry {
     Peers(peers::Task<Vec<peers::Answer>>),
     /// The decision of the authority.
     Authority(peers::Task<leaving::Answer>),
-    /// EXEC: whether any watched key has changed.
-    Watches { since: Timestamp, held: Rc<Held> },
-    /// EXEC: nodes that are executing parts of it.
-    Nodes(exec::SentTransaction),
+    /// EXEC: nodes that are executing parts of it. The size of its queue includes `counted` bytes for them.
+    Stages { since: Timestamp, stages: unlocked::stages::Stages, counted: usize },
     /// EXEC: its transaction across nodes.
     Commit { since: Timestamp, result: queue::Awaited },
 }

@@ -11,6 +11,7 @@
 //! reconnects meanwhile. Unsent requests that were routed by an older table precede the announcement; if their slot has
 //! moved, the node refuses them.
 
+pub(super) mod blocked;
 mod carrier;
 pub(super) mod class;
 pub(super) mod delegation;

@@ -15,13 +15,13 @@ pub(super) mod waiting;
 use super::backend::control::Controls;
 use super::backend::settings::Settings;
 use super::link::Link;
+use super::link::blocked::BlockedLink;
 use super::link::class::Class;
 use super::link::deliver::Target;
 use super::link::holding::TAKEOVER_MAX;
 use super::link::tracker::Tracker;
 use super::link::unsent::Unsent;
-use super::link::wakeups::Wakeups;
-use super::plan::gather::{Caller, Gather, Sink};
+use super::plan::gather::{Answer, Caller, Gather, Sink};
 use super::plan::merge::Join;
 use super::plan::{Part, Planned, Stop};
 use crate::cluster::{Owner, SlotTable};
@@ -265,11 +265,11 @@ impl Router {
     }
 
     /// Returns what notifies clients about keys in this slot, if the slot has an owner.
-    pub(super) fn wakeups(&self, slot: u16) -> Option<Rc<Wakeups>> {
+    pub(super) fn blocked_link(&self, slot: u16) -> Option<Rc<BlockedLink>> {
         let node = self.node_of(&self.routes(), slot).ok()?;
         // A client with links of its own shares this connection all the same. Both routers have the same table.
         let shared = self.shared.upgrade();
-        Some(shared.as_deref().unwrap_or(self).routes().wakeups(node))
+        Some(shared.as_deref().unwrap_or(self).routes().blocked_link(node))
     }
 
     /// Returns the current table and its links.
@@ -332,11 +332,28 @@ impl Router {
         parts: Vec<Part>,
         join: Join,
     ) -> impl Future<Output = Bytes> + use<> {
+        let answer = self.ask_in_detail(caller, class, parts, join);
+        async { answer.await.reply }
+    }
+
+    /// Does the same, and also tells what has become of the parts.
+    pub(super) fn ask_in_detail(
+        &self,
+        caller: &Caller,
+        class: Class,
+        parts: Vec<Part>,
+        join: Join,
+    ) -> impl Future<Output = Answer> + use<> {
         let (sender, receiver) = oneshot::channel();
         let choice = LinkChoice { started: Timestamp::now(), ..LinkChoice::of(caller, class) };
         self.scatter(Sink::Merged(caller.clone(), join, Some(sender)), choice, parts);
         // There is no reply if the client has disconnected.
-        async { receiver.await.unwrap_or_else(|_| encode_error(&Error::CLUSTER_DOWN)) }
+        let none = |_| Answer {
+            reply: encode_error(&Error::CLUSTER_DOWN),
+            has_failed: true,
+            may_have_run: false,
+        };
+        async move { receiver.await.unwrap_or_else(none) }
     }
 
     /// Like [`Router::scatter`], but with separate connections, for requests that nodes execute even while a script

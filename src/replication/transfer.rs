@@ -25,7 +25,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
-use target::{NO_ROOM, REPLY_MAX, Target, keys_of, now_ms};
+use target::{NO_ROOM, NoRoom, REPLY_MAX, Target, keys_of, now_ms};
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::yield_now;
 use tokio::time::sleep;
@@ -73,6 +73,8 @@ pub(crate) struct Progress {
     pub(crate) percent: u8,
     /// Why the transfer has failed; empty if it has not.
     pub(crate) failure: String,
+    /// It has failed since the keys do not fit.
+    pub(crate) lacks_room: bool,
 }
 
 /// A transfer of slots to one node.
@@ -116,7 +118,7 @@ impl Backlog {
     fn note_room(&mut self, is_full: bool, now: Instant) -> Result<()> {
         self.full_since = is_full.then(|| self.full_since.unwrap_or(now));
         let is_over = self.full_since.is_some_and(|since| now.duration_since(since) >= PATIENCE);
-        ensure!(!is_over, NO_ROOM);
+        ensure!(!is_over, NoRoom);
         Ok(())
     }
 
@@ -294,7 +296,7 @@ impl Transfer {
             if !self.cluster.is_draining() {
                 target.throttle(&self.server.stats).await?;
             }
-            ensure!(!target.lacks_room(), NO_ROOM);
+            ensure!(!target.lacks_room(), NoRoom);
             self.progress.send_if_modified(|progress| {
                 progress.percent = (journal.visited() * 100 / all.max(1)).min(99) as u8;
                 false

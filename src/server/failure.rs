@@ -5,6 +5,17 @@ use bytes::Bytes;
 
 const MAY_HAVE_RUN: &str = "the command may or may not have run";
 
+/// The end of an error by which a node refuses a request. It is part of the protocol between members.
+pub(crate) const NOTHING_EXECUTED: &[u8] = b"; nothing was executed\r\n";
+
+/// Returns whether a request is known to have had no effect.
+pub(crate) fn is_refused(reply: &NodeReply) -> bool {
+    match reply {
+        Ok(reply) => reply.starts_with(b"-") && reply.ends_with(NOTHING_EXECUTED),
+        Err(failure) => matches!(failure, Failure::NotRun(_)),
+    }
+}
+
 /// The reply of a node, which may be an error reply, or the reason why there is none.
 pub(crate) type NodeReply = Result<Bytes, Failure>;
 

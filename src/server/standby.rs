@@ -69,9 +69,8 @@ impl Inflow {
         let started = stream.unregister().and_then(|socket| {
             std::thread::Builder::new().name("standby".to_owned()).spawn(move || {
                 let Err(error) = self.run(&server, socket);
-                let is_expected = server.is_stopping()
-                    || is_exiting()
-                    || error.to_string() == inlet::OWNER_HAS_CLOSED;
+                let is_expected =
+                    server.is_stopping() || is_exiting() || error.is::<inlet::OwnerHasClosed>();
                 if server.replication.is_receiving(self.number) && !is_expected {
                     tracing::warn!(stream = self.number, "the owner's stream has ended: {error:#}");
                 }

@@ -1,18 +1,16 @@
 //! Executes EXEC in several steps. It may have to wait for a slot, and for the nodes before this server executes its
 //! own part of the queue. The connection retries it until there is a reply, and executes nothing else meanwhile.
 
+use super::unlocked::stages::Stages;
 use super::{Retry, subscribing, watching};
 use crate::command::{Found, Runs, queued};
 use crate::coordinator::Coordinator;
 use crate::coordinator::link::class::Class;
-use crate::coordinator::link::unsent::UnsentGuard;
-use crate::coordinator::plan::failure::NOT_SENT;
-use crate::coordinator::plan::gather::{Caller, Held, Sink, count};
+use crate::coordinator::plan::gather::{Caller, Sink, count};
 use crate::coordinator::plan::transaction::{self, Execute, Transaction};
 use crate::coordinator::plan::users::{NOT_ENFORCED, carried};
 use crate::coordinator::plan::{Part, Planned, Stop};
 use crate::coordinator::router::LinkChoice;
-use crate::coordinator::router::lane::{Lane, Lanes, gather};
 use crate::coordinator::transaction::queue::begin;
 use crate::resp::{Args, Error};
 use crate::server::failure::NodeReply;
@@ -20,33 +18,7 @@ use crate::server::{Call, Outcome, Queue};
 use crate::state::Subscription;
 use crate::stats::Timestamp;
 use bytes::Bytes;
-use std::rc::Rc;
-
-/// A transaction that has been sent at least partly.
-pub(super) struct SentTransaction {
-    choice: LinkChoice,
-    transaction: Transaction,
-    replies: Vec<NodeReply>,
-    /// The parts that were sent last, and their pending replies.
-    awaited: Vec<usize>,
-    held: Rc<Held>,
-    /// Memory of all parts, in bytes.
-    parts_memory: usize,
-    /// The part of this memory that the queue's size already includes.
-    counted: usize,
-    /// The stages to send when these parts have been executed, in reverse order.
-    later: Vec<Vec<(usize, Part)>>,
-    /// Held if parts wait for others, or for the connection that watches keys.
-    _unsent: Option<UnsentGuard>,
-}
-
-impl SentTransaction {
-    /// Returns the memory of the parts and their replies, in bytes.
-    fn memory(&self) -> usize {
-        let replies = self.replies.iter().flatten().map(Bytes::len).sum::<usize>();
-        self.parts_memory + replies + self.held.memory()
-    }
-}
+use std::task::Poll;
 
 impl Coordinator {
     /// Executes a queue, or continues to do so.
@@ -63,8 +35,17 @@ impl Coordinator {
                 Err(error) => call.reject_request(error),
             };
         }
-        let spans_nodes =
-            !queue.is_sent && self.router.spans_nodes(&queue, watching::lanes(call.session));
+        if let Some(Retry::Stages { .. }) = Retry::of(call)
+            && let Some(Retry::Stages { since, stages, counted }) = Retry::take(call)
+        {
+            return self.go_on(
+                call,
+                Queue { bytes: queue.bytes - counted, ..queue },
+                since,
+                stages,
+            );
+        }
+        let spans_nodes = self.router.spans_nodes(&queue, watching::lanes(call.session));
         // A client that has just received a large reply is expected to get another one.
         let bytes = queue.bytes.max(call.replies.borrow().recent());
         let class = Class::of_all(bytes, queued(&queue).map(|(found, _)| found));
@@ -87,23 +68,8 @@ impl Coordinator {
             return hold(call, Queue { is_sent: true, ..queue }, Retry::Commit { since, result });
         }
         let since = match Retry::take(call) {
-            Some(Retry::Nodes(underway)) => return self.go_on(call, queue, underway),
             Some(Retry::Slots { since }) => since,
-            Some(Retry::Watches { since, held }) => match held.take() {
-                None => return hold(call, queue, Retry::Watches { since, held }),
-                Some(replies) if replies.iter().any(watching::has_changed) => {
-                    return Self::cancel(call);
-                }
-                Some(_) => since,
-            },
-            _ => match watching::lanes(call.session).filter(|lanes| lanes.lanes.len() > 1) {
-                // Otherwise, the first nodes would execute their parts before another refuses its own.
-                Some(lanes) => {
-                    let held = lanes.ask_for_changes(call.session);
-                    return hold(call, queue, Retry::Watches { since: call.started, held });
-                }
-                None => call.started,
-            },
+            _ => call.started,
         };
         let table = self.router.routes().shared_table();
         let is_foreign = |part: &Part| !self.router.routes().is_larder(part.node);
@@ -148,22 +114,10 @@ impl Coordinator {
             self.router.scatter(sink, choice, parts);
             return Outcome::Pending;
         }
-        let count = parts.len();
-        let mut underway = SentTransaction {
-            choice,
-            transaction,
-            replies: vec![Err(NOT_SENT); count],
-            awaited: Vec::new(),
-            held: Held::new(call.session.client.clone()),
-            parts_memory: parts.iter().map(Part::memory).sum(),
-            counted: 0,
-            later: self.stages(parts, lanes, call.started),
-            _unsent: one_by_one.then(|| self.router.unsent.guard()),
-        };
-        if !self.send_next(&mut underway, lanes) {
-            return self.finish(call, &queue, underway);
-        }
-        hold(call, queue, Retry::Nodes(underway))
+        let lanes = watching::take_lanes(call.session);
+        let (client, planned) = (&call.session.client, (transaction, parts));
+        let stages = Stages::new((&self.router, client), (choice, lanes), planned, one_by_one);
+        self.go_on(call, queue, since, stages)
     }
 
     fn may_refuse(&self, parts: &[Part], now: Timestamp) -> bool {
@@ -171,102 +125,27 @@ impl Coordinator {
         parts.iter().any(|part| routes.may_be_full(part.node, now))
     }
 
-    /// Arranges the parts in stages, in reverse order. Nodes that may refuse their part come first, one at a time, so
-    /// that the others do not execute theirs in vain.
-    fn stages(
+    fn go_on(
         &self,
-        parts: Vec<Part>,
-        lanes: Option<&Lanes>,
-        now: Timestamp,
-    ) -> Vec<Vec<(usize, Part)>> {
-        let routes = self.router.routes();
-        let watches = |part: &Part| lane_to(lanes, part.node).is_some();
-        let (mut doubtful, rest): (Vec<_>, Vec<_>) = parts
-            .into_iter()
-            .enumerate()
-            .partition(|(_, part)| watches(part) || routes.may_be_full(part.node, now));
-        let mut stages = Vec::new();
-        if !rest.is_empty() {
-            stages.push(rest);
+        call: &mut Call<'_>,
+        queue: Queue,
+        since: Timestamp,
+        mut stages: Stages,
+    ) -> Outcome {
+        match stages.poll() {
+            Poll::Ready(Ok(Some(executed))) => self.reply(call, &queue, executed, since),
+            Poll::Ready(Ok(None)) => Self::cancel(call),
+            Poll::Ready(Err(error)) => {
+                call.session.watching = None;
+                call.refuse(error)
+            }
+            Poll::Pending => {
+                // It counts for the client, like the queue itself.
+                let counted = stages.memory();
+                let queue = Queue { bytes: queue.bytes + counted, is_sent: true, ..queue };
+                hold(call, queue, Retry::Stages { since, stages, counted })
+            }
         }
-        // The last one is sent first: nodes that only check whether a watched key has changed.
-        doubtful.sort_by_key(|(_, part)| (watches(part), part.preamble == 1));
-        stages.extend(doubtful.into_iter().map(|part| vec![part]));
-        stages
-    }
-
-    /// Sends the next stage. Returns false if there is none, or if one of its nodes has left the cluster.
-    fn send_next(&self, underway: &mut SentTransaction, lanes: Option<&Lanes>) -> bool {
-        let Some(stage) = underway.later.pop() else { return false };
-        let (awaited, mut parts): (Vec<usize>, Vec<Part>) = stage.into_iter().unzip();
-        let sink = Sink::Held(Rc::downgrade(&underway.held));
-        if let [part] = parts.as_mut_slice()
-            && let Some(lane) = lane_to(lanes, part.node)
-        {
-            underway.awaited = awaited;
-            let asked = lane.ask(
-                underway.choice.proto,
-                part.db,
-                part.request.as_bytes(),
-                part.preamble + 1,
-            );
-            gather(sink, vec![asked]);
-            return true;
-        }
-        // The table may have changed since the first stage.
-        for part in &mut parts {
-            let node = self.router.routes().index_of(underway.transaction.table(), part.node);
-            let Some(node) = node else { return false };
-            part.node = node;
-        }
-        underway.awaited = awaited;
-        self.router.scatter(sink, underway.choice, parts);
-        true
-    }
-
-    fn go_on(&self, call: &mut Call<'_>, queue: Queue, mut underway: SentTransaction) -> Outcome {
-        let Some(replies) = underway.held.take() else {
-            return hold(call, queue, Retry::Nodes(underway));
-        };
-        let good =
-            replies.iter().all(|reply| matches!(reply, Ok(reply) if reply.starts_with(b"*")));
-        for (&part, reply) in underway.awaited.iter().zip(replies) {
-            underway.replies[part] = reply;
-        }
-        let is_changed = |reply: &NodeReply| reply.as_deref().is_ok_and(watching::is_changed);
-        if underway.replies.iter().any(is_changed) {
-            return Self::leave_out(call, &underway);
-        }
-        let lanes = watching::lanes(call.session);
-        let is_unchecked = |(_, part): &(usize, Part)| lane_to(lanes, part.node).is_some();
-        // Once a part was executed, the others follow: their nodes know whether a watched key has changed.
-        let is_unbegun = underway.replies.iter().flatten().all(|reply| reply == "*0\r\n");
-        if good
-            && is_unbegun
-            && lanes.is_some_and(|lanes| lanes.epoch != self.router.routes().table().epoch())
-            && underway.later.iter().flatten().any(is_unchecked)
-        {
-            // Watched keys may have moved and changed.
-            return Self::leave_out(call, &underway);
-        }
-        if good && self.send_next(&mut underway, lanes) {
-            return hold(call, queue, Retry::Nodes(underway));
-        }
-        self.finish(call, &queue, underway)
-    }
-
-    /// Ends an EXEC because a watched key has changed.
-    fn leave_out(call: &mut Call<'_>, underway: &SentTransaction) -> Outcome {
-        let was_executed = |reply: &NodeReply| {
-            reply.as_deref().is_ok_and(|reply| !watching::is_changed(reply) && reply != b"*0\r\n")
-        };
-        if underway.replies.iter().any(was_executed) {
-            call.session.watching = None;
-            return call.refuse(Error::new(
-                "ERR a watched key has changed while EXEC was executed: some nodes have executed their part, others nothing",
-            ));
-        }
-        Self::cancel(call)
     }
 
     /// Replies to an EXEC that has executed nothing because a watched key has changed.
@@ -276,10 +155,6 @@ impl Coordinator {
             reply.null_array();
             Ok(())
         })
-    }
-
-    fn finish(&self, call: &mut Call<'_>, queue: &Queue, underway: SentTransaction) -> Outcome {
-        self.reply(call, queue, (underway.transaction, underway.replies), underway.choice.started)
     }
 
     /// Executes this server's own part if the nodes have executed theirs, and replies.
@@ -339,22 +214,10 @@ fn digests(queue: &Queue) -> impl Iterator<Item = &[u8]> {
 }
 
 /// Makes the connection retry EXEC.
-fn hold(call: &mut Call<'_>, mut queue: Queue, mut retry: Retry) -> Outcome {
-    if let Retry::Nodes(underway) = &mut retry {
-        // Counts for the client, like the queue itself.
-        let memory = underway.memory();
-        queue.bytes = queue.bytes - underway.counted + memory;
-        underway.counted = memory;
-        queue.is_sent = true;
-    }
+fn hold(call: &mut Call<'_>, queue: Queue, retry: Retry) -> Outcome {
     retry.keep(call);
     call.session.queue = Some(Box::new(queue));
     Outcome::Wait
-}
-
-/// Returns the client's own connection to a node, if it watches keys there.
-fn lane_to(lanes: Option<&Lanes>, node: usize) -> Option<&Lane> {
-    lanes?.lanes.iter().find(|lane| lane.node == node)
 }
 
 fn exec_id() -> u16 {

@@ -3,21 +3,26 @@
 use crate::cluster::slot_of;
 use crate::command::Found;
 use crate::coordinator::Coordinator;
-use crate::coordinator::plan::gather::{Caller, Held, Sink};
+use crate::coordinator::plan::gather::Caller;
 use crate::coordinator::plan::transaction::Transaction;
 use crate::coordinator::plan::{Part, Stop};
-use crate::coordinator::router::lane::{Lane, Lanes, answer, gather};
+use crate::coordinator::router::lane::{Lane, Lanes, answer};
 use crate::resp::raw::text;
-use crate::resp::{Args, ArgsBuf, EXEC, Error, MULTI};
+use crate::resp::{Args, ArgsBuf, EXEC, Error, MULTI, Proto};
 use crate::server::failure::{Failure, NodeReply};
 use crate::server::{Call, Outcome, Session};
 use crate::stats::Timestamp;
 use bytes::{Bytes, BytesMut};
-use std::rc::Rc;
+use tokio::sync::oneshot;
 
 /// Returns the lanes of a client, if it watches keys.
 pub(super) fn lanes(session: &Session) -> Option<&Lanes> {
     session.watching.as_ref()?.lanes.as_ref()?.downcast_ref()
+}
+
+/// Takes them, for the EXEC that ends the watch.
+pub(super) fn take_lanes(session: &mut Session) -> Option<Box<Lanes>> {
+    session.watching.as_mut()?.lanes.take()?.downcast().ok()
 }
 
 /// Returns whether a node's reply to EXEC says that a watched key has changed.
@@ -41,13 +46,10 @@ fn is_loss(failure: &Failure) -> bool {
 
 impl Lanes {
     /// Asks all nodes whether a key that this client watches there has changed. They continue to watch the keys.
-    pub(super) fn ask_for_changes(&self, session: &Session) -> Rc<Held> {
+    pub(super) fn ask_for_changes(&self, proto: Proto) -> Vec<oneshot::Receiver<NodeReply>> {
         let mut request = BytesMut::new();
         ArgsBuf::build(&[b"CLIENT", b"INFO"]).args().encode_into(&mut request);
-        let ask = |lane: &Lane| lane.ask(session.proto(), session.db(), &request, 1);
-        let held = Held::new(session.client.clone());
-        gather(Sink::Held(Rc::downgrade(&held)), self.lanes.iter().map(ask).collect());
-        held
+        self.lanes.iter().map(|lane| lane.ask(proto, 0, &request, 1)).collect()
     }
 }
 

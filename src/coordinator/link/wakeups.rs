@@ -1,14 +1,12 @@
-//! Notifies a worker's blocked clients when a key may have something for them. Uses one connection per node, which is
-//! opened when the first client blocks on a key there.
+//! Notifies a worker's blocked clients when a key may have something for them.
 //!
 //! A Larder node sends the notifications. A redis-server cannot, so it is asked at intervals (`coordinator/link/polling.rs`),
 //! once for all clients that wait for the same.
 
-use super::delegation::DelegationLink;
+use super::blocked::{BlockedLink, PAUSE, Request};
 use super::polling;
+use crate::cluster::Epoch;
 use crate::command::entry_after;
-use crate::coordinator::backend::control::Control;
-use crate::coordinator::backend::side::Side;
 use crate::resp::Socket;
 use crate::resp::{ArgsBuf, parse_int};
 use crate::server::sleep;
@@ -21,8 +19,6 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Pause before reconnecting to a node, or repeating a request that it has refused.
-const PAUSE: Duration = Duration::from_millis(20);
 /// Interval at which a redis-server is asked about keys.
 pub(crate) const POLL: Duration = Duration::from_millis(50);
 
@@ -67,196 +63,34 @@ impl Waiter {
     }
 }
 
-/// The connection on which a node sends notifications about keys.
-pub(crate) struct Wakeups {
-    /// Requests for a notification are tagged with their number.
-    pub(crate) side: Side<Option<u64>, u64>,
-    /// For the clients that the node serves itself.
-    pub(crate) delegations: Rc<DelegationLink>,
-    /// The blocked clients, by the number of their request.
+/// The clients that wait for notifications of a node.
+#[derive(Default)]
+pub(super) struct Waiters {
+    /// By the number of their request.
     waiting: RefCell<BTreeMap<u64, Waiter>>,
     last: Cell<u64>,
-    is_running: Cell<bool>,
-    /// Whether the node supports notifications.
-    is_able: Cell<bool>,
-    /// Whether the node has left the table.
-    is_retired: Cell<bool>,
+    /// The node does not support notifications.
+    must_poll: Cell<bool>,
 }
 
-/// Registers a client for a notification about a key, until dropped.
-pub(crate) struct Wakeup {
-    wakeups: Rc<Wakeups>,
-    number: u64,
-}
-
-impl Wakeup {
-    /// Returns whether the client has been notified. If so, the node expects it to pop an element.
-    pub(crate) fn is_ready(&self) -> bool {
-        self.wakeups.waiting.borrow().get(&self.number).is_some_and(|waiter| waiter.is_ready)
+impl Waiters {
+    pub(super) fn is_empty(&self) -> bool {
+        self.waiting.borrow().is_empty()
     }
 
-    /// Returns whether a notification is to come from this node. If the client has had one, requests another one by the
-    /// same number, so that the client keeps its turn.
-    pub(crate) fn renew(&self, wakeups: &Rc<Wakeups>) -> bool {
-        if !Rc::ptr_eq(&self.wakeups, wakeups) {
-            return false;
-        }
-        let mut waiting = wakeups.waiting.borrow_mut();
-        let Some(waiter) = waiting.get_mut(&self.number) else { return false };
-        if std::mem::take(&mut waiter.is_ready) {
-            self.forgo_unless_used(waiter);
-            drop(waiting);
-            wakeups.request(self.number);
-        }
-        true
+    pub(super) fn must_poll(&self) -> bool {
+        self.must_poll.get()
     }
 
-    /// Tells the node that the client will not pop after its notification, unless it has: then others are notified.
-    fn forgo_unless_used(&self, waiter: &mut Waiter) {
-        if !std::mem::take(&mut waiter.is_used) && self.wakeups.is_able.get() {
-            let mut digits = itoa::Buffer::new();
-            let number = digits.format(self.number).as_bytes();
-            self.wakeups.side.send(None, &[b"LARDER", b"FORGO", number, waiter.key()]);
-        }
+    /// Has the clients of a connection that has ended try their keys again, and register again if necessary. The next
+    /// connection may reach another server, which may support notifications.
+    pub(super) fn release(&self) {
+        self.must_poll.set(false);
+        self.waiting.take().values().for_each(|waiter| waiter.blocked.ticket.call());
     }
 
-    /// Records that the client has popped an element after the notification, or has found none.
-    pub(crate) fn note_used(&self) {
-        if let Some(waiter) = self.wakeups.waiting.borrow_mut().get_mut(&self.number) {
-            waiter.is_used = true;
-        }
-    }
-}
-
-impl Drop for Wakeup {
-    fn drop(&mut self) {
-        let wakeups = &self.wakeups;
-        // If the entry is missing, the connection has broken.
-        if let Some(mut waiter) = wakeups.waiting.borrow_mut().remove(&self.number) {
-            self.forgo_unless_used(&mut waiter);
-        }
-        if wakeups.is_over() {
-            wakeups.side.wake();
-        }
-    }
-}
-
-impl Wakeups {
-    pub(crate) fn new(control: Arc<Control>) -> Rc<Self> {
-        Rc::new(Wakeups {
-            delegations: DelegationLink::new(control.clone()),
-            side: Side::new(control),
-            waiting: RefCell::default(),
-            last: Cell::new(0),
-            is_running: Cell::new(false),
-            is_able: Cell::new(true),
-            is_retired: Cell::new(false),
-        })
-    }
-
-    /// Ends the connection when no client waits any more, because the node has left the table.
-    pub(crate) fn retire(&self) {
-        self.delegations.retire();
-        self.is_retired.set(true);
-        self.side.wake();
-    }
-
-    /// Calls the ticket of a request when there may be an element in its key with this number, and when the connection
-    /// breaks.
-    pub(crate) fn add(self: &Rc<Self>, blocked: &Rc<Blocked>, key: usize) -> Wakeup {
-        let number = self.last.get() + 1;
-        self.last.set(number);
-        let waiter =
-            Waiter { blocked: blocked.clone(), key: key as u32, is_ready: false, is_used: false };
-        self.waiting.borrow_mut().insert(number, waiter);
-        if !self.is_running.replace(true) {
-            tokio::task::spawn_local(self.clone().run());
-        }
-        self.request(number);
-        Wakeup { wakeups: self.clone(), number }
-    }
-
-    /// Requests a notification, or has the key polled.
-    fn request(&self, number: u64) {
-        if self.is_able.get() {
-            self.register(number);
-        } else {
-            self.side.wake();
-        }
-    }
-
-    /// Requests a notification, if the client is still waiting.
-    fn register(&self, number: u64) {
-        let waiting = self.waiting.borrow();
-        let Some(waiter) = waiting.get(&number) else { return };
-        let Some(awaited) = &waiter.awaited() else { return };
-        let (mut digits, mut db) = (itoa::Buffer::new(), itoa::Buffer::new());
-        let (digits, db) = (digits.format(number), db.format(waiter.blocked.db));
-        let send = |what: &[u8], detail: Option<&[u8]>| {
-            let (digits, db, last) = (digits.as_bytes(), db.as_bytes(), detail.unwrap_or_default());
-            let words = [b"LARDER", &b"AWAIT"[..], digits, db, what, waiter.key(), last];
-            self.side.send(Some(number), &words[..words.len() - usize::from(detail.is_none())]);
-        };
-        match awaited {
-            Awaited::Elements(kind) => send(kind.name().as_bytes(), None),
-            Awaited::Entry(id) => send(b"entry", Some(id.to_string().as_bytes())),
-            Awaited::Group(name) => send(b"group", Some(name)),
-        }
-    }
-
-    /// Returns whether the connection has no purpose any more.
-    fn is_over(&self) -> bool {
-        self.is_retired.get() && self.waiting.borrow().is_empty()
-    }
-
-    /// Keeps the node connected while clients are waiting.
-    async fn run(self: Rc<Self>) {
-        while !self.waiting.borrow().is_empty() {
-            if let Err(error) = self.side.run(self.run_connection()).await {
-                let node = self.side.control.addr.as_str();
-                tracing::debug!(node, "cannot receive notifications about keys: {error:#}");
-            }
-            // The clients try their keys again, and register again if necessary. The next connection may reach another
-            // server, which may support notifications.
-            self.side.clear();
-            self.is_able.set(true);
-            let waiting = std::mem::take(&mut *self.waiting.borrow_mut());
-            waiting.values().for_each(|waiter| waiter.blocked.ticket.call());
-            sleep(PAUSE).await;
-        }
-        self.is_running.set(false);
-    }
-
-    async fn run_connection(&self) -> Result<()> {
-        let mut socket = Socket::new(self.side.control.connect_apart().await?);
-        while !self.is_over() {
-            self.side.turn(&mut socket, |number| self.register(number)).await?;
-            while socket.take_with(|reply| self.take(reply))? {}
-            if !self.is_able.get() {
-                // Notifications that the server has accepted must not get between the replies.
-                drop(socket);
-                return self.poll().await;
-            }
-        }
-        Ok(())
-    }
-
-    /// Handles a reply or a notification.
-    fn take(&self, reply: &[u8]) {
-        if let Some(number) = reply.strip_prefix(b"+READY ") {
-            if let Some(number) = parse_int(number.trim_ascii_end()) {
-                self.wake(number as u64);
-            }
-            return;
-        }
-        let number = self.side.answered().flatten();
-        if reply.starts_with(b"-ERR unknown") {
-            self.is_able.set(false);
-        } else if reply.starts_with(b"-")
-            && let Some(number) = number
-        {
-            self.side.repeat_later(number, PAUSE);
-        }
+    pub(super) fn take_notice(&self, number: &[u8]) -> Option<()> {
+        parse_int(number.trim_ascii_end()).map(|number| self.wake(number as u64))
     }
 
     fn wake(&self, number: u64) {
@@ -265,13 +99,131 @@ impl Wakeups {
             waiter.blocked.ticket.call();
         }
     }
+}
+
+/// Registers a client for a notification about a key, until dropped.
+pub(crate) struct Wakeup {
+    link: Rc<BlockedLink>,
+    number: u64,
+}
+
+impl Wakeup {
+    /// Returns whether the client has been notified. If so, the node expects it to pop an element.
+    pub(crate) fn is_ready(&self) -> bool {
+        self.link.waiters.waiting.borrow().get(&self.number).is_some_and(|waiter| waiter.is_ready)
+    }
+
+    /// Returns whether a notification is to come from this node. If the client has had one, requests another one by the
+    /// same number, so that the client keeps its turn.
+    pub(crate) fn renew(&self, link: &Rc<BlockedLink>) -> bool {
+        if !Rc::ptr_eq(&self.link, link) {
+            return false;
+        }
+        let mut waiting = link.waiters.waiting.borrow_mut();
+        let Some(waiter) = waiting.get_mut(&self.number) else { return false };
+        if std::mem::take(&mut waiter.is_ready) {
+            self.forgo_unless_used(waiter);
+            drop(waiting);
+            link.request(self.number);
+        }
+        true
+    }
+
+    /// Tells the node that the client will not pop after its notification, unless it has: then others are notified.
+    fn forgo_unless_used(&self, waiter: &mut Waiter) {
+        if !std::mem::take(&mut waiter.is_used) && !self.link.waiters.must_poll() {
+            let mut digits = itoa::Buffer::new();
+            let number = digits.format(self.number).as_bytes();
+            self.link.side.send(Request::Forgo, &[b"LARDER", b"FORGO", number, waiter.key()]);
+        }
+    }
+
+    /// Records that the client has popped an element after the notification, or has found none.
+    pub(crate) fn note_used(&self) {
+        if let Some(waiter) = self.link.waiters.waiting.borrow_mut().get_mut(&self.number) {
+            waiter.is_used = true;
+        }
+    }
+}
+
+impl Drop for Wakeup {
+    fn drop(&mut self) {
+        let link = &self.link;
+        // If the entry is missing, the connection has broken.
+        if let Some(mut waiter) = link.waiters.waiting.borrow_mut().remove(&self.number) {
+            self.forgo_unless_used(&mut waiter);
+        }
+        if link.is_over() {
+            link.side.wake();
+        }
+    }
+}
+
+impl BlockedLink {
+    /// Calls the ticket of a request when there may be an element in its key with this number, and when the connection
+    /// breaks.
+    pub(crate) fn watch(
+        self: &Rc<Self>,
+        epoch: Epoch,
+        blocked: &Rc<Blocked>,
+        key: usize,
+    ) -> Wakeup {
+        let number = self.waiters.last.get() + 1;
+        self.waiters.last.set(number);
+        let waiter =
+            Waiter { blocked: blocked.clone(), key: key as u32, is_ready: false, is_used: false };
+        self.waiters.waiting.borrow_mut().insert(number, waiter);
+        self.start(epoch);
+        self.request(number);
+        Wakeup { link: self.clone(), number }
+    }
+
+    /// Requests a notification, or has the key polled.
+    fn request(&self, number: u64) {
+        if self.waiters.must_poll() {
+            self.side.wake();
+        } else {
+            self.register(number);
+        }
+    }
+
+    /// Requests a notification, if the client is still waiting.
+    pub(super) fn register(&self, number: u64) {
+        let waiting = self.waiters.waiting.borrow();
+        let Some(waiter) = waiting.get(&number) else { return };
+        let Some(awaited) = &waiter.awaited() else { return };
+        let (mut digits, mut db) = (itoa::Buffer::new(), itoa::Buffer::new());
+        let (digits, db) = (digits.format(number), db.format(waiter.blocked.db));
+        let send = |what: &[u8], detail: Option<&[u8]>| {
+            let (digits, db, last) = (digits.as_bytes(), db.as_bytes(), detail.unwrap_or_default());
+            let words = [b"LARDER", &b"AWAIT"[..], digits, db, what, waiter.key(), last];
+            self.side.send(
+                Request::Await(number),
+                &words[..words.len() - usize::from(detail.is_none())],
+            );
+        };
+        match awaited {
+            Awaited::Elements(kind) => send(kind.name().as_bytes(), None),
+            Awaited::Entry(id) => send(b"entry", Some(id.to_string().as_bytes())),
+            Awaited::Group(name) => send(b"group", Some(name)),
+        }
+    }
+
+    /// Handles the reply to a request for a notification.
+    pub(super) fn take_await(&self, number: u64, reply: &[u8]) {
+        if reply.starts_with(b"-ERR unknown") {
+            self.waiters.must_poll.set(true);
+        } else if reply.starts_with(b"-") {
+            self.side.repeat_later(Request::Await(number), PAUSE);
+        }
+    }
 
     /// Asks a server that does not support notifications about each key, at intervals. Wakes as many clients as it has
     /// something for, those first that have waited longest.
-    async fn poll(&self) -> Result<()> {
+    pub(super) async fn poll(&self) -> Result<()> {
         self.side.clear();
         let mut socket = Socket::new(self.side.control.connect_apart().await?);
-        while !self.is_over() {
+        while !self.is_over() && self.delegations.is_empty() {
             let databases = self.keys();
             if databases.is_empty() {
                 self.side.woken().await;
@@ -291,7 +243,7 @@ impl Wakeups {
                 for (((awaited, _), numbers), count) in keys.iter().zip(counts.drain(..keys.len()))
                 {
                     let clients = polling::clients(awaited, &socket.replies(count).await?);
-                    numbers.iter().take(clients).for_each(|number| self.wake(*number));
+                    numbers.iter().take(clients).for_each(|number| self.waiters.wake(*number));
                 }
             }
             sleep(POLL).await;
@@ -302,7 +254,7 @@ impl Wakeups {
     /// Returns the keys that clients wait for, by database.
     fn keys(&self) -> BTreeMap<u8, Keys> {
         let mut databases: BTreeMap<u8, Keys> = BTreeMap::new();
-        let waiting = self.waiting.borrow();
+        let waiting = self.waiters.waiting.borrow();
         for (number, waiter) in waiting.iter().filter(|(_, waiter)| !waiter.is_ready) {
             let Some(awaited) = waiter.awaited() else { continue };
             let keys = databases.entry(waiter.blocked.db).or_default();

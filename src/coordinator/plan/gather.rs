@@ -5,7 +5,7 @@ use super::transaction::{self, Execute, Transaction};
 use crate::command::Found;
 use crate::resp::raw::encode_error;
 use crate::resp::{Error, Output, Proto};
-use crate::server::failure::NodeReply;
+use crate::server::failure::{NodeReply, is_refused};
 use crate::server::{Call, Client, Replies};
 use crate::state::Receipt;
 use crate::stats::{Timestamp, WorkerStats};
@@ -99,7 +99,16 @@ pub(crate) enum Sink {
     /// The receipt of a message is confirmed, unless the reply is an error.
     Receipt(Option<Receipt>),
     /// A task of a client's request continues with the merged reply.
-    Merged(Caller, Join, Option<oneshot::Sender<Bytes>>),
+    Merged(Caller, Join, Option<oneshot::Sender<Answer>>),
+}
+
+/// A merged reply, and what has become of its parts.
+pub(crate) struct Answer {
+    pub(crate) reply: Bytes,
+    /// A node has not replied.
+    pub(crate) has_failed: bool,
+    /// Not all nodes have refused their parts.
+    pub(crate) may_have_run: bool,
 }
 
 /// Growth of the replies, in bytes, after which the connection updates its client's memory usage.
@@ -305,8 +314,13 @@ impl Gather {
             }
             (Sink::Merged(caller, join, sender), Some(replies)) => {
                 if let Some(sender) = sender.take() {
+                    let answer = Answer {
+                        reply: merged(join, caller.proto, &self.keys, &replies),
+                        has_failed: replies.iter().any(Result::is_err),
+                        may_have_run: !replies.iter().all(is_refused),
+                    };
                     // The task may have ended.
-                    sender.send(merged(join, caller.proto, &self.keys, &replies)).ok();
+                    sender.send(answer).ok();
                 }
             }
             (Sink::Receipt(receipt), replies) => {

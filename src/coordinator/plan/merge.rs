@@ -14,11 +14,8 @@ use crate::dump;
 use crate::report::{Form, NodeStatistics, Statistics};
 use crate::resp::raw::{encode_error, is_busy, text};
 use crate::resp::{Args, ArgsBuf, Error, Output, Proto, Reply};
-use crate::server::failure::NodeReply;
+use crate::server::failure::{NOTHING_EXECUTED, NodeReply, is_refused};
 use bytes::{Bytes, BytesMut};
-
-/// The end of an error by which a node refuses a request.
-pub(crate) const NOTHING_EXECUTED: &[u8] = b"; nothing was executed\r\n";
 
 /// A node that appears in a reply, whether or not it was asked.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -127,9 +124,8 @@ pub(crate) fn merged(join: &Join, proto: Proto, keys: &[Vec<u32>], replies: &[No
         let errors: Vec<Bytes> = errors.collect();
         // That an older node lacks a command may be harmless, and must not hide the failure of another.
         if let Some(first) = errors.iter().min_by_key(|error| error.starts_with(b"-ERR unknown ")) {
-            let refused = errors.iter().filter(|error| error.ends_with(NOTHING_EXECUTED)).count();
             return match first.strip_suffix(NOTHING_EXECUTED) {
-                Some(text) if refused < replies.len() => {
+                Some(text) if !replies.iter().all(is_refused) => {
                     [text, b"; other nodes may have executed their parts\r\n"].concat().into()
                 }
                 _ => first.clone(),

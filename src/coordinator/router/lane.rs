@@ -2,7 +2,7 @@
 //! them must use the same one.
 //!
 //! An EXEC is first sent to the nodes of the watched keys, one after another, and to the others only if no watched key
-//! has changed (`coordinator/commands/exec.rs`). If there are several such nodes, all are asked for changes before. If the slot
+//! has changed (`coordinator/commands/unlocked/stages.rs`). If there are several such nodes, all are asked for changes before. If the slot
 //! table has changed or a connection broke, the keys count as changed.
 //!
 //! Like other links, a lane announces each new table. Otherwise a node that gives up slots would wait for it.

@@ -4,10 +4,10 @@ use crate::cluster::{NodeId, Owner, SlotTable};
 use crate::coordinator::backend::control::Control;
 use crate::coordinator::backend::lane_pool::LanePool;
 use crate::coordinator::link::Link;
+use crate::coordinator::link::blocked::BlockedLink;
 use crate::coordinator::link::class::Class;
 use crate::coordinator::link::participants::ParticipantLink;
 use crate::coordinator::link::tracker::Tracker;
-use crate::coordinator::link::wakeups::Wakeups;
 use crate::coordinator::plan::Stop;
 use crate::resp::{Error, Proto};
 use crate::stats::Timestamp;
@@ -30,7 +30,7 @@ struct Links {
     slow: [Rc<Link>; 2],
     large: [Rc<Link>; 2],
     /// Notifies about keys that clients are blocked on.
-    wakeups: Rc<Wakeups>,
+    blocked: Rc<BlockedLink>,
     /// Unused connections for clients that need their own.
     lane_pool: Rc<LanePool>,
     /// Carries transactions across nodes.
@@ -54,7 +54,7 @@ impl Links {
 
     fn retire(&self) {
         self.all().for_each(|link| link.retire());
-        self.wakeups.retire();
+        self.blocked.retire();
     }
 }
 
@@ -108,13 +108,13 @@ impl Routes {
                     Some(_) => fast.clone(),
                     None => of(class),
                 });
-                let wakeups = Wakeups::new(control.clone());
+                let blocked = BlockedLink::new(control.clone());
                 let parts = ParticipantLink::new(control.clone());
                 Links {
                     fast,
                     slow,
                     large,
-                    wakeups,
+                    blocked,
                     lane_pool: Rc::default(),
                     parts,
                     is_in_takeover: false,
@@ -200,12 +200,12 @@ impl Routes {
 
     /// Returns the control link to a node.
     pub(crate) fn control(&self, node: usize) -> Arc<Control> {
-        self.links[node].wakeups.side.control.clone()
+        self.links[node].blocked.control().clone()
     }
 
-    /// Returns the wakeups for keys of a node.
-    pub(crate) fn wakeups(&self, node: usize) -> Rc<Wakeups> {
-        self.links[node].wakeups.clone()
+    /// Returns the link for clients that are blocked on keys of a node.
+    pub(crate) fn blocked_link(&self, node: usize) -> Rc<BlockedLink> {
+        self.links[node].blocked.clone()
     }
 
     /// Returns the unused connections to a node for clients that need their own.
@@ -248,7 +248,7 @@ impl Routes {
     pub(crate) fn is_larder(&self, node: usize) -> bool {
         let links = &self.links[node];
         // Of the links of a single client, some never connect.
-        links.fast[0].is_larder() && !links.wakeups.side.control.is_foreign()
+        links.fast[0].is_larder() && !links.blocked.control().is_foreign()
     }
 
     /// Returns the error for a database that a node does not have: a redis-server may have fewer than Larder.

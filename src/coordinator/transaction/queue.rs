@@ -17,7 +17,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 /// A committed queue, with the replies of its nodes. `None` if a watched key has changed.
-type Executed = Option<(Transaction, Vec<NodeReply>)>;
+pub(crate) type Executed = Option<(Transaction, Vec<NodeReply>)>;
 
 /// Where the result of an EXEC arrives. Its client is woken then.
 pub(crate) type Awaited = Rc<Cell<Option<Result<Executed, Error>>>>;

@@ -12,7 +12,7 @@ mod failures;
 mod losses;
 mod survey;
 
-use super::target::NO_ROOM;
+use super::target::{NO_ROOM, NoRoom};
 use super::{Backlog, Progress, Taken, Transfer, among};
 use crate::cluster::{ClusterHandle, ClusterTable, Copied, DEBOUNCE_MAX_MS, Move, NodeId, SlotSet};
 use crate::server::Server;
@@ -262,7 +262,7 @@ impl Copier {
         let ended: Vec<_> = self.transfers.extract_if(.., |running| running.has_ended()).collect();
         for running in ended {
             let progress = running.progress.borrow().clone();
-            if self.drain.is_some() && progress.failure.contains(NO_ROOM) {
+            if self.drain.is_some() && progress.lacks_room {
                 self.note_refused(now_ms, running.to, &running.slots);
             } else {
                 self.note_failure(now_ms, running.to, &progress);
@@ -469,7 +469,10 @@ impl Copier {
         let task = tasks.spawn(async move {
             if let Err(error) = transfer.run().await {
                 tracing::info!("copying keys to {name} has failed: {error:#}");
-                transfer.report(|progress| progress.failure = format!("{error:#}"));
+                transfer.report(|progress| {
+                    progress.failure = format!("{error:#}");
+                    progress.lacks_room = error.is::<NoRoom>();
+                });
             }
             drop(transfer);
             news.notify_one();

@@ -48,6 +48,16 @@ const RENEW_MAX: Duration = Duration::from_secs(30);
 pub(crate) const NO_ROOM: &str =
     "its memory is too small for them: raise its maxmemory or add a node";
 
+/// The error of a transfer for that reason.
+#[derive(Debug)]
+pub(crate) struct NoRoom;
+
+impl std::fmt::Display for NoRoom {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(NO_ROOM)
+    }
+}
+
 /// A request, as far as its reply matters.
 enum Sent {
     /// These records. The reply names the keys for which there was no memory.
@@ -294,7 +304,7 @@ impl Target {
         let Some(free) = free_memory(&info) else { return Ok(()) };
         self.evicts_none = true;
         if self.must_fit.load(Relaxed) && bytes_of(store, slots).await > free {
-            bail!(NO_ROOM);
+            bail!(NoRoom);
         }
         Ok(())
     }

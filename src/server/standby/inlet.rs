@@ -20,7 +20,14 @@ const PULSES_MAX: u32 = 100;
 pub(crate) const CLOSED: &str = "the standby has closed the stream";
 
 /// The owner has heard of another pairing first, or has ended, which the coordinators report.
-pub(super) const OWNER_HAS_CLOSED: &str = "the owner has closed the connection";
+#[derive(Debug)]
+pub(super) struct OwnerHasClosed;
+
+impl std::fmt::Display for OwnerHasClosed {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("the owner has closed the connection")
+    }
+}
 
 /// How many more signs of progress another thread sends. It uses the socket only under this lock.
 #[derive(Default)]
@@ -122,7 +129,7 @@ impl Inlet<'_> {
             Err(error) if is_pause(&error) => return Ok(()),
             read => read?.len(),
         };
-        ensure!(count > 0, OWNER_HAS_CLOSED);
+        ensure!(count > 0, OwnerHasClosed);
         server.replication.count_bytes(self.stream, count);
         let now = Instant::now();
         if now - *self.unanswered.get_or_insert(now) >= PULSE {

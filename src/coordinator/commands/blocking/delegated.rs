@@ -3,7 +3,8 @@
 use super::Waiting;
 use crate::cluster::slot_of;
 use crate::command::flag;
-use crate::coordinator::link::delegation::{Delegation, DelegationLink};
+use crate::coordinator::link::blocked::BlockedLink;
+use crate::coordinator::link::delegation::Delegation;
 use crate::coordinator::link::wakeups::POLL;
 use crate::coordinator::transaction::txn::{Txn, When};
 use crate::resp::raw::{elements, encode_error, first_line, text};
@@ -16,19 +17,19 @@ use std::rc::Rc;
 
 impl Waiting {
     /// Returns the link to the node that may serve the request, if there is one.
-    pub(super) fn delegate(&self) -> Option<Rc<DelegationLink>> {
+    pub(super) fn delegate(&self) -> Option<Rc<BlockedLink>> {
         let request = &self.blocked.request;
         self.only_node(request.args()).filter(|_| !self.awaits_fill())?;
         let is_settled = request.numbers().all(|key| self.blocked.awaited_at(key).is_some());
         // A client that has lost its permission gets the error when it is notified.
         let user = self.client.user();
         let may = user.is_none_or(|user| user.check(self.found.id, request.args()).is_ok());
-        let wakeups = self.router.wakeups(slot_of(request.key(0)))?;
-        (is_settled && may && !self.is_over()).then(|| wakeups.delegations.clone())
+        let link = self.router.blocked_link(slot_of(request.key(0)))?;
+        (is_settled && may && !self.is_over()).then_some(link)
     }
 
     /// Waits at a node. Returns the reply, or `None` if the request has to wait in another way.
-    pub(super) async fn wait_at(&mut self, link: &Rc<DelegationLink>) -> Option<Bytes> {
+    pub(super) async fn wait_at(&mut self, link: &Rc<BlockedLink>) -> Option<Bytes> {
         let (blocked, epoch) = (self.blocked.clone(), self.router.routes().table().epoch());
         let mode = ClientMode {
             db: blocked.db,
@@ -36,7 +37,7 @@ impl Waiting {
             is_quiet: self.caller.is_quiet,
         };
         let member = self.router.routes().table().node(self.node(0).ok()?).number;
-        let delegation = link.add(epoch, mode, blocked.request.args());
+        let delegation = link.delegate(epoch, mode, blocked.request.args());
         delegation.accepted().await;
         self.block();
         let ended = loop {
@@ -75,7 +76,7 @@ impl Waiting {
     async fn ask_successor(
         &self,
         member: u16,
-        former: &Rc<DelegationLink>,
+        former: &Rc<BlockedLink>,
         mut delegation: Rc<Delegation>,
     ) -> Rc<Delegation> {
         let since = Timestamp::now();
@@ -83,7 +84,7 @@ impl Waiting {
             let table = self.router.routes().shared_table();
             let Some(node) = table.position(member) else { break };
             if !self.router.routes().awaits_takeover(node) {
-                let link = self.router.routes().wakeups(node).delegations.clone();
+                let link = self.router.routes().blocked_link(node);
                 delegation = link.inquire(table.epoch(), &delegation);
                 drop(delegation.outcome().await);
                 // The table may not show yet that the node has failed.

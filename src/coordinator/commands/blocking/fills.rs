@@ -11,24 +11,28 @@ use crate::server::sleep;
 use bytes::Bytes;
 use std::time::Instant;
 
-/// How errors begin that end when a slot has its next owner.
-const PASSING: [&str; 3] = ["-TRYAGAIN ", "-CLUSTERDOWN ", "-ERR node "];
+/// The codes of errors that end when a slot has its next owner.
+const PASSING: [&str; 2] = ["-TRYAGAIN ", "-CLUSTERDOWN "];
 
 impl Waiting {
     /// Asks for the value or the lease. `watched` is empty at the first attempt. Returns the reply, if there is one.
     pub(super) async fn get_or_lease(&self, watched: &[Option<Wakeup>]) -> Option<Bytes> {
         let notice = watched.iter().flatten().find(|one| one.is_ready());
-        let reply = match self.node(0) {
+        let (reply, has_failed) = match self.node(0) {
             Ok(node) => {
                 let part = Part::whole(node, self.blocked.db, self.blocked.request.args());
-                self.router.ask(&self.caller, self.class, vec![part], Join::Whole).await
+                let answer = self
+                    .router
+                    .ask_in_detail(&self.caller, self.class, vec![part], Join::Whole)
+                    .await;
+                (answer.reply, answer.has_failed)
             }
             Err(Stop::Wait) => return None,
-            Err(Stop::Fail(error)) => encode_error(&error),
+            Err(Stop::Fail(error)) => (encode_error(&error), false),
         };
         if !reply.starts_with(b"-") {
             notice.into_iter().for_each(Wakeup::note_used);
-        } else if !watched.is_empty() && self.outlasts(&reply) {
+        } else if !watched.is_empty() && self.outlasts(&reply, has_failed) {
             // The client may be notified again at once.
             sleep(POLL).await;
             return None;
@@ -37,9 +41,9 @@ impl Waiting {
     }
 
     /// Returns whether a client goes on waiting after an error. Repeating its request costs a lease at worst.
-    fn outlasts(&self, error: &[u8]) -> bool {
+    fn outlasts(&self, error: &[u8], has_failed: bool) -> bool {
         let passes = self.router.server().cluster_handle().is_some()
-            && PASSING.iter().any(|start| error.starts_with(start.as_bytes()));
+            && (has_failed || PASSING.iter().any(|code| error.starts_with(code.as_bytes())));
         (passes || is_busy(error)) && self.ends_at.is_none_or(|end| Instant::now() < end)
     }
 }

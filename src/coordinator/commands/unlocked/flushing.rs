@@ -6,7 +6,7 @@
 use crate::command::Found;
 use crate::coordinator::Coordinator;
 use crate::coordinator::plan::gather::Caller;
-use crate::coordinator::plan::merge::{Join, NOTHING_EXECUTED};
+use crate::coordinator::plan::merge::Join;
 use crate::coordinator::plan::{Part, Planned, Stop};
 use crate::resp::Args;
 use crate::server::{Call, Outcome, sleep};
@@ -18,7 +18,7 @@ const PAUSE: Duration = Duration::from_millis(10);
 
 impl Coordinator {
     /// Sends the parts of a flush. Repeats it while nodes ask for that, for at most `backend-timeout-ms`.
-    pub(super) fn flush(
+    pub(in crate::coordinator::commands) fn flush(
         &self,
         call: &mut Call<'_>,
         (found, args): (Found, Args<'_>),
@@ -36,14 +36,14 @@ impl Coordinator {
                 sleep(PAUSE).await;
                 let next = match router.plan(class, found, db, request.args()) {
                     Ok(Planned::Parts(parts, join)) => {
-                        router.ask(&caller, class, parts, join).await
+                        router.ask_in_detail(&caller, class, parts, join).await
                     }
                     Err(Stop::Wait) => continue,
                     _ => break,
                 };
                 // That would be untrue if an earlier attempt has flushed some nodes.
-                if !next.ends_with(NOTHING_EXECUTED) {
-                    reply = next;
+                if next.may_have_run {
+                    reply = next.reply;
                 }
             }
             caller.answer(&reply, Timestamp::now());
