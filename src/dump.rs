@@ -9,7 +9,7 @@ mod kind;
 mod limits;
 mod lzf;
 mod packed;
-mod parts;
+mod portions;
 pub(crate) mod rdb;
 pub(crate) mod rdb_writer;
 mod read;
@@ -21,7 +21,7 @@ mod values;
 mod write;
 
 pub use limits::Limits;
-pub(crate) use parts::{Assembly, Parts, append_part};
+pub(crate) use portions::{Assembly, Portions, append_part};
 #[cfg(any(test, fuzzing))]
 pub use rdb::decode_file;
 pub(crate) use read::Refusal;

@@ -170,7 +170,7 @@ pub mod flag {
     /// Any argument of this subcommand may be a password.
     pub(crate) const SECRET: u64 = 1 << 40;
     /// A step of a transaction across nodes, which a member executes without the handler.
-    pub(crate) const PART: u64 = 1 << 41;
+    pub(crate) const TXN_STEP: u64 = 1 << 41;
     /// Turns the connection into an export. Needs [`BARRIER`].
     pub(crate) const EXPORTS: u64 = 1 << 47;
     /// Runs as a series of SCAN and UNLINK. Needs [`BARRIER`].

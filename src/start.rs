@@ -36,7 +36,7 @@ use addresses::address_flag;
 use anyhow::{Context, Result, anyhow, bail};
 use clap::ArgMatches;
 use http::{bind_metrics, serve_metrics};
-use member::{Part, UpMember};
+use member::{Prepared, UpMember};
 use signals::Signals;
 use std::net::SocketAddr;
 use std::process::ExitCode;
@@ -222,7 +222,7 @@ fn start_node(
     let part = if number.is_some() && up.is_none() {
         None
     } else {
-        Part::of(&config, Role::Node, addr, workers + guests, false, up)?
+        Prepared::of(&config, Role::Node, addr, workers + guests, false, up)?
     };
     let new = if part.is_some() { Store::by_slot } else { Store::new };
     let store = Arc::new(new(limit, policy));
@@ -327,7 +327,7 @@ fn start_coordinator(
         Some(up) => {
             let decides = matches.try_get_one::<bool>("authority").ok().flatten();
             let decides = decides.copied().unwrap_or(false);
-            Part::of(&config, Role::Coordinator, addr, workers, decides, up)?
+            Prepared::of(&config, Role::Coordinator, addr, workers, decides, up)?
         }
         None => None,
     };

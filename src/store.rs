@@ -75,7 +75,7 @@ pub use partition::{DATABASES, SHARDS};
 pub(crate) use partition::{DATABASES_MAX, DbSet, databases};
 pub use policy::Policy;
 pub(crate) use search::{Affected, Bulk, Names};
-use shard::Parts;
+use shard::Common;
 pub use shard::{DbStats, PrefetchStage, Shard, ShardStats};
 pub use sweep::{ScanCursor, Sweep};
 pub use value::{Form, Str, Value};
@@ -151,7 +151,7 @@ impl Store {
         let (usage, events) = (Arc::new(Usage::new()), Arc::<Events>::default());
         let shard = |_| {
             Mutex::new(Shard::new(
-                Parts {
+                Common {
                     pool: pool.clone(),
                     hasher: hasher.clone(),
                     usage: usage.clone(),

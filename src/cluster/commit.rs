@@ -10,7 +10,7 @@
 //! 3. *ignore*: a question names the lost parties, and whoever gets it ignores their answers from then on.
 //! 4. *round*: an answer counts towards an abort only if its question named all parties that are now known as lost.
 //! 5. *remember*: a party remembers its commit until no other one is prepared.
-//! 6. *stay*: until then it hands none of the transaction's slots over, so the part of a lost party is really gone.
+//! 6. *stay*: until then it hands none of the transaction's slots over, so the branch of a lost party is really gone.
 //! 7. *current*: a party hears only those whose table is not newer than its own. So one that was removed learns that
 //!    before an outcome that counts on its loss, and hands nothing over.
 //!

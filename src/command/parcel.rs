@@ -1,7 +1,7 @@
 //! LARDER FETCH and LARDER PUT, by which a coordinator executes a command whose keys are on several nodes.
 //!
 //! A whole value travels as a parcel. Unlike a payload of DUMP, it keeps the deadline and the encoding, and tells how
-//! much memory it needs: a [`Header`], then the value as a single part (`dump/parts.rs`).
+//! much memory it needs: a [`Header`], then the value as a single part (`dump/portions.rs`).
 
 use super::admin::larder::number;
 use super::row::Context;

@@ -60,7 +60,7 @@ pub(super) fn apply(
         for (record, hash) in batch.drain(..) {
             let arriving = receiver.arriving();
             let key = match (&record, &arriving) {
-                (Record::Part { bytes, .. }, Some((db, name))) => {
+                (Record::Portion { bytes, .. }, Some((db, name))) => {
                     receiver.assemble(bytes)?;
                     Key { db: *db, name }
                 }

@@ -90,7 +90,7 @@ impl Round {
             Value::Str(string) => self.push(&Record::String(key, Metadata::of(view), &string)),
             value => self.write(|out| {
                 head.append(out);
-                record::part(out, |out| {
+                record::portion(out, |out| {
                     append_part(out, value);
                     false
                 });

@@ -3,7 +3,7 @@
 use super::queue::{BLOCK_BYTES, BYTES_MAX, Item, Queue, Round};
 use super::record::{self, Record};
 use super::rounds::Rounds;
-use crate::dump::Parts;
+use crate::dump::Portions;
 use crate::slot::SlotSet;
 use crate::stats::now_us;
 use crate::store::DbSet;
@@ -42,7 +42,7 @@ pub(crate) struct Reader {
     queue: Arc<Queue>,
     /// The rest of the current round, and of its current value.
     round: Option<VecDeque<Item>>,
-    parts: Option<Parts>,
+    portions: Option<Portions>,
     /// The size of the changes in the last round, until the walk has had its turn.
     changed_bytes: usize,
     replaced: DbSet,
@@ -60,7 +60,7 @@ impl Reader {
             feed,
             queue,
             round: None,
-            parts: None,
+            portions: None,
             changed_bytes: 0,
             replaced: 0,
             visited: 0,
@@ -105,9 +105,9 @@ impl Reader {
         }
         let start = out.len();
         while out.len() - start < BLOCK_BYTES / 2 {
-            if let Some(parts) = &mut self.parts {
-                if !record::part(out, |out| parts.next(out)) {
-                    self.parts = None;
+            if let Some(portions) = &mut self.portions {
+                if !record::portion(out, |out| portions.next(out)) {
+                    self.portions = None;
                 }
                 continue;
             }
@@ -115,7 +115,7 @@ impl Reader {
                 Some(Item::Block(block)) => out.extend_from_slice(&block),
                 Some(Item::Clone(head, value)) => {
                     out.extend_from_slice(&head);
-                    self.parts = Some(Parts::new(value));
+                    self.portions = Some(Portions::new(value));
                 }
                 None => break,
             }

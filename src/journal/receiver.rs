@@ -23,7 +23,7 @@ pub(crate) enum Applied {
     Refused,
 }
 
-/// A value whose parts are arriving. It is built outside the store.
+/// A value whose portions are arriving. It is built outside the store.
 struct Arriving {
     db: u8,
     name: Arc<[u8]>,
@@ -38,7 +38,7 @@ pub(crate) struct Receiver {
     /// What is added to the sender's times.
     shift_ms: i64,
     hold: Hold,
-    /// Parts of a value that was refused or skipped are ignored.
+    /// Portions of a value that was refused or skipped are ignored.
     arriving: Option<Arriving>,
 }
 
@@ -74,21 +74,21 @@ impl Receiver {
         self.store.budget.horizon.set(self.id, Some(self.hold));
     }
 
-    /// Returns the key whose parts are expected.
+    /// Returns the key whose portions are expected.
     pub(crate) fn arriving(&self) -> Option<(u8, Arc<[u8]>)> {
         self.arriving.as_ref().map(|arriving| (arriving.db, arriving.name.clone()))
     }
 
-    /// Skips a record of a key, and further parts of its value. No shard may be locked.
+    /// Skips a record of a key, and further portions of its value. No shard may be locked.
     pub(crate) fn skip(&mut self) {
         let partial = self.arriving.take().and_then(|arriving| arriving.assembly.abandon());
         partial.into_iter().for_each(|object| self.store.discard(object));
     }
 
-    /// Adds a part to its value, for which no shard need be locked. [`Receiver::apply`] must follow.
-    pub(crate) fn assemble(&mut self, part: &[u8]) -> Result<(), Damaged> {
+    /// Adds a portion to its value, for which no shard need be locked. [`Receiver::apply`] must follow.
+    pub(crate) fn assemble(&mut self, portion: &[u8]) -> Result<(), Damaged> {
         let Some(arriving) = &mut self.arriving else { return Ok(()) };
-        arriving.assembly.add(part).map_err(|_| Damaged)
+        arriving.assembly.add(portion).map_err(|_| Damaged)
     }
 
     /// Applies a record of a key, which must be locked. `execute` runs a command, and returns whether it has succeeded.
@@ -114,9 +114,9 @@ impl Receiver {
                     .budget
                     .could_hold(usize::try_from(size / 4 * 3).unwrap_or(usize::MAX / 2))
             }
-            Record::Part { is_last: true, .. } => self.finish(keyspace, key)?,
-            // Room is made in as many steps as there are parts.
-            Record::Part { .. } => {
+            Record::Portion { is_last: true, .. } => self.finish(keyspace, key)?,
+            // Room is made in as many steps as there are portions.
+            Record::Portion { .. } => {
                 let bytes = self.arriving.as_ref().map_or(0, |arriving| arriving.assembly.bytes());
                 keyspace.make_room(bytes).is_ok()
             }
@@ -141,7 +141,7 @@ impl Receiver {
         Ok(if is_done { Applied::Done } else { Applied::Refused })
     }
 
-    /// Stores the value whose last part has arrived. Returns whether there was room.
+    /// Stores the value whose last portion has arrived. Returns whether there was room.
     fn finish(&mut self, keyspace: &mut Keyspace<'_>, key: Key<'_>) -> Result<bool, Damaged> {
         let Arriving { metadata, assembly, .. } = self.arriving.take().ok_or(Damaged)?;
         let value = assembly.finish().map_err(|_| Damaged)?;

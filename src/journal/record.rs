@@ -3,9 +3,9 @@
 //! ```text
 //! 1 time     time                           no later record is older
 //! 2 string   key deadline uses text
-//! 3 value    key deadline uses size         parts follow; `size` estimates the memory
-//! 4 part     length bytes                   see `dump/parts.rs`; `length` is 8 bytes, little-endian
-//! 5 last     length bytes                   the last part
+//! 3 value    key deadline uses size         portions follow; `size` estimates the memory
+//! 4 portion     length bytes                   see `dump/portions.rs`; `length` is 8 bytes, little-endian
+//! 5 last     length bytes                   the last portion
 //! 6 removal  key
 //! 7 edit     key deadline time count text*  a command for a key that exists, and the deadline afterwards
 //! 8 flush    database                       255 for all
@@ -23,7 +23,7 @@ use std::fmt;
 const TIME: u8 = 1;
 const STRING: u8 = 2;
 const VALUE: u8 = 3;
-const PART: u8 = 4;
+const PORTION: u8 = 4;
 const LAST: u8 = 5;
 const REMOVAL: u8 = 6;
 const EDIT: u8 = 7;
@@ -79,7 +79,7 @@ pub(crate) enum Record<'a> {
     Time(u64),
     String(Key<'a>, Metadata, &'a [u8]),
     Value(Key<'a>, Metadata, u64),
-    Part { bytes: &'a [u8], is_last: bool },
+    Portion { bytes: &'a [u8], is_last: bool },
     Removal(Key<'a>),
     Edit(Key<'a>, Edit<'a>),
     Flush(Option<u8>),
@@ -110,8 +110,8 @@ impl<'a> Record<'a> {
                 head(out, VALUE, key, metadata);
                 number(out, size);
             }
-            Record::Part { bytes, is_last } => {
-                part(out, |out| {
+            Record::Portion { bytes, is_last } => {
+                portion(out, |out| {
                     out.extend_from_slice(bytes);
                     !is_last
                 });
@@ -130,13 +130,13 @@ impl<'a> Record<'a> {
     }
 }
 
-/// Appends the part that `write` appends. Both return whether more parts follow.
-pub(super) fn part(out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>) -> bool) -> bool {
+/// Appends the portion that `write` appends. Both return whether more portions follow.
+pub(super) fn portion(out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>) -> bool) -> bool {
     let start = out.len();
     out.extend([0; 9]);
     let has_more = write(out);
     let len = (out.len() - start - 9) as u64;
-    out[start] = if has_more { PART } else { LAST };
+    out[start] = if has_more { PORTION } else { LAST };
     out[start + 1..start + 9].copy_from_slice(&len.to_le_bytes());
     has_more
 }
@@ -184,9 +184,9 @@ impl<'a> Records<'a> {
             TIME => Record::Time(self.clock()?),
             STRING => Record::String(self.key()?, self.metadata()?, self.text()?),
             VALUE => Record::Value(self.key()?, self.metadata()?, self.number()?),
-            PART | LAST => {
+            PORTION | LAST => {
                 let len = u64::from_le_bytes(self.bytes(8)?.try_into().ok()?);
-                Record::Part { bytes: self.bytes(len)?, is_last: kind == LAST }
+                Record::Portion { bytes: self.bytes(len)?, is_last: kind == LAST }
             }
             REMOVAL => Record::Removal(self.key()?),
             EDIT => {

@@ -26,6 +26,10 @@ impl Rounds {
         open
     }
 
+    pub(crate) fn is_closed(&self, round: u64) -> bool {
+        round <= self.closed.load(SeqCst)
+    }
+
     /// Ends the open round, and returns it.
     pub(crate) fn close(&self) -> u64 {
         self.closed.fetch_add(1, SeqCst) + 1

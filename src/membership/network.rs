@@ -22,7 +22,7 @@ use crate::server::{Pending, PendingLimits};
 use address::{host_and_port, in_words, multiaddr, socket_addr};
 use affiliation::{Affiliation, Own};
 use anyhow::{Context, Result};
-use connections::{Channel, Connections, Event, Seat};
+use connections::{Channel, Connections, Event, Occupant};
 use discovery::Discovery;
 use failure_log::FailureLog;
 use libp2p::core::transport::ListenerId;
@@ -199,7 +199,7 @@ impl Network {
         self.is_from_memory = true;
     }
 
-    fn seat(&self, seed: &Seed) -> Seat {
+    fn seat(&self, seed: &Seed) -> Occupant {
         seed.seat(|address| {
             Some(*self.contacts.iter().find(|(_, it)| it.dialled.contains(address))?.0)
         })
@@ -211,9 +211,9 @@ impl Network {
         let seeds = self.discovery.seeds();
         let has_several = seeds.iter().filter(|seed| seed.is_given).count() > 1;
         let is_elsewhere = |seed: &Seed| match self.seat(seed) {
-            Seat::Own | Seat::Stranger => true,
-            Seat::Empty => has_several && !seed.is_given,
-            Seat::Member(_) => false,
+            Occupant::Own | Occupant::Stranger => true,
+            Occupant::Empty => has_several && !seed.is_given,
+            Occupant::Member(_) => false,
         };
         if self.is_from_memory && seeds.iter().all(is_elsewhere) {
             tracing::warn!(

@@ -16,7 +16,7 @@ use crate::command::{
 use crate::resp::{Args, ArgsBuf, Error, Output, Proto, Reply, is_nothing};
 use crate::server::{Call, Client, Outcome, Replies, Server, Session, sleep};
 use crate::state::colocation;
-use crate::state::ledger::Passage;
+use crate::state::ledger::SlotAccess;
 use crate::state::{Awaited, BlockingRequest, Ended, Need, Position, Request, Waiter};
 use crate::stats::{Timestamp, WorkerStats};
 use crate::store::{Keyspace, Store};
@@ -495,7 +495,7 @@ impl Waiting {
         let slots = locked::slots_of(command_of(&self.blocked), request.args());
         let passage = ledger.pass(stand_in, slots, &self.server.config);
         // Unlike other requests, it outlasts a transaction that takes too long.
-        passage.inspect_err(|_| ticket.call()).is_ok_and(|passage| passage != Passage::Locked)
+        passage.inspect_err(|_| ticket.call()).is_ok_and(|passage| passage != SlotAccess::Locked)
     }
 
     fn end_turn(&self) {

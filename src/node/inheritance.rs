@@ -13,7 +13,7 @@ use std::sync::{Arc, Weak};
 
 /// Makes them a part of the server's streams.
 pub(crate) fn register(server: &Arc<Server>) {
-    server.notes.register(Kind::Ledger, Parts(Arc::downgrade(server)));
+    server.notes.register(Kind::Ledger, Branches(Arc::downgrade(server)));
     server.notes.register(Kind::Waits, Waits);
     server.notes.register(Kind::Libraries, Code);
 }
@@ -32,9 +32,9 @@ pub(crate) fn abdicate(server: &Server) {
     server.waiters.delegated.forget_notes();
 }
 
-struct Parts(Weak<Server>);
+struct Branches(Weak<Server>);
 
-impl Noted<Server> for Parts {
+impl Noted<Server> for Branches {
     fn note_all(&self, server: &Server) {
         let own = self.0.clone();
         server.ledger.note_all(Box::new(move |encode: &dyn Fn() -> Vec<u8>| {

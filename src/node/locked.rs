@@ -4,7 +4,7 @@ use crate::cluster::slot_of;
 use crate::command::{Found, flag};
 use crate::resp::{Args, Error};
 use crate::server::{Call, Outcome, Server};
-use crate::state::ledger::{Passage, Slots};
+use crate::state::ledger::{SlotAccess, Slots};
 use std::sync::Arc;
 
 /// Returns the slots that a request must find unlocked. One that lists or counts keys sees what is committed.
@@ -28,12 +28,12 @@ pub(super) fn must_wait(
         return Ok(false);
     }
     let passage = server.ledger.pass(client, slots, &server.config)?;
-    if passage == Passage::Turn {
+    if passage == SlotAccess::Turn {
         // The task runs after the connection's other requests, so they need not wait for one transaction each.
         let (server, client) = (server.clone(), client.id);
         tokio::task::spawn_local(async move { server.ledger.end_turn(client) });
     }
-    Ok(passage == Passage::Locked)
+    Ok(passage == SlotAccess::Locked)
 }
 
 /// Returns the outcome of a single request that cannot be executed now.

@@ -1,5 +1,5 @@
-//! A node's part of a transaction across nodes: `LARDER TXN id verb ...`, on a link that a coordinator's worker shares
-//! among its transactions. No request on it waits, and a refused one aborts a part that is not prepared.
+//! A node's branch of a transaction across nodes: `LARDER TXN id verb ...`, on a link that a coordinator's worker shares
+//! among its transactions. No request on it waits, and a refused one aborts a branch that is not prepared.
 //! `state/ledger/verb.rs` defines the verbs.
 //!
 //! Before the commit, commands change only drafts. So nothing is ever undone, and the journal, walks, subscribers and
@@ -25,11 +25,11 @@ use draft::Drafter;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Interval between reviews of the ledger, while it has parts.
+/// Interval between reviews of the ledger, while it has branches.
 const REVIEW: Duration = Duration::from_millis(10);
 
 impl Node {
-    /// Makes this worker end the parts that their coordinators leave behind.
+    /// Makes this worker end the branches that their coordinators leave behind.
     pub(super) fn begin_reviews(&self) {
         tokio::task::spawn_local(review(self.server.clone(), self.store.clone()));
     }

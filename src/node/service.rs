@@ -194,7 +194,7 @@ impl Node {
             let admitted = if found.is_single_key {
                 member.admit_slot(guard, call.session, self.store.slot(route_key, args.at(1)))
             } else {
-                if found.row.has(flag::PART) {
+                if found.row.has(flag::TXN_STEP) {
                     keyspace.release();
                     return self.take_part(call, *args);
                 }

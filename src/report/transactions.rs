@@ -17,7 +17,7 @@ pub(crate) struct Transactions {
     pub(crate) parts_locked: u64,
     pub(crate) parts_in_doubt: u64,
     pub(crate) worth_a_rule: Vec<Candidate>,
-    pub(crate) parts: Vec<Parts>,
+    pub(crate) parts: Vec<NodeBranches>,
 }
 
 /// A rule of `colocate` that the authority has added by itself.
@@ -36,9 +36,9 @@ pub(crate) struct Candidate {
     pub(crate) transactions: u64,
 }
 
-/// The parts of transactions at a node.
+/// The branches of transactions at a node, which JSON and metrics call parts.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Parts {
+pub(crate) struct NodeBranches {
     pub(crate) node: String,
     pub(crate) locked: u64,
     pub(crate) in_doubt: u64,
@@ -49,6 +49,6 @@ impl Transactions {
         let (locked, in_doubt) = (its.parts_locked, its.parts_in_doubt);
         self.parts_locked = self.parts_locked.saturating_add(locked);
         self.parts_in_doubt = self.parts_in_doubt.saturating_add(in_doubt);
-        self.parts.push(Parts { node: addr.to_owned(), locked, in_doubt });
+        self.parts.push(NodeBranches { node: addr.to_owned(), locked, in_doubt });
     }
 }

@@ -75,7 +75,7 @@ impl UpMember {
 }
 
 /// The membership of a server before it starts.
-pub(super) struct Part {
+pub(super) struct Prepared {
     member: Member,
     cluster: Arc<ClusterHandle>,
     orders: Receiver<Order>,
@@ -84,7 +84,7 @@ pub(super) struct Part {
     is_printed: bool,
 }
 
-impl Part {
+impl Prepared {
     /// Prepares the membership of a server that listens on `addr`. Returns `None` if it is not to join a cluster.
     pub(super) fn of(
         config: &Config,
@@ -213,7 +213,7 @@ impl Part {
         };
         cluster.card.get_or_init(|| card(config, machine, (addr, &cluster.address)));
         let is_printed = up.is_none_or(|up| !up.is_new && up.number == 0);
-        Ok(Some(Part { member, cluster, orders, fingerprint, is_printed }))
+        Ok(Some(Prepared { member, cluster, orders, fingerprint, is_printed }))
     }
 
     /// Gives the server access to its cluster. Must be called before the server listens.

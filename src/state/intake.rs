@@ -40,8 +40,8 @@ pub(crate) struct Importer {
 pub(crate) struct Arriving {
     pub(crate) key: Vec<u8>,
     pub(crate) pieces: u64,
-    /// The beginning of the next part.
-    pub(crate) part: Vec<u8>,
+    /// The beginning of the next portion.
+    pub(crate) portion: Vec<u8>,
     pub(crate) assembly: Assembly,
 }
 

@@ -63,14 +63,14 @@ const CLOSED: u8 = 2;
 
 /// The period during which requests of a coordinator may be executed.
 #[derive(Default)]
-struct Lease {
+struct LinkLease {
     /// Counts the coordinator's leases. A link belongs to one of them.
     term: AtomicU64,
     /// The end of the lease, by [`now_ms`].
     until_ms: AtomicU64,
 }
 
-impl Lease {
+impl LinkLease {
     fn holds(&self, now: u64) -> bool {
         now < self.until_ms.load(Acquire)
     }
@@ -79,7 +79,7 @@ impl Lease {
 /// Guards the execution of batches of a link.
 pub struct LeaseGate {
     state: AtomicU8,
-    lease: Arc<Lease>,
+    lease: Arc<LinkLease>,
     term: u64,
     /// The names of the coordinator and of the link.
     names: [String; 2],
@@ -89,7 +89,8 @@ impl LeaseGate {
     /// Returns a gate whose lease never ends.
     #[cfg(test)]
     pub(crate) fn for_tests() -> Arc<LeaseGate> {
-        let lease = Arc::new(Lease { term: AtomicU64::new(0), until_ms: AtomicU64::new(u64::MAX) });
+        let lease =
+            Arc::new(LinkLease { term: AtomicU64::new(0), until_ms: AtomicU64::new(u64::MAX) });
         Arc::new(LeaseGate { state: AtomicU8::new(0), lease, term: 0, names: Default::default() })
     }
 
@@ -162,7 +163,7 @@ impl Link {
 
 #[derive(Default)]
 struct Coordinator {
-    lease: Arc<Lease>,
+    lease: Arc<LinkLease>,
     links: HashMap<String, Link>,
     /// The connection that its heartbeats arrive on.
     control: Weak<Client>,

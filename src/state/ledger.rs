@@ -1,4 +1,4 @@
-//! A node's parts of transactions across nodes: their locks and their stages. `node/participant.rs` executes them.
+//! A node's branches of transactions across nodes: their locks and their stages. `node/participant.rs` executes them.
 //!
 //! A request asks for locks while it holds the shards of its keys, so no shard may be locked within the ledger.
 
@@ -55,8 +55,8 @@ struct Link {
     sealed: HashSet<u64>,
 }
 
-/// This node's part of a transaction.
-struct Part {
+/// This node's branch of a transaction.
+struct Branch {
     client: Arc<Client>,
     epoch: Epoch,
     slots: Slots,
@@ -71,7 +71,7 @@ struct Part {
     is_applied: bool,
 }
 
-impl Part {
+impl Branch {
     fn is_applying(&self) -> bool {
         !self.is_applied && self.commit.as_ref().is_some_and(Commit::is_committed)
     }
@@ -96,7 +96,7 @@ impl Part {
     }
 }
 
-/// A part that is committed. [`Ledger::applied`] must follow.
+/// A branch that is committed. [`Ledger::applied`] must follow.
 pub(crate) struct Due {
     pub(crate) id: u64,
     pub(crate) work: Box<Work>,
@@ -116,7 +116,7 @@ pub(crate) struct Claim {
 
 /// Whether an ordinary request may use its slots.
 #[derive(PartialEq)]
-pub(crate) enum Passage {
+pub(crate) enum SlotAccess {
     Free,
     /// They are kept free for it until [`Ledger::end_turn`].
     Turn,
@@ -127,42 +127,59 @@ pub(crate) enum Passage {
 #[derive(Default)]
 struct State {
     locks: Locks,
-    parts: HashMap<u64, Part>,
+    branches: HashMap<u64, Branch>,
     links: HashMap<u64, Link>,
     /// The clients whose requests wait for locks.
     waiting: HashMap<u64, Arc<Client>>,
     /// The newest fence, which may not be published yet.
     upcoming: Option<Arc<Fence>>,
-    /// It waits for prepared parts.
+    /// It waits for prepared branches.
     is_fence_delayed: bool,
-    /// No further part is applied, as the node has sealed.
+    /// No further branch is applied, as the node has sealed.
     is_frozen: bool,
-    /// The parts that have just ended, to be freed outside the lock.
-    ended: Vec<(u64, Part)>,
+    /// The branches that have just ended, to be freed outside the lock.
+    ended: Vec<(u64, Branch)>,
     /// The runs that it answers for: its own, then those of the owners that it has taken over from.
     runs: Vec<u64>,
     /// Set once it has a standby.
     notes: Option<Notes>,
-    /// At a standby: the parts and runs of its owner.
-    inherited: HashMap<u64, Part>,
+    /// At a standby: the branches and runs of its owner.
+    inherited: HashMap<u64, Branch>,
     inherited_runs: Vec<u64>,
 }
 
 impl State {
-    fn end(&mut self, id: u64) {
-        self.note(id, News::Ended);
-        let Some(part) = self.parts.remove(&id) else { return };
-        self.locks.unlock(id, &part.slots);
-        if part.locked_ms.is_none() {
-            part.notify(id);
+    fn assert_sound(&self) {
+        for branch in self.branches.values().filter(|_| cfg!(debug_assertions)) {
+            let is_committed = branch.commit.as_ref().is_some_and(Commit::is_committed);
+            assert!(is_committed || !branch.is_applied, "a branch was applied without a commit");
+            let has_locks =
+                branch.locked_ms.is_some() && !branch.is_applied && branch.slots != Slots::NONE;
+            assert!(
+                !has_locks || !self.locks.is_idle(),
+                "requests would overlook a branch's locks"
+            );
+            assert!(
+                branch.sealed_ms.is_none() || branch.commit.is_some(),
+                "a sealed branch is not prepared"
+            );
         }
-        self.ended.push((id, part));
     }
 
-    /// Goes on without the coordinator: aborts a part unless it is prepared.
+    fn end(&mut self, id: u64) {
+        self.note(id, News::Ended);
+        let Some(branch) = self.branches.remove(&id) else { return };
+        self.locks.unlock(id, &branch.slots);
+        if branch.locked_ms.is_none() {
+            branch.notify(id);
+        }
+        self.ended.push((id, branch));
+    }
+
+    /// Goes on without the coordinator: aborts a branch unless it is prepared.
     fn seal(&mut self, id: u64) {
-        match self.parts.get_mut(&id) {
-            Some(Part { commit: Some(commit), sealed_ms, .. }) => {
+        match self.branches.get_mut(&id) {
+            Some(Branch { commit: Some(commit), sealed_ms, .. }) => {
                 commit.seal();
                 sealed_ms.get_or_insert_with(now_ms);
             }
@@ -170,8 +187,8 @@ impl State {
         }
     }
 
-    fn select(&self, is_it: impl Fn(&Part) -> bool) -> Vec<u64> {
-        self.parts.iter().filter(|(_, part)| is_it(part)).map(|(&id, _)| id).collect()
+    fn select(&self, is_it: impl Fn(&Branch) -> bool) -> Vec<u64> {
+        self.branches.iter().filter(|(_, branch)| is_it(branch)).map(|(&id, _)| id).collect()
     }
 
     fn wake(&mut self, clients: &[u64]) {
@@ -179,7 +196,7 @@ impl State {
     }
 
     fn check_holders(&self, slots: &Slots, config: &Config, now: u64) -> Result<(), Error> {
-        let obstacle = |id| self.parts.get(&id)?.obstacle(config, now);
+        let obstacle = |id| self.branches.get(&id)?.obstacle(config, now);
         let stuck = self.locks.holders.find(slots, |id| obstacle(id).is_some());
         stuck.and_then(obstacle).map_or(Ok(()), Err)
     }
@@ -198,9 +215,9 @@ pub(crate) struct Ledger {
     store: Option<Arc<Store>>,
     is_in_use: AtomicBool,
     state: Mutex<State>,
-    /// Notified when a part begins.
+    /// Notified when a branch begins.
     pub(crate) begun: Notify,
-    /// Notified while parts have [questions](Ledger::questions).
+    /// Notified while branches have [questions](Ledger::questions).
     pub(crate) in_doubt: Notify,
 }
 
@@ -219,11 +236,12 @@ impl Ledger {
         self.is_in_use.store(!state.locks.is_idle(), Relaxed);
         state.wake(&clients);
         for id in transactions {
-            if let Some(part) = state.parts.get_mut(&id) {
-                part.locked_ms = Some(now);
-                part.notify(id);
+            if let Some(branch) = state.branches.get_mut(&id) {
+                branch.locked_ms = Some(now);
+                branch.notify(id);
             }
         }
+        state.assert_sound();
         let ended = std::mem::take(&mut state.ended);
         drop(state);
         ended.iter().for_each(|(id, _)| self.hold_expiry(*id, None));
@@ -261,16 +279,20 @@ impl Ledger {
         client: &Arc<Client>,
         slots: Slots,
         config: &Config,
-    ) -> Result<Passage, Error> {
+    ) -> Result<SlotAccess, Error> {
         let mut state = self.state.lock();
         if state.locks.holders.find(&slots, |_| true).is_none() {
-            return Ok(if state.locks.has_turn(client.id) { Passage::Turn } else { Passage::Free });
+            return Ok(if state.locks.has_turn(client.id) {
+                SlotAccess::Turn
+            } else {
+                SlotAccess::Free
+            });
         }
         let now = now_ms();
         state.check_holders(&slots, config, now)?;
         state.locks.wait(client.id, slots, now);
         state.waiting.insert(client.id, client.clone());
-        Ok(Passage::Locked)
+        Ok(SlotAccess::Locked)
     }
 
     pub(crate) fn end_turn(&self, client: u64) {
@@ -286,9 +308,13 @@ impl Ledger {
         self.change(|state| state.locks.bars -= 1);
     }
 
-    /// Returns whether a part that has all slots is being applied. No other request can write meanwhile.
+    /// Returns whether a branch that has all slots is being applied. No other request can write meanwhile.
     pub(crate) fn is_applying_to_all(&self) -> bool {
-        self.state.lock().parts.values().any(|part| part.slots == Slots::All && part.is_applying())
+        self.state
+            .lock()
+            .branches
+            .values()
+            .any(|branch| branch.slots == Slots::All && branch.is_applying())
     }
 
     /// Registers a coordinator's connection. Returns the node's run.
@@ -334,7 +360,7 @@ impl Ledger {
             if !fences.all(|fence| covers(fence, &slots, epoch))
                 || state.is_fence_delayed && slots == Slots::All
                 || state.links.get(&client.id).is_none_or(|link| link.sealed.contains(&id))
-                || state.parts.contains_key(&id) == begins
+                || state.branches.contains_key(&id) == begins
             {
                 return Err(ABORTED);
             }
@@ -342,12 +368,13 @@ impl Ledger {
             if waits {
                 state.check_holders(&slots, config, now)?;
             }
-            let held = state.parts.get(&id).map_or(const { &Slots::NONE }, |part| &part.slots);
+            let held =
+                state.branches.get(&id).map_or(const { &Slots::NONE }, |branch| &branch.slots);
             let is_locked = state.locks.lock((id, held), &slots, waits, now);
             if !is_locked && !waits {
                 return Err(CONFLICT);
             }
-            let part = state.parts.entry(id).or_insert_with(|| Part {
+            let branch = state.branches.entry(id).or_insert_with(|| Branch {
                 client: client.clone(),
                 epoch,
                 slots: Slots::NONE,
@@ -357,8 +384,8 @@ impl Ledger {
                 work: Some(Box::default()),
                 is_applied: false,
             });
-            part.slots.add(&slots);
-            part.epoch = epoch;
+            branch.slots.add(&slots);
+            branch.epoch = epoch;
             if begins {
                 self.hold_expiry(id, Some(time));
             }
@@ -367,12 +394,12 @@ impl Ledger {
         })
     }
 
-    /// Sets the time of a part's commands to what its coordinator's clock showed `elapsed_ms` ago, so that keys expire on
+    /// Sets the time of a branch's commands to what its coordinator's clock showed `elapsed_ms` ago, so that keys expire on
     /// all nodes together. If that clock is wrong, the nearest time that is plausible here counts.
     pub(crate) fn set_time(&self, id: u64, (time, elapsed_ms): (u64, u64), now: u64) {
         let mut state = self.state.lock();
-        if let Some(Part { work: Some(work), locked_ms: Some(since), .. }) =
-            state.parts.get_mut(&id)
+        if let Some(Branch { work: Some(work), locked_ms: Some(since), .. }) =
+            state.branches.get_mut(&id)
         {
             let (latest, locked) =
                 (now.saturating_sub(elapsed_ms), now.saturating_sub(now_ms() - *since + 1));
@@ -383,18 +410,18 @@ impl Ledger {
         }
     }
 
-    /// Lends the work of a part that is not prepared. Fails unless the part has had its locks all along.
+    /// Lends the work of a branch that is not prepared. Fails unless the branch has had its locks all along.
     pub(crate) fn work<T>(
         &self,
         id: u64,
         change: impl FnOnce(&mut Work) -> Result<T, Error>,
     ) -> Result<T, Error> {
-        let is_open = |part: &&mut Part| part.locked_ms.is_some() && part.commit.is_none();
-        let lend = |state: &mut State| state.parts.get_mut(&id).filter(is_open)?.work.take();
+        let is_open = |branch: &&mut Branch| branch.locked_ms.is_some() && branch.commit.is_none();
+        let lend = |state: &mut State| state.branches.get_mut(&id).filter(is_open)?.work.take();
         let mut work = lend(&mut self.state.lock()).ok_or(ABORTED)?;
         let result = change(&mut work);
-        if let Some(part) = self.state.lock().parts.get_mut(&id) {
-            part.work = Some(work);
+        if let Some(branch) = self.state.lock().branches.get_mut(&id) {
+            branch.work = Some(work);
             return result;
         }
         self.hold_expiry(id, None);
@@ -403,58 +430,63 @@ impl Ledger {
 
     pub(crate) fn prepare(&self, id: u64, commit: Commit) -> Result<(), Error> {
         let mut state = self.state.lock();
-        state.parts.get_mut(&id).ok_or(ABORTED)?.commit.get_or_insert(commit);
+        state.branches.get_mut(&id).ok_or(ABORTED)?.commit.get_or_insert(commit);
         state.note(id, News::Prepared);
         Ok(())
     }
 
-    /// Returns whether other parties count on a part.
+    /// Returns whether other parties count on a branch.
     pub(crate) fn has_others(&self, id: u64) -> bool {
         let state = self.state.lock();
-        state.parts.get(&id).and_then(|part| part.commit.as_ref()).is_some_and(Commit::has_others)
+        state
+            .branches
+            .get(&id)
+            .and_then(|branch| branch.commit.as_ref())
+            .is_some_and(Commit::has_others)
     }
 
     /// Takes a coordinator's commit. A transaction that only reads need not be prepared.
     pub(crate) fn commit(&self, id: u64) -> Result<Due, Error> {
         let mut state = self.state.lock();
-        let part = state.parts.get_mut(&id).filter(|part| part.locked_ms.is_some());
-        let part = part.ok_or(ABORTED)?;
-        let is_in_time = part.commit.get_or_insert_with(|| Commit::prepare(0, Vec::new())).commit();
-        is_in_time.then(|| part.take_due(id)).flatten().ok_or(ABORTED)
+        let branch = state.branches.get_mut(&id).filter(|branch| branch.locked_ms.is_some());
+        let branch = branch.ok_or(ABORTED)?;
+        let is_in_time =
+            branch.commit.get_or_insert_with(|| Commit::prepare(0, Vec::new())).commit();
+        is_in_time.then(|| branch.take_due(id)).flatten().ok_or(ABORTED)
     }
 
-    /// Unlocks the slots of a committed part. The shards of its keys must still be held.
+    /// Unlocks the slots of a committed branch. The shards of its keys must still be held.
     pub(crate) fn applied(&self, id: u64) {
         self.hold_expiry(id, None);
         self.change(|state| {
-            if let Some(part) = state.parts.get_mut(&id) {
-                part.is_applied = true;
-                state.locks.unlock(id, &part.slots);
+            if let Some(branch) = state.branches.get_mut(&id) {
+                branch.is_applied = true;
+                state.locks.unlock(id, &branch.slots);
                 state.note(id, News::Changed);
             }
         });
     }
 
-    /// Aborts a part, or forgets one that all parties have committed.
+    /// Aborts a branch, or forgets one that all parties have committed.
     pub(crate) fn end(&self, id: u64) {
         self.change(|state| {
-            if !state.parts.get(&id).is_some_and(Part::is_applying) {
+            if !state.branches.get(&id).is_some_and(Branch::is_applying) {
                 state.end(id);
             }
         });
     }
 
-    /// Leaves the outcome of a part to its parties.
+    /// Leaves the outcome of a branch to its parties.
     pub(crate) fn seal(&self, id: u64) {
         self.change(|state| state.seal(id));
     }
 
     /// Returns whether there is anything to [review](Ledger::review).
     pub(crate) fn is_empty(&self) -> bool {
-        !self.is_in_use() && self.state.lock().parts.is_empty()
+        !self.is_in_use() && self.state.lock().branches.is_empty()
     }
 
-    /// Seals the parts whose coordinator is gone, ends settled ones and vain waits. Returns the parts to apply.
+    /// Seals the branches whose coordinator is gone, ends settled ones and vain waits. Returns the branches to apply.
     pub(crate) fn review(&self, config: &Config) -> Vec<Due> {
         self.change(|state| {
             state.links.retain(|_, Link { client, gate, sealed }| {
@@ -463,56 +495,59 @@ impl Ledger {
                 }
                 !client.is_killed() && !client.has_left()
             });
-            for id in state.select(|part| !state.links.contains_key(&part.client.id)) {
+            for id in state.select(|branch| !state.links.contains_key(&branch.client.id)) {
                 state.seal(id);
             }
-            let is_settled = |part: &Part| part.commit.as_ref().is_some_and(Commit::is_settled);
-            for id in state.select(|part| is_settled(part) && !part.is_applying()) {
+            let is_settled =
+                |branch: &Branch| branch.commit.as_ref().is_some_and(Commit::is_settled);
+            for id in state.select(|branch| is_settled(branch) && !branch.is_applying()) {
                 state.end(id);
             }
-            let (parts, now) = (&state.parts, now_ms());
+            let (branches, now) = (&state.branches, now_ms());
             let is_stuck =
-                |id| parts.get(&id).and_then(|part| part.obstacle(config, now)).is_some();
+                |id| branches.get(&id).and_then(|branch| branch.obstacle(config, now)).is_some();
             let Woken { clients, transactions } = state.locks.give_up(is_stuck);
             state.wake(&clients);
             transactions.into_iter().for_each(|id| state.end(id));
-            if state.parts.values().any(|part| part.sealed_ms.is_some()) {
+            if state.branches.values().any(|branch| branch.sealed_ms.is_some()) {
                 self.in_doubt.notify_one();
             }
             let is_frozen = state.is_frozen;
-            let due = state.parts.iter_mut().filter(|(_, part)| part.is_applying() && !is_frozen);
-            due.filter_map(|(&id, part)| part.take_due(id)).collect()
+            let due =
+                state.branches.iter_mut().filter(|(_, branch)| branch.is_applying() && !is_frozen);
+            due.filter_map(|(&id, branch)| branch.take_due(id)).collect()
         })
     }
 
-    /// Prepares for a fence: refuses locks that it does not cover, and aborts the parts that have such locks. Returns
+    /// Prepares for a fence: refuses locks that it does not cover, and aborts the branches that have such locks. Returns
     /// false while one of them is prepared, and so the fence must wait.
     pub(crate) fn admits(&self, fence: &Arc<Fence>, loses_slots: bool) -> bool {
         self.change(|state| {
             state.upcoming = Some(fence.clone());
-            let is_hit = |part: &Part| {
-                // A part with all slots may have begun under an older table than its last.
-                loses_slots && (part.slots == Slots::All || !covers(fence, &part.slots, part.epoch))
+            let is_hit = |branch: &Branch| {
+                // A branch with all slots may have begun under an older table than its last.
+                loses_slots
+                    && (branch.slots == Slots::All || !covers(fence, &branch.slots, branch.epoch))
             };
-            for id in state.select(|part| is_hit(part) && part.commit.is_none()) {
+            for id in state.select(|branch| is_hit(branch) && branch.commit.is_none()) {
                 state.end(id);
             }
-            state.is_fence_delayed = state.parts.values().any(is_hit);
+            state.is_fence_delayed = state.branches.values().any(is_hit);
             !state.is_fence_delayed
         })
     }
 
-    /// Aborts the parts that are not prepared. Returns whether none is left that may still write.
+    /// Aborts the branches that are not prepared. Returns whether none is left that may still write.
     pub(crate) fn abort_unprepared(&self) -> bool {
         self.change(|state| {
-            for id in state.select(|part| part.commit.is_none()) {
+            for id in state.select(|branch| branch.commit.is_none()) {
                 state.end(id);
             }
-            state.parts.values().all(|part| part.is_applied)
+            state.branches.values().all(|branch| branch.is_applied)
         })
     }
 
-    /// Goes on without coordinators, and applies no further part, so that a final snapshot can have the prepared ones.
+    /// Goes on without coordinators, and applies no further branch, so that a final snapshot can have the prepared ones.
     pub(crate) fn freeze(&self) {
         self.change(|state| {
             state.is_frozen = true;
@@ -535,8 +570,8 @@ impl Ledger {
         successor: impl Fn(NodeId, Epoch) -> Option<NodeId>,
     ) -> Vec<Inquiry> {
         let mut questions = Vec::new();
-        for (&id, part) in &mut self.state.lock().parts {
-            if let Some(commit) = &mut part.commit {
+        for (&id, branch) in &mut self.state.lock().branches {
+            if let Some(commit) = &mut branch.commit {
                 commit.follow(epoch, &successor);
                 questions.append(&mut commit.questions(id, own));
             }
@@ -549,7 +584,7 @@ impl Ledger {
         let id = inquiry.transaction;
         let stage = self.change(|state| {
             if inquiry.answer.is_some() {
-                state.parts.get_mut(&id)?.commit.as_mut()?.answered(&inquiry);
+                state.branches.get_mut(&id)?.commit.as_mut()?.answered(&inquiry);
                 return None;
             }
             if !state.runs.contains(&inquiry.asked.run) {
@@ -559,7 +594,7 @@ impl Ledger {
                 link.sealed.insert(id);
             }
             state.seal(id);
-            let commit = state.parts.get_mut(&id).and_then(|part| part.commit.as_mut());
+            let commit = state.branches.get_mut(&id).and_then(|branch| branch.commit.as_mut());
             let stage = commit.map_or(Stage::Absent, |commit| commit.asked(&inquiry));
             state.note(id, News::Changed);
             Some(stage)

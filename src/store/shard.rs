@@ -117,12 +117,12 @@ pub struct Shard {
     pub(super) garbage: Vec<Garbage>,
     /// Buffer for changing packed collections, reused to avoid allocations.
     pub(super) buffer: Vec<u8>,
-    pub(super) parts: Parts,
+    pub(super) parts: Common,
 }
 
 /// State that the shards of a store share.
 #[derive(Clone)]
-pub(super) struct Parts {
+pub(super) struct Common {
     pub(super) pool: Arc<Pool>,
     pub(super) hasher: KeyHasher,
     pub(super) usage: Arc<Usage>,
@@ -140,7 +140,7 @@ impl Hashes for Entries {
 }
 
 impl Shard {
-    pub(super) fn new(parts: Parts, policy: Policy, budget: &Budget) -> Self {
+    pub(super) fn new(parts: Common, policy: Policy, budget: &Budget) -> Self {
         let mut shard = Shard {
             entries: Entries::new(parts.pool.clone(), parts.hasher.clone()),
             index: Index::new(parts.pool.clone(), parts.hasher.is_by_slot()),

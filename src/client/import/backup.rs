@@ -44,7 +44,7 @@ pub(super) fn load(
 
 struct Restorer<'a> {
     loader: &'a mut Loader,
-    /// The value whose parts are being read, with its database and name.
+    /// The value whose portions are being read, with its database and name.
     arriving: Option<(u8, Vec<u8>, Metadata, Assembly)>,
     scratch: Scratch,
 }
@@ -52,7 +52,7 @@ struct Restorer<'a> {
 impl Restorer<'_> {
     fn apply(&mut self, record: Record<'_>) -> Result<()> {
         match (record, self.arriving.take()) {
-            (Record::Part { bytes, is_last }, Some((db, name, metadata, mut assembly))) => {
+            (Record::Portion { bytes, is_last }, Some((db, name, metadata, mut assembly))) => {
                 assembly.add(bytes).map_err(|_| Damaged)?;
                 if is_last {
                     let value = assembly.finish().map_err(|_| Damaged)?;
@@ -60,7 +60,7 @@ impl Restorer<'_> {
                 }
                 self.arriving = Some((db, name, metadata, assembly));
             }
-            (Record::Part { .. }, _) | (_, Some(_)) => bail!(Damaged),
+            (Record::Portion { .. }, _) | (_, Some(_)) => bail!(Damaged),
             (Record::String(key, metadata, text), _) => {
                 self.store(key, metadata, Value::Str(text.into()))?
             }

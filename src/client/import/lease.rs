@@ -11,7 +11,7 @@ use std::time::Duration;
 const RENEWAL: Duration = Duration::from_millis(250);
 const LEASE_MIN: Duration = Duration::from_secs(2);
 
-pub(super) struct Lease {
+pub(super) struct ImportLease {
     pub(super) token: String,
     options: ClientOptions,
     /// Present while the lease is renewed.
@@ -25,13 +25,14 @@ struct Shared {
     failure: OnceLock<String>,
 }
 
-impl Lease {
+impl ImportLease {
     /// Closes all nodes to other writers, and holds their clocks at `time`.
     pub(super) fn take(options: &ClientOptions, time: u64) -> Result<Self> {
         let token = format!("{:x}", fastrand::u64(..));
         let mut wire = Wire::open(options)?;
         // If only some nodes agree, dropping it releases them.
-        let mut lease = Lease { token: token.clone(), options: options.clone(), shared: None };
+        let mut lease =
+            ImportLease { token: token.clone(), options: options.clone(), shared: None };
         let ms = options.timeout.saturating_mul(2).max(LEASE_MIN).as_millis();
         let reply = wire.ask(&format!("LARDER INTAKE {token} BEGIN {ms} {time}"))?;
         if reply.is_error() && text(&reply).contains("unknown") {
@@ -79,7 +80,7 @@ impl Lease {
     }
 }
 
-impl Drop for Lease {
+impl Drop for ImportLease {
     /// Opens the nodes after a failure. If they cannot be reached, the lease runs out.
     fn drop(&mut self) {
         self.shared = None;

@@ -1,7 +1,7 @@
 //! The node or coordinator that is filled: pipelines writes to it, and checks every reply.
 
 use super::Rules;
-use super::lease::{Lease, explain};
+use super::lease::{ImportLease, explain};
 use super::skipped::{Skipped, name_key};
 use super::wire::{Wire, databases, field, items, text};
 use crate::client::ClientOptions;
@@ -9,7 +9,7 @@ use crate::client::human::thousands;
 use crate::client::progress::Progress;
 use crate::client::reply::{Reply, with_advice};
 use crate::cluster::Description;
-use crate::dump::{Decoded, Limits, Parts, Refusal, decode_or_explain};
+use crate::dump::{Decoded, Limits, Portions, Refusal, decode_or_explain};
 use crate::store::DATABASES;
 use anyhow::{Context, Result, bail};
 use bytes::Bytes;
@@ -81,7 +81,7 @@ pub(super) struct Target {
     pub(super) databases: u64,
     /// A reading of its clock, in milliseconds since 1970.
     clock: (u64, Instant),
-    lease: Option<Lease>,
+    lease: Option<ImportLease>,
     /// The time at which the next command is executed.
     pub(super) time: u64,
     db: u64,
@@ -157,7 +157,7 @@ impl Target {
         if self.lease.is_none() {
             // The first connection may have been idle for longer than the server's `timeout`.
             self.wire = Wire::open(&self.options)?;
-            self.lease = Some(Lease::take(&self.options, self.time)?);
+            self.lease = Some(ImportLease::take(&self.options, self.time)?);
             self.check_empty()?;
         }
         Ok(())
@@ -245,7 +245,7 @@ impl Target {
             }
         }
         self.sent = self.pending.len();
-        self.lease.as_ref().map_or(Ok(()), Lease::check)
+        self.lease.as_ref().map_or(Ok(()), ImportLease::check)
     }
 
     /// Waits until all commands have been executed.
@@ -342,13 +342,13 @@ impl Target {
     }
 
     fn store_pieces(&mut self, key: (u64, &[u8]), value: Decoded, last: &[&[u8]]) -> Result<()> {
-        let (mut parts, mut part, mut number, mut has_more) =
-            (Parts::new(value), Vec::new(), 0u64, true);
+        let (mut portions, mut portion, mut number, mut has_more) =
+            (Portions::new(value), Vec::new(), 0u64, true);
         while has_more {
-            part.clear();
-            has_more = parts.next(&mut part);
-            // A part is as long as its longest element.
-            let mut pieces = part.chunks(PIECE_BYTES).peekable();
+            portion.clear();
+            has_more = portions.next(&mut portion);
+            // A portion is as long as its longest element.
+            let mut pieces = portion.chunks(PIECE_BYTES).peekable();
             while let Some(piece) = pieces.next() {
                 let digits = number.to_string();
                 let mut args: Vec<&[u8]> =

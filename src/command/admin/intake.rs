@@ -54,7 +54,7 @@ pub(crate) fn apply(_: &mut Context<'_, '_>, _: Args<'_>, _: &mut Reply<'_>) -> 
 }
 
 /// `LARDER PIECE key number bytes <MORE | PART | LAST deadline idle-seconds>`: a piece of one of the
-/// [`crate::dump::Parts`] of a value. Unlike RESTORE, this has no limit in size and never takes long.
+/// [`crate::dump::Portions`] of a value. Unlike RESTORE, this has no limit in size and never takes long.
 pub(crate) fn piece(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
@@ -71,18 +71,23 @@ pub(crate) fn piece(
     let mut value = if pieces == 0 {
         let bytes = Some(store.budget.limit() as usize).filter(|&limit| limit > 0);
         let limits = Limits { bytes: bytes.unwrap_or(usize::MAX), ..Limits::default() };
-        Arriving { key: key.to_vec(), pieces, part: Vec::new(), assembly: Assembly::new(limits, 0) }
+        Arriving {
+            key: key.to_vec(),
+            pieces,
+            portion: Vec::new(),
+            assembly: Assembly::new(limits, 0),
+        }
     } else {
         let value = earlier.filter(|value| value.key == key && value.pieces == pieces);
         value.ok_or(Error::new("ERR earlier pieces are missing; the slot may have moved"))?
     };
     value.pieces += 1;
-    value.part.extend_from_slice(args.at(4));
+    value.portion.extend_from_slice(args.at(4));
     if !args.is(5, "MORE") {
-        value.assembly.add(&value.part).map_err(refusal)?;
-        value.part.clear();
+        value.assembly.add(&value.portion).map_err(refusal)?;
+        value.portion.clear();
     }
-    cx.keyspace.make_room(key.len() + value.part.len() + value.assembly.bytes())?;
+    cx.keyspace.make_room(key.len() + value.portion.len() + value.assembly.bytes())?;
     match last {
         Some((expires_at, idle_s)) => {
             put(cx, key, value.assembly.finish().map_err(refusal)?, expires_at)?;

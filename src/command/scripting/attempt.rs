@@ -8,7 +8,7 @@ use crate::command::row::{Command, Context};
 use crate::glob::matches;
 use crate::resp::{Args, Error};
 use crate::spec::{Route, flag};
-use crate::state::ledger::{Passage, Slots};
+use crate::state::ledger::{SlotAccess, Slots};
 use crate::state::{Publication, Trial};
 use crate::store::UndoLog;
 use crate::store::tentative::{Message, Tentative};
@@ -140,8 +140,8 @@ impl Attempt {
             return UNDONE;
         };
         match cx.server.ledger.pass(&cx.session.client, slots, &cx.server.config) {
-            Ok(Passage::Locked) => {}
-            Ok(Passage::Free | Passage::Turn) => cx.session.client.wake(),
+            Ok(SlotAccess::Locked) => {}
+            Ok(SlotAccess::Free | SlotAccess::Turn) => cx.session.client.wake(),
             Err(error) => return error,
         }
         cx.session.repeats_script = true;

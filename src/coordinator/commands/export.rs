@@ -153,7 +153,7 @@ impl Nodes {
         let (mut content, mut record) = (Vec::new(), Vec::new());
         while let Some(feed) = self.sending.as_ref().and_then(|name| self.feeds.get_mut(name)) {
             match feed.read(&mut content) {
-                Ok(Frame::Part(bytes)) => {
+                Ok(Frame::Portion(bytes)) => {
                     record.extend_from_slice(bytes);
                     file.tick()?;
                 }

@@ -22,7 +22,7 @@ enum PartOutcome {
     NotExecuted,
 }
 
-struct Part<'a> {
+struct PartReport<'a> {
     node: &'a str,
     /// The queued commands of the part, counted from 1.
     commands: Vec<usize>,
@@ -33,7 +33,7 @@ struct Part<'a> {
 
 /// The parts of a transaction that failed.
 #[derive(Default)]
-pub(crate) struct FailedExec<'a>(Vec<Part<'a>>);
+pub(crate) struct FailedExec<'a>(Vec<PartReport<'a>>);
 
 impl<'a> FailedExec<'a> {
     /// Adds the part of a node.
@@ -55,7 +55,7 @@ impl<'a> FailedExec<'a> {
             Err(Failure::MayHaveRun(why)) => why.clone(),
             _ => error.as_deref().map_or("it was not sent".to_owned(), reason),
         };
-        self.0.push(Part { node, commands, fate, error, why });
+        self.0.push(PartReport { node, commands, fate, error, why });
     }
 
     /// Returns the error reply to EXEC.
@@ -69,13 +69,13 @@ impl<'a> FailedExec<'a> {
         if parts.iter().all(|part| part.fate == PartOutcome::NotExecuted) {
             return first();
         }
-        let described: Vec<String> = parts.iter().map(Part::describe).collect();
+        let described: Vec<String> = parts.iter().map(PartReport::describe).collect();
         let text = format!("ERR EXEC may be applied in part: {}", described.join("; "));
         encode_error(&Error::from(text))
     }
 }
 
-impl Part<'_> {
+impl PartReport<'_> {
     fn describe(&self) -> String {
         let (commands, node, why) = (self.commands_text(), self.node, &self.why);
         match self.fate {

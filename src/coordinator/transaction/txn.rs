@@ -493,6 +493,11 @@ impl Txn {
             0 => REPEATED_BYTES_MAX as u64,
             limit => limit.clamp(REPLY_MAX_MIN, REPEATED_BYTES_MAX as u64),
         };
+        debug_assert!(!self.is_committing, "an attempt is committed twice");
+        debug_assert!(
+            self.time.is_none() || self.timed == self.participants.len(),
+            "a participant lacks the time"
+        );
         self.tell_all(Verb::Commit { bytes_max }, true);
         self.is_committing = true;
         let replies = self.inbox.replies().await;

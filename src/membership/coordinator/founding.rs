@@ -4,7 +4,7 @@
 //! `--authority` founds one at once. That one stops serving if most of the list turns out to have another.
 
 use super::super::disk::Belonging;
-use super::super::network::connections::{Connections, Seat};
+use super::super::network::connections::{Connections, Occupant};
 use super::super::wire::{Answer, Request};
 use super::Driver;
 use super::authority::{AuthorityState, SECOND};
@@ -29,7 +29,7 @@ pub(super) struct Founding {
 
 impl<N: Connections> Driver<N> {
     /// Returns the addresses of `--join` in order, if this coordinator has a directory and has never had a cluster.
-    fn seats_to_found(&self) -> Option<Vec<(String, Seat)>> {
+    fn seats_to_found(&self) -> Option<Vec<(String, Occupant)>> {
         let has_cluster = self.decides.is_some()
             || self.is_in_group()
             || self.enrolment.has_cluster()
@@ -40,7 +40,8 @@ impl<N: Connections> Driver<N> {
 
     /// Answers [`Request::Founding`].
     pub(super) fn answer_founding(&self) -> Answer {
-        let names = |seats: Vec<(String, Seat)>| seats.into_iter().map(|(name, _)| name).collect();
+        let names =
+            |seats: Vec<(String, Occupant)>| seats.into_iter().map(|(name, _)| name).collect();
         self.seats_to_found().map_or(Answer::Noted, |seats| Answer::Unfounded(names(seats)))
     }
 
@@ -51,15 +52,15 @@ impl<N: Connections> Driver<N> {
     }
 
     /// Returns the addresses in a list that do not agree to found a cluster. `None` if the list cannot found one.
-    fn dissenters<'a>(&self, now: u64, seats: &'a [(String, Seat)]) -> Option<Vec<&'a str>> {
-        let agrees = |seat: &Seat| match seat {
-            Seat::Own => true,
-            Seat::Member(id) => self.founding.lists.get(id).is_some_and(|(list, at_ms)| {
+    fn dissenters<'a>(&self, now: u64, seats: &'a [(String, Occupant)]) -> Option<Vec<&'a str>> {
+        let agrees = |seat: &Occupant| match seat {
+            Occupant::Own => true,
+            Occupant::Member(id) => self.founding.lists.get(id).is_some_and(|(list, at_ms)| {
                 now < at_ms + FRESH_MS && list.iter().eq(seats.iter().map(|(name, _)| name))
             }),
-            Seat::Stranger | Seat::Empty => false,
+            Occupant::Stranger | Occupant::Empty => false,
         };
-        let own = seats.iter().filter(|(_, seat)| *seat == Seat::Own).count();
+        let own = seats.iter().filter(|(_, seat)| *seat == Occupant::Own).count();
         let others = seats.iter().filter(|(_, seat)| !agrees(seat));
         (own == 1 && seats.len() > 1).then(|| others.map(|(name, _)| name.as_str()).collect())
     }
@@ -79,7 +80,7 @@ impl<N: Connections> Driver<N> {
     pub(super) fn check_founding(&mut self, now: u64) {
         self.check_second();
         for (_, seat) in self.seats_to_found().unwrap_or_default() {
-            if let Seat::Member(id) = seat {
+            if let Occupant::Member(id) = seat {
                 self.network.ask(id, Request::Founding);
             }
         }
@@ -88,7 +89,7 @@ impl<N: Connections> Driver<N> {
 
     fn found_cluster(&mut self, now: u64) {
         let Some((seats, data)) = self.seats_to_found().zip(self.data.clone()) else { return };
-        let is_first = seats.first().is_some_and(|(_, seat)| *seat == Seat::Own);
+        let is_first = seats.first().is_some_and(|(_, seat)| *seat == Occupant::Own);
         if !is_first
             || now < self.founding.from_ms
             || self.dissenters(now, &seats) != Some(Vec::new())
@@ -115,8 +116,8 @@ impl<N: Connections> Driver<N> {
             return;
         }
         let seats = self.network.seats();
-        let count = |wanted: Seat| seats.iter().filter(|(_, seat)| *seat == wanted).count();
-        if 2 * count(Seat::Stranger) > seats.len() - count(Seat::Own) + 1 {
+        let count = |wanted: Occupant| seats.iter().filter(|(_, seat)| *seat == wanted).count();
+        if 2 * count(Occupant::Stranger) > seats.len() - count(Occupant::Own) + 1 {
             let belonging = Belonging { cluster: decides.authority.cluster(), is_second: true };
             if let Some(Err(error)) =
                 self.data.as_ref().map(|data| data.write_belonging(&belonging))

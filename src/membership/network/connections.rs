@@ -31,7 +31,7 @@ pub(crate) enum Event {
 
 /// Who is at an address that `--join` names.
 #[derive(Clone, Copy, PartialEq)]
-pub(crate) enum Seat {
+pub(crate) enum Occupant {
     Own,
     Member(NodeId),
     /// A member of another cluster.
@@ -61,7 +61,7 @@ pub(crate) trait Connections {
     fn join_failures(&self) -> Vec<JoinFailure>;
 
     /// Returns the addresses that `--join` names, sorted.
-    fn seats(&self) -> Vec<(String, Seat)>;
+    fn seats(&self) -> Vec<(String, Occupant)>;
 
     /// Returns the settings of the connected nodes, as far as their releases send them.
     fn profiles(&self) -> Vec<(NodeId, Profile)>;

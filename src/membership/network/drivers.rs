@@ -3,7 +3,7 @@
 use super::super::settings::Kind;
 use super::super::wire::{Answer, Holding, Request, SentAnswer, SentRequest};
 use super::affiliation::Affiliation;
-use super::connections::{Channel, Connections, Event, Seat};
+use super::connections::{Channel, Connections, Event, Occupant};
 use super::{Contact, EVICTIONS_EVERY, Network};
 use crate::cluster::machines::Card;
 use crate::cluster::{ClusterId, JoinFailure, NegotiatedVersions, NodeId, Profile};
@@ -48,7 +48,7 @@ impl Connections for Network {
         self.discovery.failures(&self.failure_log.fingerprint)
     }
 
-    fn seats(&self) -> Vec<(String, Seat)> {
+    fn seats(&self) -> Vec<(String, Occupant)> {
         let given = self.discovery.seeds().iter().filter(|seed| seed.is_given);
         let seats: BTreeMap<_, _> =
             given.map(|seed| (seed.name.clone(), self.seat(seed))).collect();

@@ -1,6 +1,6 @@
 //! The addresses with which a member starts to look for others, and why they lead to none.
 
-use super::connections::Seat;
+use super::connections::Occupant;
 use super::preface::Failure;
 use crate::cluster::{JoinFailure, NodeId};
 use std::collections::BTreeMap;
@@ -69,14 +69,14 @@ impl Seed {
     }
 
     /// Returns who is there. `member` finds the one that is connected at an address.
-    pub(super) fn seat(&self, member: impl Fn(&SocketAddr) -> Option<NodeId>) -> Seat {
+    pub(super) fn seat(&self, member: impl Fn(&SocketAddr) -> Option<NodeId>) -> Occupant {
         let has =
             |failure| self.addresses.values().flatten().any(|it| *it == Outcome::Failed(failure));
         match self.addresses.keys().find_map(member) {
-            Some(id) => Seat::Member(id),
-            None if has(Failure::OtherCluster) => Seat::Stranger,
-            None if has(Failure::Oneself) => Seat::Own,
-            None => Seat::Empty,
+            Some(id) => Occupant::Member(id),
+            None if has(Failure::OtherCluster) => Occupant::Stranger,
+            None if has(Failure::Oneself) => Occupant::Own,
+            None => Occupant::Empty,
         }
     }
 

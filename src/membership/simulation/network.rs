@@ -4,7 +4,7 @@ use super::executor::{self, Process};
 use crate::cluster::machines::Card;
 use crate::cluster::pairs::Report;
 use crate::cluster::{ClusterId, JoinFailure, NegotiatedVersions, NodeId, Profile};
-use crate::membership::network::connections::{Channel, Connections, Event, Seat};
+use crate::membership::network::connections::{Channel, Connections, Event, Occupant};
 use crate::membership::settings::Kind;
 use crate::membership::wire::{Answer, Frame, Holding, Request};
 use std::cell::RefCell;
@@ -321,7 +321,7 @@ impl Connections for Endpoint {
         });
     }
 
-    fn seats(&self) -> Vec<(String, Seat)> {
+    fn seats(&self) -> Vec<(String, Occupant)> {
         Vec::new()
     }
 

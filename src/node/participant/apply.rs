@@ -1,4 +1,4 @@
-//! Executes the commands of a committed part on the store. Drafted ones find the same values at the same time, so they
+//! Executes the commands of a committed branch on the store. Drafted ones find the same values at the same time, so they
 //! have the same effects.
 
 use crate::command::{self, Actor, Context, Found, all, flag};
@@ -55,7 +55,7 @@ fn lock<'a>(store: &'a Store, work: &Work, now: u64) -> Keyspace<'a> {
     store.lock_keys(0, now, keys.chain(work.originals.keys().map(|(_, key)| &key[..])))
 }
 
-/// Admits the writes of a part, or refuses all of them.
+/// Admits the writes of a branch, or refuses all of them.
 pub(super) fn make_room(
     server: &Server,
     store: &Store,
@@ -109,7 +109,7 @@ fn grant_leases(
     }
 }
 
-/// Applies a part and unlocks its slots. Replies with the array of the queued commands' replies.
+/// Applies a branch and unlocks its slots. Replies with the array of the queued commands' replies.
 pub(super) fn apply(
     (server, store, stats): (&Server, &Store, &WorkerStats),
     session: &mut Session,

@@ -8,10 +8,10 @@ use crate::state::ledger::{Step, Work};
 use crate::store::{Store, Stored};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A part is condensed when it has doubled, and grown by this many bytes.
+/// A branch is condensed when it has doubled, and grown by this many bytes.
 const SLACK_BYTES: usize = 1 << 20;
 
-/// Condenses the steps of a part if that is due. All of them must have been drafted.
+/// Condenses the steps of a branch if that is due. All of them must have been drafted.
 pub(super) fn condense(work: &mut Work, store: &Store, (scratch, now): (&Store, u64)) {
     // Subscribers expect the events of each step.
     if work.bytes < 2 * work.condensed + SLACK_BYTES || store.lock_none(0, now).has_notifications()

@@ -14,7 +14,7 @@ use crate::state::ledger::{Layer, Step, Work};
 use crate::store::{Access, DATABASES_MAX, FillLease, Keyspace, Store, Stored};
 use std::collections::BTreeSet;
 
-/// About how much memory a key takes in the tables of a part, and the most that the clone of a value takes.
+/// About how much memory a key takes in the tables of a branch, and the most that the clone of a value takes.
 const KEY_BYTES: usize = 256;
 const CLONE_BYTES_MAX: usize = 8 << 10;
 
@@ -45,7 +45,7 @@ struct Loaded<'k> {
     token: Option<u128>,
 }
 
-/// Drafts the steps of a part.
+/// Drafts the steps of a branch.
 pub(super) struct Drafter<'a, 'c> {
     pub(super) call: &'a mut Call<'c>,
     pub(super) store: &'a Store,

@@ -23,7 +23,7 @@ pub(super) mod exposure {
     pub(crate) const PUSHED: u8 = 2;
     /// Writes that `min-replicas-to-write` has admitted.
     pub(crate) const WRITES: u8 = 4;
-    /// They are blocked, and may never happen.
+    /// Those writes belong to a blocked client, and may never happen.
     pub(crate) const BLOCKED: u8 = 8;
     /// What other nodes count on, even after a power cut.
     pub(crate) const DURABLE: u8 = 16;
@@ -109,7 +109,7 @@ impl Waiting {
 
 fn may_write(found: Found) -> bool {
     let row = found.row;
-    row.flags & (flag::WRITE | flag::PART) != 0
+    row.flags & (flag::WRITE | flag::TXN_STEP) != 0
         || row.route == Route::Transaction
         || (row.run.runs.is_some() && !row.has(flag::READONLY))
 }
@@ -155,7 +155,7 @@ impl<S: Service> Connection<S> {
     /// Returns how many of the `ready` bytes, at their end, must not be written yet. The connection is woken for them.
     ///
     /// # Errors
-    /// They must never be.
+    /// Some of these bytes must never be written, since the standby or the disk may lack what they reveal.
     #[inline(always)]
     pub(super) fn hold(&mut self, ready: usize, waker: &Waker) -> io::Result<usize> {
         let exposed = self.exposure;
@@ -248,6 +248,11 @@ impl<S: Service> Connection<S> {
             }
         }
         holds.release()?;
+        debug_assert_eq!(holds.released + holds.held(), ready, "output without a tag");
+        debug_assert!(
+            holds.queue.iter().is_sorted_by(|a, b| a.round < b.round),
+            "holds out of order"
+        );
         Ok(ready - holds.released)
     }
 }

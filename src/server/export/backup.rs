@@ -1,10 +1,10 @@
 //! Sends the file of `larder backup`: the journals of all nodes, which end at the same moment.
 //!
 //! A coordinator gives [`Order`]s to one node after the other, in the frames of `feed`. When all walks have ended, it locks all
-//! slots of each node as a transaction does, and ends its journal. Only then does it release any. So no write, and no part
+//! slots of each node as a transaction does, and ends its journal. Only then does it release any. So no write, and no portion
 //! of a transaction, lies between two of these ends.
 
-use super::feed::{self, Feed, Frame, PART, REACHED};
+use super::feed::{self, Feed, Frame, PORTION, REACHED};
 use super::file::Source;
 use super::outlet::{Outlet, STALL_MAX};
 use crate::cluster::now_ms;
@@ -77,7 +77,7 @@ impl Node for Remote {
         let mut content = Vec::new();
         loop {
             match self.feed.read(&mut content).map_err(failed)? {
-                Frame::Part(block) => take(block)?,
+                Frame::Portion(block) => take(block)?,
                 Frame::Reached(number) => return Ok(number),
                 Frame::Key(_) => bail!("{} sends something other than a backup", self.address),
             }
@@ -275,7 +275,7 @@ fn execute_orders(server: &Server, outlet: &mut Outlet) -> Result<()> {
             locked_at.is_none() || matches!(order, Order::Release),
             "the locks must be released first"
         );
-        let number = own.execute(order, &mut |block| feed::frame(outlet, PART, &[block]))?;
+        let number = own.execute(order, &mut |block| feed::frame(outlet, PORTION, &[block]))?;
         locked_at = matches!(order, Order::Lock).then(Instant::now);
         feed::frame(outlet, REACHED, &[&number.to_le_bytes()])?;
     }

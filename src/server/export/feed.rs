@@ -17,7 +17,7 @@ use std::io::{self, BufRead, BufReader, Read, Write};
 use std::ops::Range;
 
 /// Bytes of a record; none as a sign of life.
-pub(super) const PART: u8 = 0;
+pub(super) const PORTION: u8 = 0;
 /// Ends a record: its fields with a TTL (8 bytes), whether it has one itself (1 byte), and its key.
 const KEY: u8 = 1;
 /// Ends an order: the first slot that is not complete.
@@ -59,16 +59,16 @@ fn execute_orders(outlet: &mut Outlet, keys: &OwnKeys, dialect: Dialect) -> Resu
 }
 
 pub(super) fn frame(outlet: &mut Outlet, tag: u8, content: &[&[u8]]) -> Result<()> {
-    let len = u32::try_from(content.iter().map(|part| part.len()).sum::<usize>())?;
+    let len = u32::try_from(content.iter().map(|portion| portion.len()).sum::<usize>())?;
     outlet.unsent.push(tag);
     outlet.unsent.extend_from_slice(&len.to_le_bytes());
-    content.iter().for_each(|part| outlet.unsent.extend_from_slice(part));
+    content.iter().for_each(|portion| outlet.unsent.extend_from_slice(portion));
     if outlet.unsent.len() < PART_BYTES { Ok(()) } else { outlet.flush(&mut || Ok(())) }
 }
 
 impl Sink for Outlet {
-    fn part(&mut self, bytes: &[u8]) -> Result<()> {
-        frame(self, PART, &[bytes])
+    fn portion(&mut self, bytes: &[u8]) -> Result<()> {
+        frame(self, PORTION, &[bytes])
     }
 
     fn end(&mut self, key: &Key<'_>) -> Result<()> {
@@ -77,7 +77,7 @@ impl Sink for Outlet {
 
     fn tick(&mut self) -> Result<()> {
         if self.is_due() {
-            self.part(&[])?;
+            self.portion(&[])?;
             self.flush(&mut || Ok(()))?;
         }
         Ok(())
@@ -86,7 +86,7 @@ impl Sink for Outlet {
 
 /// What a node sends.
 pub(crate) enum Frame<'a> {
-    Part(&'a [u8]),
+    Portion(&'a [u8]),
     Key(Key<'a>),
     Reached(u16),
 }
@@ -135,7 +135,7 @@ impl Feed {
         self.0.by_ref().take(len).read_to_end(content).map_err(explain)?;
         ensure!(content.len() as u64 == len, "it has closed the connection");
         Ok(match (tag, &content[..]) {
-            (PART, bytes) => Frame::Part(bytes),
+            (PORTION, bytes) => Frame::Portion(bytes),
             (KEY, bytes) => {
                 let (&[fields @ .., has_ttl], name) =
                     bytes.split_first_chunk::<9>().context(GARBLED)?;

@@ -41,7 +41,7 @@ pub(crate) struct Key<'a> {
 /// Takes records.
 pub(crate) trait Sink {
     /// Takes the next bytes of a record.
-    fn part(&mut self, bytes: &[u8]) -> Result<()>;
+    fn portion(&mut self, bytes: &[u8]) -> Result<()>;
 
     /// Ends a record.
     fn end(&mut self, key: &Key<'_>) -> Result<()>;
@@ -185,7 +185,7 @@ impl File {
 }
 
 impl Sink for File {
-    fn part(&mut self, bytes: &[u8]) -> Result<()> {
+    fn portion(&mut self, bytes: &[u8]) -> Result<()> {
         self.append(bytes, &mut || Ok(()))
     }
 

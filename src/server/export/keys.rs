@@ -158,7 +158,7 @@ impl Batch {
             let mut written = Ok(());
             let format_matters = record.write(dialect, &mut self.buffer, |part| {
                 if written.is_ok() {
-                    written = sink.part(part);
+                    written = sink.portion(part);
                 }
             });
             written?;

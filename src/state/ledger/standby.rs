@@ -1,8 +1,8 @@
-//! The prepared parts in the stream to a standby, which goes on with them if it takes over. The notes:
+//! The prepared branches in the stream to a standby, which goes on with them if it takes over. The notes:
 //!
 //! ```text
 //! runs run*                                     the owner answers for these
-//! part id commit epoch slots time steps keys    `keys` are the originals, by database and name
+//! branch id commit epoch slots time steps keys    `keys` are the originals, by database and name
 //! commit id commit                              before each answer to another party
 //! applied id commit                             in one round with its writes
 //! end id
@@ -10,7 +10,7 @@
 
 use super::locks::Slots;
 use super::work::{Step, Work};
-use super::{Ledger, Part, State};
+use super::{Branch, Ledger, State};
 use crate::cluster::commit::Commit;
 use crate::cluster::now_ms;
 use crate::journal::shifted;
@@ -29,7 +29,7 @@ type Lookup = fn(Args<'_>) -> Option<u16>;
 /// Puts a note into the stream. It is encoded only if there is one.
 pub(super) type Notes = Box<dyn Fn(&dyn Fn() -> Vec<u8>) + Send>;
 
-/// What has happened to a part.
+/// What has happened to a branch.
 #[derive(Clone, Copy)]
 pub(super) enum News {
     Prepared,
@@ -67,10 +67,10 @@ fn decode_step(bytes: &[u8], lookup: Lookup) -> Option<Step> {
     })
 }
 
-fn encode_part(id: &[u8], commit: &[u8], part: &Part) -> Vec<u8> {
+fn encode_part(id: &[u8], commit: &[u8], branch: &Branch) -> Vec<u8> {
     let none = Work::default();
-    let work = part.work.as_deref().unwrap_or(&none);
-    let [epoch, time] = [part.epoch, work.now.unwrap_or(0)].map(u64::to_le_bytes);
+    let work = branch.work.as_deref().unwrap_or(&none);
+    let [epoch, time] = [branch.epoch, work.now.unwrap_or(0)].map(u64::to_le_bytes);
     let steps = join(work.steps.iter().filter_map(encode_step));
     let keys = work.originals.keys().chain(&work.missing);
     let keys = join(keys.map(|(db, name)| [&[*db][..], &name[..]].concat()));
@@ -79,14 +79,14 @@ fn encode_part(id: &[u8], commit: &[u8], part: &Part) -> Vec<u8> {
         id,
         commit,
         &epoch[..],
-        &part.slots.encode()[..],
+        &branch.slots.encode()[..],
         &time[..],
         &steps[..],
         &keys[..],
     ])
 }
 
-fn decode_part(fields: &[&[u8]], shift_ms: i64, lookup: Lookup) -> Option<Part> {
+fn decode_part(fields: &[&[u8]], shift_ms: i64, lookup: Lookup) -> Option<Branch> {
     let &[commit, epoch, slots, time, steps, keys] = fields else { return None };
     let key = |key: &[u8]| Some((database(*key.first()?)?, key[1..].to_vec()));
     let work = Work {
@@ -98,7 +98,7 @@ fn decode_part(fields: &[&[u8]], shift_ms: i64, lookup: Lookup) -> Option<Part> 
         now: Some(number(time)?).filter(|&time| time != 0).map(|time| shifted(time, shift_ms)),
         ..Work::default()
     };
-    Some(Part {
+    Some(Branch {
         client: Client::inner(0),
         epoch: number(epoch)?,
         slots: Slots::decode(slots),
@@ -110,7 +110,7 @@ fn decode_part(fields: &[&[u8]], shift_ms: i64, lookup: Lookup) -> Option<Part> 
     })
 }
 
-/// A part in the notes of a file.
+/// A branch in the notes of a file.
 pub(crate) struct Undecided {
     pub(crate) id: u64,
     pub(crate) is_committed: bool,
@@ -119,7 +119,7 @@ pub(crate) struct Undecided {
     pub(crate) steps: Vec<(u8, ArgsBuf)>,
 }
 
-/// Returns the parts in these notes, or `None` if one is invalid.
+/// Returns the branches in these notes, or `None` if one is invalid.
 pub(crate) fn undecided<'a>(
     notes: impl Iterator<Item = &'a [u8]>,
     lookup: Lookup,
@@ -128,13 +128,13 @@ pub(crate) fn undecided<'a>(
     for note in notes {
         ledger.apply_note(note, 0, lookup)?;
     }
-    let describe = |(id, part): (u64, Part)| {
-        let work = part.work.unwrap_or_default();
+    let describe = |(id, branch): (u64, Branch)| {
+        let work = branch.work.unwrap_or_default();
         let steps =
             work.steps.into_iter().filter_map(|step| Some((step.db, step.request?.1))).collect();
         Undecided {
             id,
-            is_committed: part.commit.is_some_and(|it| it.is_committed()),
+            is_committed: branch.commit.is_some_and(|it| it.is_committed()),
             now: work.now,
             steps,
         }
@@ -143,17 +143,17 @@ pub(crate) fn undecided<'a>(
 }
 
 impl State {
-    /// Tells the standby of a part that other parties may count on.
+    /// Tells the standby of a branch that other parties may count on.
     pub(super) fn note(&self, id: u64, news: News) {
         let Some(notes) = &self.notes else { return };
-        let Some(part) = self.parts.get(&id) else { return };
-        let Some(commit) = part.commit.as_ref().filter(|commit| commit.has_others()) else {
+        let Some(branch) = self.branches.get(&id) else { return };
+        let Some(commit) = branch.commit.as_ref().filter(|commit| commit.has_others()) else {
             return;
         };
         let id = &id.to_le_bytes()[..];
         notes(&|| match news {
-            News::Prepared => encode_part(id, &commit.encode(), part),
-            News::Changed if part.is_applied => join([&b"applied"[..], id, &commit.encode()[..]]),
+            News::Prepared => encode_part(id, &commit.encode(), branch),
+            News::Changed if branch.is_applied => join([&b"applied"[..], id, &commit.encode()[..]]),
             News::Changed => join([&b"commit"[..], id, &commit.encode()[..]]),
             News::Ended => join([&b"end"[..], id]),
         });
@@ -161,21 +161,21 @@ impl State {
 }
 
 impl Ledger {
-    /// Tells a new standby of all parts, and of later ones. No shard may be locked.
+    /// Tells a new standby of all branches, and of later ones. No shard may be locked.
     pub(crate) fn note_all(&self, notes: Notes) {
-        let is_lent = |part: &Part| part.is_applying() && part.work.is_none();
+        let is_lent = |branch: &Branch| branch.is_applying() && branch.work.is_none();
         let mut state = self.state.lock();
         let runs = join(state.runs.iter().map(|run| run.to_le_bytes()));
         notes(&|| join([&b"runs"[..], &runs[..]]));
         state.notes = Some(notes);
-        for &id in state.parts.keys() {
+        for &id in state.branches.keys() {
             state.note(id, News::Prepared);
             state.note(id, News::Changed);
         }
         let lent = state.select(is_lent);
         drop(state);
         // The standby has no steps of these, so it needs their writes before it counts as in sync.
-        while lent.iter().any(|id| self.state.lock().parts.get(id).is_some_and(is_lent)) {
+        while lent.iter().any(|id| self.state.lock().branches.get(id).is_some_and(is_lent)) {
             std::thread::sleep(Duration::from_millis(1));
         }
     }
@@ -188,17 +188,17 @@ impl Ledger {
                     split(runs)?.into_iter().map(number).collect::<Option<_>>()?;
             }
             [b"part", id, ref fields @ ..] => {
-                let (id, mut part) = (number(id)?, decode_part(fields, shift_ms, lookup)?);
-                self.keep_originals(id, &mut part);
-                self.state.lock().inherited.insert(id, part);
+                let (id, mut branch) = (number(id)?, decode_part(fields, shift_ms, lookup)?);
+                self.keep_originals(id, &mut branch);
+                self.state.lock().inherited.insert(id, branch);
             }
             [verb @ (b"commit" | b"applied"), id, commit] => {
                 let (id, commit) = (number(id)?, Commit::decode(commit)?);
                 // Its whole state may still be to come.
-                if let Some(part) = self.state.lock().inherited.get_mut(&id) {
-                    (part.commit, part.is_applied) = (Some(commit), verb == b"applied");
-                    if part.is_applied {
-                        part.work = None;
+                if let Some(branch) = self.state.lock().inherited.get_mut(&id) {
+                    (branch.commit, branch.is_applied) = (Some(commit), verb == b"applied");
+                    if branch.is_applied {
+                        branch.work = None;
                         self.hold_expiry(id, None);
                     }
                 }
@@ -212,9 +212,9 @@ impl Ledger {
         Some(())
     }
 
-    /// Protects the keys that a part has read from expiry and eviction, as far as they are here.
-    fn keep_originals(&self, id: u64, part: &mut Part) {
-        let (Some(store), Some(work)) = (&self.store, &mut part.work) else { return };
+    /// Protects the keys that a branch has read from expiry and eviction, as far as they are here.
+    fn keep_originals(&self, id: u64, branch: &mut Branch) {
+        let (Some(store), Some(work)) = (&self.store, &mut branch.work) else { return };
         let Some(now) = work.now else { return };
         self.hold_expiry(id, work.now);
         for (db, name) in std::mem::take(&mut work.missing) {
@@ -226,18 +226,18 @@ impl Ledger {
         }
     }
 
-    /// Makes the owner's parts those of this node, and locks their slots.
+    /// Makes the owner's branches those of this node, and locks their slots.
     pub(crate) fn take_over(&self) {
-        let mut parts = std::mem::take(&mut self.state.lock().inherited);
-        parts.iter_mut().for_each(|(&id, part)| self.keep_originals(id, part));
+        let mut branches = std::mem::take(&mut self.state.lock().inherited);
+        branches.iter_mut().for_each(|(&id, branch)| self.keep_originals(id, branch));
         self.change(|state| {
             state.runs.extend(state.inherited_runs.drain(..).take(RUNS_MAX - 1));
             let now = Some(now_ms());
-            for (id, part) in parts {
-                if !part.is_applied {
-                    state.locks.holders.add(id, &part.slots);
+            for (id, branch) in branches {
+                if !branch.is_applied {
+                    state.locks.holders.add(id, &branch.slots);
                 }
-                state.parts.insert(id, Part { locked_ms: now, sealed_ms: now, ..part });
+                state.branches.insert(id, Branch { locked_ms: now, sealed_ms: now, ..branch });
             }
         });
         self.begun.notify_one();
@@ -250,7 +250,7 @@ impl Ledger {
         state.inherited.drain().for_each(|(id, _)| self.hold_expiry(id, None));
     }
 
-    /// Forgets all parts, as in a restart. The standby is not told: they may be its own now.
+    /// Forgets all branches, as in a restart. The standby is not told: they may be its own now.
     pub(crate) fn abdicate(&self) {
         self.change(|state| {
             (state.notes, state.runs) = (None, vec![fastrand::u64(..)]);

@@ -1,4 +1,4 @@
-//! What a node's part of a transaction will do if it commits, and how its keys would look then.
+//! What a node's branch of a transaction will do if it commits, and how its keys would look then.
 
 use crate::resp::{ArgsBuf, Output, Proto};
 use crate::state::Allowance;
@@ -16,7 +16,7 @@ pub(crate) struct Step {
     pub(crate) events: String,
     /// The tracking link of its client, or 0.
     pub(crate) writer: u64,
-    /// The number of writes that the part had got before it.
+    /// The number of writes that the branch had got before it.
     pub(crate) writes_before: usize,
     /// Its reply is a part of that to the commit.
     pub(crate) is_queued: bool,
@@ -41,7 +41,7 @@ pub(crate) struct Layer {
     pub(crate) has_leases: bool,
 }
 
-/// The commands of a part, and their drafts.
+/// The commands of a branch, and their drafts.
 #[derive(Default)]
 pub(crate) struct Work {
     pub(crate) steps: Vec<Step>,

@@ -90,6 +90,7 @@ impl Outflow {
 
     /// Has a round with changes sent, and waits for its verdict.
     pub(crate) async fn wait(&self, round: u64) -> Verdict {
+        debug_assert!(round <= self.rounds.changed(), "nothing would ask for this round");
         self.wanted.notify_one();
         loop {
             let decided = self.decided.notified();
@@ -101,6 +102,7 @@ impl Outflow {
     }
 
     pub(crate) fn acknowledge(&self, round: u64) {
+        debug_assert!(self.rounds.is_closed(round), "an open round may get further changes");
         self.acknowledged.fetch_max(round, SeqCst);
         self.decided.notify_waiters();
     }

@@ -7,7 +7,7 @@ use crate::collections::{End, Hash, List, Set, Zset};
 use crate::store::Error;
 use smallvec::SmallVec;
 
-type Part = SmallVec<[u8; 24]>;
+type Word = SmallVec<[u8; 24]>;
 
 /// A part of a value. Collections must have their last encoding, so that no limits matter.
 pub(crate) enum Patch {
@@ -16,17 +16,17 @@ pub(crate) enum Patch {
     Bytes {
         len: usize,
         at: usize,
-        bytes: Part,
+        bytes: Word,
     },
     /// A field without a deadline.
-    Field(Part, Option<Part>),
-    Member(Part, bool),
-    Score(Part, Option<f64>),
+    Field(Word, Option<Word>),
+    Member(Word, bool),
+    Score(Word, Option<f64>),
     /// The length of a list that grows at an end, or loses this element there.
     End {
         end: End,
         len: usize,
-        element: Part,
+        element: Word,
     },
 }
 
@@ -34,7 +34,7 @@ impl Patch {
     pub(super) fn heap_bytes(&self) -> usize {
         match self {
             Patch::Deadline(_) => 0,
-            Patch::Field(field, value) => field.len() + value.as_ref().map_or(0, Part::len),
+            Patch::Field(field, value) => field.len() + value.as_ref().map_or(0, Word::len),
             Patch::Bytes { bytes: part, .. }
             | Patch::Member(part, _)
             | Patch::Score(part, _)

@@ -9,7 +9,7 @@ use super::super::tags::Tags;
 use super::super::tracked::Tracked;
 use super::super::watched::Watched;
 use super::super::{Budget, SHARDS, tentative};
-use super::{Parts, Shard};
+use super::{Common, Shard};
 use std::sync::atomic::Ordering::Relaxed;
 
 /// If too many keys are tracked, one tick stops after it has notified this many readers. Those of a key are notified
@@ -41,7 +41,7 @@ impl Followers {
     #[inline]
     pub(super) fn touch(
         &mut self,
-        parts: &Parts,
+        parts: &Common,
         tags: &Tags,
         name: Name<'_>,
         extent: Option<Extent>,
@@ -72,7 +72,7 @@ impl Followers {
 
     /// Notifies the clients that have read a key.
     #[inline(never)]
-    fn invalidate(&mut self, parts: &Parts, hash: u64, key: &[u8]) {
+    fn invalidate(&mut self, parts: &Common, hash: u64, key: &[u8]) {
         if self.tracked.has(hash as u32)
             && let Some(listener) = parts.events.listener()
         {
@@ -85,14 +85,14 @@ impl Followers {
 
     /// Reports a change to those that need it even if they have not read the key.
     #[inline(never)]
-    fn report(&self, parts: &Parts, tags: &Tags, tag: u8, key: &[u8]) {
+    fn report(&self, parts: &Common, tags: &Tags, tag: u8, key: &[u8]) {
         if let Some(listener) = parts.events.listener() {
             listener.changed(tags.db(tag), key, self.writer);
         }
     }
 
     /// Changes the tracked keys, and updates the totals.
-    fn change(&mut self, parts: &Parts, change: impl FnOnce(&mut Tracked)) {
+    fn change(&mut self, parts: &Common, change: impl FnOnce(&mut Tracked)) {
         let counts = |tracked: &Tracked| [tracked.keys(), tracked.readers()];
         let before = counts(&self.tracked);
         change(&mut self.tracked);

@@ -1,17 +1,17 @@
-//! Streams in parts: the entries, the counters, and then each group with its consumers and its pending entries.
+//! Streams in portions: the entries, the counters, and then each group with its consumers and its pending entries.
 //!
 //! Entries ascend by id, groups and consumers by name. A record begins with a byte:
 //!
 //! | Byte | Record | Content |
 //! |---|---|---|
 //! | 0 | Entry | Id, the number of fields, their names, their values. |
-//! | 1 | Entry with the names of the previous one in the part | Id, values. See [`SHARED_MAX`]. |
+//! | 1 | Entry with the names of the previous one in the portion | Id, values. See [`SHARED_MAX`]. |
 //! | 2 | Counters | Last id, greatest deleted id, entries ever added. |
 //! | 3 | Group | Name, last delivered id, optional number of entries read. |
 //! | 4 | Consumer in the latest group | Name, when it was seen, optionally when it was active. |
 //! | 5 | Pending entry of the latest group | Id, name of the consumer, time and count of delivery. |
 //!
-//! An id is two numbers: its time minus that of the previous id in the part, if any, modulo 2⁶⁴; and its sequence
+//! An id is two numbers: its time minus that of the previous id in the portion, if any, modulo 2⁶⁴; and its sequence
 //! number. An optional number is the byte 0, or the byte 1 and the number. Signed numbers are in two's complement.
 
 use super::{Room, ensure};
@@ -28,7 +28,7 @@ const GROUP: u8 = 3;
 const CONSUMER: u8 = 4;
 const PENDING: u8 = 5;
 
-/// Maximum total bytes of names that entries share, so that a short part cannot describe a huge stream.
+/// Maximum total bytes of names that entries share, so that a short portion cannot describe a huge stream.
 const SHARED_MAX: usize = 1024;
 /// As in Redis by default.
 const BLOCKS: BlockLimits = BlockLimits { entries: 100, bytes: 4096 };
@@ -50,7 +50,7 @@ struct GroupCursor {
     pending: Id,
 }
 
-/// The time of the previous id in a part.
+/// The time of the previous id in a portion.
 #[derive(Default)]
 struct Ids(u64);
 
@@ -175,7 +175,7 @@ fn read_optional(reader: &mut Reader<'_>) -> Result<Option<u64>, Unreadable> {
     }
 }
 
-/// Adds the records of a part to a stream, which may take `most` bytes.
+/// Adds the records of a portion to a stream, which may take `most` bytes.
 pub(super) fn read(
     stream: &mut Stream,
     reader: &mut Reader<'_>,
@@ -217,7 +217,7 @@ pub(super) fn read(
     Ok(())
 }
 
-/// Replaces `texts` by the next `count` strings. Each takes much more memory than a short one in a part.
+/// Replaces `texts` by the next `count` strings. Each takes much more memory than a short one in a portion.
 fn read_texts<'a>(
     texts: &mut Vec<Text<'a>>,
     count: u64,

@@ -1,4 +1,4 @@
-//! Builds a value from its parts, which are untrusted.
+//! Builds a value from its portions, which are untrusted.
 
 use super::strings::Pieces;
 use super::{COMPACT, HASH, LIST, MORE, SET, STREAM, STRING, ZSET, ensure, streams};
@@ -10,13 +10,13 @@ use crate::dump::{Decoded, Limits, Unreadable};
 /// The latest deadline that a field can have.
 const DEADLINE_MAX: u64 = (1 << 48) - 1;
 
-/// A value whose parts are arriving.
+/// A value whose portions are arriving.
 pub(crate) struct Assembly {
     bytes_max: usize,
     shift_ms: i64,
-    /// The number of parts so far.
-    parts: u64,
-    /// The first byte of the latest part.
+    /// The number of portions so far.
+    portions: u64,
+    /// The first byte of the latest portion.
     head: u8,
     value: Option<Partial>,
     failure: Option<Unreadable>,
@@ -34,17 +34,17 @@ impl Assembly {
         Assembly {
             bytes_max: limits.bytes,
             shift_ms,
-            parts: 0,
+            portions: 0,
             head: 0,
             value: None,
             failure: None,
         }
     }
 
-    /// Adds the next part. After an error, all further calls return it.
-    pub(crate) fn add(&mut self, part: &[u8]) -> Result<(), Unreadable> {
+    /// Adds the next portion. After an error, all further calls return it.
+    pub(crate) fn add(&mut self, portion: &[u8]) -> Result<(), Unreadable> {
         if self.failure.is_none() {
-            self.failure = self.read(&mut Reader::new(part)).err();
+            self.failure = self.read(&mut Reader::new(portion)).err();
         }
         self.failure.map_or(Ok(()), Err)
     }
@@ -58,7 +58,7 @@ impl Assembly {
         }
     }
 
-    /// Returns the value, unless parts are missing.
+    /// Returns the value, unless portions are missing.
     pub(crate) fn finish(self) -> Result<Decoded, Unreadable> {
         self.failure.map_or(Ok(()), Err)?;
         match self.value.filter(|_| self.head & MORE == 0) {
@@ -75,8 +75,10 @@ impl Assembly {
 
     fn read(&mut self, reader: &mut Reader<'_>) -> Result<(), Unreadable> {
         let head = reader.byte()?;
-        ensure(reader.number()? == self.parts && (self.parts == 0 || self.head == head | MORE))?;
-        (self.head, self.parts) = (head, self.parts + 1);
+        ensure(
+            reader.number()? == self.portions && (self.portions == 0 || self.head == head | MORE),
+        )?;
+        (self.head, self.portions) = (head, self.portions + 1);
         let value = match &mut self.value {
             Some(value) => value,
             none => none.insert(begin(head, reader, self.bytes_max)?),
@@ -106,7 +108,7 @@ impl Assembly {
     }
 }
 
-/// Returns the empty value for a first part.
+/// Returns the empty value for a first portion.
 fn begin(head: u8, reader: &mut Reader<'_>, bytes_max: usize) -> Result<Partial, Unreadable> {
     Ok(match head & !(COMPACT | MORE) {
         STRING => {
@@ -123,7 +125,7 @@ fn begin(head: u8, reader: &mut Reader<'_>, bytes_max: usize) -> Result<Partial,
     })
 }
 
-/// Reads elements until the part ends.
+/// Reads elements until the portion ends.
 fn each<'a>(
     reader: &mut Reader<'a>,
     mut read: impl FnMut(&mut Reader<'a>) -> Result<(), Unreadable>,

@@ -1,4 +1,4 @@
-//! Strings in parts.
+//! Strings in portions.
 
 use crate::dump::Unreadable;
 use crate::dump::scalars::number;

@@ -1,19 +1,19 @@
-//! A value as a series of small parts, so that neither writing nor reading it takes a long step or a second copy.
+//! A value as a series of small portions, so that neither writing nor reading it takes a long step or a second copy.
 //!
 //! Snapshots store this format: it can be extended, but never changed. Numbers and strings are those of DUMP, without
-//! compression. Whatever carries a part knows its length and protects it by a checksum.
+//! compression. Whatever carries a portion knows its length and protects it by a checksum.
 //!
-//! A part begins with a byte for the type, plus [`COMPACT`] and [`MORE`], and with its number in the series, from 0.
+//! A portion begins with a byte for the type, plus [`COMPACT`] and [`MORE`], and with its number in the series, from 0.
 //! Whole elements follow until it ends:
 //!
 //! | Type | Elements |
 //! |---|---|
-//! | 0, string | Raw bytes. In the first of several parts, the number of all bytes precedes them. |
+//! | 0, string | Raw bytes. In the first of several portions, the number of all bytes precedes them. |
 //! | 1, list | A string each, from the left. |
 //! | 2, set | A string each. |
 //! | 3, hash | Name, value, and the deadline as a number: milliseconds since 1970, or 0 for none. |
 //! | 4, sorted set | Member, and the score: the 8 bytes of a double, the lowest first. |
-//! | 5, stream | The records that `parts/streams.rs` describes. |
+//! | 5, stream | The records that `portions/streams.rs` describes. |
 
 mod assembly;
 mod streams;
@@ -36,30 +36,30 @@ const ZSET: u8 = 4;
 const STREAM: u8 = 5;
 /// OBJECT ENCODING reports an `intset` or a `listpack`. This also decides whether a sorted set keeps a score of -0.
 const COMPACT: u8 = 0x40;
-/// Another part follows.
+/// Another portion follows.
 const MORE: u8 = 0x80;
 
-/// A part ends once it has this many bytes.
-const PART_BYTES: usize = 32 << 10;
+/// A portion ends once it has this many bytes.
+const PORTION_BYTES: usize = 32 << 10;
 /// Or this many elements, which take less than a millisecond to insert.
-const PART_ELEMENTS: usize = 1024;
+const PORTION_ELEMENTS: usize = 1024;
 
-/// The parts of a value. Dropping it frees the pages that no clone shares, which may take long.
-pub(crate) struct Parts {
+/// The portions of a value. Dropping it frees the pages that no clone shares, which may take long.
+pub(crate) struct Portions {
     value: Decoded,
     cursor: Cursor,
 }
 
-/// Where the next part begins.
+/// Where the next portion begins.
 #[derive(Default)]
 struct Cursor {
-    part: u64,
+    portion: u64,
     /// A byte of a string, a rank, or the cursor of a scan.
     at: u64,
     stream: streams::Cursor,
 }
 
-/// What a part may still take.
+/// What a portion may still take.
 struct Room {
     /// The length of the output at which it is full.
     end: usize,
@@ -79,30 +79,30 @@ impl Room {
     }
 }
 
-impl Parts {
+impl Portions {
     pub(crate) fn new(value: Decoded) -> Self {
-        Parts { value, cursor: Cursor::default() }
+        Portions { value, cursor: Cursor::default() }
     }
 
-    /// Appends the next part. Returns whether more follow.
+    /// Appends the next portion. Returns whether more follow.
     pub(crate) fn next(&mut self, out: &mut Vec<u8>) -> bool {
-        let room = Room { end: out.len() + PART_BYTES, elements: PART_ELEMENTS };
+        let room = Room { end: out.len() + PORTION_BYTES, elements: PORTION_ELEMENTS };
         write(out, self.value.value(), &mut self.cursor, room)
     }
 }
 
-/// Appends a whole value as a single part.
+/// Appends a whole value as a single portion.
 pub(crate) fn append_part(out: &mut Vec<u8>, value: Value<'_>) {
     write(out, value, &mut Cursor::default(), Room { end: usize::MAX, elements: usize::MAX });
 }
 
-/// Appends a part. Returns whether more follow.
+/// Appends a portion. Returns whether more follow.
 #[inline]
 fn write(out: &mut Vec<u8>, value: Value<'_>, cursor: &mut Cursor, room: Room) -> bool {
     let start = out.len();
     out.push(head(&value));
-    number(out, cursor.part);
-    cursor.part += 1;
+    number(out, cursor.portion);
+    cursor.portion += 1;
     let has_more = match value {
         Value::Str(bytes) => strings::write(out, &bytes, &mut cursor.at, room.end - start),
         Value::Collection(collection) => elements(out, collection, cursor, room),
@@ -113,7 +113,7 @@ fn write(out: &mut Vec<u8>, value: Value<'_>, cursor: &mut Cursor, room: Room) -
     has_more
 }
 
-/// Returns the first byte of a value's last part.
+/// Returns the first byte of a value's last portion.
 fn head(value: &Value<'_>) -> u8 {
     let Value::Collection(collection) = value else { return STRING };
     let kind = match collection {

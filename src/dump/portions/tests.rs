@@ -1,4 +1,4 @@
-//! Round trips through parts, the stored format, and damaged parts.
+//! Round trips through portions, the stored format, and damaged portions.
 
 use super::*;
 use crate::collections::samples::{KINDS, change, contents, filled};
@@ -6,30 +6,30 @@ use crate::collections::{Kind, Object};
 use crate::dump::Limits;
 
 fn parts_of(value: Decoded) -> Vec<Vec<u8>> {
-    let (mut parts, mut all, mut has_more) = (Parts::new(value), Vec::new(), true);
+    let (mut portions, mut all, mut has_more) = (Portions::new(value), Vec::new(), true);
     while has_more {
         let mut out = b"before".to_vec();
-        has_more = parts.next(&mut out);
+        has_more = portions.next(&mut out);
         all.push(out.strip_prefix(b"before").unwrap().to_vec());
     }
     all
 }
 
 fn whole(object: &Object) -> Vec<u8> {
-    let mut part = Vec::new();
-    append_part(&mut part, Value::Collection(object.as_ref()));
-    part
+    let mut portion = Vec::new();
+    append_part(&mut portion, Value::Collection(object.as_ref()));
+    portion
 }
 
-fn assemble(parts: &[impl AsRef<[u8]>], shift_ms: i64) -> Result<Decoded, Unreadable> {
+fn assemble(portions: &[impl AsRef<[u8]>], shift_ms: i64) -> Result<Decoded, Unreadable> {
     let mut assembly = Assembly::new(Limits::default(), shift_ms);
-    parts.iter().try_for_each(|part| assembly.add(part.as_ref()))?;
+    portions.iter().try_for_each(|portion| assembly.add(portion.as_ref()))?;
     let bytes = assembly.bytes();
     assembly.finish().inspect(|value| assert_eq!(value.bytes(), bytes))
 }
 
-fn object_of(parts: &[impl AsRef<[u8]>], shift_ms: i64) -> Object {
-    let Decoded::Object(object) = assemble(parts, shift_ms).unwrap() else { panic!("a string") };
+fn object_of(portions: &[impl AsRef<[u8]>], shift_ms: i64) -> Object {
+    let Decoded::Object(object) = assemble(portions, shift_ms).unwrap() else { panic!("a string") };
     object
 }
 
@@ -45,10 +45,10 @@ fn a_copy_has_the_same_contents_and_changes_in_the_same_way() {
         for (len, changes) in [(1, 0), (60, 5), (1024, 0), (1025, 0), (6000, 0), (6000, 1000)] {
             let mut original = filled(kind, len, 0);
             (0..changes).for_each(|seed| change(&mut original, seed));
-            let parts = parts_of(Decoded::Object(original.clone()));
-            assert!(parts.iter().all(|part| part.len() < 2 * PART_BYTES));
-            assert!(parts.len() > original.as_ref().len() / (2 * PART_ELEMENTS));
-            let mut copy = object_of(&parts, 0);
+            let portions = parts_of(Decoded::Object(original.clone()));
+            assert!(portions.iter().all(|portion| portion.len() < 2 * PORTION_BYTES));
+            assert!(portions.len() > original.as_ref().len() / (2 * PORTION_ELEMENTS));
+            let mut copy = object_of(&portions, 0);
             assert!(contents(&copy) == contents(&original), "{kind:?} of {len}");
             assert!(contents(&copy) == contents(&object_of(&[whole(&original)], 0)));
             for seed in 5000..5200 {
@@ -63,10 +63,10 @@ fn a_copy_has_the_same_contents_and_changes_in_the_same_way() {
 #[test]
 fn elements_may_be_larger_than_a_part() {
     for kind in KINDS {
-        let original = filled(kind, 40, 2 * PART_BYTES);
-        let parts = parts_of(Decoded::Object(original.clone()));
-        assert!(parts.len() > 10);
-        assert!(contents(&object_of(&parts, 0)) == contents(&original), "{kind:?}");
+        let original = filled(kind, 40, 2 * PORTION_BYTES);
+        let portions = parts_of(Decoded::Object(original.clone()));
+        assert!(portions.len() > 10);
+        assert!(contents(&object_of(&portions, 0)) == contents(&original), "{kind:?}");
     }
 }
 
@@ -88,11 +88,11 @@ fn only_a_stream_may_be_empty() {
 
 #[test]
 fn strings_arrive_without_spare_capacity() {
-    for len in [0, 1, PART_BYTES, PART_BYTES + 1, 9 * PART_BYTES, 3_000_001] {
+    for len in [0, 1, PORTION_BYTES, PORTION_BYTES + 1, 9 * PORTION_BYTES, 3_000_001] {
         let bytes: Vec<u8> = (0..len).map(|at| (at % 251) as u8).collect();
-        let parts = parts_of(Decoded::Str(bytes.clone().into()));
-        assert_eq!(parts.len(), len.div_ceil(PART_BYTES).max(1));
-        let Ok(Decoded::Str(copy)) = assemble(&parts, 5) else { panic!("no string of {len}") };
+        let portions = parts_of(Decoded::Str(bytes.clone().into()));
+        assert_eq!(portions.len(), len.div_ceil(PORTION_BYTES).max(1));
+        let Ok(Decoded::Str(copy)) = assemble(&portions, 5) else { panic!("no string of {len}") };
         assert!(copy == bytes);
         assert_eq!(Vec::from(copy).capacity(), len);
     }
@@ -108,7 +108,7 @@ fn only_deadlines_of_fields_are_shifted() {
     assert_eq!(contents(&object_of(&[whole(&stream)], 90)), contents(&stream));
 }
 
-/// Snapshots have such parts.
+/// Snapshots have such portions.
 #[test]
 fn the_stored_format_is_read() {
     let cases: [(&[&[u8]], &str); 5] = [
@@ -124,19 +124,19 @@ fn the_stored_format_is_read() {
             "stream of 2, 5-1 7-2 7-1 9, 5-1 f a, 6-0 f b, g 6-0 Some(2), c 8 None 1, 6-0 c 7 3",
         ),
     ];
-    for (parts, expected) in cases {
-        assert_eq!(contents(&object_of(parts, 0)).join(", "), expected);
+    for (portions, expected) in cases {
+        assert_eq!(contents(&object_of(portions, 0)).join(", "), expected);
     }
-    for parts in [&[&b"\0\0abc"[..]][..], &[b"\x80\0\x03a", b"\0\x01bc"]] {
-        assert!(matches!(assemble(parts, 0), Ok(Decoded::Str(bytes)) if bytes == "abc"));
+    for portions in [&[&b"\0\0abc"[..]][..], &[b"\x80\0\x03a", b"\0\x01bc"]] {
+        assert!(matches!(assemble(portions, 0), Ok(Decoded::Str(bytes)) if bytes == "abc"));
     }
 }
 
 #[test]
 fn missing_and_repeated_parts_are_noticed() {
-    for parts in values(2500).map(parts_of) {
-        for at in [0, 1, parts.len() - 1] {
-            let (mut fewer, mut more) = (parts.clone(), parts.clone());
+    for portions in values(2500).map(parts_of) {
+        for at in [0, 1, portions.len() - 1] {
+            let (mut fewer, mut more) = (portions.clone(), portions.clone());
             more.insert(at, fewer.remove(at));
             assert_eq!(assemble(&fewer, 0).err(), Some(Unreadable::Content));
             assert_eq!(assemble(&more, 0).err(), Some(Unreadable::Content));
@@ -146,9 +146,11 @@ fn missing_and_repeated_parts_are_noticed() {
 
 #[test]
 fn a_value_beyond_the_limit_is_refused_for_good() {
-    for parts in values(2500).map(parts_of) {
+    for portions in values(2500).map(parts_of) {
         let mut assembly = Assembly::new(Limits { bytes: 2000, ..Limits::default() }, 0);
-        parts.iter().for_each(|part| assert_eq!(assembly.add(part), Err(Unreadable::TooLarge)));
+        portions
+            .iter()
+            .for_each(|portion| assert_eq!(assembly.add(portion), Err(Unreadable::TooLarge)));
         assert_eq!(assembly.finish().err(), Some(Unreadable::TooLarge));
     }
 }
@@ -156,27 +158,27 @@ fn a_value_beyond_the_limit_is_refused_for_good() {
 #[test]
 fn announced_lengths_are_not_allocated() {
     for start in [&b"\x80\0"[..], b"\x01\0", b"\x05\0\0\x01\x01"] {
-        let mut part = start.to_vec();
-        number(&mut part, 1 << 60);
-        part.extend_from_slice(b"\x01a");
-        assert_eq!(assemble(&[part], 0).err(), Some(Unreadable::Content));
+        let mut portion = start.to_vec();
+        number(&mut portion, 1 << 60);
+        portion.extend_from_slice(b"\x01a");
+        assert_eq!(assemble(&[portion], 0).err(), Some(Unreadable::Content));
     }
 }
 
 #[test]
 fn a_damaged_part_is_refused_or_yields_a_sound_value() {
     let mut random = fastrand::Rng::with_seed(1);
-    for parts in values(9).map(parts_of) {
+    for portions in values(9).map(parts_of) {
         for seed in 0..3000 {
-            let mut part = parts[0].clone();
-            let at = random.usize(..part.len());
+            let mut portion = portions[0].clone();
+            let at = random.usize(..portion.len());
             match seed % 4 {
-                0 => part.truncate(at),
-                1 => part[at] = random.u8(..),
-                2 => part[at] = random.u8(..6),
-                _ => _ = part.splice(at..=at, *b"\x81\xff\xff\xff\xff\xff\xff\xff\xff"),
+                0 => portion.truncate(at),
+                1 => portion[at] = random.u8(..),
+                2 => portion[at] = random.u8(..6),
+                _ => _ = portion.splice(at..=at, *b"\x81\xff\xff\xff\xff\xff\xff\xff\xff"),
             }
-            if let Ok(Decoded::Object(object)) = assemble(&[part], random.i64(..)) {
+            if let Ok(Decoded::Object(object)) = assemble(&[portion], random.i64(..)) {
                 assert_eq!(contents(&object_of(&[whole(&object)], 0)), contents(&object));
             }
         }
