@@ -1,6 +1,6 @@
 //! Hash slots, and which node owns each of them.
 //!
-//! Coordinators with a fixed list of nodes derive the same fixed [`SlotTable`] from it. A cluster has a [`ClusterTable`] that
+//! Coordinators with a fixed list of nodes derive the same fixed [`SlotTable`] from it. A cluster has a `ClusterTable` that
 //! changes, and leases. State machines without I/O or a clock make its decisions: messages and times go in, messages
 //! and actions come out.
 //!

@@ -297,6 +297,12 @@ impl Param {
         Setting::Atomicity.is(self) || Setting::Colocate.is(self) || Setting::ColocateAuto.is(self)
     }
 
+    /// Returns whether CONFIG GET at a coordinator shows the value of the nodes. Most scripts run there.
+    pub(crate) fn is_read_from_nodes(&self) -> bool {
+        let of_scripts = [Setting::BusyReplyThreshold as usize, Setting::ScriptMemoryMax as usize];
+        self.scope == Scope::Node || of_scripts.contains(&self.index)
+    }
+
     /// Returns a value as CONFIG GET would show it.
     pub(crate) fn normalize(&self, text: &str) -> Result<String, String> {
         let config = Config::default();

@@ -1,7 +1,7 @@
 //! The HTTP server of `--metrics`: the live page, metrics for Prometheus, the same report as JSON, a health check, and a
 //! dashboard for Grafana. It has its own thread, so that a scrape takes no time from workers.
 //!
-//! Each response contains a fresh [`Statistics`]. A node generates its own. A coordinator sends itself `LARDER STATS JSON`,
+//! Each response contains a fresh `Statistics`. A node generates its own. A coordinator sends itself `LARDER STATS JSON`,
 //! over an internal connection, to get the same answer as its clients. Neither server counts these requests; the nodes
 //! of a coordinator do, as it queries them with a command.
 

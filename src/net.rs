@@ -55,6 +55,17 @@ pub(crate) enum Stream {
     Tls(TlsStream),
 }
 
+impl StdStream {
+    /// Registers a socket that does not block with the runtime of this thread.
+    pub(crate) fn register(self) -> io::Result<Stream> {
+        Ok(match self {
+            StdStream::Tcp(stream) => Stream::Tcp(TcpStream::from_std(stream)?),
+            StdStream::Unix(stream) => Stream::Unix(UnixStream::from_std(stream)?),
+            StdStream::Tls(session) => Stream::Tls(TlsStream::register(session)?),
+        })
+    }
+}
+
 impl Stream {
     /// Removes the connection from the runtime of this thread.
     pub(crate) fn unregister(self) -> io::Result<StdStream> {

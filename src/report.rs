@@ -1,6 +1,6 @@
 //! The statistics of a server or cluster, as used by `LARDER STATS`, the metrics and `larder stats`.
 //!
-//! A node builds a [`Statistics`] of itself; a coordinator requests those of its nodes, as JSON, and merges them into its
+//! A node builds its `Statistics`; a coordinator requests those of its nodes, as JSON, and merges them into its
 //! own. So the data is in a form that can be added exactly: histograms, not percentiles.
 
 mod interval;

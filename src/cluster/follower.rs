@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Where to send a request for a slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Route {
-    /// To this member of the table. The link first announces the epoch of the table ([`ClusterTable::epoch`]), unless it was
+    /// To this member of the table. The link first announces the epoch of the table (`ClusterTable::epoch`), unless it was
     /// the last one that it announced.
     To(u16),
     /// Nowhere yet: the slot is between two owners, for some milliseconds, or a standby is about to take over. Try again

@@ -1,7 +1,5 @@
 //! What describes a parameter: its type, scope and access.
 
-use super::Setting;
-
 /// The type of a parameter's values.
 #[derive(Clone, Copy)]
 pub enum Kind {
@@ -125,12 +123,6 @@ impl Param {
     /// Returns whether a cluster stores the value that is set through a coordinator.
     pub(crate) fn is_of_cluster(&self) -> bool {
         matches!(self.scope, Scope::Node | Scope::Shared)
-    }
-
-    /// Returns whether CONFIG GET at a coordinator shows the value of the nodes. Most scripts run there.
-    pub(crate) fn is_read_from_nodes(&self) -> bool {
-        let of_scripts = [Setting::BusyReplyThreshold as usize, Setting::ScriptMemoryMax as usize];
-        self.scope == Scope::Node || of_scripts.contains(&self.index)
     }
 
     /// Returns whether its value must not be logged.

@@ -14,7 +14,7 @@
 pub(super) mod blocked;
 mod carrier;
 pub(super) mod class;
-pub(super) mod delegation;
+mod delegation;
 pub(super) mod deliver;
 pub(super) mod holding;
 pub(super) mod participants;
@@ -23,6 +23,7 @@ mod queue;
 mod sent_scripts;
 pub(super) mod tracker;
 pub(super) mod unsent;
+pub(super) mod waiters;
 pub(super) mod wakeups;
 pub(super) mod withholding;
 

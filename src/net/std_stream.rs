@@ -1,14 +1,12 @@
 //! A connection without a runtime: a new one, one that changes its worker, or one of a thread that may block.
 
-use super::Stream;
-use super::tls::{Session, TlsStream};
+use super::tls::Session;
 use rustix::net::{RecvFlags, recv};
 use socket2::SockRef;
 use std::io::{self, IoSlice, Read, Write};
 use std::os::fd::AsRawFd;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::net::{TcpStream, UnixStream};
 
 /// See the module. TLS may keep written bytes until [`Write::flush`].
 #[derive(Debug)]
@@ -55,15 +53,6 @@ impl StdStream {
     /// Writes and flushes.
     pub(crate) fn send(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.write_all(bytes).and_then(|()| self.flush())
-    }
-
-    /// Registers a socket that does not block with the runtime of this thread.
-    pub(crate) fn register(self) -> io::Result<Stream> {
-        Ok(match self {
-            StdStream::Tcp(stream) => Stream::Tcp(TcpStream::from_std(stream)?),
-            StdStream::Unix(stream) => Stream::Unix(UnixStream::from_std(stream)?),
-            StdStream::Tls(session) => Stream::Tls(TlsStream::register(session)?),
-        })
     }
 }
 

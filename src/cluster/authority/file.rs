@@ -76,7 +76,7 @@ pub enum Decision {
 pub(super) const JUMP: u64 = 1 << 20;
 
 /// Keeps tables in a file that only one process uses. It does no I/O: the driver writes the tables from
-/// [`FileAuthority::next_to_write`] (to a temporary file, with fsync, renamed, and the directory synced), and reports
+/// `next_to_write` (to a temporary file, with fsync, renamed, and the directory synced), and reports
 /// the result.
 ///
 /// If the file is restored from an old copy, its next tables would get epochs that were already used. So epochs jump by

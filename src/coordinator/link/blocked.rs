@@ -1,8 +1,7 @@
 //! The connection to a node for a worker's blocked clients. It is opened when the first one blocks on a key there, and
 //! carries both notifications (`wakeups.rs`) and delegated requests (`delegation.rs`).
 
-use super::delegation::Delegations;
-use super::wakeups::Waiters;
+use super::waiters::{Delegations, Waiters};
 use crate::cluster::Epoch;
 use crate::coordinator::backend::control::Control;
 use crate::coordinator::backend::handshake::{Opening, connect};

@@ -2,6 +2,7 @@
 //! node can tell whether one was served: after a broken connection, the next one asks.
 
 use super::blocked::{BlockedLink, PAUSE, Request};
+use super::waiters::{Delegation, Outcome};
 use crate::cluster::Epoch;
 use crate::config::Setting;
 use crate::resp::raw::{first_line, text};
@@ -9,69 +10,9 @@ use crate::resp::{Args, parse_int, put_bulk};
 use crate::server::failure::Failure;
 use crate::state::ledger::verb::{ClientMode, Verb};
 use bytes::Bytes;
-use std::cell::{Cell, OnceCell, RefCell};
-use std::collections::BTreeMap;
+use std::cell::Cell;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
-use tokio::sync::Notify;
-
-/// The reply, `None` if the request was not served, or an error if that is unknown.
-type Outcome = Result<Option<Bytes>, Failure>;
-
-/// A delegated request.
-#[derive(Default)]
-pub(crate) struct Delegation {
-    id: u64,
-    is_accepted: Cell<bool>,
-    /// The node does not know its id.
-    is_unknown: Cell<bool>,
-    /// Since when its connection is broken.
-    cut_off: Cell<Option<Instant>>,
-    outcome: OnceCell<Outcome>,
-    changed: Notify,
-}
-
-impl Delegation {
-    /// Returns whether it has ended without the word of the process that got it.
-    pub(crate) fn is_in_doubt(&self) -> bool {
-        self.is_unknown.get() || matches!(self.outcome.get(), Some(Err(_)))
-    }
-
-    /// Waits until the node has the request, or it has ended.
-    pub(crate) async fn accepted(&self) {
-        while !self.is_accepted.get() && self.outcome.get().is_none() {
-            self.changed.notified().await;
-        }
-    }
-
-    pub(crate) async fn outcome(&self) -> Outcome {
-        loop {
-            match self.outcome.get() {
-                Some(outcome) => return outcome.clone(),
-                None => self.changed.notified().await,
-            }
-        }
-    }
-}
-
-/// The requests that are delegated to a node.
-pub(super) struct Delegations {
-    open: RefCell<BTreeMap<u64, Rc<Delegation>>>,
-    /// Starts at random, since the ids of all coordinators meet at the node.
-    last_id: Cell<u64>,
-}
-
-impl Default for Delegations {
-    fn default() -> Self {
-        Delegations { open: RefCell::default(), last_id: Cell::new(fastrand::u64(..1 << 62)) }
-    }
-}
-
-impl Delegations {
-    pub(super) fn is_empty(&self) -> bool {
-        self.open.borrow().is_empty()
-    }
-}
 
 /// Returns the outcome in a bulk string that is a part of a reply. An empty one means that nothing was served.
 fn served(reply: &Bytes, string: &[u8]) -> Option<Outcome> {

@@ -5,18 +5,16 @@
 
 use super::blocked::{BlockedLink, PAUSE, Request};
 use super::polling;
+use super::waiters::{Blocked, Waiter};
 use crate::cluster::Epoch;
-use crate::command::entry_after;
+use crate::resp::ArgsBuf;
 use crate::resp::Socket;
-use crate::resp::{ArgsBuf, parse_int};
 use crate::server::sleep;
-use crate::state::{Awaited, BlockingRequest, Ticket};
+use crate::state::Awaited;
 use anyhow::Result;
 use bytes::BytesMut;
-use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
-use std::sync::Arc;
 use std::time::Duration;
 
 /// Interval at which a redis-server is asked about keys.
@@ -24,82 +22,6 @@ pub(crate) const POLL: Duration = Duration::from_millis(50);
 
 /// Keys that clients wait for, each with the numbers of their requests.
 type Keys = BTreeMap<(Awaited, Vec<u8>), Vec<u64>>;
-
-/// A request that is blocked on keys.
-#[derive(Clone)]
-pub(crate) struct Blocked {
-    pub(crate) request: BlockingRequest,
-    pub(crate) db: u8,
-    /// What it waits for, unless that depends on the key, as for XREAD.
-    pub(crate) awaited: Option<Awaited>,
-    pub(crate) ticket: Arc<Ticket>,
-}
-
-impl Blocked {
-    /// Returns what it waits for at a key, or `None` if the last id of this stream is not known yet.
-    pub(crate) fn awaited_at(&self, key: usize) -> Option<Awaited> {
-        self.awaited.clone().or_else(|| entry_after(self.request.id(key)))
-    }
-}
-
-/// A client that is blocked on a key.
-struct Waiter {
-    blocked: Rc<Blocked>,
-    /// The number of the key in its request.
-    key: u32,
-    /// Whether it has been notified of an element.
-    is_ready: bool,
-    /// Whether it has popped an element since, or has found none.
-    is_used: bool,
-}
-
-impl Waiter {
-    fn key(&self) -> &[u8] {
-        self.blocked.request.key(self.key as usize)
-    }
-
-    fn awaited(&self) -> Option<Awaited> {
-        self.blocked.awaited_at(self.key as usize)
-    }
-}
-
-/// The clients that wait for notifications of a node.
-#[derive(Default)]
-pub(super) struct Waiters {
-    /// By the number of their request.
-    waiting: RefCell<BTreeMap<u64, Waiter>>,
-    last: Cell<u64>,
-    /// The node does not support notifications.
-    must_poll: Cell<bool>,
-}
-
-impl Waiters {
-    pub(super) fn is_empty(&self) -> bool {
-        self.waiting.borrow().is_empty()
-    }
-
-    pub(super) fn must_poll(&self) -> bool {
-        self.must_poll.get()
-    }
-
-    /// Has the clients of a connection that has ended try their keys again, and register again if necessary. The next
-    /// connection may reach another server, which may support notifications.
-    pub(super) fn release(&self) {
-        self.must_poll.set(false);
-        self.waiting.take().values().for_each(|waiter| waiter.blocked.ticket.call());
-    }
-
-    pub(super) fn take_notice(&self, number: &[u8]) -> Option<()> {
-        parse_int(number.trim_ascii_end()).map(|number| self.wake(number as u64))
-    }
-
-    fn wake(&self, number: u64) {
-        if let Some(waiter) = self.waiting.borrow_mut().get_mut(&number) {
-            waiter.is_ready = true;
-            waiter.blocked.ticket.call();
-        }
-    }
-}
 
 /// Registers a client for a notification about a key, until dropped.
 pub(crate) struct Wakeup {

@@ -4,7 +4,7 @@ use super::Waiting;
 use crate::cluster::slot_of;
 use crate::command::flag;
 use crate::coordinator::link::blocked::BlockedLink;
-use crate::coordinator::link::delegation::Delegation;
+use crate::coordinator::link::waiters::Delegation;
 use crate::coordinator::link::wakeups::POLL;
 use crate::coordinator::transaction::txn::{Txn, When};
 use crate::resp::raw::{elements, encode_error, first_line, text};

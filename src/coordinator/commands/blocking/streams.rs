@@ -3,7 +3,8 @@
 
 use super::Waiting;
 use crate::command::flag;
-use crate::coordinator::link::wakeups::{Blocked, Wakeup};
+use crate::coordinator::link::waiters::Blocked;
+use crate::coordinator::link::wakeups::Wakeup;
 use crate::coordinator::plan::merge::Join;
 use crate::coordinator::plan::{Part, Planned, Stop};
 use crate::resp::raw::{encode_error, first_id, is_busy};
