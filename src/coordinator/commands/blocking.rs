@@ -294,12 +294,11 @@ impl Waiting {
 
     /// Asks the nodes for a notification about each key, unless one in `before` is still to come. It calls the ticket.
     fn watch(&self, before: Vec<Option<Wakeup>>) -> Vec<Option<Wakeup>> {
-        let (mut before, epoch) = (before.into_iter(), self.router.routes().table().epoch());
+        let mut before = before.into_iter();
         let watch = |key| {
             let before = before.next().flatten();
             let link = self.router.blocked_link(slot_of(self.blocked.request.key(key)))?;
-            let add =
-                || self.blocked.awaited_at(key).map(|_| link.watch(epoch, &self.blocked, key));
+            let add = || self.blocked.awaited_at(key).map(|_| link.watch(&self.blocked, key));
             before.filter(|before| before.renew(&link)).or_else(add)
         };
         self.blocked.request.numbers().map(watch).collect()

@@ -2,7 +2,6 @@
 //! carries both notifications (`wakeups.rs`) and delegated requests (`delegation.rs`).
 
 use super::waiters::{Delegations, Waiters};
-use crate::cluster::Epoch;
 use crate::coordinator::backend::control::Control;
 use crate::coordinator::backend::handshake::{Opening, connect};
 use crate::coordinator::backend::side::Side;
@@ -35,8 +34,6 @@ pub(crate) struct BlockedLink {
     pub(super) waiters: Waiters,
     pub(super) delegations: Delegations,
     name: String,
-    /// The table to announce on the next connection.
-    epoch: Cell<Epoch>,
     is_running: Cell<bool>,
     /// Whether the node has left the table.
     is_retired: Cell<bool>,
@@ -44,9 +41,9 @@ pub(crate) struct BlockedLink {
 
 impl BlockedLink {
     pub(crate) fn new(control: Arc<Control>) -> Rc<Self> {
-        let (waiters, delegations, epoch, is_running, is_retired) = Default::default();
+        let (waiters, delegations, is_running, is_retired) = Default::default();
         let (side, name) = (Side::new(control), format!("blocked-{:x}", fastrand::u64(..)));
-        Rc::new(BlockedLink { side, waiters, delegations, name, epoch, is_running, is_retired })
+        Rc::new(BlockedLink { side, waiters, delegations, name, is_running, is_retired })
     }
 
     pub(crate) fn control(&self) -> &Arc<Control> {
@@ -59,9 +56,8 @@ impl BlockedLink {
         self.side.wake();
     }
 
-    /// Connects for a client that was routed by the table of an epoch, unless there is a connection.
-    pub(super) fn start(self: &Rc<Self>, epoch: Epoch) {
-        self.epoch.set(epoch);
+    /// Connects for a client, unless there is a connection.
+    pub(super) fn start(self: &Rc<Self>) {
         if !self.is_running.replace(true) {
             tokio::task::spawn_local(self.clone().run());
         }
@@ -76,8 +72,8 @@ impl BlockedLink {
         self.is_retired.get() && self.is_idle()
     }
 
-    /// Returns whether the node must know the connection as a link, which it needs for delegations. A fixed list has
-    /// none, and below feature level 1 a node might wait for that link to announce each table.
+    /// Returns whether the node must know the connection as a link, which it needs for delegations. There are none in a
+    /// fixed list, or below feature level 1.
     fn needs_link(&self) -> bool {
         let control = self.control();
         !self.delegations.is_empty()
@@ -118,7 +114,8 @@ impl BlockedLink {
             unconfirmed_max: control.unconfirmed_max(),
             tracking: None,
         };
-        let connecting = connect(&opening, control.up(), || self.epoch.get());
+        // It announces no table, since a node that gives up slots would wait for it to announce the next one.
+        let connecting = connect(&opening, control.up(), || 0);
         let (stream, backend) = control.connect_in_time(connecting).await?;
         *was_linked = true;
         tokio::select! {

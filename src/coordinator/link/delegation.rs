@@ -3,7 +3,6 @@
 
 use super::blocked::{BlockedLink, PAUSE, Request};
 use super::waiters::{Delegation, Outcome};
-use crate::cluster::Epoch;
 use crate::config::Setting;
 use crate::resp::raw::{first_line, text};
 use crate::resp::{Args, parse_int, put_bulk};
@@ -21,33 +20,28 @@ fn served(reply: &Bytes, string: &[u8]) -> Option<Outcome> {
 
 impl BlockedLink {
     /// Delegates a request.
-    pub(crate) fn delegate(
-        self: &Rc<Self>,
-        epoch: Epoch,
-        mode: ClientMode,
-        args: Args<'_>,
-    ) -> Rc<Delegation> {
+    pub(crate) fn delegate(self: &Rc<Self>, mode: ClientMode, args: Args<'_>) -> Rc<Delegation> {
         let id = self.delegations.last_id.get() + 1;
         self.delegations.last_id.set(id);
         self.side.send_with(Request::Step(Verb::Block(mode), id), |out| {
             Verb::Block(mode).encode(out, id, args.len());
             args.from(0).for_each(|arg| put_bulk(out, arg));
         });
-        self.follow(epoch, Delegation { id, ..Delegation::default() })
+        self.follow(Delegation { id, ..Delegation::default() })
     }
 
     /// Asks for the outcome of a request that was delegated to the node, or to the one that it has taken over from.
-    pub(crate) fn inquire(self: &Rc<Self>, epoch: Epoch, earlier: &Delegation) -> Rc<Delegation> {
+    pub(crate) fn inquire(self: &Rc<Self>, earlier: &Delegation) -> Rc<Delegation> {
         let (id, is_accepted) = (earlier.id, earlier.is_accepted.clone());
         self.send(Verb::Cancel, id);
         let cut_off = Cell::new(Some(Instant::now()));
-        self.follow(epoch, Delegation { id, is_accepted, cut_off, ..Delegation::default() })
+        self.follow(Delegation { id, is_accepted, cut_off, ..Delegation::default() })
     }
 
-    fn follow(self: &Rc<Self>, epoch: Epoch, delegation: Delegation) -> Rc<Delegation> {
+    fn follow(self: &Rc<Self>, delegation: Delegation) -> Rc<Delegation> {
         let delegation = Rc::new(delegation);
         self.delegations.open.borrow_mut().insert(delegation.id, delegation.clone());
-        self.start(epoch);
+        self.start();
         delegation
     }
 

@@ -6,7 +6,6 @@
 use super::blocked::{BlockedLink, PAUSE, Request};
 use super::polling;
 use super::waiters::{Blocked, Waiter};
-use crate::cluster::Epoch;
 use crate::resp::ArgsBuf;
 use crate::resp::Socket;
 use crate::server::sleep;
@@ -84,18 +83,13 @@ impl Drop for Wakeup {
 impl BlockedLink {
     /// Calls the ticket of a request when there may be an element in its key with this number, and when the connection
     /// breaks.
-    pub(crate) fn watch(
-        self: &Rc<Self>,
-        epoch: Epoch,
-        blocked: &Rc<Blocked>,
-        key: usize,
-    ) -> Wakeup {
+    pub(crate) fn watch(self: &Rc<Self>, blocked: &Rc<Blocked>, key: usize) -> Wakeup {
         let number = self.waiters.last.get() + 1;
         self.waiters.last.set(number);
         let waiter =
             Waiter { blocked: blocked.clone(), key: key as u32, is_ready: false, is_used: false };
         self.waiters.waiting.borrow_mut().insert(number, waiter);
-        self.start(epoch);
+        self.start();
         self.request(number);
         Wakeup { link: self.clone(), number }
     }

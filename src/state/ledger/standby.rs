@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! runs run*                                     the owner answers for these
-//! branch id commit epoch slots time steps keys    `keys` are the originals, by database and name
+//! part id commit epoch slots time steps keys    `keys` are the originals, by database and name
 //! commit id commit                              before each answer to another party
 //! applied id commit                             in one round with its writes
 //! end id

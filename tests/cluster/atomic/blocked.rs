@@ -186,3 +186,23 @@ fn waits_outlast_broken_connections_and_moves() {
         assert_eq!(flat(&client.read()), format!("q{number} v"));
     }
 }
+
+#[test]
+fn a_link_that_has_only_asked_for_notifications_delays_no_move() {
+    let mut cluster = Cluster::start(2);
+    let keys = cluster.owned_keys("list", 1);
+    let mut conn = cluster.conn();
+    conn.cmd("FLUSHALL");
+    // Keys of two nodes are not delegated.
+    let reply = conn.cmd(&format!("BLPOP {} {} 0.3", keys[0][0], keys[1][0]));
+    assert!(!matches!(reply, Value::Error(_)), "{reply:?}");
+    cluster.add_node();
+    cluster.wait_settled(3);
+    for node in &cluster.nodes {
+        assert!(
+            !node.server.stderr().contains("still uses an old table"),
+            "{}",
+            node.server.stderr()
+        );
+    }
+}

@@ -30,14 +30,14 @@ impl Waiting {
 
     /// Waits at a node. Returns the reply, or `None` if the request has to wait in another way.
     pub(super) async fn wait_at(&mut self, link: &Rc<BlockedLink>) -> Option<Bytes> {
-        let (blocked, epoch) = (self.blocked.clone(), self.router.routes().table().epoch());
+        let blocked = self.blocked.clone();
         let mode = ClientMode {
             db: blocked.db,
             proto: self.caller.proto(),
             is_quiet: self.caller.is_quiet,
         };
         let member = self.router.routes().table().node(self.node(0).ok()?).number;
-        let delegation = link.delegate(epoch, mode, blocked.request.args());
+        let delegation = link.delegate(mode, blocked.request.args());
         delegation.accepted().await;
         self.block();
         let ended = loop {
@@ -85,7 +85,7 @@ impl Waiting {
             let Some(node) = table.position(member) else { break };
             if !self.router.routes().awaits_takeover(node) {
                 let link = self.router.routes().blocked_link(node);
-                delegation = link.inquire(table.epoch(), &delegation);
+                delegation = link.inquire(&delegation);
                 drop(delegation.outcome().await);
                 // The table may not show yet that the node has failed.
                 let may_follow = Rc::ptr_eq(&link, former) && table.is_protected(node);
