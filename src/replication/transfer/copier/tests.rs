@@ -5,7 +5,7 @@ use crate::cluster::{Member, Secret};
 use crate::config::Config;
 use crate::server::Role;
 use crate::store::Policy;
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpStream};
 
 const OTHER: NodeId = NodeId([2; 20]);
 
@@ -15,6 +15,7 @@ fn copier() -> Copier {
     let server = Server::new(Role::Node, Config::default(), Some(store.clone()), 1, entries);
     let secret = Secret::of(b"key");
     let (cluster, _) = ClusterHandle::new(NodeId([1; 20]), "h:1".into(), secret, Some(1));
+    server.cluster.get_or_init(|| cluster.clone());
     Copier::new(server, cluster, store)
 }
 
@@ -154,6 +155,12 @@ async fn next_owner() -> (TcpListener, String) {
     (port, address)
 }
 
+/// Waits for the copier to connect.
+async fn connection(port: &TcpListener) -> TcpStream {
+    let accepted = tokio::time::timeout(std::time::Duration::from_secs(60), port.accept());
+    accepted.await.expect("the copier does not connect").unwrap().0
+}
+
 #[tokio::test(flavor = "current_thread")]
 async fn keys_are_copied_again_if_their_transfer_has_failed_when_a_table_takes_the_slots() {
     let (mut copier, mut table) = (copier(), ClusterTable::default());
@@ -165,7 +172,7 @@ async fn keys_are_copied_again_if_their_transfer_has_failed_when_a_table_takes_t
     drop((asked, handovers));
     let gone = vec![(0..9, 7)];
     assert!(copier.hand_over(&gone, 0), "the keys are still here");
-    port.accept().await.unwrap();
+    connection(&port).await;
     assert!(!copier.hand_over(&gone, HAND_OVER_MS), "clients wait for the slots");
     assert!(copier.transfers.is_empty());
 }
@@ -176,11 +183,11 @@ async fn keys_are_copied_again_if_their_transfer_fails_when_a_table_takes_the_sl
     let (port, address) = next_owner().await;
     slots.insert(0..20);
     copier.start(OTHER, address, slots, None);
-    let first = port.accept().await.unwrap();
+    let first = connection(&port).await;
     copier.transfers[0].taken.try_send(vec![(0..9, 7)]).unwrap();
     drop(first);
     tokio::select! {
-        next = port.accept() => drop(next.unwrap()),
+        next = connection(&port) => drop(next),
         () = copier.changed() => panic!("the keys are lost"),
     }
 }
@@ -193,7 +200,7 @@ async fn keys_are_not_lost_if_the_next_owner_is_unreachable_for_a_moment() {
     copier.start(OTHER, address, slots, Some(vec![(0..9, 7)]));
     for _ in 0..3 {
         tokio::select! {
-            next = port.accept() => drop(next.unwrap()),
+            next = connection(&port) => drop(next),
             () = copier.changed() => panic!("the keys are lost"),
         }
     }
