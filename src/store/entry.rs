@@ -11,15 +11,12 @@
 //! holds its number instead; so is a key that is too large by itself.
 
 use super::arena::{Arena, NONE};
-use super::classes::{CELL_BYTES_MAX, cell_size};
+use super::classes::cell_size;
 use super::content::{Content, Input, Taken, TypeByte};
 use super::error::Error;
 use super::hash::KeyHasher;
 use super::large::{Large, Slab};
-use super::meta::{
-    EXPIRES_AT, EXPIRY_BYTES, HEADER_BYTES, META, Meta, NEWER, OLDER, STAMP, WHEEL_BEFORE,
-    WHEEL_NEXT, word,
-};
+use super::meta::{EXPIRES_AT, META, Meta, NEWER, OLDER, STAMP, WHEEL_BEFORE, WHEEL_NEXT, word};
 use super::pool::Pool;
 use super::value::{Form, Str, Value};
 use crate::collections::{Collection, Kind, Object, pack::PACKED_MAX};
@@ -248,8 +245,8 @@ impl Entries {
     ) -> Input<'a> {
         let is_packed = object.as_ref().and_then(|object| object.as_ref().packed()).is_some_and(
             |(.., bytes)| {
-                let cell = HEADER_BYTES + EXPIRY_BYTES + key.len() + 1 + bytes.len();
-                bytes.len() <= PACKED_MAX && cell <= CELL_BYTES_MAX
+                let meta = || Meta::for_lengths(key.len(), bytes.len(), 0, true, true);
+                bytes.len() <= PACKED_MAX && !meta().is_large()
             },
         );
         if !is_packed && let Some(object) = object.take() {

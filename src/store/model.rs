@@ -172,8 +172,12 @@ impl Model {
 }
 
 fn key_bytes(key: u8) -> Vec<u8> {
-    // One key is too long for a cell.
-    let padding = if key == 39 { 3000 } else { usize::from(key % 7) * 3 };
+    let padding = match key {
+        // The longest key that a header can describe, the next one, and one that is too long for a cell.
+        37 | 38 => 466 + usize::from(key),
+        39 => 3000,
+        _ => usize::from(key % 7) * 3,
+    };
     format!("key:{key}:{}", "x".repeat(padding)).into_bytes()
 }
 
