@@ -10,7 +10,6 @@
 //! PING makes a round trip on these connections. So, as in Redis, its reply follows the invalidations of all writes that
 //! were acknowledged before it was sent.
 
-use super::watching::lanes;
 use super::{Retry, switch_links};
 use crate::command::{Found, Group, Route, flag, queued};
 use crate::coordinator::Coordinator;
@@ -250,7 +249,7 @@ impl Coordinator {
         let own = self.own_for(call, only_writes);
         // Reads on the connections that watch keys (WATCH) are not tracked. Nor are those on the shared links, even if
         // a command in the queue asks for it, since the nodes execute their parts first.
-        let is_untracked = reads && (turns || own.is_none() || lanes(call.session).is_some());
+        let is_untracked = reads && (turns || own.is_none() || call.session.watching.is_some());
         if call.pending.is_none() && !Self::switch_to(call, own.is_some()) {
             call.session.queue = Some(Box::new(queue));
             return Outcome::Wait;
