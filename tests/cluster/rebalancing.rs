@@ -94,8 +94,9 @@ fn the_progress_of_a_move_is_shown() {
     let owner = cluster.home.node(&join, &["--enable-debug-command", "yes"]);
     cluster.nodes.push(owner);
     cluster.wait_settled(1);
-    let (mut conn, value) = (cluster.conn(), vec![b'x'; 100_000]);
-    for key in 0..400 {
+    let (mut conn, value) = (cluster.conn(), vec![b'x'; 3000]);
+    // The copy needs a shard for each dozen of them.
+    for key in 0..20_000 {
         assert_eq!(conn.args(&[b"SET", key.to_string().as_bytes(), &value]).text(), "OK");
     }
     assert_eq!(sample("larder_cluster_copied_ratio"), None);
