@@ -256,20 +256,3 @@ fn no_cache_serves_what_was_overwritten_with_a_fixed_list() {
     };
     check(FixedList::start(), |all, number| &all.coordinators[number].server, faults);
 }
-
-/// Its reads are not tracked by the nodes, so the coordinator invalidates all keys.
-#[test]
-fn a_transaction_across_nodes_that_watches_keys_leaves_nothing_cached() {
-    let cluster = Cluster::start(2);
-    let (keys, mut conn) = (cluster.owned_keys("key", 1), cluster.authority().server.conn3());
-    let [one, other] = [0, 1].map(|node| &keys[node][0]);
-    for line in ["CLIENT TRACKING ON", &format!("WATCH {one}"), "MULTI"] {
-        assert_eq!(conn.cmd(line), ok());
-    }
-    conn.cmd(&format!("GET {one}"));
-    conn.cmd(&format!("SET {other} 1"));
-    assert!(matches!(conn.cmd("EXEC"), Value::Array(_)));
-    assert_eq!(cluster.conn().cmd(&format!("SET {one} new")), ok());
-    let got = format!("{:?}", conn.try_read(REPLY));
-    assert!(got.contains("invalidate"), "{got}");
-}

@@ -247,9 +247,12 @@ impl Coordinator {
         let only_writes =
             !reads && !turns && queued(&queue).any(|(found, _)| found.row.has(flag::WRITE));
         let own = self.own_for(call, only_writes);
+        // A transaction across nodes only asks the connections of a watch about the watched keys.
+        let is_across = matches!(Retry::of(call), Some(Retry::Commit { .. }));
+        let uses_watch = call.session.watching.is_some() && !is_across;
         // Reads on the connections that watch keys (WATCH) are not tracked. Nor are those on the shared links, even if
         // a command in the queue asks for it, since the nodes execute their parts first.
-        let is_untracked = reads && (turns || own.is_none() || call.session.watching.is_some());
+        let is_untracked = reads && (turns || own.is_none() || uses_watch);
         if call.pending.is_none() && !Self::switch_to(call, own.is_some()) {
             call.session.queue = Some(Box::new(queue));
             return Outcome::Wait;
