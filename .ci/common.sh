@@ -58,12 +58,14 @@ need_larder() {
     cargo test --locked --test tests --no-run
 }
 
-# differential ROUNDS OPTION...: a round through a cluster takes longer, so it gets a fifth of them.
+# differential ROUNDS OPTION...: a round through a cluster or with compression takes longer, so it gets a part of them.
 differential() {
     need_larder
     tests/conformance/differential --rounds "$@"
     tests/conformance/differential --fixed --rounds "$@"
     tests/conformance/differential --coordinator --rounds $(($1 / 5)) "${@:2}"
+    tests/conformance/differential --compress --rounds $(($1 / 5)) "${@:2}"
+    tests/conformance/differential --compress --coordinator --rounds $(($1 / 20)) "${@:2}"
 }
 
 # Installs the packages of .ci/node/, and puts them into PATH and NODE_PATH.

@@ -115,6 +115,7 @@ impl Config {
         let lfu = [Setting::MaxmemorySamples, Setting::LfuLogFactor, Setting::LfuDecayTime];
         let [samples, log_factor, decay_minutes] = lfu.map(|id| self.number_of(id) as u32);
         budget.configure_lfu(samples, log_factor, decay_minutes);
+        store.compression.configure(self.is_yes(Setting::Compression));
         let classes = Classes::from_bits(self.number_of(Setting::NotifyKeyspaceEvents));
         store.events.configure(classes, self.number_of(Setting::TrackingTableMaxKeys));
         store.watch(Settings {

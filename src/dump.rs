@@ -5,6 +5,7 @@
 //! one takes no more memory than its content can need, including compressed strings.
 
 pub(crate) mod aof;
+mod frozen;
 mod kind;
 mod limits;
 mod lzf;
@@ -27,6 +28,8 @@ pub use rdb::decode_file;
 pub(crate) use read::Refusal;
 pub use read::Unreadable;
 pub(crate) use streams::StreamFormat;
+
+pub(crate) use frozen::Frozen;
 
 use crate::collections::{Collection, Object};
 use crate::store::Value;

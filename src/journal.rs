@@ -13,7 +13,6 @@ mod receiver;
 mod record;
 mod rounds;
 
-pub(crate) use queue::frozen;
 pub(crate) use reader::{Overflow, Reader};
 pub(crate) use receiver::{Applied, Receiver, shifted};
 pub(crate) use record::{Damaged, Edit, Key, Metadata, Record, Records};

@@ -3,6 +3,7 @@
 //! A node builds its `Statistics`; a coordinator requests those of its nodes, as JSON, and merges them into its
 //! own. So the data is in a form that can be added exactly: histograms, not percentiles.
 
+mod compression;
 mod interval;
 mod merge;
 mod render;
@@ -10,6 +11,7 @@ mod standbys;
 mod transactions;
 
 pub use crate::deprecated::report::*;
+pub(crate) use compression::{PrefixSavings, Savings};
 pub(crate) use interval::Interval;
 pub(crate) use merge::NodeStatistics;
 pub use render::Form;
@@ -41,6 +43,7 @@ pub const SECTIONS: &[(&str, &str)] = &[
     ("transactions", "transactions across nodes, and the prefixes that are worth a rule"),
     ("standbys", "the standby of each node, and the slots that have none in sync"),
     ("leases", "the leases of LEASEGET, and how they ended"),
+    ("compression", "the memory that compression saves, also by key prefix"),
 ];
 
 /// Number of prefixes reported: those with most memory, and as many of the most used.
@@ -87,6 +90,7 @@ pub(crate) struct Statistics {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) standbys: Option<Standbys>,
     pub(crate) leases: FillStats,
+    pub(crate) compression: Savings,
 }
 
 /// The server that replies.

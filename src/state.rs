@@ -209,6 +209,7 @@ impl Server {
     ) -> Arc<Self> {
         let stats = Stats::new(workers + guests, commands);
         stats.set_tracking(config.is_yes(Setting::LatencyTracking));
+        store.iter().for_each(|store| store.allow_compression(|| crate::stats::now_us() / 1000));
         let events = store.as_ref().map(|store| store.events.clone());
         let relayed = Arc::new(Channels::new(true));
         let channels = match role {

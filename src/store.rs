@@ -12,6 +12,9 @@ mod budget;
 #[cfg(any(test, fuzzing))]
 mod check;
 mod classes;
+mod codec;
+mod compression;
+mod compressor;
 mod content;
 mod effect;
 mod entry;
@@ -57,8 +60,11 @@ mod wheel;
 
 pub use crate::deprecated::store::*;
 pub use access::{Access, Expiry, View};
+pub(crate) use access::{LazyValue, Outline};
 pub use ages::Ages;
 pub use budget::Budget;
+pub(crate) use codec::Compressed;
+pub(crate) use compression::{Compression, VALUE_BYTES};
 pub use effect::Effect;
 pub use error::Error;
 pub(crate) use events::Interest;
@@ -68,8 +74,8 @@ pub(crate) use fills::{FillLease, FillStats, Fills};
 pub(crate) use horizon::Hold;
 pub(crate) use journal::{Change, Recorder};
 pub use key_sample::KeySample;
+pub(crate) use keyspace::{Glimpse, KeyVisitor, Patch, Stored, UndoLog};
 pub use keyspace::{Keyspace, LockSet, RandomKey, SlotCursor, Visited, Visitor};
-pub(crate) use keyspace::{Patch, Stored, UndoLog};
 pub(crate) use large::allocated;
 pub use partition::{DATABASES, SHARDS};
 pub(crate) use partition::{DATABASES_MAX, DbSet, databases};
@@ -123,6 +129,7 @@ pub struct Store {
     /// The number of the journal's readers.
     feeds: AtomicUsize,
     pub(crate) fills: Fills,
+    pub(crate) compression: Arc<Compression>,
     /// The workers that wait for a shard.
     pub waits: Waits,
     /// The memory limit, the memory in use, and the eviction policy.
@@ -149,6 +156,7 @@ impl Store {
         let pool = Pool::new();
         let budget = Budget::new(maxmemory, policy);
         let (usage, events) = (Arc::new(Usage::new()), Arc::<Events>::default());
+        let compression = Arc::<Compression>::default();
         let shard = |_| {
             Mutex::new(Shard::new(
                 Common {
@@ -156,6 +164,7 @@ impl Store {
                     hasher: hasher.clone(),
                     usage: usage.clone(),
                     events: events.clone(),
+                    compression: compression.clone(),
                 },
                 policy,
                 &budget,
@@ -177,6 +186,7 @@ impl Store {
             reaper,
             feeds: AtomicUsize::new(0),
             fills: Fills::default(),
+            compression,
             waits,
             budget,
             usage,

@@ -100,6 +100,21 @@ fn fill(conn: &mut Conn, count: usize) {
     }
 }
 
+/// Does the same with values that do not shrink.
+fn fill_with_noise(conn: &mut Conn, count: usize) {
+    let mut random = fastrand::Rng::with_seed(1);
+    for first in (0..count).step_by(100) {
+        let mut words = vec![b"MSET".to_vec()];
+        for n in first..first + 100 {
+            words.extend([
+                format!("key:{n}").into_bytes(),
+                (0..100).map(|_| random.u8(..)).collect(),
+            ]);
+        }
+        assert_eq!(conn.args(&Vec::from_iter(words.iter().map(Vec::as_slice))), ok());
+    }
+}
+
 /// Writes values of all types, and a function. Stored snapshots of releases have this content.
 fn write_sample(conn: &mut Conn) {
     let members: String = (0..300).map(|n| format!(" {n} member{n}")).collect();

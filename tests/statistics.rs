@@ -217,7 +217,9 @@ fn after_a_node_was_lost() {
 
 #[test]
 fn of_evictions() {
-    let node = Server::node(&[&ALL[..], &["--maxmemory", "2mb", "--workers", "1"]].concat());
+    let node = Server::node(
+        &[&ALL[..], &["--maxmemory", "2mb", "--workers", "1", "--compression", "no"]].concat(),
+    );
     let mut conn = node.conn();
     many(&mut conn, (0..5_000).map(|n| format!("SET old:{n} {}", "v".repeat(100))));
     // Idle times are counted in whole seconds.
@@ -246,7 +248,7 @@ fn of_evictions() {
 fn the_curve_foretells_what_more_memory_gives() {
     let replay = |megabytes: u32| {
         let limit = format!("{megabytes}mb");
-        let node = Server::node(&["--maxmemory", &limit, "--workers", "1"]);
+        let node = Server::node(&["--maxmemory", &limit, "--workers", "1", "--compression", "no"]);
         let (mut conn, mut random) = (node.conn(), 1u64);
         let value = "v".repeat(400);
         for _ in 0..300 {

@@ -8,6 +8,7 @@ mod util;
 mod client;
 mod cluster;
 mod commands;
+mod compression;
 mod config_file;
 mod docs;
 mod export;

@@ -20,7 +20,7 @@ pub use conn::{Conn, request};
 pub use keys::keys;
 pub use login::{introduce, prove};
 pub use ports::{free_addr, free_port, free_ports};
-pub use value::{Value, ok};
+pub use value::{NOISE, Value, noise, ok};
 
 use std::io::{BufRead, BufReader, Read};
 use std::process::{Child, Command, ExitStatus, Stdio};

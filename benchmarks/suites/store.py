@@ -19,6 +19,8 @@ from harness.servers import HOST, NODE, STORES, BenchError, free_ports, request
 TRACE = Path(__file__).resolve().parent.parent / "traces" / "orm-busy.trace.xz"
 BATCH = 50  # GETs that are sent together in most loads, followed by SETs of the keys that were missed.
 MIB = 1 << 20
+# Values that do not shrink, so that all servers evict alike.
+NOISE = random.Random(0).randbytes(30_000)
 LRU, LFU, S3FIFO = "allkeys-lru", "allkeys-lfu", "allkeys-s3fifo"
 # An exact LRU for all keys, with a fixed overhead per item: the reference for the effect of shards and size classes.
 SIMULATED, SIMULATED_BYTES = "exact LRU", 26
@@ -278,7 +280,7 @@ def drifting(phases):
         for done in range(0, sets, 500):
             mean = first + (last - first) * done / sets
             sizes = [int(mean * (0.5 + uniform())) for _ in range(min(500, sets - done))]
-            yield [asked % (uniform() * 4_000_000, size, b"v" * size) for size in sizes]
+            yield [asked % (uniform() * 4_000_000, size, NOISE[:size]) for size in sizes]
 
 
 def hit_loads(part, unbatched):
@@ -334,7 +336,7 @@ def simulated(budget, together, ids, sizes):
 
 def look_aside(client, together, ids, sizes):
     """Returns the hit ratio of a client that requests these ids in batches, and sets the keys that it missed."""
-    hits, value = 0, b"v" * 1000
+    hits = 0
     for at in range(0, len(ids), together):
         batch = ids[at : at + together]
         keys = [b"object:%010d" % key for key in batch]
@@ -342,6 +344,6 @@ def look_aside(client, together, ids, sizes):
         missed = [place for place in range(len(keys)) if client.read() is None]
         hits += len(keys) - len(missed)
         if missed:
-            client.socket.sendall(b"".join(request("SET", keys[p], value[: sizes(batch[p])]) for p in missed))
+            client.socket.sendall(b"".join(request("SET", keys[p], NOISE[: sizes(batch[p])]) for p in missed))
             client.refusals(len(missed))
     return hits / len(ids)

@@ -1,10 +1,11 @@
 //! The parts of the benchmarks that need a fast program: filling a server, measuring how long a client waits, a server
-//! that stores nothing (which shows the delays of the machine itself), requests at a fixed rate, requests that continue
-//! while a cluster changes, and a simulation of thousands of members without a network.
+//! that stores nothing (which shows the delays of the machine itself), requests at a fixed rate or for skewed keys,
+//! requests that continue while a cluster changes, and a simulation of thousands of members without a network.
 
 mod floor;
 mod paced;
 mod routing;
+mod skewed;
 mod steady;
 
 use anyhow::{Context, Result, bail};
@@ -13,6 +14,7 @@ use clap::{Args, Parser};
 use larder::resp::{Decoder, Limits};
 use paced::Paced;
 use routing::Routing;
+use skewed::Skewed;
 use std::fmt::Write as _;
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -33,6 +35,8 @@ enum Tool {
     Probe(Probe),
     /// Sends requests at a fixed rate, and prints their latencies as JSON.
     Paced(Paced),
+    /// Sends requests for keys by a Zipf distribution, and prints their hits and latencies as JSON.
+    Skewed(Skewed),
     /// Sends requests until its input ends, in spite of errors, and prints the number of replies over time as JSON.
     Steady(Steady),
     /// Simulates how members find each other with Kademlia's tables, without a network, and prints the cost as JSON.
@@ -94,6 +98,7 @@ fn main() -> Result<()> {
         Tool::Fill(fill) => fill.run(),
         Tool::Probe(probe) => probe.run(),
         Tool::Paced(paced) => paced.run(),
+        Tool::Skewed(skewed) => skewed.run(),
         Tool::Steady(steady) => steady.run(),
         Tool::Routing(routing) => routing.run(),
         Tool::Bare { addr } => bare(&addr),

@@ -1,5 +1,6 @@
 //! `larder stats`: readable statistics of a node, a coordinator or any redis-server.
 
+mod compression;
 mod fills;
 mod gauge;
 mod info;
@@ -94,7 +95,8 @@ fn once(mut connection: Connection, view: &Selection) -> Result<()> {
 fn extras(answer: &source::Answer, terminal: Terminal) -> String {
     let all = answer.report.standbys.as_ref();
     let standbys = all.map(|all| paint::text(standbys::lines(all, terminal.width), terminal));
-    fills::text(answer, terminal)
+    compression::text(answer, terminal)
+        + &fills::text(answer, terminal)
         + &standbys.unwrap_or_default()
         + &transactions::text(answer, terminal)
 }

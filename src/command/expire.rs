@@ -55,7 +55,7 @@ pub(super) fn change_expiry(cx: &mut Context<'_, '_>, key: &[u8], at: u64) -> Re
 
 /// Removes a key's expiry time, and publishes an event. Returns whether it had one.
 pub(super) fn persist_key(cx: &mut Context<'_, '_>, key: &[u8]) -> Result<bool, Error> {
-    let view = cx.keyspace.view(key, Access::Write);
+    let view = cx.keyspace.outline(key, Access::Write);
     let expires = view.is_some_and(|view| view.expires_at.is_some());
     if expires {
         cx.keyspace.expire(key, Expiry::Never)?;
@@ -94,7 +94,7 @@ fn expire_by(
     }
     let at = unit.at(int(args.at(2))?, cx.now()).ok_or_else(|| Error::invalid_expire(name))?;
     let at = at.max(0) as u64;
-    let Some(current) = cx.keyspace.view(key(args), Access::Write).map(|view| view.expires_at)
+    let Some(current) = cx.keyspace.outline(key(args), Access::Write).map(|view| view.expires_at)
     else {
         reply.int(0);
         return Ok(());
@@ -151,7 +151,7 @@ fn time_of(
     show: fn(u64, u64) -> u64,
 ) {
     let now = cx.now();
-    reply.int(match cx.keyspace.view(key(args), Access::Peek).map(|view| view.expires_at) {
+    reply.int(match cx.keyspace.outline(key(args), Access::Peek).map(|view| view.expires_at) {
         None => -2,
         Some(None) => -1,
         Some(Some(at)) => show(at, now) as i64,

@@ -37,7 +37,7 @@ pub(super) fn exists(
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    let there = args.from(1).filter(|key| cx.keyspace.view(key, Access::Peek).is_some()).count();
+    let there = args.from(1).filter(|key| cx.keyspace.outline(key, Access::Peek).is_some()).count();
     reply.int(there as i64);
     Ok(())
 }
@@ -49,7 +49,7 @@ pub(super) fn touch(
 ) -> Result<(), Error> {
     // TOUCH counts as an access even under CLIENT NO-TOUCH.
     let is_quiet = std::mem::take(&mut cx.keyspace.is_quiet);
-    let there = args.from(1).filter(|key| cx.keyspace.view(key, Access::Read).is_some()).count();
+    let there = args.from(1).filter(|key| cx.keyspace.outline(key, Access::Read).is_some()).count();
     cx.keyspace.is_quiet = is_quiet;
     reply.int(there as i64);
     Ok(())
@@ -60,7 +60,7 @@ pub(super) fn key_type(
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    let view = cx.keyspace.view(key(args), Access::Peek);
+    let view = cx.keyspace.outline(key(args), Access::Peek);
     reply.simple(view.map_or("none", |view| view.value.kind().name()));
     Ok(())
 }
@@ -206,7 +206,7 @@ pub(super) fn copy(
 
 /// Returns the number of bytes that COPY copies.
 pub(super) fn copy_growth(_: &Server, keyspace: &mut Keyspace<'_>, args: Args<'_>) -> usize {
-    keyspace.view(args.at(1), Access::Measure).map_or(0, |view| view.charged)
+    keyspace.outline(args.at(1), Access::Measure).map_or(0, |view| view.charged)
 }
 
 pub(super) fn keys_walk(_: &mut Context<'_, '_>, args: Args<'_>) -> Result<Box<dyn Walk>, Error> {
@@ -348,7 +348,7 @@ pub(super) fn object_idletime(
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    match cx.keyspace.view(args.at(2), Access::Inspect) {
+    match cx.keyspace.outline(args.at(2), Access::Inspect) {
         None => reply.null(),
         Some(view) if view.frequency.is_none() => reply.int(view.idle_s as i64),
         Some(_) => {
@@ -366,7 +366,7 @@ pub(super) fn object_freq(
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    match cx.keyspace.view(args.at(2), Access::Inspect).map(|view| view.frequency) {
+    match cx.keyspace.outline(args.at(2), Access::Inspect).map(|view| view.frequency) {
         None => reply.null(),
         Some(Some(frequency)) => reply.int(i64::from(frequency)),
         Some(None) => {

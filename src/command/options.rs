@@ -156,8 +156,7 @@ pub(super) fn string(cx: &mut Context<'_, '_>, key: &[u8]) -> Result<Option<Byte
 
 /// Returns the length of a string; 0 if there is none. Does not count as an access.
 pub(super) fn len(keyspace: &mut Keyspace<'_>, key: &[u8]) -> usize {
-    let string = keyspace.view(key, Access::Measure).and_then(|view| view.value.string().ok());
-    string.map_or(0, |string| string.len())
+    keyspace.outline(key, Access::Measure).and_then(|it| it.value.string_len().ok()).unwrap_or(0)
 }
 
 /// Returns whether a string of `len` bytes fits into the memory limit, without any other key.
@@ -185,8 +184,8 @@ pub(super) fn padding(
 
 /// Returns the length of a string that is about to be written; 0 if there is none.
 fn len_for_write(cx: &mut Context<'_, '_>, key: &[u8]) -> Result<usize, Error> {
-    match cx.keyspace.view(key, Access::Write) {
-        Some(view) => Ok(view.value.string()?.len()),
+    match cx.keyspace.outline(key, Access::Write) {
+        Some(outline) => Ok(outline.value.string_len()?),
         None => Ok(0),
     }
 }

@@ -608,6 +608,7 @@ pub static COMMANDS: &[Command] = &[
     ]),
     each(("dbsize", 1, READ | TO_SHARDS | AGG_SUM, "1.0.0", "", "Counts the keys of the database."), Group::Server, Route::AllNodes(Merge::Sum), server::dbsize),
     container(("debug", -2, ADMIN | DANGEROUS | LOOSE | PROTECTED | NO_SCRIPT | ANYTIME, "1.0.0", "subcommand", "Commands for tests."), Group::Server, introspect::help, &[
+        whole(("compress", 2, ADMIN | PROTECTED | SLOW | NO_SCRIPT, "1.0.0", "", "Compresses all values at once with a new dictionary, even those that grow."), Group::Server, Route::AllNodes(Merge::AllOk), debug::compress),
         on(&[GET], keyed(("digest-value", -3, READONLY | ADMIN | PROTECTED | NO_SCRIPT, "5.0.0", "key [key ...]", "Returns a digest of each value, the same for equal values."), Group::Server, Keys::SUBCOMMAND_ALL, debug::digest_value)),
         local(("help", 2, PROTECTED, "5.0.0", "", "Lists the subcommands."), Group::Server, introspect::help),
         on(&[LOOK], keyed(("object", 3, READONLY | ADMIN | PROTECTED | NO_SCRIPT, "1.0.0", "key", "Describes how a value is stored."), Group::Server, Keys::SUBCOMMAND, debug::object)),

@@ -6,7 +6,7 @@ use super::slot_scan::SlotScan;
 use crate::glob::{Pattern, Progress};
 use crate::resp::{Args, Error, Output, Reply};
 use crate::state::Server;
-use crate::store::{Keyspace, RandomKey, SHARDS, ScanCursor, Str, Visited, Visitor};
+use crate::store::{Glimpse, KeyVisitor, Keyspace, RandomKey, SHARDS, ScanCursor, Str};
 use bytes::{BufMut, Bytes, BytesMut};
 
 /// Maximum number of pattern matching steps in one step of a walk: about 0.1 ms.
@@ -178,10 +178,10 @@ impl Collect {
     }
 }
 
-impl Visitor for Collect {
-    fn visit(&mut self, visited: Visited<'_>) {
+impl KeyVisitor for Collect {
+    fn visit(&mut self, visited: Glimpse<'_>) {
         self.visited += 1;
-        let kind = visited.value.kind().name().as_bytes();
+        let kind = visited.kind().name().as_bytes();
         if self.kind.as_ref().is_some_and(|wanted| !wanted.eq_ignore_ascii_case(kind)) {
             return;
         }
@@ -214,7 +214,7 @@ impl Walk for KeyScan {
             collect.decide();
         } else if !collect.is_enough() {
             match position {
-                Position::Store(scan_at) => keyspace.visit(scan_at, collect),
+                Position::Store(scan_at) => keyspace.visit_keys(scan_at, collect),
                 Position::Slots(scan) => scan.visit(keyspace, collect),
             }
         }

@@ -172,6 +172,8 @@ table! {
         "Maximum number of entries that ACL LOG keeps"),
     AclPubsubDefault: row("Security", ("acl-pubsub-default", "RULE"), (Kind::Choice(&["allchannels", "resetchannels"]), "resetchannels"), (Scope::Server, Access::RunTime),
         "Channels of a new user: allchannels, or resetchannels for none"),
+    Compression: row("Memory", ("compression", "yes|no"), (Kind::Bool, "yes"), (Scope::Node, Access::RunTime),
+        "Compress cold values when memory runs short, before keys are evicted or writes refused; and snapshots\nWith no, values that are compressed already stay so until they are used and there is room."),
     SnapshotDir: common(row("Memory", ("snapshot-dir", "DIR"), (Kind::Text, ""), (Scope::Node, Access::Start),
         "Directory for snapshots: keys survive an orderly restart\nIt is created if necessary. Each node needs one of its own; `up` makes one inside for each of its nodes. Without it, no key is written to disk.")),
     Save: row("Memory", ("save", "RULES"), (Kind::Form(save_rules), ""), (Scope::Node, Access::RunTime),

@@ -16,10 +16,11 @@ pub(super) use walk::{Scan, cursor};
 use crate::cluster::{SlotTable, slot_of};
 use crate::command::{Apart, Found, GlobPattern, KeyRange, Merge, Route, flag, slowlog_wanted};
 use crate::config::{self, PARAMS, Param};
+use crate::inspect::info::SECTIONS_OF_NODES;
 use crate::report::Form;
 use crate::resp::{Args, ArgsBuf, Error, Output, encode};
 use bytes::Bytes;
-use merge::{Join, ListedNode, SECTIONS_OF_NODES};
+use merge::{Join, ListedNode};
 
 /// Data that a link needs in addition to the encoded request.
 #[derive(Clone, Copy)]

@@ -3,11 +3,11 @@
 pub(crate) use super::rdb::END;
 use super::rdb::{DATABASE, DEADLINE_MS, FIELD, FREQUENCY, IDLE};
 use super::scalars::{number, string};
-use super::{CRC, Decoded, StreamFormat, kind, streams, write};
+use super::{CRC, Decoded, Frozen, StreamFormat, kind, streams, write};
 use crate::collections::hash::Entry;
 use crate::collections::{Collection, HashRef};
 use crate::resp::REDIS_VERSION;
-use crate::store::{Value, Visited};
+use crate::store::{Outline, Str, Value};
 use bytes::Bytes;
 use crc::{Digest, Table};
 
@@ -89,30 +89,28 @@ pub(crate) fn database(db: u8) -> Vec<u8> {
 }
 
 /// A key as it was at one moment. A large value shares its memory with the store, until that changes it.
-pub(crate) struct Record {
+pub(crate) struct Record<V = Decoded> {
     pub(crate) key: Bytes,
     pub(crate) expires_at: Option<u64>,
-    value: Decoded,
+    value: V,
     idle_s: u64,
     frequency: Option<u8>,
     now: u64,
 }
 
+impl Record<Frozen> {
+    pub(crate) fn of(key: Str<'_>, outline: Outline<'_>, now: u64) -> Self {
+        let Outline { value, expires_at, idle_s, frequency, .. } = outline;
+        Record { key: key.to_bytes(), expires_at, value: Frozen::of(value), idle_s, frequency, now }
+    }
+
+    pub(crate) fn open(self) -> Record {
+        let Record { key, expires_at, value, idle_s, frequency, now } = self;
+        Record { key, expires_at, value: value.open(), idle_s, frequency, now }
+    }
+}
+
 impl Record {
-    pub(crate) fn of(visited: &Visited<'_>, now: u64) -> Self {
-        let view = visited.view();
-        let value = match view.value {
-            Value::Str(string) => Decoded::Str(string.to_bytes()),
-            Value::Collection(collection) => Decoded::Object(collection.to_object()),
-        };
-        let (expires_at, idle_s, frequency) = (view.expires_at, view.idle_s, view.frequency);
-        Record { key: visited.key.to_bytes(), expires_at, value, idle_s, frequency, now }
-    }
-
-    pub(crate) fn bytes(&self) -> usize {
-        self.key.len() + self.value.bytes()
-    }
-
     fn expiring_hash(&self) -> Option<HashRef<'_>> {
         let Value::Collection(Collection::Hash(hash)) = self.value.value() else { return None };
         hash.next_expiry().map(|_| hash)

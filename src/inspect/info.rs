@@ -28,6 +28,10 @@ pub const SECTIONS: &[(&str, bool)] = &[
     ("nodes", true),
 ];
 
+/// The sections for which a coordinator needs data from its nodes.
+pub(crate) const SECTIONS_OF_NODES: [&str; 5] =
+    ["memory", "persistence", "stats", "keyspace", "nodes"];
+
 /// Returns the sections requested by the arguments of INFO.
 pub fn wanted<'a>(names: impl Iterator<Item = &'a [u8]> + Clone) -> Vec<&'static str> {
     let asked = |word: &str| names.clone().any(|name| name.eq_ignore_ascii_case(word.as_bytes()));
@@ -222,7 +226,73 @@ fn memory_section(server: &Server, keyspace: &Keyspace<'_>, out: &mut String) ->
     writeln!(out, "mem_clients_normal:{clients}\r\nmem_cluster_links:0\r\nmem_aof_buffer:0\r")?;
     writeln!(out, "mem_allocator:jemalloc\r\nactive_defrag_running:0\r")?;
     let (pending, freed) = server.store.as_ref().map_or((0, 0), |store| store.lazily_freed());
-    writeln!(out, "lazyfree_pending_objects:{pending}\r\nlazyfreed_objects:{freed}\r")
+    writeln!(out, "lazyfree_pending_objects:{pending}\r\nlazyfreed_objects:{freed}\r")?;
+    let compression = server.store.as_ref().map(|store| &store.compression);
+    let (values, saved) = keyspace.compressed();
+    let (dictionaries, bytes) = compression.map_or((0, 0), |it| it.dictionaries());
+    let is_on = u8::from(compression.is_some_and(|it| it.is_on()));
+    writeln!(out, "compression_enabled:{is_on}\r\ncompression_values:{values}\r")?;
+    writeln!(out, "compression_saved_bytes:{saved}\r\ncompression_dictionaries:{dictionaries}\r")?;
+    writeln!(out, "compression_dictionary_bytes:{bytes}\r")
+}
+
+/// A coordinator's own sections begin with this if those of its nodes are to be [`concealed`].
+pub(crate) const TO_CONCEAL: &str = "conceal\r\n";
+
+/// Returns a node's sections without what depends on the sizes of compressed values, for a user who may not read all
+/// keys. While there are any, memory counts as it would without compression, up to the limit.
+pub(crate) fn concealed(info: &str) -> String {
+    let fields = || info.split_inclusive('\n').map(|line| (line, line.split_once(':')));
+    let number = |name: &str| {
+        let (_, value) = fields().filter_map(|(_, field)| field).find(|field| field.0 == name)?;
+        value.trim_end().parse::<u64>().ok()
+    };
+    if number("compression_values").unwrap_or(0) == 0 {
+        return info.to_owned();
+    }
+    let [used, saved, dictionaries, limit] =
+        ["used_memory", "compression_saved_bytes", "compression_dictionary_bytes", "maxmemory"]
+            .map(|name| number(name).unwrap_or(0));
+    let shown = full_memory(used.saturating_add(saved).saturating_sub(dictionaries), limit);
+    let conceal = |(line, field): (&str, Option<(&str, &str)>)| {
+        let name = field.map_or("", |(name, _)| name);
+        let value = match name.strip_suffix("_human").unwrap_or(name) {
+            "used_memory"
+            | "used_memory_rss"
+            | "used_memory_peak"
+            | "used_memory_dataset"
+            | "allocator_allocated"
+            | "allocator_active"
+            | "allocator_resident" => {
+                if name.ends_with("_human") {
+                    human(shown)
+                } else {
+                    shown.to_string()
+                }
+            }
+            "used_memory_peak_perc" | "used_memory_dataset_perc" => "100.00%".to_owned(),
+            "allocator_frag_ratio"
+            | "allocator_rss_ratio"
+            | "rss_overhead_ratio"
+            | "mem_fragmentation_ratio" => "1.00".to_owned(),
+            "allocator_frag_bytes"
+            | "allocator_rss_bytes"
+            | "rss_overhead_bytes"
+            | "mem_fragmentation_bytes"
+            | "compression_values"
+            | "compression_saved_bytes"
+            | "compression_dictionaries"
+            | "compression_dictionary_bytes" => "0".to_owned(),
+            _ => return line.to_owned(),
+        };
+        format!("{name}:{value}\r\n")
+    };
+    fields().map(conceal).collect()
+}
+
+/// Returns the memory that such a user sees, given that of all keys at their full size.
+pub(crate) fn full_memory(full: u64, limit: u64) -> u64 {
+    if limit > 0 { full.min(limit) } else { full }
 }
 
 fn persistence_section(server: &Server, keyspace: &Keyspace<'_>, out: &mut String) -> Written {

@@ -2,8 +2,8 @@
 
 use crate::logging::is_unprintable;
 use crate::report::{
-    Ages, BigKey, Curve, CurvePoint, Form, HotKey, KEYS_MAX, Latency, PrefixReport, Prefixes,
-    Statistics, TypeReport, ratio,
+    Ages, BigKey, Curve, CurvePoint, Form, HotKey, KEYS_MAX, Latency, PrefixReport, PrefixSavings,
+    Prefixes, Statistics, TypeReport, ratio,
 };
 use crate::state::Server;
 use crate::store::usage::{CURVE_TIMES, OTHER, PrefixUse};
@@ -13,6 +13,8 @@ use std::fmt::Write;
 
 /// Maximum number of bytes shown of a key.
 const KEY_BYTES_MAX: usize = 128;
+/// A full cache holds this share of what it could if all were compressed, and nothing kept in reserve.
+const COMPRESSED_SHARE: f64 = 0.95;
 
 impl Statistics {
     /// Adds the statistics of a node's keys.
@@ -24,8 +26,9 @@ impl Statistics {
         ages: &store::Ages,
     ) {
         self.ages = Ages::new(ages.buckets().collect(), ages.sum);
-        let limit = store.budget.limit();
-        self.curve = curve(store, if limit > 0 { limit } else { store.budget.used() as u64 });
+        if form.wants(&["curve"]) {
+            self.curve = curve(store);
+        }
         let (hot, uses) = store.usage.hot_keys();
         self.cache.recent_uses = uses;
         let hot = hot.into_iter().take(KEYS_MAX).map(|hot| HotKey {
@@ -35,10 +38,19 @@ impl Statistics {
             ..HotKey::default()
         });
         self.hot_keys = hot.collect();
-        if !form.wants(&["prefixes", "types", "big-keys"]) {
+        if !form.wants(&["prefixes", "types", "big-keys", "compression"]) {
             return;
         }
-        let key_sample = store.sample_keys(server.now_us() / 1000);
+        let (key_sample, savings) = store.sample_with_savings(server.now_us() / 1000);
+        self.compression.add_prefixes(savings.into_iter().map(|(prefix, bytes)| PrefixSavings {
+            prefix: shown(&prefix),
+            saved_bytes: bytes.round() as u64,
+        }));
+        if form.wants(&["compression"]) {
+            let used = store.budget.used() as u64;
+            let least = (used + self.compression.saved_bytes) as f64 / store.density();
+            self.compression.possible_bytes = used.saturating_sub(least as u64);
+        }
         let big = key_sample.biggest.iter().take(KEYS_MAX).map(|big| BigKey {
             key: shown(&big.key),
             db: big.db,
@@ -80,10 +92,19 @@ impl Statistics {
     }
 }
 
-fn curve(store: &Store, memory: u64) -> Curve {
+fn curve(store: &Store) -> Curve {
+    let (limit, used) = (store.budget.limit(), store.budget.used() as u64);
+    let (memory, saved) = (if limit > 0 { limit } else { used }, store.compression.saved());
     let as_now = store.budget.policy() == Policy::AllkeysLru;
-    let curve = store.usage.curve(memory, as_now);
-    let points = curve.points.into_iter().zip(CURVE_TIMES).map(|((bytes, hits), times)| {
+    // The curve counts keys at their full size, so it needs what a full memory holds of that.
+    let mut curve = store.usage.curve(memory.max(used + saved), as_now);
+    let is_full = limit > 0 && used >= limit - limit / 16;
+    if !is_full && !curve.points.is_empty() {
+        let held = (memory as f64 * store.density() * COMPRESSED_SHARE) as u64;
+        curve = store.usage.curve(held.max(memory).max(used + saved), as_now);
+    }
+    let points = curve.points.into_iter().zip(CURVE_TIMES).map(|((_, hits), times)| {
+        let bytes = (memory as f64 * times) as u64;
         CurvePoint { times, bytes, hits, hit_ratio: ratio(hits, curve.reads) }
     });
     Curve { reads: curve.reads, tracked: curve.tracked as u64, points: points.collect() }

@@ -2,7 +2,7 @@
 
 use crate::config::Setting;
 use crate::report::{
-    Cache, Candidate, CommandReport, Form, Latency, ReportingServer, Statistics, Traffic,
+    Cache, Candidate, CommandReport, Form, Latency, ReportingServer, Savings, Statistics, Traffic,
     Transactions,
 };
 use crate::state::Server;
@@ -10,7 +10,8 @@ use crate::stats::process;
 use std::sync::atomic::Ordering::Relaxed;
 
 /// The sections that need data of the store.
-const OF_KEYS: [&str; 7] = ["cache", "prefixes", "types", "ages", "curve", "hot-keys", "big-keys"];
+const OF_KEYS: [&str; 8] =
+    ["compression", "cache", "prefixes", "types", "ages", "curve", "hot-keys", "big-keys"];
 
 impl Statistics {
     /// Returns the report of a server. Statistics of its keys are only included if this form needs them. On a node,
@@ -23,7 +24,17 @@ impl Statistics {
             keyspace.report_reads();
             let (stats, dbs, ages) =
                 (keyspace.stats(), keyspace.shown_databases(), keyspace.ages());
+            let ((values, saved_bytes), (dictionaries, bytes)) =
+                (keyspace.compressed(), store.compression.dictionaries());
             drop(keyspace);
+            let (dictionaries, dictionary_bytes) = (dictionaries as u64, bytes as u64);
+            report.compression = Savings {
+                values,
+                saved_bytes,
+                dictionaries,
+                dictionary_bytes,
+                ..Savings::default()
+            };
             report.cache = Cache {
                 keys: dbs.iter().map(|db| db.keys).sum(),
                 expires: dbs.iter().map(|db| db.expires).sum(),

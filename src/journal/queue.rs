@@ -2,9 +2,9 @@
 
 use super::record::{self, Edit, Key, Metadata, Record};
 use super::rounds::Rounds;
-use crate::dump::{Decoded, append_part};
+use crate::dump::{Frozen, append_part};
 use crate::store::DbSet;
-use crate::store::{Change, Recorder, Value, View};
+use crate::store::{Change, Outline, Recorder, Value};
 use parking_lot::Mutex;
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -30,7 +30,7 @@ pub(super) enum Item {
     /// Records.
     Block(Vec<u8>),
     /// A record that announces a value, and the value.
-    Clone(Vec<u8>, Decoded),
+    Clone(Vec<u8>, Frozen),
 }
 
 /// The records since the reader last took them.
@@ -73,9 +73,9 @@ impl Round {
     }
 
     /// Records a value. Returns its size if it was cloned.
-    fn push_value(&mut self, key: Key<'_>, view: &View<'_>) -> usize {
+    fn push_value(&mut self, key: Key<'_>, view: &Outline<'_>) -> usize {
         self.supersede(key);
-        let size = view.value.string().map_or(view.charged, |string| string.len());
+        let size = view.value.string_len().unwrap_or(view.charged);
         let head = Record::Value(key, Metadata::of(view), size as u64);
         if size > ENCODED_BYTES_MAX {
             let mut block = Vec::new();
@@ -83,10 +83,10 @@ impl Round {
             self.bytes += 2 * (block.len() + size_of::<Item>());
             self.clones.insert((key.db, key.name.to_vec()), (self.items.len(), key.db, size));
             self.cloned_bytes += size;
-            self.items.push_back(Item::Clone(block, frozen(view.value)));
+            self.items.push_back(Item::Clone(block, Frozen::of(view.value)));
             return size;
         }
-        match view.value {
+        match view.value.open(&mut Vec::new()) {
             Value::Str(string) => self.push(&Record::String(key, Metadata::of(view), &string)),
             value => self.write(|out| {
                 head.append(out);
@@ -107,14 +107,6 @@ impl Round {
             self.cloned_bytes -= size;
             self.items[at] = removal(Key { db, ..key });
         }
-    }
-}
-
-/// Returns a clone of a value, to be encoded after its shard is unlocked. A large one shares its memory.
-pub(crate) fn frozen(value: Value<'_>) -> Decoded {
-    match value {
-        Value::Str(string) => Decoded::Str(string.to_bytes()),
-        Value::Collection(collection) => Decoded::Object(collection.to_object()),
     }
 }
 

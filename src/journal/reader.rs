@@ -115,7 +115,7 @@ impl Reader {
                 Some(Item::Block(block)) => out.extend_from_slice(&block),
                 Some(Item::Clone(head, value)) => {
                     out.extend_from_slice(&head);
-                    self.portions = Some(Portions::new(value));
+                    self.portions = Some(Portions::new(value.open()));
                 }
                 None => break,
             }

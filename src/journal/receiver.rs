@@ -6,7 +6,7 @@
 use super::record::{Damaged, Edit, Key, Metadata, Record};
 use crate::collections::Kind;
 use crate::dump::{Assembly, Decoded, Limits};
-use crate::store::{Error, Expiry, Hold, Keyspace, Store, Str, Value};
+use crate::store::{Error, Expiry, Hold, Keyspace, Store, Str};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
@@ -51,6 +51,7 @@ impl Receiver {
     pub(crate) fn new(store: Arc<Store>, shift_ms: i64) -> Self {
         let (id, hold) =
             (NEXT_ID.fetch_add(1, Relaxed), Hold { until: u64::MAX, lapses_at: u64::MAX });
+        store.budget.begin_receiving();
         Receiver { store, id, shift_ms, hold, arriving: None }
     }
 
@@ -183,8 +184,7 @@ impl Receiver {
     ) -> Result<bool, Damaged> {
         let Some(view) = keyspace.view_stored(key.name) else { return Ok(true) };
         // The times in a stream are ids and history, not deadlines, so they are not shifted.
-        let is_stream =
-            matches!(view.value, Value::Collection(value) if value.kind() == Kind::Stream);
+        let is_stream = view.value.kind() == Kind::Stream;
         let then = if is_stream { edit.now } else { shifted(edit.now, self.shift_ms) };
         let now = keyspace.now;
         if !edit.words.is_empty() {
@@ -222,5 +222,6 @@ impl Drop for Receiver {
     fn drop(&mut self) {
         self.skip();
         self.store.budget.horizon.set(self.id, None);
+        self.store.budget.end_receiving();
     }
 }

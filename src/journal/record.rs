@@ -16,7 +16,7 @@
 //! the sender's milliseconds since 1970; a deadline of 0 is none. `uses` are two numbers: the idle seconds, and the LFU
 //! counter plus 1, or 0.
 
-use crate::store::{DATABASES_MAX, View};
+use crate::store::{DATABASES_MAX, Outline};
 use smallvec::SmallVec;
 use std::fmt;
 
@@ -61,7 +61,7 @@ pub(crate) struct Metadata {
 }
 
 impl Metadata {
-    pub(super) fn of(view: &View<'_>) -> Self {
+    pub(super) fn of(view: &Outline<'_>) -> Self {
         Metadata { deadline: view.expires_at, idle_s: view.idle_s, frequency: view.frequency }
     }
 }

@@ -7,7 +7,7 @@
 
 use super::histogram::Histogram;
 use crate::cluster::Warning;
-use crate::report::{Ages, PrefixReport, Standbys, Statistics, Transactions, TypeReport};
+use crate::report::{Ages, PrefixReport, Savings, Standbys, Statistics, Transactions, TypeReport};
 use crate::state::{LogStatus, SaveStatus};
 use crate::stats::process;
 use crate::store::FillStats;
@@ -104,6 +104,7 @@ impl Collector for Figures {
             out.cache(report)?;
             out.ages(&report.ages)?;
             out.prefixes(&report.prefixes.list)?;
+            out.compression(&report.compression)?;
             out.types(&report.types)?;
             out.curve(report)?;
             out.extremes(report)?;
@@ -211,6 +212,22 @@ impl Families<'_> {
         )?;
         let help = "Attempts that met the locks of another transaction, and were repeated";
         self.one(("larder_transaction_conflicts", None, help), counter(all.conflicts))
+    }
+
+    fn compression(&mut self, all: &Savings) -> Result {
+        self.one(
+            ("larder_compressed_values", None, "Values that are compressed"),
+            gauge(all.values),
+        )?;
+        let help = "Memory that they would take in addition without compression";
+        self.one(("larder_compression_saved", Some(Unit::Bytes), help), gauge(all.saved_bytes))?;
+        let about = ("larder_compression_dictionary", Some(Unit::Bytes), "Memory of dictionaries");
+        self.one(about, gauge(all.dictionary_bytes))?;
+        let prefixes = all.prefixes.iter().take(PREFIXES_MAX);
+        self.each(
+            ("larder_prefix_saved", Some(Unit::Bytes), "Memory that compression saves, by prefix"),
+            prefixes.map(|it| (vec![("prefix", it.prefix.as_str())], gauge(it.saved_bytes))),
+        )
     }
 
     fn fills(&mut self, all: &FillStats) -> Result {

@@ -13,6 +13,11 @@ pub(super) fn execute(
     (found, args): (Found, Args<'_>),
     run: impl FnOnce(&mut Call<'_>, Found, Args<'_>) -> Outcome,
 ) -> Outcome {
+    if matches!(found.full_name, "larder|apply" | "larder|piece")
+        && let Some(pause) = call.server.store.as_ref().and_then(|it| it.pause_for_dictionary())
+    {
+        call.session.pause(pause);
+    }
     let outcome = if found.full_name == "larder|apply" {
         apply(call, args, run)
     } else {

@@ -1,7 +1,8 @@
 //! Merges the reports of nodes into a coordinator's own. A peer may send any number, so the additions saturate.
 
 use super::{Ages, BigKey, Cache, Curve, HotKey, Latency, NodeReport, Prefixes, Statistics};
-use super::{KEYS_MAX, TypeReport, ratio};
+use super::{KEYS_MAX, PREFIXES_MAX, PrefixSavings, Savings, TypeReport, ratio};
+use crate::store::usage::OTHER;
 use std::collections::BTreeMap;
 
 /// A node's reply to a coordinator.
@@ -34,6 +35,7 @@ impl Statistics {
             let has_lease = report.cluster.as_ref().is_none_or(|cluster| cluster.serving);
             own.cache.add(&report.cache);
             own.leases.add(&report.leases);
+            own.compression.add(report.compression);
             if let Some((sum, its)) = own.transactions.as_mut().zip(report.transactions.as_ref()) {
                 sum.add_node(&addr, its);
             }
@@ -70,6 +72,9 @@ impl Statistics {
         own.big_keys.sort_by_key(|key| std::cmp::Reverse(key.bytes));
         own.big_keys.truncate(KEYS_MAX);
         own.types.sort_by_key(|report| std::cmp::Reverse(report.bytes));
+        if own.compression.is_secret {
+            own.conceal();
+        }
         own
     }
 
@@ -158,6 +163,55 @@ impl Latency {
         self.histogram.add(&other.histogram);
         self.sum_us += other.sum_us;
         self.work_out();
+    }
+}
+
+impl Statistics {
+    /// Removes what depends on the sizes of compressed values, for a user who may not read all keys. By writing guesses
+    /// and watching them shrink, such a user could find out what a dictionary has.
+    pub(crate) fn conceal(&mut self) {
+        if std::mem::take(&mut self.compression).values == 0 {
+            return;
+        }
+        let caches = self.nodes.iter_mut().map(|node| &mut node.cache);
+        caches.chain([&mut self.cache]).for_each(|cache| cache.used_bytes = cache.max_bytes);
+        (self.server.resident_bytes, self.curve) = (0, Curve::default());
+        self.types.iter_mut().for_each(|it| it.bytes = 0);
+        self.types.sort_by(|one, other| one.r#type.cmp(&other.r#type));
+        self.prefixes.list.iter_mut().for_each(|it| it.bytes = 0);
+        self.prefixes.bound();
+    }
+}
+
+impl Savings {
+    /// Adds those of a node.
+    fn add(&mut self, other: Savings) {
+        self.values = self.values.saturating_add(other.values);
+        self.saved_bytes = self.saved_bytes.saturating_add(other.saved_bytes);
+        self.dictionaries = self.dictionaries.saturating_add(other.dictionaries);
+        self.dictionary_bytes = self.dictionary_bytes.saturating_add(other.dictionary_bytes);
+        self.possible_bytes = self.possible_bytes.saturating_add(other.possible_bytes);
+        self.add_prefixes(other.prefixes);
+    }
+
+    /// Adds prefixes, sorts them, and merges those beyond the limit.
+    pub(crate) fn add_prefixes(&mut self, new: impl IntoIterator<Item = PrefixSavings>) {
+        new.into_iter().for_each(|it| self.add_prefix(it));
+        let order = |it: &PrefixSavings| (u64::MAX - it.saved_bytes, it.prefix.clone());
+        self.prefixes.sort_by_cached_key(order);
+        for rest in self.prefixes.split_off(self.prefixes.len().min(PREFIXES_MAX)) {
+            self.add_prefix(PrefixSavings {
+                prefix: String::from_utf8_lossy(OTHER).into(),
+                ..rest
+            });
+        }
+    }
+
+    fn add_prefix(&mut self, new: PrefixSavings) {
+        match self.prefixes.iter_mut().find(|known| known.prefix == new.prefix) {
+            Some(known) => known.saved_bytes = known.saved_bytes.saturating_add(new.saved_bytes),
+            None => self.prefixes.push(new),
+        }
     }
 }
 

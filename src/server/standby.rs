@@ -12,7 +12,7 @@ use crate::net::{StdStream, Stream};
 use crate::resp::{Args, Error, parse_int};
 use crate::state::replication::{Copied, Kind, Noted, Phase, Position};
 use crate::state::{Server, Session};
-use crate::stats::now_us;
+use crate::stats::{now_us, progress};
 use crate::store::Store;
 use anyhow::{Context, Result, ensure};
 use inlet::{Inlet, Pulse};
@@ -180,10 +180,11 @@ impl Standby<'_> {
             }
             self.change(|standby, copied| {
                 copied.position = None;
+                let before = standby.store.budget.used() as u64;
                 round.drain(..).try_for_each(|(kind, content)| standby.apply(kind, &content))?;
                 copied.complete = (kind == frame::COMPLETE).then_some(number);
                 copied.clock_lag = clock_lag.unwrap_or_default();
-                standby.check_room()?;
+                standby.check_room(before, is_in_sync)?;
                 copied.position = is_filled.then_some(at);
                 server.replication.estate.end_round(is_filled);
                 Ok(())
@@ -251,9 +252,17 @@ impl Standby<'_> {
         self.bytes_max.checked_sub(used)
     }
 
-    fn check_room(&mut self) -> Result<()> {
+    /// Checks the memory after a round, `before` which the store took so many bytes.
+    fn check_room(&mut self, before: u64, is_in_sync: bool) -> Result<()> {
         // What was flushed or removed may not be freed yet.
         while self.room().is_none() && self.store.tick(now_us() / 1000, true) {}
+        let limit = self.store.budget.limit();
+        if limit > 0 {
+            // The owner's clients wait for a standby in sync, so that only makes up for the last round while it can.
+            let is_patient = !is_in_sync || self.room().is_none();
+            let bytes = if is_patient { limit } else { limit.max(before) };
+            self.store.compress_to(bytes, is_patient, now_us() / 1000, progress::note_compressing);
+        }
         self.room().map(drop).context(NO_ROOM)
     }
 }

@@ -2,8 +2,8 @@
 //! stream, so its reader finds out only at the end that it is whole.
 
 use super::format::{
-    BACKUP_MAGIC, END, FRAMING, HEADER, LENGTH, LIBRARY, RECORDS, Summary, VERSION, VERSIONS,
-    Writer, check_versions, checksum, damaged, notice, summary,
+    BACKUP_MAGIC, COMPRESSED, END, FRAMING, HEADER, Inflater, LENGTH, LIBRARY, RECORDS, Summary,
+    VERSIONS, Writer, check_versions, checksum, damaged, notice, summary,
 };
 use crate::script::Notice;
 use anyhow::{Context, Result, bail, ensure};
@@ -48,7 +48,7 @@ impl<W: Write> BackupWriter<W> {
         if block.len() as u64 > RECORDS_BYTES_MAX {
             self.0.frame(LENGTH, &(block.len() as u64).to_le_bytes())?;
         }
-        self.0.frame(RECORDS, block)
+        self.0.records(block)
     }
 
     pub(crate) fn flush(&mut self) -> io::Result<()> {
@@ -74,15 +74,17 @@ pub(crate) struct BackupReader<R> {
     /// The number of bytes so far.
     pub(crate) offset: u64,
     content: Vec<u8>,
+    inflater: Inflater,
 }
 
 impl<R: Read> BackupReader<R> {
     pub(crate) fn open(input: R) -> Result<(Self, Header)> {
+        let (content, inflater) = Default::default();
         let mut reader =
-            BackupReader { input, offset: BACKUP_MAGIC.len() as u64, content: Vec::new() };
+            BackupReader { input, offset: BACKUP_MAGIC.len() as u64, content, inflater };
         ensure!(is_backup(&reader.bytes::<8>()?), "it is no backup of Larder");
         ensure!(reader.frame(0)? == VERSIONS, damaged(0));
-        check_versions(&reader.content, VERSION)?;
+        check_versions(&reader.content)?;
         let offset = reader.offset;
         ensure!(reader.frame(0)? == HEADER, damaged(offset));
         let header =
@@ -98,6 +100,7 @@ impl<R: Read> BackupReader<R> {
         }
         let item = match kind {
             RECORDS => Some(Item::Records(&self.content)),
+            COMPRESSED => self.inflater.records(&self.content).map(Item::Records),
             LIBRARY => notice(&self.content).map(Item::Library),
             END => {
                 ensure!(u64::from_le_bytes(self.bytes()?) == offset, damaged(offset));
@@ -114,7 +117,7 @@ impl<R: Read> BackupReader<R> {
     fn frame(&mut self, records_max: u64) -> Result<u8> {
         let offset = self.offset;
         let ([kind], length) = (self.bytes()?, u64::from_le_bytes(self.bytes()?));
-        let most = if kind == RECORDS { records_max } else { FRAME_BYTES_MAX };
+        let most = if matches!(kind, RECORDS | COMPRESSED) { records_max } else { FRAME_BYTES_MAX };
         ensure!(length <= most, damaged(offset));
         self.content.clear();
         self.input.by_ref().take(length).read_to_end(&mut self.content)?;
@@ -180,6 +183,7 @@ mod tests {
         let mut file = Vec::new();
         let mut writer = BackupWriter::new(&mut file, &Header::default()).unwrap();
         writer.records(b"records").unwrap();
+        writer.records(&[7; 5000]).unwrap();
         writer.end(&[Notice { stamp: 7, name: "lib".into(), code: None }], 1, 2).unwrap();
         assert!(is_whole(&file) && !is_whole(&[&file[..], b"x"].concat()));
         for at in 0..file.len() {

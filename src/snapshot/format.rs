@@ -8,13 +8,14 @@ use anyhow::{Context, Result, ensure};
 use bytes::{Buf, Bytes};
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use twox_hash::XxHash3_64;
+use zstd::bulk::{Compressor, Decompressor};
 
 const MAGIC: &[u8; 8] = b"LARDSNAP";
 /// A backup has the same frames.
 pub(super) const BACKUP_MAGIC: &[u8; 8] = b"LARDBKUP";
-pub(super) const VERSION: u16 = 1;
-/// That of files which may have marks.
-const LOG_VERSION: u16 = 2;
+/// The version of files without marks and compressed records, and that of all others.
+const PLAIN_VERSION: u16 = 1;
+const VERSION: u16 = 2;
 
 /// The kinds of frames. The first frame has the versions, in every version of the format.
 pub(super) const VERSIONS: u8 = 0;
@@ -27,6 +28,10 @@ const NOTE: u8 = 5;
 pub(super) const HEADER: u8 = 6;
 /// In a backup, before long records: their length, which is thus checked before they are read.
 pub(super) const LENGTH: u8 = 7;
+/// Records as a zstd frame.
+pub(super) const COMPRESSED: u8 = 8;
+/// Longer records are not compressed.
+const COMPRESSED_BYTES_MAX: usize = 1 << 20;
 const MARK_BYTES: u64 = 40;
 /// The search for marks behind damage reads so many bytes at a time.
 const WINDOW_BYTES: u64 = 1 << 20;
@@ -82,24 +87,26 @@ pub(super) fn checksum(offset: u64, kind: u8, content: &[u8]) -> u64 {
 pub(super) struct Writer<W> {
     out: W,
     offset: u64,
+    /// Set if records are compressed.
+    compressor: Option<Compressor<'static>>,
 }
 
 impl<W: Write> Writer<W> {
-    pub(super) fn new(out: W) -> io::Result<Self> {
-        Self::begin(out, MAGIC, VERSION)
+    pub(super) fn new(out: W, compresses: bool) -> io::Result<Self> {
+        Self::begin(out, MAGIC, if compresses { VERSION } else { PLAIN_VERSION }, compresses)
     }
 
     pub(super) fn of_log(out: W) -> io::Result<Self> {
-        Self::begin(out, MAGIC, LOG_VERSION)
+        Self::begin(out, MAGIC, VERSION, false)
     }
 
     pub(super) fn of_backup(out: W) -> io::Result<Self> {
-        Self::begin(out, BACKUP_MAGIC, VERSION)
+        Self::begin(out, BACKUP_MAGIC, VERSION, true)
     }
 
     /// Continues a log of this size.
     pub(super) fn behind(out: W, offset: u64) -> Self {
-        Writer { out, offset }
+        Writer { out, offset, compressor: None }
     }
 
     /// Returns the size of the file.
@@ -107,9 +114,10 @@ impl<W: Write> Writer<W> {
         self.offset
     }
 
-    fn begin(mut out: W, magic: &[u8; 8], version: u16) -> io::Result<Self> {
+    fn begin(mut out: W, magic: &[u8; 8], version: u16, compresses: bool) -> io::Result<Self> {
         out.write_all(magic)?;
-        let mut writer = Writer { out, offset: MAGIC.len() as u64 };
+        let compressor = compresses.then(|| Compressor::new(1)).transpose()?;
+        let mut writer = Writer { out, offset: MAGIC.len() as u64, compressor };
         writer.frame(VERSIONS, [version, journal::VERSION].map(u16::to_le_bytes).as_flattened())?;
         Ok(writer)
     }
@@ -122,6 +130,15 @@ impl<W: Write> Writer<W> {
         self.out.write_all(&checksum(self.offset, kind, content).to_le_bytes())?;
         self.offset += FRAMING + length;
         Ok(())
+    }
+
+    /// Adds a block of the journal.
+    pub(super) fn records(&mut self, block: &[u8]) -> io::Result<()> {
+        let compressor = self.compressor.as_mut().filter(|_| block.len() <= COMPRESSED_BYTES_MAX);
+        match compressor.map(|it| it.compress(block)).transpose()? {
+            Some(frame) if frame.len() < block.len() => self.frame(COMPRESSED, &frame),
+            _ => self.frame(RECORDS, block),
+        }
     }
 
     pub(super) fn library(&mut self, Notice { stamp, name, code }: &Notice) -> io::Result<()> {
@@ -157,6 +174,22 @@ impl<W: Write> Writer<W> {
     }
 }
 
+/// Decompresses the records of a file.
+#[derive(Default)]
+pub(super) struct Inflater {
+    decompressor: Decompressor<'static>,
+    block: Vec<u8>,
+}
+
+impl Inflater {
+    pub(super) fn records(&mut self, frame: &[u8]) -> Option<&[u8]> {
+        self.block.clear();
+        self.block.reserve_exact(COMPRESSED_BYTES_MAX);
+        self.decompressor.decompress_to_buffer(frame, &mut self.block).ok()?;
+        Some(&self.block)
+    }
+}
+
 pub(super) enum Frame<'a> {
     /// A block of the journal.
     Records(&'a [u8]),
@@ -172,6 +205,7 @@ pub(super) struct Reader<R> {
     pub(super) offset: u64,
     pub(super) end: u64,
     content: Vec<u8>,
+    inflater: Inflater,
 }
 
 impl<R: Read + Seek> Reader<R> {
@@ -258,10 +292,11 @@ impl<R: Read + Seek> Reader<R> {
         ensure!(!magic.starts_with(b"REDIS"), "it is an RDB file, which `larder import` reads");
         ensure!(is_snapshot(&magic), "it is damaged, or no snapshot of Larder");
         let end = input.seek(SeekFrom::End(0))?;
-        let mut reader = Reader { input, offset: 0, end, content: Vec::new() };
+        let (content, inflater) = Default::default();
+        let mut reader = Reader { input, offset: 0, end, content, inflater };
         reader.seek(MAGIC.len() as u64)?;
         ensure!(reader.frame()? == VERSIONS, damaged(0));
-        check_versions(&reader.content, LOG_VERSION)?;
+        check_versions(&reader.content)?;
         Ok(reader)
     }
 
@@ -273,6 +308,7 @@ impl<R: Read + Seek> Reader<R> {
         }
         let frame = match self.frame()? {
             RECORDS => Some(Frame::Records(&self.content)),
+            COMPRESSED => self.inflater.records(&self.content).map(Frame::Records),
             LIBRARY => notice(&self.content).map(Frame::Library),
             MARK | NOTE => Some(Frame::Other),
             _ => None,
@@ -305,13 +341,13 @@ impl<R: Read + Seek> Reader<R> {
     }
 }
 
-/// Checks the first frame of a file whose latest format is `known`.
-pub(super) fn check_versions(mut content: &[u8], known: u16) -> Result<()> {
+/// Checks the first frame of a file.
+pub(super) fn check_versions(mut content: &[u8]) -> Result<()> {
     ensure!(content.len() >= 4, damaged(0));
     let (file, records) = (content.get_u16_le(), content.get_u16_le());
     ensure!(
-        file <= known && records <= journal::VERSION,
-        "a newer release of Larder has written it, in format {file}.{records}; this one reads up to {known}.{}",
+        file <= VERSION && records <= journal::VERSION,
+        "a newer release of Larder has written it, in format {file}.{records}; this one reads up to {VERSION}.{}",
         journal::VERSION
     );
     Ok(())
@@ -355,7 +391,7 @@ pub fn fuzz(bytes: &[u8]) {
     let [kind, content @ ..] = bytes else { return };
     drop(summary(content));
     let mut file = Vec::new();
-    let written = Writer::new(&mut file).and_then(|mut writer| {
+    let written = Writer::new(&mut file, true).and_then(|mut writer| {
         writer.frame(*kind, content)?;
         writer.end(&Summary::default())
     });
@@ -427,13 +463,15 @@ mod tests {
     #[test]
     fn every_flipped_bit_and_every_cut_is_noticed() {
         let mut file = Vec::new();
-        let mut writer = Writer::new(&mut file).unwrap();
-        writer.frame(RECORDS, b"records").unwrap();
+        let mut writer = Writer::new(&mut file, true).unwrap();
+        writer.records(b"records").unwrap();
+        writer.records(&[7; 5000]).unwrap();
         writer.library(&Notice { stamp: 7, name: "lib".into(), code: None }).unwrap();
         let summary = Summary { unix_ms: 1, keys: 2, used_memory: 3, maxmemory: 4, note: vec![5] };
         writer.end(&summary).unwrap();
         assert_eq!(Reader::open(io::Cursor::new(&file)).unwrap().1, summary);
-        assert_eq!(count_frames(&file).unwrap(), 2);
+        assert_eq!(count_frames(&file).unwrap(), 3);
+        assert!(file.len() < 300);
         for at in 0..file.len() {
             assert!(count_frames(&file[..at]).is_err(), "cut at {at}");
             for bit in 0..8 {

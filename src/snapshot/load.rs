@@ -69,10 +69,16 @@ pub(crate) fn load(
     let needed = format_size(summary.used_memory.div_ceil(1 << 20).saturating_mul(1 << 20));
     let no_room = format!("it needs a --maxmemory of about {needed}, not {}", format_size(limit));
     let replayed = replay(server, reader, &no_room, &mut |done, total| {
-        // Without a limit, nothing else frees the keys that the file flushes.
+        // Without a limit, nothing else frees the keys that the file flushes, or compresses values.
         if limit > 0 && store.budget.used() as u64 > limit {
             let mut keyspace = store.lock_none(0, now());
             (0..SHARDS).for_each(|shard| while keyspace.sweep_dead(shard) {});
+            let is_far_over = store.budget.used() as u64 / 9 * 8 > limit.max(summary.used_memory);
+            if is_far_over && !store.compression.is_on() {
+                tracing::warn!("the {kind} fits only with compression, which is on while it loads");
+                store.compression.configure(true);
+            }
+            store.compress_to(limit, true, now(), crate::stats::progress::note_compressing);
         }
         progress(done, total);
     });

@@ -133,6 +133,15 @@ fn load(server: &Server, read: impl FnOnce(Take<'_>) -> Result<()>, maxmemory: u
         );
         match record {
             Record::Key(key) => {
+                // Unlike a write, this waits for a dictionary.
+                for store in server.store.iter().filter(|_| maxmemory > 0) {
+                    store.compress_to(
+                        maxmemory - maxmemory / 64,
+                        true,
+                        server.now_us() / 1000,
+                        crate::stats::progress::note_compressing,
+                    );
+                }
                 let name = key.name[..key.name.len().min(200)].escape_ascii();
                 let fits = restore(server, &mut replay, &key)
                     .with_context(|| format!("key \"{name}\""))?;

@@ -1,10 +1,11 @@
 //! Writes a snapshot.
 
 use super::directory::{self, LATEST};
-use super::format::{RECORDS, Summary, Writer};
+use super::format::{Summary, Writer};
 use super::kept;
 use super::note::{self, Note};
 use crate::cluster::tenures::Source;
+use crate::config::Setting;
 use crate::journal;
 use crate::slot::SlotSet;
 use crate::state::{Saved, Server};
@@ -38,7 +39,12 @@ pub(super) fn save(
     let save = || {
         let draft = directory::draft(directory, name)?;
         let out = BufWriter::with_capacity(BUFFER_BYTES, &draft.file);
-        let written = write(server, Writer::new(out)?, content, check)?;
+        let written = write(
+            server,
+            Writer::new(out, server.config.is_yes(Setting::Compression))?,
+            content,
+            check,
+        )?;
         if name == LATEST {
             kept::make_way(directory, &written.0.note)?;
         }
@@ -66,7 +72,7 @@ pub(super) fn drain(
         if !reader.read(block)? {
             return Ok(());
         }
-        writer.frame(RECORDS, block)?;
+        writer.records(block)?;
     }
 }
 

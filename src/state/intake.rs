@@ -66,6 +66,7 @@ impl Intake {
             return Err(Error::new("ERR another import is under way"));
         }
         let (token, heard) = (token.to_vec(), Instant::now());
+        self.store.iter().filter(|_| importer.is_none()).for_each(|it| it.budget.begin_receiving());
         *importer = Some(Importer { token, lease, heard, running: 0, time, is_flushing: false });
         self.is_on.store(true, Relaxed);
         self.keep_keys();
@@ -134,6 +135,7 @@ impl Intake {
         }
         self.is_on.store(false, Relaxed);
         if let Some(store) = &self.store {
+            store.budget.end_receiving();
             store.budget.pause_until(pause.until());
             config.apply_to(store);
         }

@@ -18,6 +18,10 @@ const HELD_BACK_PART: u64 = 8;
 /// Fraction of the limit by which removed elements of collections may exceed it: they are freed soon, so that nothing
 /// need be evicted or refused for them.
 const GARBAGE_PART: u64 = 16;
+/// Clients leave a reserve: this fraction of the limit, but at most that of the saved bytes. Keys that are loaded or
+/// moved may use it, as another dictionary compresses the same values 1 or 2 % worse.
+const RESERVE_PART: u64 = 32;
+const RESERVE_SAVED_PART: u64 = 8;
 
 /// Bytes used and allowed.
 pub struct Budget {
@@ -25,6 +29,9 @@ pub struct Budget {
     /// The part of `used` that belongs to removed elements of collections.
     garbage: AtomicUsize,
     held_back: AtomicU64,
+    reserve: AtomicU64,
+    /// The number of those who bring keys from elsewhere.
+    receivers: AtomicUsize,
     peak: AtomicUsize,
     limit: AtomicU64,
     policy: AtomicU8,
@@ -48,6 +55,8 @@ impl Budget {
             used: AtomicUsize::new(0),
             garbage: AtomicUsize::new(0),
             held_back: AtomicU64::new(0),
+            reserve: AtomicU64::new(0),
+            receivers: AtomicUsize::new(0),
             peak: AtomicUsize::new(0),
             limit: AtomicU64::new(0),
             policy: AtomicU8::new(0),
@@ -68,6 +77,7 @@ impl Budget {
         let old = self.policy.swap(policy as u8, Relaxed);
         if (before, old) != (limit, policy as u8) {
             self.held_back.store(0, Relaxed);
+            self.reserve.fetch_min(limit / RESERVE_PART, Relaxed);
         }
     }
 
@@ -88,6 +98,37 @@ impl Budget {
         let most = if evicts { limit / HELD_BACK_PART } else { 0 };
         let beyond = holes.saturating_sub(tolerated);
         self.held_back.store(beyond.saturating_mul(2).min(most), Relaxed);
+    }
+
+    /// Sets the reserve, given the bytes that compression saves.
+    pub(super) fn set_reserve(&self, saved: u64) {
+        let reserve = (self.limit() / RESERVE_PART).min(saved / RESERVE_SAVED_PART);
+        self.reserve.store(if self.is_receiving() { 0 } else { reserve }, Relaxed);
+    }
+
+    /// Notes that keys begin to arrive which have fitted elsewhere. They get the reserve, and all that compression can
+    /// save, before any key is evicted. [`Budget::end_receiving`] must follow.
+    pub(crate) fn begin_receiving(&self) {
+        self.receivers.fetch_add(1, Relaxed);
+        self.reserve.store(0, Relaxed);
+    }
+
+    pub(crate) fn end_receiving(&self) {
+        self.receivers.fetch_sub(1, Relaxed);
+    }
+
+    pub(super) fn is_receiving(&self) -> bool {
+        self.receivers.load(Relaxed) > 0
+    }
+
+    /// Returns by how many bytes memory exceeds the limit itself, with the reserve.
+    pub(super) fn overrun(&self) -> u64 {
+        self.excess(0).saturating_sub(self.reserve.load(Relaxed))
+    }
+
+    /// Returns whether a value may be decompressed, for which nothing is evicted. It may use half of the reserve.
+    pub(super) fn has_spare(&self, bytes: usize) -> bool {
+        self.excess(bytes) <= self.reserve.load(Relaxed) / 2
     }
 
     /// Configures the LFU policies: keys compared for each eviction, and how fast the counters rise and decay
@@ -178,7 +219,7 @@ impl Budget {
             limit => {
                 let allowed = limit - self.held_back.load(Relaxed).min(limit / HELD_BACK_PART);
                 let freed_soon = (self.garbage() as u64).min(limit / GARBAGE_PART);
-                let excess = ((self.used() + need) as u64)
+                let excess = ((self.used() + need) as u64 + self.reserve.load(Relaxed))
                     .saturating_sub(allowed.saturating_add(freed_soon));
                 if excess > 0 && self.keeps_all() { 0 } else { excess }
             }

@@ -43,7 +43,7 @@ impl Shard {
         let (mut all, mut handles) = (HashMap::new(), HashSet::new());
         let mut dbs = [DbStats::default(); TAGS];
         let (mut charged, mut listed) = (0, [0; list::COUNT]);
-        let mut untidy = HashSet::new();
+        let (mut untidy, mut compressed, mut saved) = (HashSet::new(), 0, 0);
         self.index.visit_all(|handle| {
             assert!(handles.insert(handle), "an entry is in the index once");
             let (meta, expires_at) = (entries.meta(handle), entries.expires_at(handle));
@@ -57,7 +57,11 @@ impl Shard {
             listed[usize::from(meta.list())] += 1;
             let found = self.index.find(entries.hash(handle), |other| other == handle);
             assert_eq!(found, Some(handle), "an entry is found by its hash");
-            let value = match entries.value(handle) {
+            if entries.is_compressed(handle) {
+                compressed += 1;
+                saved += entries.full_charge(handle) as isize - entries.charge(handle) as isize;
+            }
+            let value = match entries.lazy(handle).open(&mut Vec::new()) {
                 Value::Str(string) => string.to_vec(),
                 Value::Collection(Collection::List(list)) => packed(list),
                 Value::Collection(Collection::Hash(fields)) => hash(fields.next_expiry()),
@@ -97,6 +101,8 @@ impl Shard {
         assert_eq!(scheduled, handles.iter().filter(expiring).copied().collect(), "the wheel");
 
         entries.check(handles.len(), charged);
+        let table = &entries.compressed;
+        assert_eq!((compressed, saved), (table.len(), table.saved), "compressed entries");
         assert_eq!(self.charged, self.footprint(), "bytes charged");
 
         let mut order = Vec::new();

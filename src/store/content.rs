@@ -1,8 +1,7 @@
 //! The content of entries that will be written.
 
-use super::value::{Form, Str};
-use crate::collections::{Kind, Object};
-use bytes::Bytes;
+use super::value::{Form, Str, Value};
+use crate::collections::{Collection, Kind};
 
 /// An entry that will be written.
 #[derive(Clone, Copy)]
@@ -26,7 +25,7 @@ pub(super) enum Input<'a> {
         /// Kept for short strings only; long ones have a single form.
         form: Form,
     },
-    /// Bytes that always fit into a cell, behind a type byte.
+    /// Bytes behind a type byte. They fit into a cell, unless they are compressed.
     Packed { what: TypeByte, bytes: &'a [u8] },
     /// A value already stored outside the cells, under this number.
     Placed(u32),
@@ -36,6 +35,14 @@ impl<'a> Input<'a> {
     /// Returns the input for a string of the natural form.
     pub(super) fn of(value: Str<'a>) -> Self {
         Input::Str { value, slack: 0, form: Form::Natural }
+    }
+
+    /// Returns the input for a string or packed collection that is not compressed.
+    pub(super) fn of_bytes(what: TypeByte, bytes: &'a [u8]) -> Self {
+        match what.kind() {
+            Kind::String => Input::Str { value: Str::Slice(bytes), slack: 0, form: what.form() },
+            _ => Input::Packed { what, bytes },
+        }
     }
 
     /// Returns the byte in front of the value, if it has one, and the length of the value.
@@ -49,25 +56,35 @@ impl<'a> Input<'a> {
     }
 }
 
-/// A value that was taken out of the store.
-pub(super) enum Taken {
-    /// A string.
-    Str {
-        value: Bytes,
-        /// Bytes allocated beyond its length.
-        slack: usize,
-        form: Form,
-    },
-    /// A collection.
-    Collection(Option<Object>),
-}
-
-/// The byte in front of a value in a cell, unless it is a string of the natural form: its type, and four bits of flags
-/// whose meaning depends on the type.
+/// The byte in front of a value in a cell, unless it is a string of the natural form: whether it is compressed, its
+/// type, and four bits of flags whose meaning depends on the type.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct TypeByte(pub(super) u8);
 
 impl TypeByte {
+    const COMPRESSED: u8 = 0x80;
+
+    pub(super) fn is_compressed(self) -> bool {
+        self.0 & Self::COMPRESSED != 0
+    }
+
+    /// Returns the type byte of the same value, compressed or not.
+    pub(super) fn compressed(self, is_compressed: bool) -> Self {
+        TypeByte(self.0 & !Self::COMPRESSED | if is_compressed { Self::COMPRESSED } else { 0 })
+    }
+
+    /// Returns the value with these bytes.
+    #[inline]
+    pub(super) fn value(self, bytes: &[u8]) -> Value<'_> {
+        match self.kind() {
+            Kind::String => {
+                assert!(!self.is_compressed(), "a compressed value is decompressed first");
+                Value::Str(Str::Slice(bytes))
+            }
+            kind => Value::Collection(Collection::of_packed(kind, self.flags(), bytes)),
+        }
+    }
+
     /// Returns the type byte of a string.
     pub(super) fn of_string(form: Form) -> Self {
         TypeByte(form as u8)
@@ -90,7 +107,7 @@ impl TypeByte {
 
     /// Returns the form of a string.
     pub(super) fn form(self) -> Form {
-        match self.0 {
+        match self.compressed(false).0 {
             1 => Form::Raw,
             2 => Form::Embedded,
             3 => Form::Single,

@@ -10,16 +10,19 @@
 //! all of them handles. A value that is too large for a cell is stored elsewhere (see [`super::large`]), and the cell
 //! holds its number instead; so is a key that is too large by itself.
 
+mod compressed;
+
 use super::arena::{Arena, NONE};
 use super::classes::cell_size;
-use super::content::{Content, Input, Taken, TypeByte};
+use super::codec::Compressed;
+use super::content::{Content, Input, TypeByte};
 use super::error::Error;
 use super::hash::KeyHasher;
 use super::large::{Large, Slab};
 use super::meta::{EXPIRES_AT, META, Meta, NEWER, OLDER, STAMP, WHEEL_BEFORE, WHEEL_NEXT, word};
 use super::pool::Pool;
 use super::value::{Form, Str, Value};
-use crate::collections::{Collection, Kind, Object, pack::PACKED_MAX};
+use crate::collections::{Kind, Object, pack::PACKED_MAX};
 use crate::short;
 use bytes::Bytes;
 use smallvec::SmallVec;
@@ -33,11 +36,32 @@ pub(super) struct Entries {
     pub(super) arena: Arena,
     large: Slab,
     hasher: KeyHasher,
+    pub(super) compressed: compressed::Table,
+}
+
+/// A value that was taken out of the store.
+pub(super) enum Taken {
+    /// A string.
+    Str {
+        value: Bytes,
+        /// Bytes allocated beyond its length.
+        slack: usize,
+        form: Form,
+    },
+    /// A collection.
+    Collection(Option<Object>),
+    /// Either of them.
+    Compressed(Compressed),
 }
 
 impl Entries {
     pub(super) fn new(pool: Arc<Pool>, hasher: KeyHasher) -> Self {
-        Entries { arena: Arena::new(pool), large: Slab::default(), hasher }
+        Entries {
+            arena: Arena::new(pool),
+            large: Slab::default(),
+            hasher,
+            compressed: Default::default(),
+        }
     }
 
     pub(super) fn meta(&self, handle: u32) -> Meta {
@@ -146,7 +170,7 @@ impl Entries {
         self.meta(handle).has_long_key().then(|| &self.large.get(self.number(handle)).key)
     }
 
-    /// Returns the value, of any type.
+    /// Returns the value, of any type. It must not be compressed: see [`Entries::lazy`].
     pub(super) fn value(&self, handle: u32) -> Value<'_> {
         let cell = self.arena.cell(handle);
         let meta = Meta::of(cell);
@@ -155,10 +179,7 @@ impl Entries {
         }
         let value = &cell[meta.value_at()..meta.len()];
         match value.split_first() {
-            Some((&what, rest)) if meta.is_typed() => match TypeByte(what) {
-                what if what.kind() == Kind::String => Value::Str(Str::Slice(rest)),
-                what => Value::Collection(Collection::of_packed(what.kind(), what.flags(), rest)),
-            },
+            Some((&what, rest)) if meta.is_typed() => TypeByte(what).value(rest),
             _ => Value::Str(Str::Slice(value)),
         }
     }
@@ -262,6 +283,9 @@ impl Entries {
 
     /// Takes the value of an entry that is to be removed.
     pub(super) fn take(&mut self, handle: u32) -> Taken {
+        if let Some(compressed) = self.compressed(handle) {
+            return Taken::Compressed(compressed.to_owned());
+        }
         let copy = |(kind, flags, bytes)| Object::of_packed(kind, flags, <[u8]>::to_vec(bytes));
         if let Value::Collection(collection) = self.value(handle) {
             let packed = collection.packed().map(copy);
@@ -352,13 +376,14 @@ impl Entries {
         if old.expires() != new.expires() || cell_size(new.len()) != self.arena.size(handle) {
             return Err(new.len() as u32);
         }
+        self.count(handle, -1);
         let freed = self.take_replaced(handle, &content);
         self.write(handle, new.in_list(old.list()), content);
         Ok(freed)
     }
 
     /// Overwrites the value of an entry, if the cell has the right size for it, the expiry time stays, and
-    /// no value is outside the cells, before and after. Then nothing else changes. Returns whether it has.
+    /// no value is compressed or outside the cells, before and after. Then nothing else changes. Returns whether it has.
     #[inline(always)]
     pub(super) fn overwrite(&mut self, handle: u32, content: &Content<'_>) -> bool {
         let (what, value) = match &content.value {
@@ -366,6 +391,11 @@ impl Entries {
             Input::Packed { what, bytes } => (Some(what.0), *bytes),
             _ => return false,
         };
+        if self.compressed.is_in_use()
+            && (self.is_compressed(handle) || what.is_some_and(|it| TypeByte(it).is_compressed()))
+        {
+            return false;
+        }
         let (old, new) = (self.meta(handle), Meta::of_content(content));
         let is_in_cell = !old.is_large() && !new.is_large();
         let is_alike = old.is_plain() && new.is_plain()
@@ -386,7 +416,9 @@ impl Entries {
         let number = meta.is_large().then(|| {
             let number = match content.value {
                 Input::Str { value, slack, .. } => self.large.insert(Large::new(value, slack)),
-                Input::Packed { bytes, .. } => self.large.insert(Large::new(bytes.into(), 0)),
+                Input::Packed { what, bytes } => {
+                    self.large.insert(Large::of_compressed(what, bytes))
+                }
                 Input::Placed(number) => number,
             };
             self.large.set_key(number, if meta.has_long_key() { content.key } else { &[] });
@@ -412,6 +444,7 @@ impl Entries {
             at += 1;
         }
         cell[at..meta.len()].copy_from_slice(value);
+        self.count(handle, 1);
     }
 
     /// Puts a new cell in the place of an old one in eviction order.
@@ -439,6 +472,7 @@ impl Entries {
 
     /// Frees the old cell of an entry that was rewritten to a new one. Returns a replaced value from outside the cells.
     pub(super) fn destroy_old(&mut self, handle: u32, new: &Content<'_>) -> Option<Large> {
+        self.count(handle, -1);
         let large = self.take_replaced(handle, new);
         self.arena.free(handle);
         large
@@ -446,6 +480,7 @@ impl Entries {
 
     /// Frees an entry that is in no list. Returns the value that was stored outside.
     pub(super) fn destroy(&mut self, handle: u32) -> Option<Large> {
+        self.count(handle, -1);
         let large = self.outside(handle).map(|number| self.large.remove(number));
         self.arena.free(handle);
         large

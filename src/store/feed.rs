@@ -70,7 +70,7 @@ impl Feed {
                     && filling >> db & 1 == 1
                     && limit.has(key)
                 {
-                    let view = shard.view(handle, now, &self.store.budget);
+                    let view = shard.outline(handle, now, &self.store.budget);
                     self.recorder.key(db, key, Change::Found(&view));
                     (keys, bytes) = (keys + 1, bytes + view.charged);
                 }

@@ -4,7 +4,7 @@
 //! was changed in place, the explanation is reported; otherwise, and if there is none, the value.
 
 use super::DbSet;
-use super::access::View;
+use super::access::Outline;
 use super::hash::{KeyHasher, slot_in};
 use super::index::position_in_slot;
 use crate::slot::{SlotSet, slot_of};
@@ -16,11 +16,11 @@ use std::time::Duration;
 #[derive(Clone, Copy)]
 pub(crate) enum Change<'a> {
     /// The walk has reached it. It may have expired.
-    Found(&'a View<'a>),
+    Found(&'a Outline<'a>),
     /// It was written.
-    Written(&'a View<'a>),
+    Written(&'a Outline<'a>),
     /// This command, executed at `now`, has changed its value. Without words, only its deadline has changed.
-    Edited { view: &'a View<'a>, now: u64, words: &'a [&'a [u8]] },
+    Edited { view: &'a Outline<'a>, now: u64, words: &'a [&'a [u8]] },
     /// It was deleted or evicted, or has expired.
     Removed,
 }

@@ -1,6 +1,6 @@
 //! A sample of the keys: totals by prefix and by type, and the biggest keys. Small stores are counted exactly.
 
-use super::usage::{BigKey, Key, Size};
+use super::usage::{BigKey, Key, OTHER, Size};
 use super::{SHARDS, Shard, Store, Value};
 use crate::collections::Kind;
 use std::collections::HashMap;
@@ -38,6 +38,12 @@ impl Store {
     /// Takes a sample. Locks one shard after another, so the caller must hold no shard lock. `now` is in milliseconds
     /// since 1970.
     pub fn sample_keys(&self, now: u64) -> KeySample {
+        self.sample_with_savings(now).0
+    }
+
+    /// Also returns the bytes that compression saves, by prefix; [`OTHER`] stands for those beyond the limit.
+    pub(crate) fn sample_with_savings(&self, now: u64) -> (KeySample, HashMap<Vec<u8>, f64>) {
+        let mut savings = HashMap::new();
         let separator = self.usage.separator();
         let mut key_sample = KeySample { exact: true, ..KeySample::default() };
         // First, so that deleted keys do not keep others out.
@@ -45,14 +51,13 @@ impl Store {
         let mut big: Vec<(u64, u8, Vec<u8>)> = Vec::new();
         for index in 0..SHARDS {
             let shard = self.lock(index);
-            let (visited, whole) = sample(&shard);
+            let (visited, whole) = sample(&shard, KEYS_PER_SHARD);
             key_sample.exact &= whole;
             let each = if whole { 1.0 } else { shard.index.len() as f64 / visited.len() as f64 };
             for handle in visited.into_iter().filter(|handle| shard.is_live(*handle, now)) {
                 let Some(db) = shard.tags.db(shard.entries.meta(handle).tag()) else { continue };
                 let (key, bytes) = (shard.entries.key(handle), shard.entries.charge(handle));
-                key_sample
-                    .add_type(shard.entries.value(handle).kind(), (each, each * bytes as f64));
+                key_sample.add_type(shard.entries.lazy(handle).kind(), (each, each * bytes as f64));
                 let prefix = separator.prefix_of(key);
                 let known = key_sample.prefixes.len() < PREFIXES_MAX
                     || key_sample.prefixes.contains_key(prefix);
@@ -65,8 +70,13 @@ impl Store {
                 };
                 sum.0 += each;
                 sum.1 += each * bytes as f64;
-                if self.usage.is_big(bytes) {
-                    big.push((bytes as u64, db, key.to_vec()));
+                let full = shard.entries.full_charge(handle);
+                if full > bytes {
+                    let prefix = if known { prefix } else { OTHER };
+                    *savings.entry(prefix.to_vec()).or_default() += each * (full - bytes) as f64;
+                }
+                if self.usage.is_big(full) {
+                    big.push((full as u64, db, key.to_vec()));
                 }
             }
         }
@@ -79,7 +89,7 @@ impl Store {
         }
         self.confirm_big_keys(now);
         key_sample.biggest = self.usage.big_keys();
-        key_sample
+        (key_sample, savings)
     }
 
     /// Removes big keys that no longer exist, and updates the sizes of the others.
@@ -90,28 +100,29 @@ impl Store {
     /// Returns the size of a key, if it exists. Does not count as an access.
     fn size_of(&self, key: &BigKey, now: u64) -> Option<Size> {
         let hash = self.hash(&key.key);
-        let shard = self.lock(super::shard_index(hash));
+        let mut shard = self.lock(super::shard_index(hash));
         let tag = shard.tags.of(key.db);
         let handle = shard.index.find(hash, |handle| shard.entries.is(handle, tag, &key.key))?;
         if !shard.is_live(handle, now) {
             return None;
         }
-        let (bytes, value) = (shard.entries.charge(handle) as u64, shard.entries.value(handle));
-        let elements = match value {
-            Value::Str(_) => 0,
-            Value::Collection(collection) => collection.len() as u64,
+        let bytes = shard.entries.full_charge(handle) as u64;
+        let kind = shard.entries.lazy(handle).kind();
+        let elements = match (kind != Kind::String).then(|| shard.entries.open(handle)) {
+            Some(Value::Collection(collection)) => collection.len() as u64,
+            _ => 0,
         };
-        Some(Size { bytes, kind: value.kind(), elements })
+        Some(Size { bytes, kind, elements })
     }
 }
 
-/// Returns entries of a shard, including expired ones, and whether these are all. A sample consists of random buckets.
-fn sample(shard: &Shard) -> (Vec<u32>, bool) {
+/// Returns about `count` entries of a shard, including expired ones, and whether these are all. A sample consists of random buckets.
+pub(super) fn sample(shard: &Shard, count: usize) -> (Vec<u32>, bool) {
     let (mut found, mut position) = (Vec::new(), Some(0));
-    if shard.index.len() > KEYS_PER_SHARD {
-        for _ in 0..KEYS_PER_SHARD {
+    if shard.index.len() > count {
+        for _ in 0..count {
             shard.index.visit_random(|bound| fastrand::u32(..bound), |handle| found.push(handle));
-            if found.len() >= KEYS_PER_SHARD {
+            if found.len() >= count {
                 break;
             }
         }

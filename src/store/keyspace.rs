@@ -1,6 +1,7 @@
 //! The shards that one command or transaction has locked, and the operations that handlers use.
 
 mod atomic;
+mod compress;
 mod journal;
 mod locks;
 mod moves;
@@ -11,6 +12,7 @@ mod room;
 mod scan;
 mod slots;
 mod stored;
+mod survey;
 mod totals;
 mod undo;
 mod walk;
@@ -20,9 +22,10 @@ pub(crate) use patch::Patch;
 pub use scan::SlotCursor;
 pub(crate) use stored::Stored;
 pub(crate) use undo::UndoLog;
+pub(crate) use walk::{Glimpse, KeyVisitor};
 pub use walk::{RandomKey, Visited, Visitor};
 
-use super::access::{Access, Expiry, View};
+use super::access::{Access, Expiry, Outline, View};
 use super::content::{Content, Input};
 use super::effect::Effect;
 use super::error::Error;
@@ -200,6 +203,19 @@ impl<'a> Keyspace<'a> {
 
     /// Looks up the value and metadata of a key.
     pub fn view(&mut self, key: &[u8], access: Access) -> Option<View<'_>> {
+        let (now, budget) = (self.now, &self.store?.budget);
+        self.access(key, access).map(|(shard, handle)| shard.view(handle, now, budget))
+    }
+
+    /// Does the same, but decompresses nothing.
+    pub(crate) fn outline(&mut self, key: &[u8], access: Access) -> Option<Outline<'_>> {
+        let (now, budget) = (self.now, &self.store?.budget);
+        self.access(key, access).map(|(shard, handle)| shard.outline(handle, now, budget))
+    }
+
+    /// Returns the shard and the entry of a key, and counts the access.
+    #[inline(always)]
+    fn access(&mut self, key: &[u8], access: Access) -> Option<(&mut Shard, u32)> {
         let (store, hash, db, now) = self.prepare(key);
         let (budget, is_quiet) = (&store.budget, self.is_quiet);
         let shard = self.shard(hash);
@@ -223,7 +239,7 @@ impl<'a> Keyspace<'a> {
         if matches!(access, Access::Read | Access::Write) && !is_quiet {
             shard.touch(handle, Touch::Read, now, budget);
         }
-        Some(shard.view(handle, now, budget))
+        Some((shard, handle))
     }
 
     /// Returns the string of a key that is read.
@@ -231,8 +247,11 @@ impl<'a> Keyspace<'a> {
     /// # Errors
     /// The value is of another type.
     pub fn get(&mut self, key: &[u8]) -> Result<Option<Str<'_>>, Error> {
-        let found = self.look_up(key);
-        found.map(|(shard, handle)| shard.entries.string(handle)).transpose()
+        let (store, now) = (self.store, self.now);
+        let found = self.look_up(key).zip(store);
+        found
+            .map(|((shard, handle), store)| shard.read_string(handle, now, &store.budget))
+            .transpose()
     }
 
     /// Returns the string of a key that is about to be changed; as [`Keyspace::view`] does, with [`Access::Write`].
@@ -248,6 +267,9 @@ impl<'a> Keyspace<'a> {
         };
         if !is_quiet {
             shard.touch(handle, Touch::Read, now, &store.budget);
+        }
+        if shard.entries.is_compressed(handle) {
+            return shard.entries.open(handle).string().map(Some);
         }
         shard.entries.string(handle).map(Some)
     }
@@ -374,7 +396,9 @@ impl<'a> Keyspace<'a> {
             return Err(Error::ShardFull);
         }
         if let Some(handle) = found {
-            shard.entries.string(handle)?;
+            if shard.entries.lazy(handle).kind() != Kind::String {
+                return Err(Error::WrongType);
+            }
             shard.touch(handle, Touch::Change, now, budget);
             let answer = shard.modify(hash, handle, new_len, now, budget, change);
             shard.note_write(Key { db, name: key, hash }, key.len() + new_len, now, budget);
@@ -491,7 +515,7 @@ impl<'a> Keyspace<'a> {
 
     #[cold]
     fn kind_of(&mut self, key: &[u8]) -> Option<Kind> {
-        self.view(key, Access::Measure).map(|view| view.value.kind())
+        self.outline(key, Access::Measure).map(|it| it.value.kind())
     }
 
     /// Publishes that a value of the type `before` was replaced.

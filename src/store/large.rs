@@ -1,5 +1,6 @@
 //! Values, and keys, that are too large for a cell: blocks of the allocator, named by a number.
 
+use super::content::TypeByte;
 use super::reaper::Free;
 use super::reclaim::give_back;
 use super::slots::Slots;
@@ -36,6 +37,8 @@ enum Body {
         slack: usize,
     },
     Object(Box<Object>),
+    /// What a cell would have.
+    Compressed(TypeByte, Box<[u8]>),
 }
 
 impl Default for Body {
@@ -53,17 +56,30 @@ impl Large {
         Large { key: Bytes::new(), body: Body::Object(Box::new(object)) }
     }
 
+    pub(super) fn of_compressed(what: TypeByte, bytes: &[u8]) -> Self {
+        Large { key: Bytes::new(), body: Body::Compressed(what, bytes.into()) }
+    }
+
+    pub(super) fn compressed(&self) -> Option<(TypeByte, &[u8])> {
+        match &self.body {
+            Body::Compressed(what, bytes) => Some((*what, bytes)),
+            _ => None,
+        }
+    }
+
+    /// Returns the value, which must not be compressed.
     pub(super) fn value(&self) -> Value<'_> {
         match &self.body {
             Body::Str { value, .. } => Value::Str(Str::Shared(value)),
             Body::Object(object) => Value::Collection(object.as_ref().as_ref()),
+            Body::Compressed(what, bytes) => what.value(bytes),
         }
     }
 
     pub(super) fn slack(&self) -> usize {
         match self.body {
             Body::Str { slack, .. } => slack,
-            Body::Object(_) => 0,
+            _ => 0,
         }
     }
 
@@ -71,7 +87,8 @@ impl Large {
     pub(super) fn charge(&self) -> usize {
         let key = if self.key.is_empty() { 0 } else { allocated(self.key.len()) + COUNT_BYTES };
         key + match &self.body {
-            Body::Str { value, slack } => allocated(value.len() + slack) + COUNT_BYTES,
+            Body::Str { value, slack } => string_charge(value.len() + slack),
+            Body::Compressed(_, bytes) => allocated(bytes.len()),
             Body::Object(object) => allocated(size_of::<Object>()) + object.heap_bytes(),
         }
     }
@@ -81,8 +98,14 @@ impl Large {
         match &self.body {
             Body::Str { value, .. } => value.len() >= SLOW_BYTES,
             Body::Object(object) => is_slow_to_free(object),
+            Body::Compressed(..) => false,
         }
     }
+}
+
+/// Returns the number of bytes that a string of this capacity takes outside the slab.
+pub(super) fn string_charge(capacity: usize) -> usize {
+    allocated(capacity) + COUNT_BYTES
 }
 
 /// Returns whether it takes long to free a collection.
@@ -108,6 +131,7 @@ impl Free for Large {
         let is_more = match &mut self.body {
             Body::Str { value, .. } => free_end(value),
             Body::Object(object) => object.free_slice(),
+            Body::Compressed(..) => false,
         };
         if !is_more {
             *self = Large::default();
@@ -192,7 +216,7 @@ impl Slab {
     pub(super) fn take_string(&mut self, number: u32) -> Bytes {
         self.alter(number, |large| match std::mem::take(&mut large.body) {
             Body::Str { value, .. } => value,
-            Body::Object(_) => Bytes::new(),
+            _ => Bytes::new(),
         })
     }
 
@@ -200,7 +224,7 @@ impl Slab {
     pub(super) fn take_object(&mut self, number: u32) -> Option<Object> {
         self.alter(number, |large| match std::mem::take(&mut large.body) {
             Body::Object(object) => Some(*object),
-            Body::Str { .. } => None,
+            _ => None,
         })
     }
 

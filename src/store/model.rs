@@ -210,7 +210,7 @@ fn compare(store: &Store, model: &mut Model, now: u64) {
             assert_eq!(order, expected, "order of eviction in shard {index}");
         }
     }
-    assert_eq!(charged, store.budget.used(), "used_memory");
+    assert_eq!(charged + store.compression.dictionaries().1, store.budget.used(), "used_memory");
 }
 
 /// Evicts the remaining keys one by one, and checks that they go in the order of the model.
@@ -234,15 +234,24 @@ fn drain(store: &Store, model: &mut Model, now: u64) {
     }
 }
 
-/// Applies all operations to an empty store and to the model.
+/// Applies all operations to an empty store and to the model. A fuzzer's odd number of them runs with compression.
 ///
 /// # Panics
 /// If they differ, or the store violates an invariant.
-#[allow(clippy::unwrap_used, reason = "this is a test")]
 pub fn run(store: Store, ops: Vec<Op>) {
+    let compresses = cfg!(fuzzing) && ops.len() % 2 == 1;
+    run_with(store, ops, compresses);
+}
+
+/// Does the same. With `compresses`, all values are compressed after each operation, each time with a new dictionary.
+#[allow(clippy::unwrap_used, reason = "this is a test")]
+pub(crate) fn run_with(store: Store, ops: Vec<Op>, compresses: bool) {
     let (limit, policy) = (store.budget.limit(), store.budget.policy());
     let (mut model, mut now) = (Model::new(policy), 1_763_000_000_000u64);
     for op in ops {
+        if compresses {
+            store.lock_all(0, now).compress_all();
+        }
         match op {
             Op::Put(db, key, size, ttl) => {
                 let (key, value) = (key_bytes(key), vec![key; size]);
@@ -484,7 +493,8 @@ pub fn run(store: Store, ops: Vec<Op>) {
 /// Returns the number of bytes that evictions do not free: one index bucket per shard, overflow buckets, the blocks for
 /// large values.
 fn empty_bytes(store: &Store) -> u64 {
-    (0..SHARDS).map(|index| store.lock(index).fixed_bytes() as u64).sum()
+    (0..SHARDS).map(|index| store.lock(index).fixed_bytes() as u64).sum::<u64>()
+        + store.compression.dictionaries().1 as u64
 }
 
 /// Returns whether a write may be refused: it can never fit, or nothing may be evicted for it.

@@ -1,6 +1,6 @@
 //! Property tests of the store against [`super::model`], and tests of single scenarios.
 
-use super::model::{IDLE_S, KEYS, Op, run};
+use super::model::{IDLE_S, KEYS, Op, run, run_with};
 use super::*;
 use proptest::prelude::*;
 
@@ -71,6 +71,17 @@ proptest! {
         ops in prop::collection::vec(op(false), 1..200),
     ) {
         run(store(by_slot, limit, policy), ops);
+    }
+
+    /// A dictionary takes some 110 KB of the limit.
+    #[test]
+    fn matches_the_model_while_all_values_are_compressed(
+        by_slot in any::<bool>(),
+        limit in prop_oneof![Just(0u64), 100_000..200_000u64],
+        policy in (0..Policy::NAMES.len() as u64).prop_map(Policy::from_index),
+        ops in prop::collection::vec(op(true), 1..200),
+    ) {
+        run_with(store(by_slot, limit, policy), ops, true);
     }
 
     #[test]

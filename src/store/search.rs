@@ -115,7 +115,7 @@ impl Store {
                 scan_at.bucket(&mut shard, |shard, handle| {
                     let is_live = shard.tags.db(shard.entries.meta(handle).tag()).is_some();
                     if is_live && is_it(shard.entries.key(handle)) {
-                        bulk += Bulk { keys: 1, bytes: shard.entries.charge(handle) as u64 };
+                        bulk += Bulk { keys: 1, bytes: shard.entries.full_charge(handle) as u64 };
                     }
                 });
                 limit.seek(&mut scan_at);

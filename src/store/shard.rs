@@ -1,6 +1,7 @@
 //! One shard: its entries, with their index, eviction order and expiry wheel, which it keeps consistent.
 
 mod change;
+mod compress;
 mod flush;
 mod journal;
 mod lookup;
@@ -11,9 +12,11 @@ mod sampling;
 mod sizes;
 
 pub(super) use change::changed;
+pub(super) use compress::{Effort, Job};
 
-use super::access::View;
+use super::access::{LazyValue, Outline, View};
 use super::ages::Ages;
+use super::compression::Compression;
 use super::content::Content;
 use super::entry::Entries;
 use super::events::{Classes, Events};
@@ -117,6 +120,8 @@ pub struct Shard {
     pub(super) garbage: Vec<Garbage>,
     /// Buffer for changing packed collections, reused to avoid allocations.
     pub(super) buffer: Vec<u8>,
+    /// Which values are still to be compressed.
+    pub(super) backlog: compress::Backlog,
     pub(super) parts: Common,
 }
 
@@ -127,6 +132,7 @@ pub(super) struct Common {
     pub(super) hasher: KeyHasher,
     pub(super) usage: Arc<Usage>,
     pub(super) events: Arc<Events>,
+    pub(super) compression: Arc<Compression>,
 }
 
 impl Hashes for Entries {
@@ -160,18 +166,53 @@ impl Shard {
             reported_reads: (0, 0),
             garbage: Vec::new(),
             buffer: Vec::new(),
+            backlog: compress::Backlog::default(),
             parts,
         };
         shard.charge(budget);
         shard
     }
 
+    /// Visits the entries of the bucket at a position. Returns the next position, if there is one.
+    pub(super) fn visit_bucket(
+        &mut self,
+        position: u32,
+        mut visit: impl FnMut(&mut Shard, u32),
+    ) -> Option<u32> {
+        let mut handles: smallvec::SmallVec<[u32; 32]> = Default::default();
+        let next = self.index.scan(position, &self.entries, |handle| handles.push(handle));
+        if let Some(next) = next {
+            // The next bucket arrives while this one is visited.
+            self.index.prefetch_at(next);
+        }
+        // Prefetch the whole bucket first, so that the cache misses overlap.
+        for &handle in &handles {
+            self.entries.arena.prefetch(handle);
+        }
+        for handle in handles {
+            visit(self, handle);
+        }
+        next
+    }
+
     /// Returns the value and metadata of an entry.
-    pub(super) fn view(&self, handle: u32, now: u64, budget: &Budget) -> View<'_> {
+    pub(super) fn view(&mut self, handle: u32, now: u64, budget: &Budget) -> View<'_> {
+        if self.entries.is_compressed(handle) {
+            self.entries.decompress(handle);
+        }
+        let outline = self.outline(handle, now, budget);
+        outline.with(match outline.value {
+            LazyValue::Plain(value) => value,
+            LazyValue::Compressed(it) => it.what.value(&self.entries.compressed.buffer),
+        })
+    }
+
+    /// Does the same, but decompresses nothing.
+    pub(super) fn outline(&self, handle: u32, now: u64, budget: &Budget) -> Outline<'_> {
         let expires_at = self.entries.expires_at(handle);
         let stamp = self.entries.stamp(handle);
-        View {
-            value: self.entries.value(handle),
+        Outline {
+            value: self.entries.lazy(handle),
             expires_at: (expires_at != 0).then_some(expires_at),
             idle_s: super::stamp::idle_s(stamp, now),
             frequency: match budget.policy() {
@@ -179,7 +220,7 @@ impl Shard {
                 policy if policy.is_lfu() => Some(super::stamp::count(stamp, now, budget.decay())),
                 _ => None,
             },
-            charged: self.entries.charge(handle),
+            charged: self.entries.full_charge(handle),
             slack: self.entries.slack(handle),
             form: self.entries.form(handle),
         }
@@ -380,6 +421,8 @@ impl Shard {
             self.followers.watched.prune(WATCHED_PER_TICK);
         }
         let moved = self.compact(MOVES_PER_TICK);
+        self.entries.compressed.clean_up();
+        self.report_saved(budget);
         self.charge(budget);
         // If the policy was changed again meanwhile, that change is next.
         more || moved == MOVES_PER_TICK || self.eviction.policy() != budget.policy()
@@ -398,6 +441,7 @@ impl Shard {
         let before = std::mem::replace(&mut self.charged, now);
         if now > before {
             budget.charge(now - before);
+            self.backlog.grown = self.backlog.grown.wrapping_add(now - before);
         } else if now < before {
             budget.release(before - now);
         }

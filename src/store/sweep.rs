@@ -4,7 +4,6 @@ use super::index::{position_of, slot_at};
 use super::usage::Key;
 use super::{SHARDS, Shard, Store};
 use crate::slot::{SlotSet, slot_of};
-use smallvec::SmallVec;
 
 /// Buckets of a step, some twelve keys each: while they are visited a shard is locked, for less than 0.1 ms even if all
 /// of the keys are removed.
@@ -79,21 +78,8 @@ impl ScanCursor {
     }
 
     /// Visits the entries of the next bucket in the current shard, and advances.
-    pub(super) fn bucket(&mut self, shard: &mut Shard, mut visit: impl FnMut(&mut Shard, u32)) {
-        let mut handles: SmallVec<[u32; 32]> = SmallVec::new();
-        let next = shard.index.scan(self.position, &shard.entries, |handle| handles.push(handle));
-        if let Some(next) = next {
-            // The next bucket arrives while this one is visited.
-            shard.index.prefetch_at(next);
-        }
-        // Prefetch the whole bucket first, so that the cache misses overlap.
-        for &handle in &handles {
-            shard.entries.arena.prefetch(handle);
-        }
-        for handle in handles {
-            visit(shard, handle);
-        }
-        match next {
+    pub(super) fn bucket(&mut self, shard: &mut Shard, visit: impl FnMut(&mut Shard, u32)) {
+        match shard.visit_bucket(self.position, visit) {
             Some(next) => self.position = next,
             None => self.end_shard(),
         }

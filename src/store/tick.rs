@@ -41,10 +41,11 @@ impl Store {
         if self.usage.is_confirmation_due(now) {
             self.confirm_big_keys(now);
         }
-        if policy != Policy::NoEviction && !is_paused {
+        let is_compressing = self.compression.tick(&self.budget);
+        if policy != Policy::NoEviction && !is_paused && !is_compressing {
             // Evict evenly from all shards, so that none loses keys that are newer than those of others.
             for _ in 0..EVICTED_PER_TICK {
-                if self.budget.excess(0) == 0 || self.lock_none(0, now).evict_from(u32::MAX, 0) == 0
+                if self.budget.overrun() == 0 || self.lock_none(0, now).evict_from(u32::MAX, 0) == 0
                 {
                     return more;
                 }

@@ -10,7 +10,7 @@ const KEYS: i64 = 5000;
 fn start(policy: &str, nodes: usize) -> Cluster {
     let home = Home::new();
     let authority = home.coordinator(&[], &[]);
-    let limits = ["--maxmemory", "4mb", "--maxmemory-policy", policy];
+    let limits = ["--maxmemory", "4mb", "--maxmemory-policy", policy, "--compression", "no"];
     let each = (0..nodes).map(|_| home.node(&[&authority.control], &limits)).collect();
     let cluster = Cluster { coordinators: vec![authority], nodes: each, home };
     cluster.wait_settled(nodes);

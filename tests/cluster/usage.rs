@@ -55,7 +55,7 @@ fn count(conn: &mut Conn) -> [i64; 2] {
 fn assert_kept(policy: &str, option: &str, usage: [i64; 2], kept: i64) {
     let home = Home::new();
     let authority = home.coordinator(&[], &[]);
-    let limits = ["--maxmemory", "4mb", "--maxmemory-policy", policy];
+    let limits = ["--maxmemory", "4mb", "--maxmemory-policy", policy, "--compression", "no"];
     let nodes = (0..2).map(|_| home.node(&[&authority.control], &limits)).collect();
     let mut cluster = Cluster { coordinators: vec![authority], nodes, home };
     cluster.wait_settled(2);
@@ -96,7 +96,9 @@ fn keys_of_all_ages_are_merged_with_those_of_the_next_owner() {
     const CLASSES: usize = 10;
     let home = Home::new();
     let authority = home.coordinator(&[], &[]);
-    let nodes = (0..2).map(|_| home.node(&[&authority.control], &["--maxmemory", "3mb"])).collect();
+    let nodes = (0..2)
+        .map(|_| home.node(&[&authority.control], &["--maxmemory", "3mb", "--compression", "no"]))
+        .collect();
     let mut cluster = Cluster { coordinators: vec![authority], nodes, home };
     cluster.wait_settled(2);
     let mut conn = cluster.conn();

@@ -381,7 +381,7 @@ fn expired_and_evicted(cx: &mut Cx) {
         return;
     }
     cx.ok("CONFIG SET maxmemory-policy allkeys-lru");
-    cx.ok("CONFIG SET maxmemory 4mb");
+    cx.ok("CONFIG SET maxmemory 4mb compression no");
     let mut events = Vec::new();
     for number in 0..200 {
         cx.get(&format!("SETRANGE {{t}}{number} 99999 x"));

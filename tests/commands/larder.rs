@@ -9,7 +9,7 @@ fn stats(cx: &mut Cx) {
     cx.ok("SET user:1 value");
     let all = cx.get("LARDER STATS");
     let names: Vec<String> = all.pairs().iter().map(|(name, _)| name.text()).collect();
-    let want = "server traffic cache commands latency errors prefixes types ages curve hot-keys big-keys nodes leases";
+    let want = "server traffic cache commands latency errors prefixes types ages curve hot-keys big-keys nodes leases compression";
     cx.check(names.join(" ") == want, "LARDER STATS", names);
     let role = if cx.role == Role::Node { "node" } else { "coordinator" };
     let server = all.field("server").and_then(|server| server.field("role"));
@@ -27,7 +27,7 @@ fn stats(cx: &mut Cx) {
     cx.error(
         "LARDER STATS JSON nosuch",
         "ERR unknown section 'nosuch' (there are: server, cluster, traffic, cache, commands, latency, errors, prefixes, types, ages, \
-         curve, hot-keys, big-keys, nodes, transactions, standbys, leases)",
+         curve, hot-keys, big-keys, nodes, transactions, standbys, leases, compression)",
     );
     cx.int("DEL user:1", 1);
 }

@@ -219,6 +219,7 @@ fn debug(cx: &mut Cx) {
     if !oracle() {
         cx.ok("DEBUG MOVE-CLIENTS");
         cx.ok("DEBUG MIRROR 0");
+        cx.ok("DEBUG COMPRESS");
         cx.bulk("ECHO moved", "moved");
     }
     cx.ok("DEBUG RELOAD");

@@ -363,7 +363,7 @@ fn expiry_and_eviction(cx: &mut Cx) {
     conn.cmd(&cx.key("SET {t}a 1"));
     conn.cmd(&cx.key("GET {t}a"));
     cx.ok("CONFIG SET maxmemory-policy allkeys-lru");
-    cx.ok("CONFIG SET maxmemory 4mb");
+    cx.ok("CONFIG SET maxmemory 4mb compression no");
     // Each shard evicts its oldest key, and the shards are selected at random. With fewer writes this key might stay.
     for number in 0..3000 {
         cx.get(&format!("SETRANGE {{p}}{number} 99999 x"));
@@ -375,7 +375,7 @@ fn expiry_and_eviction(cx: &mut Cx) {
 /// A script that needs memory first removes expired keys. This is not a change by its client.
 fn expiry_during_own_script(cx: &mut Cx) {
     cx.ok("CONFIG SET maxmemory-policy allkeys-lru");
-    cx.ok("CONFIG SET maxmemory 4mb");
+    cx.ok("CONFIG SET maxmemory 4mb compression no");
     for number in 0..500 {
         cx.get(&format!("SETRANGE {{p}}{number} 9999 x"));
     }

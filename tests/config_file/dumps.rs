@@ -97,7 +97,9 @@ fn a_damaged_append_only_file_stops_the_start() {
 fn a_dump_loads_whole_or_the_node_does_not_start() {
     let (home, dump) = after_redis("dir .\ndbfilename other.rdb");
     stop(home.node());
-    let fail = |limit: &str| home.failure(&["node", FILE, "--port", "0", "--maxmemory", limit]);
+    let fail = |limit: &str| {
+        home.failure(&["node", FILE, "--port", "0", "--maxmemory", limit, "--compression", "no"])
+    };
     home.write("other.rdb", &dump[..dump.len() - 3]);
     has(&fail("0"), "truncated");
     home.write("other.rdb", &dump);

@@ -48,13 +48,6 @@ pub fn library(conn: &mut Conn, name: &str) {
     assert_eq!(conn.args(&[b"FUNCTION", b"LOAD", code.as_bytes()]).text(), name);
 }
 
-/// Returns bytes that cannot be compressed.
-pub fn noise(len: usize) -> Vec<u8> {
-    let mut bytes = vec![0; len];
-    fastrand::Rng::with_seed(1).fill(&mut bytes);
-    bytes
-}
-
 #[track_caller]
 pub fn assert_equal(source: &mut Conn, target: &mut Conn) {
     let has_field_ttls = has_command(source, "HPEXPIRETIME");

@@ -1,8 +1,8 @@
 //! Strings and integers around each boundary of each encoding, in both directions.
 
-use super::contents::{assert_equal, noise};
+use super::contents::assert_equal;
 use super::{import, redis, run, save};
-use crate::util::{Conn, Server, Value, larder};
+use crate::util::{Conn, Server, Value, larder, noise};
 
 /// Where lengths take another byte: in RDB files, listpacks, their back-lengths after heads of 2 or 5 bytes, and the
 /// nodes of lists.

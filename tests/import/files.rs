@@ -1,8 +1,8 @@
 //! Imports of RDB files.
 
-use super::contents::{assert_equal, collections, fill, noise};
+use super::contents::{assert_equal, collections, fill};
 use super::{has_command, import, redis, run, save, url};
-use crate::util::{Server, Value, larder};
+use crate::util::{Server, Value, larder, noise};
 use std::io::Write;
 use std::process::Stdio;
 
@@ -145,7 +145,8 @@ fn what_larder_cannot_hold_is_named() {
 
 #[test]
 fn keys_of_the_target_are_neither_replaced_unasked_nor_evicted() {
-    let (source, target) = (redis(&[]), Server::up(&["--nodes", "2", "--maxmemory", "4mb"]));
+    let (source, target) =
+        (redis(&[]), Server::up(&["--nodes", "2", "--maxmemory", "4mb", "--compression", "no"]));
     let (from, to) = (&mut source.conn(), &mut target.conn());
     run(from, "SET both new");
     run(to, "SET both old; SET own kept");

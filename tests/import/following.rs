@@ -1,9 +1,9 @@
 //! `larder import --follow`.
 
-use super::contents::{assert_equal, fill, library, noise};
+use super::contents::{assert_equal, fill, library};
 use super::{LIMIT, has_command, import, redis, run, url};
 use crate::cluster::harness::Cluster;
-use crate::util::{Conn, Server, Value, free_port, larder, ok, wait_for};
+use crate::util::{Conn, Server, Value, free_port, larder, noise, ok, wait_for};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::mpsc::Receiver;
 use std::time::Instant;

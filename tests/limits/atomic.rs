@@ -1,26 +1,25 @@
 //! Scripts and transactions on a full node: keys are evicted before and after them, but not while they run.
 
 use super::memory::field;
-use crate::util::{Conn, Server, Value};
+use crate::util::{Conn, NOISE, Server, Value};
 
 const LIMIT: u64 = 2 << 20;
-const VALUE: [u8; 1000] = [b'x'; 1000];
 const HASHES: usize = 2500;
 
 fn node(policy: &str) -> Server {
     Server::node(&["--maxmemory", "2mb", "--maxmemory-policy", policy])
 }
 
-/// Runs a script on one key, with [`VALUE`] as its argument.
+/// Runs a script on one key, with [`NOISE`] as its argument.
 fn eval(conn: &mut Conn, script: &str, key: &str) -> Value {
-    conn.args(&[b"EVAL", script.as_bytes(), b"1", key.as_bytes(), &VALUE])
+    conn.args(&[b"EVAL", script.as_bytes(), b"1", key.as_bytes(), &NOISE])
 }
 
 /// Stores more hashes than fit, each with one field and a TTL. Returns their names, the oldest first.
 fn fill(conn: &mut Conn) -> Vec<String> {
     let keys: Vec<String> = (0..HASHES).map(|number| format!("hash:{number}")).collect();
     for key in &keys {
-        assert_eq!(conn.args(&[b"HSET", key.as_bytes(), b"a", &VALUE]), Value::Int(1));
+        assert_eq!(conn.args(&[b"HSET", key.as_bytes(), b"a", &NOISE]), Value::Int(1));
         conn.cmd(&format!("EXPIRE {key} 999"));
     }
     keys
@@ -52,7 +51,7 @@ fn a_transaction_is_not_executed_if_it_evicts_a_watched_key() {
         }
         conn.cmd("MULTI");
         for field in [b"b", b"c"] {
-            conn.args(&[b"HSET", key.as_bytes(), field, &VALUE]);
+            conn.args(&[b"HSET", key.as_bytes(), field, &NOISE]);
         }
         conn.cmd(&format!("HLEN {key}"));
         if let Value::Array(replies) = conn.cmd("EXEC") {

@@ -3,7 +3,7 @@
 use super::resident;
 use crate::commands::Cluster;
 use crate::tools::failed;
-use crate::util::{Conn, Server, Value, request, wait_for};
+use crate::util::{Conn, Server, Value, noise, request, wait_for};
 use std::time::Duration;
 
 pub(super) const OOM: &str = "OOM command not allowed when used memory > 'maxmemory'.";
@@ -17,7 +17,7 @@ pub(super) fn field(conn: &mut Conn, name: &str) -> u64 {
 
 /// Stores `count` keys of 1,000 bytes, and repeatedly reads `hot:0` to `hot:99`.
 fn fill(conn: &mut Conn, count: usize, mut each_batch: impl FnMut(&mut Conn)) {
-    let value = [b'x'; 1000];
+    let value = noise(1000);
     for number in 0..100 {
         let key = format!("hot:{number}");
         assert_eq!(conn.cmd(&format!("SET {key} {key}")), Value::Simple("OK".into()));
@@ -92,7 +92,7 @@ fn a_limit_that_shrinks() {
 fn without_eviction_writes_are_refused() {
     let node = Server::node(&["--maxmemory", "8mb", "--maxmemory-policy", "noeviction"]);
     let mut conn = node.conn();
-    let value = [b'x'; 10_000];
+    let value = noise(10_000);
     let full = (0..2000).find(|number| {
         let key = format!("key:{number}");
         conn.args(&[b"SET", key.as_bytes(), &value]) == Value::Error(OOM.into())
@@ -131,7 +131,7 @@ fn without_eviction_writes_use_the_memory_of_flushed_keys() {
     for number in 0..200 {
         assert_eq!(conn.cmd(&format!("SET key:{number} x")), Value::Simple("OK".into()));
     }
-    let value = [b'x'; 1000];
+    let value = noise(1000);
     let set = |key: &str| request(&[b"SET", key.as_bytes(), &value]);
     for lines in [["", "", ""], ["MULTI", "", "EXEC"]] {
         assert_eq!(conn.cmd("SELECT 1"), Value::Simple("OK".into()));
@@ -197,7 +197,7 @@ fn a_string_that_cannot_grow_evicts_nothing() {
 #[test]
 fn a_string_that_would_be_too_long_needs_no_room_in_a_transaction() {
     let node = Server::node(&["--maxmemory", "8mb"]);
-    let (mut conn, value) = (node.conn(), vec![b'x'; 48 << 10]);
+    let (mut conn, value) = (node.conn(), noise(48 << 10));
     assert!(!failed(&conn.cmd("CONFIG SET proto-max-bulk-len 1mb")));
     for number in 0..140 {
         assert!(!failed(&conn.args(&[b"SET", format!("key:{number}").as_bytes(), &value])));

@@ -3,12 +3,11 @@
 use super::memory::{OOM, field};
 use super::resident;
 use crate::commands::Cluster;
-use crate::util::{Conn, Server, Value, request, wait_for};
+use crate::util::{Conn, NOISE, Server, Value, noise, request, wait_for};
 use larder::store::Policy;
 use std::time::{Duration, Instant};
 
 const LIMIT: u64 = 8 << 20;
-const VALUE: [u8; 1000] = [b'x'; 1000];
 
 fn node(policy: &str) -> Server {
     Server::node(&["--maxmemory", "8mb", "--maxmemory-policy", policy])
@@ -29,7 +28,7 @@ fn pipeline(conn: &mut Conn, requests: impl Iterator<Item = Vec<u8>>) -> Vec<Val
 fn set(conn: &mut Conn, prefix: &str, count: usize, more: &[&[u8]]) {
     let requests = (0..count).map(|number| {
         let key = format!("{prefix}:{number}");
-        request(&[&[b"SET", key.as_bytes(), &VALUE], more].concat())
+        request(&[&[b"SET", key.as_bytes(), &NOISE], more].concat())
     });
     let replies = pipeline(conn, requests);
     let refused = replies.iter().find(|&reply| *reply != Value::Simple("OK".into()));
@@ -63,7 +62,7 @@ fn volatile_policies_evict_only_keys_that_expire() {
         // When no key with an expiry time is left, writes are refused and no other keys are evicted.
         let full = (0..10_000).find(|number| {
             let key = format!("more:{number}");
-            conn.args(&[b"SET", key.as_bytes(), &VALUE]) == Value::Error(OOM.into())
+            conn.args(&[b"SET", key.as_bytes(), &NOISE]) == Value::Error(OOM.into())
         });
         let full = full.unwrap_or_else(|| panic!("{policy}: no end"));
         assert_eq!(count(&mut conn, "lasting", 2000), 2000, "{policy}");
@@ -108,9 +107,11 @@ fn a_growing_key_outlasts_a_few_large_ones() {
     for policy in ["allkeys-lru", "allkeys-lfu"] {
         let node = node(policy);
         let mut conn = node.conn();
-        (0..60).for_each(|number| drop(conn.cmd(&format!("SETRANGE idle:{number} 120000 x"))));
+        (0..60).for_each(|number| {
+            drop(conn.args(&[b"SET", format!("idle:{number}").as_bytes(), &noise(120_000)]))
+        });
         std::thread::sleep(Duration::from_millis(1100));
-        let lens = (0..3000).map(|_| conn.args(&[b"RPUSH", b"list", &VALUE]).int());
+        let lens = (0..3000).map(|_| conn.args(&[b"RPUSH", b"list", &NOISE]).int());
         assert!(lens.eq(1..=3000), "{policy}");
         assert!(count(&mut conn, "idle", 60) < 45, "{policy}");
     }
@@ -121,7 +122,7 @@ fn a_growing_key_outlasts_a_few_large_ones() {
 fn the_policy_chooses_among_a_few_large_values() {
     for policy in ["allkeys-lfu", "volatile-ttl"] {
         let node = node(policy);
-        let (mut conn, value) = (node.conn(), vec![b'x'; 250_000]);
+        let (mut conn, value) = (node.conn(), noise(250_000));
         for key in (0..8).map(|number| format!("hot:{number}")) {
             conn.args(&[b"SET", key.as_bytes(), &value, b"EX", b"100000"]);
             pipeline(&mut conn, (0..1000).map(|_| request(&[b"STRLEN", key.as_bytes()])));
@@ -311,7 +312,7 @@ fn the_policy_changes_at_run_time() {
         assert_eq!(change, Value::Simple("OK".into()));
         for number in 0..500 {
             let key = format!("{policy}:{number}");
-            let reply = conn.args(&[b"SET", key.as_bytes(), &VALUE, b"EX", b"1000"]);
+            let reply = conn.args(&[b"SET", key.as_bytes(), &NOISE, b"EX", b"1000"]);
             let refused = policy == "noeviction" && reply == Value::Error(OOM.into());
             assert!(refused || reply == Value::Simple("OK".into()), "{policy}: {reply:?}");
         }
@@ -332,7 +333,7 @@ fn resident_memory_follows_the_limit() {
     let (mut conn, start) = (node.conn(), resident(&node));
     let mut most = 0;
     for (phase, size) in [60, 200, 900, 1800, 150, 1500, 40, 20_000, 500].into_iter().enumerate() {
-        let value = vec![b'x'; size];
+        let value = noise(size);
         for batch in 0..(80 << 20) / (size + 200) / 400 {
             let requests = (0..400).map(|number| {
                 let key = format!("{phase}:{}", batch * 400 + number);
@@ -380,7 +381,7 @@ fn a_short_append_to_a_large_string_evicts_nothing() {
     let (mut conn, length) = (server.conn(), 36 << 20);
     assert_eq!(conn.cmd("SET other 1").text(), "OK");
     assert_eq!(conn.args(&[b"SET", b"long", &vec![b'x'; length]]).text(), "OK");
-    assert_eq!(conn.args(&[b"APPEND", b"long", &VALUE]), Value::Int((length + 1000) as i64));
+    assert_eq!(conn.args(&[b"APPEND", b"long", &NOISE]), Value::Int((length + 1000) as i64));
     // Evictions would follow soon.
     std::thread::sleep(Duration::from_millis(200));
     assert_eq!(conn.cmd("EXISTS other long"), Value::Int(2));

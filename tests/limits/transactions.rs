@@ -1,7 +1,7 @@
 //! A transaction without enough memory to run completely is refused completely. EXECABORT means that no command was
 //! executed.
 
-use crate::util::{Conn, Server, Value, keys};
+use crate::util::{Conn, Server, Value, keys, noise};
 
 const OOM: &str = "OOM command not allowed when used memory > 'maxmemory'.";
 const ABORTED: &str = "EXECABORT Transaction discarded because of previous errors.";
@@ -21,9 +21,12 @@ fn node() -> Server {
 
 /// Sets keys of 4 KB until there is no room for another one.
 fn fill(conn: &mut Conn) {
-    let value = "x".repeat(4096);
+    let value = noise(4096);
     for number in 0..4096 {
-        if matches!(conn.cmd(&format!("SET fill:{number} {value}")), Value::Error(_)) {
+        if matches!(
+            conn.args(&[b"SET", format!("fill:{number}").as_bytes(), &value]),
+            Value::Error(_)
+        ) {
             return;
         }
     }

@@ -4,7 +4,7 @@ use super::{ON, addrs};
 use crate::cluster::harness::{Cluster, Home};
 use crate::cluster::standbys::{add_standby, wait_in_sync};
 use crate::util::http::{Page, exchange, get, get_with};
-use crate::util::{Server, free_ports, ok, wait_for};
+use crate::util::{Server, free_ports, noise, ok, wait_for};
 use serde_json::Value as Json;
 use std::net::TcpListener;
 use std::time::{Duration, Instant};
@@ -138,8 +138,10 @@ fn problems_say_what_to_do() {
     let mut node = Server::node(&["--maxmemory", "8mb", "--maxmemory-policy", "noeviction"]);
     let coordinator = Server::coordinator(&[&node], &ON);
     let (addr, mut conn) = (addrs(&coordinator).remove(0), coordinator.conn());
-    let mut fill =
-        || (0..1000).any(|key| conn.cmd(&format!("SET {key} {}", "x".repeat(50_000))) != ok());
+    let mut fill = || {
+        (0..1000)
+            .any(|key| conn.args(&[b"SET", format!("{key}").as_bytes(), &noise(50_000)]) != ok())
+    };
     assert!(fill());
     wait_for_problem(&addr, &format!("Nearly full at {}: ", node.addr));
     assert!(fill());

@@ -3,6 +3,7 @@
 use super::transfers::{Transfers, audit, await_progress};
 use super::*;
 use crate::cluster::harness::Cluster;
+use crate::util::noise;
 use std::io::{Read, Write};
 use std::process::Stdio;
 
@@ -24,7 +25,7 @@ fn run(conn: &mut Conn, lines: &[&str]) {
 fn fill_with_ballast(conn: &mut Conn) {
     for number in 0..600 {
         assert_eq!(
-            conn.args(&[b"SET", format!("ballast:{number}").as_bytes(), &[b'x'; 100_000]]),
+            conn.args(&[b"SET", format!("ballast:{number}").as_bytes(), &noise(100_000)]),
             ok()
         );
     }
@@ -290,8 +291,12 @@ fn a_restore_neither_opens_the_target_unasked_nor_needs_its_standbys() {
 }
 
 #[test]
-fn a_stored_backup_of_format_1_is_restored() {
-    let stored = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/releases/format-1.backup");
+fn stored_backups_are_restored() {
+    restore_stored(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/releases/format-1.backup"));
+    restore_stored(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/releases/format-2.backup"));
+}
+
+fn restore_stored(stored: &str) {
     // Records it once. A new format gets a new file.
     if std::env::var_os("LARDER_RECORD").is_some() && !PathBuf::from(stored).exists() {
         let source = Server::up(&[]);

@@ -8,7 +8,7 @@ use rustix::process::{Pid, Resource, Rlimit, prlimit};
 fn saved(keys: usize) -> Directory {
     let directory = Directory::new();
     let node = directory.node(&[]);
-    fill(&mut node.conn(), keys);
+    fill_with_noise(&mut node.conn(), keys);
     stop(node);
     directory
 }
@@ -53,7 +53,7 @@ fn a_full_disk_leaves_the_previous_file_and_shows() {
     let conn = &mut coordinator.conn();
     assert_eq!(conn.cmd("SAVE"), ok());
     let previous = directory.read(LATEST);
-    fill(conn, 2000);
+    fill_with_noise(conn, 2000);
     assert!(conn.cmd("SAVE").text().starts_with("ERR cannot save "));
     assert_eq!(info(conn, "rdb_last_bgsave_status"), "err");
     assert_eq!(info(conn, "rdb_changes_since_last_save"), "2000");

@@ -130,7 +130,7 @@ fn a_full_node_returns_with_the_keys_that_it_had() {
     let start = |limit: &str| directory.node(&[ON, &["--maxmemory", limit]].concat());
     let mut node = start("4mb");
     let mut conn = node.conn();
-    fill(&mut conn, 60_000);
+    fill_with_noise(&mut conn, 60_000);
     sync(&mut conn);
     let keys = conn.cmd("DBSIZE").int();
     node.kill();

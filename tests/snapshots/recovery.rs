@@ -5,6 +5,7 @@ use super::*;
 use crate::cluster::harness::{Cluster, Home, Member, cluster_command, cluster_status};
 use crate::cluster::standbys::wait_in_sync;
 use crate::util::http;
+use crate::util::noise;
 
 const LOGS: &[&str] = &["--appendonly", "yes"];
 
@@ -248,7 +249,10 @@ fn a_log_that_was_loaded_in_part_is_never_superseded() {
     };
     let up = start("100mb");
     for number in 0..300 {
-        assert_eq!(up.conn().args(&[b"SET", format!("{number}").as_bytes(), &[0; 100_000]]), ok());
+        assert_eq!(
+            up.conn().args(&[b"SET", format!("{number}").as_bytes(), &noise(100_000)]),
+            ok()
+        );
     }
     stop(up);
     for _ in 0..2 {

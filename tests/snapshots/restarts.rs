@@ -104,9 +104,13 @@ fn up_with_a_fixed_list_restarts_on_any_ports() {
 }
 
 #[test]
-fn a_stored_snapshot_of_format_1_loads() {
+fn stored_snapshots_load() {
+    load_stored(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/releases/format-1.snapshot"));
+    load_stored(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/releases/format-2.snapshot"));
+}
+
+fn load_stored(stored: &str) {
     let directory = Directory::new();
-    let stored = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/releases/format-1.snapshot");
     // Records it once. A new format gets a new file.
     if std::env::var_os("LARDER_RECORD").is_some() && !PathBuf::from(stored).exists() {
         let node = directory.node(&[]);

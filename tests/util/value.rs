@@ -166,3 +166,13 @@ impl Parser<'_> {
         Some(block.to_vec())
     }
 }
+
+/// Returns bytes that cannot be compressed.
+pub fn noise(len: usize) -> Vec<u8> {
+    let mut bytes = vec![0; len];
+    fastrand::Rng::with_seed(1).fill(&mut bytes);
+    bytes
+}
+
+/// A thousand of them.
+pub static NOISE: std::sync::LazyLock<Vec<u8>> = std::sync::LazyLock::new(|| noise(1000));

@@ -35,6 +35,16 @@ pub(crate) fn object(
     Ok(())
 }
 
+pub(crate) fn compress(
+    cx: &mut Context<'_, '_>,
+    _: Args<'_>,
+    reply: &mut Reply<'_>,
+) -> Result<(), Error> {
+    cx.keyspace.compress_all();
+    reply.ok();
+    Ok(())
+}
+
 /// Accepts settings of features that do not exist here.
 pub(crate) fn accept(
     _: &mut Context<'_, '_>,

@@ -90,6 +90,9 @@ pub(in crate::command) fn journal(
                 Failure::Busy => cx.server.scripts.running.busy(),
             }
         })?;
+    if let Some(pause) = receiver.store().pause_for_dictionary() {
+        cx.session.pause(pause);
+    }
     *cx.session.receiver().ok_or(NOT_COPIED)? = Some(receiver);
     let mut removals = Vec::new();
     for (db, name) in &missing {

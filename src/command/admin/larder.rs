@@ -32,6 +32,11 @@ pub(crate) fn stats(
         transactions.automatic.retain(|it| may_see(&it.prefix));
     }
     match cx.server.role {
+        _ if cx.session.user.permissions.read_all_keys() => {}
+        Role::Node => report.conceal(),
+        Role::Coordinator => report.compression.is_secret = true,
+    }
+    match cx.server.role {
         Role::Node => form.write_sections(&report, reply),
         // A coordinator merges the reports of its nodes, which are JSON, with its own before it applies the requested
         // format.

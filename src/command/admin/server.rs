@@ -9,7 +9,7 @@ use crate::config::Setting;
 use crate::inspect::doctor;
 use crate::inspect::info;
 use crate::resp::{Args, Error, Reply};
-use crate::state::AtStop;
+use crate::state::{AtStop, Role};
 use crate::stats::process;
 use crate::store::Access;
 
@@ -76,7 +76,15 @@ pub(crate) fn info(
         own = is_asked.then(|| super::super::sentinel::info(cx)).transpose()?;
         sections.retain(|name| ["server", "clients", "cpu"].contains(name));
     }
-    let text = info::render(cx.server, cx.keyspace, &sections);
+    let is_restricted = !cx.session.user.permissions.read_all_keys();
+    let is_of_nodes = sections.iter().any(|section| info::SECTIONS_OF_NODES.contains(section));
+    let text = match (is_restricted && is_of_nodes, cx.server.role) {
+        (false, _) => info::render(cx.server, cx.keyspace, &sections),
+        (true, Role::Node) => info::concealed(&info::render(cx.server, cx.keyspace, &sections)),
+        (true, Role::Coordinator) => {
+            info::TO_CONCEAL.to_owned() + &info::render(cx.server, cx.keyspace, &sections)
+        }
+    };
     let gap = if own.is_some() && !text.is_empty() { "\r\n" } else { "" };
     reply.verbatim(&(text + gap + own.as_deref().unwrap_or_default()));
     Ok(())
@@ -96,11 +104,22 @@ pub(crate) fn memory_usage(
         }
         _ => return Err(Error::SYNTAX),
     }
-    match cx.keyspace.view(args.at(2), Access::Measure) {
+    match cx.keyspace.outline(args.at(2), Access::Measure) {
         Some(view) => reply.int(view.charged as i64),
         None => reply.null(),
     }
     Ok(())
+}
+
+/// Returns the memory to show instead of the real figures, if values are compressed and the user may not read all keys. A
+/// coordinator may be asking for such a user.
+fn concealed_memory(cx: &Context<'_, '_>) -> Option<u64> {
+    let is_trusted = cx.session.user.permissions.read_all_keys() && !cx.session.is_coordinator();
+    let store = cx.keyspace.store().filter(|_| !is_trusted)?;
+    let ((values, saved), (_, dictionaries)) =
+        (cx.keyspace.compressed(), store.compression.dictionaries());
+    let full = (store.budget.used() as u64 + saved).saturating_sub(dictionaries as u64);
+    (values > 0).then(|| info::full_memory(full, store.budget.limit()))
 }
 
 pub(crate) fn memory_stats(
@@ -108,12 +127,14 @@ pub(crate) fn memory_stats(
     _: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    let (allocated, active, resident) = info::allocator(cx.keyspace);
-    let rss = process::resident_bytes();
     let (used, peak) = match cx.keyspace.store() {
         Some(store) => (store.budget.used() as u64, store.budget.peak() as u64),
         None => (0, 0),
     };
+    let (allocated, active, resident) = info::allocator(cx.keyspace);
+    let real = [used, peak, allocated, active, resident, process::resident_bytes()];
+    let [used, peak, allocated, active, resident, rss] =
+        concealed_memory(cx).map_or(real, |it| [it; 6]);
     let (startup, overhead, clients) = info::overhead(cx.server, cx.keyspace);
     let dataset = used.saturating_sub(overhead);
     let keys: u64 = cx.keyspace.databases().iter().map(|db| db.keys).sum();
@@ -165,11 +186,16 @@ pub(crate) fn memory_doctor(
 }
 
 pub(crate) fn memory_malloc_stats(
-    _: &mut Context<'_, '_>,
+    cx: &mut Context<'_, '_>,
     _: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    reply.verbatim(&process::allocator_report());
+    match concealed_memory(cx) {
+        Some(_) => reply.verbatim(
+            "Values are compressed: ask the node itself, as a user who may read all keys.\n",
+        ),
+        None => reply.verbatim(&process::allocator_report()),
+    }
     Ok(())
 }
 

@@ -34,7 +34,7 @@ fn copy(cx: &mut Context<'_, '_>, key: &[u8]) -> Result<Option<Sketch>, Error> {
 
 /// Stores a HyperLogLog. The key keeps its expiry time.
 fn put(cx: &mut Context<'_, '_>, key: &[u8], sketch: Sketch) -> Result<(), Error> {
-    let old = cx.keyspace.view(key, Access::Write);
+    let old = cx.keyspace.outline(key, Access::Write);
     let old = old.map(|view| (view.charged, view.expires_at));
     let (charged, expires_at) = old.unwrap_or_default();
     let bytes = Bytes::from(sketch.into_bytes());

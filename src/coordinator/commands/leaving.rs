@@ -105,7 +105,7 @@ async fn pass_on(
     }
 }
 
-/// Asks all nodes at the same time how much memory they use. Those that are down are omitted.
+/// Asks all nodes at the same time how much memory their keys need. Those that are down are omitted.
 async fn ask_nodes(cluster: &Arc<ClusterHandle>, patience: Duration) -> Result<Caches, Error> {
     let view = cluster.cluster_view();
     let nodes = view.table.members.values().filter(|member| !view.down.contains(&member.id));
@@ -114,7 +114,8 @@ async fn ask_nodes(cluster: &Arc<ClusterHandle>, patience: Duration) -> Result<C
             let (cluster, node) =
                 (cluster.clone(), Peer { id: node.id, addr: node.address.clone() });
             spawn_local(async move {
-                let request = ArgsBuf::build(&[b"LARDER", b"STATS", b"JSON", b"cache"]);
+                // Nodes of an earlier release refuse the name of the section about compression.
+                let request = ArgsBuf::build(&[b"LARDER", b"STATS", b"JSON"]);
                 let answer = ask(&cluster, &node, &encoded(request.args()), patience).await;
                 (node, answer.and_then(|answer| report(&answer.reply)))
             })
@@ -124,7 +125,10 @@ async fn ask_nodes(cluster: &Arc<ClusterHandle>, patience: Duration) -> Result<C
     for answer in asked {
         let (node, report) = answer.await.map_err(|_| NOBODY)?;
         match report {
-            Ok(report) => drop(caches.insert(node.id, report.cache)),
+            Ok(Statistics { mut cache, compression, .. }) => {
+                cache.used_bytes = compression.least(cache.used_bytes);
+                caches.insert(node.id, cache);
+            }
             // It has just left.
             Err(_) if cluster.cluster_view().table.member(node.id).is_none() => {}
             Err(error) => {

@@ -5,7 +5,6 @@ mod latency;
 mod rules;
 mod streams;
 
-pub(crate) use info::SECTIONS_OF_NODES;
 pub(crate) use latency::Latency;
 
 use crate::command::{Combine, Merge};

@@ -26,14 +26,22 @@ function showKeys({ "hot-keys": hot, "big-keys": big, cache, prefixes }) {
   ]);
 }
 
-/** @param {Stats["prefixes"]} prefixes */
-function showPrefixes({ list, sampled, exact }) {
+/** @param {Stats} report */
+function showPrefixes({ prefixes: { list, sampled, exact }, compression }) {
   const total = list.reduce((sum, row) => sum + row.bytes, 0);
-  const notes = [!exact && "sizes estimated", sampled > 1 && `1 access in ${count(sampled)} sampled, since the start`];
+  const saved = new Map(compression.prefixes.map((row) => [row.prefix, row.saved_bytes]));
+  const notes = [
+    compression.values > 0 && `compression saves ${bytes(compression.saved_bytes)}`,
+    !exact && "sizes estimated",
+    sampled > 1 && `1 access in ${count(sampled)} sampled, since the start`,
+  ];
+  /** @type {(row: Prefix) => number | undefined} */
+  const savedOn = (row) => saved.get(row.prefix);
   update(byId("prefixes-note"), notes.filter(Boolean).join(" · "));
   showTable("prefixes", list, "No keys yet. A key such as `user:42` will count under `user`.", [
     { title: "Prefix", value: (row) => row.prefix, show: name },
     { title: "Memory", value: (row) => row.bytes, show: (size) => withBar(bytes(size), size / total) },
+    ...(compression.values > 0 ? [{ title: "Saved", value: savedOn, show: bytes }] : []),
     { title: "Keys", value: (row) => row.keys, show: count },
     { title: "Hit ratio", value: hitRatio, show: (share) => percent(share) },
     { title: "Misses", value: (row) => row.misses, show: count },
@@ -60,7 +68,7 @@ function showSlow({ slow, report, points }) {
 /** @param {Live} live */
 export function showTables(live) {
   showKeys(live.report);
-  showPrefixes(live.report.prefixes);
+  showPrefixes(live.report);
   showSlow(live);
   showTable("commands", [...live.report.commands].sort((a, b) => b.calls - a.calls), "No requests yet.", [
     { title: "Command", value: (row) => row.name.toUpperCase().replace("|", " "), show: name },

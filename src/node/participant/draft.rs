@@ -178,7 +178,7 @@ impl<'a> Drafter<'a, '_> {
             }
             // LEASEGET needs the leases of the drafts, but its read counts here.
             (keyspace.db, keyspace.is_quiet) = (source, step.is_quiet);
-            keyspace.view(args.at(1), Access::Read);
+            keyspace.outline(args.at(1), Access::Read);
         }
         drop(keyspace);
         let mut scratch = self.scratch.lock_all(0, self.now());

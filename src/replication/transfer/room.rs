@@ -1,13 +1,16 @@
 //! Whether the keys of slots that move fit into the memory of their next owner.
 
 use crate::cluster::{SlotSet, slot_of};
-use crate::store::{DATABASES_MAX, ScanCursor, Store, Value, Visited, Visitor};
+use crate::store::{DATABASES_MAX, Glimpse, KeyVisitor, ScanCursor, Store, VALUE_BYTES};
 use std::collections::HashSet;
 use std::hash::BuildHasher;
 use tokio::task::yield_now;
 
 /// Upper bound for the bookkeeping of a string, in bytes.
 const STRING_OVERHEAD: usize = 64;
+/// Estimates of compression are raised by this factor. A transfer that begins in vain does less harm than a refusal of
+/// keys that would fit.
+const OPTIMISM: f64 = 1.25;
 
 /// Keys for which the next owner had no memory. There may be millions, so it contains a hash of each name, with the slot
 /// in the highest bits, followed by the database.
@@ -46,25 +49,58 @@ impl Refused {
     }
 }
 
-/// Returns the memory that a key takes at its next owner, in bytes.
-pub(super) fn size_of_copy(visited: &Visited<'_>) -> u64 {
-    let charged = visited.view().charged;
-    let bytes = match &visited.value {
-        // Strings that grow have spare memory, which is not copied.
-        Value::Str(value) => charged.min(visited.key.len() + value.len() + STRING_OVERHEAD),
-        _ => charged,
-    };
-    bytes as u64
+/// The memory of a next owner, in bytes.
+#[derive(Clone, Copy)]
+pub(super) struct Room {
+    pub(super) free: u64,
+    pub(super) limit: u64,
+    pub(super) evicts: bool,
+    /// If it compresses values: by which factor they may shrink. Its own are taken to be like those of this node.
+    pub(super) density: Option<f64>,
+}
+
+impl Room {
+    pub(super) const UNLIMITED: Room =
+        Room { free: u64::MAX, limit: u64::MAX, evicts: true, density: None };
+
+    /// Reads its reply to INFO, given this node's store. Returns `None` if there is no limit.
+    pub(super) fn of(info: &str, store: &Store) -> Option<Room> {
+        let field =
+            |name: &str| info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
+        let number = |name: &str| field(name)?.parse::<u64>().ok();
+        let (limit, used) = (number("maxmemory").filter(|&it| it > 0)?, number("used_memory")?);
+        let density = (number("compression_enabled") == Some(1)).then(|| store.density());
+        let density = density.map(|it| 1.0 + (it - 1.0) * OPTIMISM);
+        let full = used.saturating_add(number("compression_saved_bytes").unwrap_or(0));
+        let least = density.map_or(used, |density| used.min((full as f64 / density) as u64));
+        let evicts = field("maxmemory_policy")? != "noeviction";
+        Some(Room { free: limit.saturating_sub(least), limit, evicts, density })
+    }
+
+    /// Returns the memory that a key takes there.
+    pub(super) fn size_of_copy(&self, key: &Glimpse<'_>) -> u64 {
+        let outline = key.outline();
+        let full = match outline.value.string_len() {
+            // Strings that grow have spare memory, which is not copied.
+            Ok(len) => outline.charged.min(key.key.len() + len + STRING_OVERHEAD),
+            Err(_) => outline.charged,
+        };
+        match self.density.filter(|_| full <= *VALUE_BYTES.end()) {
+            Some(density) => (key.stored_bytes() as u64).min((full as f64 / density) as u64),
+            None => full as u64,
+        }
+    }
 }
 
 /// Adds up the memory that keys take.
 struct Sizes {
+    room: Room,
     bytes: u64,
 }
 
-impl Visitor for Sizes {
-    fn visit(&mut self, visited: Visited<'_>) {
-        self.bytes += size_of_copy(&visited);
+impl KeyVisitor for Sizes {
+    fn visit(&mut self, visited: Glimpse<'_>) {
+        self.bytes += self.room.size_of_copy(&visited);
     }
 
     fn continues(&mut self, _: usize) -> bool {
@@ -72,15 +108,15 @@ impl Visitor for Sizes {
     }
 }
 
-/// Returns how much memory the keys of some slots take, in bytes.
-pub(crate) async fn bytes_of(store: &Store, slots: &SlotSet) -> u64 {
+/// Returns how much memory the keys of some slots take at their next owner, in bytes.
+pub(super) async fn bytes_of(store: &Store, slots: &SlotSet, room: Room) -> u64 {
     let now_ms = || crate::stats::now_us() / 1000;
     let counts = store.lock_none(0, now_ms()).databases();
-    let mut sizes = Sizes { bytes: 0 };
+    let mut sizes = Sizes { room, bytes: 0 };
     for db in 0..DATABASES_MAX as u8 {
         let mut scan_at = ScanCursor::default();
         while counts[usize::from(db)].keys > 0 && !scan_at.is_end() {
-            store.lock_none(db, now_ms()).visit_slots(&mut scan_at, slots, &mut sizes);
+            store.lock_none(db, now_ms()).visit_keys_of(&mut scan_at, Some(slots), &mut sizes);
             yield_now().await;
         }
     }
@@ -118,7 +154,7 @@ mod tests {
             let mut keyspace = store.lock_keys(db, 1000, std::iter::once(name));
             keyspace.put(name, vec![0; 5000][..].into(), Expiry::Never).unwrap();
         }
-        let bytes = bytes_of(&store, &slot(b"a")).await;
+        let bytes = bytes_of(&store, &slot(b"a"), Room::UNLIMITED).await;
         assert!((10_000..12_000).contains(&bytes), "{bytes}");
     }
 }

@@ -1,12 +1,13 @@
 //! The connection on which a node copies keys to the next owner of their slots.
 
 use super::pace::Pace;
-use super::room::{Refused, bytes_of};
+use super::room::{Refused, Room, bytes_of};
 use crate::cluster::{NodeId, SlotSet};
 use crate::config::Setting;
 use crate::coordinator::{Member, connect_member};
+use crate::dump::Frozen;
 use crate::dump::encode_whole;
-use crate::journal::{self, Key, Records, frozen, shifted};
+use crate::journal::{self, Key, Records, shifted};
 use crate::net::Stream;
 use crate::replication::clocks::measure_shift;
 use crate::resp::Socket;
@@ -209,9 +210,9 @@ impl Target {
             None => (&b"IDLETIME"[..], view.idle_s.to_string()),
         };
         let expires_at = view.expires_at.map_or(0, |at| shifted(at, self.shift_ms)).to_string();
-        let value = frozen(view.value);
+        let value = Frozen::of(view.value);
         drop(keyspace);
-        let value = encode_whole(value.value());
+        let value = encode_whole(value.open().value());
         if value.len() as u64 > self.value_max {
             return Some(value.len());
         }
@@ -301,9 +302,9 @@ impl Target {
             // It is unknown whether it evicts keys.
             bail!("it replied {info}");
         }
-        let Some(free) = free_memory(&info) else { return Ok(()) };
+        let Some(room) = Room::of(&info, store).filter(|room| !room.evicts) else { return Ok(()) };
         self.evicts_none = true;
-        if self.must_fit.load(Relaxed) && bytes_of(store, slots).await > free {
+        if self.must_fit.load(Relaxed) && bytes_of(store, slots, room).await > room.free {
             bail!(NoRoom);
         }
         Ok(())
@@ -398,16 +399,6 @@ pub(super) fn with_slots(words: &[&str], slots: &SlotSet) -> Vec<String> {
         words.extend([run.start.to_string(), (run.end - 1).to_string()]);
     }
     words
-}
-
-/// Returns how much memory a node has left, given its reply to INFO. Returns `None` if it evicts keys or has no limit.
-fn free_memory(info: &str) -> Option<u64> {
-    let field =
-        |name: &str| info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
-    let limit: u64 = field("maxmemory")?.parse().ok()?;
-    let used: u64 = field("used_memory")?.parse().ok()?;
-    let is_bounded = limit > 0 && field("maxmemory_policy") == Some("noeviction");
-    is_bounded.then(|| limit.saturating_sub(used))
 }
 
 /// Returns the keys that records replace or remove.

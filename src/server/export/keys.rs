@@ -2,11 +2,12 @@
 
 use super::file::{Census, File, Key, PATIENCE, RETRY_PAUSE, Sink, Source};
 use crate::cluster::{Fence, Fences, now_ms};
+use crate::dump::Frozen;
 use crate::dump::StreamFormat;
 use crate::dump::rdb_writer::{Dialect, PART_BYTES, Record};
 use crate::slot::{SLOTS, SlotSet};
 use crate::state::Server;
-use crate::store::{DATABASES_MAX, Keyspace, ScanCursor, SlotCursor, Store, Visited, Visitor};
+use crate::store::{DATABASES_MAX, Glimpse, KeyVisitor, Keyspace, ScanCursor, SlotCursor, Store};
 use anyhow::{Context, Result, ensure};
 use std::ops::Range;
 use std::sync::Arc;
@@ -69,8 +70,9 @@ impl OwnKeys {
             wanted.insert(slots.clone());
             let has_keys = !self.is_empty(db);
             while has_keys && !cursor.is_end() {
-                batch
-                    .fill(self.keyspace(db), |keys, to| keys.visit_slots(&mut cursor, &wanted, to));
+                batch.fill(self.keyspace(db), |keys, to| {
+                    keys.visit_keys_of(&mut cursor, Some(&wanted), to)
+                });
                 batch.write(dialect, sink)?;
             }
             return Ok(slots.end);
@@ -85,7 +87,7 @@ impl OwnKeys {
             if !fence.slots().has(slot) {
                 return Ok(slot);
             }
-            batch.fill(self.keyspace(db), |keys, to| keys.visit_in_slot(&mut next, to));
+            batch.fill(self.keyspace(db), |keys, to| keys.visit_keys_in_slot(&mut next, to));
             if has_served(fences, &fence, slot..slot + 1) {
                 (cursor, unserved) = (next, None);
                 batch.write(dialect, sink)?;
@@ -136,7 +138,7 @@ impl Source for OwnKeys {
 /// The keys of one step.
 #[derive(Default)]
 struct Batch {
-    records: Vec<Record>,
+    records: Vec<Record<Frozen>>,
     bytes: usize,
     now: u64,
     buffer: Vec<u8>,
@@ -154,7 +156,8 @@ impl Batch {
     }
 
     fn write(&mut self, dialect: Dialect, sink: &mut impl Sink) -> Result<()> {
-        for record in self.records.drain(..).filter(|record| !record.is_vacant()) {
+        for record in self.records.drain(..).map(Record::open).filter(|record| !record.is_vacant())
+        {
             let mut written = Ok(());
             let format_matters = record.write(dialect, &mut self.buffer, |part| {
                 if written.is_ok() {
@@ -177,11 +180,11 @@ impl Batch {
     }
 }
 
-impl Visitor for Batch {
-    fn visit(&mut self, visited: Visited<'_>) {
-        let record = Record::of(&visited, self.now);
-        self.bytes += record.bytes();
-        self.records.push(record);
+impl KeyVisitor for Batch {
+    fn visit(&mut self, visited: Glimpse<'_>) {
+        let outline = visited.outline();
+        self.bytes += outline.charged;
+        self.records.push(Record::of(visited.key, outline, self.now));
     }
 
     fn continues(&mut self, _: usize) -> bool {

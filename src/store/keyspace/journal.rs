@@ -2,7 +2,7 @@
 
 use super::Keyspace;
 use crate::store::journal::{Extent, Recorder};
-use crate::store::{Error, Expiry, View, indexes, shard_index};
+use crate::store::{Error, Expiry, Outline, indexes, shard_index};
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
@@ -60,9 +60,9 @@ impl Keyspace<'_> {
     }
 
     /// Looks up a key, even if it has expired. Counts as nothing.
-    pub(crate) fn view_stored(&self, key: &[u8]) -> Option<View<'_>> {
+    pub(crate) fn view_stored(&self, key: &[u8]) -> Option<Outline<'_>> {
         let (shard, handle) = self.entry(key)?;
-        Some(shard.view(handle, self.now, &self.store?.budget))
+        Some(shard.outline(handle, self.now, &self.store?.budget))
     }
 
     /// Returns the number of evictions from the shard of a key.

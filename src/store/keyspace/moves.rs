@@ -2,7 +2,8 @@
 
 use super::{Access, Keyspace};
 use crate::store::Error;
-use crate::store::content::{Content, Input, Taken};
+use crate::store::content::{Content, Input};
+use crate::store::entry::Taken;
 use crate::store::usage::Key;
 
 impl Keyspace<'_> {
@@ -29,14 +30,14 @@ impl Keyspace<'_> {
         if crowded {
             self.shard(hash).reclaim_runs(now, budget);
         }
-        let Some(view) = self.view(from, Access::Write) else { return Ok(false) };
+        let Some(view) = self.outline(from, Access::Write) else { return Ok(false) };
         if (home, from) == (db, to) {
             return Ok(true);
         }
         let frequency = view.frequency;
         if crowded {
             let expires = view.expires_at.is_some();
-            let string_len = view.value.string().map(|string| string.len()).ok();
+            let string_len = view.value.plain().and_then(|it| Some(it.string().ok()?.len()));
             let shard = self.shard(hash);
             let has_cell = match string_len {
                 Some(len) => shard.has_cell_for(to.len(), len, expires),
@@ -63,6 +64,13 @@ impl Keyspace<'_> {
                 self.db = home;
             }
             Taken::Collection(None) => {}
+            Taken::Compressed(value) => {
+                self.db = db;
+                self.put_compressed(to, &value, expires_at);
+                self.db = home;
+                let bytes = to.len() + value.as_ref().len();
+                self.shard(hash).note_write(Key { db, name: to, hash }, bytes, now, budget);
+            }
         }
         if frequency.is_some() {
             self.db = db;
@@ -109,6 +117,7 @@ impl Keyspace<'_> {
         if let Some(handle) = shard.find(hash, db, key, now, &store.budget) {
             let parts = (&mut shard.entries, &shard.index);
             shard.eviction.note_uses(parts, (hash, handle), (idle_s, frequency), now);
+            shard.backlog.note_aged();
         }
     }
 }

@@ -15,8 +15,9 @@ impl Keyspace<'_> {
     /// # Errors
     /// The value is of another type.
     pub fn read<C: Data>(&mut self, key: &[u8]) -> Result<Option<C::Ref<'_>>, Error> {
-        let Some((shard, handle)) = self.look_up(key) else { return Ok(None) };
-        match shard.entries.value(handle) {
+        let (store, now) = (self.store, self.now);
+        let Some(((shard, handle), store)) = self.look_up(key).zip(store) else { return Ok(None) };
+        match shard.read(handle, now, &store.budget) {
             Value::Collection(collection) => {
                 C::of_ref(collection).map(Some).ok_or(Error::WrongType)
             }
@@ -29,10 +30,7 @@ impl Keyspace<'_> {
     /// # Errors
     /// The value is of another type.
     pub fn find<C: Data>(&mut self, key: &[u8]) -> Result<Option<C::Ref<'_>>, Error> {
-        if !self.contains(key) {
-            return Ok(None);
-        }
-        match self.stored(key) {
+        match self.open(key) {
             Some(Value::Collection(collection)) => {
                 C::of_ref(collection).map(Some).ok_or(Error::WrongType)
             }
@@ -48,13 +46,23 @@ impl Keyspace<'_> {
     ) -> Vec<Option<Value<'_>>> {
         // First count the accesses and remove expired keys, which needs mutable access.
         for key in keys.clone() {
-            self.look_up(key);
+            if let Some((shard, _)) = self.look_up(key) {
+                shard.entries.compressed.close_together();
+            }
+        }
+        for key in keys.clone() {
+            let (_, hash, ..) = self.prepare(key);
+            if self.shard(hash).entries.compressed.is_in_use()
+                && let Some((_, handle)) = self.entry(key)
+            {
+                self.shard(hash).entries.open_together(handle);
+            }
         }
         let keyspace = &*self;
         // While writes are paused, expired keys are still there.
         let live = |key| {
             let (shard, handle) = keyspace.entry(key)?;
-            shard.is_live(handle, keyspace.now).then(|| shard.entries.value(handle))
+            shard.is_live(handle, keyspace.now).then(|| shard.entries.opened_together(handle))
         };
         keys.map(live).collect()
     }
@@ -83,7 +91,7 @@ impl Keyspace<'_> {
             self.store.filter(|_| own.is_none()).and_then(|store| store.shards[index].try_lock());
         if let Some(shard) = own.or(locked.as_deref())
             && let Some(handle) = shard.index.find(hash, |handle| shard.entries.key(handle) == key)
-            && let Value::Collection(collection) = shard.entries.value(handle)
+            && let Some(Value::Collection(collection)) = shard.entries.lazy(handle).plain()
         {
             collection.prefetch(elements);
         }
@@ -103,18 +111,18 @@ impl Keyspace<'_> {
 
     /// Returns the number of elements of a key, or 0 if its value is of another type. Does not count as an access.
     pub fn elements(&mut self, key: &[u8], kind: Kind) -> usize {
-        if !self.contains(key) {
-            return 0;
-        }
-        match self.stored(key) {
+        match self.open(key) {
             Some(Value::Collection(collection)) if collection.kind() == kind => collection.len(),
             _ => 0,
         }
     }
 
-    /// Returns the value of a key, even if it has expired.
-    fn stored(&self, key: &[u8]) -> Option<Value<'_>> {
-        self.entry(key).map(|(shard, handle)| shard.entries.value(handle))
+    /// Returns the value of a key. Does not count as an access.
+    fn open(&mut self, key: &[u8]) -> Option<Value<'_>> {
+        let (store, hash, db, now) = self.prepare(key);
+        let shard = self.shard(hash);
+        let handle = shard.find(hash, db, key, now, &store.budget)?;
+        Some(shard.entries.open(handle))
     }
 
     /// Returns the shard and the entry of a key, even if it has expired.

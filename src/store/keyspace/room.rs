@@ -1,6 +1,7 @@
 //! Makes room for writes: evicts down to the memory limit, or refuses.
 
 use super::Keyspace;
+use crate::store::compression::Urgency;
 use crate::store::tails::FEW;
 use crate::store::{ALL, Budget, Error, Policy, SHARDS, Shard, indexes, needed, shard_index};
 use std::time::Duration;
@@ -18,8 +19,9 @@ const UNEVICTABLE_PART: u64 = 64;
 const PATIENCE: Duration = Duration::from_millis(if cfg!(test) { 5000 } else { 1 });
 
 impl Keyspace<'_> {
-    /// Evicts until a write of `bytes` bytes fits: first from the locked shards, then from all shards in turn, so that
-    /// one large value does not empty its own shard. After the limit was lowered, it evicts more than the write needs,
+    /// Compresses cold values, or else evicts, until a write of `bytes` bytes fits: first from the locked shards, then from
+    /// all shards in turn, so that one large value does not empty its own shard.
+    /// After the limit was lowered, it evicts more than the write needs,
     /// but not down to the limit: [`crate::store::Store::tick`] does that. Before that, it frees elements that were
     /// removed from collections. With `noeviction`, it only frees these, and what has expired or was flushed. Within a script
     /// or transaction, eviction is deferred: see [`Keyspace::defer_eviction`].
@@ -106,6 +108,11 @@ impl Keyspace<'_> {
         if budget.excess(need) == 0 {
             return Ok(());
         }
+        let urgency = if budget.is_receiving() { Urgency::LastResort } else { Urgency::Ahead };
+        let compressed = self.compress(need.max(written), urgency);
+        if budget.excess(need) == 0 || evicts && compressed > written {
+            return Ok(());
+        }
         if !evicts || budget.has_much_garbage() {
             self.clean(need);
         }
@@ -127,6 +134,9 @@ impl Keyspace<'_> {
             if more == 0 || is_enough {
                 // Writers that hold the other shards evict from those, if there is anything to evict.
                 let must_fit = !evicts || (policy.is_volatile() && more == 0);
+                if must_fit {
+                    self.compress(need, Urgency::LastResort);
+                }
                 let fits = !must_fit || budget.excess(need) == 0;
                 return if fits { Ok(()) } else { Err(Error::OutOfMemory) };
             }
@@ -250,7 +260,7 @@ impl Keyspace<'_> {
     }
 
     /// Returns the shards that the current request uses; others may be locked for the rest of a batch.
-    fn home(&self) -> u32 {
+    pub(super) fn home(&self) -> u32 {
         self.only_key.map_or(self.locked, |hash| 1 << shard_index(hash))
     }
 

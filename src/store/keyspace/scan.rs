@@ -2,7 +2,7 @@
 //! continue at another node after its slot has moved.
 
 use super::walk::visit_bucket;
-use super::{Keyspace, Visitor};
+use super::{KeyVisitor, Keyspace, Visitor};
 use crate::slot::{Rules, SLOTS};
 use crate::store::index::{POSITION_IN_SLOT_BITS, position_of};
 use crate::store::sweep::{BUCKETS_PER_STEP, ScanCursor};
@@ -91,6 +91,15 @@ impl Keyspace<'_> {
     /// Visits the keys of the database in the next few buckets of the cursor's slot, even if it is hidden. Advances to
     /// the next slot after the last bucket. The store must be one by slot ([`Store::by_slot`]).
     pub fn visit_in_slot(&mut self, cursor: &mut SlotCursor, visitor: &mut impl Visitor) {
+        self.visit_keys_in_slot(cursor, visitor);
+    }
+
+    /// Does the same for any visitor.
+    pub(crate) fn visit_keys_in_slot(
+        &mut self,
+        cursor: &mut SlotCursor,
+        visitor: &mut impl KeyVisitor,
+    ) {
         let Some(slot) = cursor.slot() else { return };
         let (db, now, first) = (self.db, self.now, position_of(slot));
         let here = usize::from(slot) % SHARDS;

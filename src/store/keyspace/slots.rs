@@ -1,7 +1,7 @@
 //! The keys of one hash slot. On a store by slot, these take time proportional to their number, on others to that of all
 //! keys.
 
-use super::{Keyspace, Visited, Visitor};
+use super::{Glimpse, KeyVisitor, Keyspace};
 use crate::slot::SlotSet;
 use crate::store::SHARDS;
 use crate::store::sweep::ScanCursor;
@@ -12,8 +12,8 @@ struct Names {
     most: usize,
 }
 
-impl Visitor for Names {
-    fn visit(&mut self, visited: Visited<'_>) {
+impl KeyVisitor for Names {
+    fn visit(&mut self, visited: Glimpse<'_>) {
         if self.keys.len() < self.most {
             self.keys.push(visited.key.to_vec());
         }
@@ -27,8 +27,8 @@ impl Visitor for Names {
 /// Counts keys.
 struct Count(u64);
 
-impl Visitor for Count {
-    fn visit(&mut self, _: Visited<'_>) {
+impl KeyVisitor for Count {
+    fn visit(&mut self, _: Glimpse<'_>) {
         self.0 += 1;
     }
 
@@ -67,13 +67,13 @@ impl Keyspace<'_> {
         shown.is_none_or(|shown| shown.has(slot))
     }
 
-    fn visit_slot<V: Visitor>(&mut self, slot: u16, visitor: &mut V, more: impl Fn(&V) -> bool) {
+    fn visit_slot<V: KeyVisitor>(&mut self, slot: u16, visitor: &mut V, more: impl Fn(&V) -> bool) {
         if self.store.is_none() || !self.shows(slot) {
             return;
         }
         let (slots, mut scan_at) = (SlotSet::of(slot), ScanCursor::default());
         while !scan_at.is_end() && more(visitor) {
-            self.visit_slots(&mut scan_at, &slots, visitor);
+            self.visit_keys_of(&mut scan_at, Some(&slots), visitor);
         }
     }
 }

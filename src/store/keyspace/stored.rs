@@ -2,8 +2,9 @@
 
 use super::Keyspace;
 use crate::collections::{Kind, Object};
-use crate::store::content::{Content, Input, Taken};
-use crate::store::{Access, Form, Value, View};
+use crate::store::content::{Content, Input};
+use crate::store::entry::Taken;
+use crate::store::{Access, Compressed, Form, LazyValue, Outline, Value};
 use bytes::Bytes;
 
 /// A value with its deadline. A large one shares its memory with its clones.
@@ -18,15 +19,25 @@ pub(crate) struct Stored {
 enum Owned {
     Str(Bytes, Form),
     Object(Object),
+    Compressed(Compressed),
+}
+
+impl Owned {
+    fn of(value: Value<'_>, form: Form) -> Self {
+        match value {
+            Value::Str(string) => Owned::Str(string.to_bytes(), form),
+            Value::Collection(collection) => Owned::Object(collection.to_object()),
+        }
+    }
 }
 
 impl Stored {
-    pub(super) fn of(view: View<'_>) -> Self {
-        let value = match view.value {
-            Value::Str(string) => Owned::Str(string.to_bytes(), view.form),
-            Value::Collection(collection) => Owned::Object(collection.to_object()),
+    pub(super) fn of(outline: Outline<'_>) -> Self {
+        let value = match outline.value {
+            LazyValue::Plain(value) => Owned::of(value, outline.form),
+            LazyValue::Compressed(compressed) => Owned::Compressed(compressed.to_owned()),
         };
-        Stored { value, expires_at: view.expires_at.unwrap_or(0) }
+        Stored { value, expires_at: outline.expires_at.unwrap_or(0) }
     }
 
     pub(super) fn is_live(&self, now: u64) -> bool {
@@ -37,6 +48,7 @@ impl Stored {
         match &self.value {
             Owned::Str(..) => Kind::String,
             Owned::Object(object) => object.as_ref().kind(),
+            Owned::Compressed(compressed) => compressed.as_ref().kind(),
         }
     }
 
@@ -44,6 +56,7 @@ impl Stored {
         match &self.value {
             Owned::Str(string, _) => string.len(),
             Owned::Object(object) => object.heap_bytes(),
+            Owned::Compressed(compressed) => compressed.frame.len(),
         }
     }
 }
@@ -51,7 +64,7 @@ impl Stored {
 impl Keyspace<'_> {
     /// Returns a clone of a key's value. Counts as nothing.
     pub(crate) fn freeze(&mut self, key: &[u8]) -> Option<Stored> {
-        self.view(key, Access::Measure).map(Stored::of)
+        self.outline(key, Access::Measure).map(Stored::of)
     }
 
     /// Removes a key, and returns its value.
@@ -60,6 +73,7 @@ impl Keyspace<'_> {
         let value = match taken {
             Taken::Str { value, form, .. } => Owned::Str(value, form),
             Taken::Collection(object) => Owned::Object(object?),
+            Taken::Compressed(compressed) => Owned::Compressed(compressed),
         };
         Some(Stored { value, expires_at })
     }
@@ -68,14 +82,29 @@ impl Keyspace<'_> {
     pub(crate) fn put_back(&mut self, key: &[u8], Stored { value, expires_at }: Stored) {
         match value {
             Owned::Object(object) => self.store_object(key, object, expires_at),
+            Owned::Compressed(compressed) => self.put_compressed(key, &compressed, expires_at),
             Owned::Str(string, form) => {
-                let (store, hash, db, now) = self.prepare(key);
-                let shard = self.shard(hash);
-                let found = shard.find(hash, db, key, now, &store.budget);
                 let value = Input::Str { value: (&string).into(), slack: 0, form };
-                let content = Content { tag: shard.tags.of(db), key, value, expires_at };
-                shard.set(hash, found, content, now, &store.budget);
+                self.put_input(key, value, expires_at);
             }
         }
+    }
+
+    /// Does the same with a compressed value, which stays so unless the key is very long.
+    pub(super) fn put_compressed(&mut self, key: &[u8], value: &Compressed, expires_at: u64) {
+        let ((_, hash, ..), mut bytes) = (self.prepare(key), Vec::new());
+        if let Some(input) = self.shard(hash).adopt(key, value, &mut bytes) {
+            return self.put_input(key, input, expires_at);
+        }
+        let value = Owned::of(value.open(&mut bytes), value.what.form());
+        self.put_back(key, Stored { value, expires_at });
+    }
+
+    fn put_input(&mut self, key: &[u8], value: Input<'_>, expires_at: u64) {
+        let (store, hash, db, now) = self.prepare(key);
+        let shard = self.shard(hash);
+        let found = shard.find(hash, db, key, now, &store.budget);
+        let content = Content { tag: shard.tags.of(db), key, value, expires_at };
+        shard.set(hash, found, content, now, &store.budget);
     }
 }

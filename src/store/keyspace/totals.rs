@@ -6,7 +6,7 @@ use crate::store::{Ages, Cells, DATABASES_MAX, DbStats, SHARDS, Shard, ShardStat
 
 impl Keyspace<'_> {
     /// Visits every shard; none if this server has no store.
-    fn each(&self, mut visit: impl FnMut(usize, &Shard)) {
+    pub(super) fn each(&self, mut visit: impl FnMut(usize, &Shard)) {
         let Some(store) = self.store else { return };
         for index in 0..SHARDS {
             match &self.guards[index] {

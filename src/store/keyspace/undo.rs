@@ -60,8 +60,8 @@ impl UndoLog {
         if self.originals.iter().take(SEARCHED_MAX).chain(indexed).any(is_it) {
             return;
         }
-        let view = keyspace.view(key, Access::Measure);
-        if let Some(view) = &view
+        let outline = keyspace.outline(key, Access::Measure);
+        if let Some(view) = outline.and_then(|it| Some(it.with(it.value.plain()?)))
             && view.charged >= PATCHED_BYTES_MIN
             && self.patch_bytes < PATCH_BYTES_MAX
         {
@@ -69,14 +69,14 @@ impl UndoLog {
                 self.patch_bytes += size_of::<Patch>() + key.len() + patch.heap_bytes();
                 self.patches.push((db, Name::from_slice(key), patch));
             };
-            if patches(view, &mut save).is_some() {
+            if patches(&view, &mut save).is_some() {
                 return;
             }
         }
         if self.originals.len() >= SEARCHED_MAX {
             self.index.insert((hash, db), self.originals.len());
         }
-        let value = view.map(Stored::of);
+        let value = outline.map(Stored::of);
         self.originals.push(Original { hash, db, key: Name::from_slice(key), value });
     }
 

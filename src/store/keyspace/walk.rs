@@ -1,6 +1,7 @@
 //! Operations on all keys of a database. If no shards are locked, they lock one after another, each only briefly.
 
-use super::{Keyspace, View};
+use super::{Keyspace, Outline, View};
+use crate::collections::Kind;
 use crate::slot::{SlotSet, slot_of};
 use crate::store::sweep::{BUCKETS_PER_STEP, Limit, ScanCursor};
 use crate::store::value::{Str, Value};
@@ -18,16 +19,38 @@ pub struct Visited<'a> {
     pub key: Str<'a>,
     /// Its value.
     pub value: Value<'a>,
+    glimpse: Glimpse<'a>,
+}
+
+impl<'a> Visited<'a> {
+    /// Returns its value and metadata.
+    pub fn view(&self) -> View<'a> {
+        self.glimpse.outline().with(self.value)
+    }
+}
+
+/// The same, without decompressing its value.
+#[derive(Clone, Copy)]
+pub(crate) struct Glimpse<'a> {
+    pub(crate) key: Str<'a>,
     shard: &'a Shard,
     handle: u32,
     now: u64,
     budget: &'a Budget,
 }
 
-impl<'a> Visited<'a> {
-    /// Returns its value and metadata.
-    pub fn view(&self) -> View<'a> {
-        self.shard.view(self.handle, self.now, self.budget)
+impl<'a> Glimpse<'a> {
+    pub(crate) fn kind(&self) -> Kind {
+        self.shard.entries.lazy(self.handle).kind()
+    }
+
+    pub(crate) fn outline(&self) -> Outline<'a> {
+        self.shard.outline(self.handle, self.now, self.budget)
+    }
+
+    /// Returns the number of bytes that it takes now.
+    pub(crate) fn stored_bytes(&self) -> usize {
+        self.shard.entries.charge(self.handle)
     }
 }
 
@@ -41,6 +64,25 @@ pub trait Visitor {
     fn continues(&mut self, passed: usize) -> bool;
 }
 
+/// A [`Visitor`] that does not need each value.
+pub(crate) trait KeyVisitor {
+    fn visit(&mut self, glimpse: Glimpse<'_>);
+
+    fn continues(&mut self, passed: usize) -> bool;
+}
+
+impl<V: Visitor> KeyVisitor for V {
+    fn visit(&mut self, glimpse: Glimpse<'_>) {
+        let mut buffer = Vec::new();
+        let value = glimpse.shard.entries.lazy(glimpse.handle).open(&mut buffer);
+        Visitor::visit(self, Visited { key: glimpse.key, value, glimpse });
+    }
+
+    fn continues(&mut self, passed: usize) -> bool {
+        Visitor::continues(self, passed)
+    }
+}
+
 /// Visits the wanted keys of a database in the next bucket, and advances. Returns the argument for
 /// [`Visitor::continues`].
 pub(super) fn visit_bucket(
@@ -49,7 +91,7 @@ pub(super) fn visit_bucket(
     scan_at: &mut ScanCursor,
     (db, now): (u8, u64),
     is_wanted: impl Fn(&[u8]) -> bool,
-    visitor: &mut impl Visitor,
+    visitor: &mut impl KeyVisitor,
 ) -> usize {
     let mut passed = 1;
     scan_at.bucket(shard, |shard, handle| {
@@ -60,8 +102,7 @@ pub(super) fn visit_bucket(
                 Some(key) => Str::Shared(key),
                 None => Str::Slice(shard.entries.key(handle)),
             };
-            let value = shard.entries.value(handle);
-            visitor.visit(Visited { key, value, shard, handle, now, budget });
+            visitor.visit(Glimpse { key, shard, handle, now, budget });
         }
     });
     passed
@@ -70,8 +111,8 @@ pub(super) fn visit_bucket(
 /// Candidates for a random key.
 struct Names<'a>(&'a mut Vec<Vec<u8>>);
 
-impl Visitor for Names<'_> {
-    fn visit(&mut self, visited: Visited<'_>) {
+impl KeyVisitor for Names<'_> {
+    fn visit(&mut self, visited: Glimpse<'_>) {
         self.0.push(visited.key.to_vec());
     }
 
@@ -93,7 +134,7 @@ pub struct RandomKey {
 
 impl Keyspace<'_> {
     /// Runs a closure with a shard, locking it unless it is locked already.
-    pub(super) fn with_shard<T>(
+    pub(in crate::store) fn with_shard<T>(
         &mut self,
         index: usize,
         run: impl FnOnce(&Store, &mut Shard) -> T,
@@ -114,7 +155,7 @@ impl Keyspace<'_> {
         let Some(Some(shard)) = self.guards.get(at.shard()) else { return 0 };
         let next = shard.index.scan(at.position(), &shard.entries, |handle| {
             if shard.is_in(handle, self.db, self.now) {
-                visit(shard.entries.key(handle), shard.entries.value(handle));
+                visit(shard.entries.key(handle), shard.entries.lazy(handle).open(&mut Vec::new()));
             }
         });
         next.map_or(ScanCursor::start_of(at.shard() + 1), |next| ScanCursor::at(at.shard(), next))
@@ -124,8 +165,13 @@ impl Keyspace<'_> {
     /// Visits the keys of the database in the next few buckets, with one shard locked for less than 0.1 ms. Hidden keys
     /// are skipped.
     pub fn visit(&mut self, scan_at: &mut ScanCursor, visitor: &mut impl Visitor) {
+        self.visit_keys(scan_at, visitor);
+    }
+
+    /// Does the same for any visitor.
+    pub(crate) fn visit_keys(&mut self, scan_at: &mut ScanCursor, visitor: &mut impl KeyVisitor) {
         let shown = self.store.and_then(|store| store.events.hidden.shown());
-        self.visit_some(scan_at, shown.as_deref(), visitor);
+        self.visit_keys_of(scan_at, shown.as_deref(), visitor);
     }
 
     /// Does the same with only the keys of some hash slots, even if they are hidden. On a store by slot, it takes time
@@ -136,14 +182,15 @@ impl Keyspace<'_> {
         slots: &SlotSet,
         visitor: &mut impl Visitor,
     ) {
-        self.visit_some(scan_at, Some(slots), visitor);
+        self.visit_keys_of(scan_at, Some(slots), visitor);
     }
 
-    fn visit_some(
+    /// Does the same for any visitor; `None` stands for all slots.
+    pub(crate) fn visit_keys_of(
         &mut self,
         scan_at: &mut ScanCursor,
         slots: Option<&SlotSet>,
-        visitor: &mut impl Visitor,
+        visitor: &mut impl KeyVisitor,
     ) {
         let Some(store) = self.store else { return };
         let limit = Limit::new(store, slots);
@@ -184,6 +231,9 @@ impl Keyspace<'_> {
         store.events.replaced(db);
         self.record(|recorder| recorder.flush(db));
         self.guards.iter_mut().flatten().for_each(|shard| shard.flush(db, policy, budget));
+        if self.guards.iter().flatten().all(|shard| shard.index.len() == 0) {
+            store.compression.flush(budget);
+        }
         true
     }
 
@@ -247,7 +297,7 @@ impl Keyspace<'_> {
             (random.scan_at, random.wrapped) = (Some(random.begin), false);
             return None;
         };
-        self.visit(&mut scan_at, &mut Names(&mut random.found));
+        self.visit_keys(&mut scan_at, &mut Names(&mut random.found));
         let mut whole_turn = false;
         if scan_at.shard() != index {
             // The search may have begun in the last bucket, so that no later position exists.

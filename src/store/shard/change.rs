@@ -67,7 +67,14 @@ impl Shard {
 
     /// Writes an existing key. To clients, this is no change.
     #[inline(always)]
-    fn rewrite(&mut self, hash: u64, handle: u32, content: Content<'_>, now: u64, budget: &Budget) {
+    pub(super) fn rewrite(
+        &mut self,
+        hash: u64,
+        handle: u32,
+        content: Content<'_>,
+        now: u64,
+        budget: &Budget,
+    ) {
         if !self.end_upkeep(handle) && self.entries.overwrite(handle, &content) {
             return self.rearrange();
         }
@@ -125,10 +132,11 @@ impl Shard {
         budget: &Budget,
         change: impl FnOnce(&mut BytesMut) -> (T, Effect),
     ) -> T {
+        let was_compressed = self.entries.is_compressed(handle);
         let (tag, expires_at) = (self.entries.meta(handle).tag(), self.entries.expires_at(handle));
         let key = self.entries.key(handle).to_vec();
         let (list, charge) = (self.entries.meta(handle).list(), self.entries.charge(handle));
-        let taken = self.entries.take_string(handle);
+        let taken = (!was_compressed).then(|| self.entries.take_string(handle)).flatten();
         self.eviction.order.recharge(list, charge, self.entries.charge(handle));
         let mut bytes = match taken {
             Some(large) => match large.try_into_mut() {
@@ -138,7 +146,7 @@ impl Shard {
                 Err(shared) => BytesMut::from(&shared[..]),
             },
             None => {
-                self.entries.string(handle).map_or_else(|_| BytesMut::new(), |old| (&*old).into())
+                self.entries.open(handle).string().map(|old| (&*old).into()).unwrap_or_default()
             }
         };
         if new_len > bytes.capacity() && bytes.capacity() > SPARE_MAX {
@@ -163,6 +171,9 @@ impl Shard {
                 self.replace(hash, handle, content, now, budget);
                 self.followers.journal.narrow(hash, || self.tags.db(tag), Extent::InPlace);
             }
+        }
+        if was_compressed {
+            self.compress_again(hash, tag, now, budget);
         }
         answer
     }

@@ -56,6 +56,9 @@ impl Shard {
             _ => {
                 let new = Shard::new(self.parts.clone(), policy, budget);
                 let mut old = std::mem::replace(self, new);
+                // Dictionaries have pieces of the values, and must not wait for the reaper.
+                old.entries.compressed = Default::default();
+                old.report_saved(budget);
                 budget.release(old.charged);
                 budget.note_garbage(old.charged_garbage, 0);
                 self.stats = old.stats;

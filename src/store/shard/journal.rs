@@ -41,7 +41,7 @@ impl Shard {
         let (&Open { hash, db, ref key, extent }, tag) = (open, self.tags.of(open.db));
         let found = self.index.find(hash, |handle| self.entries.is(handle, tag, key));
         let Some(handle) = found else { return };
-        let view = &self.view(handle, now, budget);
+        let view = &self.outline(handle, now, budget);
         let change = match (extent, words) {
             (Extent::Deadline, _) => Change::Edited { view, now, words: &[] },
             (Extent::InPlace, Some(words)) => Change::Edited { view, now, words },

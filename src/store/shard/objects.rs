@@ -29,6 +29,8 @@ impl Shard {
         budget: &Budget,
         change: impl FnOnce(&mut Object) -> Option<(T, Effect)>,
     ) -> Option<(T, usize)> {
+        let was_compressed = self.entries.is_compressed(handle);
+        let handle = if was_compressed { self.expand(name, handle, now, budget)? } else { handle };
         let cell = self.entries.arena.size(handle);
         let (done, is_vacant, outside) = match self.entries.unpack(handle, &mut self.buffer) {
             Some(mut object) => {
@@ -66,6 +68,8 @@ impl Shard {
         };
         if is_vacant {
             self.remove(handle, Some(name.hash), budget);
+        } else if was_compressed {
+            self.compress_again(name.hash, name.tag, now, budget);
         }
         Some((done, cell + outside))
     }
@@ -123,7 +127,8 @@ impl Shard {
         if !self.entries.meta(handle).may_be_collection() {
             return None;
         }
-        match self.entries.value(handle) {
+        // One that does is not compressed.
+        match self.entries.lazy(handle).plain()? {
             Value::Collection(collection) => collection.next_upkeep(),
             Value::Str(_) => None,
         }
@@ -181,7 +186,7 @@ impl Shard {
                 continue;
             }
             let found = self.index.find(name.hash, |handle| self.entries.is(handle, tag, &key));
-            let value = found.map(|handle| (handle, self.entries.value(handle)));
+            let value = found.and_then(|handle| Some((handle, self.entries.lazy(handle).plain()?)));
             if let Some((handle, Value::Collection(Collection::Zset(_) | Collection::Stream(_)))) =
                 value
             {

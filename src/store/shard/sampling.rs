@@ -57,10 +57,12 @@ impl Shard {
             _ => handle,
         };
         let found = handle.map(|handle| Found {
-            bytes: entries.charge(handle),
+            bytes: entries.full_charge(handle),
             expires_at: entries.expires_at(handle),
         });
-        self.parts.usage.track(key, what, found, now, budget.limit());
+        // The curve counts keys at their full size.
+        let saved = if budget.limit() == 0 { 0 } else { self.parts.compression.saved() };
+        self.parts.usage.track(key, what, found, now, budget.limit() + saved);
     }
 
     /// Records a write; the key now takes about `bytes` bytes.

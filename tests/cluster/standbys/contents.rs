@@ -2,7 +2,7 @@
 
 use super::{add_standby, pairs, standby_of};
 use crate::cluster::harness::{AGREE, Cluster, Home};
-use crate::util::{Conn, Value, ok, wait_for};
+use crate::util::{Conn, Value, noise, ok, wait_for};
 use std::collections::BTreeMap;
 
 /// Writes of all types. `#` stands for a random number.
@@ -91,7 +91,7 @@ fn all_types_and_huge_keys_are_copied_while_they_change() {
 
 fn store(conn: &mut Conn, keys: std::ops::Range<u32>) {
     for key in keys {
-        assert_eq!(conn.args(&[b"SET", format!("k{key}").as_bytes(), &[b'v'; 100_000]]), ok());
+        assert_eq!(conn.args(&[b"SET", format!("k{key}").as_bytes(), &noise(100_000)]), ok());
         // The standby does not see that this key is in use.
         assert_eq!(conn.cmd("TOUCH k0"), Value::Int(1));
     }

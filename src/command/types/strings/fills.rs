@@ -86,7 +86,7 @@ pub(crate) fn leaseget(
     let (server, fills, db, now) = (cx.server, fills(cx.keyspace)?, cx.keyspace.db, cx.now());
     // A client that has to wait asks again, so only its last attempt counts as a hit or a miss.
     let waits = !fills.is_empty()
-        && cx.keyspace.view(key, Access::Measure).is_none()
+        && cx.keyspace.outline(key, Access::Measure).is_none()
         && fills.of(db, key, now).await_end();
     let access = if waits { Access::Measure } else { Access::Read };
     let (value, is_due) = match cx.keyspace.view(key, access) {

@@ -132,7 +132,7 @@ pub(crate) fn set(
 /// Returns whether a key exists that is to be set only if it does not. That counts as a use: a lock that many ask for must
 /// not be evicted.
 fn is_taken(cx: &mut Context<'_, '_>, key: &[u8]) -> bool {
-    cx.keyspace.view(key, Access::Write).is_some()
+    cx.keyspace.outline(key, Access::Write).is_some()
 }
 
 pub(crate) fn setnx(

@@ -1,19 +1,15 @@
 //! INFO of a coordinator: its own sections, with the sums over the nodes, and a line for each node.
 
 use super::ListedNode;
-use crate::inspect::info::human;
+use crate::inspect::info::{TO_CONCEAL, concealed, human};
 use crate::resp::raw::{is_busy, text};
 use crate::resp::{Output, Proto, Reply};
 use crate::server::failure::NodeReply;
 use bytes::{Bytes, BytesMut};
 use std::collections::HashMap;
 
-/// The sections that need data from the nodes.
-pub(crate) const SECTIONS_OF_NODES: [&str; 5] =
-    ["memory", "persistence", "stats", "keyspace", "nodes"];
-
 /// Fields that are summed over the nodes.
-const SUMS: [&str; 22] = [
+const SUMS: [&str; 26] = [
     "used_memory",
     "used_memory_peak",
     "used_memory_dataset",
@@ -36,6 +32,10 @@ const SUMS: [&str; 22] = [
     "lazyfreed_objects",
     "tracking_total_keys",
     "tracking_total_items",
+    "compression_values",
+    "compression_saved_bytes",
+    "compression_dictionaries",
+    "compression_dictionary_bytes",
 ];
 /// Fields that are summed over processes, as several nodes may share one.
 const PROCESS_SUMS: [&str; 4] =
@@ -64,17 +64,19 @@ pub(super) fn merge(
     out: &mut BytesMut,
 ) -> Option<()> {
     let own = String::from_utf8_lossy(text(own)?).into_owned();
+    let (own, conceals) = own.strip_prefix(TO_CONCEAL).map_or((&*own, false), |own| (own, true));
     let mut nodes: Vec<(&String, Fields)> = Vec::new();
     let mut busy: Vec<&String> = Vec::new();
     for (addr, reply) in addrs.iter().zip(replies) {
         let Ok(reply) = reply else { continue };
         if let Some(info) = text(reply) {
-            nodes.push((addr, parse(&String::from_utf8_lossy(info))));
+            let info = String::from_utf8_lossy(info);
+            nodes.push((addr, if conceals { parse(&concealed(&info)) } else { parse(&info) }));
         } else if is_busy(reply) {
             busy.push(addr);
         }
     }
-    let mut merged = own_sections(&own, &nodes);
+    let mut merged = own_sections(own, &nodes);
     if sections.contains(&"nodes") {
         if !merged.is_empty() {
             merged.push_str("\r\n");
@@ -147,7 +149,7 @@ fn own_sections(own: &str, nodes: &[(&String, Fields)]) -> String {
         let or_own =
             |number: Option<i64>| number.map_or(value.trim().to_owned(), |n| n.to_string());
         let value = match name {
-            "rdb_last_save_time" | "aof_enabled" => or_own(numbers().min()),
+            "rdb_last_save_time" | "aof_enabled" | "compression_enabled" => or_own(numbers().min()),
             "rdb_bgsave_in_progress"
             | "aof_rewrite_in_progress"
             | "aof_rewrite_scheduled"

@@ -6,11 +6,11 @@
 use crate::cluster::{ClusterHandle, NodeId, SLOTS, SlotSet, slot_of};
 use crate::coordinator::{Member, connect_member};
 use crate::replication::transfer::pace::Pace;
-use crate::replication::transfer::room::size_of_copy;
+use crate::replication::transfer::room::Room;
 use crate::replication::transfer::target::REPLY_MAX;
 use crate::resp::Socket;
 use crate::server::Server;
-use crate::store::{DATABASES_MAX, ScanCursor, Store, Visited, Visitor};
+use crate::store::{DATABASES_MAX, Glimpse, KeyVisitor, ScanCursor, Store};
 use anyhow::{Result, ensure};
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -44,27 +44,6 @@ pub(super) struct Batch {
     pub(super) refused: SlotSet,
 }
 
-/// The memory of a next owner, in bytes.
-#[derive(Clone, Copy)]
-struct Room {
-    free: u64,
-    limit: u64,
-    evicts: bool,
-}
-
-impl Room {
-    const UNLIMITED: Room = Room { free: u64::MAX, limit: u64::MAX, evicts: true };
-
-    /// Reads a reply to INFO. Returns `None` if there is no limit.
-    fn of(info: &str) -> Option<Room> {
-        let field =
-            |name: &str| info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
-        let limit: u64 = field("maxmemory")?.parse().ok().filter(|&limit| limit > 0)?;
-        let free = limit.saturating_sub(field("used_memory")?.parse().ok()?);
-        Some(Room { free, limit, evicts: field("maxmemory_policy")? != "noeviction" })
-    }
-}
-
 /// The bytes in each slot.
 struct Sizes(Vec<u64>);
 
@@ -80,9 +59,13 @@ impl Sizes {
     }
 }
 
-impl Visitor for Sizes {
-    fn visit(&mut self, visited: Visited<'_>) {
-        self.0[usize::from(slot_of(&visited.key))] += size_of_copy(&visited);
+/// Adds the keys of a walk to the sizes that they have in a room.
+struct Measure(Sizes, Room);
+
+impl KeyVisitor for Measure {
+    fn visit(&mut self, visited: Glimpse<'_>) {
+        let Measure(sizes, room) = self;
+        sizes.0[usize::from(slot_of(&visited.key))] += room.size_of_copy(&visited);
     }
 
     fn continues(&mut self, _: usize) -> bool {
@@ -116,13 +99,14 @@ impl Survey {
     }
 
     pub(super) async fn run(&self, socket: Socket) -> Result<Batch> {
-        let room = Some(ask_room(socket).await?).filter(|_| self.must_fit);
+        let room = Some(ask_room(socket, &self.store).await?).filter(|_| self.must_fit);
         let room = room.unwrap_or(Room::UNLIMITED);
-        let is_tight = self.store.budget.used() as u64 > room.free;
+        let saved = if room.density.is_some() { 0 } else { self.store.compression.saved() };
+        let is_tight = self.store.budget.used() as u64 + saved > room.free;
         if !self.is_leaving {
             let mut refused = SlotSet::default();
             if is_tight {
-                let sizes = self.measure(&self.slots).await;
+                let sizes = self.measure(&self.slots, room).await;
                 refused = choose_large(&self.slots, &sizes, room).refused;
             }
             return Ok(Batch { slots: self.slots.without(&refused), refused });
@@ -130,13 +114,13 @@ impl Survey {
         let (mut slots, mut others) = (self.first_slots(), SlotSet::default());
         if is_tight && !room.evicts {
             // Small slots must not take the only room that a large one has.
-            let largest = self.largest.get_or_init(|| self.find_largest()).await;
+            let largest = self.largest.get_or_init(|| self.find_largest(room)).await;
             slots.add(&largest.and(&self.slots));
             others = largest.and(&self.others);
         }
         let mut measured = slots.clone();
         measured.add(&others);
-        Ok(choose(&slots, &others, &self.measure(&measured).await, room))
+        Ok(choose(&slots, &others, &self.measure(&measured, room).await, room))
     }
 
     /// Returns the first slots, as many as have the keys for a batch.
@@ -153,21 +137,22 @@ impl Survey {
         set_of(slots.into_iter().take(count.max(1)))
     }
 
-    async fn find_largest(&self) -> SlotSet {
+    async fn find_largest(&self, room: Room) -> SlotSet {
         let (all, mean) = (SlotSet::all(), self.store.budget.used() as u64 / SLOTS as u64);
-        let largest = self.measure(&all).await.largest_first(&all, LARGE * mean);
+        let largest = self.measure(&all, room).await.largest_first(&all, LARGE * mean);
         set_of(largest.into_iter().take(LARGE as usize))
     }
 
-    async fn measure(&self, slots: &SlotSet) -> Sizes {
+    async fn measure(&self, slots: &SlotSet, room: Room) -> Sizes {
         let counts = self.store.lock_none(0, self.now_ms()).databases();
-        let (mut sizes, mut pace) = (Sizes(vec![0; SLOTS]), Pace::new(Instant::now()));
+        let (mut sizes, mut pace) =
+            (Measure(Sizes(vec![0; SLOTS]), room), Pace::new(Instant::now()));
         for db in 0..DATABASES_MAX as u8 {
             let mut scan_at = ScanCursor::default();
             while counts[usize::from(db)].keys > 0 && !scan_at.is_end() {
-                self.store.lock_none(db, self.now_ms()).visit_slots(
+                self.store.lock_none(db, self.now_ms()).visit_keys_of(
                     &mut scan_at,
-                    slots,
+                    Some(slots),
                     &mut sizes,
                 );
                 self.steps.fetch_add(1, Relaxed);
@@ -177,7 +162,7 @@ impl Survey {
                 yield_now().await;
             }
         }
-        sizes
+        sizes.0
     }
 
     fn now_ms(&self) -> u64 {
@@ -185,7 +170,7 @@ impl Survey {
     }
 }
 
-async fn ask_room(mut socket: Socket) -> Result<Room> {
+async fn ask_room(mut socket: Socket, store: &Store) -> Result<Room> {
     let start = Instant::now();
     loop {
         socket.send(b"*2\r\n$4\r\nINFO\r\n$6\r\nmemory\r\n").await?;
@@ -193,7 +178,7 @@ async fn ask_room(mut socket: Socket) -> Result<Room> {
         let info = String::from_utf8_lossy(&replies[0]);
         if !info.starts_with("-BUSY") || start.elapsed() >= BUSY_MAX {
             ensure!(!info.starts_with('-'), "it replied {}", info.trim_end());
-            return Ok(Room::of(&info).unwrap_or(Room::UNLIMITED));
+            return Ok(Room::of(&info, store).unwrap_or(Room::UNLIMITED));
         }
         sleep(BUSY_PAUSE).await;
     }
@@ -254,7 +239,7 @@ mod tests {
     #[test]
     fn small_slots_leave_room_for_a_large_one() {
         let sizes = Sizes(vec![100, 100, 100, 3000]);
-        let room = |free| Room { free, limit: 6400, evicts: false };
+        let room = |free| Room { free, limit: 6400, evicts: false, density: None };
         let batch = |slots, refused| Batch { slots: set_of(slots), refused: set_of(refused) };
         let (all, none) = (set_of(0..4), SlotSet::default());
         assert_eq!(choose(&all, &none, &sizes, room(2000)), batch(0..3, 3..4));

@@ -1,0 +1,177 @@
+//! Entries whose value is compressed: behind its type byte is the number of its dictionary in the shard, and its frame.
+
+use super::Entries;
+use crate::store::access::LazyValue;
+use crate::store::classes::cell_size;
+use crate::store::codec::{CompressedRef, Dictionary};
+use crate::store::content::TypeByte;
+use crate::store::large::string_charge;
+use crate::store::meta::Meta;
+use crate::store::value::{Str, Value};
+use std::collections::HashMap;
+use std::sync::Arc;
+
+/// What the compressed entries of a shard need.
+#[derive(Default)]
+pub(in crate::store) struct Table {
+    /// By number, each with the number of its entries.
+    dictionaries: Vec<Option<(Arc<Dictionary>, isize)>>,
+    /// The memory that they would take in addition if they were not compressed.
+    pub(in crate::store) saved: isize,
+    /// The bytes of the last value that was read, and by handle those of values that are read together.
+    pub(in crate::store) buffer: Vec<u8>,
+    together: HashMap<u32, Vec<u8>>,
+}
+
+impl Table {
+    /// Returns whether any entry may be compressed.
+    #[inline(always)]
+    pub(in crate::store) fn is_in_use(&self) -> bool {
+        !self.dictionaries.is_empty()
+    }
+
+    /// Returns the number of compressed entries.
+    pub(in crate::store) fn len(&self) -> usize {
+        self.dictionaries.iter().flatten().map(|(_, entries)| *entries as usize).sum()
+    }
+
+    /// Returns whether entries have to leave a dictionary.
+    pub(in crate::store) fn has_retired(&self) -> bool {
+        self.dictionaries.iter().flatten().any(|(it, entries)| *entries > 0 && it.is_retired())
+    }
+
+    /// Returns the bytes of a value for an entry that is written next.
+    pub(in crate::store) fn encode(&mut self, value: CompressedRef<'_>) -> Vec<u8> {
+        let all = &mut self.dictionaries;
+        let is_it = |(known, _): &(_, _)| Arc::ptr_eq(known, value.dictionary);
+        let known = all.iter().position(|known| known.as_ref().is_some_and(is_it));
+        let number = known.or_else(|| all.iter().position(Option::is_none)).unwrap_or(all.len());
+        all.resize(all.len().max(number + 1), None);
+        all[number].get_or_insert_with(|| (value.dictionary.clone(), 0));
+        let Ok(number) = u8::try_from(number) else { unreachable!("a store has fewer") };
+        [&[number], value.frame].concat()
+    }
+
+    /// Frees the buffers, and the dictionaries that no entry needs.
+    pub(in crate::store) fn clean_up(&mut self) {
+        self.dictionaries.iter_mut().for_each(|it| drop(it.take_if(|(_, entries)| *entries == 0)));
+        while self.dictionaries.pop_if(|last| last.is_none()).is_some() {}
+        self.buffer = Vec::new();
+        self.close_together();
+    }
+
+    /// Forgets the values that were read together.
+    pub(in crate::store) fn close_together(&mut self) {
+        self.together = HashMap::new();
+    }
+}
+
+impl Entries {
+    #[inline(always)]
+    pub(in crate::store) fn is_compressed(&self, handle: u32) -> bool {
+        self.compressed.is_in_use() && self.compressed_bytes(handle).is_some()
+    }
+
+    fn compressed_bytes(&self, handle: u32) -> Option<(TypeByte, &[u8])> {
+        let cell = self.arena.cell(handle);
+        let meta = Meta::of(cell);
+        if meta.is_large() {
+            return self.large.get(self.number(handle)).compressed();
+        }
+        let (&what, bytes) =
+            meta.is_typed().then(|| cell[meta.value_at()..meta.len()].split_first())??;
+        TypeByte(what).is_compressed().then_some((TypeByte(what), bytes))
+    }
+
+    /// Returns the value, if it is compressed.
+    #[inline]
+    pub(in crate::store) fn compressed(&self, handle: u32) -> Option<CompressedRef<'_>> {
+        if !self.compressed.is_in_use() {
+            return None;
+        }
+        let (what, bytes) = self.compressed_bytes(handle)?;
+        let Some((dictionary, _)) = &self.compressed.dictionaries[usize::from(bytes[0])] else {
+            unreachable!("a dictionary stays while entries need it")
+        };
+        Some(CompressedRef { what: what.compressed(false), dictionary, frame: &bytes[1..] })
+    }
+
+    /// Returns the value as it is stored.
+    #[inline]
+    pub(in crate::store) fn lazy(&self, handle: u32) -> LazyValue<'_> {
+        match self.compressed(handle) {
+            Some(compressed) => LazyValue::Compressed(compressed),
+            None => LazyValue::Plain(self.value(handle)),
+        }
+    }
+
+    /// Returns the type byte and the bytes of a string, or of a collection in its cell, unless it is compressed.
+    pub(in crate::store) fn plain_bytes(&self, handle: u32) -> Option<(TypeByte, Str<'_>)> {
+        match self.lazy(handle).plain()? {
+            Value::Str(string) => Some((TypeByte::of_string(self.form(handle)), string)),
+            Value::Collection(collection) => {
+                let is_inert = !self.meta(handle).is_large() && collection.next_upkeep().is_none();
+                let (kind, flags, bytes) = collection.packed().filter(|_| is_inert)?;
+                Some((TypeByte::of_collection(kind, flags), Str::Slice(bytes)))
+            }
+        }
+    }
+
+    /// Puts the bytes of a compressed value into the buffer. Returns its type byte.
+    pub(in crate::store) fn decompress(&mut self, handle: u32) -> Option<TypeByte> {
+        let mut buffer = std::mem::take(&mut self.compressed.buffer);
+        let compressed = self.compressed(handle).inspect(|it| it.decompress(&mut buffer));
+        let what = compressed.map(|it| it.what);
+        self.compressed.buffer = buffer;
+        what
+    }
+
+    /// Returns the value, decompressed if necessary.
+    #[inline]
+    pub(in crate::store) fn open(&mut self, handle: u32) -> Value<'_> {
+        match self.is_compressed(handle).then(|| self.decompress(handle)).flatten() {
+            Some(what) => what.value(&self.compressed.buffer),
+            None => self.value(handle),
+        }
+    }
+
+    /// Decompresses a value for [`Entries::opened_together`].
+    pub(in crate::store) fn open_together(&mut self, handle: u32) {
+        if !self.compressed.together.contains_key(&handle) && self.decompress(handle).is_some() {
+            self.compressed.together.insert(handle, std::mem::take(&mut self.compressed.buffer));
+        }
+    }
+
+    pub(in crate::store) fn opened_together(&self, handle: u32) -> Value<'_> {
+        match self.lazy(handle) {
+            LazyValue::Plain(value) => value,
+            LazyValue::Compressed(it) => it.what.value(&self.compressed.together[&handle]),
+        }
+    }
+
+    /// Returns the number of bytes that an entry takes without compression. It depends on lengths alone.
+    pub(in crate::store) fn full_charge(&self, handle: u32) -> usize {
+        let Some(compressed) = self.compressed(handle) else { return self.charge(handle) };
+        let (meta, len) = (self.meta(handle), compressed.len());
+        let is_typed = compressed.what != TypeByte::of_string(Default::default());
+        let full = Meta::for_lengths(meta.key_len(), len, 0, meta.expires(), is_typed);
+        cell_size(full.len()) + if full.is_large() { string_charge(len) } else { 0 }
+    }
+
+    /// Adds an entry to the counters if it is compressed, or with -1 subtracts it.
+    #[inline(always)]
+    pub(super) fn count(&mut self, handle: u32, sign: isize) {
+        if self.compressed.is_in_use() {
+            self.count_compressed(handle, sign);
+        }
+    }
+
+    fn count_compressed(&mut self, handle: u32, sign: isize) {
+        let Some((_, &[number, ..])) = self.compressed_bytes(handle) else { return };
+        let saved = self.full_charge(handle) as isize - self.charge(handle) as isize;
+        self.compressed.saved += sign * saved;
+        if let Some((_, entries)) = &mut self.compressed.dictionaries[usize::from(number)] {
+            *entries += sign;
+        }
+    }
+}
