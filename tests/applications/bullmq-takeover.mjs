@@ -42,8 +42,9 @@ async function check(members) {
   await until("standbys", async () => (owners = await inSync()).length === 2);
 
   const [added, processed] = [[], new Set()];
-  const queue = new Queue("mails", { connection });
-  // A job whose request was in flight stalls. By default, BullMQ takes a minute to notice, and forgives it once.
+  // If the request that completes a job gets an error, BullMQ counts a failed attempt.
+  const queue = new Queue("mails", { connection, defaultJobOptions: { attempts: 3 } });
+  // A job whose other request was in flight stalls. By default, BullMQ takes a minute to notice, and forgives it once.
   const recovery = { lockDuration: 4000, stalledInterval: 1000, maxStalledCount: 10, runRetryDelay: 200 };
   const work = async (job) => {
     await sleep(20);
@@ -75,6 +76,8 @@ async function check(members) {
 
   await until("an empty queue", async () => !(await queue.getJobCountByTypes("wait", "active", "delayed", "prioritized")));
   const completed = new Set((await queue.getCompleted()).map((job) => job.data.number));
+  const reasons = (await queue.getFailed()).map((job) => `${job.data.number}: ${job.failedReason}`);
+  assert.deepEqual(reasons, []);
   assert.deepEqual(added.filter((number) => !processed.has(number) || !completed.has(number)), []);
   await Promise.all([worker.close(), queue.close(), admin.quit()]);
 }
