@@ -59,7 +59,7 @@ test("without data, each part says so", async (t) => {
 });
 
 test("traffic shows in charts and tables", async (t) => {
-  const up = await start(t, "up --port 0 --fixed --nodes 2 --maxmemory 2mb");
+  const up = await start(t, "up --port 0 --fixed --nodes 2 --maxmemory 2mb --compression no");
   await visit("traffic", up.url, {}, async (page) => {
     await sees(page, "#cluster", "a fixed list of 2 nodes");
     await Promise.all([
@@ -78,10 +78,19 @@ test("traffic shows in charts and tables", async (t) => {
 });
 
 test("a cache that evicts is not told to do with less", async (t) => {
-  const up = await start(t, "up --port 0 --fixed --nodes 2 --maxmemory 2mb");
+  const up = await start(t, "up --port 0 --fixed --nodes 2 --maxmemory 2mb --compression no");
   await visit("evicting", up.url, {}, async (page) => {
     await up.load("-t set,get -n 20000 -r 100000000 -d 1000");
     await sees(page, "#curve", "keys are being evicted");
+  });
+});
+
+test("what compression saves shows by prefix", async (t) => {
+  const up = await start(t, "up --port 0 --fixed --nodes 2 --maxmemory 4mb");
+  await visit("compressing", up.url, {}, async (page) => {
+    await up.load("-t set -n 20000 -r 100000000 -d 1000");
+    await sees(page, "#prefixes-note", /compression saves [1-9]/);
+    await sees(page, "#prefixes th", "Saved");
   });
 });
 
