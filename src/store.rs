@@ -64,7 +64,7 @@ pub(crate) use access::{LazyValue, Outline};
 pub use ages::Ages;
 pub use budget::Budget;
 pub(crate) use codec::Compressed;
-pub(crate) use compression::{Compression, VALUE_BYTES};
+pub(crate) use compression::{Compression, Insistence, VALUE_BYTES};
 pub use effect::Effect;
 pub use error::Error;
 pub(crate) use events::Interest;

@@ -194,44 +194,92 @@ fn a_full_node_restarts_from_its_snapshot_or_log() {
     }
 }
 
-#[test]
-fn a_full_node_is_backed_up_and_restored() {
-    let (directory, nodes) = (tempfile::tempdir().unwrap(), [(); 2].map(|()| Server::node(&FULL)));
-    let (count, file) = (fill(&mut nodes[0].conn()), directory.path().join("backup"));
-    said(&["backup", file.to_str().unwrap(), &nodes[0].addr]);
-    assert!(file.metadata().unwrap().len() < count as u64 * 160);
-    said(&["restore", file.to_str().unwrap(), &nodes[1].addr]);
-    check(&mut nodes[1].conn(), count);
-    check_node(&nodes[1]);
+/// Restores a backup of a node into an equal one. Returns that, and the size of the file.
+fn restored(source: &Server) -> (Server, u64) {
+    let (directory, target) = (tempfile::tempdir().unwrap(), Server::node(&FULL));
+    let file = directory.path().join("backup");
+    said(&["backup", file.to_str().unwrap(), &source.addr]);
+    said(&["restore", file.to_str().unwrap(), &target.addr]);
+    (target, file.metadata().unwrap().len())
 }
 
-/// Starts a cluster of one node, and fills it.
-fn full_cluster() -> (Cluster, usize) {
+#[test]
+fn a_full_node_is_backed_up_and_restored() {
+    let source = Server::node(&FULL);
+    let count = fill(&mut source.conn());
+    for compression in ["yes", "no"] {
+        assert_eq!(source.conn().cmd(&format!("CONFIG SET compression {compression}")), ok());
+        let (target, bytes) = restored(&source);
+        assert!(bytes < count as u64 * 160);
+        check(&mut target.conn(), count);
+        check_node(&target);
+    }
+}
+
+#[test]
+fn changes_that_end_the_compression_of_a_value_need_room() {
+    let hash = |number| {
+        request(&[
+            b"HSET",
+            &key(number),
+            b"field",
+            &record(number)[..60],
+            b"a",
+            &record(0)[..60],
+            b"b",
+            &record(1)[..60],
+        ])
+    };
+    let long = "k".repeat(600);
+    for change in
+        ["HEXPIRE @ 999 FIELDS 1 a", "HGETEX @ EX 999 FIELDS 1 a", &format!("RENAME @ @{long}")]
+    {
+        let node = Server::node(&FULL);
+        let mut conn = node.conn();
+        each(&mut conn, 0..130_000, hash);
+        let line =
+            |number| format!("{}\r\n", change.replace('@', &format!("user:{number}"))).into_bytes();
+        let replies = each(&mut conn, 0..30_000, line);
+        let is_refused = |it: &Value| matches!(it, Value::Error(text) if text.starts_with("OOM"));
+        assert!(replies.iter().any(is_refused), "{change}");
+        // Names and expiry times take memory without compression, too.
+        let used = field(&mut conn, "used_memory");
+        assert!(used < MAXMEMORY + MAXMEMORY / 4, "{change}: {used}");
+    }
+}
+
+/// Starts a cluster of one node, fills it, and then sets `compression`.
+fn full_cluster(compression: &str) -> (Cluster, usize) {
     let home = Home::new();
     let authority = home.coordinator(&[], &[]);
     let node = home.node(&[&authority.control], &FULL);
     let cluster = Cluster { coordinators: vec![authority], nodes: vec![node], home };
     cluster.wait_settled(1);
     let count = fill(&mut cluster.conn());
+    assert_eq!(cluster.conn().cmd(&format!("CONFIG SET compression {compression}")), ok());
     (cluster, count)
 }
 
 #[test]
 fn a_full_node_fills_its_standby_and_fails_over() {
-    let (mut cluster, count) = full_cluster();
-    let standby = add_standby(&mut cluster, &FULL);
-    wait_in_sync(&cluster, 1);
-    cluster.nodes[0].server.kill();
-    let mut conn = cluster.conn();
-    wait_for("a takeover", LIMIT, || matches!(conn.cmd("GET user:0"), Value::Bulk(_)));
-    check(&mut conn, count);
-    check_node(&cluster.nodes[standby].server);
+    for compression in ["yes", "no"] {
+        let (mut cluster, count) = full_cluster(compression);
+        let standby = add_standby(&mut cluster, &FULL);
+        wait_in_sync(&cluster, 1);
+        cluster.nodes[0].server.kill();
+        let mut conn = cluster.conn();
+        wait_for("a takeover", LIMIT, || matches!(conn.cmd("GET user:0"), Value::Bulk(_)));
+        check(&mut conn, count);
+        check_node(&cluster.nodes[standby].server);
+    }
 }
 
 #[test]
 fn a_full_node_hands_its_slots_to_an_equal_one() {
-    for policy in ["noeviction", "allkeys-lru"] {
-        let (mut cluster, count) = full_cluster();
+    for (policy, compression) in
+        [("noeviction", "yes"), ("allkeys-lru", "yes"), ("noeviction", "no"), ("allkeys-lru", "no")]
+    {
+        let (mut cluster, count) = full_cluster(compression);
         let (join, addr) =
             (cluster.authority().control.clone(), &cluster.authority().server.addr.clone());
         let flags = ["--maxmemory", "8mb", "--maxmemory-policy", policy];

@@ -153,6 +153,11 @@ impl Replay {
         Replay { receiver, ..self }
     }
 
+    /// Lets the store compress values that do not fit otherwise.
+    pub(crate) fn expect_compressed(&mut self) {
+        self.receiver.iter_mut().for_each(Receiver::expect_compressed);
+    }
+
     /// Executes a command that adds to the key in its first argument.
     pub(crate) fn execute(
         &mut self,

@@ -6,7 +6,7 @@
 use super::record::{Damaged, Edit, Key, Metadata, Record};
 use crate::collections::Kind;
 use crate::dump::{Assembly, Decoded, Limits};
-use crate::store::{Error, Expiry, Hold, Keyspace, Store, Str};
+use crate::store::{Error, Expiry, Hold, Insistence, Keyspace, Store, Str};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
@@ -40,6 +40,7 @@ pub(crate) struct Receiver {
     hold: Hold,
     /// Portions of a value that was refused or skipped are ignored.
     arriving: Option<Arriving>,
+    insistence: Option<Insistence>,
 }
 
 /// Converts a time to the receiver's clock.
@@ -52,7 +53,12 @@ impl Receiver {
         let (id, hold) =
             (NEXT_ID.fetch_add(1, Relaxed), Hold { until: u64::MAX, lapses_at: u64::MAX });
         store.budget.begin_receiving();
-        Receiver { store, id, shift_ms, hold, arriving: None }
+        Receiver { store, id, shift_ms, hold, arriving: None, insistence: None }
+    }
+
+    /// Notes that the sender has compressed values, so that they may not fit here otherwise.
+    pub(crate) fn expect_compressed(&mut self) {
+        self.insistence = Some(self.store.compression.insist());
     }
 
     pub(crate) fn store(&self) -> &Arc<Store> {

@@ -276,7 +276,7 @@ impl Transfer {
 
     /// Begins to read the journal of the slots, in the form that the next owner needs.
     async fn reader(&self, target: &mut Target) -> Result<Reader> {
-        target.negotiate().await?;
+        target.negotiate(&self.store).await?;
         let journal = Reader::new(self.store.clone(), self.slots.clone());
         if target.needs_values {
             journal.omit_values();

@@ -261,6 +261,10 @@ impl Standby<'_> {
             // The owner's clients wait for a standby in sync, so that only makes up for the last round while it can.
             let is_patient = !is_in_sync || self.room().is_none();
             let bytes = if is_patient { limit } else { limit.max(before) };
+            // With `compression no`, the owner may still have compressed values.
+            if self.store.budget.used() as u64 / 33 * 32 > limit {
+                self.replay.expect_compressed();
+            }
             self.store.compress_to(bytes, is_patient, now_us() / 1000, progress::note_compressing);
         }
         self.room().map(drop).context(NO_ROOM)

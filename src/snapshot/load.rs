@@ -68,20 +68,22 @@ pub(crate) fn load(
     }
     let needed = format_size(summary.used_memory.div_ceil(1 << 20).saturating_mul(1 << 20));
     let no_room = format!("it needs a --maxmemory of about {needed}, not {}", format_size(limit));
+    let mut insistence = None;
     let replayed = replay(server, reader, &no_room, &mut |done, total| {
         // Without a limit, nothing else frees the keys that the file flushes, or compresses values.
         if limit > 0 && store.budget.used() as u64 > limit {
             let mut keyspace = store.lock_none(0, now());
             (0..SHARDS).for_each(|shard| while keyspace.sweep_dead(shard) {});
-            let is_far_over = store.budget.used() as u64 / 9 * 8 > limit.max(summary.used_memory);
+            let is_far_over = store.budget.used() as u64 / 17 * 16 > limit.max(summary.used_memory);
             if is_far_over && !store.compression.is_on() {
                 tracing::warn!("the {kind} fits only with compression, which is on while it loads");
-                store.compression.configure(true);
+                insistence = Some(store.compression.insist());
             }
             store.compress_to(limit, true, now(), crate::stats::progress::note_compressing);
         }
         progress(done, total);
     });
+    drop(insistence);
     server.config.apply_to(store);
     let mut keyspace = store.lock_none(0, now());
     if let Err(error) = replayed {

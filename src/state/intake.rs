@@ -7,7 +7,7 @@ use super::pause::Pause;
 use crate::config::Config;
 use crate::dump::Assembly;
 use crate::resp::Error;
-use crate::store::{Policy, Store};
+use crate::store::{Insistence, Policy, Store};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -34,6 +34,7 @@ pub(crate) struct Importer {
     pub(crate) time: u64,
     /// Whether it has announced a write to all keys. A coordinator sends these unchanged, without a token.
     pub(crate) is_flushing: bool,
+    _insistence: Option<Insistence>,
 }
 
 /// A large value that arrives in pieces.
@@ -67,7 +68,16 @@ impl Intake {
         }
         let (token, heard) = (token.to_vec(), Instant::now());
         self.store.iter().filter(|_| importer.is_none()).for_each(|it| it.budget.begin_receiving());
-        *importer = Some(Importer { token, lease, heard, running: 0, time, is_flushing: false });
+        let _insistence = self.store.as_ref().map(|store| store.compression.insist());
+        *importer = Some(Importer {
+            token,
+            lease,
+            heard,
+            running: 0,
+            time,
+            is_flushing: false,
+            _insistence,
+        });
         self.is_on.store(true, Relaxed);
         self.keep_keys();
         tracing::info!("an import begins: other writes are refused until it ends");

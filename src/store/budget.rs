@@ -22,6 +22,8 @@ const GARBAGE_PART: u64 = 16;
 /// moved may use it, as another dictionary compresses the same values 1 or 2 % worse.
 const RESERVE_PART: u64 = 32;
 const RESERVE_SAVED_PART: u64 = 8;
+/// They may exceed the limit by this fraction of it, but at most by that of the saved bytes.
+const TOLERANCE_PART: u64 = 8;
 
 /// Bytes used and allowed.
 pub struct Budget {
@@ -119,6 +121,12 @@ impl Budget {
 
     pub(super) fn is_receiving(&self) -> bool {
         self.receivers.load(Relaxed) > 0
+    }
+
+    /// Returns by how many bytes keys that arrive may exceed the limit rather than be refused, given the bytes that
+    /// compression saves. Their sender may have had better dictionaries: those of the prefixes before a RENAME, say.
+    pub(super) fn tolerance(&self, saved: u64) -> u64 {
+        if self.is_receiving() { self.limit().min(saved) / TOLERANCE_PART } else { 0 }
     }
 
     /// Returns by how many bytes memory exceeds the limit itself, with the reserve.

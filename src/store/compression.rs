@@ -97,6 +97,8 @@ impl Families {
 #[derive(Default)]
 pub(crate) struct Compression {
     is_wanted: AtomicBool,
+    /// The number of [`Insistence`]s.
+    insisting: AtomicUsize,
     /// Starts the thread. Without it, the store compresses nothing.
     pub(super) starter: OnceLock<Box<dyn Fn() -> Option<Thread> + Send + Sync>>,
     /// Started when memory is short for the first time; `None` if that has failed.
@@ -123,6 +125,15 @@ pub(crate) struct Compression {
     charged: AtomicUsize,
 }
 
+/// Lasts while keys arrive that may have fitted only because they were compressed.
+pub(crate) struct Insistence(Arc<Compression>);
+
+impl Drop for Insistence {
+    fn drop(&mut self) {
+        self.0.insisting.fetch_sub(1, Relaxed);
+    }
+}
+
 impl Compression {
     /// Sets whether further values are compressed.
     pub(crate) fn configure(&self, is_wanted: bool) {
@@ -133,8 +144,14 @@ impl Compression {
         self.is_wanted.load(Relaxed)
     }
 
+    /// Has values compressed as a last resort, whatever the setting is.
+    pub(crate) fn insist(self: &Arc<Self>) -> Insistence {
+        self.insisting.fetch_add(1, Relaxed);
+        Insistence(self.clone())
+    }
+
     pub(crate) fn is_on(&self) -> bool {
-        self.is_wanted() && self.starter.get().is_some()
+        (self.is_wanted() || self.insisting.load(Relaxed) > 0) && self.starter.get().is_some()
     }
 
     /// Returns how many more bytes the keys would take without compression, as of the last tick.
@@ -250,6 +267,7 @@ impl Compression {
     pub(super) fn urgency(&self, budget: &Budget) -> Option<Urgency> {
         let is_over = budget.overrun() > 0 || budget.used() as u64 > budget.limit();
         let urgency = if is_over { Urgency::LastResort } else { Urgency::Ahead };
-        (self.is_on() && budget.is_nearly_full()).then_some(urgency)
+        (self.is_on() && (is_over || self.is_wanted()) && budget.is_nearly_full())
+            .then_some(urgency)
     }
 }

@@ -145,8 +145,7 @@ fn what_larder_cannot_hold_is_named() {
 
 #[test]
 fn keys_of_the_target_are_neither_replaced_unasked_nor_evicted() {
-    let (source, target) =
-        (redis(&[]), Server::up(&["--nodes", "2", "--maxmemory", "4mb", "--compression", "no"]));
+    let (source, target) = (redis(&[]), Server::up(&["--nodes", "2", "--maxmemory", "4mb"]));
     let (from, to) = (&mut source.conn(), &mut target.conn());
     run(from, "SET both new");
     run(to, "SET both old; SET own kept");
@@ -158,7 +157,9 @@ fn keys_of_the_target_are_neither_replaced_unasked_nor_evicted() {
     assert_eq!(to.cmd("GET both").text(), "new");
 
     from.args(&[b"SET", b"huge", &noise(5 << 20)]);
-    for lines in ["PING", "DEL huge; DEBUG POPULATE 3000 key 5000"] {
+    from.args(&[b"SET", b"key", &noise(5000)]);
+    let copies: String = (0..3000).map(|number| format!("; COPY key key:{number}")).collect();
+    for lines in ["PING", &format!("DEL huge{copies}")] {
         run(from, lines);
         import(&[&save(from), &target.addr, "--merge"], 1, &["too little memory", "incomplete"]);
         assert_eq!(to.cmd("GET own").text(), "kept");

@@ -57,8 +57,8 @@ pub(crate) fn begin(
     Ok(())
 }
 
-/// `LARDER JOURNAL version shift records`: `shift` milliseconds are added to the sender's deadlines. Replies with a
-/// removal for each key that is missing now for lack of memory.
+/// `LARDER JOURNAL version shift records [COMPRESSED]`: `shift` milliseconds are added to the sender's deadlines. Replies
+/// with a removal for each key that is missing now for lack of memory.
 pub(in crate::command) fn journal(
     index: &'static Index,
     cx: &mut Context<'_, '_>,
@@ -72,6 +72,9 @@ pub(in crate::command) fn journal(
     let (shift_ms, store) = (int(args.at(3))?, cx.server.store.clone().ok_or(NOT_COPIED)?);
     let place = cx.session.receiver().ok_or(NOT_COPIED)?;
     let mut receiver = place.take().unwrap_or_else(|| Box::new(Receiver::new(store, shift_ms)));
+    if args.is(5, "COMPRESSED") {
+        receiver.expect_compressed();
+    }
     let mut open: Option<(u8, SlotSet)> = None;
     // Records of slots that are complete may follow, such as expiries.
     let mut admits = |db, slot| {

@@ -206,6 +206,9 @@ fn expire(
     let has_condition = may_change(args, None, 0).is_some();
     let not_positive = (1, "ERR Parameter `numFields` should be greater than 0");
     let fields = fields(args, 3 + usize::from(has_condition), not_positive)?;
+    if at > now {
+        cx.keyspace.make_room_to_expand(key(args))?;
+    }
     let expire = |hash: &mut Hash| {
         let expire = |field| {
             let Some(entry) = hash.as_ref().get(field, now) else { return NO_FIELD };
@@ -340,7 +343,11 @@ pub(crate) fn hgetex(
     let persist = args.is(2, "PERSIST");
     let at = 2 + if time.is_some() { 2 } else { usize::from(persist) };
     let is_past = time.is_some_and(|time| time <= now);
-    let changed = take(cx, args, reply, fields(args, at, POSITIVE)?, |hash, field| {
+    let fields = fields(args, at, POSITIVE)?;
+    if time.is_some() && !is_past {
+        cx.keyspace.make_room_to_expand(key(args))?;
+    }
+    let changed = take(cx, args, reply, fields, |hash, field| {
         if is_past {
             return hash.remove(field, now);
         }

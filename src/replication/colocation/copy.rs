@@ -65,7 +65,7 @@ async fn send(server: &Server, to: &Member, slots: &SlotSet, names: Names) -> Re
     let connecting = timeout(Duration::from_millis(HALT_MS), connecting);
     let mut target = connecting.await.context("it does not answer")??;
     ensure!(target.begin(server, slots).await?, "its release cannot receive copies");
-    target.negotiate().await?;
+    target.negotiate(&store).await?;
     let (mut journal, mut block) = (Reader::new(store, SlotSet::default()), Vec::new());
     for round in names.chunks(KEYS_PER_ROUND) {
         let now = now_ms();

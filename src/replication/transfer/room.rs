@@ -69,7 +69,9 @@ impl Room {
             |name: &str| info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
         let number = |name: &str| field(name)?.parse::<u64>().ok();
         let (limit, used) = (number("maxmemory").filter(|&it| it > 0)?, number("used_memory")?);
-        let density = (number("compression_enabled") == Some(1)).then(|| store.density());
+        let compresses = number("compression_enabled")
+            .is_some_and(|it| it == 1 || store.compression.saved() > 0);
+        let density = compresses.then(|| store.density());
         let density = density.map(|it| 1.0 + (it - 1.0) * OPTIMISM);
         let full = used.saturating_add(number("compression_saved_bytes").unwrap_or(0));
         let least = density.map_or(used, |density| used.min((full as f64 / density) as u64));

@@ -161,8 +161,9 @@ impl Target {
         self.unsent.push(sent);
     }
 
-    /// Measures how the clocks differ, and finds out whether the next owner reads the journal.
-    pub(crate) async fn negotiate(&mut self) -> Result<()> {
+    /// Measures how the clocks differ, and finds out whether the next owner reads the journal. Tells it if the store has
+    /// compressed values.
+    pub(crate) async fn negotiate(&mut self, store: &Store) -> Result<()> {
         self.settle().await?;
         self.shift_ms = timeout(REPLY_MAX, measure_shift(&mut self.socket)).await??;
         let (version, shift) = (journal::VERSION.to_string(), self.shift_ms.to_string());
@@ -170,6 +171,10 @@ impl Target {
         self.needs_values = reply.starts_with("-ERR unknown");
         if reply.starts_with('-') && !self.needs_values {
             bail!("it replied {reply}");
+        }
+        if store.compression.saved() > 0 {
+            // A release without compression refuses it.
+            self.ask(&["LARDER", "JOURNAL", &version, &shift, "", "COMPRESSED"], REPLY_MAX).await?;
         }
         Ok(())
     }

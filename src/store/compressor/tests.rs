@@ -273,3 +273,13 @@ fn what_fitted_fits_into_another_store() {
     }
     check(&other);
 }
+
+#[test]
+fn keys_that_arrive_may_exceed_the_limit_a_little() {
+    let store = store(4 * MB, Policy::NoEviction);
+    let count = fill(&store, user, true);
+    store.budget.begin_receiving();
+    fill(&store, |number| user(count + number), false);
+    let used = store.budget.used() as u64;
+    assert!((4 * MB + MB / 4..=4 * MB + MB / 2).contains(&used), "{used}");
+}

@@ -3,7 +3,7 @@
 use super::Keyspace;
 use crate::store::compression::Urgency;
 use crate::store::shard::Effort;
-use crate::store::{ALL, SHARDS, Shard, Store, VALUE_BYTES, indexes};
+use crate::store::{ALL, Error, SHARDS, Shard, Store, VALUE_BYTES, indexes};
 
 /// A write compresses this many times its own size, within the following bounds.
 const EFFORT_FACTOR: usize = 8;
@@ -87,6 +87,14 @@ impl Keyspace<'_> {
             shard.report_saved(budget);
             Some(before.saturating_sub(shard.charged))
         })?
+    }
+
+    /// Makes room for the value of a key at its full size, before a change after which it cannot be compressed.
+    pub(crate) fn make_room_to_expand(&mut self, key: &[u8]) -> Result<(), Error> {
+        let saved = self.entry(key).map_or(0, |(shard, handle)| {
+            shard.entries.full_charge(handle).saturating_sub(shard.entries.charge(handle))
+        });
+        if saved == 0 { Ok(()) } else { self.make_room(saved) }
     }
 
     /// Runs a closure with a shard, unless somebody else has locked it.

@@ -4,6 +4,7 @@ use super::{Access, Keyspace};
 use crate::store::Error;
 use crate::store::content::{Content, Input};
 use crate::store::entry::Taken;
+use crate::store::meta::Meta;
 use crate::store::usage::Key;
 
 impl Keyspace<'_> {
@@ -29,6 +30,9 @@ impl Keyspace<'_> {
         let (budget, crowded) = (&store.budget, store.pool.is_crowded());
         if crowded {
             self.shard(hash).reclaim_runs(now, budget);
+        }
+        if Meta::for_lengths(to.len(), 0, 0, false, false).has_long_key() {
+            self.make_room_to_expand(from)?;
         }
         let Some(view) = self.outline(from, Access::Write) else { return Ok(false) };
         if (home, from) == (db, to) {

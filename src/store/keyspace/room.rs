@@ -137,7 +137,8 @@ impl Keyspace<'_> {
                 if must_fit {
                     self.compress(need, Urgency::LastResort);
                 }
-                let fits = !must_fit || budget.excess(need) == 0;
+                let fits =
+                    !must_fit || budget.excess(need) <= budget.tolerance(store.compression.saved());
                 return if fits { Ok(()) } else { Err(Error::OutOfMemory) };
             }
         }

@@ -196,9 +196,7 @@ impl Store {
         let (mut survey, mut all) = (Survey::default(), Tally::default());
         (0..SHARDS).for_each(|index| survey.add(&self.lock(index), 1.0));
         survey.prefixes.into_values().for_each(|tally| all.add(tally));
-        let share = if !self.compression.is_on() {
-            0.0
-        } else if all.compressed > all.bytes() / 16.0 {
+        let share = if all.compressed > all.bytes() / 16.0 {
             (survey.saved / all.compressed).clamp(0.0, 0.99)
         } else {
             all.probe(&Footprint::default()).map_or(0.0, |(_, ratio)| 1.0 - 1.0 / ratio)
