@@ -1,7 +1,7 @@
 //! The certificates that are in force on a server. `config/tls.rs` loads them.
 
+use crate::net::tls::Offer;
 use crate::net::tls::{Connector, check_dates};
-use rustls::ServerConfig;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -17,8 +17,8 @@ pub(super) struct Tls {
 /// The configurations for new connections.
 #[derive(Default)]
 pub(crate) struct Loaded {
-    pub(crate) clients: Option<Arc<ServerConfig>>,
-    pub(crate) metrics: Option<Arc<ServerConfig>>,
+    pub(crate) clients: Option<Arc<Offer>>,
+    pub(crate) metrics: Option<Arc<Offer>>,
     pub(super) members: Option<Connector>,
     /// The server's own certificates, with their paths.
     pub(super) own: Vec<(String, CertificateDer<'static>)>,

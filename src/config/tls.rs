@@ -4,6 +4,7 @@ mod algorithms;
 
 use super::certificates::Loaded;
 use super::{Config, PARAMS, Param, Setting, lock, pem};
+use crate::net::tls::Offer;
 use crate::net::tls::{Authorities, Check, connect_with, permits, provider_of};
 use anyhow::{Result, ensure};
 use rustls::ServerConfig;
@@ -138,7 +139,7 @@ fn load(config: &Config) -> Result<Loaded> {
     trusted.own = as_server.as_ref().map(|identity| identity.cert[0].clone());
 
     // `auth` is a value of tls-auth-clients.
-    let server = |auth: &str, remedy: &str| -> Result<Arc<ServerConfig>> {
+    let server = |auth: &str, remedy: &str| -> Result<Arc<Offer>> {
         let Some(identity) = as_server.clone() else {
             anyhow::bail!("TLS needs a certificate: give tls-cert-file and tls-key-file")
         };
@@ -148,21 +149,28 @@ fn load(config: &Config) -> Result<Loaded> {
              one that has it",
             text(Setting::TlsCertFile)
         );
-        let builder = ServerConfig::builder_with_provider(provider.clone())
-            .with_protocol_versions(&versions)?;
-        let builder = if auth == "no" {
-            builder.with_no_client_auth()
-        } else {
-            ensure!(has_ca, "give tls-ca-cert-file to verify clients' certificates, or {remedy}");
-            builder.with_client_cert_verifier(trusted.for_clients(auth == "yes")?)
+        let build = |provider| {
+            let builder =
+                ServerConfig::builder_with_provider(provider).with_protocol_versions(&versions)?;
+            let builder = if auth == "no" {
+                builder.with_no_client_auth()
+            } else {
+                ensure!(
+                    has_ca,
+                    "give tls-ca-cert-file to verify clients' certificates, or {remedy}"
+                );
+                builder.with_client_cert_verifier(trusted.for_clients(auth == "yes")?)
+            };
+            let mut server =
+                builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(identity.clone())));
+            server.ignore_client_order = is_on(Setting::TlsPreferServerCiphers);
+            if !is_on(Setting::TlsSessionCaching) {
+                server.session_storage = Arc::new(NoServerSessionStorage {});
+                server.send_tls13_tickets = 0;
+            }
+            Ok(server)
         };
-        let mut server = builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(identity)));
-        server.ignore_client_order = is_on(Setting::TlsPreferServerCiphers);
-        if !is_on(Setting::TlsSessionCaching) {
-            server.session_storage = Arc::new(NoServerSessionStorage {});
-            server.send_tls13_tickets = 0;
-        }
-        Ok(Arc::new(server))
+        Offer::new(&provider, build).map(Arc::new)
     };
     let mut loaded = Loaded { own, ..Loaded::default() };
     if is_on(Setting::TlsPort) {

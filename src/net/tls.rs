@@ -4,11 +4,13 @@
 //! threads reply for a worker that is busy. That is why this is not tokio-rustls.
 
 mod errors;
+mod offer;
 mod session;
 mod stream;
 mod trust;
 
 pub(crate) use errors::{CERTIFICATE_REQUIRED, KEYS, NAMES, UNTRUSTED, explain};
+pub(crate) use offer::Offer;
 pub(crate) use session::Session;
 pub(crate) use stream::TlsStream;
 pub(crate) use trust::{Authorities, Check, Connector, check_dates, permits};

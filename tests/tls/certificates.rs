@@ -121,6 +121,20 @@ fn clients_need_a_trusted_certificate() {
 }
 
 #[test]
+fn the_key_exchange_is_a_cheap_one_if_the_client_knows_any() {
+    let site = Site::new();
+    let node = site.serve("node");
+    for (flags, chosen) in [
+        ("-groups X25519:P-384", "X25519"),
+        ("-tls1_2 -groups P-384:X25519:P-256", "X25519"),
+        ("-groups P-384:P-256", "prime256v1"),
+        ("-groups P-384", "secp384r1"),
+    ] {
+        check_has(&handshake(&site, &node, flags), chosen);
+    }
+}
+
+#[test]
 fn versions_and_suites_can_be_restricted() {
     let site = Site::new();
     let (suite, cipher) = ("TLS_CHACHA20_POLY1305_SHA256", "ECDHE-ECDSA-AES128-GCM-SHA256");

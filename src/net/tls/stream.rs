@@ -1,7 +1,8 @@
 //! An encrypted connection that is registered with a runtime. Nothing here is inlined into the path of plain ones.
 
+use super::offer::Offer;
 use super::session::Session;
-use rustls::{ServerConfig, ServerConnection};
+use rustls::ServerConnection;
 use std::future::poll_fn;
 use std::io::{self, ErrorKind, IoSlice};
 use std::pin::Pin;
@@ -13,6 +14,8 @@ use tokio::net::TcpStream;
 
 /// The first byte of a record of the handshake.
 const HANDSHAKE: u8 = 22;
+/// A hello is shorter, even with post-quantum keys.
+const HELLO_BYTES: usize = 4096;
 
 pub(crate) struct TlsStream(AsyncFd<Arc<Session>>);
 
@@ -37,17 +40,19 @@ impl TlsStream {
     /// Performs the handshake of a server. A client that does not speak TLS is sent `hint`.
     pub(crate) async fn accept(
         mut socket: TcpStream,
-        config: Arc<ServerConfig>,
+        offer: Arc<Offer>,
         hint: &str,
     ) -> io::Result<Self> {
-        let mut first = [0];
-        if socket.peek(&mut first).await? > 0 && first != [HANDSHAKE] {
+        let mut hello = vec![0; HELLO_BYTES];
+        let len = socket.peek(&mut hello).await?;
+        if len > 0 && hello[0] != HANDSHAKE {
             // An unread request would turn the close into a reset, which may discard the hint.
             socket.read_buf(&mut Vec::<u8>::with_capacity(4096)).await?;
             socket.write_all(hint.as_bytes()).await?;
             return Err(io::Error::new(ErrorKind::InvalidData, "the client does not use TLS"));
         }
-        let tls = ServerConnection::new(config).map_err(io::Error::other)?;
+        let tls = ServerConnection::new(offer.to(&hello[..len])).map_err(io::Error::other)?;
+        drop(hello);
         let stream = Self::register(Session::new(socket.into_std()?, tls.into()))?;
         loop {
             poll_fn(|cx| stream.poll_read_ready(cx)).await?;
