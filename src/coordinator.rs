@@ -89,6 +89,13 @@ impl Coordinator {
         Self::begin(router, server, worker)
     }
 
+    /// Returns whether a request for this slot goes to a link now, and by this very table.
+    #[inline]
+    pub(crate) fn routes_by(&self, table: &SlotTable, slot: u16) -> bool {
+        let routes = self.router.routes();
+        std::ptr::eq(routes.table(), table) && self.router.node_of(&routes, slot).is_ok()
+    }
+
     fn begin(router: Rc<Router>, server: &Arc<Server>, worker: usize) -> Self {
         // One worker subscribes for all.
         if worker == 0 {

@@ -17,6 +17,7 @@ mod service;
 mod tests;
 mod transaction;
 mod walk;
+mod withheld;
 
 pub use crate::deprecated::node::*;
 

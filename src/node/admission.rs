@@ -49,13 +49,10 @@ pub(super) fn admit<'a, 'k>(
     if server.ledger.is_in_use() { Err(Obstacle::Locks(admitted)) } else { Ok(admitted) }
 }
 
-/// Returns whether a node needs its own connection for a request: to delay, show or order it, or to hold its reply. The
-/// shard must be locked, so that a standby that comes later sees the change.
+/// Returns whether a node needs its own connection for a request: to delay, show or order it.
 #[inline(always)]
-pub(super) fn needs_connection(server: &Server, keyspace: &Keyspace<'_>) -> bool {
-    keyspace.is_journaled()
-        || server.replication.is_holding()
-        || server.intake.is_on()
+pub(super) fn needs_connection(server: &Server) -> bool {
+    server.intake.is_on()
         || server.pause.is_known()
         || !server.monitors.is_empty()
         // The client's next write, at another node, would often be notified first.

@@ -1,7 +1,8 @@
-//! The coordinator of `up` executes short single-key requests on the stores of its nodes, like one more worker of
+//! The coordinator of `server` and `up` executes short single-key requests on the stores of its nodes, like one more worker of
 //! each. It never waits for a node: whatever is not plain takes the links.
 
 use super::member::{LeaseGuard, Member};
+use super::withheld::Withholding;
 use super::{admission, prefetch};
 use crate::cluster::{Owner, SlotTable};
 use crate::command::{self, Found, Route, flag};
@@ -9,7 +10,7 @@ use crate::coordinator::Coordinator;
 use crate::resp::{Args, Error, Reply};
 use crate::server::{BATCH_MAX, Call, Outcome, Queue, Service, Usage, for_keeping};
 use crate::slot::{SLOTS, slot_of};
-use crate::state::{Client, Server, Session};
+use crate::state::{Atomicity, Client, Server, Session};
 use crate::stats::{Timestamp, WorkerStats};
 use crate::store::{Keyspace, Store, slot_in};
 use smallvec::SmallVec;
@@ -34,6 +35,7 @@ struct DirectNode {
     member: Member,
     stats: Arc<WorkerStats>,
     session: RefCell<Session>,
+    withholding: RefCell<Withholding>,
 }
 
 impl DirectNode {
@@ -47,10 +49,11 @@ impl DirectNode {
             member: Member::of(server, number)?,
             stats: server.stats.worker(number).clone(),
             session: RefCell::new(session),
+            withholding: RefCell::default(),
         })
     }
 
-    /// Executes a request, or returns `None` without having done so.
+    /// Executes and answers a request, or returns `None` without having done so.
     #[inline(always)]
     fn execute<'a>(
         &'a self,
@@ -60,7 +63,7 @@ impl DirectNode {
     ) -> Option<Result<(), Error>> {
         let (server, session) = (&*self.server, &mut *self.session.borrow_mut());
         self.member.admit_slot(guard, session, slot_in(hash)).ok()?;
-        if !keyspace.try_include_hash(hash) || admission::needs_connection(server, keyspace) {
+        if !keyspace.try_include_hash(hash) || admission::needs_connection(server) {
             return None;
         }
         keyspace.switch_to(call.session.db(), server.wall.ms(call.started), args.at(1), hash);
@@ -72,11 +75,30 @@ impl DirectNode {
         session.set_db(call.session.db());
         session.set_proto(call.session.proto());
         session.is_quiet = call.session.is_quiet;
+        let needs_standby = found.row.has(flag::WRITE) && server.config.min_replicas_to_write() > 0;
+        // The shard is locked, so a standby or a log that output begins to wait for later gets the change.
+        let mut withholding = (needs_standby || server.replication.is_holding())
+            .then(|| self.withholding.borrow_mut());
         let mut replies = call.replies.borrow_mut();
-        let reply = &mut Reply::new(replies.writer(), session.proto());
+        let out = withholding.as_mut().map_or_else(|| replies.writer(), |it| &mut it.reply);
+        let reply = &mut Reply::new(out, session.proto());
         let result = admission::run((server, session), keyspace, admitted, reply);
-        // Then the handler has changed nothing, and the node can wait for shards to evict from.
-        (result != Err(Error::OOM)).then_some(result)
+        if let Some(pause) = session.take_pause() {
+            call.session.pause(pause);
+        }
+        match &result {
+            Ok(()) => {}
+            // Then the handler has changed nothing, and the node can wait for shards to evict from.
+            Err(error) if *error == Error::OOM => return None,
+            Err(error) => reply.error(error),
+        }
+        drop(replies);
+        if let Some(mut withholding) = withholding {
+            withholding.pass_on(server, call.replies, needs_standby);
+            let in_flight = &mut call.session.in_flight;
+            (in_flight.slot, in_flight.writes) = (Some(slot_in(hash)), found.row.has(flag::WRITE));
+        }
+        Some(result)
     }
 
     /// Counts a request as the node's connection would.
@@ -97,6 +119,8 @@ struct DirectNodes {
     all: OnceCell<Box<[DirectNode]>>,
     /// The index of each slot's node, or a greater number. It may be outdated, since the node's fence decides.
     by_slot: Box<[Cell<u16>]>,
+    /// The table which that is from, and its number. Routes also change within an epoch.
+    table: RefCell<Option<(Arc<SlotTable>, u64)>>,
 }
 
 impl DirectNodes {
@@ -116,15 +140,16 @@ impl DirectNodes {
         let all =
             self.all.get_or_init(|| nodes.filter_map(|it| DirectNode::new(it, worker)).collect());
         tables.mark_changed();
+        let mut number = 0;
         while tables.changed().await.is_ok() {
             let table = tables.borrow_and_update().clone();
+            number += 1;
+            self.table.replace(Some((table.clone(), number)));
             let index_of = |node: usize| {
                 let is_it = |direct: &DirectNode| {
                     direct.server.member().map(|it| it.id) == table.node(node).id
                 };
-                // With a standby, every attempt would be in vain.
-                let index = all.iter().position(is_it).filter(|_| !table.is_protected(node));
-                index.map_or(u16::MAX, |index| index as u16)
+                all.iter().position(is_it).map_or(u16::MAX, |index| index as u16)
             };
             let by_node: Vec<u16> = (0..table.nodes().len()).map(index_of).collect();
             for (slot, direct) in (0..).zip(&self.by_slot) {
@@ -142,7 +167,12 @@ pub(crate) struct Direct {
     coordinator: Coordinator,
     server: Arc<Server>,
     direct_nodes: Rc<DirectNodes>,
+    /// Set if all unanswered requests of the last client are executed here, or on links to nodes of other processes.
+    passable: Cell<Option<Backlog>>,
 }
+
+/// The requests of a client so far: its id, its next place for a reply, and the number of the table that routed them.
+type Backlog = (u64, u64, u64);
 
 /// What a batch holds at a node.
 struct Visit<'a> {
@@ -191,7 +221,8 @@ impl Direct {
         worker: usize,
     ) -> Self {
         let by_slot = (0..SLOTS).map(|_| Cell::new(u16::MAX)).collect();
-        let direct_nodes = Rc::new(DirectNodes { all: OnceCell::new(), by_slot });
+        let direct_nodes =
+            Rc::new(DirectNodes { all: OnceCell::new(), by_slot, table: RefCell::default() });
         if let Some(cluster) = server.cluster_handle() {
             tokio::task::spawn_local(direct_nodes.clone().follow(
                 nodes,
@@ -199,7 +230,7 @@ impl Direct {
                 cluster.routes.subscribe(),
             ));
         }
-        Direct { coordinator, server, direct_nodes }
+        Direct { coordinator, server, direct_nodes, passable: Cell::new(None) }
     }
 
     /// Returns whether a batch may keep its shards. If other workers met them locked, they would take the links.
@@ -214,13 +245,6 @@ impl Direct {
         call: &mut Call<'_>,
         request @ (found, args, hash): (Found, Args<'_>, u64),
     ) -> Option<Outcome> {
-        // It must not overtake earlier requests, and tracked keys are tied to the client's links.
-        if call.replies.borrow().waiting() > 0
-            || call.session.caching.is_some()
-            || call.pending.is_some()
-        {
-            return None;
-        }
         let direct = self.direct_nodes.of(slot_in(hash))?;
         let visit = held.at(direct);
         let result = direct.execute(visit, call, request)?;
@@ -232,8 +256,43 @@ impl Direct {
         direct.count(&call.session.client, (found, args), ns, result.is_err());
         let Err(error) = result else { return Some(Outcome::Done { failed: false }) };
         direct.stats.error(error.code());
-        Some(call.refuse(error))
+        call.stats.error(error.code());
+        Some(Outcome::Done { failed: true })
     }
+
+    /// Returns what identifies the requests of a client so far, if the next one, for this slot, is routed at once and by
+    /// the table of the direct nodes.
+    #[inline(always)]
+    fn backlog(&self, call: &Call<'_>, slot: u16) -> Option<Backlog> {
+        let known = self.direct_nodes.table.borrow();
+        let (_, number) =
+            known.as_ref().filter(|(table, _)| self.coordinator.routes_by(table, slot))?;
+        Some((call.session.client.id, call.replies.borrow().next_place(), *number))
+    }
+
+    /// Returns whether a short request would overtake no earlier one for a node of this process.
+    #[inline(always)]
+    fn is_in_turn(&self, call: &Call<'_>, slot: u16) -> bool {
+        let passable = self.passable.take();
+        // Tracked keys are tied to the client's links.
+        call.session.caching.is_none()
+            && call.pending.is_none()
+            && (call.replies.borrow().waiting() == 0
+                || passable.is_some()
+                    && self.server.atomicity() != Atomicity::Strict
+                    && passable == self.backlog(call, slot))
+    }
+}
+
+/// Returns whether a request has one key, and takes little time.
+#[inline(always)]
+fn is_short(found: Found, args: Args<'_>) -> bool {
+    let row = found.row;
+    found.is_single_key
+        && row.route == Route::OneSlot
+        && row.flags & (flag::FAST | flag::BRIEF) != 0
+        && row.run.wait.is_none()
+        && args.buffer_len() <= REQUEST_BYTES_MAX
 }
 
 impl Service for Direct {
@@ -244,13 +303,7 @@ impl Service for Direct {
 
     #[inline]
     fn route_key(&self, found: Found, args: Args<'_>) -> u64 {
-        let row = found.row;
-        let is_short = found.is_single_key
-            && row.route == Route::OneSlot
-            && row.flags & (flag::FAST | flag::BRIEF) != 0
-            && row.run.wait.is_none()
-            && args.buffer_len() <= REQUEST_BYTES_MAX;
-        if !is_short {
+        if !is_short(found, args) {
             return self.coordinator.route_key(found, args);
         }
         let slot = slot_of(args.at(1));
@@ -292,16 +345,31 @@ impl Service for Direct {
         call: &mut Call<'_>,
         found: Found,
         args: &Args<'_>,
-        mut route_key: u64,
+        route_key: u64,
     ) -> Outcome {
-        if route_key >= HASH_MIN {
-            if let Some(outcome) = self.try_execute(held, call, (found, *args, route_key)) {
-                return outcome;
+        let is_own = route_key >= HASH_MIN;
+        let slot = if is_own { slot_in(route_key) } else { route_key as u16 };
+        let is_in_turn = self.is_in_turn(call, slot) && (is_own || is_short(found, *args));
+        if is_own
+            && is_in_turn
+            && let Some(outcome) = self.try_execute(held, call, (found, *args, route_key))
+        {
+            if call.replies.borrow().waiting() > 0 {
+                self.passable.set(self.backlog(call, slot));
             }
-            route_key = slot_in(route_key).into();
+            return outcome;
         }
-        held.leave();
-        self.coordinator.execute(&mut (), call, found, args, route_key)
+        let is_passable = is_in_turn && self.direct_nodes.of(slot).is_none();
+        // To queue a request for a link takes no longer than to execute one.
+        if !is_passable {
+            held.leave();
+        }
+        let route_key = if is_own { slot.into() } else { route_key };
+        let outcome = self.coordinator.execute(&mut (), call, found, args, route_key);
+        if is_passable && outcome == Outcome::Pending {
+            self.passable.set(self.backlog(call, slot));
+        }
+        outcome
     }
 
     fn execute_queue<'a>(
@@ -311,6 +379,7 @@ impl Service for Direct {
         queue: Queue,
     ) -> Outcome {
         held.leave();
+        self.passable.set(None);
         self.coordinator.execute_queue(&mut (), call, queue)
     }
 

@@ -14,7 +14,7 @@ pub(super) use worker::Worker;
 
 use super::dispatch::Service;
 use super::input::{Input, READ_BYTES};
-use super::{Replies, Session};
+use super::{Replies, Session, Usage};
 use crate::command::{LastCommand, watch_link};
 use crate::config::Setting;
 use crate::net::Stream;
@@ -180,12 +180,17 @@ impl<S: Service> Connection<S> {
                 if self.quiet && self.defers_messages(cx) {
                     return Poll::Pending;
                 }
+                let forwards =
+                    matches!(S::USAGE, Usage::Forward) && self.replies.borrow().are_sent();
                 let executed = self.execute();
                 if self.begins_pause() {
                     continue;
                 }
                 self.take_pushed();
-                let flushed = self.write(cx)?;
+                let waits = forwards
+                    && self.gate == Gate::Open
+                    && self.replies.borrow_mut().keeps_together();
+                let flushed = !waits && self.write(cx)?;
                 if self.input_ended && self.is_blocked() {
                     self.abandon_wait();
                 }

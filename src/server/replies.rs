@@ -234,9 +234,15 @@ impl Replies {
         self.first + self.places.len() as u64 - 1
     }
 
+    /// Returns the number of the next place.
+    #[inline]
+    pub(crate) fn next_place(&self) -> u64 {
+        self.first + self.places.len() as u64
+    }
+
     /// Ends a batch: the replies to its requests are written together.
     pub fn end_batch(&mut self) {
-        let end = self.first + self.places.len() as u64;
+        let end = self.next_place();
         if self.waiting > 0 && self.batches.back() != Some(&end) {
             self.batches.push_back(end);
         }
@@ -337,7 +343,24 @@ impl Replies {
             self.awaited.set(0);
             // Even if there is nothing to write: the connection may be waiting for room.
             self.wake();
-        } else if self.awaited.get() == 0 {
+        } else {
+            self.await_batch();
+        }
+    }
+
+    /// Returns whether the first replies to a batch, which are local ones, wait for the others. The connection is woken
+    /// for them.
+    #[inline]
+    pub(super) fn keeps_together(&mut self) -> bool {
+        let waits = !self.batches.is_empty() && (1..TOGETHER_BYTES_MAX).contains(&self.ready.len());
+        if waits {
+            self.await_batch();
+        }
+        waits
+    }
+
+    fn await_batch(&mut self) {
+        if self.awaited.get() == 0 {
             self.awaited.set(self.batches[0]);
             if let Some(waker) = &self.waker {
                 self.coalescer.add(waker, &self.awaited);

@@ -39,7 +39,16 @@ fn beside(
 
 #[test]
 fn requests_skip_the_links_and_count_at_their_node() {
-    let up = Server::up(&["--nodes", "1"]);
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().to_str().unwrap();
+    skip_the_links(&[]);
+    skip_the_links(&["--replicas", "1", "--min-replicas-to-write", "1"]);
+    skip_the_links(&["--snapshot-dir", path, "--appendonly", "yes", "--appendfsync", "always"]);
+}
+
+fn skip_the_links(flags: &[&str]) {
+    let up = Server::up(&[&["--nodes", "1"], flags].concat());
+    wait_for("it takes writes", PATIENCE, || up.conn().cmd("DEL k") == Value::Int(0));
     let (mut conn, mut node) = (up.conn(), Conn::tcp(&up.nodes[0]));
     let (value, mut sent) = (vec![b'v'; 100_000], 0);
     wait_for("most values reach the node without a socket", PATIENCE, || {
@@ -56,6 +65,20 @@ fn requests_skip_the_links_and_count_at_their_node() {
     assert_eq!(node.cmd("MONITOR").text(), "OK");
     conn.cmd("GET seen");
     while !node.read().text().contains("seen") {}
+}
+
+#[test]
+fn withheld_replies_share_their_values() {
+    let up = Server::up(&["--nodes", "1", "--replicas", "1", "--min-replicas-to-write", "1"]);
+    let (mut conn, value) = (up.conn(), vec![b'v'; 10 << 20]);
+    wait_for("it takes writes", PATIENCE, || conn.args(&[b"SET", b"large", &value]).text() == "OK");
+    let mut reader = up.conn();
+    (0..50).for_each(|_| drop(reader.cmd("GET small")));
+    let before = number(&mut conn, "used_memory_rss:");
+    reader.send_raw(format!("SET small 1\r\n{}", "GET large\r\n".repeat(40)).as_bytes());
+    assert_eq!(reader.read().text(), "OK");
+    assert!(number(&mut conn, "used_memory_rss:") < before + (200 << 20));
+    (0..40).for_each(|_| assert!(reader.read() == Value::Bulk(value.clone())));
 }
 
 #[test]

@@ -294,3 +294,37 @@ fn servers_mix_with_separate_roles() {
     assert!(node.conn().cmd("DBSIZE").int() > 0);
     assert_stored(&mut coordinator.conn(), 1000);
 }
+
+/// A third of the keys are at the node of the same process.
+#[test]
+fn a_server_answers_for_its_own_node_in_order_and_after_the_standby() {
+    let site = Site::new();
+    let servers = site.three("");
+    let mut conn = servers[0].conn();
+    let pipeline = |key: usize| {
+        format!("SET {key} 0\r\nINCR other\r\nMSET {key} 5 x 0\r\nINCR {key}\r\nGET {key}\r\n")
+    };
+    for round in 0..20 {
+        conn.send_raw((0..60).map(pipeline).collect::<String>().as_bytes());
+        for key in 1..=60 {
+            let expected =
+                [ok(), Value::Int(60 * round + key), ok(), Value::Int(6), Value::Bulk("6".into())];
+            assert_eq!([(); 5].map(|()| conn.read()), expected);
+        }
+    }
+    let mut conns: Vec<_> = (0..120).map(|_| servers[0].conn()).collect();
+    // Without a majority, nobody revokes the stream.
+    servers[1..].iter().for_each(Server::freeze);
+    for (number, conn) in conns.iter_mut().enumerate() {
+        conn.send(&if number < 60 {
+            format!("SET {number} secret")
+        } else {
+            format!("GET {}", number - 60)
+        });
+    }
+    for mut conn in conns {
+        let reply = conn.try_read(LIMIT);
+        let is_safe = |it: &Value| matches!(it, Value::Error(_)) || *it == Value::Bulk("6".into());
+        assert!(reply.as_ref().is_none_or(is_safe), "{reply:?}");
+    }
+}
