@@ -14,7 +14,7 @@ use crate::store::{Busy, PrefetchStage, Store};
 use std::collections::HashSet;
 use std::sync::Arc;
 
-/// Number of records whose buckets are prefetched together.
+/// Number of records whose keys are prefetched together.
 const PREFETCHED: usize = 16;
 
 /// Why a block was not applied to its end.
@@ -56,6 +56,9 @@ pub(super) fn apply(
         }
         if batch.is_empty() {
             return Ok(missing);
+        }
+        for hash in batch.iter().filter_map(|&(_, hash)| hash).skip(1) {
+            store.prefetch(hash, PrefetchStage::Entry);
         }
         for (record, hash) in batch.drain(..) {
             let arriving = receiver.arriving();

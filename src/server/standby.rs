@@ -167,7 +167,7 @@ impl Standby<'_> {
             let content = inlet.content(len)?;
             let mut clock_lag = None;
             if matches!(kind, frame::PARTIAL | frame::COMPLETE) {
-                let time = u64::from_le_bytes(content.try_into().map_err(|_| Damaged)?);
+                let time = u64::from_le_bytes(inlet.get(content).try_into().map_err(|_| Damaged)?);
                 let lag_ms = shifted(time, shift_ms).saturating_sub(now_us() / 1000);
                 clock_lag = Some(Duration::from_millis(lag_ms.min(CLOCK_LAG_MAX_MS)));
                 at.rounds += 1;
@@ -181,7 +181,9 @@ impl Standby<'_> {
             self.change(|standby, copied| {
                 copied.position = None;
                 let before = standby.store.budget.used() as u64;
-                round.drain(..).try_for_each(|(kind, content)| standby.apply(kind, &content))?;
+                round
+                    .drain(..)
+                    .try_for_each(|(kind, content)| standby.apply(kind, inlet.get(content)))?;
                 copied.complete = (kind == frame::COMPLETE).then_some(number);
                 copied.clock_lag = clock_lag.unwrap_or_default();
                 standby.check_room(before, is_in_sync)?;
@@ -190,6 +192,7 @@ impl Standby<'_> {
                 Ok(())
             })?;
             bytes = 0;
+            inlet.forget();
             if clock_lag.is_some() {
                 // A fill must not outrun the disk, and the log must have all of it before a table calls it in sync.
                 let logged =

@@ -13,6 +13,8 @@ use tokio::time::sleep;
 
 /// Frames are written when they have this many bytes.
 const WRITE_BYTES: usize = 128 << 10;
+/// Between rounds, their buffer shrinks to this many bytes if it has four times as many.
+const KEPT_BYTES_MAX: usize = 4 << 20;
 /// Interval at which a backlog that has overflowed is noticed.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -80,8 +82,12 @@ impl Backlog {
     fn confirm(&mut self) {
         self.confirmed.rounds += 1;
         (self.is_whole, self.records_end) = (true, None);
+        // The next round is likely as large, and fresh memory costs more than filling it.
+        let kept = (4 * self.out.len()).clamp(4 * WRITE_BYTES, KEPT_BYTES_MAX);
         self.out.clear();
-        self.out.shrink_to(4 * WRITE_BYTES);
+        if self.out.capacity() > 4 * kept {
+            self.out.shrink_to(kept);
+        }
     }
 
     /// Lets changes pile up, as the stream has ended.

@@ -6,11 +6,14 @@ use crate::server::export::outlet::{TICK, is_pause};
 use crate::state::Server;
 use anyhow::{Result, ensure};
 use parking_lot::Mutex;
-use std::io::{BufRead, BufReader, Write};
+use std::io::Read;
+use std::ops::Range;
 use std::sync::mpsc::{RecvTimeoutError, sync_channel};
 use std::time::{Duration, Instant};
 
 const READ_BYTES: usize = 256 << 10;
+/// After a round, the buffer keeps this many bytes at most.
+const KEPT_BYTES_MAX: usize = 8 << 20;
 /// Interval between signs of progress.
 const PULSE: Duration = Duration::from_millis(60);
 /// Their maximum number for one frame. A command takes as long here as it took at the owner.
@@ -61,8 +64,8 @@ pub(super) fn serve<T>(
     follow: impl FnOnce(&mut Inlet<'_>, &Pulse) -> Result<T>,
 ) -> Result<T> {
     let (twin, pulse) = (socket.try_clone()?, &Pulse::default());
-    let socket = BufReader::with_capacity(READ_BYTES, socket.blocking(TICK)?);
-    let mut inlet = Inlet { server, stream, socket, unanswered: None };
+    let (socket, buffer) = (socket.blocking(TICK)?, Vec::new());
+    let mut inlet = Inlet { server, stream, socket, buffer, unread: 0..0, unanswered: None };
     let followed = std::thread::scope(|scope| -> Result<T> {
         let (_running, ended) = sync_channel::<()>(0);
         std::thread::Builder::new().name("pulse".to_owned()).spawn_scoped(scope, move || {
@@ -81,7 +84,10 @@ pub(super) fn serve<T>(
 pub(super) struct Inlet<'a> {
     server: &'a Server,
     stream: u64,
-    socket: BufReader<StdStream>,
+    socket: StdStream,
+    /// Frames are applied from where they were received.
+    buffer: Vec<u8>,
+    unread: Range<usize>,
     /// When the first bytes arrived that the owner has got no sign of.
     unanswered: Option<Instant>,
 }
@@ -89,35 +95,41 @@ pub(super) struct Inlet<'a> {
 impl Inlet<'_> {
     pub(super) fn send(&mut self, bytes: &[u8]) -> Result<()> {
         self.unanswered = None;
-        self.socket.get_mut().write_all(bytes)?;
-        Ok(self.socket.get_mut().flush()?)
+        Ok(self.socket.send(bytes)?)
     }
 
     /// Reads the kind and the length of the next frame.
     pub(super) fn head(&mut self) -> Result<(u8, u64)> {
-        let mut head = [0; frame::HEAD_BYTES];
-        self.read(frame::HEAD_BYTES, &mut &mut head[..])?;
+        let (mut head, place) = ([0; frame::HEAD_BYTES], self.content(frame::HEAD_BYTES as u64)?);
+        head.copy_from_slice(self.get(place));
         Ok(frame::parse_head(head)?)
     }
 
-    pub(super) fn content(&mut self, len: u64) -> Result<Vec<u8>> {
+    /// Reads so many bytes. Returns their place, which lasts until [`Inlet::forget`].
+    pub(super) fn content(&mut self, len: u64) -> Result<Range<usize>> {
         let len = usize::try_from(len)?;
-        let mut content = Vec::with_capacity(len.min(READ_BYTES));
-        self.read(len, &mut content)?;
-        Ok(content)
+        while self.unread.len() < len {
+            self.receive()?;
+        }
+        self.unread.start += len;
+        Ok(self.unread.start - len..self.unread.start)
     }
 
-    fn read(&mut self, mut left: usize, out: &mut impl Write) -> Result<()> {
-        while left > 0 {
-            if self.socket.buffer().is_empty() {
-                self.receive()?;
-            }
-            let count = left.min(self.socket.buffer().len());
-            out.write_all(&self.socket.buffer()[..count])?;
-            self.socket.consume(count);
-            left -= count;
+    pub(super) fn get(&self, place: Range<usize>) -> &[u8] {
+        &self.buffer[place]
+    }
+
+    /// Drops the frames that were read.
+    pub(super) fn forget(&mut self) {
+        if self.unread.start < self.unread.len() {
+            return;
         }
-        Ok(())
+        self.buffer.copy_within(self.unread.clone(), 0);
+        self.unread = 0..self.unread.len();
+        if self.buffer.len() > KEPT_BYTES_MAX {
+            self.buffer.truncate(self.unread.end);
+            self.buffer.shrink_to_fit();
+        }
     }
 
     /// Waits for more bytes, for a limited time.
@@ -125,11 +137,16 @@ impl Inlet<'_> {
         let server = self.server;
         ensure!(server.replication.is_receiving(self.stream), CLOSED);
         ensure!(!server.is_stopping(), "the standby is stopping");
-        let count = match self.socket.fill_buf() {
+        let end = self.unread.end;
+        if self.buffer.len() < end + READ_BYTES / 2 {
+            self.buffer.resize(end + READ_BYTES, 0);
+        }
+        let count = match self.socket.read(&mut self.buffer[end..][..READ_BYTES / 2]) {
             Err(error) if is_pause(&error) => return Ok(()),
-            read => read?.len(),
+            read => read?,
         };
         ensure!(count > 0, OwnerHasClosed);
+        self.unread.end += count;
         server.replication.count_bytes(self.stream, count);
         let now = Instant::now();
         if now - *self.unanswered.get_or_insert(now) >= PULSE {
