@@ -48,17 +48,17 @@ def tool(name):
     return path
 
 
-def free_ports(count):
-    """Returns the first of `count` consecutive free ports.
+def free_ports(count, step=1):
+    """Returns the first of `count` free ports, each `step` after the last.
 
     They are below the range that the system uses for outgoing connections. Otherwise, one of the load generator's
     thousands of connections could take a port between this check and the start of the server.
     """
     for _ in range(200):
         # Suites seed the shared generator, which would then repeat its ports.
-        base = random.SystemRandom().randrange(20000, 32000 - count)
+        base = random.SystemRandom().randrange(20000, 32000 - count * step)
         try:
-            for port in range(base, base + count):
+            for port in range(base, base + count * step, step):
                 with socket.socket() as probe:
                     probe.bind((HOST, port))
         except OSError:
@@ -277,6 +277,11 @@ class Fleet:
             flags = [*flags, "--backend-timeout-ms", 60_000, "--connect-timeout-ms", 60_000]
         argv = [*under, self.larder, "coordinator", f"{HOST}:{port}", *nodes, *self.parameters(workers, memory=False), *flags]
         return self.run(name, argv, port)
+
+    def server(self):
+        """Starts `larder server` alone."""
+        port = free_ports(1)
+        return self.run("larder server", [self.larder, "server", "--bind", HOST, "--port", port, *self.parameters()], port)
 
     def up(self, flags=()):
         """Starts `larder up`: a coordinator and three nodes in one process."""

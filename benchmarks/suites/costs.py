@@ -30,7 +30,7 @@ def pace(job, side, rate):
 
 def paced(job):
     """Returns the table of latencies at half of the peak rate of the slowest side."""
-    with job.fleet() as fleet, speed.servers(fleet) as sides:
+    with job.fleet() as fleet, speed.servers(fleet, ("server", "node", "three")) as sides:
         for side in sides:
             load.fill(side)
         rate = min(load.turn(side, Load(("-t", "get"), 1), job.size(2_000, 30_000, 100_000)).rps for side in sides) / 2

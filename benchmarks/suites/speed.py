@@ -1,5 +1,4 @@
-"""SET and GET under redis-benchmark: a node, `larder up` and a cluster beside Redis and Valkey, and a coordinator beside
-twemproxy."""
+"""SET and GET, for uniform and for skewed keys: the shapes of Larder beside those of Redis, and a coordinator beside twemproxy."""
 
 import contextlib
 import json
@@ -9,7 +8,7 @@ import subprocess
 import time
 from collections.abc import Collection, Iterator
 
-from harness import load
+from harness import load, shapes, skewed
 from harness.job import Job, Result, attempt, say
 from harness.load import Load, Side, Turn, median, ratio, ratios
 from harness.report import number, paragraphs, table, write_csv
@@ -17,7 +16,10 @@ from harness.servers import HOST, PEERS, REDIS, VALKEY, BenchError, Fleet
 
 from suites.membership import Cluster
 
-SHAPES = {"node": "node", "up": "`larder up`", "cluster": "cluster"}
+SHAPES = {"server": "`larder server`", "node": "node", "three": "three, with standbys", "cluster": "coordinator, three nodes"}
+REPLICATED, PROXIED = "Redis, replica", "twemproxy, three Redis"
+ALONE = [SHAPES["server"], SHAPES["node"], VALKEY]
+SEVERAL = [SHAPES["three"], REPLICATED, SHAPES["cluster"], PROXIED]
 PARTS = [*SHAPES, "coordinator", "sweeps"]
 # This includes the main thread. If possible, a core is left to the load generator.
 IO_THREADS = max(2, min(8, len(os.sched_getaffinity(0)) - 1))
@@ -41,19 +43,24 @@ def large(name: str, size: int) -> dict[str, Load]:
     return {f"{it} of {name}": Load(("-t", it), 1, value_bytes=size, keys=STORED_BYTES // size) for it in ("SET", "GET")}
 
 
-SMALL = pipelined("GET", *load.PIPELINES) | pipelined("SET", *load.PIPELINES)
+SMALL = pipelined("GET", 1, 16) | pipelined("SET", 1, 16)
+# By the length of a pipeline: the name of the load, and the requests of a turn.
+SKEWED = {it: (f"skewed, {load.depth(it)}", requests) for it, requests in ((1, 25_000), (16, 160_000))}
 LARGE = large("100 KB", 100_000)
-HEADLINES = [*pipelined("GET", *load.PIPELINES), *LARGE, LATENCY]
+HEADLINES = [*SMALL, LATENCY]
 
 
 @contextlib.contextmanager
 def servers(fleet: Fleet, parts: Collection[str] = SHAPES) -> Iterator[list[Side]]:
     """Starts these shapes of Larder, and the peers."""
     with contextlib.ExitStack() as stack:
-        sides = [load.alone(getattr(fleet, part)(), SHAPES[part]) for part in ("node", "up") if part in parts]
+        sides = [load.alone(getattr(fleet, part)(), SHAPES[part]) for part in ("server", "node") if part in parts]
+        if "three" in parts:
+            sides += [shapes.three_servers(fleet, SHAPES["three"]), shapes.with_replica(fleet, REPLICATED)]
         if "cluster" in parts:
             cluster = stack.enter_context(contextlib.closing(Cluster(fleet, 3, "1gb")))
             sides.append(Side(SHAPES["cluster"], cluster.front, [cluster.front, *cluster.nodes], cluster.nodes))
+            sides.append(shapes.behind_twemproxy(fleet, PROXIED))
         for side in sides:
             side.front.wait_for_backends()
         yield [*sides, *(load.alone(fleet.peer(name)) for name in PEERS)]
@@ -69,6 +76,20 @@ def measure(job: Job, sides: list[Side], loads: dict[str, Load], rounds: int, se
         say(f"{name}: " + "; ".join(f"{side} {number(median(turns))} µs" for side, turns in row.items()))
     for side in sides:
         load.check(side, first.keys, first.value_bytes)
+    return rows
+
+
+def measure_skewed(job: Job, sides: list[Side]) -> Rows:
+    """Runs the loads with hot keys."""
+    keys, rows = ("--keys", job.size(20_000, 1_000_000, 1_000_000), "--value-bytes", 256), {}
+    for side in sides:
+        load.fill(side, 0)
+        skewed.fill(job, side, *keys)
+    for pipeline, (name, usual) in SKEWED.items():
+        requests = job.size(usual // 10, usual, 5 * usual)
+        rounds = [[skewed.turn(job, side, requests, *keys, "--pipeline", pipeline) for side in sides] for _ in range(1 + job.rounds(5))]
+        rows[name] = row = {side.name: [turns[at] for turns in rounds[1:]] for at, side in enumerate(sides)}
+        say(f"{name}: " + "; ".join(f"{side} {number(median(turns))} µs" for side, turns in row.items()))
     return rows
 
 
@@ -96,7 +117,7 @@ def compare(job: Job) -> Rows:
         rows = measure(job, sides, SMALL, 5)
         rounds = [[one_connection(job, side) for side in sides] for _ in range(job.rounds(5))]
         latency = {side.name: [turns[at] for turns in rounds] for at, side in enumerate(sides)}
-        return rows | measure(job, sides, LARGE, 5) | {LATENCY: latency}
+        return rows | measure(job, sides, LARGE, 5) | measure_skewed(job, sides) | {LATENCY: latency}
 
 
 def sweep(job: Job) -> Rows:
@@ -136,7 +157,7 @@ def best(row: Row, side: str, figure: str) -> tuple[list[Turn], str]:
 
 def saturation(turns: list[Turn]) -> str:
     """Returns a mark if the load generator has limited the throughput."""
-    return " \\*" if median(turns, "generator_share") > SATURATED else ""
+    return " \\*" if turns[0].generator_share and median(turns, "generator_share") > SATURATED else ""
 
 
 def with_notes(text: str) -> str:
@@ -148,14 +169,14 @@ def with_notes(text: str) -> str:
     return str(paragraphs(text, *(f"{mark} {note}" for mark, note in notes.items() if mark in text)))
 
 
-def shapes(rows: Rows) -> list[str]:
-    """Returns the shapes of Larder that were measured."""
-    return [name for name in SHAPES.values() if name in next(iter(rows.values()))]
+def measured(rows: Rows, names: list[str]) -> list[str]:
+    """Returns those of some sides that were measured."""
+    return [name for name in names if name in next(iter(rows.values()))]
 
 
-def cpu_table(rows: Rows, has_spread: bool = False) -> str:
+def cpu_table(rows: Rows, sides: list[str], has_spread: bool = False) -> str:
     """Returns CPU time, or latency, divided by that of Redis."""
-    columns, lines = [*shapes(rows), VALKEY], []
+    columns, lines = measured(rows, sides), []
     for name, row in rows.items():
         figure, cells = "p50_us" if name == LATENCY else "cpu_us", []
         redis, redis_mark = best(row, REDIS, figure)
@@ -168,7 +189,7 @@ def cpu_table(rows: Rows, has_spread: bool = False) -> str:
 
 def throughput_table(rows: Rows) -> str:
     """Returns the requests per second."""
-    columns, lines = [*shapes(rows), *PEERS], []
+    columns, lines = measured(rows, [REDIS, *ALONE, *SEVERAL]), []
     for name, row in rows.items():
         found = (best(row, side, "rps") for side in columns)
         lines.append([name, *(number(median(turns, "rps") / 1000) + saturation(turns) + mark for turns, mark in found)])
@@ -202,14 +223,15 @@ def main(job: Job) -> Result:
     if job.parts & set(SHAPES):
         rows = compare(job)
         loaded = {name: row for name, row in rows.items() if name != LATENCY}
-        blocks["headlines"] = cpu_table({name: rows[name] for name in HEADLINES})
-        blocks |= {"cpu": cpu_table(rows), "throughput": throughput_table(loaded), "io_threads": threads_table(loaded)}
+        blocks["headlines"] = cpu_table({name: rows[name] for name in HEADLINES}, [ALONE[0], VALKEY, *SEVERAL])
+        blocks |= {"cpu": cpu_table(rows, ALONE), "cpu_of_several": cpu_table(rows, SEVERAL)}
+        blocks |= {"throughput": throughput_table(loaded), "io_threads": threads_table(loaded)}
     if "sweeps" in job.parts:
         with attempt("sweeps", job.failed):
             rows |= (more := sweep(job))
-            blocks["sweeps"] = cpu_table(more)
+            blocks["sweeps"] = cpu_table(more, ALONE + SEVERAL)
     if rows:
-        details = paragraphs("## Lowest and highest ratios", cpu_table(rows, has_spread=True))
+        details = paragraphs("## Lowest and highest ratios", cpu_table(rows, ALONE + SEVERAL, has_spread=True))
     if "coordinator" in job.parts:
         with attempt("coordinator", job.failed):
             rows |= (more := proxies(job))
