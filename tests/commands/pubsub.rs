@@ -1,7 +1,7 @@
 //! Cases of publish and subscribe.
 
 use super::{Cx, Role, SYNTAX, Value, array, bulk, cases, oracle, simple};
-use crate::util::{Conn, introduce, request};
+use crate::util::{Conn, introduce, request, wait_for};
 use std::time::{Duration, Instant};
 
 cases!(run_private: messages, pipelines, muted_and_queued_pipelines, own_messages, patterns, shard_channels,
@@ -184,6 +184,10 @@ fn patterns(cx: &mut Cx) {
     told(cx, &mut conn, "punsubscribe", &[bulk("*"), Value::Int(2)]);
     told(cx, &mut conn, "punsubscribe", &[bulk("nosuch"), Value::Int(2)]);
     cx.int("PUBLISH other x", 0);
+    drop(conn);
+    wait_for("the subscriber has gone", Duration::from_secs(10), || {
+        cx.get("PUBLISH news x") == Value::Int(0)
+    });
 }
 
 /// Shard channels are independent of normal channels.

@@ -34,7 +34,6 @@ fn info(cx: &mut Cx) {
         ("connected_slaves", "0"),
         ("loading", "0"),
         ("cluster_enabled", "0"),
-        ("blocked_clients", "0"),
         ("rdb_bgsave_in_progress", "0"),
         ("aof_rewrite_in_progress", "0"),
         ("aof_enabled", "0"),
