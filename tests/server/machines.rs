@@ -1,6 +1,7 @@
 //! Several machines, which fail, come and go under writes.
 
 use super::*;
+use crate::util::noise;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::thread::JoinHandle;
@@ -197,7 +198,7 @@ fn removing_a_dead_machine_tells_what_does_not_fit() {
     let mut conn = first.conn();
     assert_eq!(conn.cmd("CONFIG SET maxmemory 24mb maxmemory-policy noeviction"), ok());
     for number in 0..5400 {
-        assert_eq!(conn.cmd(&format!("SETRANGE {number} 9999 x")).int(), 10_000);
+        assert_eq!(conn.args(&[b"SET", format!("{number}").as_bytes(), &noise(10_000)]), ok());
     }
     site.wait_even(&[1, 2, 3]);
     drop(third);
