@@ -125,7 +125,7 @@ impl Budget {
 
     /// Returns by how many bytes keys that arrive may exceed the limit rather than be refused, given the bytes that
     /// compression saves. Their sender may have had better dictionaries: those of the prefixes before a RENAME, say.
-    pub(super) fn tolerance(&self, saved: u64) -> u64 {
+    pub(crate) fn tolerance(&self, saved: u64) -> u64 {
         if self.is_receiving() { self.limit().min(saved) / TOLERANCE_PART } else { 0 }
     }
 

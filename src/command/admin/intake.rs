@@ -5,7 +5,7 @@ use crate::command::row::Context;
 use crate::dump::{Assembly, Decoded, Limits, Unreadable};
 use crate::resp::{Args, Error, Reply};
 use crate::state::{Arriving, NO_INTAKE};
-use crate::store::{Classes, Expiry};
+use crate::store::{Classes, Expiry, Policy};
 use std::time::Duration;
 
 const LEASE_MAX: Duration = Duration::from_secs(600);
@@ -33,10 +33,13 @@ pub(crate) fn intake(
             server.intake.renew(token, |importer| importer.is_flushing = args.is(3, "FLUSH"))?;
         }
         4 if args.is(3, "END") => {
-            // The last write may have exceeded the limit, so that keys are evicted now.
-            let is_full = server.store.as_ref().is_some_and(|store| store.budget.excess(0) > 0);
+            let store = server.store.as_ref();
+            let tolerance = store.map_or(0, |it| it.budget.tolerance(it.compression.saved()));
+            let excess = store.map_or(0, |it| it.budget.excess(0));
             server.intake.end(&server.config, &server.pause, token)?;
-            if is_full {
+            // The last writes may have exceeded the limit, so that keys are evicted now.
+            let evicts = store.is_some_and(|it| it.budget.policy() != Policy::NoEviction);
+            if excess > if evicts { 0 } else { tolerance } {
                 return Err(Error::OOM);
             }
         }
