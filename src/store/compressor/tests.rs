@@ -154,7 +154,9 @@ fn a_full_store_stays_within_its_limit_when_values_are_read_changed_or_renamed()
     let count = (0..).find(|&number| !push(number)).unwrap();
     assert!(count > 18_000, "{count}");
     for number in 0..count {
-        let (key, new) = (user(number).0, format!("user:{number}!"));
+        // No limit applies to RENAME, so the new name is no longer.
+        let letters = number.to_string().into_bytes().into_iter().map(|it| char::from(it + 49));
+        let (key, new) = (user(number).0, format!("user:{}", String::from_iter(letters)));
         let mut keyspace = store.lock_all(0, NOW);
         assert_eq!(keyspace.read::<List>(key.as_bytes()).unwrap().unwrap().len(), 2);
         keyspace.update(key.as_bytes(), |it: &mut List| it.pop(End::Left, 1, |_| {})).unwrap();
