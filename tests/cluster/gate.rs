@@ -1,9 +1,10 @@
-//! A port that forwards connections to a server, and can break one at a given request.
+//! A port that forwards connections to a server, and can break one at a given request, or be slow.
 
 use std::io::{Read, Write, copy};
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
-use std::thread::{JoinHandle, spawn};
+use std::thread::{JoinHandle, sleep, spawn};
+use std::time::Duration;
 
 /// When dropped, the port is closed, with all connections.
 pub struct Gate {
@@ -27,6 +28,15 @@ impl Gate {
     }
 
     pub fn open_with(address: &str, server: &str, cut: Option<Cut>) -> Gate {
+        Gate::start(address, server, cut, Duration::ZERO)
+    }
+
+    /// Each connection takes at most a megabyte of requests a second.
+    pub fn open_slow(address: &str, server: &str) -> Gate {
+        Gate::start(address, server, None, Duration::from_micros(1))
+    }
+
+    fn start(address: &str, server: &str, cut: Option<Cut>, per_byte: Duration) -> Gate {
         let (listener, server) = (TcpListener::bind(address).unwrap(), server.to_owned());
         let (streams, cut) = (Arc::new(Mutex::new(Some(Vec::new()))), Arc::new(Mutex::new(cut)));
         let shared = streams.clone();
@@ -37,7 +47,7 @@ impl Gate {
                 let [client, other_client] = [0; 2].map(|_| near.try_clone().unwrap());
                 let [server, other_server] = [0; 2].map(|_| far.try_clone().unwrap());
                 let cut = cut.clone();
-                spawn(move || forward(client, server, &cut));
+                spawn(move || forward(client, server, &cut, per_byte));
                 spawn(move || reply(other_server, other_client));
                 streams.extend([near, far]);
             }
@@ -51,9 +61,15 @@ fn reply(mut server: TcpStream, mut client: TcpStream) {
     client.shutdown(Shutdown::Both).ok();
 }
 
-fn forward(mut client: TcpStream, mut server: TcpStream, cut: &Mutex<Option<Cut>>) {
+fn forward(
+    mut client: TcpStream,
+    mut server: TcpStream,
+    cut: &Mutex<Option<Cut>>,
+    per_byte: Duration,
+) {
     let mut buffer = vec![0; 64 << 10];
     while let Ok(length @ 1..) = client.read(&mut buffer) {
+        sleep(per_byte * length as u32);
         let requests = &buffer[..length];
         let has_word = |cut: &mut Cut| {
             requests.windows(cut.word.len()).any(|window| window == cut.word.as_bytes())

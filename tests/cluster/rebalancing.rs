@@ -1,11 +1,10 @@
 //! `larder cluster rebalance`: slots whose keys cannot be copied stay on their node until they can.
 
+use super::gate::Gate;
 use super::harness::{AGREE, Cluster, Home, cluster_command, cluster_status, overview, shares};
 use crate::limits::connections::{limit_descriptors, next_descriptor};
 use crate::metrics::addrs;
-use crate::util::{Conn, Value, http, larder, terminal, wait_for};
-use std::sync::mpsc;
-use std::time::{Duration, Instant};
+use crate::util::{Conn, Value, free_addr, http, larder, larder_of, noise, ok, terminal, wait_for};
 
 /// The number of keys that [`Cluster::owned_keys`] stores for a count of 50.
 const KEYS: usize = 5000;
@@ -90,41 +89,26 @@ fn the_progress_of_a_move_is_shown() {
     let (addr, metrics) = (authority.server.addr.clone(), addrs(&authority.server).remove(0));
     let sample = |name: &str| http::get(&metrics, "/metrics").sample(name);
     let mut cluster = Cluster { coordinators: vec![authority], nodes: Vec::new(), home };
-    let join = [cluster.authority().control.as_str()];
-    let owner = cluster.home.node(&join, &["--enable-debug-command", "yes"]);
-    cluster.nodes.push(owner);
+    cluster.add_node();
     cluster.wait_settled(1);
-    let (mut conn, value) = (cluster.conn(), vec![b'x'; 3000]);
-    // The copy needs a shard for each dozen of them.
-    for key in 0..20_000 {
-        assert_eq!(conn.args(&[b"SET", key.to_string().as_bytes(), &value]).text(), "OK");
+    let (mut conn, value) = (cluster.conn(), noise(40_000));
+    for key in 0..2000 {
+        assert_eq!(conn.args(&[b"SET", key.to_string().as_bytes(), &value]), ok());
     }
     assert_eq!(sample("larder_cluster_copied_ratio"), None);
 
-    // The owner's shards are nearly always locked, so the move takes long.
-    let (mut owners, (release, released)) =
-        ([(); 2].map(|()| cluster.nodes[0].server.conn()), mpsc::sync_channel::<()>(0));
-    let sleeper = std::thread::spawn(move || {
-        let mut held = Instant::now();
-        // One request always waits, in case this thread is late.
-        owners[0].send("DEBUG SLEEP 0.05");
-        while held.elapsed() < Duration::from_secs(3) {
-            owners[1].send("DEBUG SLEEP 0.05");
-            assert_eq!(owners[0].read().text(), "OK");
-            owners.swap(0, 1);
-            if released.try_recv() == Err(mpsc::TryRecvError::Empty) {
-                held = Instant::now();
-            }
-        }
-    });
-    cluster.add_node();
+    // Through this port, the move takes 40 seconds, unless the keys are flushed.
+    let announced = free_addr();
+    let next =
+        cluster.home.node(&[&cluster.authority().control], &["--cluster-announce", &announced]);
+    let _gate = Gate::open_slow(&announced, &next.server.addr);
     wait_for("keys are copied", AGREE, || sample("larder_cluster_copied_ratio").is_some());
     let (_, status) = cluster_status(&addr);
     assert!(status.contains(" % copied"), "{status}");
-    drop(release);
-    let raw = terminal::dialogue(&larder(&["cluster", "rebalance", &addr]), &[]).raw;
+    let script = "$0 cluster rebalance $1 & read -r _; $0 client $1 flushall >/dev/null; wait $!";
+    let command = larder_of("sh", &["-c", script, env!("CARGO_BIN_EXE_larder"), &addr]);
+    let raw = terminal::dialogue(&command, &[(" % of their keys copied", "\n")]).raw;
     assert!(raw.contains(" % of their keys copied\x1b[K\r\x1b[K"), "drawn and erased: {raw:?}");
-    sleeper.join().unwrap();
 
     cluster.wait_settled(2);
     wait_for("the move is over", AGREE, || sample("larder_cluster_copied_ratio").is_none());
