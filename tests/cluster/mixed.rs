@@ -3,6 +3,7 @@
 use super::group::wait_voters;
 use super::harness::{AGREE, Cluster, Home, Member, cluster_command};
 use super::load::Stop;
+use super::standbys::{add_standby, pairs, wait_in_sync};
 use crate::util::{Conn, Value, wait_for};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -161,7 +162,13 @@ impl Application {
         let mut requests = 0;
         while !stop.load(Ordering::Relaxed) {
             let key = format!("application:{}:{}", self.number, random.u8(..100));
-            let reply = if random.u8(..10) < 4 {
+            let reply = if random.u8(..20) == 0 {
+                let keys = [key.clone(), format!("{key}0:{}", self.number)];
+                written.insert(key.clone(), requests.to_string());
+                let script = "for _, key in ipairs(KEYS) do redis.call('set', key, ARGV[1]) end";
+                let line = format!("EVAL \"{script}\" 2 {} {requests}", keys.join(" "));
+                (self.ask(&line), Value::Null)
+            } else if random.u8(..10) < 4 {
                 written.insert(key.clone(), requests.to_string());
                 (self.ask(&format!("SET {key} {requests}")), Value::Simple("OK".into()))
             } else {
@@ -201,12 +208,6 @@ impl Application {
 #[ignore = "needs a second build: tests/mixed"]
 fn a_node_that_cannot_save_is_stopped_only_by_force() {
     let mut cluster = super::warm::start_at_level_1(1);
-    // Only feature level 0 admits the previous release.
-    let authority = &mut cluster.coordinators[0];
-    authority.server.kill();
-    std::fs::remove_file(format!("{}/metadata.json", authority.data)).unwrap();
-    authority.restart();
-    cluster.wait_settled(1);
     cluster.home.program = std::env::var("LARDER_TEST_PREVIOUS").unwrap_or_else(|_| next());
     cluster.add_node();
     cluster.wait_settled(2);
@@ -217,16 +218,32 @@ fn a_node_that_cannot_save_is_stopped_only_by_force() {
     cluster.nodes[1].server.wait_exit(AGREE);
 }
 
-/// If `LARDER_TEST_PREVIOUS` is the path of an older build, the cluster starts with that one.
 #[test]
 #[ignore = "needs a second build: tests/mixed"]
 fn all_members_are_replaced_under_load() {
-    let mut home = Home::new();
-    if let Ok(previous) = std::env::var("LARDER_TEST_PREVIOUS") {
-        home.program = previous;
+    let cluster = replace_all(Home::new(), &next(), 0);
+    for node in &cluster.nodes {
+        wait_spoken(cluster.authority(), node, 2);
     }
+}
+
+#[test]
+#[ignore = "needs the previous release: tests/mixed"]
+fn the_previous_release_is_replaced_under_load() {
+    for standbys in [0, 3] {
+        let mut home = Home::new();
+        let previous = std::env::var("LARDER_TEST_PREVIOUS").expect("the path of that release");
+        let this = std::mem::replace(&mut home.program, previous);
+        replace_all(home, &this, standbys);
+    }
+}
+
+/// Restarts the members of a cluster with another program, and then raises its feature level.
+fn replace_all(home: Home, program: &str, standbys: usize) -> Cluster {
     let mut cluster = Cluster::start_in(home, 3, 2);
     wait_voters(&cluster, 3, None);
+    (0..standbys).for_each(|_| _ = add_standby(&mut cluster, &[]));
+    wait_in_sync(&cluster, standbys);
     cluster.store_small_keys(100_000);
     let addresses = cluster.coordinators.iter().map(|one| one.server.addr.clone());
     let coordinators: Vec<String> = addresses.collect();
@@ -245,18 +262,24 @@ fn all_members_are_replaced_under_load() {
     // Upgrade in the order and with the commands that `docs/upgrade.md` recommends.
     for number in 0..3 {
         assert!(cluster.coordinators[number].server.terminate().success());
-        cluster.coordinators[number].program = next();
+        program.clone_into(&mut cluster.coordinators[number].program);
         cluster.coordinators[number].restart();
         wait_voters(&cluster, 3, None);
     }
     cluster.wait_settled(3);
-    for (number, coordinator) in coordinators.iter().enumerate() {
+    for (number, coordinator) in (0..3 + standbys).zip(coordinators.iter().cycle()) {
         cluster.nodes[number].server.signal("TERM");
         assert!(cluster.nodes[number].server.wait_exit(LEAVE).success());
-        cluster.nodes[number].program = next();
+        program.clone_into(&mut cluster.nodes[number].program);
         cluster.nodes[number].restart();
         cluster_command(&["rebalance", coordinator, "--nodes", "3"]);
+        wait_for("it has its part again", AGREE, || {
+            standbys == 0 || pairs(&cluster).iter().any(|it| it.0 == number || it.1 == number)
+        });
+        wait_in_sync(&cluster, standbys);
     }
+    cluster_command(&["upgrade", &coordinators[0]]);
+    assert_eq!(cluster.authority().overview()["feature_level"], 2);
 
     drop(stop);
     for application in applications {
@@ -272,8 +295,11 @@ fn all_members_are_replaced_under_load() {
             logs.collect::<String>()
         );
     }
-    cluster.assert_small_keys(100_000);
-    for node in &cluster.nodes {
-        wait_spoken(cluster.authority(), node, 2);
+    // The standbys have all keys, too.
+    for (owner, _) in wait_in_sync(&cluster, standbys) {
+        cluster.nodes[owner].server.kill();
     }
+    cluster.wait_settled(3);
+    cluster.assert_small_keys(100_000);
+    cluster
 }

@@ -1,12 +1,14 @@
-//! Data directories and key files of the releases open whole. Each recorded cluster has loopback addresses of its own.
+//! The directories and files of the releases open whole. Each recorded cluster has loopback addresses of its own.
 
 use super::recorded;
 use crate::cluster::harness::{AGREE, overview, wait_settled};
+use crate::tools::run;
 use crate::util::{Server, larder, ok, wait_for};
 use serde_json::{Value as Json, json};
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Command;
+use std::time::Instant;
 use tempfile::TempDir;
 
 fn copy_of(cluster: &str) -> TempDir {
@@ -74,6 +76,67 @@ fn a_node_and_a_single_voter_of_2e322a75() {
 #[test]
 fn a_group_of_three_of_2e322a75() {
     goes_on("2e322a75/group");
+}
+
+#[test]
+fn a_node_and_a_single_voter_of_6f48ed63() {
+    goes_on("6f48ed63/single");
+}
+
+#[test]
+fn a_group_of_three_of_6f48ed63() {
+    goes_on("6f48ed63/group");
+}
+
+/// Starts servers from their recorded files, then again from what this build has written. They must reply as before.
+fn replies_the_same(servers: &str) {
+    let dir = copy_of(servers);
+    let record = read(&dir.path().join("stored.json"));
+    let texts = |list: &Json| -> Vec<String> { serde_json::from_value(list.clone()).unwrap() };
+    for _ in 0..2 {
+        let start = |line: &String| Server::spawn_command(member(&dir, line));
+        let mut servers = Vec::from_iter(texts(&record["members"]).iter().map(start));
+        let ask = |words: &[String]| {
+            let mut command = Command::new("redis-cli");
+            command.args(["-h", &servers[0].host, "-p", &servers[0].port.to_string()]);
+            run(command.args(words), b"").out
+        };
+        let replies = record["replies"].as_array().unwrap();
+        assert!(replies.len() > 20);
+        for pair in replies {
+            let (words, expected, began) = (texts(&pair[0]), &pair[1], Instant::now());
+            let mut reply = ask(&words);
+            // A cluster needs a moment to serve, and to list its functions.
+            while reply != *expected && began.elapsed() < AGREE {
+                reply = ask(&words);
+            }
+            assert_eq!(reply, *expected, "{words:?}");
+        }
+        ask(&texts(&record["stop"]));
+        for server in &mut servers {
+            assert!(server.wait_exit(AGREE).success(), "{}", server.stderr());
+        }
+    }
+}
+
+#[test]
+fn a_node_with_a_snapshot_and_rewritten_files_of_6f48ed63() {
+    replies_the_same("6f48ed63/node");
+}
+
+#[test]
+fn a_node_with_users_in_its_rewritten_file_of_6f48ed63() {
+    replies_the_same("6f48ed63/users");
+}
+
+#[test]
+fn up_with_its_directory_of_6f48ed63() {
+    replies_the_same("6f48ed63/up");
+}
+
+#[test]
+fn a_parked_cluster_with_users_settings_and_standbys_of_6f48ed63() {
+    replies_the_same("6f48ed63/parked");
 }
 
 #[test]

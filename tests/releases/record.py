@@ -3,12 +3,14 @@
 
 record.py names PROGRAM              prints the names that programs may rely on
 record.py data PROGRAM DIR NET N     lets a node and N coordinators at NET.1, NET.2, ... write DIR
+record.py stored PROGRAM DIR NET     lets nodes, `up` and a cluster store keys, users and settings below DIR
 """
 
 import contextlib
 import json
 import os
 import re
+import shlex
 import subprocess
 import sys
 import tempfile
@@ -19,6 +21,48 @@ from pathlib import Path
 ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith("LARDER_")}
 NODE = "--maxmemory 64mb"
 METRICS = "--metrics 127.0.0.1:0"
+ADMIN, APP = "--no-auth-warning -a secret", "--no-auth-warning --user app --pass 'two words'"
+WRITES = r"""
+ACL SETUSER app on '>two words' ~app:* %R~string &news +@read +set -keys (+lpush ~list)
+ACL SETUSER idle off
+CONFIG SET maxmemory-policy volatile-lfu notify-keyspace-events Ex slowlog-max-len 7
+MSET string 'two words' number 42 app:1 one bull:1 job
+SET expiring v PXAT 4000000000123
+-n 5 SET elsewhere five
+RPUSH list a b c
+HSET hash kept 1 expiring 2
+HPEXPIREAT hash 4000000000456 FIELDS 1 expiring
+SADD set x y z
+GEOADD places 13.36 38.11 Palermo
+PFADD visitors a b c
+XADD stream 1-1 field value
+XGROUP CREATE stream group 0
+XREADGROUP GROUP group consumer STREAMS stream >
+EVAL "for i = 1, 1000 do redis.call('zadd', KEYS[1], i / 4, i) redis.call('set', 'key:' .. i % 100, i) end" 1 ranks
+FUNCTION LOAD "#!lua name=lib NEWLINE redis.register_function('seven', function() return 7 end)"
+"""
+READS = r"""
+DBSIZE
+MGET string number app:1 bull:1 key:0 key:1 key:2 key:3 key:4 key:99
+PEXPIRETIME expiring
+-n 5 GET elsewhere
+LRANGE list 0 -1
+HGETALL hash
+HPEXPIRETIME hash FIELDS 2 kept expiring
+SORT_RO set ALPHA
+GEOHASH places Palermo
+PFCOUNT visitors
+XRANGE stream - +
+XPENDING stream group
+ZRANGE ranks 498 501 WITHSCORES
+ZCARD ranks
+FCALL seven 0
+FUNCTION LIST
+ACL LIST
+CONFIG GET maxmemory-policy
+CONFIG GET notify-keyspace-events
+CONFIG GET slowlog-max-len
+"""
 
 
 def run(*words):
@@ -38,11 +82,11 @@ def wait_for(condition):
 
 @contextlib.contextmanager
 def server(program, line, folder):
-    """Runs a server. Yields the addresses that it prints, by the first word of their line."""
+    """Runs a server. Yields the addresses that it prints, by the first word of their line, and its `process`."""
     words = [program, *line.split()]
     with subprocess.Popen(words, cwd=folder, env=ENVIRONMENT, stdout=subprocess.PIPE, text=True) as process:
         try:
-            addresses = {}
+            addresses = {"process": process}
             for printed in process.stdout:
                 if printed.startswith("Ready"):
                     break
@@ -152,7 +196,60 @@ def data(program, folder, net, count):
         (folder / "cluster.json").write_text(json.dumps({"members": lines, "overview": overview()}) + "\n")
 
 
+def store(program, folder, lines, files, last, reads):
+    """Lets servers write their files. Records what the first one replies, and stops them with the last request."""
+    folder.mkdir(parents=True)
+    for name, text in files.items():
+        (folder / name).write_text(text)
+    if len(lines) > 1:
+        run(program, "cluster", "keygen", folder / "key")
+    with contextlib.ExitStack() as stack:
+        servers = [stack.enter_context(server(program, line, folder)) for line in lines]
+        host, port = (servers[0].get("coordinator") or servers[0]["node"]).split(":")
+
+        def words(line):
+            return [word.replace("NEWLINE", "\n") for word in shlex.split(line)]
+
+        def send(line):
+            return run("redis-cli", "-h", host, "-p", port, *words(line))
+
+        if len(lines) > 1:
+            wait_for(lambda: send(f"{ADMIN} LARDER CLUSTER").count('"in-sync"') == 2)
+        for line in [*WRITES.strip().splitlines(), *last[:-1]]:
+            reply = send(f"{ADMIN} {line}")
+            assert not re.match(r"ERR|TRYAGAIN|CLUSTERDOWN", reply), (line, reply)
+        asked = [f"{ADMIN} {line}" for line in [*READS.strip().splitlines(), *reads]]
+        asked += [f"{APP} GET app:1", f"{APP} GET number", "GET number"]
+        stop = f"{ADMIN} {last[-1]}"
+        record = {"members": lines, "replies": [[words(line), send(line)] for line in asked], "stop": words(stop)}
+        (folder / "stored.json").write_text(json.dumps(record) + "\n")
+        send(stop)
+        assert all(one["process"].wait(60) == 0 for one in servers)
+
+
+def stored(program, folder, net):
+    folder = Path(folder)
+    file = "# Kept by CONFIG REWRITE.\nbind {}\nport 7351\nmaxmemory 64mb\nsnapshot-dir snapshots\nrequirepass secret\n"
+    files = {"larder.conf": file.format(f"{net}.1") + "aclfile users.acl\n", "users.acl": "user idle on\n"}
+    store(program, folder / "node", ["node larder.conf"], files, ["ACL SAVE", "CONFIG REWRITE", "SHUTDOWN"], [])
+    files = {"larder.conf": file.format(f"{net}.10")}
+    store(program, folder / "users", ["node larder.conf"], files, ["CONFIG REWRITE", "SHUTDOWN"], [])
+    files = {"larder.conf": file.format(f"{net}.2") + "metrics no\n"}
+    store(program, folder / "up", ["up larder.conf"], files, ["CONFIG REWRITE", "SHUTDOWN"], [])
+
+    def line(role, number, flags):
+        join = f"--join {net}.3:17351" if number > 3 else "--colocate bull: --atomicity strict"
+        common = f"--cluster-key-file key --requirepass secret --data-dir {role}-{number}"
+        return f"{role} {net}.{number}:7351 {common} {join} {flags}".strip()
+
+    lines = [line("coordinator", number, "") for number in (3, 4, 5)]
+    for number, flag in [(6, ""), (7, ""), (8, "--standby"), (9, "--standby")]:
+        lines.append(line("node", number, f"{NODE} --snapshot-dir snapshots-{number} {flag}"))
+    reads = ["CONFIG GET colocate", "CONFIG GET atomicity", "LARDER SETTINGS"]
+    store(program, folder / "parked", lines, {}, ["LARDER STOP"], reads)
+
+
 if __name__ == "__main__":
     if len(sys.argv) < 3:
         sys.exit(__doc__)
-    {"names": names, "data": data}[sys.argv[1]](os.path.abspath(sys.argv[2]), *sys.argv[3:])
+    {"names": names, "data": data, "stored": stored}[sys.argv[1]](os.path.abspath(sys.argv[2]), *sys.argv[3:])

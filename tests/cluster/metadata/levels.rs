@@ -5,27 +5,17 @@ use crate::cluster::group::wait_voters;
 use crate::cluster::harness::{AGREE, Cluster, Home, cluster_command, cluster_status};
 use crate::util::wait_for;
 
+fn is_advised(cluster: &Cluster) -> bool {
+    let (_, status) = cluster_status(&cluster.authority().server.addr);
+    status.replace('\n', " ").contains("support feature level 2")
+}
+
 /// Raises the level of a cluster that is ready for it.
 fn upgrade(cluster: &Cluster) {
-    let coordinator = cluster.authority();
-    let is_advised = || {
-        cluster_status(&coordinator.server.addr)
-            .1
-            .replace('\n', " ")
-            .contains("support feature level 2")
-    };
-    wait_for("the status says so", AGREE, is_advised);
-    refused(&coordinator.server, &["ACL SETUSER app on nopass"], "larder cluster upgrade");
-    done(&coordinator.server, &["CONFIG SET slowlog-max-len 7"]);
-    assert_eq!(parameter(&cluster.nodes[0].server, "slowlog-max-len"), "7");
-    assert!(served(&coordinator.server, &["LARDER SETTINGS"]).items().is_empty());
-    assert_eq!(parameter(&coordinator.server, "atomicity"), "node");
-    refused(&coordinator.server, &["CONFIG SET atomicity strict"], "larder cluster upgrade");
-    assert!(cluster_command(&["upgrade", &coordinator.server.addr]).contains("feature level 2"));
-    assert_eq!(parameter(&coordinator.server, "atomicity"), "transactions");
-    wait_for("the advice is gone", AGREE, || !is_advised());
-    done(&coordinator.server, &["ACL SETUSER app on nopass"]);
-    done(&cluster.nodes[0].server, &["AUTH app any"]);
+    wait_for("the status says so", AGREE, || is_advised(cluster));
+    let said = cluster_command(&["upgrade", &cluster.authority().server.addr]);
+    assert!(said.contains("feature level 2"), "{said}");
+    wait_for("the advice is gone", AGREE, || !is_advised(cluster));
 }
 
 #[test]
@@ -38,16 +28,29 @@ fn a_directory_without_metadata_has_level_0_until_it_is_raised() {
     authority.restart();
     cluster.wait_settled(1);
     assert_eq!(cluster.authority().overview()["feature_level"], 0);
+    let coordinator = cluster.authority();
+    refused(&coordinator.server, &["ACL SETUSER app on nopass"], "larder cluster upgrade");
+    done(&coordinator.server, &["CONFIG SET slowlog-max-len 7"]);
+    assert_eq!(parameter(&cluster.nodes[0].server, "slowlog-max-len"), "7");
+    assert!(served(&coordinator.server, &["LARDER SETTINGS"]).items().is_empty());
+    assert_eq!(parameter(&coordinator.server, "atomicity"), "node");
+    refused(&coordinator.server, &["CONFIG SET atomicity strict"], "larder cluster upgrade");
     upgrade(&cluster);
+    assert_eq!(parameter(&coordinator.server, "atomicity"), "transactions");
+    done(&coordinator.server, &["ACL SETUSER app on nopass"]);
+    done(&cluster.nodes[0].server, &["AUTH app any"]);
 }
 
 #[test]
-#[ignore = "needs the release 2e322a75: tests/mixed"]
+#[ignore = "needs the previous release: tests/mixed"]
 fn the_previous_release_blocks_the_upgrade_and_is_refused_after_it() {
     let mut home = Home::new();
     let previous = std::env::var("LARDER_TEST_PREVIOUS").expect("the path of that release");
     let this = std::mem::replace(&mut home.program, previous);
     let mut cluster = Cluster::start_in(home, 1, 2);
+    wait_voters(&cluster, 3, None);
+    done(&cluster.authority().server, &["ACL SETUSER app on >secret ~app:* +get"]);
+    done(&cluster.authority().server, &["CONFIG SET slowlog-max-len 7"]);
     for number in 0..3 {
         wait_voters(&cluster, 3, None);
         cluster.coordinators[number].server.terminate();
@@ -61,6 +64,8 @@ fn the_previous_release_blocks_the_upgrade_and_is_refused_after_it() {
     cluster.nodes[0].restart();
     cluster.wait_settled(1);
     upgrade(&cluster);
+    done(&cluster.nodes[0].server, &["AUTH app secret"]);
+    assert_eq!(parameter(&cluster.nodes[0].server, "slowlog-max-len"), "7");
     let join = [cluster.authority().control.as_str()];
     for old in [cluster.home.node(&join, &[]), cluster.home.coordinator(&join, &[])] {
         wait_for("the status names it", AGREE, || {
