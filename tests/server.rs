@@ -4,6 +4,7 @@ mod alone;
 mod machines;
 mod recipe;
 mod sentinel;
+mod soak;
 
 use crate::tools::{Output, run_within};
 use crate::util::{Conn, Server, Value, free_port, larder, ok, wait_for};

@@ -19,6 +19,8 @@ const SERVED: Duration = Duration::from_millis(5 * 3000);
 /// A MAC address that no interface has: frames to it are lost.
 pub const NOBODY: &str = "02:00:00:00:00:01";
 
+pub const HOSTS: [&str; 3] = ["10.77.0.1", "10.77.0.2", "10.77.0.3"];
+
 /// A side of the partition, with its own network namespace.
 pub struct Side {
     holder: Child,
@@ -145,6 +147,28 @@ pub fn networks() -> (Side, Side) {
         });
     assert!(is_made, "`ip` cannot connect the namespaces");
     (here, there)
+}
+
+#[track_caller]
+pub fn ip(side: &Side, line: &str) {
+    assert!(side.ip(&line.split(' ').collect::<Vec<&str>>()), "ip {line}");
+}
+
+/// Returns machines with a wire between any two. Packets that are routed by table 9 are lost.
+pub fn three_machines() -> [Side; 3] {
+    let sides = HOSTS.map(|host| Side::new(host).expect("namespaces are permitted"));
+    for (at, side) in sides.iter().enumerate() {
+        let next = &sides[(at + 1) % 3];
+        ip(side, &format!("link add name next type veth peer name previous netns {}", next.pid()));
+        for (from, wire, to) in [(side, "next", next), (next, "previous", side)] {
+            ip(from, &format!("addr add {} peer {} dev {wire}", from.host, to.host));
+            ip(from, &format!("link set dev {wire} up"));
+        }
+        ip(side, "link set lo up");
+        ip(side, &format!("neigh add 10.77.0.99 lladdr {NOBODY} dev next nud permanent"));
+        ip(side, "route add default via 10.77.0.99 dev next onlink table 9");
+    }
+    sides
 }
 
 #[test]

@@ -107,9 +107,13 @@ impl Conn {
 
     /// Sends the words of `line` as a request. [`Conn::read`] returns its reply.
     pub fn send(&mut self, line: &str) {
-        let words = words(line);
-        let words: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
-        self.send_raw(&request(&words));
+        self.send_all(&[line]);
+    }
+
+    /// Sends several such requests at once.
+    pub fn send_all(&mut self, lines: &[impl AsRef<str>]) {
+        let encode = |line: &str| request(&Vec::from_iter(words(line).iter().map(Vec::as_slice)));
+        self.send_raw(&Vec::from_iter(lines.iter().map(|line| encode(line.as_ref()))).concat());
     }
 
     /// Sends a request with these arguments and reads its reply.

@@ -3,10 +3,11 @@
 //! `LARDER_HISTORY_SECONDS=600 LARDER_HISTORY_SEED=7 tests/run cluster::standbys::blips` runs longer.
 
 use super::histories::check;
-use super::machines::{HOSTS, Machines};
+use super::machines::Machines;
 use crate::cluster::atomic::workload::PROGRESS;
 use crate::cluster::history::now;
 use crate::cluster::load::seed_and_seconds;
+use crate::cluster::partition::HOSTS;
 use crate::util::{Conn, ok, wait_for};
 use std::thread::sleep;
 use std::time::{Duration, Instant};

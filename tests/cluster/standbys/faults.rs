@@ -1,10 +1,11 @@
 //! Faults that must cost no write. Each begins when all standbys are in sync, and spares one process of every pair.
 
-use super::machines::{HOSTS, Machines};
+use super::machines::Machines;
 use crate::cluster::atomic::workload::PROGRESS;
 use crate::cluster::harness::{overview, shares};
 use crate::cluster::history::{Time, now};
 use crate::cluster::losses::Losses;
+use crate::cluster::partition::HOSTS;
 use crate::util::{larder, wait_for};
 use std::thread::sleep;
 use std::time::Duration;

@@ -7,11 +7,9 @@ use crate::cluster::harness::{Home, is_settled, overview};
 use crate::cluster::history::now;
 use crate::cluster::load::List;
 use crate::cluster::losses::Losses;
-use crate::cluster::partition::{NOBODY, Side, enter};
+use crate::cluster::partition::{HOSTS, Side, enter, ip, three_machines};
 use crate::util::{Conn, Server, wait_for};
 use std::time::{Duration, Instant};
-
-pub const HOSTS: [&str; 3] = ["10.77.0.1", "10.77.0.2", "10.77.0.3"];
 
 /// A member, and what is needed to restart it.
 pub struct Process {
@@ -37,28 +35,6 @@ pub struct Machines {
     rules: Vec<(usize, String)>,
 }
 
-#[track_caller]
-fn ip(side: &Side, line: &str) {
-    assert!(side.ip(&line.split(' ').collect::<Vec<&str>>()), "ip {line}");
-}
-
-/// Returns machines with a wire between any two. Packets that are routed by table 9 are lost.
-fn network() -> [Side; 3] {
-    let sides = HOSTS.map(|host| Side::new(host).expect("namespaces are permitted"));
-    for (at, side) in sides.iter().enumerate() {
-        let next = &sides[(at + 1) % 3];
-        ip(side, &format!("link add name next type veth peer name previous netns {}", next.pid()));
-        for (from, wire, to) in [(side, "next", next), (next, "previous", side)] {
-            ip(from, &format!("addr add {} peer {} dev {wire}", from.host, to.host));
-            ip(from, &format!("link set dev {wire} up"));
-        }
-        ip(side, "link set lo up");
-        ip(side, &format!("neigh add 10.77.0.99 lladdr {NOBODY} dev next nud permanent"));
-        ip(side, "route add default via 10.77.0.99 dev next onlink table 9");
-    }
-    sides
-}
-
 fn role(number: usize) -> &'static str {
     if number < HOSTS.len() { "coordinator" } else { "node" }
 }
@@ -74,7 +50,7 @@ impl Machines {
         let mut machines = Machines {
             all: Vec::new(),
             nodes: Default::default(),
-            sides: network(),
+            sides: three_machines(),
             home: Home::new(),
             saves,
             started: 0,
