@@ -1,5 +1,5 @@
 //! The parameters of a server, and their current values. Each parameter is defined once, in [`PARAMS`], for the command
-//! line, the environment, CONFIG GET and SET, and `--help`. `docs/configuration.md` describes them.
+//! line, the environment, CONFIG GET and SET, and `--help`. `docs/parameters.md` describes them.
 
 mod address;
 mod certificates;

@@ -195,8 +195,8 @@ fn by_reason(holds: impl Fn(&Param) -> bool) -> String {
 
 #[test]
 fn the_page_of_parameters_lists_all() {
-    check_generated("docs/configuration.md", "parameters", &parameter_tables());
-    let page = "docs/redis-parameters.md";
+    let page = "docs/parameters.md";
+    check_generated(page, "parameters", &parameter_tables());
     let kept = by_reason(|param| matches!(param.effect, Effect::None(_)) && can_change(param));
     check_generated(page, "kept", &kept);
     let refused =
@@ -275,7 +275,6 @@ fn links_lead_somewhere() {
 
 #[test]
 fn every_page_is_in_the_index() {
-    let index = std::fs::read_to_string(root().join("docs/README.md")).unwrap();
     let readme = std::fs::read_to_string(root().join("README.md")).unwrap();
     let mut complaints = Vec::new();
     for (page, _) in pages() {
@@ -284,13 +283,8 @@ fn every_page_is_in_the_index() {
             if !overview.unwrap_or_default().contains(&format!("]({topic}/{name}")) {
                 complaints.push(format!("docs/{topic}.md has no link to {name}"));
             }
-        } else if let Some(name) = page.strip_prefix("docs/").filter(|name| *name != "README.md") {
-            if !index.contains(&format!("]({name}")) {
-                complaints.push(format!("docs/README.md has no link to {name}"));
-            }
-            if !readme.contains(&format!("]({page}")) {
-                complaints.push(format!("README.md has no link to {page}"));
-            }
+        } else if page.starts_with("docs/") && !readme.contains(&format!("]({page}")) {
+            complaints.push(format!("README.md has no link to {page}"));
         }
     }
     report(&complaints);

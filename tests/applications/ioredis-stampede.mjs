@@ -1,4 +1,4 @@
-// The recipe of docs/stampede.md for ioredis, through a coordinator and as a cluster-aware client of the nodes.
+// The recipe of docs/cache.md for ioredis, through a coordinator and as a cluster-aware client of the nodes.
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { setTimeout } from "node:timers/promises";
@@ -7,7 +7,7 @@ import Redis from "ioredis";
 const [host, port] = [process.env.REDIS_HOST, Number(process.env.REDIS_PORT)];
 const CALLERS = 12;
 
-const recipe = readFileSync(`${process.env.DOCS}/stampede.md`, "utf8").split("```js\n")[1].split("```")[0];
+const recipe = readFileSync(`${process.env.DOCS}/cache.md`, "utf8").split("```js\n")[1].split("```")[0];
 const cached = new Function(`return ${recipe}`)();
 const servers = [0, 1, 2, 3].map((number) => new Redis(port + number, host));
 

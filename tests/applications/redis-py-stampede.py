@@ -1,4 +1,4 @@
-"""The recipe of docs/stampede.md for redis-py, through a coordinator and as a cluster-aware client of the nodes."""
+"""The recipe of docs/cache.md for redis-py, through a coordinator and as a cluster-aware client of the nodes."""
 
 import os
 import time
@@ -11,7 +11,7 @@ HOST, PORT = os.environ["REDIS_HOST"], int(os.environ["REDIS_PORT"])
 CALLERS = 12
 
 recipe = {}
-exec(Path(os.environ["DOCS"], "stampede.md").read_text().split("```python\n")[1].split("```")[0], recipe)
+exec(Path(os.environ["DOCS"], "cache.md").read_text().split("```python\n")[1].split("```")[0], recipe)
 cached = recipe["cached"]
 servers = [redis.Redis(HOST, PORT + number, socket_timeout=30) for number in range(4)]
 
