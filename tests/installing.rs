@@ -1,11 +1,26 @@
 //! A binary behaves the same however it was built. `.ci/long install` runs these tests on installed ones.
 
-use crate::util::{Server, larder_of};
+use crate::util::{Server, free_port, larder_of};
 use std::process::Command;
 
 fn larder(args: &[&str]) -> Command {
     let installed = std::env::var("LARDER_TEST_INSTALLED");
     larder_of(installed.as_deref().unwrap_or(env!("CARGO_BIN_EXE_larder")), args)
+}
+
+#[test]
+fn a_server_keeps_its_keys_over_a_restart() {
+    let version = String::from_utf8(larder(&["--version"]).output().unwrap().stdout).unwrap();
+    assert!(version.starts_with(concat!("larder ", env!("CARGO_PKG_VERSION"), " (")), "{version}");
+    let (directory, port) = (tempfile::tempdir().unwrap(), free_port().to_string());
+    for count in ["1", "2"] {
+        let mut command = larder(&["server", "--port", &port, "--dir", "data"]);
+        let (mut server, lines) = Server::launch(command.current_dir(&directory));
+        server.wait_ready(&lines, &format!("127.0.0.1:{port}"));
+        let output = larder(&["client", "-p", &port, "incr", "visits"]).output().unwrap();
+        assert_eq!(String::from_utf8(output.stdout).unwrap().trim(), count);
+        assert!(server.terminate().success(), "{}", server.stderr());
+    }
 }
 
 #[test]

@@ -9,6 +9,8 @@ use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::time::{Duration, Instant};
 
+const VERSION: &str = env!("CARGO_PKG_VERSION");
+
 /// The arguments with which a server serves metrics on a free port.
 pub const ON: [&str; 2] = ["--metrics", "127.0.0.1:0"];
 const OPEN: &str = "Accept: application/openmetrics-text;version=1.0.0,text/plain;q=0.5\r\n";
@@ -104,7 +106,7 @@ fn figures_are_those_of_the_traffic() {
     conn.cmd("GET");
     let page = metrics(&node);
     for (name, value) in [
-        ("larder_build_info{role=\"node\",version=\"0.1.0\"}", 1.0),
+        (&*format!("larder_build_info{{role=\"node\",version=\"{VERSION}\"}}"), 1.0),
         ("larder_keyspace_hits_total", 30.0),
         ("larder_keyspace_misses_total", 20.0),
         ("larder_keys", 30.0),
@@ -127,7 +129,7 @@ fn figures_are_those_of_the_traffic() {
 
     let page = metrics(&coordinator);
     for (name, value) in [
-        ("larder_build_info{role=\"coordinator\",version=\"0.1.0\"}", 1.0),
+        (&*format!("larder_build_info{{role=\"coordinator\",version=\"{VERSION}\"}}"), 1.0),
         ("larder_commands_total{role=\"coordinator\",command=\"get\"}", 50.0),
         ("larder_commands_rejected_total{role=\"coordinator\",command=\"get\"}", 1.0),
         ("larder_errors_total{role=\"coordinator\",code=\"ERR\"}", 2.0),

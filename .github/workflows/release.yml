@@ -17,7 +17,7 @@ jobs:
       - run: git config --global --add safe.directory "$PWD"
       - run: .ci/long package
       - name: The tag names the version
-        run: test "$(target/dist/larder --version)" = "larder ${GITHUB_REF_NAME#v}"
+        run: test "$(target/dist/larder --version | cut -d ' ' -f 2)" = "${GITHUB_REF_NAME#v}"
       - uses: actions/upload-artifact@v4
         with:
           name: packages
