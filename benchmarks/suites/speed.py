@@ -47,7 +47,7 @@ SMALL = pipelined("GET", 1, 16) | pipelined("SET", 1, 16)
 # By the length of a pipeline: the name of the load, and the requests of a turn.
 SKEWED = {it: (f"skewed, {load.depth(it)}", requests) for it, requests in ((1, 25_000), (16, 160_000))}
 LARGE = large("100 KB", 100_000)
-HEADLINES = [*SMALL, LATENCY]
+HEADLINES = [*SMALL, SKEWED[1][0], "SET of 100 KB", LATENCY]
 
 
 @contextlib.contextmanager
