@@ -9,6 +9,8 @@ use std::time::Duration;
 /// Each with the growth of its peak that is no trend: a percentage, and an amount. Logs swing between rewrites.
 const MEASURES: [(&str, u64, u64); 4] =
     [("MB of memory", 15, 5), ("descriptors", 10, 10), ("threads", 10, 3), ("MB of disk", 50, 0)];
+/// Which faults leave a file behind is chance, so these have a bound: three for each node, and one that is being added.
+const SET_ASIDE_MAX: usize = 8;
 /// In a shorter run, the servers are still warming up.
 const TELLING: Duration = Duration::from_secs(900);
 
@@ -16,11 +18,15 @@ const TELLING: Duration = Duration::from_secs(900);
 #[derive(Default)]
 pub struct Levels(Vec<Vec<[u64; 4]>>);
 
+/// Returns the bytes below a directory, and the number of files that are set aside, which do not count towards them.
 /// Files may be removed meanwhile.
-fn disk_bytes(path: &Path) -> u64 {
-    let inner = fs::read_dir(path).into_iter().flatten().flatten();
-    inner.map(|it| disk_bytes(&it.path())).sum::<u64>()
-        + path.metadata().map_or(0, |it| it.blocks() * 512)
+fn disk_use(path: &Path) -> (u64, usize) {
+    if path.file_name().unwrap().to_string_lossy().starts_with("unloaded") {
+        return (0, 1);
+    }
+    let own = path.metadata().map_or(0, |it| it.blocks() * 512);
+    let inner = fs::read_dir(path).into_iter().flatten().flatten().map(|it| disk_use(&it.path()));
+    inner.fold((own, 0), |sum, one| (sum.0 + one.0, sum.1 + one.1))
 }
 
 impl Levels {
@@ -32,7 +38,8 @@ impl Levels {
             let resident = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap();
             let resident: u64 = resident.trim_end_matches("kB").trim().parse().unwrap();
             let count = |name| fs::read_dir(process.join(name)).unwrap().count() as u64;
-            let disk = disk_bytes(&directories.join(at.to_string()));
+            let (disk, set_aside) = disk_use(&directories.join(at.to_string()));
+            assert!(set_aside <= SET_ASIDE_MAX, "server {at} has set {set_aside} files aside");
             [resident >> 10, count("fd"), count("task"), disk >> 20]
         };
         self.0.push(servers.iter().enumerate().map(measure).collect());
