@@ -121,6 +121,7 @@
 //! 3. *exact*: a snapshot is loaded only while the table names its process as the owner, or as the standby in sync. So
 //!    the table that admits its loader makes every copy of the file void.
 //! 4. *lineage*: a process that is admitted anew forgets its slots and their tickets, as another one may have served them in between.
+//! 5. *addressed*: keys are handed over only to a process that knows the table which has admitted their next owner.
 //!
 //! Below feature level 2, a cluster parks its slots instead (`cluster/parked.rs`).
 //!

@@ -155,6 +155,11 @@ impl ClusterTable {
         self.tenure_at(self.number(id)?)
     }
 
+    /// Returns the epoch of the table that has admitted a member's process. No earlier process of it gets that table.
+    pub(crate) fn admission_of(&self, id: NodeId) -> Epoch {
+        self.tenure_of(id).map_or(0, |it| it.since)
+    }
+
     pub(super) fn tenure_at(&self, number: u16) -> Option<Tenure> {
         self.annex.as_ref()?.tenures.get(&number).copied()
     }

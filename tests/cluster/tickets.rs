@@ -1,9 +1,11 @@
-//! The ticket of a move can be used only once.
+//! The ticket of a move can be used only once, and only by the process that the table names.
 
-use super::harness::{AGREE, Cluster};
-use crate::util::{Value, prove, wait_for};
+use super::gate::Gate;
+use super::harness::{AGREE, Cluster, cluster_command};
+use crate::util::{Server, Value, free_addr, ok, prove, wait_for};
 use larder::cluster::{Secret, slot_of};
 use larder::membership::ClusterKey;
+use std::process::Command;
 use std::time::Duration;
 
 /// An owner that was frozen or cut off during a handover repeats it on a new connection; this test plays its part.
@@ -45,4 +47,44 @@ fn a_handover_that_is_repeated_after_a_restart_brings_no_old_values_back() {
     });
     let stale = values.items().iter().filter(|value| **value != Value::Null).count();
     assert_eq!((stale, is_admitted), (0, false));
+}
+
+#[test]
+fn a_process_that_was_replaced_confirms_no_handover() {
+    let mut cluster = Cluster::start(1);
+    let (announced, join) = (free_addr(), cluster.authority().control.clone());
+    let earlier = cluster.home.node(&[&join], &["--cluster-announce", &announced]);
+    let gate = Gate::open(&announced, &earlier.server.addr);
+    cluster.wait_settled(2);
+
+    // While its machine is paused, a clone of that takes its place.
+    earlier.server.freeze();
+    drop(gate);
+    let (key, data) = (cluster.home.key(), cluster.home.path("clone"));
+    assert!(Command::new("cp").args(["-r", &earlier.data, &data]).status().unwrap().success());
+    let line = format!(
+        "node {} --cluster-addr {} --cluster-announce {announced} --join {join} --cluster-key-file {key} \
+         --data-dir {data} --maxmemory 100mb",
+        free_addr(),
+        free_addr()
+    );
+    let clone = Server::spawn(&Vec::from_iter(line.split(' ')));
+    let gate = Gate::open(&announced, &clone.addr);
+    cluster.wait_settled(2);
+    cluster.store_small_keys(1000);
+
+    // The address leads to the earlier process again, and slots move there.
+    drop(gate);
+    let gate = Gate::open(&announced, &earlier.server.addr);
+    earlier.server.thaw();
+    let giver = cluster.nodes.remove(0);
+    assert_eq!(giver.server.conn().cmd("CONFIG SET maxmemory 50mb"), ok());
+    giver.wait_logged(&["an earlier process of that node"]);
+    drop((gate, earlier));
+    let _gate = Gate::open(&announced, &clone.addr);
+    cluster_command(&["rebalance", &cluster.authority().server.addr]);
+    let names = String::from_iter((0..1000).map(|number| format!(" small:{number}")));
+    wait_for("all keys are served", AGREE, || {
+        cluster.conn().cmd(&format!("EXISTS{names}")) == Value::Int(1000)
+    });
 }

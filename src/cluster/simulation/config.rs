@@ -90,6 +90,7 @@ pub(super) struct Pairs {
     pub(super) revoke: bool,
     pub(super) discard: bool,
     pub(super) receipt: bool,
+    pub(super) addressed: bool,
     pub(super) told: bool,
 }
 
@@ -103,6 +104,7 @@ impl Pairs {
         revoke: true,
         discard: true,
         receipt: true,
+        addressed: true,
         told: true,
     };
 }

@@ -307,6 +307,7 @@ fn every_rule_is_needed() {
     assert_needed("seal", 0, |config| config.seal = false);
     assert_needed("exact", 6, |config| config.rules.exact = false);
     assert_needed("lineage", 24, |config| config.rules.lineage = false);
+    assert_needed("addressed", 540_087_135, |config| config.pairs.addressed = false);
     assert_needed("patience", 1, |config| config.rules.patience = false);
     assert_needed("taker", 6, |config| config.rules.taker = false);
 }

@@ -17,7 +17,8 @@ pub(super) enum Data {
     /// A stream, a round of it, and the owner's state and position after that round.
     Round(u64, u64, Box<(BTreeMap<usize, usize>, Copies, Heritage)>, u64),
     Ack(u64, u64),
-    Import(Taken, Copies),
+    /// With the epoch that has admitted the next owner.
+    Import(Taken, Copies, Epoch),
     Imported(Taken),
 }
 
@@ -238,11 +239,15 @@ impl World {
                 }
                 self.release_until(process, round);
             }
-            (Data::Import(taken, copies), Duty::Serve | Duty::Send { .. }) => {
+            (Data::Import(taken, copies, admission), Duty::Serve | Duty::Send { .. })
+                if node.lease.cluster_table().epoch >= admission =>
+            {
                 let closed = node.lease.closed_to_imports();
                 if taken.iter().all(|(run, _)| {
                     closed.iter().all(|it| it.end <= run.start || run.end <= it.start)
                 }) {
+                    let incarnation = self.processes[process].incarnation;
+                    self.trace(|| format!("{incarnation} imports {taken:?}"));
                     self.take_copies(
                         process,
                         copies.into_iter().map(|(key, it)| (key, it.0, it.1)).collect(),
@@ -275,10 +280,12 @@ impl World {
             let table = self.node(process).lease.cluster_table();
             let next =
                 table.slots.get(run.0.start).next.and_then(|it| Some(table.members.get(&it)?.id));
+            let admission = next.map_or(0, |id| table.admission_of(id));
+            let admission = if self.config.pairs.addressed { admission } else { 0 };
             if let Some(to) = next.and_then(|id| self.current[self.host(id)]) {
                 let taken = vec![run];
                 let copies = self.copies_of(process, &taken);
-                self.send_data(process, to, Data::Import(taken, copies));
+                self.send_data(process, to, Data::Import(taken, copies, admission));
             }
         }
         self.pass_ambush(process);

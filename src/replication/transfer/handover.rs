@@ -33,6 +33,7 @@ impl Transfer {
         by_epoch.values().for_each(|slots| gone.add(slots));
         self.send_round(journal, target).await?;
         self.renew(journal, target).await?;
+        target.check_admitted(self.cluster.cluster_view().table.admission_of(self.to)).await?;
         let (mut flushes, mut emptied) = (0, 0);
         for (epoch, slots) in by_epoch {
             let words = with_slots(&["LARDER", "IMPORTED", &epoch.to_string()], &slots);

@@ -2,7 +2,7 @@
 
 use super::pace::Pace;
 use super::room::{Refused, Room, bytes_of};
-use crate::cluster::{NodeId, SlotSet};
+use crate::cluster::{Epoch, NodeId, SlotSet};
 use crate::config::Setting;
 use crate::coordinator::{Member, connect_member};
 use crate::dump::Frozen;
@@ -16,7 +16,7 @@ use crate::server::Server;
 use crate::stats::Stats;
 use crate::store::DbSet;
 use crate::store::Store;
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use bytes::BytesMut;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -82,6 +82,8 @@ pub(crate) struct Target {
     pub(crate) needs_values: bool,
     /// What is added to deadlines, as its clock differs.
     shift_ms: i64,
+    /// The epoch of its table, when that was last asked for.
+    epoch: Epoch,
     /// The selected database.
     db: u8,
     /// The maximum size of a value. The next owner does not apply its own limit to copies.
@@ -144,6 +146,7 @@ impl Target {
             records: Vec::new(),
             needs_values: false,
             shift_ms: 0,
+            epoch: 0,
             db: 0,
             value_max: server.config.number_of(Setting::ProtoMaxBulkLen),
             must_fit: must_fit.clone(),
@@ -371,6 +374,21 @@ impl Target {
     pub(crate) async fn flushed(&mut self) -> Result<DbSet> {
         let reply = self.ask(&["LARDER", "FLUSHED"], REPLY_MAX).await?;
         Ok(reply.strip_prefix(':').and_then(|mask| mask.parse().ok()).map_or(0, i64::cast_unsigned))
+    }
+
+    /// Fails unless the next owner knows the table that has admitted it. An earlier process may still answer at its
+    /// address, as after a pause of its machine, and would confirm keys that nobody will serve.
+    pub(crate) async fn check_admitted(&mut self, admission: Epoch) -> Result<()> {
+        if self.epoch < admission {
+            let reply = self.ask(&["CLUSTER", "INFO"], REPLY_MAX).await?;
+            let epoch = reply.lines().find_map(|it| it.strip_prefix("cluster_current_epoch:"));
+            let Some(epoch) = epoch.and_then(|it| it.parse().ok()) else {
+                bail!("it replied {reply}")
+            };
+            self.epoch = epoch;
+        }
+        ensure!(self.epoch >= admission, "an earlier process of that node answers at its address");
+        Ok(())
     }
 
     /// Removes the copies of a database.
