@@ -169,6 +169,8 @@ impl Transfer {
         if !target.begin(&self.server, &self.slots).await? {
             return self.hand_over_nothing().await;
         }
+        // Also now, or the slots would be taken, and served by nobody until their handover is given up.
+        target.check_admitted(self.admission()).await?;
         target.check_room(&self.store, &self.slots).await?;
         self.pass_on_events(&mut target).await?;
         let mut journal = self.reader(&mut target).await?;
@@ -246,6 +248,11 @@ impl Transfer {
     async fn connect(&self, time: Duration) -> Result<Target> {
         Target::connect(&self.server, (self.to, &self.addr), time, (&self.steps, &self.must_fit))
             .await
+    }
+
+    /// Returns the epoch that has admitted the next owner's process.
+    fn admission(&self) -> Epoch {
+        self.cluster.cluster_view().table.admission_of(self.to)
     }
 
     /// Enables this node's keyspace notifications at the next owner, unless that has some of its own. Applications

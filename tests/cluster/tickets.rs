@@ -80,6 +80,7 @@ fn a_process_that_was_replaced_confirms_no_handover() {
     let giver = cluster.nodes.remove(0);
     assert_eq!(giver.server.conn().cmd("CONFIG SET maxmemory 50mb"), ok());
     giver.wait_logged(&["an earlier process of that node"]);
+    assert!(giver.server.conn().cmd("DBSIZE").int() > 450);
     drop((gate, earlier));
     let _gate = Gate::open(&announced, &clone.addr);
     cluster_command(&["rebalance", &cluster.authority().server.addr]);

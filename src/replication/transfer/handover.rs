@@ -33,7 +33,7 @@ impl Transfer {
         by_epoch.values().for_each(|slots| gone.add(slots));
         self.send_round(journal, target).await?;
         self.renew(journal, target).await?;
-        target.check_admitted(self.cluster.cluster_view().table.admission_of(self.to)).await?;
+        target.check_admitted(self.admission()).await?;
         let (mut flushes, mut emptied) = (0, 0);
         for (epoch, slots) in by_epoch {
             let words = with_slots(&["LARDER", "IMPORTED", &epoch.to_string()], &slots);
@@ -122,6 +122,7 @@ impl Transfer {
 
     /// Copies all keys of the remaining slots on a new connection, and hands the slots over.
     async fn copy_again(&mut self, taken: &Taken, target: &mut Target) -> Result<()> {
+        target.check_admitted(self.admission()).await?;
         for (epoch, slots) in self.by_epoch(taken) {
             // Only the reply may have been lost.
             let words = with_slots(&["LARDER", "IMPORTED", &epoch.to_string()], &slots);

@@ -42,6 +42,8 @@ const BYTES_A_SECOND: u64 = 10 << 20;
 const ASK_AGAIN: Duration = Duration::from_millis(5);
 /// Maximum time until it is. It may have to remove millions of older keys first.
 const READY_MAX: Duration = Duration::from_secs(10);
+/// How much later than this node it may get a table.
+const TABLE_MAX: Duration = Duration::from_secs(2);
 /// Timeout for removing the keys of a database.
 const RENEW_MAX: Duration = Duration::from_secs(30);
 
@@ -379,15 +381,21 @@ impl Target {
     /// Fails unless the next owner knows the table that has admitted it. An earlier process may still answer at its
     /// address, as after a pause of its machine, and would confirm keys that nobody will serve.
     pub(crate) async fn check_admitted(&mut self, admission: Epoch) -> Result<()> {
-        if self.epoch < admission {
+        let start = Instant::now();
+        while self.epoch < admission {
+            ensure!(
+                start.elapsed() < TABLE_MAX,
+                "an earlier process of that node answers at its address"
+            );
             let reply = self.ask(&["CLUSTER", "INFO"], REPLY_MAX).await?;
             let epoch = reply.lines().find_map(|it| it.strip_prefix("cluster_current_epoch:"));
-            let Some(epoch) = epoch.and_then(|it| it.parse().ok()) else {
-                bail!("it replied {reply}")
-            };
-            self.epoch = epoch;
+            self.epoch = epoch
+                .and_then(|it| it.parse().ok())
+                .with_context(|| format!("it replied {reply}"))?;
+            if self.epoch < admission {
+                sleep(ASK_AGAIN).await;
+            }
         }
-        ensure!(self.epoch >= admission, "an earlier process of that node answers at its address");
         Ok(())
     }
 
