@@ -244,9 +244,9 @@ pub(in crate::membership) struct Stored {
 
 #[cfg(test)]
 impl Stored {
-    /// Returns whether this voter suffices as a majority, now or after the current change of the voters.
-    pub(in crate::membership) fn is_only_voter(&self) -> bool {
-        self.voters.iter().any(|voters| voters.len() == 1 && voters.contains(&self.id))
+    /// Returns whether there is no majority without this voter, now or after the current change of the voters.
+    pub(in crate::membership) fn is_indispensable(&self) -> bool {
+        self.voters.iter().any(|voters| voters.len() <= 2 && voters.contains(&self.id))
     }
 
     pub(in crate::membership) fn has(&self, epoch: crate::cluster::Epoch) -> bool {

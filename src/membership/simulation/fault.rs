@@ -95,7 +95,7 @@ impl World {
         self.at(executor::random(executor::now_us()..quiet_us), move |world| {
             let path = world.path(host);
             let stored = group::stored(&path);
-            if stored.as_ref().is_some_and(Stored::is_only_voter) {
+            if stored.as_ref().is_some_and(Stored::is_indispensable) {
                 // The group would be lost with it.
                 return;
             }
