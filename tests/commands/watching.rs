@@ -202,7 +202,9 @@ fn changed_by_itself(cx: &mut Cx) {
 /// Eviction changes a key, too.
 fn evicted(cx: &mut Cx) {
     cx.ok("CONFIG SET maxmemory-policy allkeys-lru");
-    cx.ok("CONFIG SET maxmemory 4mb compression no");
+    cx.ok("CONFIG SET maxmemory 4mb");
+    // Redis refuses it, and compresses nothing.
+    cx.connect().cmd("CONFIG SET compression no");
     cx.ok("SET {t}a 1");
     // Each shard evicts its oldest key, and the shards are selected at random. With fewer writes this key might stay.
     let writes: Vec<String> =
