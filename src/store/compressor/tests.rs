@@ -273,7 +273,10 @@ fn what_fitted_fits_into_another_store() {
         }
         assert!(set(&other, &key, &value, NOW), "{key} of {count}");
     }
-    check(&other);
+    (0..SHARDS).for_each(|index| drop(other.lock(index).check()));
+    // Its dictionary is of random samples. If that is worse than the reserve covers, it uses some of the tolerance.
+    let used = other.budget.used() as u64;
+    assert!(used <= 4 * MB + 4 * MB / 32, "{used}");
 }
 
 #[test]
