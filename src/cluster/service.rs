@@ -20,6 +20,8 @@ use std::sync::Arc;
 
 /// The membership checks at least every [`super::HEARTBEAT_MS`]. After a gap of this length, the process was paused.
 const PAUSE_MS: u64 = 2 * STALL_MS;
+/// An authority that answers this long after its last grant has refused one. Earlier answers may be to other requests.
+const REFUSED_MS: u64 = super::HEARTBEAT_MS * 3 / 2;
 /// How long a member may look for the authority after its start before this is logged.
 const START_MS: u64 = 5000;
 /// Minimum interval between checks by [`Monitor::check`] without news.
@@ -114,13 +116,20 @@ impl Service {
             None => Some(Cause::Unheard),
             Some(heard_ms) if now_ms.saturating_sub(heard_ms) >= SILENT_MS => Some(Cause::Silent),
             // A lease counts from the request and silence from the reply, so a lease may end before the silence is long
-            // enough. The authority has refused a lease only if it has answered since the last grant.
-            Some(_) if self.heard_ms == self.granted_ms => Some(Cause::Silent),
-            Some(_) => Some(Cause::GrantsNothing),
+            // enough.
+            Some(_) => Some(self.why_no_grant()),
         };
         // An expired lease tells when serving stopped, even if it was granted and ended between two checks.
         let changed_ms = if is_serving || lease_end_ms == 0 { now_ms } else { lease_end_ms };
         self.set(is_serving, changed_ms, cause);
+    }
+
+    /// Tells an authority that refuses grants from one that has just fallen silent.
+    fn why_no_grant(&self) -> Cause {
+        match self.heard_ms.zip(self.granted_ms) {
+            Some((heard_ms, granted_ms)) if heard_ms < granted_ms + REFUSED_MS => Cause::Silent,
+            _ => Cause::GrantsNothing,
+        }
     }
 
     fn set(&mut self, is_serving: bool, changed_ms: u64, cause: Option<Cause>) {
@@ -412,7 +421,7 @@ impl Monitor {
             _ if refuses => Some(Cause::Refuses),
             None => Some(Cause::Unheard),
             Some(_) if is_silent => Some(Cause::Silent),
-            Some(_) if grants_nothing => Some(Cause::GrantsNothing),
+            Some(_) if grants_nothing => Some(self.service.why_no_grant()),
             Some(_) if now_ms < starts_ms => Some(Cause::Starts(starts_ms)),
             Some(_) => None,
         };

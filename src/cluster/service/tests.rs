@@ -252,6 +252,22 @@ fn a_lease_that_ends_before_the_silence_is_long_is_not_refused() {
 }
 
 #[test]
+fn an_answer_right_after_the_last_grant_is_no_refusal() {
+    for is_node in [false, true] {
+        let mut monitor = Monitor::new(0);
+        monitor.granted(0, AUTHORITY, "h:1");
+        monitor.answered(200, AUTHORITY);
+        let check = |now_ms| match is_node {
+            true => monitor.check_as_node(now_ms, LEASE_MS),
+            false => monitor.check(now_ms, || situation(&[(NODE, false)])),
+        };
+        assert_eq!((200..2000).step_by(100).find_map(check), Some(Change::Stopped));
+        let problem = monitor.service().report(LEASE_MS, UNIX_S).problem;
+        assert!(problem.starts_with("the authority at h:1 has not been heard for "), "{problem}");
+    }
+}
+
+#[test]
 fn an_old_picture_is_amended_by_what_was_heard_since() {
     use super::super::MemberStatus;
     let mut monitor = Monitor::new(0);
