@@ -549,6 +549,9 @@ impl<N: Connections> Driver<N> {
         self.monitor.note_news();
         let status = self.status_now();
         let follower = &self.follower;
+        if let Some(status) = &status {
+            self.sightings.follow(now_ms(), status, follower.cluster_table());
+        }
         let table = match follower.awaits_table() {
             _ if self.founding.is_second => SlotTable::nothing(),
             true => SlotTable::awaited(),

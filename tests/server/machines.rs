@@ -134,6 +134,31 @@ fn machines_come_and_go_with_one_command() {
 }
 
 #[test]
+fn the_next_leader_does_not_show_a_machine_that_has_left() {
+    let site = Site::new();
+    let mut servers = site.three("");
+    let fourth = site.machine(4, "").ready();
+    site.wait_even(&[1, 2, 3, 4]);
+    drop(fourth);
+    wait_taken_over(&site, 4);
+    site.wait_status(1, |status| machines(status)[3].contains("down"));
+    site.run(&format!("cluster leave @4 {}", site.addr(1))).ok();
+    site.wait_even(&[1, 2, 3]);
+
+    let leader =
+        |status: &Json| (1..=3).find(|&it| status["service"]["authority"] == site.addr(it));
+    let status = |number| -> Json {
+        serde_json::from_str(&site.run(&format!("cluster status {} --json", site.addr(number))).out)
+            .unwrap()
+    };
+    let first = leader(&status(1)).unwrap();
+    servers[first - 1].kill();
+    wait_taken_over(&site, first);
+    let shown = machines(&status(first % 3 + 1));
+    assert_eq!(shown.len(), 3, "{shown:?}");
+}
+
+#[test]
 fn a_server_that_ran_alone_becomes_the_first_of_three() {
     let site = Site::new();
     let alone = site.alone("--dir 1 --databases 20");

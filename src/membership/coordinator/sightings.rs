@@ -2,8 +2,8 @@
 
 use crate::cluster::pairs::Report;
 use crate::cluster::{
-    Candidate, FORGET_MS, Heartbeat, NodeId, PEERS_MAX, RaftMember, Role, SILENT_MS, STALL_MS,
-    VoterId,
+    Candidate, ClusterTable, FORGET_MS, Heartbeat, NodeId, PEERS_MAX, RaftMember, Role, SILENT_MS,
+    STALL_MS, Status, VoterId,
 };
 use std::collections::BTreeMap;
 
@@ -60,14 +60,6 @@ impl Sightings {
                 return;
             }
         }
-        if heartbeat.leaving && heartbeat.role == Role::Node {
-            // As a leader, this coordinator would show a node that this one has replaced as down.
-            self.members.retain(|_, other| {
-                other.is_connected
-                    || other.heartbeat.role != Role::Node
-                    || other.heartbeat.address != heartbeat.address
-            });
-        }
         let last = self.members.get(&heartbeat.id).filter(|last| last.is_up(now_ms));
         let since_ms = last.map_or(now_ms, |last| last.since_ms);
         let heartbeat = heartbeat.clone();
@@ -81,6 +73,22 @@ impl Sightings {
             leaves_file: false,
         };
         self.members.insert(sighting.heartbeat.id, sighting);
+    }
+
+    /// Forgets the members that are down and that the authority has dropped. As a leader, this coordinator would show
+    /// them again.
+    pub(super) fn follow(&mut self, now_ms: u64, status: &Status, table: &ClusterTable) {
+        if status.age_ms >= SILENT_MS {
+            return;
+        }
+        let is_known = |id| {
+            let mut voters = status.group.iter().flat_map(|group| &group.voters);
+            status.members.iter().any(|member| member.id == id)
+                || voters.any(|voter| voter.member == id)
+                || table.number(id).is_some()
+                || table.stream_to(id).is_some()
+        };
+        self.members.retain(|&id, sighting| sighting.is_up(now_ms) || is_known(id));
     }
 
     /// Records what came with the last heartbeat.
