@@ -51,7 +51,7 @@ def compare_checked(mine, theirs):
 def compare_unordered(mine, theirs):
     """Compares elements in any order."""
     if kind(mine) != kind(theirs) or content(mine) is None or content(theirs) is None:
-        return mine == theirs
+        return same(mine, theirs)
     return Counter(map(repr, content(unsigned(mine)))) == Counter(map(repr, content(unsigned(theirs))))
 
 
@@ -76,7 +76,7 @@ def pairs(items):
 def compare_pairs(mine, theirs):
     """Compares names with their values, in any order."""
     if kind(mine) != kind(theirs) or content(mine) is None or content(theirs) is None:
-        return mine == theirs
+        return same(mine, theirs)
     return len(content(mine)) == len(content(theirs)) and pairs(content(mine)) == pairs(content(theirs))
 
 
@@ -91,7 +91,7 @@ def near(second):
 
     def compare(mine, theirs):
         if mine == theirs or not (isinstance(mine, int) and isinstance(theirs, int)):
-            return mine == theirs
+            return same(mine, theirs)
         return min(mine, theirs) > 0 and abs(mine - theirs) <= second * (1 + time.monotonic() - Round.began)
 
     return compare
@@ -135,13 +135,13 @@ def compare_info(mine, theirs):
 
 def compare_created(mine, theirs):
     """Compares whether XGROUP CREATECONSUMER has created a consumer: see `is_empty_handed`."""
-    return mine == theirs or {mine, theirs} == {0, 1}
+    return same(mine, theirs) or {mine, theirs} == {0, 1}
 
 
 def compare_pending(mine, theirs):
     """Compares entries of XPENDING: id, consumer, idle time, deliveries."""
     if not isinstance(mine, list) or not isinstance(theirs, list):
-        return mine == theirs
+        return same(mine, theirs)
     return [[*entry[:2], *entry[3:]] for entry in mine] == [[*entry[:2], *entry[3:]] for entry in theirs]
 
 
