@@ -141,11 +141,14 @@ impl World {
             let Some(heir) = slot.next.and_then(|number| before.members.get(&number)) else {
                 continue;
             };
-            // Its giver gets a slot back whose handover has failed.
-            let givers = before.givers().iter().filter(|(its, _)| its.contains(&run.start));
-            let entitled: Vec<u16> = givers.map(|&(_, by)| by).chain(slot.next).collect();
-            let mut owners = next.slots.within(run).filter_map(|(_, slot)| slot.owner);
-            if owners.any(|owner| !entitled.contains(&owner)) {
+            // Its giver gets a slot back whose handover has failed. A run may have several givers.
+            let gave = |owner, slot| {
+                before.givers().iter().any(|(its, by)| *by == owner && its.contains(&slot))
+            };
+            let mut owners = next.slots.within(run).filter_map(|(run, it)| Some((run, it.owner?)));
+            if owners.any(|(mut run, owner)| {
+                Some(owner) != slot.next && !run.all(|slot| gave(owner, slot))
+            }) {
                 hosts.push(self.host(heir.id));
             }
         }
