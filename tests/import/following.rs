@@ -139,7 +139,9 @@ fn pair() -> (Server, Server) {
     let conn = &mut master.conn();
     wait_for("the replica is in sync", LIMIT, || {
         run(conn, "SET both 0");
+        // WAIT may count a replica that is still loading, and refuses PSYNC.
         conn.cmd("WAIT 1 100") == Value::Int(1)
+            && replica.conn().cmd("INFO replication").text().contains("master_link_status:up")
     });
     (master, replica)
 }
