@@ -243,15 +243,17 @@ fn prompt_outlives_the_connection() {
             (&at, "client kill type normal skipme no\\r"),
             // Input before the first prompt may be lost.
             ("(integer)", ""),
-            (&at, "get k\\r"),
+            (&at, ""),
+            (terminal::HANG_UP, "get k\\r"),
             ("\"v\"", ""),
             // EXEC must not go on without the watched key.
             (&at, "watch k\\r"),
             ("OK", ""),
             (&at, "client kill type normal skipme no\\r"),
             ("(integer)", ""),
-            (&at, "multi\\r"),
-            ("closed the connection", ""),
+            (&at, ""),
+            (terminal::HANG_UP, "multi\\r"),
+            ("closed the connection and forgot", ""),
             ("> ", "shutdown\\r"),
             ("not connected> ", "get k\\r"),
             // The connection is refused. Or, while the server is still closing its socket, it is closed before a reply.

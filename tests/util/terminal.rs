@@ -29,8 +29,18 @@ def read_on():
     raw += chunk
     return bool(chunk)
 
+def is_connected():
+    files = {os.readlink(entry) for entry in os.scandir("/proc/%d/fd" % child)}
+    rows = (line.split() for line in open("/proc/net/tcp"))
+    return any(row[3] == "01" and "socket:[%s]" % row[9] in files for row in rows)
+
 for expected, typed in zip(steps[::2], steps[1::2]):
     deadline = time.time() + 10
+    if expected == "<hang-up>":
+        expected = ""
+        while is_connected():
+            if not read_on() or time.time() > deadline:
+                sys.exit("it is still connected:\n%s" % plain())
     while (found := plain().find(expected, mark)) < 0:
         if not read_on() or time.time() > deadline:
             sys.exit("waited in vain for %r in:\n%s" % (expected, plain()))
@@ -44,6 +54,9 @@ if termios.tcgetattr(fd)[3] & modes != modes:
 sys.stdout.buffer.write(raw)
 sys.exit(os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]))
 "#;
+
+/// In place of a text, waits until the other end has closed the program's TCP connection.
+pub const HANG_UP: &str = "<hang-up>";
 
 /// The output of a terminal.
 pub struct Seen {
