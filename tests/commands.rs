@@ -148,36 +148,39 @@ type Case = fn(&mut Cx);
 
 /// Runs a case on the shared servers.
 fn run_shared(role: Role, name: &str, case: Case) {
-    run(Target::shared(role).server(), role, name, case);
+    for proto in [2, 3] {
+        run(Target::shared(role).server(), role, proto, name, case);
+    }
 }
 
-/// Runs a case on servers of its own, because it affects all keys or settings.
+/// Runs a case on servers of its own, because it affects all keys or settings. Each protocol gets new ones, since a
+/// server may notice late that the clients of the other run have left.
 fn run_private(role: Role, name: &str, case: Case) {
-    run(Target::start(role, &[]).server(), role, name, case);
+    for proto in [2, 3] {
+        run(Target::start(role, &[]).server(), role, proto, name, case);
+    }
 }
 
-fn run(server: &Server, role: Role, name: &str, case: Case) {
+fn run(server: &Server, role: Role, proto: u8, name: &str, case: Case) {
     // The module is part of the test's name, such as `tests::commands::strings::node`.
     let module = name.split("::").filter(|part| !["tests", "commands", "node"].contains(part));
     let name = module.filter(|part| *part != "coordinator").collect::<Vec<_>>().join(".");
-    for proto in [2, 3] {
-        let mut cx = Cx {
-            conn: if proto == 2 { server.conn() } else { server.conn3() },
-            server,
-            role,
-            proto,
-            key: format!("{name}.{proto}"),
-            failures: Vec::new(),
-        };
-        case(&mut cx);
-        let failures = cx.failures;
-        assert!(
-            failures.is_empty(),
-            "{} differences, {role:?}, RESP{proto}:\n{}",
-            failures.len(),
-            failures.join("\n")
-        );
-    }
+    let mut cx = Cx {
+        conn: if proto == 2 { server.conn() } else { server.conn3() },
+        server,
+        role,
+        proto,
+        key: format!("{name}.{proto}"),
+        failures: Vec::new(),
+    };
+    case(&mut cx);
+    let failures = cx.failures;
+    assert!(
+        failures.is_empty(),
+        "{} differences, {role:?}, RESP{proto}:\n{}",
+        failures.len(),
+        failures.join("\n")
+    );
 }
 
 impl Cx<'_> {

@@ -203,9 +203,7 @@ fn shard_channels(cx: &mut Cx) {
 
 /// With a coordinator, the channels are on several nodes.
 fn several_channels(cx: &mut Cx) {
-    // The subscriber of the other protocol may not have gone yet.
-    let proto = cx.proto;
-    let names: Vec<String> = (0..30).map(|number| format!("channel-{proto}-{number}")).collect();
+    let names: Vec<String> = (0..30).map(|number| format!("channel-{number}")).collect();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
     let mut conn = subscribe(cx, "subscribe", &names);
     for name in &names {

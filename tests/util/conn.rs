@@ -2,10 +2,12 @@
 
 use super::Value;
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
+use socket2::SockRef;
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Shutdown, TcpStream};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// Maximum time for a reply, after which the test fails.
@@ -17,6 +19,8 @@ pub struct Conn {
     /// Bytes that have been read, but not parsed yet.
     buffer: Vec<u8>,
     eof: bool,
+    /// Counts the handles of the connection: see [`Conn::sender`].
+    handles: Arc<()>,
 }
 
 enum Stream {
@@ -26,12 +30,16 @@ enum Stream {
 }
 
 impl Conn {
+    fn new(stream: Stream) -> Conn {
+        Conn { stream, buffer: Vec::new(), eof: false, handles: Arc::default() }
+    }
+
     /// Connects to `host:port`.
     pub fn tcp(addr: &str) -> Conn {
         let stream = TcpStream::connect(addr)
             .unwrap_or_else(|error| panic!("no connection to {addr}: {error}"));
         stream.set_nodelay(true).unwrap();
-        Conn { stream: Stream::Tcp(stream), buffer: Vec::new(), eof: false }
+        Conn::new(Stream::Tcp(stream))
     }
 
     /// Connects to `host:port`. Returns `None` if nobody listens there, or if the listener is frozen.
@@ -39,7 +47,7 @@ impl Conn {
         let addr = addr.parse().unwrap_or_else(|error| panic!("{addr}: {error}"));
         let stream = TcpStream::connect_timeout(&addr, Duration::from_secs(1)).ok()?;
         stream.set_nodelay(true).ok()?;
-        Some(Conn { stream: Stream::Tcp(stream), buffer: Vec::new(), eof: false })
+        Some(Conn::new(Stream::Tcp(stream)))
     }
 
     /// Connects to a port of 127.0.0.1 by TLS. It never sends close_notify, but expects one from the server.
@@ -48,15 +56,14 @@ impl Conn {
         socket.set_nodelay(true).unwrap();
         socket.set_read_timeout(Some(REPLY_LIMIT)).unwrap();
         let tls = ClientConnection::new(config.into(), "127.0.0.1".try_into().unwrap()).unwrap();
-        let stream = Stream::Tls(Box::new(StreamOwned::new(tls, socket)));
-        Conn { stream, buffer: Vec::new(), eof: false }
+        Conn::new(Stream::Tls(Box::new(StreamOwned::new(tls, socket))))
     }
 
     /// Connects to a Unix socket.
     pub fn unix(path: &Path) -> Conn {
         let stream = UnixStream::connect(path)
             .unwrap_or_else(|error| panic!("no connection to {}: {error}", path.display()));
-        Conn { stream: Stream::Unix(stream), buffer: Vec::new(), eof: false }
+        Conn::new(Stream::Unix(stream))
     }
 
     /// Returns another handle of the connection, which can send while this one reads.
@@ -66,24 +73,25 @@ impl Conn {
             Stream::Unix(stream) => Stream::Unix(stream.try_clone().unwrap()),
             Stream::Tls(_) => panic!("a TLS connection has one handle"),
         };
-        Conn { stream, buffer: Vec::new(), eof: false }
+        Conn { stream, buffer: Vec::new(), eof: false, handles: Arc::clone(&self.handles) }
+    }
+
+    fn socket(&self) -> SockRef<'_> {
+        match &self.stream {
+            Stream::Tcp(stream) => stream.into(),
+            Stream::Unix(stream) => stream.into(),
+            Stream::Tls(stream) => (&stream.sock).into(),
+        }
     }
 
     /// Closes the connection for writing. Replies can still be read.
     pub fn finish(&self) {
-        let finished = match &self.stream {
-            Stream::Tcp(stream) => stream.shutdown(Shutdown::Write),
-            Stream::Unix(stream) => stream.shutdown(Shutdown::Write),
-            Stream::Tls(stream) => stream.sock.shutdown(Shutdown::Write),
-        };
-        finished.unwrap();
+        self.socket().shutdown(Shutdown::Write).unwrap();
     }
 
     /// Resets the connection. After a normal close, the system would go on retransmitting what has not arrived.
     pub fn abort(self) {
-        if let Stream::Tcp(stream) = &self.stream {
-            socket2::SockRef::from(stream).set_linger(Some(Duration::ZERO)).unwrap();
-        }
+        self.socket().set_linger(Some(Duration::ZERO)).unwrap();
     }
 
     /// Sends bytes unchanged. It is no error if the server has already closed the connection: its previous replies can
@@ -212,6 +220,17 @@ impl Conn {
             },
         }
         false
+    }
+}
+
+/// Closing the socket is not enough to end the connection: a child that another test is starting has a copy of it
+/// until it runs its program.
+impl Drop for Conn {
+    fn drop(&mut self) {
+        let is_aborted = self.socket().linger().is_ok_and(|linger| linger.is_some());
+        if Arc::strong_count(&self.handles) == 1 && !is_aborted {
+            self.socket().shutdown(Shutdown::Both).ok();
+        }
     }
 }
 
