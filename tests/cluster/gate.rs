@@ -8,7 +8,7 @@ use std::time::Duration;
 
 /// When dropped, the port is closed, with all connections.
 pub struct Gate {
-    address: String,
+    listener: TcpListener,
     /// Both ends of all connections. `None` once the port is to be closed.
     streams: Arc<Mutex<Option<Vec<TcpStream>>>>,
     thread: Option<JoinHandle<()>>,
@@ -39,9 +39,9 @@ impl Gate {
     fn start(address: &str, server: &str, cut: Option<Cut>, per_byte: Duration) -> Gate {
         let (listener, server) = (TcpListener::bind(address).unwrap(), server.to_owned());
         let (streams, cut) = (Arc::new(Mutex::new(Some(Vec::new()))), Arc::new(Mutex::new(cut)));
-        let shared = streams.clone();
+        let (shared, accepting) = (streams.clone(), listener.try_clone().unwrap());
         let thread = spawn(move || {
-            for near in listener.incoming().map_while(Result::ok) {
+            for near in accepting.incoming().map_while(Result::ok) {
                 let Some(streams) = &mut *shared.lock().unwrap() else { return };
                 let Ok(far) = TcpStream::connect(&server) else { continue };
                 let [client, other_client] = [0; 2].map(|_| near.try_clone().unwrap());
@@ -52,7 +52,7 @@ impl Gate {
                 streams.extend([near, far]);
             }
         });
-        Gate { address: address.to_owned(), streams, thread: Some(thread) }
+        Gate { listener, streams, thread: Some(thread) }
     }
 }
 
@@ -93,8 +93,8 @@ impl Drop for Gate {
         for stream in self.streams.lock().unwrap().take().into_iter().flatten() {
             stream.shutdown(Shutdown::Both).ok();
         }
-        // Wakes the thread, which closes the port.
-        drop(TcpStream::connect(&self.address));
+        // Wakes the thread, and frees the port even if a child that is starting has a copy of the socket.
+        socket2::SockRef::from(&self.listener).shutdown(Shutdown::Both).ok();
         self.thread.take().map(JoinHandle::join);
     }
 }
