@@ -232,7 +232,7 @@ fn cluster() -> Command {
         .arg(server())
         .arg(flag("dry-run", None, "Show the plan only").action(ArgAction::SetTrue))
         .arg(
-            flag("nodes", None, "Wait first until this many nodes are up")
+            flag("nodes", None, "Wait first until this many nodes are up\nA `larder server` counts as one, and its standby is waited for, too.")
                 .value_name("NUMBER")
                 .value_parser(value_parser!(u16).range(1..)),
         )

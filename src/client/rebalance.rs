@@ -13,12 +13,12 @@ use super::overview::{ask, description, no_status, node_reports, short, wide_ter
 use super::paint::{self, Line, Style};
 use super::progress::Progress;
 use super::table::{Kind, Table};
-use crate::cluster::{Description, MemberState, MemberStatus, NodeId, Role, Status};
+use crate::cluster::{Description, Machine, MemberState, MemberStatus, NodeId, Role, Status};
 use crate::logging::print_line;
 use crate::report::NodeReport;
 use anyhow::{Result, bail};
 use std::cmp::Ordering;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -35,10 +35,13 @@ const STUCK: Duration = Duration::from_secs(30);
 const COPYING: Duration = Duration::from_secs(300);
 /// Maximum time without progress while nodes are missing: a machine may have to start.
 const MISSING: Duration = Duration::from_secs(300);
+/// Maximum time for the standbys of servers to get in sync.
+const FILLING: Duration = Duration::from_secs(1800);
 
 /// Shows how the slots will be distributed. Unless `dry_run` is set, makes the nodes retry failed copies, and waits
 /// until each node has its share. `force` gives up keys that cannot be copied. If `nodes` is given, first waits until
-/// that many nodes are up. The exit code is 1 if keys were lost, unless `force` is set.
+/// that many nodes are up, and at the end for the standbys of servers. The exit code is 1 if keys were lost, unless
+/// `force` is set.
 ///
 /// # Errors
 ///
@@ -55,22 +58,61 @@ pub(crate) fn run(
         }
         let overview = news(&mut connection)?;
         let status = movable(&overview)?;
-        let nodes = node_reports(&mut connection);
+        let reports = node_reports(&mut connection);
         let terminal = wide_terminal();
-        let page = paint::text(lines(status, &nodes, terminal.width), terminal);
+        let page = paint::text(lines(status, &reports, terminal.width), terminal);
         io::stdout().write_all(page.as_bytes())?;
-        if dry_run || is_balanced(status) {
+        if dry_run {
             return Ok(true);
         }
-        let mut request = vec!["LARDER", "REBALANCE"];
-        request.extend(force.then_some("FORCE"));
-        ask(&mut connection, &request)?;
-        let slots = watch(&mut connection, force, LostSlots::since(status))?;
-        let losses = Losses::since(&nodes, &node_reports(&mut connection));
-        losses.print();
-        print_line("Done: each node has its share of the slots.");
-        Ok(slots == 0 && losses.keys == 0 || force)
+        let is_whole = is_balanced(status) || move_slots(&mut connection, force, status, &reports)?;
+        if nodes.is_some() {
+            wait_for_standbys(&mut connection)?;
+        }
+        Ok(is_whole || force)
     }))
+}
+
+/// Has the planned slots move, and waits for that. Returns whether all keys are kept.
+fn move_slots(
+    connection: &mut Connection,
+    force: bool,
+    status: &Status,
+    reports: &[NodeReport],
+) -> Result<bool> {
+    let mut request = vec!["LARDER", "REBALANCE"];
+    request.extend(force.then_some("FORCE"));
+    ask(connection, &request)?;
+    let slots = watch(connection, force, LostSlots::since(status))?;
+    let losses = Losses::since(reports, &node_reports(connection));
+    losses.print();
+    print_line("Done: each node has its share of the slots.");
+    Ok(slots == 0 && losses.keys == 0)
+}
+
+/// Waits until another server can be stopped: no standby is being filled, or is still to get an owner that lacks one.
+fn wait_for_standbys(connection: &mut Connection) -> Result<()> {
+    let (began, mut printed) = (Instant::now(), None);
+    loop {
+        let overview = description(connection)?;
+        let has_servers = overview.machines.iter().any(|it| it.is_server);
+        let Some(all) = overview.standbys.filter(|_| has_servers) else { return Ok(()) };
+        let is_coming = !all.spare.is_empty() || all.pairs.iter().any(|it| it.state == "filling");
+        if all.unprotected_slots == 0 || !is_coming {
+            return Ok(());
+        }
+        let slots = human::thousands(all.unprotected_slots);
+        if printed.replace(all.unprotected_slots) != Some(all.unprotected_slots) {
+            print_line(&format!("{slots} slots have no standby in sync yet: waiting"));
+        }
+        if began.elapsed() >= FILLING {
+            let minutes = FILLING.as_secs() / 60;
+            bail!(
+                "{slots} slots have no standby in sync after {minutes} minutes: see `larder cluster status`"
+            );
+        }
+        std::thread::sleep(CHECK_INTERVAL);
+    }
 }
 
 /// Waits until the `wanted` number of nodes are up and in the table.
@@ -78,7 +120,8 @@ fn wait_for_nodes(connection: &mut Connection, wanted: usize) -> Result<()> {
     let (mut last, mut changed, mut printed) = (None, Instant::now(), Vec::new());
     loop {
         let overview = description(connection)?;
-        if overview.status.is_none() {
+        // A coordinator that has just started gets its status soon.
+        if !overview.is_coordinator {
             movable(&overview)?;
         }
         let present = present(&overview);
@@ -110,12 +153,14 @@ fn wait_for_nodes(connection: &mut Connection, wanted: usize) -> Result<()> {
 /// Returns why nodes that are up do not count.
 fn problems(overview: &Description) -> Vec<String> {
     let service = &overview.service;
-    let unreachable = (!service.unreachable.is_empty()).then(|| service.problem.clone());
+    let is_cut_off = overview.status.is_none() || !service.unreachable.is_empty();
+    let unreachable = Some(service.problem.clone()).filter(|it| is_cut_off && !it.is_empty());
     let members = overview.status.iter().flat_map(|status| &status.members);
     unreachable.into_iter().chain(members.filter_map(MemberStatus::join_problem)).collect()
 }
 
-/// Counts the nodes that are up, in the table, and not known to be unreachable.
+/// Counts the nodes that are up, in the table, and not known to be unreachable. A server counts once, if it has an owner:
+/// its second node may stand in for a machine that is missing.
 fn present(overview: &Description) -> usize {
     let members = overview.status.iter().flat_map(|status| &status.members);
     let is_present = |member: &&MemberStatus| {
@@ -123,7 +168,16 @@ fn present(overview: &Description) -> usize {
         let is_reachable = !overview.service.unreachable.contains(&member.address);
         member.role == Role::Node && member.state == MemberState::Up && in_table && is_reachable
     };
-    members.filter(is_present).count()
+    let server = |address: &String| {
+        overview.machines.iter().find(|it| it.is_server && it.nodes.contains(address))
+    };
+    let counted = members.filter(is_present).filter_map(|member| match server(&member.address) {
+        Some(Machine { address, state, owners, .. }) => {
+            (state == "up" && *owners > 0).then_some(address)
+        }
+        None => Some(&member.address),
+    });
+    counted.collect::<BTreeSet<_>>().len()
 }
 
 /// Counts the slots that move without their keys. Each node reports its own since it started, and may leave or restart.

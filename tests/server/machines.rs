@@ -133,6 +133,35 @@ fn machines_come_and_go_with_one_command() {
     writers.check(&fifth);
 }
 
+/// The steps of docs/upgrade.md.
+#[test]
+fn rebalance_waits_until_the_next_machine_may_stop() {
+    let site = Site::new();
+    let mut servers = site.three("");
+    store(&mut servers[0].conn(), 5000);
+    let rebalance = |number| format!("cluster rebalance {} --nodes 3", site.addr(number));
+    assert!(servers[2].terminate().success());
+    wait_taken_over(&site, 3);
+    let (mut waiting, lines) = Server::launch(&mut site.command(&rebalance(1)));
+    assert_eq!(lines.recv_timeout(LIMIT).unwrap(), "2 of 3 nodes are up: waiting for 1 more");
+    site.run(&format!("cluster rebalance {} --nodes 2", site.addr(1))).ok();
+    servers[2] = site.machine(3, "").ready();
+    assert!(waiting.wait_exit(LIMIT).success(), "{}", waiting.last_words());
+
+    for number in [1, 2] {
+        assert!(servers[number - 1].terminate().success());
+        let starting = site.machine(number, "");
+        wait_for("it listens", LIMIT, || Conn::try_tcp(&site.addr(number)).is_some());
+        site.run(&rebalance(number)).ok();
+        let status = site.run(&format!("cluster status {} --json", site.addr(number))).out;
+        let status: Json = serde_json::from_str(&status).unwrap();
+        assert_eq!(machines(&status), [1, 2, 3].map(|it| format!("{} up 1 1 1", site.addr(it))));
+        assert_eq!(status["standbys"]["unprotected_slots"], 0, "{status}");
+        servers[number - 1] = starting.ready();
+    }
+    assert_stored(&mut servers[0].conn(), 5000);
+}
+
 #[test]
 fn the_next_leader_does_not_show_a_machine_that_has_left() {
     let site = Site::new();
