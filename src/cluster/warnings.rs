@@ -122,7 +122,8 @@ impl Warning {
             "start the node that is down, or another one with --standby; give each `larder server` --replicas 1, and remove one \
              that is gone for good by `larder cluster leave`"
         } else {
-            "a standby needs feature level 1, over half the maxmemory of its owner, and a port that the owner can reach"
+            "if that lasts, check that the feature level is at least 1, and that the spare standby has over half the \
+             maxmemory of the owner, and a port that the owner can reach"
         };
         let owners = list(alone.map(|pair| pair.owner.as_str()).collect());
         let text = format!("the {slots} slots at {owners} have no standby in sync: {advice}");

@@ -47,7 +47,7 @@ fn check_layout(root: &Path, own: Option<&str>) -> Result<()> {
     for (path, prefix, command) in places {
         if prefix != own && snapshot::has_any(&path)? {
             bail!(
-                "{} was saved by `larder {command}`: start that, or use another --snapshot-dir and `larder import` the files",
+                "{} was saved by `larder {command}`: start that, or use another directory and `larder import` the files",
                 path.display()
             );
         }

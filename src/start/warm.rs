@@ -19,14 +19,15 @@ pub(super) fn check_nodes(directory: &str, count: u16, standbys: u16) -> Result<
     if needed > standbys {
         bail!(Misuse(format!(
             "the keys in {directory}/{STANDBY_DIR}{needed} would be lost, as that standby has taken over from a node: \
-             start with --replicas 1 and as many --nodes as before, or move the directory away"
+             start with --replicas 1, `larder up` also with as many --nodes as before, or move the directory away"
         )));
     }
     let needed = last_saved(directory, NODE_DIR, count)?;
     if needed > count {
         bail!(Misuse(format!(
-            "--nodes {count} would lose the keys in {directory}/node-{needed}: start with --nodes {needed}, and remove \
-             the last nodes with `larder cluster leave`; or move their directories away"
+            "the keys in {directory}/node-{needed} would be lost, as `larder up` had more nodes: start with --nodes \
+             {needed} in that command, and remove the last nodes with `larder cluster leave`; or move their directories \
+             away"
         )));
     }
     Ok(())
