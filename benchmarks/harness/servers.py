@@ -280,8 +280,10 @@ class Fleet:
 
     def server(self):
         """Starts `larder server` alone."""
-        port = free_ports(1)
-        return self.run("larder server", [self.larder, "server", "--bind", HOST, "--port", port, *self.parameters()], port)
+        # By default, its members listen 10000 ports higher, where outgoing connections may be in the way.
+        port, members = free_ports(1), f"{HOST}:{free_ports(5, 1000)}"
+        argv = [self.larder, "server", "--bind", HOST, "--port", port, "--cluster-addr", members, *self.parameters()]
+        return self.run("larder server", argv, port)
 
     def up(self, flags=()):
         """Starts `larder up`: a coordinator and three nodes in one process."""
