@@ -117,7 +117,9 @@ def calibrate(side, load, seconds):
     batch, batches = load.connections * load.pipeline, 2
     while True:
         row, _ = redis_benchmark(side.port, load, batches * batch, LIMIT_SECONDS + seconds)
-        took = max(0.001, batches * batch / float(row["rps"]))
+        # redis-benchmark counts whole milliseconds, and gives a rate of 0 for less than one.
+        rate = float(row["rps"])
+        took = max(0.001, batches * batch / rate if rate else 0)
         # The first run may be slow only because it is the first.
         if took > seconds / 5 and batches > 2:
             side.settle()
