@@ -9,6 +9,7 @@ mod generate;
 mod help;
 mod import;
 mod line;
+mod options;
 mod redis_url;
 mod target;
 mod tls;
@@ -23,9 +24,10 @@ use crate::config::Misuse;
 use crate::config_file::Location;
 use crate::logging::{self, print_line};
 use crate::membership::ClusterKey;
-use crate::start::{self, text};
+use crate::process;
 use anyhow::{Context, Result, bail};
 use clap::ArgMatches;
+use options::text;
 use std::io::{ErrorKind, Write};
 use std::process::ExitCode;
 use std::time::Duration;
@@ -58,8 +60,10 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode> {
     {
         let adopted = config::adopt(&command, role, matches);
         // A mistake in the file is reported in the format that the flags ask for.
-        let matches = adopted.as_ref().ok().and_then(Option::as_ref).unwrap_or(matches);
-        logging::init(&text(matches, "log-level"), &text(matches, "log-format"))?;
+        let given = options::of_process(role, matches);
+        let options = adopted.as_ref().ok().and_then(Option::as_ref).unwrap_or(&given);
+        let flag = |name| options.flag(name).unwrap_or_default();
+        logging::init(flag("log-level"), flag("log-format"))?;
         with_file = adopted?;
     }
     for warning in variables::ignored(&command, matches) {
@@ -109,7 +113,7 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode> {
             let reread = |file: &Location| {
                 config::load((&command, role), Some(matches), file, &file.read_again()?)
             };
-            start::run(role, with_file.as_ref().unwrap_or(matches), &reread)
+            process::run(&with_file.unwrap_or_else(|| options::of_process(role, matches)), &reread)
         }
         None => bail!("no command"),
     }

@@ -202,6 +202,7 @@ pub use authority::{
     GroupAuthority, Peer, TableAuthority,
 };
 pub use clock::now_ms;
+pub(crate) use clock::set_skips_pauses;
 #[cfg(test)]
 pub(crate) use clock::simulate_ms;
 pub use copies::StringCopy;

@@ -39,7 +39,7 @@ pub use crate::deprecated::command::*;
 pub(crate) use crate::glob::{Pattern as GlobPattern, matches as glob_matches};
 pub use crate::spec::{Apart, Group, KeyRange, Keys, Lock, Merge, Route, Touch, flag};
 pub(crate) use admin::config::{
-    adopt_setting, changes as config_changes, is_own as is_own_parameter, reconfigure,
+    adopt_setting, changes as config_changes, is_own as is_own_parameter, reconfigure_process,
 };
 pub(crate) use admin::latency::no_samples;
 pub(crate) use admin::leaving::{Caches, needs_authority, remove_node};
@@ -77,7 +77,7 @@ pub(crate) use types::elements::scan_cursor;
 pub(crate) use types::sort::lookup as sort_lookup;
 pub(crate) use types::streams::{entry_after, group_name, settle, stream_id};
 pub(crate) use users::acl_change;
-pub(crate) use users::configured_users;
+pub(crate) use users::{configured_users, password_change};
 pub(crate) use walk::scan_bytes_max;
 
 /// Applies any bytes to a small store as a block of the journal, for the fuzzer.

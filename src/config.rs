@@ -21,7 +21,7 @@ pub(crate) use misuse::Misuse;
 pub use param::{Access, BULK_BYTES_MAX, Effect, Kind, Param, REQUEST_BYTES_MAX, Scope};
 pub use params::{DEBUG_LOCAL, DEBUG_YES, PARAMS};
 pub(crate) use params::{ROWS, SETTINGS, Setting};
-pub(crate) use row::Row;
+pub(crate) use row::{Row, Trait};
 pub use secret::read_secret;
 pub(crate) use secret::{BOM, SavedPassword, decode_text, read_text};
 pub use value::{OutputLimit, format_size, parse_size};
@@ -34,7 +34,7 @@ use crate::store::{Classes, Policy, Store};
 use sha2::{Digest, Sha256};
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{LazyLock, Mutex, PoisonError};
+use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 use subtle::ConstantTimeEq;
 
 /// Why `appendonly yes` is refused in an upgraded cluster.
@@ -55,7 +55,7 @@ pub struct Config {
     texts: Vec<Mutex<String>>,
     /// The SHA-256 digests of `requirepass` and of its form with a byte order mark, which are the same unless its file
     /// has one; `None` if no password is required.
-    password: Mutex<Option<[[u8; 32]; 2]>>,
+    password: Arc<Mutex<Option<[[u8; 32]; 2]>>>,
     /// The `user` directives.
     users: Mutex<Vec<acl::Line>>,
     /// The memory to which percentages refer if there is no `maxmemory`.
@@ -73,7 +73,7 @@ impl Default for Config {
         let config = Config {
             numbers: PARAMS.iter().map(|_| AtomicU64::new(0)).collect(),
             texts: PARAMS.iter().map(|_| Mutex::default()).collect(),
-            password: Mutex::default(),
+            password: Arc::default(),
             users: Mutex::default(),
             usable_memory: AtomicU64::new(0),
             clients_max: AtomicU64::new(u64::MAX),
@@ -253,6 +253,13 @@ impl Config {
         }
     }
 
+    /// Uses the password and the certificates of another member from now on, so that a change holds for both at once.
+    pub(crate) fn share_credentials(&mut self, owner: &Config) {
+        self.password = owner.password.clone();
+        self.tls.loaded = owner.tls.loaded.clone();
+        self.tls.is_shared = true;
+    }
+
     /// Sets `requirepass` to the password of a file.
     pub(crate) fn set_password(&self, saved: &SavedPassword) {
         let forms = [&saved.password, saved.marked.as_ref().unwrap_or(&saved.password)];
@@ -295,7 +302,7 @@ impl Config {
 impl Param {
     /// Returns whether all members must have the same value, so that only the metadata of a cluster sets it.
     pub(crate) fn is_uniform(&self) -> bool {
-        Setting::Atomicity.is(self) || Setting::Colocate.is(self) || Setting::ColocateAuto.is(self)
+        self.has(Trait::Uniform)
     }
 
     /// Returns whether CONFIG GET at a coordinator shows the value of the nodes. Most scripts run there.

@@ -2,11 +2,13 @@
 //! command line gives the directives their meaning, as most of them are its flags.
 
 mod edit;
+mod logins;
 mod read;
 mod syntax;
 
 #[cfg(fuzzing)]
 pub use edit::fuzz;
+pub(crate) use logins::Logins;
 pub(crate) use read::{COMMAND_LINE, Directive, Location};
 pub(crate) use syntax::{canonical, line_of};
 
@@ -17,7 +19,7 @@ use anyhow::{Context, Result, bail, ensure};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
 /// The file that this process was started with, and the directives on its command line.
@@ -63,6 +65,8 @@ pub(crate) struct File {
     pub(crate) saved: Mutex<Saved>,
     /// The parameters that were set at run time, and are not in the file yet.
     pub(crate) unsaved: Mutex<Values>,
+    /// Where a lone server keeps its [`Logins`].
+    pub(crate) logins_record: OnceLock<PathBuf>,
 }
 
 /// What the file said when it was last read or written.
@@ -146,6 +150,15 @@ impl File {
         if let Some(users) = users {
             saved.users = users;
         }
-        Ok(())
+        self.note_logins(&saved)
+    }
+
+    /// Records the logins that the file has gained since the start.
+    pub(crate) fn note_logins(&self, saved: &Saved) -> Result<()> {
+        let Some(record) = self.logins_record.get() else { return Ok(()) };
+        let has_password = saved.values.get("requirepass").is_some_and(|it| !it.is_empty());
+        Logins::read(record)?
+            .or(Logins { has_users: !saved.users.is_empty(), has_password })
+            .write(record)
     }
 }

@@ -1,5 +1,7 @@
 //! Changes of files and directories that survive a power cut.
 
+pub(crate) mod deferred;
+
 use std::fs::{self, DirBuilder, File};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
@@ -19,6 +21,12 @@ pub(crate) fn create_directory(path: &Path, mode: u32) -> io::Result<()> {
         }
     }
     Ok(())
+}
+
+/// Opens a file that exists only to be locked. On a disk that cannot be written, reading it suffices for that.
+pub(crate) fn open_lock(path: &Path) -> io::Result<File> {
+    let opened = File::options().append(true).create(true).mode(0o600).open(path);
+    opened.or_else(|error| File::open(path).map_err(|_| error))
 }
 
 pub(crate) fn sync_directory(path: &Path) -> io::Result<()> {

@@ -97,7 +97,8 @@
 //!
 //! Each module depends only on those below it. `tests/tidy/rooms.rs` checks that, and that there is no cycle within one.
 //!
-//! - [`cli`] and `start`: `up | node | coordinator | cluster | client | stats`, and errors at start.
+//! - [`cli`]: the command line, and the meaning of directives. The only module that uses clap.
+//! - `process`: plans, starts and stops the members of `server`, `up`, `node` or `coordinator`.
 //! - [`client`]: the interactive client, statistics in the terminal, and the importer.
 //! - [`metrics`]: what `--metrics` serves over HTTP: the live page, metrics for Prometheus, and the report as JSON.
 //! - [`membership`]: a thread that finds the other members and exchanges messages with them. The only module that uses
@@ -178,6 +179,7 @@ pub mod membership;
 pub mod metrics;
 mod net;
 pub mod node;
+mod process;
 mod replication;
 pub mod report;
 pub mod resp;
@@ -190,7 +192,6 @@ mod snapshot;
 #[cfg(fuzzing)]
 pub mod snapshot;
 pub mod spec;
-mod start;
 pub mod state;
 pub mod stats;
 pub mod store;

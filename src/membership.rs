@@ -91,6 +91,11 @@ impl Member {
         wire::node_id(&self.pair.public().to_peer_id())
     }
 
+    /// Makes it join through this member only.
+    pub(crate) fn join_through(&mut self, member: String) {
+        self.settings.join = vec![member];
+    }
+
     /// Returns the table that it decided on in an earlier incarnation, or the empty one.
     ///
     /// # Errors
@@ -125,8 +130,14 @@ impl Member {
         let is_bound =
             !(is_alone || self.settings.kind == Kind::Node && self.settings.expected_nodes > 0);
         let remembered = belonging.and_then(|it| it.cluster).filter(|_| is_bound);
-        let remembered = handle.home.get().copied().or(remembered);
-        cluster.into_iter().for_each(|cluster| _ = handle.home.set(cluster));
+        let remembered = server
+            .process
+            .home
+            .get()
+            .copied()
+            .filter(|_| server.process.is_server())
+            .or(remembered);
+        cluster.into_iter().for_each(|cluster| _ = server.process.home.set(cluster));
         let parking = parking::Parking::new(server.clone(), handle.clone())?;
         let file = member_file::MemberFile::open(server.clone())?;
         let (started, wait) = sync_channel(1);
@@ -140,7 +151,12 @@ impl Member {
             runtime.spawn_local(prefetch::run(handle.views.subscribe()));
             // Waking the future of `block_on` would take a system call each time.
             let participation = runtime.spawn_local(async move {
-                let Member { settings, pair, incarnation } = self;
+                let Member { mut settings, pair, incarnation } = self;
+                if server.process.has_optional_ports
+                    && network::check_free(settings.control).is_err()
+                {
+                    settings.control.set_port(0);
+                }
                 // Former coordinators cannot have a key that has just been generated.
                 let known = known.filter(|_| !settings.is_new_cluster).unwrap_or_default();
                 let addresses = table.members.values().map(|member| member.address.parse());

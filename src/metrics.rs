@@ -323,7 +323,7 @@ impl Source {
     /// Returns the health page. A coordinator needs at least one node that is up. A flaw or a warning is no reason to
     /// take a server out of service: all coordinators may have it, and they keep serving.
     async fn health(&self) -> Result<Response<Full<Bytes>>> {
-        let serves = self.server.cluster_handle().is_none_or(|it| it.service_report().serving);
+        let serves = self.server.why_unavailable().is_none();
         let mut nodes = Vec::new();
         if serves && self.server.role != Role::Node {
             nodes = self.report(&["nodes"]).await?.nodes;
@@ -339,8 +339,7 @@ impl Source {
 
     /// Returns whether the server is healthy, and what is wrong. If it is not, the first sentence says why.
     fn findings(&self, nodes: &[NodeReport]) -> (bool, Vec<String>) {
-        let service = self.server.cluster_handle().map(|cluster| cluster.service_report());
-        let mut problem = service.filter(|service| !service.serving).map(|service| service.problem);
+        let mut problem = self.server.why_unavailable();
         if problem.is_none() && self.server.role != Role::Node {
             problem = nodes.iter().all(|node| !node.up).then(|| "no node is up".to_owned());
         }

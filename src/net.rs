@@ -8,6 +8,7 @@
 //! with one system call for everything that is available. Less performance-critical code uses the traits of tokio.
 
 mod borrowed;
+pub(crate) mod in_process;
 pub(crate) mod names;
 mod std_stream;
 pub(crate) mod tls;
@@ -79,6 +80,9 @@ impl Stream {
     /// Connects to `host:port`. Small writes are not delayed. With `tls-cluster`, the handshake is part of the first
     /// exchange, so that a frozen server looks the same as without TLS.
     pub(crate) async fn connect(addr: &str) -> io::Result<Self> {
+        if let Some(stream) = in_process::connect(addr) {
+            return StdStream::Unix(stream?).register();
+        }
         let stream = names::connect(addr).await?;
         stream.set_nodelay(true)?;
         if let Err(error) = SockRef::from(&stream).set_tcp_keepalive(&PROBES) {

@@ -28,7 +28,7 @@ pub use format::fuzz;
 pub(crate) use format::{Summary, is_snapshot};
 pub(crate) use inspect::{Inspected, inspect, is_blank, verify};
 pub(crate) use load::load;
-pub(crate) use log::finish_log;
+pub(crate) use log::{LOG_ROOM_BYTES, finish_log};
 pub(crate) use member::{Found, begin_member, find, load_found, save_estate, set_all_aside};
 pub(crate) use note::Note;
 pub(crate) use rdb::{Take, is_due, load_redis_files_once};
@@ -125,6 +125,9 @@ pub(crate) fn save_final(server: &Server, slots: SlotSet, note: &[u8]) -> Result
 }
 
 fn write_final(server: &Server, content: Content<'_>) -> Result<Summary> {
+    if let Some(why) = crate::durable::deferred::reason() {
+        anyhow::bail!(why);
+    }
     server.saves.is_suspended.store(true, Relaxed);
     tracing::info!("saving the final snapshot");
     Ok(save::save(server, FINAL, content, &|| Ok(()))?.0)

@@ -17,12 +17,14 @@ pub(crate) mod fields;
 mod intake;
 mod leases;
 pub(crate) mod ledger;
+mod lifecycle;
 mod log;
 mod logins;
 mod memory;
 mod metadata;
 mod monitors;
 mod pause;
+mod process;
 pub(crate) mod replication;
 mod saves;
 mod session;
@@ -48,12 +50,14 @@ pub(crate) use clients::TOO_MANY_CLIENTS;
 pub(crate) use intake::{Arriving, NO_INTAKE};
 pub use leases::{Coordinators, LeaseGate};
 pub(crate) use leases::{LANE, TRACKING_LINK};
+pub(crate) use lifecycle::Phase;
 pub(crate) use log::{Log, LogFailure, LogStatus, SyncPolicy};
 pub(crate) use logins::Logins;
 pub use memory::ClientMemory;
 pub(crate) use metadata::{IN_DOUBT, Submitted};
 pub use monitors::Monitors;
 pub use pause::Pause;
+pub(crate) use process::{NODE_CLIENTS_MIN, Process};
 pub(crate) use saves::{AtStop, SaveStatus, Saved};
 pub(crate) use session::DENIED;
 pub(crate) use session::order::Trial;
@@ -94,6 +98,14 @@ impl Role {
             Role::Coordinator => "coordinator",
         }
     }
+}
+
+/// The threads that execute requests at a member.
+#[derive(Clone, Copy)]
+pub(crate) struct Threads {
+    pub(crate) workers: usize,
+    /// Workers of the coordinator in the same process (`node/direct.rs`).
+    pub(crate) guests: usize,
 }
 
 /// Each command is timed separately if `slowlog-log-slower-than` is below this many microseconds.
@@ -179,9 +191,8 @@ pub struct Server {
     pub default_maxmemory: OnceLock<String>,
     /// Its interface to its cluster, if it is a member of one. Set before the server listens.
     pub cluster: OnceLock<Arc<ClusterHandle>>,
-    /// At a coordinator, the server on its `sentinel-port`; and there, that coordinator.
-    pub(crate) sentinel: OnceLock<Arc<Server>>,
-    pub(crate) watched: OnceLock<std::sync::Weak<Server>>,
+    /// What it shares with the other members of its process.
+    pub(crate) process: Arc<Process<Server>>,
     addr: OnceLock<SocketAddr>,
     stopping: watch::Sender<bool>,
     failed: AtomicBool,
@@ -196,15 +207,17 @@ impl Server {
         workers: usize,
         commands: &'static [Entry],
     ) -> Arc<Self> {
-        Self::with_guests(role, config, store, (workers, 0), commands)
+        let process = Arc::new(Process::new(false, false));
+        Self::in_process(process, role, config, store, Threads { workers, guests: 0 }, commands)
     }
 
-    /// The same with counters for `guests`: workers of another server that execute requests here (`node/direct.rs`).
-    pub(crate) fn with_guests(
+    /// Creates one of the members of a process.
+    pub(crate) fn in_process(
+        process: Arc<Process<Server>>,
         role: Role,
         config: Config,
         store: Option<Arc<Store>>,
-        (workers, guests): (usize, usize),
+        Threads { workers, guests }: Threads,
         commands: &'static [Entry],
     ) -> Arc<Self> {
         let stats = Stats::new(workers + guests, commands);
@@ -262,8 +275,7 @@ impl Server {
             moved: AtomicU64::new(0),
             active_expire: AtomicBool::new(true),
             default_maxmemory: OnceLock::new(),
-            sentinel: OnceLock::new(),
-            watched: OnceLock::new(),
+            process,
             cluster: OnceLock::new(),
             addr: OnceLock::new(),
             stopping: watch::Sender::new(false),
@@ -437,7 +449,7 @@ impl Server {
     }
 
     pub(crate) fn is_sentinel(&self) -> bool {
-        self.watched.get().is_some()
+        self.process.sentinel.get().is_some_and(|sentinel| std::ptr::eq(sentinel.as_ptr(), self))
     }
 
     /// Returns whether clients see a Redis Cluster: on its nodes, and on a coordinator that imitates one.
@@ -516,21 +528,6 @@ impl Server {
             let note = serde_json::to_vec(tickets).unwrap_or_default();
             self.replication.note(replication::Kind::Tickets, &note);
         });
-    }
-
-    /// Begins to save the nodes of `up`, or to hand their keys to other processes, after which all its servers stop.
-    /// Returns false if this is not its coordinator, or nothing is to be kept.
-    pub(crate) fn stop_with_nodes(&self, is_forced: bool) -> bool {
-        let Some(cluster) = self.cluster_handle() else { return false };
-        let keeps = cluster
-            .own_nodes
-            .get()
-            .is_some_and(|(_, saves)| *saves || cluster.has_other_processes())
-            && self.saves.at_stop() != AtStop::NoSave;
-        if keeps {
-            cluster.stop.order(is_forced, true);
-        }
-        keeps
     }
 
     /// Starts to stop: accepts no new connections, sends the replies to requests in flight, and closes connections.

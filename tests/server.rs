@@ -1,6 +1,8 @@
 //! `larder server`. Each machine is an address of the loopback network, and all have the same ports.
 
+mod access;
 mod alone;
+mod lifecycle;
 mod machines;
 mod recipe;
 mod sentinel;

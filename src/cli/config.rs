@@ -9,11 +9,12 @@ pub(super) use super::variables::DIRECTIVE;
 pub(super) use flags::{directive_flag, lift_directives};
 
 use super::help::flag;
+use super::options::text;
 use crate::config::{DEFAULT_HOST, DEFAULT_PORT, Misuse, find, port_of};
 use crate::config_file::{COMMAND_LINE, Directive, Location, line_of};
 use crate::logging::print_line;
-use crate::start::file::{self, Loaded};
-use crate::start::text;
+use crate::process::Options;
+use crate::process::file::{self, Loaded};
 use anyhow::{Context, Result, bail};
 use clap::{Arg, ArgMatches, Command};
 use std::ffi::OsString;
@@ -87,11 +88,7 @@ pub(super) fn load(
 }
 
 /// Reads the file of a server that starts, if it has one. Returns the flags with the file's values.
-pub(super) fn adopt(
-    larder: &Command,
-    role: &str,
-    given: &ArgMatches,
-) -> Result<Option<ArgMatches>> {
+pub(super) fn adopt(larder: &Command, role: &str, given: &ArgMatches) -> Result<Option<Options>> {
     let path = given.get_one::<String>("config");
     let lines = given.try_get_many::<String>(DIRECTIVE).ok().flatten().unwrap_or_default();
     // On the command line, it is a directive already.
@@ -109,7 +106,7 @@ pub(super) fn adopt(
         text if text.starts_with(COMMAND_LINE) => Misuse(text).into(),
         _ => error,
     })?;
-    file::adopt(role, location, loaded).map(Some)
+    file::adopt(location, loaded).map(Some)
 }
 
 pub(super) fn run(larder: &Command, matches: &ArgMatches) -> Result<ExitCode> {
@@ -135,7 +132,7 @@ fn check(larder: &Command, matches: &ArgMatches) -> Result<()> {
     let given = matches.get_one::<String>("role").map(String::as_str);
     let role = given.or_else(|| directives.iter().find_map(role_of)).unwrap_or("node");
     let loaded = load((larder, role), None, &location, &directives)?;
-    file::check(role, &loaded).with_context(|| path.clone())?;
+    file::check(&loaded).with_context(|| path.clone())?;
     print_line(&format!("{path} is valid for `larder {role}`."));
     let has = |name: &str| !loaded.content.value(name).is_empty();
     if given.is_none() && role == "node" && has("cluster-key-file") && !has("join") {

@@ -1,9 +1,9 @@
 //! The server that a client command connects to, and its login. Flags win over a URL, and a URL over other variables.
 
+use super::options::{is_given, text};
 use super::redis_url::RedisUrl;
 use crate::client::{self, ClientOptions};
 use crate::config::{DEFAULT_HOST, DEFAULT_PORT, Misuse, join_address, read_secret};
-use crate::start::{is_given, text};
 use anyhow::{Context, Result, bail};
 use clap::ArgMatches;
 use std::ffi::OsString;

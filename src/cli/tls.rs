@@ -1,10 +1,10 @@
 //! The flags by which client commands use TLS. They have the names of redis-cli's.
 
 use super::help::flag;
+use super::options::{is_given, text};
 use super::redis_url::RedisUrl;
 use crate::config::{Misuse, pem};
 use crate::net::tls::{Authorities, Check, Connector, provider};
-use crate::start::{is_given, text};
 use anyhow::{Result, bail, ensure};
 use clap::{Arg, ArgAction, ArgMatches};
 use std::sync::Arc;

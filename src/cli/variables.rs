@@ -1,7 +1,7 @@
 //! Environment variables: there is one for every flag. Unknown variables with the prefix `LARDER_` are an error, and
 //! those that a command ignores get a warning.
 
-use crate::start::{has_address_flags, is_given};
+use super::options::{has_address_flags, is_given};
 use clap::builder::{BoolishValueParser, Resettable};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command, Id};

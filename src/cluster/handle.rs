@@ -107,15 +107,9 @@ pub struct ClusterHandle {
     pub(crate) level_advice: Mutex<Option<String>>,
     /// Whom slots wait for, as the authority describes it.
     pub(crate) waits: Mutex<Vec<String>>,
-    /// The nodes in this process, if this is the coordinator of `up`, and whether they have directories for snapshots.
-    pub(crate) own_nodes: OnceLock<(Vec<Arc<ClusterHandle>>, bool)>,
     /// What this member says of its process, and what the authority has said of all.
     pub(crate) card: OnceLock<Card>,
-    /// The cluster whose table the coordinator of this process had at its start. Its nodes must join no other one.
-    pub(crate) home: OnceLock<super::ClusterId>,
     pub(crate) register: Mutex<Arc<Register>>,
-    /// This is one of the two nodes of a `larder server`.
-    pub(crate) has_sibling: AtomicBool,
     /// This coordinator has `--authority`.
     pub(crate) is_told_to_found: AtomicBool,
     /// The process of this node is to end, so its standby may take its place.
@@ -166,11 +160,8 @@ impl ClusterHandle {
             orders,
             level_advice: Mutex::default(),
             waits: Mutex::default(),
-            own_nodes: OnceLock::new(),
             card: OnceLock::new(),
-            home: OnceLock::new(),
             register: Mutex::default(),
-            has_sibling: AtomicBool::new(false),
             errands: Mutex::default(),
             has_errands: Notify::new(),
             outages: Outages::default(),
@@ -293,16 +284,6 @@ impl ClusterHandle {
     pub(crate) fn end(&self) -> bool {
         self.is_ending.store(true, Relaxed);
         self.order(Order::Leave(self.id))
-    }
-
-    /// Returns whether the cluster of this coordinator of `up` has members in other processes, apart from lost ones.
-    pub(crate) fn has_other_processes(&self) -> bool {
-        let own = self.own_nodes.get().map_or(&[][..], |(nodes, _)| nodes);
-        let is_other = |id: NodeId| id != self.id && own.iter().all(|node| node.id != id);
-        let view = self.cluster_view();
-        let members = view.status.iter().flat_map(|status| &status.members);
-        let up = members.filter(|member| member.state != MemberState::Down).map(|it| it.id);
-        up.chain(view.table.members.values().map(|member| member.id)).any(is_other)
     }
 
     /// Returns whether the membership has ended.

@@ -9,6 +9,7 @@ use crate::cluster::machines::{Endpoint, Masters};
 use crate::cluster::now_ms;
 use crate::config::{Setting, port_of};
 use crate::resp::{Args, Error, Reply};
+use crate::state::Phase;
 use crate::state::{Client, Server};
 use std::net::SocketAddr;
 
@@ -84,7 +85,7 @@ pub(super) struct Discovery {
 impl Discovery {
     /// Describes a coordinator, or the one whose Sentinel a server is.
     pub(super) fn new(asked: &Server, client: &Client) -> Option<Self> {
-        let watched = asked.watched.get().and_then(std::sync::Weak::upgrade);
+        let watched = asked.process.coordinator().filter(|_| asked.is_sentinel());
         let (server, has_tls) = (watched.as_deref().unwrap_or(asked), has_tls(asked, client));
         let cluster = server.cluster_handle();
         // A client of the Unix socket gets the address for TCP.
@@ -112,11 +113,15 @@ impl Discovery {
                 others.is_empty() && register.masters.of("").is_some_and(|it| it.id == cluster.id);
             masters = if is_alone { Masters::default() } else { register.masters.clone() };
         }
-        let problem = match cluster.map(|cluster| cluster.service_report()) {
-            _ if server.is_stopping() => Some("this coordinator is stopping".to_owned()),
-            Some(service) if !service.serving => Some(service.problem),
-            _ if server.metadata.is_in_doubt() => Some("the authority is not heard".to_owned()),
-            _ => None,
+        let serves =
+            cluster.is_none_or(|it| it.service_report().serving) && !server.withholds_keys();
+        let problem = match server.phase() {
+            _ if serves && server.metadata.is_in_doubt() => {
+                Some("the authority is not heard".to_owned())
+            }
+            // While it hands its keys over, it still knows the master. Some clients would ask no other Sentinel.
+            Phase::Draining if serves => None,
+            _ => server.why_unavailable(),
         };
         let (names, is_at_sentinel) =
             (server.config.text_of(Setting::SentinelMasterName), watched.is_some());
@@ -197,7 +202,7 @@ pub(crate) fn announce_masters(coordinator: &Server, before: &Masters, now: &Mas
         if old.address == new.address {
             continue;
         }
-        for server in [coordinator].into_iter().chain(coordinator.sentinel.get().map(|it| &**it)) {
+        for server in [coordinator].into_iter().chain(coordinator.process.sentinel().as_deref()) {
             let at = |member, client: &Client| {
                 let instance = Instance::of(member, has_tls(server, client));
                 instance.map(|it| format!("{} {}", it.host, it.port)).unwrap_or_default()

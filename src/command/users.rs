@@ -75,9 +75,14 @@ pub(super) fn require_password(server: &Server, password: &str) -> Result<(), Er
             "ERR ACL defines the user default for the whole cluster: use ACL SETUSER default resetpass >PASSWORD",
         ));
     }
+    server.change_users(&password_change(password)).map(drop)
+}
+
+/// Returns the change of `default` that a value of `requirepass` stands for.
+pub(crate) fn password_change(password: &str) -> Change {
     let rule = if password.is_empty() { "nopass".to_owned() } else { format!(">{password}") };
     let rules = ["resetpass", &rule].into_iter().map(str::as_bytes);
-    server.change_users(&Change::set(DEFAULT, rules, false, None)).map(drop)
+    Change::set(DEFAULT, rules, false, None)
 }
 
 pub(super) fn change(

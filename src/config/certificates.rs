@@ -11,7 +11,9 @@ use std::time::Duration;
 pub(super) struct Tls {
     /// Identifies the settings and files in force. Locked while files are read, which handshakes do not wait for.
     pub(super) stamp: Mutex<u64>,
-    pub(super) loaded: Mutex<Arc<Loaded>>,
+    pub(super) loaded: Arc<Mutex<Arc<Loaded>>>,
+    /// Another member of the process reads the files, and replaces `loaded`.
+    pub(super) is_shared: bool,
 }
 
 /// The configurations for new connections.

@@ -2,7 +2,8 @@
 
 use super::param::{Access, BULK_BYTES_MAX, Effect, Kind, Param, REQUEST_BYTES_MAX, Scope};
 use super::redis::WITHOUT_EFFECT;
-use super::row::{Row, alias, common, config, encoding, fixed, no_flag, row, unchanged};
+use super::row::Trait::{self, NeedsDisk, OfMachine, OfMember, Secret, Uniform};
+use super::row::{Row, alias, common, config, encoding, fixed, no_flag, row, unchanged, with};
 use super::value::{backlog_size, hz, octal, percentiles, save_rules, shutdown_options, zone};
 use crate::dump::StreamFormat;
 use crate::dump::rdb_writer::FieldTtls;
@@ -47,6 +48,12 @@ macro_rules! table {
     };
 }
 
+impl Param {
+    pub(crate) fn has(&self, wanted: Trait) -> bool {
+        ROWS.get(self.index).is_some_and(|row| row.traits.contains(&wanted))
+    }
+}
+
 impl Setting {
     pub(crate) fn param(self) -> &'static Param {
         &PARAMS[self as usize]
@@ -59,8 +66,8 @@ impl Setting {
 
 // The deprecated `Id` has the indexes of the first rows, so new ones go behind `TrackingTableMaxKeys`.
 table! {
-    Maxmemory: common(row("Memory", ("maxmemory", "SIZE"), (Kind::Size { min: 0, max: u64::MAX }, "0"), (Scope::Node, Access::RunTime),
-        "Memory for keys and values: 256mb, 4gb; 0 is no limit\nDefault: 60 % of the cgroup's limit, or without one 25 % of the memory available at start; with `up` 256mb for each node. Entries, the index and large values count. Buffers of clients come on top, see --maxmemory-clients.")),
+    Maxmemory: with(&[OfMachine], common(row("Memory", ("maxmemory", "SIZE"), (Kind::Size { min: 0, max: u64::MAX }, "0"), (Scope::Node, Access::RunTime),
+        "Memory for keys and values: 256mb, 4gb; 0 is no limit\nDefault: 60 % of the cgroup's limit, or without one 25 % of the memory available at start; with `up` 256mb for each node. Entries, the index and large values count. Buffers of clients come on top, see --maxmemory-clients."))),
     MaxmemoryPolicy: common(row("Memory", ("maxmemory-policy", "NAME"), (Kind::Choice(Policy::NAMES), "allkeys-lru"), (Scope::Node, Access::RunTime),
         "Eviction policy when memory is full\nAs in Redis: allkeys- and volatile- with lru, lfu, lrm (least recently modified) or random, volatile-ttl, noeviction; and allkeys-s3fifo, which resists scans. volatile-* evict only keys with a TTL; with noeviction, writes fail with -OOM.")),
     MaxmemorySamples: row("Memory", ("maxmemory-samples", "NUMBER"), (Kind::Number { min: 1, max: 64 }, "10"), (Scope::Node, Access::RunTime),
@@ -69,8 +76,8 @@ table! {
         "How slowly the LFU counter of a key grows"),
     LfuDecayTime: row("Memory", ("lfu-decay-time", "NUMBER"), (Kind::Number { min: 0, max: i32::MAX as i64 }, "1"), (Scope::Node, Access::RunTime),
         "Minutes without use that lower an LFU counter by one; 0 disables this"),
-    Requirepass: row("Security", ("requirepass", "PASSWORD"), (Kind::Secret, ""), (Scope::Server, Access::RunTime),
-        "Password that clients must give with AUTH or HELLO\nOther users of the machine can see the command line: prefer --requirepass-file or the environment."),
+    Requirepass: with(&[Secret], row("Security", ("requirepass", "PASSWORD"), (Kind::Secret, ""), (Scope::Server, Access::RunTime),
+        "Password that clients must give with AUTH or HELLO\nOther users of the machine can see the command line: prefer --requirepass-file or the environment.")),
     ProtectedMode: common(row("Security", ("protected-mode", "yes|no"), (Kind::Bool, "yes"), (Scope::Server, Access::RunTime),
         "Without a password, refuse clients of other machines")),
     Maxclients: common(row("Network", ("maxclients", "NUMBER"), (Kind::Number { min: 1, max: u32::MAX as i64 }, "10000"), (Scope::Server, Access::RunTime),
@@ -128,8 +135,8 @@ table! {
     ClusterMode: row("Cluster", ("cluster-mode", "yes|no"), (Kind::Bool, "no"), (Scope::Coordinator, Access::Start),
         "Look like a Redis Cluster of one node that has all slots: yes or no\nFor applications whose client speaks to Redis Cluster only. Clients are told the address that they have connected to, or --cluster-announce."),
     Databases: no_flag(fixed("databases", Kind::Number { min: 1, max: i32::MAX as i64 }, "16")),
-    Port: no_flag(unchanged("port", Kind::Number { min: 0, max: 65_535 }, "0")),
-    Bind: no_flag(unchanged("bind", Kind::Text, "")),
+    Port: with(&[OfMember], no_flag(unchanged("port", Kind::Number { min: 0, max: 65_535 }, "0"))),
+    Bind: with(&[OfMember], no_flag(unchanged("bind", Kind::Text, ""))),
     IoThreads: no_flag(fixed("io-threads", Kind::Number { min: 1, max: 256 }, "1")),
     ClusterEnabled: no_flag(fixed("cluster-enabled", Kind::Bool, "no")),
     Loglevel: no_flag(config("loglevel", Kind::Choice(crate::logging::LEVELS), "notice")),
@@ -176,24 +183,24 @@ table! {
         "Compress cold values when memory runs short, before keys are evicted or writes refused; and snapshots\nWith no, values that are compressed already stay so until they are used and there is room."),
     SnapshotDir: common(row("Memory", ("snapshot-dir", "DIR"), (Kind::Text, ""), (Scope::Node, Access::Start),
         "Directory for snapshots: keys survive an orderly restart\nIt is created if necessary. Each node needs one of its own; `up` makes one inside for each of its nodes. Without it, no key is written to disk.")),
-    Save: row("Memory", ("save", "RULES"), (Kind::Form(save_rules), ""), (Scope::Node, Access::RunTime),
-        "When to save a snapshot: pairs of seconds and changes, such as \"3600 1 60 10000\"\nNeeds --snapshot-dir. A node outside a cluster that starts with rules loads its latest snapshot after a crash, which brings back values that were overwritten since."),
-    Appendonly: row("Memory", ("appendonly", "yes|no"), (Kind::Bool, "no"), (Scope::Node, Access::RunTime),
-        "Log all changes, so that keys survive a power cut\nNeeds --dir or --snapshot-dir."),
-    Appendfsync: row("Memory", ("appendfsync", "WHEN"), (Kind::Choice(&["everysec", "always", "no"]), "everysec"), (Scope::Node, Access::RunTime),
-        "When the log is synced: always, everysec or no\nWith always, replies wait for the disk, and a power cut loses nothing. With everysec, it loses the writes of two seconds at most. With no, the system decides."),
-    AutoAofRewritePercentage: row("Memory", ("auto-aof-rewrite-percentage", "PERCENT"), (Kind::Number { min: 0, max: i32::MAX as i64 }, "100"), (Scope::Node, Access::RunTime),
-        "By how much the log may grow before it is rewritten; 0 is without limit"),
-    AutoAofRewriteMinSize: row("Memory", ("auto-aof-rewrite-min-size", "SIZE"), (Kind::Size { min: 0, max: i64::MAX as u64 }, "67108864"), (Scope::Node, Access::RunTime),
-        "A smaller log is not rewritten automatically"),
-    Atomicity: row("Cluster", ("atomicity", "LEVEL"), (Kind::Choice(&["node", "transactions", "strict"]), "transactions"), (Scope::Shared, Access::RunTime),
-        "What is atomic across nodes: node, transactions or strict\nWith transactions: EXEC, scripts, and commands with several keys except MGET, MSET, DEL, UNLINK, EXISTS and TOUCH. With strict also those, and pipelined writes keep their order. With node nothing, as in a fixed list. At a coordinator, it holds for the whole cluster."),
-    Colocate: row("Cluster", ("colocate", "PREFIX"), (Kind::Form(Rules::normalize), ""), (Scope::Shared, Access::RunTime),
-        "Keep the keys and channels with this prefix on one node, such as bull:\nRepeat it, or separate up to 64 prefixes by spaces. At a coordinator, it holds for the whole cluster. Keys move when a prefix is added or removed, and their clients wait meanwhile."),
-    ColocateAuto: row("Cluster", ("colocate-auto", "yes|no"), (Kind::Bool, "yes"), (Scope::Shared, Access::RunTime),
-        "Keep a small prefix on one node when its transactions keep crossing nodes\nIts rule goes when the prefix grows, or a cluster-aware client uses the nodes. At a coordinator, it holds for the whole cluster."),
-    MinReplicasToWrite: alias("min-slaves-to-write", row("Cluster", ("min-replicas-to-write", "N"), (Kind::Number { min: 0, max: i32::MAX as i64 }, "0"), (Scope::Node, Access::RunTime),
-        "With 1, a node refuses writes while it has no standby in sync\nA node has at most one standby, so a higher number refuses all writes.")),
+    Save: with(&[NeedsDisk, OfMachine], row("Memory", ("save", "RULES"), (Kind::Form(save_rules), ""), (Scope::Node, Access::RunTime),
+        "When to save a snapshot: pairs of seconds and changes, such as \"3600 1 60 10000\"\nNeeds --snapshot-dir. A node outside a cluster that starts with rules loads its latest snapshot after a crash, which brings back values that were overwritten since.")),
+    Appendonly: with(&[NeedsDisk, OfMachine], row("Memory", ("appendonly", "yes|no"), (Kind::Bool, "no"), (Scope::Node, Access::RunTime),
+        "Log all changes, so that keys survive a power cut\nNeeds --dir or --snapshot-dir.")),
+    Appendfsync: with(&[OfMachine], row("Memory", ("appendfsync", "WHEN"), (Kind::Choice(&["everysec", "always", "no"]), "everysec"), (Scope::Node, Access::RunTime),
+        "When the log is synced: always, everysec or no\nWith always, replies wait for the disk, and a power cut loses nothing. With everysec, it loses the writes of two seconds at most. With no, the system decides.")),
+    AutoAofRewritePercentage: with(&[OfMachine], row("Memory", ("auto-aof-rewrite-percentage", "PERCENT"), (Kind::Number { min: 0, max: i32::MAX as i64 }, "100"), (Scope::Node, Access::RunTime),
+        "By how much the log may grow before it is rewritten; 0 is without limit")),
+    AutoAofRewriteMinSize: with(&[OfMachine], row("Memory", ("auto-aof-rewrite-min-size", "SIZE"), (Kind::Size { min: 0, max: i64::MAX as u64 }, "67108864"), (Scope::Node, Access::RunTime),
+        "A smaller log is not rewritten automatically")),
+    Atomicity: with(&[Uniform], row("Cluster", ("atomicity", "LEVEL"), (Kind::Choice(&["node", "transactions", "strict"]), "transactions"), (Scope::Shared, Access::RunTime),
+        "What is atomic across nodes: node, transactions or strict\nWith transactions: EXEC, scripts, and commands with several keys except MGET, MSET, DEL, UNLINK, EXISTS and TOUCH. With strict also those, and pipelined writes keep their order. With node nothing, as in a fixed list. At a coordinator, it holds for the whole cluster.")),
+    Colocate: with(&[Uniform], row("Cluster", ("colocate", "PREFIX"), (Kind::Form(Rules::normalize), ""), (Scope::Shared, Access::RunTime),
+        "Keep the keys and channels with this prefix on one node, such as bull:\nRepeat it, or separate up to 64 prefixes by spaces. At a coordinator, it holds for the whole cluster. Keys move when a prefix is added or removed, and their clients wait meanwhile.")),
+    ColocateAuto: with(&[Uniform], row("Cluster", ("colocate-auto", "yes|no"), (Kind::Bool, "yes"), (Scope::Shared, Access::RunTime),
+        "Keep a small prefix on one node when its transactions keep crossing nodes\nIts rule goes when the prefix grows, or a cluster-aware client uses the nodes. At a coordinator, it holds for the whole cluster.")),
+    MinReplicasToWrite: with(&[OfMachine], alias("min-slaves-to-write", row("Cluster", ("min-replicas-to-write", "N"), (Kind::Number { min: 0, max: i32::MAX as i64 }, "0"), (Scope::Node, Access::RunTime),
+        "With 1, a node refuses writes while it has no standby in sync\nA node has at most one standby, so a higher number refuses all writes."))),
     Standby: common(row("Cluster", ("standby", "yes|no"), (Kind::Bool, "no"), (Scope::Node, Access::Start),
         "Mirror another node, and take over if it fails\nNeeds --join, and as much --maxmemory as that node. The cluster chooses the node, and remembers when the two have changed roles.")),
     Zone: row("Cluster", ("zone", "NAME"), (Kind::Form(zone), ""), (Scope::Node, Access::Start),
@@ -222,8 +229,8 @@ table! {
         "How hash fields with a TTL are exported: redis, valkey, drop or refuse\nRedis and Valkey have no common format for them. It applies to `redis-cli --rdb`, and to `larder export` without --field-ttls."),
     ExportStreamFormat: row("Memory", ("export-stream-format", "CHOICE"), (Kind::Choice(&StreamFormat::NAMES), "refuse"), (Scope::Shared, Access::RunTime),
         "For whom streams with fields of a few rare lengths are exported: old, new or refuse\nRedis 8.8 and Valkey 9.1 read only the new format of these, earlier versions only the old one. It applies to `redis-cli --rdb`, to `larder export` without --stream-format, and to DUMP, which writes the old one instead of refusing."),
-    TlsPort: row("TLS", ("tls-port", "PORT"), (Kind::Number { min: 0, max: 65_535 }, "0"), (Scope::Server, Access::RunTime),
-        "Port for connections with TLS; 0 is none\nWith it, --port 0 turns the plain port off. A change needs a restart."),
+    TlsPort: with(&[OfMember], row("TLS", ("tls-port", "PORT"), (Kind::Number { min: 0, max: 65_535 }, "0"), (Scope::Server, Access::RunTime),
+        "Port for connections with TLS; 0 is none\nWith it, --port 0 turns the plain port off. A change needs a restart.")),
     TlsCertFile: row("TLS", ("tls-cert-file", "FILE"), (Kind::Text, ""), (Scope::Server, Access::RunTime),
         "Certificate of this server, followed by its chain\nAll files of TLS are read again when they change."),
     TlsKeyFile: row("TLS", ("tls-key-file", "FILE"), (Kind::Text, ""), (Scope::Server, Access::RunTime),

@@ -10,6 +10,26 @@ pub(crate) struct Row {
     pub(crate) value_name: &'static str,
     /// Whether the short screen shows it.
     pub(crate) is_common: bool,
+    pub(super) traits: &'static [Trait],
+}
+
+/// A property that only a few parameters have.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Trait {
+    /// All members must have the same value, so only the metadata of a cluster sets it.
+    Uniform,
+    /// Only a node knows whether it can be set, since it needs a directory.
+    NeedsDisk,
+    /// It describes a machine or its disk rather than the cache, so a backup leaves it out.
+    OfMachine,
+    /// It is an address, in which the members of one process differ.
+    OfMember,
+    /// Its value must not be logged.
+    Secret,
+}
+
+pub(super) const fn with(traits: &'static [Trait], row: Row) -> Row {
+    Row { traits, ..row }
 }
 
 pub(super) const fn row(
@@ -21,7 +41,7 @@ pub(super) const fn row(
 ) -> Row {
     let effect = Effect::Acts;
     let param = Param { index: 0, name, alias: "", kind, default, scope, access, effect, help };
-    Row { param, heading, value_name, is_common: false }
+    Row { param, heading, value_name, is_common: false, traits: &[] }
 }
 
 pub(super) const fn common(row: Row) -> Row {
@@ -33,7 +53,7 @@ pub(super) const fn alias(old: &'static str, row: Row) -> Row {
 }
 
 pub(super) const fn no_flag(param: Param) -> Row {
-    Row { param, heading: "", value_name: "", is_common: false }
+    Row { param, heading: "", value_name: "", is_common: false, traits: &[] }
 }
 
 /// Returns a parameter that only CONFIG SET changes.

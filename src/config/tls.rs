@@ -46,6 +46,10 @@ impl Config {
             .any(|setting| self.number_of(setting) != 0)
     }
 
+    pub(crate) fn loads_certificates(&self) -> bool {
+        self.uses_tls() && !self.tls.is_shared
+    }
+
     pub(crate) fn tls(&self) -> Arc<Loaded> {
         lock(&self.tls.loaded).clone()
     }
@@ -67,7 +71,7 @@ impl Config {
                 return Err(format!("a change of {} needs a restart", setting.param().name));
             }
         }
-        if self.uses_tls() {
+        if self.loads_certificates() {
             // First, so that a file that changes meanwhile is read again.
             let stamp = stamp(&wanted);
             let loaded = load(&wanted).map_err(|error| format!("{error:#}"))?;

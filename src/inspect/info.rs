@@ -296,7 +296,8 @@ pub(crate) fn full_memory(full: u64, limit: u64) -> u64 {
 }
 
 fn persistence_section(server: &Server, keyspace: &Keyspace<'_>, out: &mut String) -> Written {
-    writeln!(out, "loading:0\r\nasync_loading:0\r\ncurrent_cow_size:0\r")?;
+    writeln!(out, "loading:{}\r", u8::from(server.phase() == crate::state::Phase::Loading))?;
+    writeln!(out, "async_loading:0\r\ncurrent_cow_size:0\r")?;
     let status = server.saves.status();
     writeln!(out, "rdb_changes_since_last_save:{}\r", server.unsaved_changes(keyspace))?;
     writeln!(out, "rdb_bgsave_in_progress:{}\r", u8::from(status.is_in_progress()))?;

@@ -286,6 +286,9 @@ impl<N: Connections> Driver<N> {
     }
 
     fn take(&mut self, event: Event) {
+        if !self.server.process.admits(event.member()) {
+            return;
+        }
         match event {
             Event::Asked(id, Request::Heartbeat(heartbeat), channel) => {
                 self.heartbeat(id, heartbeat, channel);

@@ -3,17 +3,19 @@
 
 pub(super) mod format;
 
+pub(super) use crate::durable::deferred::replace;
+
 use super::tasks::spawn_blocking;
 use super::wire::node_id;
 use crate::cluster::metadata::Metadata;
 use crate::cluster::{ClusterId, ClusterTable, NodeId};
-use crate::durable::{Draft, create_directory, sync_directory};
+use crate::durable::{Draft, create_directory, open_lock, sync_directory};
 use anyhow::{Context, Result, anyhow};
 use libp2p::identity::Keypair;
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use std::fs::{File, OpenOptions, TryLockError};
+use std::fs::{File, TryLockError};
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -77,8 +79,7 @@ impl DataDir {
         let path = PathBuf::from(path);
         // The last incarnation may have ended between renaming a file and syncing the directory.
         sync_directory(&path).with_context(what)?;
-        let lock = OpenOptions::new().create(true).append(true).open(path.join("lock"));
-        let lock = lock.with_context(what)?;
+        let lock = open_lock(&path.join("lock")).with_context(what)?;
         match lock.try_lock() {
             Ok(()) => {
                 let data = DataDir { path, _lock: lock, noting: Mutex::default() };
@@ -95,7 +96,7 @@ impl DataDir {
     }
 
     /// Returns where it is.
-    pub(super) fn path(&self) -> &Path {
+    pub(crate) fn path(&self) -> &Path {
         &self.path
     }
 
@@ -180,7 +181,7 @@ impl DataDir {
     }
 
     /// Returns the metadata: the original if this coordinator decides alone, otherwise a copy.
-    pub(super) fn metadata(&self) -> Result<Metadata> {
+    pub(crate) fn metadata(&self) -> Result<Metadata> {
         let help = "replace it by the same file of another member";
         Ok(self.read(METADATA, help)?.unwrap_or_default())
     }
@@ -194,17 +195,15 @@ impl DataDir {
         }
     }
 
-    /// Removes some settings, and perhaps the users. No member of the cluster may be running.
-    pub(crate) fn forget_metadata(
+    /// Changes the metadata, or a member's copy of it. No member of the cluster may be running.
+    pub(crate) fn edit_metadata(
         &self,
-        is_meant: impl Fn(&str) -> bool,
-        with_users: bool,
+        edit: impl Fn(&mut Metadata),
         is_original: bool,
     ) -> Result<()> {
         let stored = self.metadata()?;
         let mut metadata = stored.clone();
-        metadata.settings.retain(|name, _| !is_meant(name));
-        metadata.users.take_if(|_| with_users);
+        edit(&mut metadata);
         if metadata == stored {
             return Ok(());
         }
@@ -213,15 +212,12 @@ impl DataDir {
         self.write(METADATA, &metadata)
     }
 
-    pub(crate) fn has_users(&self) -> Result<bool> {
-        Ok(self.metadata()?.users.is_some())
-    }
-
     pub(crate) fn member_id(&self) -> Result<NodeId> {
         Ok(node_id(&self.identity()?.public().to_peer_id()))
     }
 
-    /// Makes it the directory of a member that has never had a cluster. The table goes last: it tells that this is to do.
+    /// Makes it the directory of a member that has never had a cluster. The slot table is deleted last: after a
+    /// crash in between, the next start finds the table and repeats the cleanup.
     pub(crate) fn forget_cluster(&self) -> Result<()> {
         for name in [CLUSTER, COORDINATORS, METADATA, GROUP, TABLE] {
             let path = self.path.join(name);
@@ -331,11 +327,6 @@ impl DataDir {
 /// Returns the number of an incarnation that is not stored: the time in milliseconds since 1970.
 pub(super) fn incarnation_now() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(1, |time| time.as_millis() as u64).max(1)
-}
-
-/// Replaces a file atomically and durably.
-pub(super) fn replace(path: &Path, bytes: &[u8]) -> Result<()> {
-    draft(path, bytes).and_then(Draft::commit).with_context(|| not_written(path))
 }
 
 fn draft(path: &Path, bytes: &[u8]) -> std::io::Result<Draft> {

@@ -4,6 +4,7 @@
 use crate::cluster::SlotSet;
 use crate::cluster::tenures::{Provenance, SERVED, Source};
 use crate::config::Setting;
+use crate::durable::deferred;
 use crate::journal::{Damaged, frame};
 use crate::server::Server;
 use crate::snapshot::{self, Found};
@@ -93,7 +94,10 @@ impl MemberFile {
     pub(super) fn retire(&mut self) {
         self.found = None;
         if self.server.saves.directory().is_some() {
-            self.begin(Work::Retire, |server| snapshot::consume_final(server));
+            self.begin(Work::Retire, |server| {
+                let server = server.clone();
+                deferred::run(move || snapshot::consume_final(&server))
+            });
         }
     }
 

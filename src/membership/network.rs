@@ -7,6 +7,7 @@ pub(super) mod connections;
 mod discovery;
 mod drivers;
 mod failure_log;
+mod in_process;
 mod muxer;
 mod preface;
 mod probes;
@@ -108,6 +109,15 @@ pub(super) struct Network {
     checked: Instant,
 }
 
+/// Checks that nobody listens on a port, since libp2p would share it with another process.
+pub(super) fn check_free(addr: SocketAddr) -> std::io::Result<()> {
+    if crate::net::in_process::is_private(addr) {
+        Ok(())
+    } else {
+        TcpListener::bind(addr).map(drop)
+    }
+}
+
 impl Network {
     /// Listens, and starts to look for other members. `known` are addresses of coordinators, `hosts` those of other
     /// members. Must be called on the runtime that will run it.
@@ -138,8 +148,7 @@ impl Network {
                  another one by --cluster-addr HOST:PORT"
             )
         };
-        // libp2p would share the port with another process.
-        drop(TcpListener::bind(addr).with_context(taken)?);
+        check_free(addr).with_context(taken)?;
         let listener = swarm.listen_on(multiaddr(addr)).with_context(taken)?;
         Ok(Network {
             swarm,

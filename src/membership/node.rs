@@ -148,7 +148,7 @@ impl Driver {
             server.config.number_of(Setting::Standby) != 0,
             server.config.text_of(Setting::Zone),
         );
-        if cluster.has_sibling.load(Relaxed) {
+        if server.process.is_server() && server.process.nodes().len() > 1 {
             lease.set_machine(cluster.card().machine);
         }
         file.found().into_iter().for_each(|provenance| lease.bring(provenance.clone()));
@@ -275,6 +275,9 @@ impl Driver {
     }
 
     fn take(&mut self, event: Event) {
+        if !self.server.process.admits(event.member()) {
+            return;
+        }
         let now = now_ms();
         if let Event::Answered(..) = event {
             self.answered_ms = now;

@@ -10,7 +10,7 @@ use super::pending::{Pending, PendingLimits, Registration};
 use super::timers::{self, sleep};
 use super::{Client, DENIED, Role, Server};
 use crate::config::Setting;
-use crate::net::StdStream;
+use crate::net::{StdStream, in_process, reachable};
 use crate::resp::Error;
 use crate::state::TOO_MANY_CLIENTS;
 use std::io::{ErrorKind, Read, Write};
@@ -44,9 +44,12 @@ pub(super) struct Newcomer {
 impl Newcomer {
     /// Returns whether protected mode applies to it.
     fn is_foreign(&self, server: &Server) -> bool {
+        let is_protected =
+            |it: &Server| it.config.is_yes(Setting::ProtectedMode) && !it.has_password();
         self.ip.is_some_and(|ip| !ip.to_canonical().is_loopback())
-            && server.config.is_yes(Setting::ProtectedMode)
-            && !server.has_password()
+            && is_protected(server)
+            && (!server.is_sentinel()
+                || server.process.coordinator().is_some_and(|it| is_protected(&it)))
     }
 
     /// Waits for its first bytes, and returns whether they are the login of a member, which is sent in one piece.
@@ -115,6 +118,19 @@ pub(super) fn admit(
         None => newcomer.refuse_as_surplus(server),
     }
     None
+}
+
+/// Lets the other members of a server connect to one of its nodes without TCP.
+pub(super) fn admit_own_members(server: &Arc<Server>, handles: &Arc<[WorkerHandle]>) {
+    let Some(node) = server.member().filter(|_| server.process.is_server()) else { return };
+    for addr in [node.address.clone()].into_iter().chain(server.addr().as_ref().map(reachable)) {
+        let (server, handles, local) = (server.clone(), handles.clone(), addr.clone());
+        in_process::listen(addr, move |stream| {
+            let (stream, peer) = (StdStream::Unix(stream), "127.0.0.1:0".to_owned());
+            let newcomer = Newcomer { stream, peer, local: local.clone(), ip: None };
+            !server.is_stopping() && give(&server, &handles, newcomer.register(&server).1)
+        });
+    }
 }
 
 /// Admits a connection beyond the limits, and closes it unless it logs in as a member.

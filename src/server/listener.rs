@@ -79,6 +79,11 @@ impl Listeners {
         Ok(Listeners { tcp, tls, unix, unix_path, addr: local })
     }
 
+    /// Returns no sockets, for a member that only its own process reaches at this address.
+    pub(crate) fn none(addr: SocketAddr) -> Self {
+        Listeners { tcp: Vec::new(), tls: Vec::new(), unix: None, unix_path: None, addr }
+    }
+
     /// Returns the IP addresses on which it listens, separated by spaces.
     pub(crate) fn hosts(&self) -> String {
         let further = if self.tcp.is_empty() { &self.tls } else { &self.tcp }.iter().skip(1);

@@ -1,12 +1,13 @@
-//! Requests that depend on the metadata of a cluster: those that edit it, and all while it is in doubt.
+//! Requests that depend on the metadata of a cluster: those that edit it, and all while it is in doubt. The same
+//! checks hold requests back while a server loads its keys.
 
 use super::replies::Replies;
 use super::timers::sleep;
 use crate::cluster::metadata::Edit;
 use crate::cluster::{LEASE_MS, MARGIN_MS};
-use crate::command::{self, Found, NOT_UPGRADED, flag};
+use crate::command::{self, Found, NOT_UPGRADED, Route, flag};
 use crate::resp::{Args, Error, Output, Reply};
-use crate::state::{IN_DOUBT, Role, Server, Session};
+use crate::state::{IN_DOUBT, Phase, Role, Server, Session};
 use crate::stats::WorkerStats;
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -19,13 +20,26 @@ const FIRST_GRANT: Duration = Duration::from_millis(LEASE_MS + MARGIN_MS);
 /// Interval at which requests are retried meanwhile.
 const RETRY: Duration = Duration::from_millis(10);
 
-/// Returns whether a client may have other rights than this server knows. Must be called after its requests were read.
+const LOADING: Error = Error::new("LOADING Redis is loading the dataset in memory");
+
+/// Returns whether the requests of a client may have to wait or be refused: the server withholds its keys, or the client
+/// may have other rights than this member knows. Must be called after the requests were read.
 #[inline]
 pub(super) fn is_in_doubt(server: &Server, session: &Session) -> bool {
+    let is_client = || !(session.is_internal() || session.client.is_inner());
     // A client that has logged in while there was doubt is killed before the doubt ends.
     server.metadata.is_guarded()
-        && !(session.is_internal() || session.client.is_inner())
+        && is_client()
         && (server.metadata.is_in_doubt() || session.client.is_killed())
+        || server.withholds_keys() && is_client()
+}
+
+/// Returns whether a command works while the server withholds its keys. An operator may need it to end that.
+fn works_without_keys(found: Found) -> bool {
+    let row = found.row;
+    matches!(found.full_name, "larder|stats" | "config|set" | "shutdown")
+        || row.route == Route::Authority
+        || row.route == Route::Local && (row.has(flag::LOADING) || row.has(flag::ADMIN))
 }
 
 /// Returns whether a command only sets up a connection, or helps to find out what is wrong.
@@ -48,7 +62,18 @@ fn is_diagnostic(server: &Server, found: Found) -> bool {
 
 /// Returns why a client whose rights are in doubt may not use a command, if so.
 pub(super) fn refusal(server: &Server, session: &Session, found: Found) -> Option<Error> {
-    if is_diagnostic(server, found) || !session.is_authenticated() {
+    let is_withheld = server.withholds_keys();
+    // As in Redis, PING tells whether the server is ready.
+    let is_probe = is_withheld && found.full_name == "ping";
+    if is_diagnostic(server, found) && !is_probe || !session.is_authenticated() {
+        return None;
+    }
+    let knows_rights = !server.metadata.is_in_doubt() && !session.client.is_killed();
+    if is_withheld {
+        return (is_probe || !knows_rights || !works_without_keys(found)).then_some(LOADING);
+    }
+    if knows_rights && server.process.is_server() {
+        // The server has finished loading since the request was read.
         return None;
     }
     Some(if found.row.keys.is_none() || server.metadata.is_leased() {
@@ -58,7 +83,8 @@ pub(super) fn refusal(server: &Server, session: &Session, found: Found) -> Optio
     })
 }
 
-/// Returns whether a request of such a client waits for the first grant, and if so, has it retried.
+/// Returns whether a request of such a client waits, and if so, has it retried. It waits in the first moments of a
+/// start, and while a lone server saves for its stop.
 pub(super) fn postpone(server: &Server, session: &Session, found: Found, args: Args<'_>) -> bool {
     let patience = match server.role {
         Role::Coordinator => FIRST_GRANT,
@@ -67,9 +93,10 @@ pub(super) fn postpone(server: &Server, session: &Session, found: Found, args: A
     };
     // Its user may be one that this member has yet to learn of.
     let names_user = matches!((found.full_name, args.len()), ("auth", 3) | ("hello", 5..));
-    let waits = (names_user && !server.metadata.is_leased()
+    let waits = (names_user && !server.metadata.is_leased() && server.metadata.is_in_doubt()
         || refusal(server, session, found).is_some())
-        && server.started.elapsed() < patience
+        && (server.started.elapsed() < patience
+            || server.withholds_keys() && server.phase() == Phase::Draining)
         && !server.is_stopping();
     if waits {
         retry_soon(session);

@@ -2,6 +2,7 @@
 //! first one also accepts connections and runs periodic tasks.
 
 use super::acceptor::accept;
+use super::admission::admit_own_members;
 use super::attendant::Attendant;
 use super::balance::Balancer;
 use super::connection::Worker;
@@ -64,6 +65,7 @@ where
     let listeners = Arc::new(listeners);
     server.attendant.get_or_init(|| Box::new(Attendant::new(&server, &listeners, handles.clone())));
     heartbeats::start(&server);
+    admit_own_members(&server, &handles);
     let mut listeners = Some(listeners);
     let mut threads = Vec::new();
     let (failed, failures) = sync_channel(server.workers);

@@ -43,7 +43,9 @@ pub(super) fn start(
             listeners.into_iter().map(TcpListener::from_std).collect::<io::Result<_>>()?;
         runtime.spawn(accept(server.clone(), listeners, handles));
     }
-    runtime.spawn(watch(server.clone()));
+    if server.config.loads_certificates() {
+        runtime.spawn(watch(server.clone()));
+    }
     std::thread::Builder::new().name("tls".to_owned()).spawn(move || {
         runtime.block_on(server.stopped());
         runtime.shutdown_background();

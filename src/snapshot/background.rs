@@ -4,6 +4,7 @@ use super::directory::{self, LATEST, LOG};
 use super::kept::{self, Known};
 use super::save::{Content, NO_KEYS, save};
 use crate::config::Setting;
+use crate::durable::deferred;
 use crate::slot::SlotSet;
 use crate::state::{Saved, Server};
 use anyhow::{Context, Result, ensure};
@@ -50,7 +51,7 @@ fn run(server: &Server) {
 }
 
 fn is_suspended(server: &Server) -> bool {
-    server.is_stopping() || server.saves.is_suspended.load(Relaxed)
+    server.is_stopping() || server.saves.is_suspended.load(Relaxed) || deferred::is_active()
 }
 
 /// Returns whether a rule asks for a save, this long after the last one.
@@ -81,6 +82,9 @@ fn is_moving(server: &Server) -> bool {
 }
 
 fn save_latest(server: &Server) -> Result<Saved> {
+    if let Some(why) = deferred::reason() {
+        anyhow::bail!(why);
+    }
     ensure!(
         !is_moving(server),
         "slots are moving; try again when `larder cluster status` shows none"

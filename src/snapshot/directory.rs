@@ -1,11 +1,10 @@
 //! The files in a node's `--snapshot-dir`, and its lock.
 
-use crate::durable::{Draft, create_directory, sync_directory};
+use crate::durable::{Draft, create_directory, deferred, open_lock, sync_directory};
 use crate::state::Server;
 use anyhow::{Context, Result, bail};
 use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -47,8 +46,7 @@ pub(crate) fn is_used(directory: &Path) -> bool {
 pub(super) fn lock(directory: &Path) -> Result<File> {
     let unusable = || format!("cannot use {} for snapshots (--snapshot-dir)", directory.display());
     create_directory(directory, 0o700).with_context(unusable)?;
-    let file = File::options().append(true).create(true).mode(0o600).open(directory.join(LOCK));
-    let file = file.with_context(unusable)?;
+    let file = open_lock(&directory.join(LOCK)).with_context(unusable)?;
     // SHUTDOWN returns before the final snapshot is written, so a script may start the next process that early.
     let (mut since, mut written) = (Instant::now(), None);
     while let Err(error) = file.try_lock() {
@@ -68,7 +66,7 @@ pub(super) fn lock(directory: &Path) -> Result<File> {
         std::thread::sleep(Duration::from_millis(20));
     }
     // This also finds a directory that cannot be written now, and not at the stop.
-    for name in [FINAL, LATEST, LOG] {
+    for name in [FINAL, LATEST, LOG].into_iter().filter(|_| !deferred::is_active()) {
         draft(directory, name).with_context(unusable)?;
     }
     Ok(file)

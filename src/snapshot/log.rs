@@ -5,11 +5,13 @@
 
 mod file;
 
+pub(crate) use file::LOG_ROOM_BYTES;
+
 use super::directory::{self, LATEST, LOG};
 use super::format::Rounds;
 use super::kept;
 use crate::config::Setting;
-use crate::durable::Draft;
+use crate::durable::{Draft, deferred};
 use crate::state::replication::Outflow;
 use crate::state::{LogFailure, Server, SyncPolicy};
 use anyhow::{Context, Result, anyhow, ensure};
@@ -36,7 +38,25 @@ pub(super) fn is_wanted(server: &Server) -> bool {
 
 /// Starts the thread, for a node that does not serve yet. If it is to have a log, that has all keys when this returns.
 /// `loaded` is that of an earlier process, if the node has exactly its keys.
-pub(super) fn start(server: &Arc<Server>, mut loaded: Option<Rounds>) -> Result<()> {
+/// A lone server on a full disk does this only when there is room.
+pub(super) fn start(server: &Arc<Server>, loaded: Option<Rounds>) -> Result<()> {
+    let evicted =
+        |server: &Server| server.store.as_ref().map(|it| it.lock_none(0, 0).stats().evicted);
+    let (server, evicted_before) = (server.clone(), evicted(server));
+    deferred::run(move || {
+        if server.log.thread.lock().is_some() {
+            return Ok(());
+        }
+        // The old log would bring back a key that was evicted meanwhile, even after a client has deleted it.
+        let is_current = !is_wanted(&server) || evicted(&server) == evicted_before;
+        start_thread(&server, loaded.clone().filter(|_| is_current)).inspect_err(|_| {
+            finish_log(&server);
+            server.log.is_ending.store(false, SeqCst);
+        })
+    })
+}
+
+fn start_thread(server: &Arc<Server>, mut loaded: Option<Rounds>) -> Result<()> {
     let is_wanted = is_wanted(server);
     server.reconsider_log();
     if let Some(rounds) = loaded.take_if(|_| !is_wanted) {

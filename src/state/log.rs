@@ -3,6 +3,7 @@
 
 use super::replication::{Keeper, Outflow, Replication, Verdict};
 use crate::config::{Config, Setting};
+use crate::durable::deferred;
 use crate::resp::Error;
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -102,11 +103,16 @@ impl Log {
 
     #[inline(always)]
     pub(super) fn check_writable(&self) -> Result<(), Error> {
-        if self.is_failing.load(SeqCst) { self.refusal() } else { Ok(()) }
+        if self.is_failing.load(SeqCst) || deferred::is_active() { self.refusal() } else { Ok(()) }
     }
 
     #[cold]
     fn refusal(&self) -> Result<(), Error> {
+        if let Some(why) = deferred::reason() {
+            return Err(Error::from(format!(
+                "MISCONF This server {why}. Writes are refused until the disk has room"
+            )));
+        }
         let Some(LogFailure::Full(why) | LogFailure::Broken(why)) = self.status().failure else {
             return Ok(());
         };

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The top-level modules. Each depends only on those after it. `src/lib.rs` lists the same order.
 const ROOMS: [&str; 32] = [
     "cli",
-    "start",
+    "process",
     "client",
     "metrics",
     "membership",

@@ -2,13 +2,13 @@
 
 use super::directives::{Meaning, name_of};
 use super::redis;
+use crate::cli::options::{has_address_flags, of_process};
 use crate::cli::variables::DIRECTIVE;
 use crate::config::find;
 use crate::config_file::{COMMAND_LINE, Location};
 use crate::dump::aof::RedisFiles;
+use crate::process::{Options, file::Loaded};
 use crate::snapshot;
-use crate::start::file::Loaded;
-use crate::start::has_address_flags;
 use anyhow::{Result, bail};
 use clap::builder::Resettable;
 use clap::parser::ValueSource;
@@ -38,7 +38,9 @@ pub(super) fn merge(
     merger.check()?;
     merger.choose_snapshots(&location.base);
     merger.remark();
-    Ok(Loaded { matches: merger.matches()?, content: merger.file.content })
+    let options = of_process(role.get_name(), &merger.matches()?);
+    let content = merger.file.content;
+    Ok(Loaded { options: Options { is_unix_only: content.is_unix_only, ..options }, content })
 }
 
 fn explicit(

@@ -3,14 +3,14 @@
 use crate::command::row::Context;
 use crate::command::users::{replace, require_password};
 use crate::config::{
-    Access, Config, Effect, Kind, LOG_NEEDS_LEVEL, PARAMS, Param, Scope, Setting, asks_for_log,
-    find_named,
+    Access, Config, Effect, Kind, LOG_NEEDS_LEVEL, PARAMS, Param, Scope, Setting, Trait,
+    asks_for_log, find_named,
 };
 use crate::config_file::{FILE, with_path};
 use crate::glob::Pattern;
 use crate::logging;
 use crate::resp::{Args, Error, Reply};
-use crate::state::{Role, Server};
+use crate::state::{NODE_CLIENTS_MIN, Process, Role, Server};
 use std::sync::atomic::Ordering::Relaxed;
 
 /// Returns whether a parameter applies to this server. A coordinator asks its nodes for the others.
@@ -18,12 +18,8 @@ pub(crate) fn is_own(server: &Server, param: &Param) -> bool {
     match server.role {
         Role::Node => param.scope != Scope::Coordinator,
         // Tools expect a value for these, even if no node is up.
-        Role::Coordinator => param.scope != Scope::Node || needs_disk(param),
+        Role::Coordinator => param.scope != Scope::Node || param.has(Trait::NeedsDisk),
     }
-}
-
-fn needs_disk(param: &Param) -> bool {
-    Setting::Save.is(param) || Setting::Appendonly.is(param)
 }
 
 pub(crate) fn get(
@@ -101,8 +97,47 @@ pub(crate) fn set(
     Ok(())
 }
 
-/// Sets parameters of this server, and makes them take effect.
+/// Sets parameters of a member, and makes them take effect. In `larder server`, those that the cluster does not store
+/// hold for the whole process, whichever of its ports got the request.
 pub(crate) fn reconfigure(server: &Server, mut changes: Vec<(&Param, &str)>) -> Result<(), Error> {
+    check_level(server, &mut changes)?;
+    if server.process.is_server() {
+        let own = changes.extract_if(.., |(param, _)| param.is_of_cluster()).collect();
+        reconfigure_process(&server.process, &changes)?;
+        changes = own;
+    }
+    apply(server, changes, true)
+}
+
+/// Sets parameters on all members of a process to which they apply.
+pub(crate) fn reconfigure_process(
+    process: &Process<Server>,
+    changes: &[(&Param, &str)],
+) -> Result<(), Error> {
+    let _configuring = process.configuring.lock();
+    let coordinator = process.coordinator();
+    for member in process.members() {
+        let is_inner = member.role == Role::Node && coordinator.is_some();
+        let is_kept = |param: &Param, value: &str| {
+            param.has(Trait::OfMember)
+                || Setting::Maxclients.is(param)
+                    && value.parse().is_ok_and(|most: u64| most < NODE_CLIENTS_MIN)
+        };
+        let mut own = changes.to_vec();
+        own.retain(|(param, value)| is_own(&member, param) && !(is_inner && is_kept(param, value)));
+        check_level(&member, &mut own)?;
+        apply(&member, own, true)?;
+    }
+    if let Some((sentinel, coordinator)) = process.sentinel().zip(coordinator) {
+        sentinel
+            .config
+            .set_number_of(Setting::Maxclients, coordinator.config.number_of(Setting::Maxclients));
+    }
+    Ok(())
+}
+
+/// Refuses changes that need a cluster or a higher feature level. Removes those that only the cluster makes.
+fn check_level(server: &Server, changes: &mut Vec<(&Param, &str)>) -> Result<(), Error> {
     for (param, value) in changes.extract_if(.., |(param, _)| param.is_uniform()) {
         let reason = match server.cluster_handle() {
             _ if param.normalize(value) == Ok(server.value_in_force(param)) => continue,
@@ -120,10 +155,10 @@ pub(crate) fn reconfigure(server: &Server, mut changes: Vec<(&Param, &str)>) -> 
     {
         return Err(failed(param.name, LOG_NEEDS_LEVEL));
     }
-    apply(server, changes, true)
+    Ok(())
 }
 
-/// Does the same for a parameter that the cluster has set or unset.
+/// Applies a parameter that the cluster has set or unset.
 pub(crate) fn adopt_setting(server: &Server, param: &Param, value: &str) -> Result<(), Error> {
     apply(server, vec![(param, value)], !is_kept_by_cluster(server))
 }
@@ -141,7 +176,7 @@ fn apply(
     let config = &server.config;
     let level = config.number_of(Setting::Loglevel);
     // Only the nodes know whether they can save.
-    changes.retain(|(param, _)| server.role == Role::Node || !needs_disk(param));
+    changes.retain(|(param, _)| server.role == Role::Node || !param.has(Trait::NeedsDisk));
     if let Some((param, _)) =
         changes.iter().find(|(param, value)| config.lacks_snapshot_dir(param, value))
     {
@@ -181,7 +216,7 @@ fn apply(
     Ok(())
 }
 
-fn note_for_rewrite(server: &Server, param: &Param, value: &str) {
+pub(super) fn note_for_rewrite(server: &Server, param: &Param, value: &str) {
     let Some(file) = FILE.get().filter(|_| is_own(server, param)) else { return };
     // The file of `up` has the values of its coordinator, where that has any.
     let is_in_file = file.is_of_node || server.role != Role::Node || param.scope == Scope::Node;

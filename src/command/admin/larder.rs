@@ -251,6 +251,11 @@ pub(crate) fn alive(
     check_coordinator(cx)?;
     let (name, client) = (String::from_utf8_lossy(args.at(2)), &cx.session.client);
     let (heard, patience_ms) = (number(args.at(3))?, number(args.at(4))?);
+    let process = &cx.server.process;
+    if process.is_alone() && process.members().iter().all(|member| member.run_id != name) {
+        // The lease of another process's links must expire while this one is paused.
+        process.set_alone(false);
+    }
     let now = cx.server.coordinators.alive(&name, heard, patience_ms, client)?;
     reply.int(now as i64);
     Ok(())

@@ -1,10 +1,11 @@
 //! The requests that read and edit the metadata of a cluster: users, settings and the feature level.
 
 use super::NO_MEMBER;
-use super::config::{changes, reconfigure};
+use super::config::{changes, note_for_rewrite, reconfigure};
 use crate::cluster::metadata::{Edit, LEVEL};
 use crate::command::is_logging;
 use crate::command::row::Context;
+use crate::command::users::password_change;
 use crate::config::{Param, Setting, asks_for_log, find};
 use crate::resp::{Args, Error, Reply};
 use crate::state::{Role, Server};
@@ -30,6 +31,19 @@ pub(crate) fn edit(server: &Server, args: Args<'_>) -> Result<Option<Edit>, Erro
     }
     let mut changes = changes(&server.config, args)?;
     let edit = edit_of(server, &changes);
+    if edit.is_none()
+        && let Some(at) = changes.iter().position(|(param, _)| Setting::Requirepass.is(param))
+        && let Some(coordinator) =
+            server.process.coordinator().filter(|_| server.process.is_alone())
+        && server.users.default_user().is_defined()
+    {
+        // As in Redis, the password of a lone server replaces those of the user `default`, which is stored.
+        let (param, password) = changes.remove(at);
+        reconfigure(server, changes)?;
+        coordinator.config.set(param, password)?;
+        note_for_rewrite(&coordinator, param, password);
+        return Ok(Some(Edit::Users(password_change(password))));
+    }
     if edit.is_some() {
         changes.retain(|(param, _)| !param.is_of_cluster());
         reconfigure(server, changes)?;

@@ -41,6 +41,9 @@ const HEARTBEATS: u32 = 8;
 const PROBES: u32 = 4;
 /// The shortest time that a node may be silent. Less would be too short for a heartbeat.
 const PATIENCE_MIN: Duration = Duration::from_millis(50);
+/// How long a node of the same server may be silent: in effect, forever. It cannot die or be cut off by itself, so
+/// giving up would only fail requests that a moment's wait answers.
+const OWN_PATIENCE: Duration = Duration::from_secs(20 * 86_400);
 /// The kernel of a running node acknowledges data however busy the node is. If it does not do so for this many times
 /// `backend-timeout-ms`, the link's network path is broken, even if that of the control link is not.
 const UNCONFIRMED_MAX: u32 = 10;
@@ -413,8 +416,10 @@ impl Control {
             worker: self.worker.clone(),
         });
         *self.lag() = Lag::default();
+        let process = &self.server.process;
+        let is_own = process.is_server() && self.id.is_some_and(|id| process.has_member(id));
         while !self.is_abandoned() {
-            let patience = self.patience();
+            let patience = if is_own { OWN_PATIENCE } else { self.patience() };
             let words = [heard.to_string(), patience.as_millis().to_string()];
             let request: Vec<&[u8]> = if has_leases {
                 let [heard, patience] = [words[0].as_bytes(), words[1].as_bytes()];
@@ -478,7 +483,7 @@ impl Control {
             if self.is_up() {
                 tokio::select! {
                     // So an idle coordinator wakes up once for the heartbeats to all nodes.
-                    () = sleep_to_multiple(patience / HEARTBEATS) => {}
+                    () = sleep_to_multiple(self.patience() / HEARTBEATS) => {}
                     () = self.nudge.notified() => {}
                 }
             } else {

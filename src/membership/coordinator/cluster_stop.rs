@@ -34,7 +34,9 @@ impl<N: Connections> Driver<N> {
     /// Handles an order that was given at this coordinator.
     pub(super) fn order_stop(&mut self, (order, is_shutdown): (Order, bool)) {
         (self.stop.heard_ms, self.stop.next_ms) = (now_ms(), Some(0));
-        if is_shutdown && (self.decides.is_none() || self.cluster.has_other_processes()) {
+        if is_shutdown
+            && (self.decides.is_none() || self.server.process.has_others_in(&self.cluster))
+        {
             return self.stop_own_nodes(order);
         }
         self.stop.has_client |= !is_shutdown;
@@ -47,14 +49,14 @@ impl<N: Connections> Driver<N> {
     fn stop_own_nodes(&mut self, order: Order) {
         self.cluster.stop.progress.lock().take_if(|it| it.number == order.number);
         // Without another coordinator, the nodes that got the keys could neither serve them, nor hand them on.
-        let saves = self.cluster.own_nodes.get().is_some_and(|(_, saves)| *saves);
+        let saves = self.server.process.saves();
         let has_tenures = self.follower.cluster_table().has_tenures();
         let is_last = saves && has_tenures && self.network.coordinators().is_empty();
         if is_last || order.is_forced && self.stop.follows_nodes {
             return self.server.stop();
         }
         self.stop.follows_nodes = true;
-        for node in self.cluster.own_nodes.get().into_iter().flat_map(|(nodes, _)| nodes) {
+        for node in self.server.process.nodes().iter().filter_map(|node| node.member()) {
             node.end();
         }
     }
@@ -76,12 +78,7 @@ impl<N: Connections> Driver<N> {
         self.announce_stop(now);
         if self.stop.follows_nodes {
             self.stop.next_ms = Some(now + INTERVAL_MS);
-            if self
-                .cluster
-                .own_nodes
-                .get()
-                .is_none_or(|(nodes, _)| nodes.iter().all(|it| it.has_ended()))
-            {
+            if self.server.process.have_nodes_ended() {
                 self.server.stop();
             }
             return;

@@ -249,6 +249,10 @@ impl Replica {
                 // A reload may have changed them since the start.
                 self.own_users = self.server.users.text();
             }
+            if self.server.process.is_alone() {
+                // Its files have become the stored users. A `default` that is removed from these must not come back.
+                self.own_users.clear();
+            }
             self.apply_users(&next, next.stamp.restores != last.stamp.restores)?;
         }
         if next.settings != last.settings {

@@ -29,6 +29,20 @@ pub(crate) enum Event {
     Probed(NodeId, bool),
 }
 
+impl Event {
+    /// Returns the other member that the event is about.
+    pub(crate) fn member(&self) -> NodeId {
+        match *self {
+            Event::Asked(id, ..)
+            | Event::Answered(id, _)
+            | Event::Coordinator(id)
+            | Event::Rival(id)
+            | Event::Closed(id)
+            | Event::Probed(id, _) => id,
+        }
+    }
+}
+
 /// Who is at an address that `--join` names.
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum Occupant {

@@ -1,7 +1,7 @@
 //! Finds out whether a silent node has ended: then its machine refuses connections to its port for clients.
 
 use crate::cluster::NodeId;
-use crate::net::names;
+use crate::net::{in_process, names};
 use std::collections::btree_map::{BTreeMap, Entry};
 use std::io::ErrorKind;
 use std::time::{Duration, Instant};
@@ -36,6 +36,9 @@ impl Probes {
 
 /// Returns whether all addresses of a name refuse.
 async fn refuses(name: &str) -> bool {
+    if let Some(connected) = in_process::connect(name) {
+        return connected.is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused);
+    }
     let addresses = names::resolve(name).await.unwrap_or_default();
     for address in &addresses {
         if !TcpStream::connect(address)

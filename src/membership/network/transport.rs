@@ -2,6 +2,7 @@
 //! and requests with answers.
 
 use super::affiliation::Own;
+use super::in_process::InProcess;
 use super::muxer::Yamux;
 use super::preface::Preface;
 use super::socket::{NewPorts, Socket};
@@ -68,12 +69,14 @@ pub(super) fn swarm(
         .with_other_transport(|pair| {
             let noise = noise::Config::new(pair).map_err(Box::new)?;
             let tcp = NewPorts(tcp::tokio::Transport::new(tcp::Config::default().nodelay(true)));
-            let guarded = tcp.and_then(move |socket, end| async move {
-                let socket = Socket(Stream::Tcp(socket.0));
-                let socket = preface.exchange(socket, end).await?;
-                let guarded = PnetConfig::new(shared).handshake(socket).await;
-                guarded.map_err(std::io::Error::other)
-            });
+            let tcp = tcp.map(|socket, _| Socket(Stream::Tcp(socket.0)));
+            let guarded =
+                InProcess::default().or_transport(tcp).and_then(move |socket, end| async move {
+                    let socket = socket.into_inner();
+                    let socket = preface.exchange(socket, end).await?;
+                    let guarded = PnetConfig::new(shared).handshake(socket).await;
+                    guarded.map_err(std::io::Error::other)
+                });
             Ok::<_, Box<dyn std::error::Error + Send + Sync>>(
                 guarded
                     .upgrade(upgrade::Version::V1Lazy)

@@ -9,6 +9,7 @@ use super::file::Source;
 use super::outlet::{Outlet, STALL_MAX};
 use crate::cluster::now_ms;
 use crate::command::{Exported, Framing};
+use crate::config::Trait;
 use crate::config::{Access, PARAMS, Param};
 use crate::dump::rdb_writer::PART_BYTES;
 use crate::journal;
@@ -26,16 +27,6 @@ const STEPS: usize = 32;
 /// How long a node waits for its locks, and how long it keeps them.
 const LOCK_MAX: Duration = Duration::from_millis(500);
 const LOCK_PAUSE: Duration = Duration::from_micros(200);
-/// Parameters that describe the machines and their disks rather than the cache.
-const OF_MACHINE: &[&str] = &[
-    "maxmemory",
-    "min-replicas-to-write",
-    "save",
-    "appendonly",
-    "appendfsync",
-    "auto-aof-rewrite-percentage",
-    "auto-aof-rewrite-min-size",
-];
 
 /// What a node is to do. It answers with blocks, and a number.
 #[derive(Clone, Copy)]
@@ -156,7 +147,7 @@ impl Node for Local<'_> {
                     param.is_of_cluster()
                         && is_settable
                         && !param.is_secret()
-                        && !OF_MACHINE.contains(&param.name)
+                        && !param.has(Trait::OfMachine)
                 };
                 let defaults = crate::config::Config::default();
                 let changed = PARAMS

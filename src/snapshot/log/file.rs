@@ -25,6 +25,8 @@ use std::time::Instant;
 
 /// So much room on the disk is kept for the writes that are under way when it turns out to be full.
 const RESERVE_BYTES: u64 = 8 << 20;
+/// The room that a log takes ahead of its end.
+pub(crate) const LOG_ROOM_BYTES: u64 = 2 * RESERVE_BYTES;
 /// A rewrite syncs after this many bytes, as the syncs of the old file may have to wait for its pages.
 const STEP_BYTES: u64 = 16 << 20;
 
@@ -247,12 +249,11 @@ impl LogFile {
     /// Fails if the disk has no room for the reserve.
     pub(super) fn reserve(&mut self) -> io::Result<()> {
         if self.reserved_bytes < self.bytes() + RESERVE_BYTES {
-            match fallocate(&self.file, FallocateFlags::KEEP_SIZE, self.bytes(), 2 * RESERVE_BYTES)
-            {
+            match fallocate(&self.file, FallocateFlags::KEEP_SIZE, self.bytes(), LOG_ROOM_BYTES) {
                 Ok(()) | Err(Errno::OPNOTSUPP) => {}
                 Err(error) => return Err(error.into()),
             }
-            self.reserved_bytes = self.bytes() + 2 * RESERVE_BYTES;
+            self.reserved_bytes = self.bytes() + LOG_ROOM_BYTES;
         }
         Ok(())
     }

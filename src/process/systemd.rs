@@ -101,8 +101,10 @@ fn report(started: &Receiver<Arc<Server>>) {
 
 /// Returns whether a running server serves, and the line for `systemctl status`.
 fn service(server: &Server) -> (bool, String) {
+    if let Some(problem) = server.why_unavailable() {
+        return (false, format!("not serving: {problem}"));
+    }
     match server.cluster_handle().map(|cluster| cluster.service_report()) {
-        Some(report) if !report.serving => (false, format!("not serving: {}", report.problem)),
         Some(report) if !report.problem.is_empty() => {
             (true, format!("degraded: {}", report.problem))
         }

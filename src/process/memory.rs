@@ -1,10 +1,8 @@
 //! Memory limits: the default for clients, and warnings about limits that are probably mistakes.
 
-use super::addresses::{is_server, own_nodes};
-use super::standbys::replicas;
+use super::options::{Options, Preset};
 use crate::config::format_size;
 use crate::stats::process;
-use clap::ArgMatches;
 
 /// Memory of each node of `up`, in bytes.
 const UP_MAXMEMORY: u64 = 256 << 20;
@@ -13,13 +11,14 @@ const LEAST: u64 = 64 << 10;
 
 /// Returns the default `maxmemory`, and how it comes about. That of a server does not depend on what else runs: equal
 /// machines get equal shares, also after a restart.
-pub(super) fn default_for_keys(matches: &ArgMatches) -> (u64, String) {
-    if !is_server(matches) {
-        return own_nodes(matches)
-            .map_or_else(process::default_maxmemory, |_| (UP_MAXMEMORY, String::new()));
+pub(super) fn default_for_keys(options: &Options) -> (u64, String) {
+    match options.preset {
+        Preset::Server => {}
+        Preset::Up => return (UP_MAXMEMORY, String::new()),
+        Preset::Node | Preset::Coordinator => return process::default_maxmemory(),
     }
     let (percent, of, bytes) = match process::cgroup_limit() {
-        Some(limit) => (60 / (1 + u64::from(replicas(matches))), "cgroup", limit),
+        Some(limit) => (60 / (1 + u64::from(options.replicas)), "cgroup", limit),
         None => (25, "machine", process::total_memory()),
     };
     (
@@ -30,9 +29,8 @@ pub(super) fn default_for_keys(matches: &ArgMatches) -> (u64, String) {
 
 /// Returns the default memory limit for the clients of a server. The coordinator and the nodes of `up` each get an
 /// equal share of what a single server would get.
-pub(super) fn default_for_clients(matches: &ArgMatches) -> u64 {
-    let servers = own_nodes(matches).map_or(1, |nodes| 1 + u64::from(nodes));
-    process::default_clients_memory() / servers
+pub(super) fn default_for_clients(options: &Options) -> u64 {
+    process::default_clients_memory() / (1 + u64::from(options.nodes))
 }
 
 /// Warns about an unreasonable limit. Each of `nodes` nodes in this process has this limit, and uses `empty` bytes

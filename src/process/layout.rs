@@ -1,14 +1,14 @@
 //! The addresses of the members of `larder server`. Their ports are a thousand apart, so that servers on neighbouring ports
 //! of one host do not collide.
 
-use super::addresses;
+use super::options::Options;
 use crate::config::{
     Config, Misuse, Setting, check_address, join_address, port_of, split_addresses,
 };
 use crate::config_file::further_hosts;
+use crate::net::in_process;
 use crate::server::resolve;
 use anyhow::{Context, Result, bail};
-use clap::ArgMatches;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 
 /// The default distance between the port for clients and the port for members, as in Redis Cluster.
@@ -20,11 +20,12 @@ const NODES: u16 = 2;
 pub(super) struct Layout {
     /// Where members listen for each other, and the host by which others know them.
     pub(super) ip: IpAddr,
-    host: String,
+    pub(super) host: String,
     /// The port for clients that is announced instead of the real one.
-    announced_port: Option<u16>,
+    pub(super) announced_port: Option<u16>,
     /// The coordinator's port for members; 0 if all ports are free ones.
     base: u16,
+    is_unix_only: bool,
     /// `--join`, with ports.
     pub(super) join: Vec<String>,
 }
@@ -34,12 +35,11 @@ fn host_of(addr: &str) -> &str {
 }
 
 impl Layout {
-    pub(super) fn new(config: &Config, matches: &ArgMatches) -> Result<Self> {
-        let (plain, tls) =
-            (matches.get_one::<u16>("port").copied().unwrap_or(0), config.tls_port());
+    pub(super) fn new(config: &Config, options: &Options) -> Result<Self> {
+        let (plain, tls) = (options.port, config.tls_port());
         let port = if tls != 0 && (config.has_tls_cluster() || plain == 0) { tls } else { plain };
         let (given, listed) = (config.text_of(Setting::ClusterAddr), config.text_of(Setting::Join));
-        let mut hosts = vec![addresses::with_port(matches, 0)?];
+        let mut hosts = vec![options.with_port(0)?];
         hosts.extend(further_hosts().flat_map(|host| join_address(host, 0)));
         let base = if given.is_empty() {
             port.checked_add(CONTROL_PORT_OFFSET).filter(|_| port != 0)
@@ -81,34 +81,31 @@ impl Layout {
                 host_of(&SocketAddr::new(ip, 0).to_string()).to_owned()
             }
         };
-        Ok(Layout { ip, host, announced_port, base, join })
+        Ok(Layout { ip, host, announced_port, base, is_unix_only: options.is_unix_only, join })
     }
 
-    fn port(&self, steps: u16) -> u16 {
-        self.base.checked_add(steps * STEP).filter(|_| self.base != 0).unwrap_or(0)
+    fn addr(&self, steps: u16) -> SocketAddr {
+        if self.is_unix_only {
+            return in_process::private_addr(steps as u8);
+        }
+        let port = self.base.checked_add(steps * STEP).filter(|_| self.base != 0);
+        SocketAddr::new(self.ip, port.unwrap_or(0))
     }
 
     /// Returns where a node, counted from 1, listens for requests.
     pub(super) fn node(&self, number: u16) -> SocketAddr {
-        SocketAddr::new(self.ip, self.port(number))
+        self.addr(number)
     }
 
     /// Returns where it, or the coordinator with 0, listens for members.
     pub(super) fn control(&self, number: u16) -> SocketAddr {
-        SocketAddr::new(self.ip, self.port(if number == 0 { 0 } else { NODES + number }))
-    }
-
-    /// Returns the address at which others reach that member, which listens on a port.
-    pub(super) fn announced(&self, number: u16, port: u16) -> String {
-        format!("{}:{}", self.host, self.announced_port.filter(|_| number == 0).unwrap_or(port))
+        self.addr(if number == 0 { 0 } else { NODES + number })
     }
 
     /// Returns the ports that other machines need.
     pub(super) fn ports(&self, nodes: u16) -> Vec<u16> {
         let all = (1..=nodes).map(|it| self.node(it)).chain((0..=nodes).map(|it| self.control(it)));
-        let mut ports: Vec<_> = all.map(|addr| addr.port()).filter(|&port| port != 0).collect();
-        ports.sort_unstable();
-        ports
+        all.map(|addr| addr.port()).filter(|&port| port != 0).collect()
     }
 }
 

@@ -1,10 +1,10 @@
 //! The flags for parameters that all members must agree on. They take effect through the metadata of the cluster.
 
+use super::options::Options;
 use crate::cluster::metadata::Edit;
 use crate::config::{Misuse, PARAMS};
 use crate::server::{Role, Server};
 use anyhow::{Result, bail};
-use clap::ArgMatches;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::sleep;
@@ -14,11 +14,11 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 const ATTEMPTS_MAX: u32 = 5;
 
 /// Reads the flags for a server that does not listen yet.
-pub(super) fn read(server: &Server, matches: &ArgMatches) -> Result<()> {
+pub(super) fn read(server: &Server, options: &Options) -> Result<()> {
     for param in PARAMS.iter().filter(|param| param.is_uniform()) {
         let name = param.name;
-        let Some(given) = matches.get_many::<String>(name) else { continue };
-        let value = param.normalize(&given.cloned().collect::<Vec<_>>().join(" "));
+        let Some(given) = options.flag(name) else { continue };
+        let value = param.normalize(given);
         let value = value.map_err(|reason| Misuse(format!("--{name}: {reason}")))?;
         if server.role == Role::Node {
             tracing::warn!("a node ignores --{name}: in a cluster, give it to a coordinator");

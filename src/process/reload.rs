@@ -5,10 +5,11 @@
 use super::file::Loaded;
 use super::memory;
 use crate::acl::{self, DEFAULT};
-use crate::command::{is_own_parameter, reconfigure};
+use crate::cluster::metadata::Edit;
+use crate::command::{configured_users, password_change, reconfigure_process};
 use crate::config::{Access, Effect, Kind, Param, Setting, find};
-use crate::config_file::{File, Location, Saved, with_path};
-use crate::server::{Role, Running, Server};
+use crate::config_file::{FILE, File, Location, Saved};
+use crate::server::Server;
 use anyhow::{Error, Result, anyhow, ensure};
 use std::collections::BTreeSet;
 
@@ -17,19 +18,22 @@ pub(crate) type Reread<'a> = &'a dyn Fn(&Location) -> Result<Loaded>;
 
 type Change<'a> = (&'static Param, &'a str);
 
-pub(super) fn reload(reread: Reread<'_>, main: &Running, others: &[Running]) {
-    let Some((file, _)) = with_path() else { return };
-    let servers: Vec<&Server> = [main].into_iter().chain(others).map(|one| &*one.server).collect();
+pub(super) fn reload(reread: Reread<'_>, main: &Server) {
+    // Even without a configuration file, a server reads its password file again.
+    let is_reloaded = |file: &&File| file.location.path.is_some() || main.process.is_server();
+    let Some(file) = FILE.get().filter(is_reloaded) else { return };
     let mut saved = file.saved.lock();
-    let reloaded = reread(&file.location).and_then(|new| apply(file, &mut saved, &new, &servers));
+    let reloaded = reread(&file.location).and_then(|new| apply(file, &mut saved, &new, main));
     if let Err(error) = reloaded {
         tracing::error!("the configuration stays as it was: {error:#}");
     }
 }
 
-fn apply(file: &File, saved: &mut Saved, loaded: &Loaded, servers: &[&Server]) -> Result<()> {
+fn apply(file: &File, saved: &mut Saved, loaded: &Loaded, main: &Server) -> Result<()> {
     let mut new = Saved { values: loaded.values()?, users: loaded.users()? };
-    let (main, overridden) = (servers[0], &loaded.content.overridden);
+    let overridden = &loaded.content.overridden;
+    // In a cluster, what is stored wins over the file of one member.
+    let is_alone = main.process.is_alone();
     ensure!(
         decides_login(&new)
             || !decides_login(saved)
@@ -52,7 +56,7 @@ fn apply(file: &File, saved: &mut Saved, loaded: &Loaded, servers: &[&Server]) -
                 && !value.is_some_and(|value| main.config.lacks_snapshot_dir(param, value))
         };
         match find(name.as_bytes()).filter(can_change) {
-            Some(param) if !cluster.settings.contains_key(name) => {
+            Some(param) if is_alone || !cluster.settings.contains_key(name) => {
                 changes.push((param, complete(param, value, loaded)));
                 continue;
             }
@@ -67,7 +71,7 @@ fn apply(file: &File, saved: &mut Saved, loaded: &Loaded, servers: &[&Server]) -
     }
     let has_acl_file =
         at_restart.contains(&"aclfile") || !main.config.text_of(Setting::Aclfile).is_empty();
-    if new.users != saved.users && (has_acl_file || cluster.users.is_some()) {
+    if new.users != saved.users && (has_acl_file || cluster.users.is_some() && !is_alone) {
         ensure!(
             !changes
                 .iter()
@@ -82,11 +86,22 @@ fn apply(file: &File, saved: &mut Saved, loaded: &Loaded, servers: &[&Server]) -
     for (param, value) in &changes {
         main.config.check(param, value).map_err(|reason| anyhow!("{}: {reason}", param.name))?;
     }
-    // The last step that can fail.
-    main.config.reload_tls(&changes).map_err(Error::msg)?;
     let users = (new.users != saved.users).then_some(new.users.as_str());
-    for server in servers {
-        change(server, &changes, users, !file.is_of_node && server.role == Role::Node)?;
+    file.note_logins(&new)?;
+    change(main, &changes, users)?;
+    if let Some((_, password)) = changes.iter().find(|(param, _)| Setting::Requirepass.is(param))
+        && main.users.default_user().is_defined()
+    {
+        let is_configured =
+            |text: &str| acl::by_name(text).is_ok_and(|it| it.contains_key(DEFAULT));
+        let of_acl_file =
+            has_acl_file && configured_users(main).map_or(true, |it| is_configured(&it));
+        if is_alone && !of_acl_file && !is_configured(&new.users) {
+            // ACL SETUSER has copied the former password into the user.
+            store(main, Edit::Users(password_change(password)))?;
+        } else if !password.is_empty() {
+            tracing::warn!("requirepass has no effect, as the user default is defined");
+        }
     }
     let changed: Vec<_> =
         changes.iter().map(|(param, _)| param.name).chain(users.map(|_| "user")).collect();
@@ -117,44 +132,43 @@ fn complete(param: &Param, value: Option<&String>, loaded: &Loaded) -> String {
     match value {
         Some(value) if is(Setting::ClientOutputBufferLimit) => format!("{} {value}", param.default),
         Some(value) => value.clone(),
-        None if is(Setting::Maxmemory) => memory::default_for_keys(&loaded.matches).0.to_string(),
+        None if is(Setting::Maxmemory) => memory::default_for_keys(&loaded.options).0.to_string(),
         None if is(Setting::MaxmemoryClients) => {
-            memory::default_for_clients(&loaded.matches).to_string()
+            memory::default_for_clients(&loaded.options).to_string()
         }
         None => param.default.to_owned(),
     }
 }
 
-/// Applies checked changes to one server.
-fn change(
-    server: &Server,
-    changes: &[Change<'_>],
-    users: Option<&str>,
-    is_node_of_up: bool,
-) -> Result<()> {
-    let (mut own, mut password) = (Vec::new(), None);
-    for &(param, value) in changes {
-        // The coordinator may need more connections to a node than it has clients.
-        let is_kept = is_node_of_up
-            && param.index == Setting::Maxclients as usize
-            && value
-                .parse()
-                .is_ok_and(|most: u64| most < server.config.number_of(Setting::Maxclients));
-        if matches!(param.kind, Kind::Secret) {
-            password = Some(value);
-        } else if is_own_parameter(server, param) && !is_kept {
-            own.push((param, value));
-        }
-    }
-    reconfigure(server, own).map_err(|error| anyhow!("{}", error.text()))?;
-    let require = |password: Option<&str>| match password {
-        Some(text) => server.config.set(Setting::Requirepass.param(), text).map_err(Error::msg),
-        None => Ok(()),
+/// Applies checked changes to all members. Only the first step, which reads the certificates, can find a mistake.
+fn change(main: &Server, changes: &[Change<'_>], users: Option<&str>) -> Result<()> {
+    let members = main.process.members();
+    let failed = |error: crate::resp::Error| anyhow!("{}", error.text());
+    main.config.reload_tls(changes).map_err(Error::msg)?;
+    let (passwords, others): (Vec<Change<'_>>, Vec<_>) =
+        changes.iter().partition(|(param, _)| Setting::Requirepass.is(param));
+    reconfigure_process(&main.process, &others).map_err(failed)?;
+    let require = |&(param, password): &Change<'_>| {
+        members.iter().try_for_each(|it| it.config.set(param, password)).map_err(Error::msg)
     };
     // In this order, the server is never open while a password replaces `user default`, or the reverse.
-    require(password.filter(|password| !password.is_empty()))?;
-    if let Some(users) = users {
-        server.install_users(users).map_err(|error| anyhow!("{}", error.text()))?;
+    passwords.iter().filter(|(_, password)| !password.is_empty()).try_for_each(require)?;
+    let stored = main.metadata.current();
+    match users {
+        Some(users) if main.process.is_alone() => {
+            store(main, Edit::Users(acl::Change::Load(users.to_owned())))?
+        }
+        Some(users) => members.iter().try_for_each(|it| it.install_users(users)).map_err(failed)?,
+        None => {}
     }
-    require(password)
+    passwords.iter().try_for_each(require)?;
+    let outdated = others.iter().filter(|(param, _)| stored.settings.contains_key(param.name));
+    let values: Vec<_> =
+        outdated.map(|&(param, value)| (param.name.to_owned(), value.to_owned())).collect();
+    if values.is_empty() { Ok(()) } else { store(main, Edit::Set(values)) }
+}
+
+/// Replaces what a lone server has stored, and waits until that holds on all its members.
+fn store(main: &Server, edit: Edit) -> Result<()> {
+    main.metadata.submit(edit).blocking_recv()?.map(drop).map_err(Error::msg)
 }

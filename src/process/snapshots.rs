@@ -1,9 +1,9 @@
 //! `--snapshot-dir` at the start and at the stop. Nodes outside a cluster load and save here; members do so in
 //! their membership.
 
-use super::standbys::{NODE_DIR, STANDBY_DIR};
+use super::plan::{Member, NODE_DIR, STANDBY_DIR};
 use crate::cluster::SlotTable;
-use crate::config::{Config, Misuse, PARAMS, Setting};
+use crate::config::{Config, Misuse, Setting};
 use crate::server::{Running, Server};
 use crate::slot::SlotSet;
 use crate::snapshot;
@@ -17,14 +17,6 @@ const SLOTS: &str = "slots-";
 
 fn directory(config: &Config) -> Option<PathBuf> {
     Some(config.text_of(Setting::SnapshotDir)).filter(|path| !path.is_empty()).map(PathBuf::from)
-}
-
-/// Refuses flags that ask for snapshots without a directory.
-pub(super) fn check(config: &Config) -> Result<()> {
-    match PARAMS.iter().find(|param| config.lacks_snapshot_dir(param, &config.get(param))) {
-        Some(param) => bail!(Misuse(format!("--{} needs --snapshot-dir", param.name))),
-        None => Ok(()),
-    }
 }
 
 /// Refuses a directory with snapshots of another command, whose next start would bring back overwritten values. `own` is
@@ -55,11 +47,12 @@ fn check_layout(root: &Path, own: Option<&str>) -> Result<()> {
     Ok(())
 }
 
-/// Prepares a node that does not listen yet. `number` is its number in `up`, and `inner` its subdirectory there.
-pub(super) fn open(server: &Arc<Server>, number: Option<u16>, inner: Option<String>) -> Result<()> {
+/// Prepares a node whose workers have not started.
+pub(super) fn open(server: &Arc<Server>, member: &Member) -> Result<()> {
+    let inner = member.subdirectory.as_ref();
     let Some(path) = directory(&server.config) else { return Ok(()) };
-    check_layout(&path, number.map(|_| if server.member().is_some() { NODE_DIR } else { SLOTS }))?;
-    match (server.member(), number) {
+    check_layout(&path, inner.map(|_| if server.member().is_some() { NODE_DIR } else { SLOTS }))?;
+    match (server.member(), inner) {
         (Some(_), _) => snapshot::open(server, &inner.map_or(path.clone(), |it| path.join(it))),
         (None, Some(_)) => {
             // Until `restore_fixed`.

@@ -1,6 +1,6 @@
 //! What a configuration file does besides giving flags.
 
-use super::addresses;
+use super::options::{Options, Preset};
 use crate::client::import::read_appended;
 use crate::config::{Config, PARAMS, Param, SavedPassword, Setting, read_text};
 use crate::config_file::{Content, FILE, File, Location, Saved, Values, has_open_default};
@@ -11,20 +11,19 @@ use crate::membership::ClusterKey;
 use crate::server::Server;
 use crate::{acl, command, snapshot};
 use anyhow::{Context, Error, Result, bail};
-use clap::ArgMatches;
 use parking_lot::Mutex;
 use std::path::Path;
 
 /// A file, combined with the flags and variables.
 pub(crate) struct Loaded {
     /// All that has a flag.
-    pub(crate) matches: ArgMatches,
+    pub(crate) options: Options,
     pub(crate) content: Content,
 }
 
 impl Loaded {
-    fn flag(&self, name: &str) -> Option<&String> {
-        self.matches.try_get_one(name).ok().flatten()
+    fn flag(&self, name: &str) -> Option<&str> {
+        self.options.flag(name)
     }
 
     /// Returns the users of the directives, as they are stored.
@@ -59,7 +58,7 @@ impl Loaded {
             *level = LEVELS[logging::number_of(level) as usize].to_owned();
         }
         // A pipe can be read only once.
-        let is_pipe = |path: &&String| Path::new(path).exists() && !Path::new(path).is_file();
+        let is_pipe = |path: &&str| Path::new(path).exists() && !Path::new(path).is_file();
         if let Some(path) = self.flag("requirepass-file").filter(|path| !is_pipe(path)) {
             values.remove("requirepass-file");
             values
@@ -79,21 +78,28 @@ impl Loaded {
 }
 
 /// Makes it the file of this process, before the log starts. Returns the flags.
-pub(crate) fn adopt(role: &str, location: Location, loaded: Loaded) -> Result<ArgMatches> {
+pub(crate) fn adopt(location: Location, loaded: Loaded) -> Result<Options> {
     let dir = loaded.content.value("dir");
-    if role == "server" && !dir.is_empty() {
+    if loaded.options.preset == Preset::Server && !dir.is_empty() {
         create_directory(dir.as_ref(), 0o700).with_context(|| format!("cannot create {dir}"))?;
     }
     loaded.enter_directory()?;
     let saved = Mutex::new(Saved { values: loaded.values()?, users: loaded.users()? });
     logging::write_to(loaded.content.value("logfile"));
-    let (is_of_node, unsaved) = (role == "node", Mutex::default());
-    FILE.get_or_init(|| File { location, at_start: loaded.content, is_of_node, saved, unsaved });
-    Ok(loaded.matches)
+    let (is_of_node, unsaved) = (loaded.options.preset == Preset::Node, Mutex::default());
+    FILE.get_or_init(|| File {
+        location,
+        at_start: loaded.content,
+        is_of_node,
+        saved,
+        unsaved,
+        logins_record: Default::default(),
+    });
+    Ok(loaded.options)
 }
 
 /// Checks the files that directives name, and changes none.
-pub(crate) fn check(role: &str, loaded: &Loaded) -> Result<()> {
+pub(crate) fn check(loaded: &Loaded) -> Result<()> {
     if Path::new(loaded.content.value("dir")).exists() {
         loaded.enter_directory()?;
     }
@@ -118,9 +124,9 @@ pub(crate) fn check(role: &str, loaded: &Loaded) -> Result<()> {
         ClusterKey::read(path)?;
     }
     // As at the start, `up` without plain ports implies tls-cluster.
-    if matches!(role, "up" | "server")
+    if loaded.options.preset.has_several_members()
         && config.tls_port() != 0
-        && loaded.matches.get_one::<u16>("port") == Some(&0)
+        && loaded.options.port == 0
     {
         config.set_tls(config.tls_port(), true);
     }
@@ -130,12 +136,14 @@ pub(crate) fn check(role: &str, loaded: &Loaded) -> Result<()> {
         let text = read_text(&path).with_context(|| format!("cannot read the ACL file {path}"))?;
         loaded.compile(&acl::lines_of(&path, &text).map_err(Error::msg)?)?;
     }
-    if role == "coordinator"
-        && addresses::nodes(&loaded.matches)
+    if loaded.options.preset == Preset::Coordinator
+        && loaded
+            .options
+            .listed_nodes()
             .ok()
             .context("add `nodes` or `cluster-key-file`")?
             .is_empty()
-        && (loaded.flag("join").is_none() || loaded.matches.get_flag("authority"))
+        && (loaded.flag("join").is_none() || loaded.options.is_authority)
         && loaded.flag("data-dir").is_none()
     {
         bail!("this coordinator would be the authority, which needs a data-dir");

@@ -1,18 +1,13 @@
-//! Opens the HTTP port of a server: that of `--metrics`, or the one that `up` has by default.
+//! Opens the HTTP port of a member: that of `--metrics`, or the one that `server` and `up` have by default.
 
-use crate::config::{Config, Misuse, Setting};
+use super::plan::{ANY_PORT, NO_METRICS};
+use crate::config::{Config, Setting};
 use crate::logging::{detail, say};
 use crate::metrics::Metrics;
 use crate::net::reachable;
 use crate::server::Running;
 use anyhow::{Result, anyhow, bail};
 use std::net::SocketAddr;
-
-/// The default of `up`. Not 9121, which redis_exporter needs.
-const PAGE: &str = "127.0.0.1:8379";
-const ANY_PORT: &str = "127.0.0.1:0";
-/// The value of `--metrics` for no port at all.
-const OFF: &str = "no";
 
 fn scheme(config: &Config) -> &'static str {
     if config.tls().metrics.is_some() { "https" } else { "http" }
@@ -28,35 +23,32 @@ pub(super) fn serve_metrics(metrics: Option<Metrics>, running: &mut Running) -> 
     metrics.serve(running)
 }
 
-/// Binds the address of `--metrics`. Adds `offset` to the port, so that each node of `up` has its own.
-pub(super) fn bind_metrics(config: &Config, offset: u16) -> Result<Option<Metrics>> {
-    let mut addr = config.text_of(Setting::Metrics);
-    if addr.is_empty() || addr == OFF {
-        return Ok(None);
-    }
-    if let Some((host, port)) = addr.rsplit_once(':').filter(|_| offset > 0)
-        && let Ok(port @ 1..) = port.parse::<u16>()
-    {
-        let Some(port) = port.checked_add(offset) else {
-            bail!(Misuse(format!(
-                "--metrics {addr}: the nodes need the ports that follow it, and there are not enough"
-            )))
-        };
-        addr = format!("{host}:{port}");
-    }
-    let metrics = Metrics::bind(&addr)?;
+/// Binds the address that a member has for `--metrics`. An optional port that is taken is left out.
+pub(super) fn bind_metrics(
+    config: &Config,
+    addr: Option<&str>,
+    is_optional: bool,
+) -> Result<Option<Metrics>> {
+    let metrics = match addr.map(Metrics::bind) {
+        None => return Ok(None),
+        Some(Err(_)) if is_optional => return Ok(None),
+        Some(bound) => bound?,
+    };
     config
         .set(Setting::Metrics.param(), &metrics.addr.to_string())
         .map_err(|reason| anyhow!(reason))?;
     Ok(Some(metrics))
 }
 
-/// Prints the address of the page of `up`, and serves it if `--metrics` does not. Must be called after all servers have
+/// Prints the address of the live page, and serves it if `--metrics` does not. Must be called after all members have
 /// their ports. No failure stops the start.
-pub(super) fn offer_page(coordinator: &mut Running, is_any_port: bool) {
+pub(super) fn offer_page(coordinator: &mut Running, default: Option<&str>) {
     let addr = match coordinator.server.config.text_of(Setting::Metrics).as_str() {
-        OFF => return,
-        "" => serve_page(coordinator, if is_any_port { ANY_PORT } else { PAGE }),
+        NO_METRICS => return,
+        "" => match default {
+            Some(addr) => serve_page(coordinator, addr),
+            None => return,
+        },
         given => given.parse::<SocketAddr>().map_err(anyhow::Error::from),
     };
     let scheme = scheme(&coordinator.server.config);

@@ -1,12 +1,13 @@
 //! `--sentinel-port`: a second server beside a coordinator. It is an empty node whose only user has the commands of a
 //! Sentinel, so its subscriptions need no other member.
 
-use crate::config::{Config, Misuse, PARAMS, SavedPassword, Setting, join_address};
+use crate::config::{Config, Misuse, SavedPassword, Setting, join_address};
 use crate::coordinator::Controls;
 use crate::node::Node;
 use crate::server::{self, Listeners, Role, Running, Server};
+use crate::state::Threads;
 use crate::store::{Policy, Store};
-use anyhow::{Context, Error, Result, anyhow, bail};
+use anyhow::{Context, Result, anyhow, bail};
 use sha2::{Digest, Sha256};
 use std::sync::Arc;
 
@@ -27,14 +28,10 @@ pub(super) fn start(coordinator: &mut Running) -> Result<()> {
         }
         return Ok(());
     };
-    let config = Config::default();
-    for param in PARAMS.iter().filter(|param| param.is_of_tls()) {
-        config.set(param, &main.config.get(param)).map_err(Error::msg)?;
-    }
+    let mut config = Config::default();
+    config.share_credentials(&main.config);
     let has_tls = addr.port() == main.config.tls_port();
     config.set_tls(if has_tls { port } else { 0 }, false);
-    let is_protected = main.config.is_yes(Setting::ProtectedMode) && !main.has_password();
-    config.set_number_of(Setting::ProtectedMode, is_protected.into());
     config.set_number_of(Setting::Maxclients, main.config.number_of(Setting::Maxclients));
     let plain = join_address(&addr.ip().to_string(), if has_tls { 0 } else { port })?;
     let listeners = Listeners::bind_by(&plain, &config, "--sentinel-port")?;
@@ -46,11 +43,13 @@ pub(super) fn start(coordinator: &mut Running) -> Result<()> {
         }
     };
     let store = Arc::new(Store::new(0, Policy::NoEviction));
-    let server = Server::new(Role::Node, config, Some(store.clone()), 1, crate::command::entries());
+    let (process, commands) = (main.process.clone(), crate::command::entries());
+    let threads = Threads { workers: 1, guests: 0 };
+    let server =
+        Server::in_process(process, Role::Node, config, Some(store.clone()), threads, commands);
     let users = format!("user default on {login} {RULES}\n");
     server.install_users(&users).map_err(|error| anyhow!("{}", error.text()))?;
-    server.watched.get_or_init(|| Arc::downgrade(&main));
-    main.sentinel.get_or_init(|| server.clone());
+    main.process.sentinel.get_or_init(|| Arc::downgrade(&server));
     let (controls, shared) = (Arc::<Controls>::default(), server.clone());
     let running = server::start(server, listeners, move |at| {
         Node::new(store.clone(), &controls, &shared, at)

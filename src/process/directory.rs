@@ -1,0 +1,224 @@
+//! Checks and prepares what an earlier run has stored, before the members open their directories.
+//!
+//! A server is *alone* if its slot table and its voters name only its own members. Its user does not think of it as a
+//! cluster, and expects what Redis does: the flags and files of this start win over what is stored, and a full disk
+//! does not keep it from serving reads.
+
+use super::memory;
+use super::options::{Options, Preset};
+use super::plan::{NODE_DIR, Plan, STANDBY_DIR};
+use crate::cluster::metadata::Metadata;
+use crate::config::{Misuse, find, format_size};
+use crate::config_file::{FILE, Logins};
+use crate::durable::{Draft, create_directory, deferred};
+use crate::membership::{ClusterKey, DataDir};
+use crate::snapshot;
+use anyhow::{Context, Result, bail};
+use std::fs;
+use std::io::Write;
+use std::path::{Path, PathBuf};
+
+const KEY_FILE: &str = "cluster.key";
+/// The room that a start needs for the slot table and the other small files of the members.
+const START_BYTES: u64 = 128 << 10;
+
+/// What a process knows of its cluster before it starts.
+#[derive(Default)]
+pub(super) struct Stored {
+    /// `None` outside a cluster.
+    pub(super) key: Option<ClusterKey>,
+    pub(super) is_alone: bool,
+    /// No other process can hold a lease of this cluster, so the authority need not wait for one to end.
+    pub(super) is_private: bool,
+}
+
+pub(super) fn open(options: &Options, plan: &Plan) -> Result<Stored> {
+    if !plan.is_cluster {
+        return Ok(Stored::default());
+    }
+    if let Some(directory) = plan.snapshot_dir.as_ref().filter(|_| options.nodes > 0) {
+        check_nodes(directory, options.nodes, options.nodes * options.replicas)?;
+    }
+    let key = Some(key(plan)?);
+    let has_own_key = plan.key_file.is_none() && plan.join.is_empty();
+    if plan.preset != Preset::Server {
+        return Ok(Stored { key, is_alone: false, is_private: has_own_key });
+    }
+    plan.snapshot_dir.iter().try_for_each(|directory| check_room(options, directory))?;
+    let is_alone = match &plan.data_dir {
+        Some(path) => prepare_alone(options, plan, path)?,
+        None if has_own_key => true,
+        None if plan.join.is_empty() => bail!(Misuse(
+            "a server with --cluster-key-file needs --dir for the slot table, or --join".to_owned()
+        )),
+        None => bail!(Misuse(
+            "--join needs --dir, where the machine remembers its cluster. With `--save \"\"`, no key is written there".to_owned()
+        )),
+    };
+    Ok(Stored { key, is_alone, is_private: is_alone && has_own_key })
+}
+
+/// Returns the cluster key. A server that is given none makes one, and keeps it for machines that join later.
+fn key(plan: &Plan) -> Result<ClusterKey> {
+    let directory = plan.snapshot_dir.as_ref().filter(|_| plan.preset == Preset::Server);
+    let stored = directory.map(|directory| format!("{directory}/{KEY_FILE}"));
+    if let Some(path) =
+        plan.key_file.as_ref().or(stored.as_ref().filter(|it| Path::new(it).exists()))
+    {
+        return ClusterKey::read(path);
+    }
+    if !plan.join.is_empty() {
+        bail!(Misuse(
+            "--join needs a key that all machines share: make one with `larder cluster keygen FILE`, copy it to each, and \
+             give --cluster-key-file FILE"
+                .to_owned()
+        ));
+    }
+    let key = ClusterKey::generate()?;
+    if let Some((directory, path)) = directory.zip(stored) {
+        let store = || {
+            create_directory(directory.as_ref(), 0o700)?;
+            let mut draft = Draft::create(format!("{path}.new").into(), path.clone().into())?;
+            draft.file.write_all(key.to_text().as_bytes())?;
+            draft.commit()
+        };
+        store().with_context(|| format!("cannot write {path}"))?;
+    }
+    Ok(key)
+}
+
+/// Opens the data directory of a member. `path` may lie in the directory for snapshots, which only its owner may enter.
+pub(super) fn open_data(plan: &Plan, path: &str) -> Result<DataDir> {
+    if let Some(snapshots) = plan.snapshot_dir.as_ref().filter(|it| path.starts_with(*it)) {
+        create_directory(snapshots.as_ref(), 0o700)
+            .with_context(|| format!("--snapshot-dir {snapshots}"))?;
+    }
+    DataDir::open(path)
+}
+
+/// Returns whether the server with this data directory is alone, and prepares the directory if so.
+fn prepare_alone(options: &Options, plan: &Plan, path: &str) -> Result<bool> {
+    let data = open_data(plan, path)?;
+    let names = [NODE_DIR, STANDBY_DIR].map(|name| format!("{name}1"));
+    let nodes = names.iter().map(|name| format!("{path}/{name}"));
+    let nodes = nodes.filter(|path| Path::new(path).exists()).map(|path| DataDir::open(&path));
+    let nodes = nodes.collect::<Result<Vec<_>>>()?;
+    let ids = nodes.iter().map(DataDir::member_id).collect::<Result<Vec<_>>>()?;
+    let table = data.read_table()?.unwrap_or_default();
+    let standbys = table.streams().map(|(_, stream)| &stream.standby);
+    let has_others = table.members.values().chain(standbys).any(|it| !ids.contains(&it.id));
+    if has_others || data.is_in_group()? || table.epoch == 0 && !plan.join.is_empty() {
+        return Ok(false);
+    }
+    if table.epoch > 0 && plan.join.is_empty() {
+        let has_log = options.flag("appendonly").is_some_and(|it| it.eq_ignore_ascii_case("yes"))
+            || data.metadata()?.settings.get("appendonly").is_some_and(|it| it.value == "yes");
+        let logs = u64::from(has_log) * u64::from(1 + options.replicas);
+        deferred::begin_unless_room(path.as_ref(), START_BYTES + logs * snapshot::LOG_ROOM_BYTES);
+    }
+    prefer_own_files(options, &data, &nodes)?;
+
+    let directories = plan
+        .snapshot_dir
+        .iter()
+        .flat_map(|it| names.iter().map(move |name| Path::new(it).join(name)));
+    let files =
+        directories.flat_map(|it| [snapshot::files(&it, false), snapshot::files(&it, true)]);
+    let files: Vec<PathBuf> = files.flatten().collect();
+    // With nothing to lose, it joins like a new machine. Otherwise two such machines would stay two clusters.
+    if !plan.join.is_empty()
+        && data.metadata()?.users.is_none()
+        && files.iter().all(|it| snapshot::is_blank(it))
+    {
+        files.iter().try_for_each(fs::remove_file).context("cannot remove an empty snapshot")?;
+        nodes.iter().chain([&data]).try_for_each(DataDir::forget_cluster)?;
+    }
+    Ok(true)
+}
+
+/// Removes the stored settings and users that the flags and files of a lone server replace.
+fn prefer_own_files(options: &Options, data: &DataDir, nodes: &[DataDir]) -> Result<()> {
+    let Some(file) = FILE.get() else { return Ok(()) };
+    let content = &file.at_start;
+    let is_given = |name: &str| {
+        (content.values.contains_key(name) || content.overridden.contains(name))
+            && find(name.as_bytes()).is_some_and(|param| !param.is_uniform())
+    };
+    let has = |name| options.flag(name).is_some_and(|value| !value.is_empty());
+    let now = Logins {
+        has_users: has("aclfile") || !content.users.is_empty(),
+        has_password: has("requirepass") || has("requirepass-file"),
+    };
+    let record = file.logins_record.get_or_init(|| data.path().join("logins.json"));
+    // A login that has been deleted from the files must not live on in the stored copy.
+    let replaced = now.or(Logins::read(record)?);
+    let forget = |metadata: &mut Metadata| {
+        metadata.settings.retain(|name, _| !is_given(name));
+        metadata.users.take_if(|users| {
+            users.retain(|line| !(replaced.has_password && line.starts_with("user default ")));
+            replaced.has_users
+        });
+    };
+    data.edit_metadata(forget, true)?;
+    nodes.iter().try_for_each(|node| node.edit_metadata(forget, false))?;
+    now.write(record)
+}
+
+/// Refuses a first start with a standby if the default limit, which that halves, would evict the keys.
+fn check_room(options: &Options, directory: &str) -> Result<()> {
+    let [node, standby] =
+        [NODE_DIR, STANDBY_DIR].map(|name| Path::new(directory).join(format!("{name}1")));
+    if options.replicas == 0
+        || options.flag("maxmemory").is_some()
+        || standby.exists()
+        || !node.exists()
+    {
+        return Ok(());
+    }
+    let limit = memory::default_for_keys(options).0;
+    if let Some(found) = snapshot::find(&node)?.filter(|it| it.file.summary.used_memory > limit) {
+        bail!(Misuse(format!(
+            "the keys take {}, but beside a standby the default --maxmemory is {}: give that flag",
+            format_size(found.file.summary.used_memory),
+            format_size(limit)
+        )));
+    }
+    Ok(())
+}
+
+/// Refuses to start fewer nodes than have saved keys in `--snapshot-dir`.
+fn check_nodes(directory: &str, count: u16, standbys: u16) -> Result<()> {
+    let needed = last_saved(directory, STANDBY_DIR, standbys)?;
+    if needed > standbys {
+        bail!(Misuse(format!(
+            "the keys in {directory}/{STANDBY_DIR}{needed} would be lost, as that standby has taken over from a node: \
+             start with --replicas 1, `larder up` also with as many --nodes as before, or move the directory away"
+        )));
+    }
+    let needed = last_saved(directory, NODE_DIR, count)?;
+    if needed > count {
+        bail!(Misuse(format!(
+            "the keys in {directory}/node-{needed} would be lost, as `larder up` had more nodes: start with --nodes \
+             {needed} in that command, and remove the last nodes with `larder cluster leave`; or move their directories \
+             away"
+        )));
+    }
+    Ok(())
+}
+
+/// Returns the highest number of a subdirectory with the final snapshot or the log of an owner, or `last` if that is higher.
+fn last_saved(directory: &str, prefix: &str, mut last: u16) -> Result<u16> {
+    for entry in Path::new(directory).read_dir().into_iter().flatten().flatten() {
+        let name = entry.file_name();
+        let number = name.to_str().and_then(|name| name.strip_prefix(prefix)?.parse().ok());
+        if let Some(number) = number.filter(|&number| number > last)
+            && match snapshot::find(&entry.path())? {
+                Some(found) => found.is_in_use() && !found.note.provenance.is_copy,
+                None => snapshot::inspect_final(&entry.path())?.is_some(),
+            }
+        {
+            last = number;
+        }
+    }
+    Ok(last)
+}

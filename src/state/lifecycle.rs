@@ -1,0 +1,124 @@
+//! The phase of a process, from which requests, INFO, `/healthz`, Sentinel and systemd all derive their answers.
+
+use super::process::Process;
+use super::saves::AtStop;
+use super::{Role, Server};
+use crate::cluster::{ClusterHandle, MemberState, NodeId, stop};
+use crate::durable::deferred;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::{Relaxed, SeqCst};
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum Phase {
+    /// A server loads its keys, or waits for its cluster. Requests get `-LOADING`.
+    Loading,
+    Serving,
+    /// The nodes of a server save their keys, or hand them over. If a save fails, the server goes back to serving.
+    Draining,
+    /// The members close their connections.
+    Stopped,
+}
+
+impl Process<Server> {
+    pub(crate) fn coordinator(&self) -> Option<Arc<Server>> {
+        self.members().into_iter().find(|member| member.role == Role::Coordinator)
+    }
+
+    pub(crate) fn nodes(&self) -> Vec<Arc<Server>> {
+        self.members().into_iter().filter(|member| member.role == Role::Node).collect()
+    }
+
+    pub(crate) fn has_member(&self, id: NodeId) -> bool {
+        self.members().iter().any(|member| member.cluster_handle().is_some_and(|it| it.id == id))
+    }
+
+    /// Returns whether a message of a member may be handled. One of another process ends being alone. It is ignored
+    /// while the slot table exists only in memory, since a crash would make the server forget that member.
+    pub(crate) fn admits(&self, id: NodeId) -> bool {
+        if (self.is_alone() || deferred::is_active()) && !self.has_member(id) {
+            self.set_alone(false);
+            return !deferred::is_active();
+        }
+        true
+    }
+
+    /// Returns whether its nodes have directories for snapshots.
+    pub(crate) fn saves(&self) -> bool {
+        self.nodes().iter().any(|node| node.saves.directory().is_some())
+    }
+
+    pub(crate) fn have_nodes_ended(&self) -> bool {
+        self.nodes().iter().all(|node| node.member().is_none_or(|it| it.has_ended()))
+    }
+
+    /// Returns whether the cluster has members in other processes, apart from lost ones.
+    pub(crate) fn has_others_in(&self, cluster: &ClusterHandle) -> bool {
+        let view = cluster.cluster_view();
+        let members = view.status.iter().flat_map(|status| &status.members);
+        let up = members.filter(|member| member.state != MemberState::Down).map(|it| it.id);
+        up.chain(view.table.members.values().map(|it| it.id)).any(|id| !self.has_member(id))
+    }
+}
+
+impl Server {
+    /// Returns the phase of this member's process. Only `larder server` loads and drains as a whole.
+    pub(crate) fn phase(&self) -> Phase {
+        let process = &self.process;
+        let is_draining =
+            |node: &Arc<Server>| node.member().is_some_and(|it| it.is_ending.load(Relaxed));
+        let is_saving = |member: &Arc<Server>| {
+            let phase = member.cluster_handle().and_then(|cluster| cluster.stop.phase());
+            phase.is_some_and(|phase| phase != stop::Phase::Failed)
+        };
+        if self.is_stopping() {
+            Phase::Stopped
+        } else if process.is_loading.load(SeqCst) {
+            Phase::Loading
+        } else if process.is_server()
+            && (process.coordinator().iter().any(is_saving)
+                || process.nodes().iter().all(is_draining))
+        {
+            Phase::Draining
+        } else {
+            Phase::Serving
+        }
+    }
+
+    /// Returns why new clients should go elsewhere, if so.
+    pub(crate) fn why_unavailable(&self) -> Option<String> {
+        let report = self.cluster_handle().map(|cluster| cluster.service_report());
+        let problem = report.filter(|report| !report.serving).map(|report| report.problem);
+        problem.or_else(|| match self.phase() {
+            Phase::Loading => Some("this server is loading its keys".to_owned()),
+            Phase::Serving => None,
+            Phase::Draining | Phase::Stopped => Some("this server is stopping".to_owned()),
+        })
+    }
+
+    /// Returns whether the keys are out of reach, since the server loads them or, being alone, saves them for its stop.
+    /// Clients would otherwise get `-CLUSTERDOWN`, which those of a single Redis do not survive.
+    #[inline]
+    pub(crate) fn withholds_keys(&self) -> bool {
+        (self.process.is_loading.load(SeqCst) || self.process.is_closing.load(SeqCst))
+            && !self.is_sentinel()
+            && self.phase() != Phase::Serving
+    }
+
+    /// Begins to save the nodes of `server` or `up`, or to hand their keys to other processes, after which all members
+    /// stop. Returns false if this is not the coordinator of such nodes, or nothing is to be kept.
+    pub(crate) fn stop_with_nodes(&self, is_forced: bool) -> bool {
+        let process = &self.process;
+        let has_nodes = self.role == Role::Coordinator && !process.nodes().is_empty();
+        let Some(cluster) = self.cluster_handle().filter(|_| has_nodes) else { return false };
+        if deferred::abandon() {
+            self.saves.set_at_stop(AtStop::NoSave);
+        }
+        let has_others = process.has_others_in(cluster);
+        let keeps = (process.saves() || has_others) && self.saves.at_stop() != AtStop::NoSave;
+        if keeps {
+            process.is_closing.store(process.is_server() && !has_others, SeqCst);
+            cluster.stop.order(is_forced, true);
+        }
+        keeps
+    }
+}
