@@ -1,7 +1,10 @@
 //! Larder: a cache cluster that speaks the Redis protocol.
 //!
+//! `larder server` is one process on each machine (`process.rs`). It consists of members: a coordinator, a node, and
+//! perhaps a second node as the standby of another machine. The type [`state::Server`] is one such member.
+//!
 //! A **node** keeps keys in an LRU hash table under a memory limit. A **coordinator** is a proxy that shards keys over
-//! the nodes by hash slot; to its clients it looks like one Redis. Both are in one binary, and so is a client.
+//! the nodes by hash slot; to its clients it looks like one Redis. Either can also run as a process of its own.
 //! `docs/architecture.md` has a picture of a cluster, a glossary, and the design decisions with their reasons.
 //!
 //! # The path of a request
@@ -48,6 +51,12 @@
 //! 6. `Service::may_reply` checks that the lease has not ended meanwhile, and the shards are unlocked.
 //!    `Connection::write` (`server/connection/writing.rs`) sends the replies to all requests that were read, with one
 //!    system call.
+//!
+//! ## A GET at `larder server`
+//!
+//! The client is connected to the coordinator. If a node of the same process owns the key, the coordinator's worker
+//! takes the steps above on that node's store (`node/direct.rs`). Longer commands travel like the MGET below: to the
+//! server's own node over a socket pair (`net/in_process.rs`), and to other machines over TCP.
 //!
 //! ## An MGET through a coordinator
 //!

@@ -74,7 +74,7 @@ fn commands_change_the_logins_of_every_socket() {
     send(&mut conn, &["CONFIG SET requirepass one"]);
     assert_only(&server, "one", &[""]);
     for port in [9000, 10_000] {
-        assert_eq!(http::get(&format!("{}:{port}", site.host(1)), "/live.json").status, 401);
+        assert_eq!(http::get(&format!("{}:{port}", site.host(1)), "/page/live.json").status, 401);
     }
     let mut node = Conn::tcp(&format!("{}:{}", site.host(1), PORT + 11_000));
     send(&mut node, &["AUTH one", "CONFIG SET requirepass two timeout 77"]);
