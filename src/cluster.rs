@@ -236,7 +236,6 @@ pub(crate) use status::{ClusterView, Description, MERGE_ADVICE, Machine};
 pub use status::{MemberState, MemberStatus, Status};
 pub(crate) use table::ClusterTable;
 pub use table::{ClusterId, Epoch, Loss, Member, NodeId, Slot, Update};
-pub(crate) use tenures::Recovery;
 pub(crate) use transfers::{LostKeys, Transfers};
 pub use versions::{Incompatible, LINK_PROTOCOL, MEMBER_PROTOCOL, NegotiatedVersions, Versions};
 pub(crate) use voters::outage;

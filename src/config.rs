@@ -3,6 +3,7 @@
 
 mod address;
 mod certificates;
+mod choices;
 mod misuse;
 mod param;
 mod params;
@@ -17,6 +18,7 @@ pub use crate::deprecated::config::*;
 pub(crate) use address::{
     DEFAULT_HOST, DEFAULT_PORT, canonical, check_address, join_address, port_of, split_addresses,
 };
+pub(crate) use choices::{Atomicity, DebugAccess, NewChannels, NodeAuth, Recovery, SyncPolicy};
 pub(crate) use misuse::Misuse;
 pub use param::{Access, BULK_BYTES_MAX, Effect, Kind, Param, REQUEST_BYTES_MAX, Scope};
 pub use params::{DEBUG_LOCAL, DEBUG_YES, PARAMS};
@@ -95,6 +97,12 @@ impl Config {
         self.numbers[setting as usize].load(Relaxed)
     }
 
+    /// Returns the value of a parameter that is one of a few words.
+    #[inline]
+    pub(crate) fn choice_of<T: choices::Choice>(&self, setting: Setting) -> T {
+        T::at(self.number_of(setting) as usize)
+    }
+
     /// Returns how many standbys must be in sync for a write.
     #[inline(always)]
     pub(crate) fn min_replicas_to_write(&self) -> u64 {
@@ -104,7 +112,7 @@ impl Config {
     /// Applies the parameters of a store.
     pub fn apply_to(&self, store: &Store) {
         let budget = &store.budget;
-        let policy = Policy::from_index(self.number_of(Setting::MaxmemoryPolicy));
+        let policy = self.choice_of::<Policy>(Setting::MaxmemoryPolicy);
         let before = (budget.limit(), budget.policy());
         budget.configure(self.number_of(Setting::Maxmemory).min(MAXMEMORY_MOST), policy);
         if before != (budget.limit(), budget.policy()) {

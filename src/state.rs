@@ -31,10 +31,10 @@ mod session;
 mod tracking;
 mod user;
 
+pub(crate) use crate::config::{Atomicity, SyncPolicy};
 pub use crate::deprecated::state::*;
 pub(crate) use access::PROCESS_SECRET;
 pub(crate) use allowance::Allowance;
-pub(crate) use atomicity::Atomicity;
 pub(crate) use attend::Attend;
 pub use blocking::awaited::Awaited;
 pub use blocking::waiters::{Need, Notice, Position, Request, Waiter, Waiters};
@@ -51,7 +51,7 @@ pub(crate) use intake::{Arriving, NO_INTAKE};
 pub use leases::{Coordinators, LeaseGate};
 pub(crate) use leases::{LANE, TRACKING_LINK};
 pub(crate) use lifecycle::Phase;
-pub(crate) use log::{Log, LogFailure, LogStatus, SyncPolicy};
+pub(crate) use log::{Log, LogFailure, LogStatus};
 pub(crate) use logins::Logins;
 pub use memory::ClientMemory;
 pub(crate) use metadata::{IN_DOUBT, Submitted};
@@ -306,7 +306,7 @@ impl Server {
 
     /// Makes output wait for the log, or not.
     pub(crate) fn regulate_log(&self) {
-        self.log.regulate(SyncPolicy::of(&self.config), &self.replication);
+        self.log.regulate(self.config.choice_of(Setting::Appendfsync), &self.replication);
     }
 
     /// Waits until neither a takeover nor a power cut can undo what happened before the call. Returns for each of the two

@@ -40,8 +40,8 @@ use super::rules::{
     STEP_MS, TICK_MS,
 };
 use super::table::{ClusterId, ClusterTable, Epoch, Member, NodeId};
-use super::tenures::Recovery;
 use super::transfers::Transfers;
+use crate::config::Recovery;
 use crate::slot::SlotSet;
 use moves::Moves;
 use patience::Fate;

@@ -11,16 +11,6 @@ use std::ops::Range;
 /// The reason not to load a copy while others have the keys of its slots.
 pub(crate) const SERVED: &str = "the cluster has served its slots since it was saved";
 
-/// The values of `recovery`.
-#[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub(crate) enum Recovery {
-    /// [`Recovery::Latest`] for members that keep a log.
-    #[default]
-    Auto,
-    Exact,
-    Latest,
-}
-
 /// What kind of copy it is.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) enum Source {

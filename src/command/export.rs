@@ -64,7 +64,7 @@ pub(crate) struct Exported {
 }
 
 pub(super) fn stream_format(server: &Server) -> StreamFormat {
-    StreamFormat::ALL[server.config.number_of(Setting::ExportStreamFormat) as usize]
+    server.config.choice_of(Setting::ExportStreamFormat)
 }
 
 impl Export {
@@ -77,7 +77,7 @@ impl Export {
             1 => Framing::Marks,
             _ => Framing::Replies,
         };
-        let field_ttls = FieldTtls::ALL[server.config.number_of(Setting::ExportFieldTtls) as usize];
+        let field_ttls = server.config.choice_of(Setting::ExportFieldTtls);
         let mut dialect = Dialect { field_ttls, streams: stream_format(server) };
         let mut words = args.from(args.len().min(2));
         let mut is_backup = false;

@@ -4,7 +4,7 @@ use super::index::Index;
 use super::options::int;
 use super::row::Context;
 use crate::acl::{self, CATEGORIES, Change, DEFAULT, Selector, hex};
-use crate::config::{Setting, read_text};
+use crate::config::{NewChannels, Setting, read_text};
 use crate::durable::Draft;
 use crate::resp::{Args, Error, Reply};
 use crate::state::Server;
@@ -24,7 +24,7 @@ const WOULD_OPEN: Error = Error::new(
 );
 
 fn all_channels(server: &Server) -> bool {
-    server.config.number_of(Setting::AclPubsubDefault) == 0
+    NewChannels::All == server.config.choice_of(Setting::AclPubsubDefault)
 }
 
 fn file(server: &Server) -> Result<String, Error> {

@@ -1,5 +1,6 @@
 //! The table of parameters. One row gives a parameter its flag, variable, help, CONFIG and documentation.
 
+use super::choices::{Atomicity, DebugAccess, NewChannels, NodeAuth, Recovery, SyncPolicy};
 use super::param::{Access, BULK_BYTES_MAX, Effect, Kind, Param, REQUEST_BYTES_MAX, Scope};
 use super::redis::WITHOUT_EFFECT;
 use super::row::Trait::{self, NeedsDisk, OfMachine, OfMember, Secret, Uniform};
@@ -10,12 +11,10 @@ use crate::dump::rdb_writer::FieldTtls;
 use crate::slot::Rules;
 use crate::store::Policy;
 
-/// Who may use dangerous commands. The order matters: see [`DEBUG_YES`] and [`DEBUG_LOCAL`].
-const PROTECTION: Kind = Kind::Choice(&["no", "yes", "local"]);
 /// `enable-debug-command` is `yes`.
-pub const DEBUG_YES: u64 = 1;
+pub const DEBUG_YES: u64 = DebugAccess::Everybody as u64;
 /// `enable-debug-command` is `local`.
-pub const DEBUG_LOCAL: u64 = 2;
+pub const DEBUG_LOCAL: u64 = DebugAccess::Local as u64;
 
 /// Redis's default; the class `slave` only exists for tools that read it.
 const OUTPUT_LIMITS: &str = "normal 0 0 0 slave 268435456 67108864 60 pubsub 33554432 8388608 60";
@@ -110,7 +109,7 @@ table! {
         "Address at which members and clients reach this server\nDefault: ADDR. Required when ADDR is 0.0.0.0 or [::].")),
     DataDir: common(row("Cluster", ("data-dir", "DIR"), (Kind::Text, ""), (Scope::Server, Access::Start),
         "Directory for a member's identity and slot table\nIt never holds keys. Required for the first coordinator, and for those that are to decide with it. Each member needs a directory of its own.")),
-    NodeAuth: row("Nodes behind a coordinator", ("node-auth", "NAME"), (Kind::Choice(&["any", "proof"]), "any"), (Scope::Coordinator, Access::Start),
+    NodeAuth: row("Nodes behind a coordinator", ("node-auth", "NAME"), (Kind::Choice(NodeAuth::NAMES), "any"), (Scope::Coordinator, Access::Start),
         "How to log in to nodes of a fixed list: any or proof\n`any` sends the password to nodes that cannot prove that they know it, such as redis-servers, unless a node at that address has proved it before. `proof` never sends the password."),
     BackendTimeoutMs: common(row("Nodes behind a coordinator", ("backend-timeout-ms", "MS"), (Kind::Number { min: 1, max: 3_600_000 }, "1000"), (Scope::Coordinator, Access::RunTime),
         "Silence after which a node counts as down\nIn milliseconds, 50 at least. Requests in flight to that node then fail. A slow command does not count as silence. Requests for a slot that is being moved wait at most this long, too, and so do those that reach a coordinator before it knows the slot table. In a cluster with standbys, they may wait for 6 s.")),
@@ -164,7 +163,7 @@ table! {
         "Keep the miss-ratio curve\nIt estimates the hit ratio for other memory sizes."),
     StatsSeparator: row("Monitoring", ("stats-separator", "TEXT"), (Kind::Separator, ":"), (Scope::Node, Access::RunTime),
         "Separator after the prefix of a key, for statistics by prefix; 1 to 7 bytes"),
-    EnableDebugCommand: row("Security", ("enable-debug-command", "NAME"), (PROTECTION, "no"), (Scope::Server, Access::Start),
+    EnableDebugCommand: row("Security", ("enable-debug-command", "NAME"), (Kind::Choice(DebugAccess::NAMES), "no"), (Scope::Server, Access::Start),
         "Who may use DEBUG: no (nobody), yes (everybody) or local\n`local` is clients of this machine. A coordinator decides for its clients, and for the nodes of its cluster. Nodes of a fixed list decide for themselves, and see the coordinator as the client."),
     BusyReplyThreshold: alias("lua-time-limit", row("Scripts", ("busy-reply-threshold", "NUMBER"), (Kind::Number { min: 0, max: i64::MAX }, "5000"), (Scope::Shared, Access::RunTime),
         "Milliseconds that a script may run before other clients get -BUSY\nThey can then end it with SCRIPT KILL. With 0, they wait until it ends.")),
@@ -177,7 +176,7 @@ table! {
         "File with users, in lines such as `user app on >password ~app:* +@all`\nACL LOAD reads it again, and ACL SAVE replaces it. Unless it defines the user `default`, that has the password of --requirepass."),
     AcllogMaxLen: row("Security", ("acllog-max-len", "N"), (Kind::Number { min: 0, max: i64::MAX }, "128"), (Scope::Server, Access::RunTime),
         "Maximum number of entries that ACL LOG keeps"),
-    AclPubsubDefault: row("Security", ("acl-pubsub-default", "RULE"), (Kind::Choice(&["allchannels", "resetchannels"]), "resetchannels"), (Scope::Server, Access::RunTime),
+    AclPubsubDefault: row("Security", ("acl-pubsub-default", "RULE"), (Kind::Choice(NewChannels::NAMES), "resetchannels"), (Scope::Server, Access::RunTime),
         "Channels of a new user: allchannels, or resetchannels for none"),
     Compression: row("Memory", ("compression", "yes|no"), (Kind::Bool, "yes"), (Scope::Node, Access::RunTime),
         "Compress cold values when memory runs short, before keys are evicted or writes refused; and snapshots\nWith no, values that are compressed already stay so until they are used and there is room."),
@@ -187,13 +186,13 @@ table! {
         "When to save a snapshot: pairs of seconds and changes, such as \"3600 1 60 10000\"\nNeeds --snapshot-dir. A node outside a cluster that starts with rules loads its latest snapshot after a crash, which brings back values that were overwritten since.")),
     Appendonly: with(&[NeedsDisk, OfMachine], row("Memory", ("appendonly", "yes|no"), (Kind::Bool, "no"), (Scope::Node, Access::RunTime),
         "Log all changes, so that keys survive a power cut\nNeeds --dir or --snapshot-dir.")),
-    Appendfsync: with(&[OfMachine], row("Memory", ("appendfsync", "WHEN"), (Kind::Choice(&["everysec", "always", "no"]), "everysec"), (Scope::Node, Access::RunTime),
+    Appendfsync: with(&[OfMachine], row("Memory", ("appendfsync", "WHEN"), (Kind::Choice(SyncPolicy::NAMES), "everysec"), (Scope::Node, Access::RunTime),
         "When the log is synced: always, everysec or no\nWith always, replies wait for the disk, and a power cut loses nothing. With everysec, it loses the writes of two seconds at most. With no, the system decides.")),
     AutoAofRewritePercentage: with(&[OfMachine], row("Memory", ("auto-aof-rewrite-percentage", "PERCENT"), (Kind::Number { min: 0, max: i32::MAX as i64 }, "100"), (Scope::Node, Access::RunTime),
         "By how much the log may grow before it is rewritten; 0 is without limit")),
     AutoAofRewriteMinSize: with(&[OfMachine], row("Memory", ("auto-aof-rewrite-min-size", "SIZE"), (Kind::Size { min: 0, max: i64::MAX as u64 }, "67108864"), (Scope::Node, Access::RunTime),
         "A smaller log is not rewritten automatically")),
-    Atomicity: with(&[Uniform], row("Cluster", ("atomicity", "LEVEL"), (Kind::Choice(&["node", "transactions", "strict"]), "transactions"), (Scope::Shared, Access::RunTime),
+    Atomicity: with(&[Uniform], row("Cluster", ("atomicity", "LEVEL"), (Kind::Choice(Atomicity::NAMES), "transactions"), (Scope::Shared, Access::RunTime),
         "What is atomic across nodes: node, transactions or strict\nWith transactions: EXEC, scripts, and commands with several keys except MGET, MSET, DEL, UNLINK, EXISTS and TOUCH. With strict also those, and pipelined writes keep their order. With node nothing, as in a fixed list. At a coordinator, it holds for the whole cluster.")),
     Colocate: with(&[Uniform], row("Cluster", ("colocate", "PREFIX"), (Kind::Form(Rules::normalize), ""), (Scope::Shared, Access::RunTime),
         "Keep the keys and channels with this prefix on one node, such as bull:\nRepeat it, or separate up to 64 prefixes by spaces. At a coordinator, it holds for the whole cluster. Keys move when a prefix is added or removed, and their clients wait meanwhile.")),
@@ -213,7 +212,7 @@ table! {
         "How many milliseconds the slots of a silent node wait for it\nThey are not served meanwhile, and then start empty on other nodes. A standby in sync takes over without this wait, and a node whose port refuses connections is not waited for."),
     ResumeTimeout: row("Cluster", ("resume-timeout", "SECONDS"), (Kind::Number { min: 0, max: 31_536_000 }, "60"), (Scope::Shared, Access::RunTime),
         "How many seconds the slots of a stopped node wait for it and its snapshot\nThey are not served meanwhile, and then start empty on other nodes. The time starts anew with each node that returns. A node with a log is awaited without limit."),
-    Recovery: row("Cluster", ("recovery", "CHOICE"), (Kind::Choice(&["auto", "exact", "latest"]), "auto"), (Scope::Shared, Access::RunTime),
+    Recovery: row("Cluster", ("recovery", "CHOICE"), (Kind::Choice(Recovery::NAMES), "auto"), (Scope::Shared, Access::RunTime),
         "What the slots of a cluster start with if no exact copy of their keys is left: exact, latest or auto\nWith exact they start empty, so an overwritten value never returns. With latest they get the newest log, snapshot or dropped standby, which may lack the last writes. auto is latest for nodes with --appendonly, and exact for others. With save rules, which --dir gives, the default is latest."),
     SentinelMasterName: row("Cluster", ("sentinel-master-name", "NAMES"), (Kind::Text, "mymaster"), (Scope::Coordinator, Access::RunTime),
         "Names, separated by spaces, under which clients of Redis Sentinel find a coordinator\nGive all the same. Different names get different coordinators. Without any, it refuses SENTINEL."),

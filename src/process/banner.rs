@@ -33,7 +33,7 @@ pub(super) fn introduce_server(plan: &Plan, coordinator: &Server) {
         bytes if node.metadata.current().settings.contains_key("maxmemory") => format_size(bytes),
         bytes => format_size(bytes) + node.default_maxmemory.get().map_or("", String::as_str),
     };
-    let policy = Policy::from_index(node.config.number_of(Setting::MaxmemoryPolicy)).name();
+    let policy = node.config.choice_of::<Policy>(Setting::MaxmemoryPolicy).name();
     let standby = if nodes.len() > 1 { "; a standby takes as much again" } else { "" };
     say(&format!("Memory for keys: {limit}, {policy}{standby}"));
     let (directory, rules) =

@@ -7,7 +7,9 @@ use super::options::{Options, Preset};
 use super::plan::{Member, Plan, Requests};
 use super::{banner, file, memory, sentinel, snapshots, uniform};
 use crate::cluster::SlotTable;
-use crate::config::{Config, Misuse, PARAMS, SavedPassword, Setting, format_size, port_of};
+use crate::config::{
+    Config, Misuse, NodeAuth, PARAMS, SavedPassword, Setting, format_size, port_of,
+};
 use crate::coordinator::{Controls, Coordinator, NodePassword, PasswordFile, Settings};
 use crate::logging::{self, detail, say};
 use crate::metrics::Metrics;
@@ -208,7 +210,7 @@ impl<'a> Starter<'a> {
         };
         config.set_number_of(Setting::Maxmemory, limit);
         config.set_number_of(Setting::ClusterEnabled, self.plan.is_cluster.into());
-        let policy = Policy::from_index(config.number_of(Setting::MaxmemoryPolicy));
+        let policy = config.choice_of::<Policy>(Setting::MaxmemoryPolicy);
         let new = if self.plan.is_cluster { Store::by_slot } else { Store::new };
         let store = Arc::new(new(limit, policy));
         // One warning is enough for all nodes of the process.
@@ -304,7 +306,7 @@ impl<'a> Starter<'a> {
             self.is_restored = true;
             Some(NodePassword::OfNodes(addrs.iter().cloned().zip(nodes).collect()))
         } else {
-            let only_proof = config.number_of(Setting::NodeAuth) != 0;
+            let only_proof = NodeAuth::Proof == config.choice_of(Setting::NodeAuth);
             let read = |path| PasswordFile::read(path, only_proof).map(NodePassword::File);
             self.options.flag("node-password-file").map(read).transpose()?
         };

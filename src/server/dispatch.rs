@@ -8,7 +8,7 @@ use super::input::Usage;
 use super::standby::Inflow;
 use super::{DENIED, Queue, Replies, ReplyMode, Server, Session, metadata, replicas, saving};
 use crate::command::{self, Command, Copies, Found, Route, find, flag, with_node};
-use crate::config::{BULK_BYTES_MAX, DEBUG_LOCAL, DEBUG_YES, Setting};
+use crate::config::{BULK_BYTES_MAX, DebugAccess, Setting};
 use crate::resp::{Args, Error, Limits, Reply};
 use crate::stats::{Timestamp, WorkerStats};
 use std::any::Any;
@@ -154,9 +154,9 @@ impl Call<'_> {
     fn is_allowed(&self, row: &Command) -> bool {
         !row.has(flag::PROTECTED)
             || self.session.is_internal()
-            || match self.server.config.number_of(Setting::EnableDebugCommand) {
-                DEBUG_LOCAL => self.session.client.is_local(),
-                allowed => allowed == DEBUG_YES,
+            || match self.server.config.choice_of(Setting::EnableDebugCommand) {
+                DebugAccess::Local => self.session.client.is_local(),
+                allowed => allowed == DebugAccess::Everybody,
             }
     }
 

@@ -200,7 +200,7 @@ impl<'scope, 'env> Keeper<'scope, 'env> {
         } else if !is_awaited {
             file.attest()?;
         }
-        let is_due = match SyncPolicy::of(&server.config) {
+        let is_due = match server.config.choice_of(Setting::Appendfsync) {
             _ if server.log.is_strict() || self.unnamed.is_some() => true,
             SyncPolicy::Always => true,
             SyncPolicy::EverySecond => self.synced_at.elapsed() >= SECOND,

@@ -1,26 +1,11 @@
 //! What is atomic across nodes.
 
 use super::Server;
-use crate::config::{Param, Setting};
-
-/// The values of `atomicity`.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Atomicity {
-    /// Nothing.
-    Node,
-    /// Transactions, scripts, and commands with several keys except the batches of a cache.
-    Transactions,
-    /// Those, too, and a connection's writes keep their order.
-    Strict,
-}
+use crate::config::{Atomicity, Param, Setting};
 
 impl Atomicity {
     pub(crate) fn name(self) -> &'static str {
-        match self {
-            Atomicity::Node => "node",
-            Atomicity::Transactions => "transactions",
-            Atomicity::Strict => "strict",
-        }
+        Self::NAMES[self as usize]
     }
 }
 
@@ -39,11 +24,10 @@ impl Server {
     /// Returns the level in force. Outside a cluster, and until its feature level is raised, nodes have no locks.
     #[inline]
     pub(crate) fn atomicity(&self) -> Atomicity {
-        match self.config.number_of(Setting::Atomicity) {
-            _ if self.metadata.level() == 0 => Atomicity::Node,
-            0 => Atomicity::Node,
-            1 => Atomicity::Transactions,
-            _ => Atomicity::Strict,
+        if self.metadata.level() == 0 {
+            Atomicity::Node
+        } else {
+            self.config.choice_of(Setting::Atomicity)
         }
     }
 }

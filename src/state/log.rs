@@ -2,7 +2,7 @@
 //! standby: a round of the log's [`Outflow`] is acknowledged when it is synced.
 
 use super::replication::{Keeper, Outflow, Replication, Verdict};
-use crate::config::{Config, Setting};
+use crate::config::SyncPolicy;
 use crate::durable::deferred;
 use crate::resp::Error;
 use parking_lot::Mutex;
@@ -14,24 +14,6 @@ use tokio::sync::Notify;
 
 /// With `everysec`, output waits once the disk is this far behind.
 const LAG_MAX: Duration = Duration::from_millis(1700);
-
-/// The values of `appendfsync`.
-#[derive(Clone, Copy, PartialEq)]
-pub(crate) enum SyncPolicy {
-    EverySecond,
-    Always,
-    Never,
-}
-
-impl SyncPolicy {
-    pub(crate) fn of(config: &Config) -> Self {
-        match config.number_of(Setting::Appendfsync) {
-            0 => SyncPolicy::EverySecond,
-            1 => SyncPolicy::Always,
-            _ => SyncPolicy::Never,
-        }
-    }
-}
 
 /// Why writes are refused.
 #[derive(Clone, Debug, PartialEq)]

@@ -3,9 +3,9 @@
 use super::super::pairs::Stream;
 use super::super::rules::{LEASE_MS, PROBE_AFTER_MS, SILENT_MS};
 use super::super::table::{Member, NodeId};
-use super::super::tenures::Recovery;
 use super::peer::Absence;
 use super::{Action, Authority, Peer, TableAuthority};
+use crate::config::Recovery;
 
 /// A longer wait has no limit.
 const FOREVER_MS: u64 = u64::MAX / 2;

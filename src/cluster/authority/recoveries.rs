@@ -3,9 +3,10 @@
 
 use super::super::annex::Gap;
 use super::super::table::{Member, NodeId};
-use super::super::tenures::{Provenance, Recovery};
+use super::super::tenures::Provenance;
 use super::patience::Fate;
 use super::{Authority, Peer, TableAuthority};
+use crate::config::Recovery;
 
 /// A copy that a running node has.
 pub(super) struct Offer<'a> {

@@ -1,8 +1,8 @@
 //! The parameters of a simulated world.
 
-use super::super::Recovery;
 use super::super::rules::Rules;
 use super::super::tenures::Source;
+use crate::config::Recovery;
 use std::ops::Range;
 
 /// The size of a world, and what can happen in it.

@@ -1,6 +1,5 @@
 //! Nodes that keep logs, and histories with power cuts.
 
-use super::super::Recovery;
 use super::super::pairs::Duty;
 use super::super::tenures::{Provenance, Source};
 use super::config::Logs;
@@ -9,6 +8,7 @@ use super::history::{Op, Outcome};
 use super::safety::from_environment;
 use super::stops::Snapshot;
 use super::world::{Config, World};
+use crate::config::Recovery;
 
 const SECOND: u64 = 1_000_000;
 /// Unless each change is synced, a log lags by this much at most.

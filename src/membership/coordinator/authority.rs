@@ -11,8 +11,8 @@ use super::editing::Editor;
 use crate::cluster::metadata::Metadata;
 use crate::cluster::{
     Authority, AuthorityAction, ClusterHandle, ClusterTable, Decider, Epoch, FileAuthority, Grant,
-    HEARTBEAT_MS, MemberState, NodeId, Recovery, Roster, SILENT_MS, STEP_SLOTS, Status,
-    TableAuthority, now_ms,
+    HEARTBEAT_MS, MemberState, NodeId, Roster, SILENT_MS, STEP_SLOTS, Status, TableAuthority,
+    now_ms,
 };
 use crate::config::{Config, Setting};
 use crate::membership::network::connections::{Channel, Connections};
@@ -131,8 +131,7 @@ impl AuthorityState {
     pub(super) fn configure(&mut self, config: &Config) {
         let resume_ms = config.number_of(Setting::ResumeTimeout) * 1000;
         self.authority.set_timeouts(config.number_of(Setting::ClusterNodeTimeout), resume_ms);
-        let recovery = [Recovery::Auto, Recovery::Exact, Recovery::Latest];
-        self.authority.set_recovery(recovery[config.number_of(Setting::Recovery) as usize]);
+        self.authority.set_recovery(config.choice_of(Setting::Recovery));
         self.authority.set_level(self.editor.metadata.stamp.level);
     }
 

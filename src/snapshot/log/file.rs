@@ -8,6 +8,7 @@ use super::super::kept;
 use super::super::note::{self, Note};
 use super::super::save::{BUFFER_BYTES, check_whole, drain};
 use crate::cluster::tenures::Source;
+use crate::config::Setting;
 use crate::durable::Draft;
 use crate::journal;
 use crate::script::{LibraryList, Notice};
@@ -187,8 +188,8 @@ impl LogFile {
         let (journal, libraries) = (&mut self.journal, &mut self.libraries);
         // A standby's rounds end where those of its owner do.
         let copied = server.replication.copied.blocking_lock();
-        let is_strict =
-            server.member().is_some() && server.log.promise(SyncPolicy::of(&server.config));
+        let is_strict = server.member().is_some()
+            && server.log.promise(server.config.choice_of(Setting::Appendfsync));
         let (round, notices, view) = journal.cut(|| {
             check_whole(server)?;
             let round = (outflow.rounds.close(), Instant::now());
