@@ -35,7 +35,6 @@ impl Unlinks {
             if reply.starts_with(b"-TRYAGAIN") {
                 self.0.push((link, closed));
             } else {
-                // An older release replies with an error, and will never do better.
                 closed.send(()).ok();
             }
         }
@@ -62,7 +61,7 @@ impl TrackingLinks {
         had_any
     }
 
-    /// Handles the reply to `LARDER CLOSED`. An older release replies with an error.
+    /// Handles the reply to `LARDER CLOSED`.
     pub(crate) fn note(&mut self, reply: &[u8]) {
         for element in elements(reply).unwrap_or_default() {
             let generation = text_of(&reply[element]).parse().ok();

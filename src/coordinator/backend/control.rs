@@ -405,9 +405,6 @@ impl Control {
         let none = || anyhow!("no answer within {} ms", allowed.as_millis());
         let mut stream = connecting.unwrap_or_else(|| Err(none()))?;
         let (mut heard, mut has_leases) = (0u64, true);
-        // Whether the node knows `LARDER CLOSED`. That is tried before it is up: while an older release executes a slow
-        // command, it replies to heartbeats but not to unknown requests, and would count as down.
-        let mut reports_closed = None;
         let mut comparison = Comparison::new(Peer {
             id: self.id,
             addr: self.addr.clone(),
@@ -436,8 +433,7 @@ impl Control {
             for link in links.iter().filter(|_| has_leases) {
                 requests.push(vec![b"LARDER", b"UNLINK", self.name().as_bytes(), link.as_bytes()]);
             }
-            let is_tracking = self.tracking().prune();
-            let asks_closed = reports_closed.map_or(heard > 0, |reports| reports && is_tracking);
+            let asks_closed = self.tracking().prune() && heard > 0;
             if asks_closed {
                 requests.push(vec![b"LARDER", b"CLOSED", self.name().as_bytes()]);
             }
@@ -447,7 +443,6 @@ impl Control {
             let mut answers = answered.unwrap_or_else(|| Err(silent()))?;
             self.lag().note(asked.elapsed());
             if let Some(closed) = answers.pop_if(|_| asks_closed) {
-                reports_closed = Some(closed.starts_with(b"*"));
                 self.tracking().note(&closed);
             }
             self.unlinks().note(&answers.split_off(first_unlink));

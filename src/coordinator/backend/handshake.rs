@@ -189,8 +189,6 @@ async fn say(stream: &mut Stream, requests: &[Vec<&[u8]>]) -> Result<()> {
     for (request, reply) in requests.iter().zip(replies) {
         let text = text_of(&reply);
         match (reply[0], request[0]) {
-            // A node of an older release may not know it.
-            (b'-', b"LARDER") if is_unknown(&text) => {}
             (b'-', b"CLIENT") => {}
             // A redis-server that runs a script is up. Clients should get this error, too.
             (b'-', b"PING") if text.starts_with("BUSY") => {}
