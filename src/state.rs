@@ -50,7 +50,7 @@ pub(crate) use clients::TOO_MANY_CLIENTS;
 pub(crate) use intake::{Arriving, NO_INTAKE};
 pub use leases::{Coordinators, LeaseGate};
 pub(crate) use leases::{LANE, TRACKING_LINK};
-pub(crate) use lifecycle::Phase;
+pub(crate) use lifecycle::{LOADING, Phase};
 pub(crate) use log::{Log, LogFailure, LogStatus};
 pub(crate) use logins::Logins;
 pub use memory::ClientMemory;
@@ -540,7 +540,7 @@ impl Server {
     /// Blocks a client until its ticket ends. If the server is stopping, that is at once.
     pub(crate) fn block(&self, client: &Client, ticket: &Arc<Ticket>) {
         client.wait_with(Some(ticket.clone()));
-        if self.is_stopping() {
+        if self.is_stopping() || self.role == Role::Coordinator && self.withholds_keys() {
             ticket.leave();
         }
     }

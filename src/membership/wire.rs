@@ -398,7 +398,8 @@ pub(super) fn is_credible(peer: &PeerId, heartbeat: &Heartbeat) -> bool {
     heartbeat.id == node_id(peer)
         && heartbeat.incarnation > 0
         && heartbeat.address.len() <= ADDRESS_MAX
-        && crate::config::port_of(&heartbeat.address).is_some_and(|port| port > 0)
+        && (crate::config::port_of(&heartbeat.address).is_some_and(|port| port > 0)
+            || heartbeat.address.parse().is_ok_and(crate::net::in_process::is_private))
 }
 
 #[cfg(test)]

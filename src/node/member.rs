@@ -4,6 +4,7 @@ use crate::cluster::{ClusterHandle, Entered, Fences, Refusal, now_ms, slot_of};
 use crate::command::{Found, Group, Route, flag, slot_is_moving};
 use crate::resp::{Args, Error};
 use crate::server::{Server, Session};
+use crate::state::LOADING;
 use std::sync::Arc;
 
 pub(super) const NO_LEASE: Error =
@@ -79,6 +80,12 @@ impl Member {
             return Ok(());
         }
         self.admit_all(guard, session, std::iter::once((found, args)))
+    }
+
+    /// Returns the error for a coordinator's request without a lease. A lone server lacks one only as it stops, and its
+    /// clients know nothing of a cluster.
+    fn no_lease(&self) -> Error {
+        if self.server.process.is_closing() { LOADING } else { NO_LEASE }
     }
 
     /// Checks a request for a single key, given its slot.
@@ -188,7 +195,7 @@ impl Member {
         };
         let fence = fences.current();
         if !fence.holds(now_ms()) {
-            return Err(NO_LEASE);
+            return Err(self.no_lease());
         }
         match self.cluster.announced(session.client.id) {
             _ if !is_flush => Ok(()),
@@ -270,7 +277,7 @@ impl Member {
     #[cold]
     fn refusal(&self, session: &Session, slot: u16, why: Refusal) -> Error {
         match (why, session.is_internal()) {
-            (Refusal::NoLease, true) => return NO_LEASE,
+            (Refusal::NoLease, true) => return self.no_lease(),
             (Refusal::NoLease, false) => return Error::CLUSTER_DOWN,
             (Refusal::NotMine(_), true) => return slot_is_moving(slot),
             (Refusal::NotMine(_), false) => {}

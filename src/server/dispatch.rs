@@ -290,6 +290,11 @@ pub(super) fn dispatch_in_doubt<'a, S: Service>(
             return Outcome::Wait;
         }
         if let Some(error) = metadata::refusal(call.server, call.session, found) {
+            if call.server.is_stopping() && call.server.withholds_keys() {
+                // As when Redis stops, the client learns it from the closed connection, and repeats the request.
+                call.session.closing = true;
+                return Outcome::Done { failed: true };
+            }
             return reject_in_doubt(call, found, args, error);
         }
     }

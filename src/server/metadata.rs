@@ -7,7 +7,7 @@ use crate::cluster::metadata::Edit;
 use crate::cluster::{LEASE_MS, MARGIN_MS};
 use crate::command::{self, Found, NOT_UPGRADED, Route, flag};
 use crate::resp::{Args, Error, Output, Reply};
-use crate::state::{IN_DOUBT, Phase, Role, Server, Session};
+use crate::state::{IN_DOUBT, LOADING, Phase, Role, Server, Session};
 use crate::stats::WorkerStats;
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -19,8 +19,6 @@ use tokio::task::spawn_local;
 const FIRST_GRANT: Duration = Duration::from_millis(LEASE_MS + MARGIN_MS);
 /// Interval at which requests are retried meanwhile.
 const RETRY: Duration = Duration::from_millis(10);
-
-const LOADING: Error = Error::new("LOADING Redis is loading the dataset in memory");
 
 /// Returns whether the requests of a client may have to wait or be refused: the server withholds its keys, or the client
 /// may have other rights than this member knows. Must be called after the requests were read.

@@ -5,8 +5,11 @@ use super::saves::AtStop;
 use super::{Role, Server};
 use crate::cluster::{ClusterHandle, MemberState, NodeId, stop};
 use crate::durable::deferred;
+use crate::resp::Error;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
+
+pub(crate) const LOADING: Error = Error::new("LOADING Redis is loading the dataset in memory");
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Phase {
@@ -99,7 +102,7 @@ impl Server {
     /// Clients would otherwise get `-CLUSTERDOWN`, which those of a single Redis do not survive.
     #[inline]
     pub(crate) fn withholds_keys(&self) -> bool {
-        (self.process.is_loading.load(SeqCst) || self.process.is_closing.load(SeqCst))
+        (self.process.is_loading.load(SeqCst) || self.process.is_closing())
             && !self.is_sentinel()
             && self.phase() != Phase::Serving
     }
@@ -118,6 +121,9 @@ impl Server {
         if keeps {
             process.is_closing.store(process.is_server() && !has_others, SeqCst);
             cluster.stop.order(is_forced, true);
+            if process.is_closing() {
+                self.clients.end_waits();
+            }
         }
         keeps
     }

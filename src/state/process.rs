@@ -72,6 +72,11 @@ impl<M> Process<M> {
         self.is_alone.store(is_alone, SeqCst);
     }
 
+    #[inline]
+    pub(crate) fn is_closing(&self) -> bool {
+        self.is_closing.load(SeqCst)
+    }
+
     pub(crate) fn end_loading(&self) {
         self.is_loading.store(false, SeqCst);
     }

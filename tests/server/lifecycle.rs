@@ -135,7 +135,7 @@ fn a_start_on_a_full_disk_serves_reads_and_loses_nothing() {
         let disk = SmallDisk::mount_sized(site.path("").to_str().unwrap(), "40m").unwrap();
         // Only an exact file is loaded, so none of the starts may make the last one outdated.
         let flags = format!("--dir {}/data --appendonly {log} --recovery exact", disk.path);
-        let server = site.alone(&format!("{flags} --user app on >secret +@all"));
+        let server = site.alone(&format!("{flags} --user app on >secret allcommands"));
         store(&mut server.conn(), 1000);
         stop(server);
         let filler = format!("{}/filler", disk.path);

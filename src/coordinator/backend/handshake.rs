@@ -1,7 +1,7 @@
 //! The handshake of a link: a coordinator's first requests to a node, and how it handles the replies.
 
 use super::dial::{Full, dial, is_full};
-use super::login::{Handshake, Node, is_unknown, log_in};
+use super::login::{Handshake, Node, log_in};
 use super::settings::Settings;
 use crate::cluster::{Epoch, NodeId, Secret};
 use crate::net::Stream;

@@ -11,7 +11,10 @@ use std::io::{self, ErrorKind};
 use std::os::unix::net::UnixStream;
 use std::pin::Pin;
 use std::task::{Context, Poll};
-use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
+use tokio::sync::mpsc::{Receiver, channel};
+
+/// The most connections that wait to be accepted. A member that is refused dials again.
+const BACKLOG: usize = 16;
 
 #[derive(Default)]
 pub(super) struct InProcess(Option<Listener>);
@@ -20,7 +23,7 @@ struct Listener {
     id: ListenerId,
     addr: Multiaddr,
     is_announced: bool,
-    arriving: UnboundedReceiver<UnixStream>,
+    arriving: Receiver<UnixStream>,
 }
 
 fn private(addr: &Multiaddr) -> Result<String, TransportError<io::Error>> {
@@ -45,8 +48,8 @@ impl Transport for InProcess {
         id: ListenerId,
         addr: Multiaddr,
     ) -> Result<(), TransportError<io::Error>> {
-        let (sender, arriving) = unbounded_channel();
-        in_process::listen(private(&addr)?, move |stream| sender.send(stream).is_ok());
+        let (sender, arriving) = channel(BACKLOG);
+        in_process::listen(private(&addr)?, move |stream| sender.try_send(stream).is_ok());
         self.0 = Some(Listener { id, addr, is_announced: false, arriving });
         Ok(())
     }
