@@ -1,4 +1,5 @@
-# Alert rules for Prometheus. List this file under `rule_files`, and name the scrape job `larder`.
+# Alert rules for Prometheus. List this file under `rule_files`, name the scrape job `larder`, and give it
+# `metrics_path: /metrics/server`.
 groups:
   - name: larder
     rules:
@@ -8,7 +9,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} does not respond"
       - alert: LarderDoesNotServe
-        expr: larder_cluster_serving == 0
+        expr: min without (node) (larder_cluster_serving) == 0
         for: 10s
         annotations:
           summary: "{{ $labels.instance }} serves nothing, or cannot connect to a node: see `larder cluster status`"

@@ -37,6 +37,10 @@ spec:
   template:
     metadata:
       labels: {app: larder}
+      annotations:
+        prometheus.io/scrape: "true"
+        prometheus.io/port: "9121"
+        prometheus.io/path: /metrics/server
     spec:
       # A server hands its slots to the others first, or saves its keys if all stop.
       terminationGracePeriodSeconds: 3600

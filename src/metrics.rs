@@ -11,6 +11,7 @@ mod histogram;
 mod live;
 mod page;
 mod problems;
+mod scrape;
 mod slow;
 
 use crate::cluster::{Description, Status, Warning};
@@ -19,7 +20,7 @@ use crate::coordinator::Settings;
 use crate::inspect::replication::Pairing;
 use crate::net::Stream;
 use crate::net::tls::TlsStream;
-use crate::report::{Form, NodeReport, Statistics, Transactions};
+use crate::report::{Form, NodeReport, Statistics};
 use crate::resp::ArgsBuf;
 use crate::server::descriptors::Purpose;
 use crate::server::{
@@ -28,7 +29,7 @@ use crate::server::{
 };
 use anyhow::{Context, Result, anyhow, bail};
 use bytes::{Bytes, BytesMut};
-use families::{Figures, Format, TableState};
+use families::{Format, Scrape};
 use guard::{Guard, Refusal};
 use http_body_util::Full;
 use hyper::body::Incoming;
@@ -70,13 +71,11 @@ const REPORT_MAX: Duration = Duration::from_secs(3);
 const ANSWER: Duration = Duration::from_secs(1);
 const ANSWER_MAX: Duration = Duration::from_secs(6);
 
-/// The sections of a coordinator's report that the metrics need. For none of them do nodes have to count their keys.
-const EXPORTED: [&str; 6] = ["server", "cluster", "traffic", "commands", "errors", "nodes"];
-
 const INDEX: &str = "Larder: metrics of this server
 
 /                 in a browser, the live page
-/metrics          for Prometheus
+/metrics/server   for Prometheus: a whole `larder server`
+/metrics          for Prometheus: only the coordinator or node that has this port
 /stats.json       the same and more, as LARDER STATS JSON answers; a coordinator's has the whole cluster
 /healthz          200 when it serves, else 503 and why: no node of a coordinator is up, or a member of a cluster holds no
                   lease or does not hear the authority, or a standby is not in sync with its owner. It also lists, one
@@ -135,7 +134,8 @@ impl Metrics {
             logins: self.logins.0,
             guard: self.guard,
             live: tokio::sync::Mutex::default(),
-            answers: Arc::new(Semaphore::new(ANSWERS_MAX)),
+            answers: Semaphore::new(ANSWERS_MAX),
+            node_reports: Arc::new(Semaphore::new(ANSWERS_MAX)),
         });
         let thread = std::thread::Builder::new().name("metrics".to_owned()).spawn(move || {
             runtime.block_on(async {
@@ -255,8 +255,11 @@ struct Source {
     guard: Guard,
     /// Locked while a sample is taken, so that all viewers of the page share it.
     live: tokio::sync::Mutex<Live>,
-    /// Limits the number of concurrent reports.
-    answers: Arc<Semaphore>,
+    /// Limits the number of concurrent requests to the server.
+    answers: Semaphore,
+    /// Limits the threads that make reports of nodes. They keep their permits until a long script ends, so with a
+    /// shared limit, scrapes would make the health check fail.
+    node_reports: Arc<Semaphore>,
 }
 
 impl Source {
@@ -274,7 +277,15 @@ impl Source {
                 self.live(request.uri().query()).await.unwrap_or_else(|error| unavailable(&error))
             }
             "/" => text(StatusCode::OK, INDEX),
-            "/metrics" => self.metrics(Format::accepted(request.headers())).await,
+            "/metrics" => metrics(self.scrape_member().await, request),
+            // If the ports of the nodes served this too, scraping all ports would count their keys twice.
+            scrape::SERVER if self.server.process.is_server() && self.server.role == Role::Node => {
+                text(
+                    StatusCode::NOT_FOUND,
+                    "scrape only the port of --metrics: it includes this node\n",
+                )
+            }
+            scrape::SERVER => metrics(self.scrape_server().await, request),
             "/stats.json" => match self.report(&[]).await {
                 Ok(report) => json(serde_json::to_vec(&report).unwrap_or_default()),
                 Err(error) => unavailable(&error),
@@ -282,41 +293,6 @@ impl Source {
             "/healthz" => self.health().await.unwrap_or_else(|error| unavailable(&error)),
             "/dashboard.json" => json(DASHBOARD),
             _ => text(StatusCode::NOT_FOUND, "there is no such page; / lists them\n"),
-        }
-    }
-
-    async fn metrics(&self, format: Format) -> Response<Full<Bytes>> {
-        // If the data of the keys or of the nodes is unavailable, that of the server itself is still useful.
-        let (report, has_keys) = match self.report(&EXPORTED).await {
-            Ok(full) => (full, self.server.role == Role::Node),
-            Err(error) => {
-                tracing::warn!("the metrics are incomplete: {error:#}");
-                (Statistics::without_keys(&self.server), false)
-            }
-        };
-        let warnings = self.warnings(&report.nodes);
-        let saves = self.server.saves.directory().map(|_| self.server.saves.status());
-        let transactions = Transactions::of(&self.server);
-        let cluster = self.server.cluster_handle().filter(|_| self.server.role != Role::Node);
-        let standbys = cluster.and_then(|cluster| cluster.standbys());
-        let streams = Some(self.server.replication.status())
-            .filter(|own| own.streams > 0)
-            .map(|own| (own.streams, own.stalls));
-        let figures = Figures {
-            report,
-            transactions,
-            standbys,
-            streams,
-            fills: self.server.store.as_ref().map(|store| store.fills.stats()),
-            has_keys,
-            saves,
-            log: self.server.log.outflow().map(|_| self.server.log.status()),
-            table: self.table_state(),
-            warnings,
-        };
-        match families::encode(figures, format) {
-            Ok(metrics) => respond(StatusCode::OK, format.content_type(), metrics),
-            Err(error) => text(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()),
         }
     }
 
@@ -349,7 +325,7 @@ impl Source {
             problem.get_or_insert(format!("this standby is not in sync with {}", owner.address));
         }
         let mut lines: Vec<String> = problem.iter().cloned().collect();
-        let warnings = self.warnings(nodes).into_iter().map(|warning| warning.text);
+        let warnings = self.warnings(&self.server, nodes).into_iter().map(|warning| warning.text);
         for flaw in self.flaws().into_iter().chain(warnings) {
             if !lines.iter().any(|line| line.contains(&flaw)) {
                 lines.push(flaw);
@@ -397,9 +373,9 @@ impl Source {
     }
 
     /// Returns the warnings of a member, or those about the `nodes` of a fixed list.
-    fn warnings(&self, nodes: &[NodeReport]) -> Vec<Warning> {
-        let has_password = self.server.has_password();
-        if let Some(cluster) = self.server.cluster_handle() {
+    fn warnings(&self, member: &Server, nodes: &[NodeReport]) -> Vec<Warning> {
+        let has_password = member.has_password();
+        if let Some(cluster) = member.cluster_handle() {
             return cluster.warnings(has_password);
         }
         let known = nodes.iter().filter(|node| !node.cache.policy.is_empty());
@@ -411,19 +387,6 @@ impl Source {
         };
         let open = nodes.iter().filter(is_open).map(|node| node.addr.as_str()).collect();
         policies.into_iter().chain(Warning::of_open_nodes(open, false)).collect()
-    }
-
-    /// Returns what a coordinator of a cluster knows of the slot table. `None` for all other servers.
-    fn table_state(&self) -> Option<TableState> {
-        let view = self.server.cluster_handle()?.cluster_view();
-        let status = view.status.as_ref()?;
-        let is_writable = status.unwritable.is_none();
-        Some(TableState {
-            lost_keys: self.server.cluster_handle()?.imports.lost(),
-            is_writable,
-            slots_to_move: status.planned,
-            copied_percent: status.copied_percent(),
-        })
     }
 
     /// Returns what is wrong although the server may serve, a sentence each. For example, a coordinator cannot connect
@@ -439,9 +402,7 @@ impl Source {
     /// it; an empty list selects all.
     async fn report(&self, sections: &[&str]) -> Result<Statistics> {
         if self.server.role == Role::Node {
-            return timeout(REPORT_MAX, self.own_report()).await.map_err(|_| {
-                anyhow!("no report in {REPORT_MAX:?}: does a long script keep the keys locked?")
-            })?;
+            return self.node_report(&self.server).await;
         }
         let words = [&["LARDER", "STATS", "JSON"][..], sections].concat();
         match self.ask(&words).await? {
@@ -451,14 +412,19 @@ impl Source {
     }
 
     /// Returns the report of a node. It is made on another thread, as it waits for locked keys.
-    async fn own_report(&self) -> Result<Statistics> {
-        let permit = self.answers.clone().acquire_owned().await?;
-        let server = self.server.clone();
-        let report = spawn_blocking(move || {
-            let _permit = permit;
-            Statistics::of(&server, &Form::JSON)
-        });
-        Ok(report.await?)
+    async fn node_report(&self, node: &Arc<Server>) -> Result<Statistics> {
+        let node = node.clone();
+        let report = async {
+            let permit = self.node_reports.clone().acquire_owned().await?;
+            let report = spawn_blocking(move || {
+                let _permit = permit;
+                Statistics::of(&node, &Form::JSON)
+            });
+            anyhow::Ok(report.await?)
+        };
+        timeout(REPORT_MAX, report).await.map_err(|_| {
+            anyhow!("no report in {REPORT_MAX:?}: does a long script keep the keys locked?")
+        })?
     }
 
     /// Sends the server a request. An error reply is an error.
@@ -518,6 +484,14 @@ fn text(status: StatusCode, body: impl Into<Bytes>) -> Response<Full<Bytes>> {
 
 fn json(body: impl Into<Bytes>) -> Response<Full<Bytes>> {
     respond(StatusCode::OK, "application/json", body)
+}
+
+fn metrics(scrape: Scrape, request: &Request<Incoming>) -> Response<Full<Bytes>> {
+    let format = Format::accepted(request.headers());
+    match families::encode(scrape, format) {
+        Ok(metrics) => respond(StatusCode::OK, format.content_type(), metrics),
+        Err(error) => text(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()),
+    }
 }
 
 fn unavailable(reason: &anyhow::Error) -> Response<Full<Bytes>> {

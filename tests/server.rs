@@ -1,9 +1,11 @@
 //! `larder server`. Each machine is an address of the loopback network, and all have the same ports.
 
 mod access;
+mod advice;
 mod alone;
 mod lifecycle;
 mod machines;
+mod prometheus;
 mod recipe;
 mod sentinel;
 mod soak;

@@ -12,6 +12,7 @@ pub mod http;
 mod keys;
 mod login;
 mod ports;
+pub mod prometheus;
 pub mod terminal;
 mod value;
 

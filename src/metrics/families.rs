@@ -18,6 +18,7 @@ use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric, prometheus_te
 use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::{Registry, Unit};
+use std::collections::BTreeMap;
 use std::fmt::{Error, Result};
 
 /// Maximum number of exported prefixes: those with the most memory.
@@ -60,12 +61,23 @@ pub(super) struct TableState {
     pub(super) lost_keys: u64,
 }
 
-/// What is exported.
+/// The content of one response.
 #[derive(Debug)]
+pub(super) struct Scrape {
+    /// The member whose port is scraped. Traffic and the figures of the process are taken only from this member.
+    pub(super) own: Figures,
+    /// Further nodes of its process, by their addresses.
+    pub(super) nodes: BTreeMap<String, Figures>,
+}
+
+/// What one member exports.
+#[derive(Debug, Default)]
 pub(super) struct Figures {
     pub(super) report: Statistics,
     /// Whether the report includes statistics of a node's keys.
     pub(super) has_keys: bool,
+    /// The memory of a standby whose keys are left out.
+    pub(super) standby_bytes: Option<u64>,
     /// Set by nodes with a directory for snapshots.
     pub(super) saves: Option<SaveStatus>,
     pub(super) log: Option<LogStatus>,
@@ -83,9 +95,9 @@ pub(super) struct Figures {
 }
 
 /// Writes a report as metrics.
-pub(super) fn encode(figures: Figures, format: Format) -> std::result::Result<String, Error> {
+pub(super) fn encode(scrape: Scrape, format: Format) -> std::result::Result<String, Error> {
     let mut registry = Registry::default();
-    registry.register_collector(Box::new(figures));
+    registry.register_collector(Box::new(scrape));
     let mut out = String::new();
     match format {
         Format::OpenMetrics => text::encode(&mut out, &registry)?,
@@ -94,37 +106,76 @@ pub(super) fn encode(figures: Figures, format: Format) -> std::result::Result<St
     Ok(out)
 }
 
-impl Collector for Figures {
-    fn encode(&self, encoder: DescriptorEncoder<'_>) -> Result {
-        let mut out = Families(encoder);
-        let report = &self.report;
-        out.server(report)?;
-        out.traffic(report)?;
-        if self.has_keys {
-            out.cache(report)?;
-            out.ages(&report.ages)?;
-            out.prefixes(&report.prefixes.list)?;
-            out.compression(&report.compression)?;
-            out.types(&report.types)?;
-            out.curve(report)?;
-            out.extremes(report)?;
+impl Collector for Scrape {
+    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result {
+        let mut out = Families::default();
+        out.server(&self.own.report);
+        out.traffic(&self.own.report);
+        out.process(&self.own.report);
+        let help = "Whether this server warns of something; /healthz has the details";
+        let warnings = self.nodes.values().chain([&self.own]).flat_map(|member| &member.warnings);
+        let has = |kind: &str| warnings.clone().any(|warning| warning.kind == kind);
+        out.each(
+            ("larder_warning", None, help),
+            Warning::KINDS.into_iter().map(|kind| (vec![("kind", kind)], gauge(has(kind).into()))),
+        );
+        self.own.add_to(&mut out);
+        for (address, node) in &self.nodes {
+            out.node = Some(address.clone());
+            node.add_to(&mut out);
         }
-        self.saves.iter().try_for_each(|saves| out.saves(saves))?;
-        self.log.iter().try_for_each(|log| out.log(log))?;
-        self.transactions.iter().try_for_each(|all| out.transactions(&report.server.role, all))?;
-        self.standbys.iter().try_for_each(|all| out.standbys(all))?;
-        self.fills.iter().try_for_each(|all| out.fills(all))?;
+        out.list.iter().try_for_each(|family| family.encode(&mut encoder))
+    }
+}
+
+impl Figures {
+    /// Adds the samples that each member of a process has for itself.
+    fn add_to(&self, out: &mut Families) {
+        let report = &self.report;
+        let help = "Whether this cluster member serves requests, and reaches all nodes that are up";
+        out.each(
+            ("larder_cluster_serving", None, help),
+            report.cluster.iter().map(|cluster| (Vec::new(), gauge(cluster.serves_all().into()))),
+        );
+        if let Some(bytes) = self.standby_bytes {
+            let help = "Memory used by a standby for its copies of keys and values";
+            out.one(("larder_standby_memory_used", Some(Unit::Bytes), help), gauge(bytes));
+        }
+        if self.has_keys {
+            out.cache(report);
+            out.ages(&report.ages);
+            out.prefixes(&report.prefixes.list);
+            out.compression(&report.compression);
+            out.types(&report.types);
+            out.curve(report);
+            out.extremes(report);
+        }
+        if let Some(saves) = &self.saves {
+            out.saves(saves);
+        }
+        if let Some(log) = &self.log {
+            out.log(log);
+        }
+        if let Some(all) = &self.transactions {
+            out.transactions(&report.server.role, all);
+        }
+        if let Some(all) = &self.standbys {
+            out.standbys(all);
+        }
+        if let Some(all) = &self.fills {
+            out.fills(all);
+        }
         if let Some((begun, stalled)) = self.streams {
             let help = "Streams between an owner and its standby that this node has begun";
-            out.one(("larder_standby_streams", None, help), counter(begun))?;
+            out.one(("larder_standby_streams", None, help), counter(begun));
             let help = "Those that broke, or whose standby was too slow";
-            out.one(("larder_standby_stalls", None, help), counter(stalled))?;
+            out.one(("larder_standby_stalls", None, help), counter(stalled));
         }
         let of_node = self.has_keys.then_some(report.cache.lost_in_moves);
         if let Some(keys) = of_node.or(self.table.map(|table| table.lost_keys)) {
             let help =
                 "Keys of moved slots that did not fit (nodes) or were not copied (the authority)";
-            out.one(("larder_lost_keys", None, help), counter(keys))?;
+            out.one(("larder_lost_keys", None, help), counter(keys));
         }
         let nodes = report.nodes.iter();
         out.each(
@@ -134,30 +185,23 @@ impl Collector for Figures {
                 "Whether a node of this coordinator replies and may serve requests",
             ),
             nodes.map(|node| (vec![("node", node.addr.as_str())], gauge(u64::from(node.up)))),
-        )?;
+        );
         let help = "Whether the authority can write the slot table; if not, no slot moves";
         out.each(
             ("larder_cluster_table_writable", None, help),
             self.table.iter().map(|table| (Vec::new(), gauge(table.is_writable.into()))),
-        )?;
+        );
         let help = "Slots that still have to move to other nodes";
         out.each(
             ("larder_cluster_slots_to_move", None, help),
             self.table.iter().map(|table| (Vec::new(), gauge(table.slots_to_move.into()))),
-        )?;
+        );
         let help = "Part of the keys of these slots that has been copied, by the slowest node";
         let copied = self.table.iter().filter_map(|table| table.copied_percent);
         out.each(
             ("larder_cluster_copied_ratio", None, help),
             copied.map(|percent| (Vec::new(), ConstGauge::new(f64::from(percent) / 100.0))),
-        )?;
-        let help = "Whether this server warns of something; /healthz has the details";
-        let has = |kind: &str| self.warnings.iter().any(|warning| warning.kind == kind);
-        out.each(
-            ("larder_warning", None, help),
-            Warning::KINDS.into_iter().map(|kind| (vec![("kind", kind)], gauge(has(kind).into()))),
-        )?;
-        out.process(report)
+        );
     }
 }
 
@@ -173,34 +217,65 @@ fn counter(value: u64) -> ConstCounter<u64> {
     ConstCounter::new(value)
 }
 
-struct Families<'a>(DescriptorEncoder<'a>);
+struct Sample {
+    labels: Vec<(&'static str, String)>,
+    metric: Box<dyn EncodeMetric>,
+}
 
-impl Families<'_> {
-    /// Writes a family with these samples; nothing without samples.
-    fn each<'l, M: EncodeMetric>(
-        &mut self,
-        (name, unit, help): About,
-        samples: impl Iterator<Item = (Labels<'l>, M)>,
-    ) -> Result {
-        let mut samples = samples.peekable();
-        let Some((_, first)) = samples.peek() else { return Ok(()) };
-        let kind = first.metric_type();
-        let mut family = self.0.encode_descriptor(name, help, unit.as_ref(), kind)?;
-        for (labels, metric) in samples {
-            metric.encode(family.encode_family(&labels)?)?;
+struct Family {
+    about: About,
+    samples: Vec<Sample>,
+}
+
+impl Family {
+    /// Writes the family; nothing if it has no samples.
+    fn encode(&self, encoder: &mut DescriptorEncoder<'_>) -> Result {
+        let Some(first) = self.samples.first() else { return Ok(()) };
+        let (name, unit, help) = &self.about;
+        let kind = first.metric.metric_type();
+        let mut family = encoder.encode_descriptor(name, help, unit.as_ref(), kind)?;
+        for sample in &self.samples {
+            sample.metric.encode(family.encode_family(&sample.labels)?)?;
         }
         Ok(())
     }
+}
 
-    /// Writes a family with one sample.
-    fn one(&mut self, about: About, metric: impl EncodeMetric) -> Result {
-        self.each(about, std::iter::once((Vec::new(), metric)))
+/// Collects the samples of all members by family, because the formats allow each family only once in a response.
+#[derive(Default)]
+struct Families {
+    list: Vec<Family>,
+    /// The label `node` of the samples that are being added.
+    node: Option<String>,
+}
+
+impl Families {
+    /// Adds samples to a family.
+    fn each<'l, M: EncodeMetric + 'static>(
+        &mut self,
+        about: About,
+        samples: impl Iterator<Item = (Labels<'l>, M)>,
+    ) {
+        let samples = samples.map(|(labels, metric)| {
+            let labels = labels.into_iter().map(|(name, value)| (name, value.to_owned()));
+            let node = self.node.clone().map(|address| ("node", address));
+            Sample { labels: labels.chain(node).collect(), metric: Box::new(metric) }
+        });
+        match self.list.iter_mut().find(|family| family.about.0 == about.0) {
+            Some(family) => family.samples.extend(samples),
+            None => self.list.push(Family { about, samples: samples.collect() }),
+        }
     }
 
-    fn transactions(&mut self, role: &str, all: &Transactions) -> Result {
+    /// Adds one sample to a family.
+    fn one(&mut self, about: About, metric: impl EncodeMetric + 'static) {
+        self.each(about, std::iter::once((Vec::new(), metric)));
+    }
+
+    fn transactions(&mut self, role: &str, all: &Transactions) {
         if role == "node" {
             let help = "Parts of transactions across nodes that hold locks";
-            self.one(("larder_transaction_parts_locked", None, help), gauge(all.parts_locked))?;
+            self.one(("larder_transaction_parts_locked", None, help), gauge(all.parts_locked));
             let help = "Those that have lost their coordinator, and wait for other nodes";
             return self
                 .one(("larder_transaction_parts_in_doubt", None, help), gauge(all.parts_in_doubt));
@@ -209,37 +284,37 @@ impl Families<'_> {
         self.each(
             ("larder_transactions", None, "Transactions across nodes"),
             outcomes.map(|(outcome, count)| (vec![("outcome", outcome)], counter(count))),
-        )?;
+        );
         let help = "Attempts that met the locks of another transaction, and were repeated";
-        self.one(("larder_transaction_conflicts", None, help), counter(all.conflicts))
+        self.one(("larder_transaction_conflicts", None, help), counter(all.conflicts));
     }
 
-    fn compression(&mut self, all: &Savings) -> Result {
+    fn compression(&mut self, all: &Savings) {
         self.one(
             ("larder_compressed_values", None, "Values that are compressed"),
             gauge(all.values),
-        )?;
+        );
         let help = "Memory that they would take in addition without compression";
-        self.one(("larder_compression_saved", Some(Unit::Bytes), help), gauge(all.saved_bytes))?;
+        self.one(("larder_compression_saved", Some(Unit::Bytes), help), gauge(all.saved_bytes));
         let about = ("larder_compression_dictionary", Some(Unit::Bytes), "Memory of dictionaries");
-        self.one(about, gauge(all.dictionary_bytes))?;
+        self.one(about, gauge(all.dictionary_bytes));
         let prefixes = all.prefixes.iter().take(PREFIXES_MAX);
         self.each(
             ("larder_prefix_saved", Some(Unit::Bytes), "Memory that compression saves, by prefix"),
             prefixes.map(|it| (vec![("prefix", it.prefix.as_str())], gauge(it.saved_bytes))),
-        )
+        );
     }
 
-    fn fills(&mut self, all: &FillStats) -> Result {
+    fn fills(&mut self, all: &FillStats) {
         self.one(
             ("larder_fill_leases_held", None, "Leases of LEASEGET that hold"),
             gauge(all.held),
-        )?;
+        );
         let reasons = [("miss", all.granted - all.refreshes), ("refresh", all.refreshes)];
         self.each(
             ("larder_fill_leases_granted", None, "Leases that LEASEGET has granted"),
             reasons.into_iter().map(|(reason, count)| (vec![("reason", reason)], counter(count))),
-        )?;
+        );
         let ends = [
             ("filled", all.filled),
             ("dropped", all.dropped),
@@ -250,80 +325,72 @@ impl Families<'_> {
         self.each(
             ("larder_fill_leases_ended", None, "Those that have ended"),
             ends.into_iter().map(|(outcome, count)| (vec![("outcome", outcome)], counter(count))),
-        )?;
+        );
         let help = "Misses that got no lease, because another client had it";
-        self.one(("larder_fill_leases_contended", None, help), counter(all.contended))?;
+        self.one(("larder_fill_leases_contended", None, help), counter(all.contended));
         self.one(
             ("larder_fills_refused", None, "LEASESET without a valid lease"),
             counter(all.refused),
-        )
+        );
     }
 
-    fn standbys(&mut self, all: &Standbys) -> Result {
+    fn standbys(&mut self, all: &Standbys) {
         let help = "Slots whose owner has no standby in sync";
-        self.one(("larder_cluster_unprotected_slots", None, help), gauge(all.unprotected_slots))?;
+        self.one(("larder_cluster_unprotected_slots", None, help), gauge(all.unprotected_slots));
         let help = "Standbys that have no owner";
-        self.one(("larder_cluster_spare_standbys", None, help), gauge(all.spare.len() as u64))?;
+        self.one(("larder_cluster_spare_standbys", None, help), gauge(all.spare.len() as u64));
         let pairs = all.pairs.iter();
         self.each(
             ("larder_standby_in_sync", None, "Whether an owner has a standby in sync"),
             pairs.map(|it| (vec![("node", it.owner.as_str())], gauge(it.is_in_sync().into()))),
-        )
+        );
     }
 
-    fn log(&mut self, status: &LogStatus) -> Result {
-        self.one(("larder_log_size", Some(Unit::Bytes), "Size of the log"), gauge(status.bytes))?;
-        self.one(("larder_log_rewrites", None, "Rewrites of the log"), counter(status.rewrites))?;
+    fn log(&mut self, status: &LogStatus) {
+        self.one(("larder_log_size", Some(Unit::Bytes), "Size of the log"), gauge(status.bytes));
+        self.one(("larder_log_rewrites", None, "Rewrites of the log"), counter(status.rewrites));
         let is_failing = status.failure.is_some() || status.failed_rewrites > 0;
         let help = "Whether the log cannot be written or rewritten";
-        self.one(("larder_log_failing", None, help), gauge(is_failing.into()))
+        self.one(("larder_log_failing", None, help), gauge(is_failing.into()));
     }
 
-    fn saves(&mut self, status: &SaveStatus) -> Result {
+    fn saves(&mut self, status: &SaveStatus) {
         if let Some(age_s) = status.recovered_age_s {
             let help =
                 "Age of the copy that the node has gone on with, which may have lacked writes";
-            self.one(("larder_recovered_copy_age", Some(Unit::Seconds), help), gauge(age_s))?;
+            self.one(("larder_recovered_copy_age", Some(Unit::Seconds), help), gauge(age_s));
         }
         self.one(
             ("larder_snapshot_saves", None, "Snapshots that were saved"),
             counter(status.saves),
-        )?;
-        self.one(
-            ("larder_snapshot_failures", None, "Saves that failed"),
-            counter(status.failures),
-        )?;
+        );
+        self.one(("larder_snapshot_failures", None, "Saves that failed"), counter(status.failures));
         let help = "Whether the last save has failed";
-        self.one(("larder_snapshot_failing", None, help), gauge(status.has_failed.into()))?;
+        self.one(("larder_snapshot_failing", None, help), gauge(status.has_failed.into()));
         let help = "Whether a snapshot is being saved";
         self.one(
             ("larder_snapshot_in_progress", None, help),
             gauge(status.is_in_progress().into()),
-        )?;
-        let Some(saved) = status.last else { return Ok(()) };
+        );
+        let Some(saved) = status.last else { return };
         let help = "Unix time of the latest snapshot";
-        self.one(("larder_snapshot_timestamp", Some(Unit::Seconds), help), gauge(saved.unix_s))?;
+        self.one(("larder_snapshot_timestamp", Some(Unit::Seconds), help), gauge(saved.unix_s));
         let help = "Size of the latest snapshot";
-        self.one(("larder_snapshot_size", Some(Unit::Bytes), help), gauge(saved.bytes))
+        self.one(("larder_snapshot_size", Some(Unit::Bytes), help), gauge(saved.bytes));
     }
 
-    fn server(&mut self, report: &Statistics) -> Result {
+    fn server(&mut self, report: &Statistics) {
         let server = &report.server;
         let labels = vec![("role", server.role.as_str()), ("version", server.version.as_str())];
         self.each(
             ("larder_build_info", None, "Role and version of the server"),
             std::iter::once((labels, gauge(1))),
-        )?;
+        );
         let about = ("larder_uptime", Some(Unit::Seconds), "Time since the server started");
-        self.one(about, gauge(server.uptime_s))?;
-        let help = "Whether this cluster member serves requests, and reaches all nodes that are up";
-        self.each(
-            ("larder_cluster_serving", None, help),
-            report.cluster.iter().map(|cluster| (Vec::new(), gauge(cluster.serves_all().into()))),
-        )
+        self.one(about, gauge(server.uptime_s));
     }
 
-    fn traffic(&mut self, report: &Statistics) -> Result {
+    fn traffic(&mut self, report: &Statistics) {
         let traffic = &report.traffic;
         let role = || vec![("role", report.server.role.as_str())];
         let bytes = Some(Unit::Bytes);
@@ -331,7 +398,7 @@ impl Families<'_> {
             ("larder_connected_clients", "Connected clients", traffic.clients),
             ("larder_clients_max", "Maximum number of connected clients", traffic.clients_max),
         ] {
-            self.each((name, None, help), std::iter::once((role(), gauge(value))))?;
+            self.each((name, None, help), std::iter::once((role(), gauge(value))));
         }
         for (name, unit, help, value) in [
             ("larder_connections", None, "Accepted connections", traffic.connections),
@@ -344,35 +411,35 @@ impl Families<'_> {
             ("larder_network_received", bytes.clone(), "Bytes read from clients", traffic.bytes_in),
             ("larder_network_sent", bytes, "Bytes written to clients", traffic.bytes_out),
         ] {
-            self.each((name, unit, help), std::iter::once((role(), counter(value))))?;
+            self.each((name, unit, help), std::iter::once((role(), counter(value))));
         }
         let with = |name, value| [role(), vec![(name, value)]].concat();
         let commands = || report.commands.iter().map(|c| (with("command", c.name.as_str()), c));
         self.each(
             ("larder_commands", None, "Executed commands"),
             commands().map(|(labels, command)| (labels, counter(command.calls))),
-        )?;
+        );
         self.each(
             ("larder_command_failures", None, "Executed commands that returned an error"),
             commands().map(|(labels, command)| (labels, counter(command.failed))),
-        )?;
+        );
         self.each(
             ("larder_commands_rejected", None, "Commands rejected before execution"),
             commands().map(|(labels, command)| (labels, counter(command.rejected))),
-        )?;
+        );
         let timed = commands().filter(|(_, command)| command.latency.histogram.count() > 0);
         self.each(
             ("larder_command_duration", Some(Unit::Seconds), "Duration of commands"),
             timed.map(|(labels, command)| (labels, Histogram::of_durations(&command.latency))),
-        )?;
+        );
         let errors = report.errors.iter();
         self.each(
             ("larder_errors", None, "Error replies by error code"),
             errors.map(|(code, &count)| (with("code", code.as_str()), counter(count))),
-        )
+        );
     }
 
-    fn cache(&mut self, report: &Statistics) -> Result {
+    fn cache(&mut self, report: &Statistics) {
         let cache = &report.cache;
         for (name, unit, help, value) in [
             ("larder_keys", None, "Keys in all databases", cache.keys),
@@ -390,7 +457,7 @@ impl Families<'_> {
                 cache.max_bytes,
             ),
         ] {
-            self.one((name, unit, help), gauge(value))?;
+            self.one((name, unit, help), gauge(value));
         }
         for (name, help, value) in [
             ("larder_keyspace_hits", "Reads of keys that exist", cache.hits),
@@ -398,17 +465,16 @@ impl Families<'_> {
             ("larder_evicted_keys", "Keys evicted to free memory", cache.evicted),
             ("larder_expired_keys", "Expired keys", cache.expired),
         ] {
-            self.one((name, None, help), counter(value))?;
+            self.one((name, None, help), counter(value));
         }
-        Ok(())
     }
 
-    fn ages(&mut self, ages: &Ages) -> Result {
+    fn ages(&mut self, ages: &Ages) {
         let help = "Idle time of keys when they were evicted";
-        self.one(("larder_eviction_age", Some(Unit::Seconds), help), Histogram::of_ages(ages))
+        self.one(("larder_eviction_age", Some(Unit::Seconds), help), Histogram::of_ages(ages));
     }
 
-    fn prefixes(&mut self, prefixes: &[PrefixReport]) -> Result {
+    fn prefixes(&mut self, prefixes: &[PrefixReport]) {
         type Value = fn(&PrefixReport) -> u64;
         let exported = || {
             let exported = prefixes.iter().take(PREFIXES_MAX);
@@ -419,7 +485,7 @@ impl Families<'_> {
             (("larder_prefix", Some(Unit::Bytes), "Memory by prefix"), |prefix| prefix.bytes),
         ];
         for (about, value) in gauges {
-            self.each(about, exported().map(|(labels, prefix)| (labels, gauge(value(prefix)))))?;
+            self.each(about, exported().map(|(labels, prefix)| (labels, gauge(value(prefix)))));
         }
         let counters: [(About, Value); 4] = [
             (("larder_prefix_hits", None, "Reads of keys that exist, by prefix"), |p| p.hits),
@@ -432,29 +498,29 @@ impl Families<'_> {
         for (about, value) in counters {
             // `OTHER` combines different prefixes each time, so its counters could decrease.
             let exported = exported().filter(|(_, prefix)| prefix.prefix.as_bytes() != OTHER);
-            self.each(about, exported.map(|(labels, prefix)| (labels, counter(value(prefix)))))?;
+            self.each(about, exported.map(|(labels, prefix)| (labels, counter(value(prefix)))));
         }
         let timed = exported().filter(|(_, prefix)| prefix.latency.histogram.count() > 0);
         let help = "99th percentile of the duration of commands, by prefix";
         self.each(
             ("larder_prefix_p99", Some(Unit::Seconds), help),
             timed.map(|(labels, prefix)| (labels, ConstGauge::new(prefix.latency.p99_us / 1e6))),
-        )
+        );
     }
 
-    fn types(&mut self, types: &[TypeReport]) -> Result {
+    fn types(&mut self, types: &[TypeReport]) {
         let exported = || types.iter().map(|of| (vec![("type", of.r#type.as_str())], of));
         self.each(
             ("larder_type_keys", None, "Keys by type"),
             exported().map(|(labels, of)| (labels, gauge(of.keys))),
-        )?;
+        );
         self.each(
             ("larder_type", Some(Unit::Bytes), "Memory by type"),
             exported().map(|(labels, of)| (labels, gauge(of.bytes))),
-        )
+        );
     }
 
-    fn curve(&mut self, report: &Statistics) -> Result {
+    fn curve(&mut self, report: &Statistics) {
         let points = report.curve.points.iter();
         let points: Vec<_> =
             points.map(|point| (format!("{}x", point.times), point.hit_ratio)).collect();
@@ -464,33 +530,33 @@ impl Families<'_> {
             points
                 .iter()
                 .map(|(times, ratio)| (vec![("memory", times.as_str())], ConstGauge::new(*ratio))),
-        )
+        );
     }
 
     /// Writes the shares of the hottest and the biggest key. Their names would create ever new time series.
-    fn extremes(&mut self, report: &Statistics) -> Result {
+    fn extremes(&mut self, report: &Statistics) {
         let share = report.hot_keys.first().map_or(0.0, |key| key.share);
         let help = "Share of the hottest key in recent accesses";
-        self.one(("larder_hottest_key_share", None, help), ConstGauge::new(share))?;
+        self.one(("larder_hottest_key_share", None, help), ConstGauge::new(share));
         let bytes = report.big_keys.first().map_or(0, |key| key.bytes);
         let help = "Memory of the biggest known key";
-        self.one(("larder_biggest_key", Some(Unit::Bytes), help), gauge(bytes))
+        self.one(("larder_biggest_key", Some(Unit::Bytes), help), gauge(bytes));
     }
 
     /// Writes the standard process metrics of Prometheus. The servers of `larder up` share a process.
-    fn process(&mut self, report: &Statistics) -> Result {
+    fn process(&mut self, report: &Statistics) {
         let server = &report.server;
         let cpu_s = server.cpu_user_s + server.cpu_system_s;
         let (bytes, seconds) = (Some(Unit::Bytes), Some(Unit::Seconds));
         let about = ("process_resident_memory", bytes, "Resident memory");
-        self.one(about, gauge(server.resident_bytes))?;
+        self.one(about, gauge(server.resident_bytes));
         let about = ("process_cpu", seconds.clone(), "CPU time");
-        self.one(about, ConstCounter::new(cpu_s))?;
+        self.one(about, ConstCounter::new(cpu_s));
         let about = ("process_open_fds", None, "Open file descriptors");
-        self.one(about, gauge(process::open_descriptors()))?;
+        self.one(about, gauge(process::open_descriptors()));
         let about =
             ("process_start_time", seconds, "Start time of the process since the Unix epoch");
-        self.one(about, ConstGauge::new(process::started_s()))
+        self.one(about, ConstGauge::new(process::started_s()));
     }
 }
 
@@ -544,22 +610,15 @@ mod tests {
 
     fn shown(role: Role, format: Format) -> String {
         let has_keys = role == Role::Node;
-        encode(
-            Figures {
-                transactions: None,
-                fills: None,
-                standbys: Some(Standbys { pairs: vec![Pair::default()], ..Standbys::default() }),
-                streams: Some((1, 0)),
-                report: report(role),
-                has_keys,
-                saves: None,
-                log: None,
-                table: None,
-                warnings: Vec::new(),
-            },
-            format,
-        )
-        .unwrap()
+        let own = Figures {
+            standbys: Some(Standbys { pairs: vec![Pair::default()], ..Standbys::default() }),
+            streams: Some((1, 0)),
+            standby_bytes: Some(0),
+            report: report(role),
+            has_keys,
+            ..Figures::default()
+        };
+        encode(Scrape { own, nodes: BTreeMap::new() }, format).unwrap()
     }
 
     #[track_caller]
@@ -626,19 +685,8 @@ mod tests {
 
     #[test]
     fn a_node_whose_keys_are_locked_exports_the_rest() {
-        let figures = Figures {
-            transactions: None,
-            fills: None,
-            saves: None,
-            log: None,
-            standbys: None,
-            streams: None,
-            report: report(Role::Node),
-            has_keys: false,
-            table: None,
-            warnings: Vec::new(),
-        };
-        let text = encode(figures, Format::Text).unwrap();
+        let own = Figures { report: report(Role::Node), ..Figures::default() };
+        let text = encode(Scrape { own, nodes: BTreeMap::new() }, Format::Text).unwrap();
         assert_lines(&text, &["larder_errors_total{role=\"node\",code=\"ERR\"} 3"]);
         assert!(!text.contains("larder_keys") && !text.contains("keyspace"), "{text}");
     }

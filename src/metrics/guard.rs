@@ -3,7 +3,7 @@
 //! Without a password, any web site could read it through its visitor's browser, by pointing its own name at this
 //! server (DNS rebinding). The browser then sends that name as the Host, so unknown names are refused.
 
-use super::page;
+use super::{page, scrape};
 use crate::server::Server;
 use crate::state::User;
 use hyper::header::{AUTHORIZATION, HOST};
@@ -53,7 +53,7 @@ impl Guard {
     ) -> Result<(), Refusal> {
         let path = request.uri().path();
         let shows_names = path == page::DATA
-            || (self.covers_reports && matches!(path, "/metrics" | "/stats.json"));
+            || (self.covers_reports && matches!(path, "/metrics" | scrape::SERVER | "/stats.json"));
         if !shows_names && page::file(request).is_none() {
             return Ok(());
         }

@@ -10,7 +10,7 @@ use std::net::TcpListener;
 use std::time::{Duration, Instant};
 
 const DATA: &str = "/page/live.json";
-const GUARDED: [&str; 4] = ["/", DATA, "/stats.json", "/metrics"];
+const GUARDED: [&str; 5] = ["/", DATA, "/stats.json", "/metrics", "/metrics/server"];
 const LIMIT: Duration = Duration::from_secs(30);
 
 fn page_of(up: &Server) -> Option<String> {

@@ -2,10 +2,10 @@
 
 use super::run;
 use crate::metrics::{ON, addrs};
+use crate::util::Server;
 use crate::util::http::get;
-use crate::util::{Server, free_addr, wait_for};
+use crate::util::prometheus::{Prometheus, dashboard_queries};
 use std::process::Command;
-use std::time::Duration;
 
 /// Starts a node and a coordinator, and generates some traffic.
 fn servers() -> [Server; 2] {
@@ -63,33 +63,10 @@ fn errors_of_clients_raise_one_alert() {
 
 #[test]
 fn prometheus_counts_the_traffic() {
-    let [node, coordinator] = servers();
-    let [of_node, of_coordinator] = [&node, &coordinator].map(|server| addrs(server).remove(0));
-    let folder = tempfile::tempdir().unwrap();
-    let config = format!(
-        "global: {{scrape_interval: 200ms, scrape_timeout: 200ms}}\nscrape_configs:\n- job_name: larder\n  \
-         static_configs:\n  - targets: ['{of_node}', '{of_coordinator}']\n"
-    );
-    let path = folder.path().join("prometheus.yml");
-    std::fs::write(&path, config).unwrap();
-    let addr = free_addr();
-    let mut command = Command::new("prometheus");
-    command.arg(format!("--config.file={}", path.display()));
-    command.arg(format!("--storage.tsdb.path={}", folder.path().join("data").display()));
-    command.arg(format!("--web.listen-address={addr}")).current_dir(folder.path());
-    let prometheus = Server::program(command, &addr);
-    wait_for("Prometheus is ready", Duration::from_secs(30), || {
-        get(&addr, "/-/ready").status == 200
-    });
-
-    // Returns the values of an expression, ordered by their labels.
-    let query = |expression: &str| {
-        let page = get(&addr, &format!("/api/v1/query?query={}", encoded(expression)));
-        assert!(page.body.starts_with("{\"status\":\"success\""), "{expression}: {}", page.body);
-        let values = page.body.split("\"value\":[").skip(1);
-        values.map(|value| value.split('"').nth(1).unwrap().to_owned()).collect::<Vec<_>>()
-    };
-    wait_for("both are scraped", Duration::from_secs(30), || query("sum(up)") == ["2"]);
+    let servers = servers();
+    let targets = servers.each_ref().map(|server| addrs(server).remove(0));
+    let prometheus = Prometheus::scraping("/metrics", &targets);
+    let query = |expression: &str| prometheus.query(expression);
     for (expression, value) in [
         ("larder_keyspace_hits_total", "40"),
         ("larder_keyspace_misses_total", "60"),
@@ -109,22 +86,9 @@ fn prometheus_counts_the_traffic() {
         "{median:?}"
     );
     // Prometheus accepts the queries of the dashboard.
-    let dashboard = get(&of_node, "/dashboard.json").body.replace("\\\"", "'");
-    let expressions: Vec<&str> = dashboard.split("\"expr\": \"").skip(1).collect();
-    assert!(expressions.len() > 20, "{dashboard}");
-    for expression in expressions {
-        let expression = expression.split('"').next().unwrap();
-        let variables = ["$instance", "$job"]
-            .iter()
-            .fold(expression.replace("$__rate_interval", "1m"), |expression, variable| {
-                expression.replace(variable, ".*")
-            });
-        query(&variables);
+    for expression in dashboard_queries(&targets[0]) {
+        query(&expression);
     }
-    assert!(!prometheus.stderr().contains("level=error"), "{}", prometheus.stderr());
-}
-
-/// Encodes an expression for a URL.
-fn encoded(expression: &str) -> String {
-    expression.bytes().map(|byte| format!("%{byte:02X}")).collect()
+    let log = prometheus.process.stderr();
+    assert!(!log.contains("level=error"), "{log}");
 }
