@@ -108,7 +108,7 @@ fn nobody_listens() {
             message.contains(&format!("could not connect to {addr}: connection refused")),
             "{message}"
         );
-        assert!(message.contains("larder up"), "{message}");
+        assert!(message.contains("larder server"), "{message}");
     }
     let output = client(&["nonsense", "get", "k"], b"");
     assert!(!output.status.success());

@@ -10,7 +10,7 @@ use crate::net::StdStream;
 use crate::net::tls::{CERTIFICATE_REQUIRED, Connector, NAMES, UNTRUSTED};
 use anyhow::{Result, anyhow, bail};
 
-pub(super) const START_HINT: &str = "; is larder running? start one with: larder up";
+pub(super) const START_HINT: &str = "; is larder running? start one with: larder server";
 
 /// Connects to `HOST:PORT` (every address of the name is tried) or to the path of a socket.
 pub(super) fn connect(addr: &str, tls: Option<&Connector>, timeout: Duration) -> Result<StdStream> {
@@ -118,7 +118,7 @@ mod tests {
         drop(listener);
         let expected = format!(
             "could not connect to {addr}: connection refused; \
-             is larder running? start one with: larder up"
+             is larder running? start one with: larder server"
         );
         assert_eq!(refusal(&addr), expected);
         assert!(refusal("/nonexistent/larder.sock").contains("No such file"));

@@ -152,7 +152,7 @@ impl Status {
     pub fn write_problem(&self) -> Option<String> {
         let error = self.unwritable.as_ref()?;
         let what = if self.has_voters() {
-            "this coordinator cannot use its --data-dir, so it does not vote"
+            "this coordinator cannot use its data directory, so it does not vote"
         } else {
             "the authority cannot change the slot table until it can write it"
         };

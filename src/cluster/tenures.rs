@@ -110,9 +110,9 @@ pub(super) fn why_void(
     node: NodeId,
 ) -> &'static str {
     if cluster != table.cluster {
-        "it is from another cluster, or the coordinators have lost their --data-dir"
+        "it is from another cluster, or the coordinators have lost their data directories"
     } else if writer != node {
-        "it is from another node, or this one has a new id since --data-dir or --join has changed"
+        "it is from another node, or this one has a new id since its data directory or --join has changed"
     } else {
         SERVED
     }

@@ -376,7 +376,9 @@ pub(crate) fn outage(voters: &[VoterStatus]) -> Option<String> {
     let address = &first.address;
     Some(match second {
         _ if first.is_failing => {
-            format!("the voter at {address} runs, but cannot use its --data-dir: check its disk")
+            format!(
+                "the voter at {address} runs, but cannot use its data directory: check its disk"
+            )
         }
         Some(second) => format!(
             "the voters at {address} and {} are down, and no other may fail: start them again, or replace them with \
@@ -412,7 +414,9 @@ impl GroupStatus {
             )),
         };
         let mend = addresses(true).into_iter().map(|one| {
-            format!("check the disk at {one}: the coordinator runs, but cannot use its --data-dir")
+            format!(
+                "check the disk at {one}: the coordinator runs, but cannot use its data directory"
+            )
         });
         let advice: Vec<String> = start.into_iter().chain(mend).collect();
         // A voter that fails again and again may still confirm leases in between.

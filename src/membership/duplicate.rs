@@ -31,7 +31,7 @@ impl Duplicate {
         if self.is_sure(now_ms) && !server.is_stopping() {
             let data = &self.data;
             tracing::error!(
-                "stopping: another member with the same id is running at {address}, so {data} is a copy of its --data-dir. \
+                "stopping: another member with the same id is running at {address}, so {data} is a copy of its data directory. \
                  Delete the files in {data} and start this member again: it then gets an id of its own"
             );
             server.fail();

@@ -141,7 +141,7 @@ fn what_is_wrong_and_what_to_do() {
     for args in [&[addr.as_str()][..], &["--watch", &addr], &[&addr, "--json"]] {
         let message = complaint(args);
         assert!(message.contains(&format!("could not connect to {addr}: ")), "{message}");
-        assert!(message.contains("larder up"), "{message}");
+        assert!(message.contains("larder server"), "{message}");
     }
     for (args, expected) in [
         (&["nonsense"][..], "expected HOST:PORT"),

@@ -44,7 +44,8 @@ fn successor(cluster: &ClusterHandle, view: &ClusterView, id: NodeId) -> Result<
             stream.standby.address
         )),
         None => Err(format!(
-            "{owner} has no standby: start a node with --standby and at least as much --maxmemory"
+            "{owner} has no standby: start a node with --standby and at least as much --maxmemory, or run \
+             `larder server` with --replicas 1 on several machines"
         )),
     }
 }

@@ -41,7 +41,7 @@ pub(crate) fn voter_order(
         .as_ref()
         .ok_or(Error::new("ERR a node does not know the voters: ask a coordinator"))?;
     let group = status.group.as_ref().filter(|group| group.term > 0).ok_or(Error::new(
-        "ERR there are no voters: one coordinator decides alone until there are three with a --data-dir",
+        "ERR there are no voters: one coordinator decides alone until there are three with a data directory",
     ))?;
     if let Some(rescue) = group.rescue() {
         return Err(Error::from(format!("ERR {rescue}")));
@@ -78,7 +78,7 @@ pub(crate) fn voter_order(
         check_room(group, members.len())?;
         if count + spares(&members) < VOTERS {
             return Err(Error::new(
-                "ERR two voters tolerate no more failures than one: name two coordinators, or start a third with a --data-dir",
+                "ERR two voters tolerate no more failures than one: name two coordinators, or start a third with a data directory",
             ));
         }
         Ok(VoterOrder { added: members, ..VoterOrder::default() })

@@ -379,7 +379,7 @@ impl<N: Connections> Driver<N> {
         tracing::error!(
             member = %id,
             "another coordinator is the authority already: stopping. Start this one with --join, without --authority and \
-             with another --data-dir"
+             with another --data-dir (`larder server`: with --join and a new --dir)"
         );
         self.server.fail();
     }
@@ -388,10 +388,10 @@ impl<N: Connections> Driver<N> {
 /// Explains why the authority no longer decides anything.
 fn refusal(epoch: Epoch) -> String {
     format!(
-        "members know a slot table of epoch {epoch} that this coordinator never decided on: its --data-dir is empty or out \
+        "members know a slot table of epoch {epoch} that this coordinator never decided on: its data directory is empty or out \
          of date. If other coordinators decide, leave them running, and start this one with --join, an empty --data-dir \
-         and no --authority. If none does, restore the newest directory; if that is lost, stop all nodes and \
-         coordinators, and start this one first"
+         and no --authority (`larder server`: --join and a new --dir). If none does, restore the newest directory; \
+         if that is lost, stop all nodes and coordinators, and start this one first"
     )
 }
 

@@ -259,7 +259,7 @@ impl<N: Connections> Driver<N> {
             }
         };
         if is_restore && next.is_some() {
-            tracing::warn!(%member, "--data-dir lacks users or settings that a member has: restoring them from its copy");
+            tracing::warn!(%member, "the data directory lacks users or settings that a member has: restoring them from its copy");
         }
         let is_strict = next.as_ref().unwrap_or(current).users.is_some();
         match (&next, leader.zip(self.group.as_ref())) {

@@ -69,9 +69,14 @@ impl<N: Connections> Driver<N> {
     pub(super) fn founding_failure(&self, now: u64) -> Option<JoinFailure> {
         let seats = self.seats_to_found()?;
         let missing = self.dissenters(now, &seats).filter(|all| !all.is_empty())?.join(", ");
+        let conditions = if self.server.process.is_server() {
+            "the same --join"
+        } else {
+            "a --data-dir and the same --join. Only if this cluster has never run, --authority founds it without them"
+        };
         let text = format!(
             "waits for the coordinators at {missing}: it joins their cluster, or founds one with them if they are new, \
-             and have a --data-dir and the same --join. Only if this cluster has never run, --authority founds it without them"
+             and have {conditions}"
         );
         Some(JoinFailure { text, is_mistake: false })
     }

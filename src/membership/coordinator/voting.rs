@@ -64,13 +64,13 @@ impl<N: Connections> Driver<N> {
             tracing::error!(
                 authority,
                 "two groups of coordinators decide in this cluster: stop the coordinators of one of them, and start them again \
-                 with an empty --data-dir"
+                 with an empty --data-dir (`larder server`: a new --dir)"
             );
         } else {
             tracing::error!(
                 authority,
-                "the log in --data-dir belongs to another group of coordinators than the one that decides: this coordinator \
-                 follows, but never votes. To change that, start it again with an empty --data-dir"
+                "the log in the data directory belongs to another group of coordinators than the one that decides: this coordinator \
+                 follows, but never votes. To change that, start it again with an empty --data-dir (`larder server`: a new --dir)"
             );
         }
     }
@@ -399,14 +399,14 @@ impl<N: Connections> Driver<N> {
             candidates.iter().filter(|one| one.is_up && one.member != self.cluster.id).count();
         let advice = match (self.sightings.stranger(now, self.own_group()), outage(&voters)) {
             (Some(stranger), _) => format!(
-                "the coordinator at {stranger} never votes, since its --data-dir belongs to another group: start it again with an \
-                 empty one"
+                "the coordinator at {stranger} never votes, since its data directory belongs to another group: start it again with an \
+                 empty --data-dir (`larder server`: a new --dir)"
             ),
 (None, Some(outage)) => outage,
             // A cluster with one coordinator needs no advice.
             (None, None) if count < VOTERS && (1..VOTERS - 1).contains(&others) => {
-                "one coordinator decides, and without it nothing is served: add a third coordinator with a --data-dir, and any \
-                 one of them may fail"
+                "one coordinator decides, and without it nothing is served: add a third coordinator with a --data-dir or a \
+                 third `larder server`, and any one of them may fail"
                     .to_owned()
             }
             (None, None) => self.pending_orders.advice(count, &candidates).unwrap_or_default(),

@@ -59,7 +59,7 @@ function showNodes(report, nodes) {
     stats: report.nodes.find(({ addr, cache }) => addr === node.address && cache.policy && node.state !== "down"),
     pair: report.standbys?.pairs.find(({ owner }) => owner === node.address),
   }));
-  showTable("nodes", rows, "No node has joined yet. Start one with `larder node` and `--join`.", [
+  showTable("nodes", rows, "No node has joined yet. A `larder server` brings its own; a `larder coordinator` needs a `larder node` with `--join`.", [
     { title: "Node", value: (row) => row.address, show: (address, row) => span(dot(row.colour), address) },
     { title: "State", value: (row) => row.state, show: badge },
     {

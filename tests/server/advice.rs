@@ -1,0 +1,27 @@
+//! Messages recommend what a user of `larder server` can do.
+
+use super::{LIMIT, Site, Starting};
+use crate::util::wait_for;
+
+#[test]
+fn a_server_that_waits_to_found_a_cluster_names_its_own_flags() {
+    let site = Site::new();
+    let Starting(server, ..) = site.machine(1, "");
+    wait_for("it says what it waits for", LIMIT, || server.stderr().contains("the same --join"));
+    let help = site.run("server -h").out;
+    let said = server.stderr() + &site.run(&format!("cluster status {}", site.addr(1))).out;
+    let words = said.split(|letter: char| !letter.is_ascii_lowercase() && letter != '-');
+    for flag in words.filter(|word| word.starts_with("--")) {
+        assert!(help.contains(flag), "{flag} in {said}");
+    }
+}
+
+#[test]
+fn a_lone_server_explains_standbys_and_voters() {
+    let site = Site::new();
+    let server = site.alone("");
+    let refusal = server.conn().cmd(&format!("LARDER FAILOVER {}:18379", site.host(1))).text();
+    assert!(refusal.contains("`larder server` with --replicas 1"), "{refusal}");
+    let voters = site.run(&format!("cluster voters {}", server.addr)).out;
+    assert!(voters.contains("One coordinator") && !voters.contains("--data-dir"), "{voters}");
+}
