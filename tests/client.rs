@@ -230,6 +230,26 @@ fn pasted_lines_are_commands_of_their_own() {
 }
 
 #[test]
+fn lines_typed_ahead_are_run() {
+    let node = Server::node(&[]);
+    let folder = tempfile::tempdir().unwrap();
+    // More than the editor reads at once.
+    let many = r"incr n\r".repeat(200) + r"blpop none 0.5\r";
+    let steps = [
+        // Before the first prompt, at a prompt, and while a command runs.
+        ("", r"incr n\rincr n\r"),
+        ("(integer) 2", ""),
+        ("> ", many.as_str()),
+        ("(integer) 202", ""),
+        ("> ", ""),
+        ("\n", r"incr n\rincr n\rinc"),
+        ("(integer) 204", r"r n\rquit\r"),
+    ];
+    dialogue(&node.addr, &folder.path().join("history"), &steps);
+    assert_eq!(node.conn().cmd("GET n").text(), "205");
+}
+
+#[test]
 fn prompt_outlives_the_connection() {
     let node = Server::node(&[]);
     let folder = tempfile::tempdir().unwrap();
@@ -241,7 +261,6 @@ fn prompt_outlives_the_connection() {
             (&at, "set k v\\r"),
             ("OK", ""),
             (&at, "client kill type normal skipme no\\r"),
-            // Input before the first prompt may be lost.
             ("(integer)", ""),
             (&at, ""),
             (terminal::HANG_UP, "get k\\r"),
