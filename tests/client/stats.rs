@@ -105,6 +105,22 @@ fn a_coordinator_and_its_nodes() {
 }
 
 #[test]
+fn the_hit_ratio_of_a_prefix_needs_enough_samples() {
+    for (every, of_rare) in [("8", "-"), ("1", "1.000")] {
+        let node = Server::node(&["--stats-sample-every", every]);
+        let mut conn = node.conn();
+        conn.cmd("MSET rare:1 x often:1 x");
+        for (request, times) in [("GET rare:1", 64), ("GET often:1", 1000)] {
+            for _ in 0..times {
+                conn.cmd(request);
+            }
+        }
+        let page = shown(&[&node.addr, "--by", "prefix"]);
+        assert_eq!([row(&page, "rare")[3], row(&page, "often")[3]], [of_rare, "1.000"], "{page}");
+    }
+}
+
+#[test]
 fn a_node_that_is_down() {
     let (mut first, second) = (Server::node(&[]), Server::node(&[]));
     let coordinator = Server::coordinator(&[&first, &second], &[]);

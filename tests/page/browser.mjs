@@ -77,6 +77,17 @@ test("traffic shows in charts and tables", async (t) => {
   });
 });
 
+test("the hit ratio of a prefix needs enough samples", async (t) => {
+  const node = await start(t, `${NODE} --stats-sample-every 8`);
+  await node.cli("mset", "rare:1", "x", "often:1", "x");
+  await node.cli("-r", "64", "get", "rare:1");
+  await node.cli("-r", "1000", "get", "often:1");
+  await visit("samples", node.url, {}, async (page) => {
+    await sees(page, "#prefixes tr", /^often.*100\.0%/);
+    assert.doesNotMatch(await page.locator("#prefixes tr", { hasText: "rare" }).innerText(), /%/);
+  });
+});
+
 test("a cache that evicts is not told to do with less", async (t) => {
   const up = await start(t, "up --port 0 --fixed --nodes 2 --maxmemory 2mb --compression no");
   await visit("evicting", up.url, {}, async (page) => {

@@ -75,6 +75,10 @@ pub(super) fn nodes(report: &Statistics, width: usize) -> Vec<Line> {
     table.lines(width)
 }
 
+/// The hit ratio of a prefix is shown from this many sampled reads on, as on the live page. With fewer, it is mostly
+/// chance: a single sample gives 0 or 1.
+const SAMPLES_MIN: u64 = 30;
+
 /// Returns the table of key prefixes.
 pub(super) fn prefixes(report: &Statistics, width: usize) -> Vec<Line> {
     let prefixes = &report.prefixes;
@@ -92,13 +96,15 @@ pub(super) fn prefixes(report: &Statistics, width: usize) -> Vec<Line> {
     ]);
     let total: f64 = prefixes.list.iter().map(|prefix| prefix.bytes as f64).sum();
     for prefix in &prefixes.list {
+        let reads = prefix.hits.saturating_add(prefix.misses);
+        let is_known = prefixes.sampled <= 1 || reads / prefixes.sampled >= SAMPLES_MIN;
         let cells = [
             prefix.prefix.clone(),
             count(prefix.keys),
             bytes(prefix.bytes),
             report.compression.of(&prefix.prefix).map(bytes).unwrap_or_default(),
             share(prefix.bytes as f64, total),
-            ratio(prefix.hits, prefix.hits.saturating_add(prefix.misses)),
+            if is_known { ratio(prefix.hits, reads) } else { "-".to_owned() },
             count(prefix.misses),
             count(prefix.writes),
             count(prefix.evicted),

@@ -78,7 +78,7 @@ prefix          keys  memory   share  hit ratio  misses  writes  evicted     p99
 session         301k   230MB     57%      0.900    500k    900k    6,123   9.9µs
 user            200k   120MB     30%      0.909    200k    300k    2,001   8.8µs
 a-servic…nts    150k    50MB     12%      0.231    266k  34,567      103    19µs
-\xff\x00bin       12   2.3KB    0.0%      1.000       0      12        0   0.9µs
+\xff\x00bin       12   2.3KB    0.0%          -       0      12        0   0.9µs
 (none)             1     64B    0.0%          -       0       1        0       -
 
 keys and memory are estimated from a sample; sampled: 1 access in 8

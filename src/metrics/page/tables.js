@@ -3,6 +3,9 @@
 import { byId, element, faint, showTable, update, withBar } from "./dom.js";
 import { age, bytes, count, hitRatio, latency, percent } from "./format.js";
 
+/** With fewer sampled reads, the hit ratio of a prefix is mostly chance. `larder stats` has the same limit. */
+const SAMPLES_MIN = 30;
+
 /** @param {string} text */
 const name = (text) => element("span", { class: "name" }, text || faint("(empty)"));
 
@@ -30,10 +33,12 @@ function showKeys({ "hot-keys": hot, "big-keys": big, cache, prefixes }) {
 function showPrefixes({ prefixes: { list, sampled, exact }, compression }) {
   const total = list.reduce((sum, row) => sum + row.bytes, 0);
   const saved = new Map(compression.prefixes.map((row) => [row.prefix, row.saved_bytes]));
+  const readsMin = sampled > 1 ? sampled * SAMPLES_MIN : 0;
   const notes = [
     compression.values > 0 && `compression saves ${bytes(compression.saved_bytes)}`,
     !exact && "sizes estimated",
     sampled > 1 && `1 access in ${count(sampled)} sampled, since the start`,
+    readsMin > 0 && `a hit ratio needs about ${count(readsMin)} reads`,
   ];
   /** @type {(row: Prefix) => number | undefined} */
   const savedOn = (row) => saved.get(row.prefix);
@@ -43,7 +48,7 @@ function showPrefixes({ prefixes: { list, sampled, exact }, compression }) {
     { title: "Memory", value: (row) => row.bytes, show: (size) => withBar(bytes(size), size / total) },
     ...(compression.values > 0 ? [{ title: "Saved", value: savedOn, show: bytes }] : []),
     { title: "Keys", value: (row) => row.keys, show: count },
-    { title: "Hit ratio", value: hitRatio, show: (share) => percent(share) },
+    { title: "Hit ratio", value: (row) => (row.hits + row.misses >= readsMin ? hitRatio(row) : undefined), show: (share) => percent(share) },
     { title: "Misses", value: (row) => row.misses, show: count },
     { title: "Writes", value: (row) => row.writes, show: count },
     { title: "Evicted", value: (row) => row.evicted, show: count },
