@@ -159,6 +159,22 @@ test("the page outlives its server", async (t) => {
   });
 });
 
+test("a script that fails to load is reported", async (t) => {
+  const node = await start(t, NODE);
+  await visit("broken", node.url, {}, async (page) => {
+    for (const script of ["main.js", "tables.js", "uPlot.iife.min.js"]) {
+      await page.route(`**/${script}`, (route) => route.abort(), { times: 1 });
+      await page.reload();
+      await sees(page, "#problems", "has failed to load");
+      assert.doesNotMatch(await page.innerText("#problems"), /No problems/);
+    }
+    // Without its charts, the rest of the page stays live.
+    await sees(page, "#problems .warning", "cannot show the charts");
+    await node.cli("set", "late:1", "x");
+    await sees(page, "#prefixes td", /^late$/);
+  });
+});
+
 test("names stay text, and fit a dark phone", async (t) => {
   const up = await start(t, "up --port 0 --stats-sample-every 1 --slowlog-log-slower-than 0");
   const markup = "<img src=x onerror=alert(1)>`\"&amp;</td>";

@@ -21,6 +21,8 @@ let latest;
 let shown;
 /** Why the last request failed, a problem on each line. */
 let failure = "";
+/** @type {Set<string>} The parts that have thrown, for instance because the script of uPlot has not loaded. */
+const brokenParts = new Set();
 let isPaused = false;
 let wake = () => {};
 
@@ -51,8 +53,13 @@ function notice(tone, text) {
 }
 
 function showProblems() {
-  const problems = failure ? failure.split("\n").map((text) => ({ is_severe: true, text })) : latest?.problems;
-  if (!problems) return;
+  const ofServer = failure ? failure.split("\n").map((text) => ({ is_severe: true, text })) : latest?.problems;
+  if (!ofServer) return update(byId("problems"), element("p", { class: "notice" }, "Connecting…"));
+  const ofPage = [...brokenParts].map((part) => ({
+    is_severe: false,
+    text: `this page cannot show ${part}: a script has failed to load or to run. Reload the page`,
+  }));
+  const problems = [...ofServer, ...ofPage];
   const notices = problems.map(({ is_severe, text }) => notice(is_severe ? "severe" : "warning", text));
   if (!problems.length) {
     const hint = (shown ?? latest)?.report.cache.keys ? "" : ": the cache is empty. Store a key with any Redis client to see it here";
@@ -84,15 +91,34 @@ function render() {
   const system = darkSystem.matches ? "dark" : "light";
   document.documentElement.dataset.theme = theme.value === "auto" ? system : theme.value;
   if (!isPaused) shown = latest;
+  if (shown) showFigures(shown);
   showProblems();
-  if (!shown) return;
+}
+
+/** @param {Live} live */
+function showFigures(live) {
   byId("figures").hidden = false;
   byId("figures").classList.toggle("stale", Boolean(failure));
-  showServer(shown.report);
-  showCharts(shown.points, Number(timeSpan.value));
-  showSizing(shown.report, shown.points);
-  showCluster(shown);
-  showTables(shown);
+  showPart("the summary", () => showServer(live.report));
+  showPart("the charts", () => showCharts(live.points, Number(timeSpan.value)));
+  showPart("the hit ratio with other memory", () => showSizing(live.report, live.points));
+  showPart("the cluster", () => showCluster(live));
+  showPart("the tables", () => showTables(live));
+}
+
+/**
+ * Draws a part of the page. An exception would otherwise end the polling, and leave the last "No problems" standing.
+ * A broken part is not tried again, as it may be half built.
+ * @param {string} part
+ * @param {() => void} show
+ */
+function showPart(part, show) {
+  try {
+    if (!brokenParts.has(part)) show();
+  } catch (error) {
+    console.error(error);
+    brokenParts.add(part);
+  }
 }
 
 /** Asks the server once. Returns whether to ask again. */
