@@ -49,6 +49,7 @@ pub mod purge;
 mod ranges;
 mod reading;
 mod recorded;
+mod replicaof;
 mod routed_messages;
 mod sandbox;
 mod saving;

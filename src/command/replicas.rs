@@ -1,5 +1,5 @@
-//! ROLE, WAIT and WAITAOF. A client waits in `server/replicas.rs`. The handler is for transactions and scripts, which
-//! cannot wait, and whose writes no standby has yet.
+//! ROLE, REPLICAOF, WAIT and WAITAOF. A client waits in `server/replicas.rs`. The handler is for transactions and scripts,
+//! which cannot wait, and whose writes no standby has yet.
 
 use super::Context;
 use super::options::{int, timeout_ms};
@@ -133,6 +133,24 @@ pub(super) fn protected(
         fence.holds(now_ms()).then_some(count)
     });
     reply.int(slots.unwrap_or(0) as i64);
+    Ok(())
+}
+
+/// `REPLICAOF NO ONE`, which scripts send to make sure that a server is a master.
+pub(super) fn replicaof(
+    cx: &mut Context<'_, '_>,
+    args: Args<'_>,
+    reply: &mut Reply<'_>,
+) -> Result<(), Error> {
+    if !(args.is(1, "NO") && args.is(2, "ONE")) {
+        return Err(Error::new(
+            "ERR Larder follows no other server: copy one with `larder import --follow`, or start standbys with --replicas 1",
+        ));
+    }
+    if is_standby(cx.server) {
+        return Err(Error::new("ERR this is a standby: promote it with `larder cluster failover`"));
+    }
+    reply.ok();
     Ok(())
 }
 

@@ -649,6 +649,8 @@ pub static COMMANDS: &[Command] = &[
     local(("psync", -3, ADMIN | READS_ALL | NO_ASYNC_LOADING | NO_MULTI | NO_SCRIPT, "2.8.0", "replicationid offset", "Refuses a replica, since changes are not sent."), Group::Server, export::refuse),
     local(("replconf", -1, ADMIN | NO_SCRIPT | ALLOW_BUSY | ANYTIME, "3.0.0", "[option value [option value ...]]", "Sets options for SYNC."), Group::Server, export::replconf),
     of_clients(("monitor", -1, ADMIN | READS_ALL | NO_SCRIPT | ANYTIME, "1.0.0", "[CLUSTER]", "Streams the commands of all clients of this server as they are executed; with CLUSTER those of all coordinators' clients."), Group::Server, Merge::Own, connection::monitor),
+    local(("replicaof", 3, ADMIN | NO_ASYNC_LOADING | NO_SCRIPT | STALE, "5.0.0", "NO ONE", "Confirms that the server is a master. Following another server is refused."), Group::Server, replicas::replicaof),
+    local(("slaveof", 3, ADMIN | NO_ASYNC_LOADING | NO_SCRIPT | STALE, "1.0.0", "NO ONE", "The old name of REPLICAOF."), Group::Server, replicas::replicaof),
     local(("role", 1, FAST | ACL_ADMIN | NO_SCRIPT | ANYTIME, "2.8.12", "", "Returns the replication role: a master with its standby, or a standby with its owner."), Group::Server, replicas::role),
     row(("save", 1, ADMIN | NO_ASYNC_LOADING | DANGEROUS | NO_MULTI | NO_SCRIPT | BARRIER | SAVES, "1.0.0", "", "Saves a snapshot and waits for it, while other clients are served."), Group::Server, Keys::NONE, Route::AllNodes(Merge::AllOk), Lock::None, saving::save),
     row(("bgsave", -1, ADMIN | NO_ASYNC_LOADING | DANGEROUS | NO_SCRIPT, "1.0.0", "[SCHEDULE]", "Saves a snapshot in the background."), Group::Server, Keys::NONE, Route::AllNodes(Merge::AllOk), Lock::None, saving::bgsave),

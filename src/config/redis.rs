@@ -27,7 +27,6 @@ const TIMERS: &str = "timers drive expiry and maintenance";
 const SESSIONS: &str = "a server keeps up to 256 sessions, until it reloads its certificates";
 
 // Why a value is refused.
-const NO_REPLICAS: &str = "standbys log in with the cluster key";
 const NO_PASSPHRASE: &str = "keys with a passphrase are not supported: remove it with openssl pkey";
 
 const fn number(min: i64, max: i64) -> Kind {
@@ -80,6 +79,14 @@ const fn refused(
 
 const fn alias(old: &'static str, param: Param) -> Param {
     Param { alias: old, ..param }
+}
+
+/// Accepts the locales that order texts byte by byte, as Larder does. Any other would promise another order of SORT ALPHA.
+fn bytewise_locale(name: &str) -> Result<String, String> {
+    match name.to_ascii_uppercase().as_str() {
+        "" | "C" | "POSIX" | "C.UTF-8" | "C.UTF8" => Ok(name.to_owned()),
+        _ => Err("texts are compared byte by byte: use the locale C".to_owned()),
+    }
 }
 
 /// Ordered by name.
@@ -143,10 +150,10 @@ pub(super) const WITHOUT_EFFECT: &[Param] = &[
     kept("lazyfree-lazy-user-flush", Kind::Bool, "no", LAZY),
     encoding("list-compress-depth", number(0, INT), "0"),
     alias("list-max-ziplist-size", encoding("list-max-listpack-size", number(-INT - 1, INT), "-2")),
-    refused("locale-collate", Kind::Text, "", "texts are compared byte by byte"),
+    kept("locale-collate", Kind::Form(bytewise_locale), "", "texts are compared byte by byte"),
     of_file("logfile", "", Access::Fixed),
-    refused("masterauth", Kind::Text, "", NO_REPLICAS),
-    refused("masteruser", Kind::Text, "", NO_REPLICAS),
+    kept("masterauth", Kind::Text, "", REPLICAS),
+    kept("masteruser", Kind::Text, "", REPLICAS),
     kept("max-new-connections-per-cycle", number(1, 1000), "10", "connections are accepted as they come"),
     kept("max-new-tls-connections-per-cycle", number(1, 1000), "1", "handshakes have a thread of their own"),
     kept("maxmemory-eviction-tenacity", number(0, 100), "10", EVICTION),

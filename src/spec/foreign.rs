@@ -3,8 +3,8 @@
 const COMMANDS: &str = "\
     arcount ardel ardelrange arget argetrange argrep arinfo arinsert arlastitems arlen armget armset arnext arop \
     arring arscan arseek arset vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr \
-    vsim clusterscan commandlog failover hotkeys increx lolwut migrate replicaof restore-asking sentinel \
-    slaveof trimslots xcfgset xidmprecord xnack";
+    vsim clusterscan commandlog failover hotkeys increx lolwut migrate restore-asking sentinel \
+    trimslots xcfgset xidmprecord xnack";
 
 /// Each container with subcommands.
 const SUBCOMMANDS: [(&str, &str); 6] = [

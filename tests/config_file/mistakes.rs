@@ -9,7 +9,7 @@ fn a_mistake_has_its_place_and_remedy_and_shows_no_secret() {
         ("loadmodule x.so hunter2", "remove the line"),
         ("cluster-enabled yes", "cluster-key-file"),
         ("databases 0", "from 1 on"),
-        ("primaryauth hunter2", "remove the line"),
+        ("locale-collate hunter2", "use the locale C"),
         ("tls-key-file-pass hunter2", "remove the line"),
         ("tls-auth-clients-user CN", "AUTH"),
         ("unixsocketgroup web", "setgid"),
