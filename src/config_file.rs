@@ -15,6 +15,7 @@ pub(crate) use syntax::{canonical, line_of};
 use crate::acl;
 use crate::config::Param;
 use crate::dump::aof::RedisFiles;
+use crate::resp::renames::Renames;
 use anyhow::{Context, Result, bail, ensure};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
@@ -39,6 +40,7 @@ pub(crate) struct Content {
     /// The directives over which a flag or a variable wins.
     pub(crate) overridden: BTreeSet<String>,
     pub(crate) users: Vec<acl::Line>,
+    pub(crate) renames: Renames,
     /// Where Redis would keep its keys.
     pub(crate) dump: Option<RedisFiles>,
     /// `port 0`, and no `tls-port`.

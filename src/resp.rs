@@ -5,6 +5,7 @@ mod decode;
 mod frame;
 mod output;
 pub(crate) mod raw;
+pub(crate) mod renames;
 mod reply;
 mod socket;
 

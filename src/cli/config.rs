@@ -10,6 +10,7 @@ pub(super) use flags::{directive_flag, lift_directives};
 
 use super::help::flag;
 use super::options::text;
+use crate::command::renames;
 use crate::config::{DEFAULT_HOST, DEFAULT_PORT, Misuse, find, port_of};
 use crate::config_file::{COMMAND_LINE, Directive, Location, line_of};
 use crate::logging::print_line;
@@ -106,6 +107,7 @@ pub(super) fn adopt(larder: &Command, role: &str, given: &ArgMatches) -> Result<
         text if text.starts_with(COMMAND_LINE) => Misuse(text).into(),
         _ => error,
     })?;
+    renames::install(loaded.content.renames.clone(), role == "server");
     file::adopt(location, loaded).map(Some)
 }
 

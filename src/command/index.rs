@@ -3,7 +3,6 @@
 use super::row::Command;
 use crate::resp::{Args, Error};
 use crate::spec::{Entry, Lock, flag};
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 const EMPTY: u16 = u16::MAX;
 const BUCKETS: usize = 1024;
@@ -37,19 +36,13 @@ pub(super) struct Index {
     pub(super) entries: Vec<Entry>,
     /// A hash table with open addressing: maps lower-case names of top-level commands to indexes of `rows`.
     buckets: Vec<u16>,
-    /// By id: whether `rename-command` has removed the row.
-    removed: Vec<AtomicBool>,
 }
 
 impl Index {
     /// Creates the index of a table.
     pub(super) fn new(commands: &'static [Command]) -> Self {
-        let mut index = Index {
-            rows: Vec::new(),
-            entries: Vec::new(),
-            buckets: vec![EMPTY; BUCKETS],
-            removed: Vec::new(),
-        };
+        let mut index =
+            Index { rows: Vec::new(), entries: Vec::new(), buckets: vec![EMPTY; BUCKETS] };
         for row in commands {
             let id = index.rows.len() as u16;
             index.rows.push(Numbered::new(id, row, row.name));
@@ -65,30 +58,7 @@ impl Index {
             }
         }
         index.entries = index.rows.iter().map(entry).collect();
-        index.removed.resize_with(index.rows.len(), AtomicBool::default);
         index
-    }
-
-    /// See [`super::remove`].
-    pub(super) fn remove(&self, names: &[&str]) {
-        for (Numbered { row, full_name, .. }, is_removed) in self.rows.iter().zip(&self.removed) {
-            // The subcommands of LARDER must not do the work of a removed command.
-            let does_its_work = match *full_name {
-                "larder|void" => false,
-                "larder|export" => names.contains(&"sync"),
-                "larder|intake" | "larder|apply" | "larder|piece" => names.contains(&"restore"),
-                name => {
-                    name.starts_with("larder|")
-                        && row.flags & (flag::ADMIN | flag::OPERATES) == flag::ADMIN
-                }
-            };
-            is_removed.store(does_its_work || names.contains(full_name), Relaxed);
-        }
-    }
-
-    #[inline]
-    fn is_removed(&self, id: u16) -> bool {
-        self.removed[usize::from(id)].load(Relaxed)
     }
 
     /// See [`super::lookup()`].
@@ -104,7 +74,6 @@ impl Index {
         let name = args.at(1);
         let sub = found.row.subcommands.iter().zip(found.id + 1..);
         match sub.into_iter().find(|(row, _)| row.name.as_bytes().eq_ignore_ascii_case(name)) {
-            Some((_, id)) if self.is_removed(id) => Err(unknown_subcommand(found.row, name)),
             Some((row, id)) if row.accepts(args.len()) => Ok(&self.rows[id as usize]),
             Some((_, id)) if !found.row.has(flag::LOOSE) => {
                 Err(Error::arity(self.rows[id as usize].full_name))
@@ -137,7 +106,7 @@ impl Index {
                 id => {
                     let found = &self.rows[id as usize];
                     if found.row.name.as_bytes().eq_ignore_ascii_case(name) {
-                        return (!self.is_removed(id)).then_some(found);
+                        return Some(found);
                     }
                 }
             }
@@ -170,7 +139,7 @@ fn hash(name: &[u8]) -> usize {
     (mixed.wrapping_mul(0xff51_afd7_ed55_8ccd) >> 32) as usize % BUCKETS
 }
 
-fn unknown_command(args: Args<'_>) -> Error {
+pub(super) fn unknown_command(args: Args<'_>) -> Error {
     let mut listed = Vec::new();
     for arg in args.from(1) {
         if listed.len() >= 128 {
@@ -185,7 +154,7 @@ fn unknown_command(args: Args<'_>) -> Error {
     Error::from_parts(&[b"ERR unknown command '", name, with, &listed])
 }
 
-fn unknown_subcommand(container: &Command, name: &[u8]) -> Error {
+pub(super) fn unknown_subcommand(container: &Command, name: &[u8]) -> Error {
     let upper = container.name.to_uppercase();
     let what: &[u8] = if container.has(flag::LOOSE) {
         b"ERR unknown subcommand or wrong number of arguments for '"

@@ -63,11 +63,6 @@ pub(crate) fn find(name: &[u8]) -> Option<Found> {
     INDEX.find(name)
 }
 
-/// Makes commands unknown to this process, and with them the internal subcommands of LARDER.
-pub(crate) fn remove(names: &[&str]) {
-    INDEX.remove(names);
-}
-
 impl Replay {
     /// Prepares to fill the store of a node, with the commands of the table.
     pub(crate) fn new(server: &Server) -> Self {

@@ -6,6 +6,7 @@ use super::row::Context;
 use crate::acl::{self, CATEGORIES, Change, DEFAULT, Selector, hex};
 use crate::config::{NewChannels, Setting, read_text};
 use crate::durable::Draft;
+use crate::resp::renames::{Name, RENAMES};
 use crate::resp::{Args, Error, Reply};
 use crate::state::Server;
 use rustix::rand::{GetRandomFlags, getrandom};
@@ -236,6 +237,9 @@ pub(super) fn dryrun(
     let missing = |what: &[u8], at| Error::from_parts(&[what, b" '", args.at(at), b"' not found"]);
     let user = cx.server.users.find(args.at(2)).ok_or_else(|| missing(b"ERR User", 2))?;
     let request = args.inner(3);
+    if RENAMES.get().is_some_and(|renames| renames.resolve_request(request) == Name::Hidden) {
+        return Err(missing(b"ERR Command", 3));
+    }
     let found = index.lookup(request).map_err(|error| {
         if index.with_wrong_arity(request).is_some() { error } else { missing(b"ERR Command", 3) }
     })?;

@@ -189,13 +189,6 @@ pub(super) fn load_dump(server: &Server) -> Result<()> {
     dump().map_or(Ok(()), |files| snapshot::load_redis_files_once(server, files, read_appended))
 }
 
-/// Applies `rename-command`. Snapshots must be loaded before, as they may need the commands.
-pub(super) fn remove_commands() {
-    if let Some(names) = FILE.get().and_then(|file| file.at_start.values.get("rename-command")) {
-        command::remove(&names.split(' ').collect::<Vec<_>>());
-    }
-}
-
 /// The `pidfile`, which is removed when this is dropped.
 pub(super) struct PidFile(&'static str);
 

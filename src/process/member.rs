@@ -234,7 +234,6 @@ impl<'a> Starter<'a> {
             server.default_maxmemory.get_or_init(|| why);
         }
         snapshots::open(&server, member)?;
-        file::remove_commands();
         let (controls, shared) = (Arc::<Controls>::default(), server.clone());
         let make = move |worker| Node::new(store.clone(), &controls, &shared, worker);
         let mut running = server::start(server, listeners, make)?;

@@ -136,11 +136,23 @@ impl Decoder {
         }
     }
 
+    /// Replaces the arguments of a decoded request by as many others. They are stored like those of an inline request.
+    pub(crate) fn replace(&mut self, decoded: &mut Decoded, args: Args<'_>) {
+        let ranges = &mut self.ranges[decoded.begin as usize..decoded.end as usize];
+        for (range, arg) in ranges.iter_mut().zip(args.from(0)) {
+            let start = self.inline.len() as u32;
+            self.inline.extend_from_slice(arg);
+            *range = (start, self.inline.len() as u32);
+        }
+        decoded.is_inline = true;
+    }
+
     /// Drops the decoded requests, but not the state of the current one.
     pub fn forget(&mut self) {
         self.ranges.drain(..self.begin);
         self.begin = 0;
         self.inline.clear();
+        self.inline.shrink_to(LINE_BYTES_MAX);
         if self.ranges.capacity() > RANGES_KEPT {
             self.ranges.shrink_to(RANGES_KEPT);
         }

@@ -6,6 +6,7 @@ use super::libs::text_max;
 use super::run::current;
 use super::stack::{Function, Kind, Stack};
 use crate::collections::double;
+use crate::resp::renames::{Name, RENAMES};
 use crate::resp::{Args, Proto, REDIS_VERSION};
 use std::ffi::c_int;
 
@@ -118,6 +119,17 @@ fn gather(lua: Stack) -> Result<(), &'static str> {
             return Err(TOO_LONG);
         };
         state.ranges.push((start as u32, end));
+    }
+    let args = Args::in_buffer(&state.request, &state.ranges);
+    match RENAMES.get().map_or(Name::Unchanged, |renames| renames.resolve_request(args)) {
+        Name::Unchanged => {}
+        // No command has the empty name, so the call fails as an unknown one.
+        Name::Hidden => state.ranges[0] = (0, 0),
+        Name::Of(command) => {
+            let start = state.request.len() as u32;
+            state.request.extend_from_slice(command.as_bytes());
+            state.ranges[0] = (start, u32::try_from(state.request.len()).map_err(|_| TOO_LONG)?);
+        }
     }
     lua.set_top(0);
     Ok(())

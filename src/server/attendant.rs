@@ -10,7 +10,7 @@ use super::dispatch::{EXECABORT, NOAUTH, limits, log_in_if_open};
 use super::handle::{Arrival, Moving, WorkerHandle};
 use super::replies::REPLY_BYTES_ASSUMED;
 use super::{DENIED, Listeners, Server, metadata};
-use crate::command::{Context, Found, Group, Lock, lookup, with_node};
+use crate::command::{Context, Found, Group, Lock, lookup, renames, with_node};
 use crate::net::{BorrowedSocket, StdStream};
 use crate::resp::{Args, Decoder, Error, Output, Proto, Reply};
 use crate::spec::{Route, flag};
@@ -272,7 +272,9 @@ fn step(
     if args.is_empty() {
         return Some(length);
     }
-    let found = lookup(args);
+    let translated = renames::translate(renames::of(session), args);
+    let args = if let Ok(Some(translated)) = &translated { translated.args() } else { args };
+    let found = translated.as_ref().map_err(Error::clone).and_then(|_| lookup(args));
     if must_wait(found.as_ref().ok().copied()) {
         return None;
     }

@@ -7,7 +7,7 @@ use super::export::{Job, Sources};
 use super::input::Usage;
 use super::standby::Inflow;
 use super::{DENIED, Queue, Replies, ReplyMode, Server, Session, metadata, replicas, saving};
-use crate::command::{self, Command, Copies, Found, Route, find, flag, with_node};
+use crate::command::{self, Command, Copies, Found, Route, find, flag, renames, with_node};
 use crate::config::{BULK_BYTES_MAX, DebugAccess, Setting};
 use crate::resp::{Args, Error, Limits, Reply};
 use crate::stats::{Timestamp, WorkerStats};
@@ -343,6 +343,11 @@ pub(super) fn refuse_unknown(call: &mut Call<'_>, args: Args<'_>) -> Outcome {
             call.session.closing = true;
             return Outcome::Refused;
         }
+        let translated = match renames::translate(renames::of(call.session), args) {
+            Ok(translated) => translated,
+            Err(error) => return reject(call, args, error),
+        };
+        let args = translated.as_ref().map_or(args, |translated| translated.args());
         if let Some(found) = command::with_wrong_arity(args) {
             call.stats.rejected(found.id);
         }

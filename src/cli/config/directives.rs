@@ -8,6 +8,7 @@ use crate::command;
 use crate::config::{Access, Effect, Kind, PARAMS, Param, Scope};
 use crate::config::{find, join_address, port_of, split_addresses};
 use crate::config_file::{Content, Directive, canonical};
+use crate::resp::renames::{Name, Renames};
 use crate::spec::is_foreign;
 use crate::store::{DATABASES, DATABASES_MAX};
 use anyhow::{Context, Error, Result, anyhow, bail, ensure};
@@ -100,8 +101,8 @@ impl Meaning {
                 self.content.users.push(acl::Line { place: place.clone(), words: words.clone() });
                 return Ok(());
             }
-            ("rename-command", ..) => match removed_command(words)? {
-                Some(command) => command,
+            ("rename-command", ..) => match rename(&mut self.content.renames, words)? {
+                Some(command) => format!("{command} \"{}\"", words[1].escape_ascii()),
                 None => return Ok(()),
             },
             ("bind", ..) => hosts(&directive.list()?)?,
@@ -239,20 +240,29 @@ fn hosts(list: &str) -> Result<String> {
     Ok(hosts.join(" "))
 }
 
-/// Returns the command that `rename-command` removes, if Larder has it.
-fn removed_command(words: &[Vec<u8>]) -> Result<Option<String>> {
-    let [name, new] = words else { bail!("write `rename-command COMMAND \"\"`") };
-    let name = String::from_utf8_lossy(name).to_ascii_lowercase();
-    if !command::COMMANDS.iter().any(|row| row.name == name) {
+/// Applies a line of `rename-command` to the names that earlier lines have left. Returns the command, if Larder has it.
+fn rename(renames: &mut Renames, words: &[Vec<u8>]) -> Result<Option<&'static str>> {
+    let [old, new] = words else {
+        bail!("write `rename-command COMMAND NAME`, with \"\" as the name to remove the command")
+    };
+    let original = |name: &[u8]| command::find(name).map(|found| found.row.name);
+    let called = |name: &[u8]| match renames.resolve(name) {
+        Name::Unchanged => original(name),
+        Name::Hidden => None,
+        Name::Of(command) => Some(command),
+    };
+    // Two included files may remove the same command.
+    let Some(command) = called(old).or(original(old).filter(|_| new.is_empty())) else {
         // A misspelled name would leave the command open.
-        let is_known = is_foreign(&name) && !name.contains('|');
+        let old = String::from_utf8_lossy(old).to_ascii_lowercase();
+        let is_known = is_foreign(&old) && !old.contains('|');
         ensure!(is_known, "there is no such command: correct its name, or remove the line");
         return Ok(None);
-    }
+    };
     ensure!(
-        new.is_empty(),
-        "commands keep their names: remove it with `rename-command {name} \"\"`, or deny it to some users with -{name} \
-         in their `user` lines"
+        called(new).is_none_or(|other| other == command),
+        "another command has the new name: choose a different one"
     );
-    Ok(Some(name))
+    renames.set(command, new);
+    Ok(Some(command))
 }

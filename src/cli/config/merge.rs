@@ -126,10 +126,15 @@ impl Merger<'_> {
         if !Path::new(dir).is_dir() && (!is_server || Path::new(dir).exists()) {
             self.refuse("dir", &format!("{dir} is no directory: create it"))?;
         }
-        if !self.is_lone_node() {
-            let reason = "only `larder node` on its own can remove commands: deny them instead, as in `user default on \
-                          >PASSWORD ~* &* +@all -flushall`";
+        if !self.is_lone_node() && !is_server {
+            let reason = "it is for `larder server`, and `larder node` on its own: deny commands instead, as in `user default \
+                          on >PASSWORD ~* &* +@all -flushall`";
             self.refuse("rename-command", reason)?;
+        } else if is_server && content.renames.hides(b"larder") {
+            self.refuse(
+                "rename-command",
+                "members log in by LARDER: deny it to users with -larder instead",
+            )?;
         }
         if is_server {
             // It makes a key and finds its address by itself.

@@ -3,6 +3,8 @@
 use super::batch::{BatchEnd, Progress, Request};
 use super::pause::TURN_REQUESTS;
 use super::{Connection, Gate, Worker};
+use crate::command::{lookup, renames};
+use crate::resp::renames::Renames;
 use crate::resp::{Error, Output, Reply};
 use crate::server::colocation::Waits;
 use crate::server::dispatch::{
@@ -43,6 +45,26 @@ impl<S: Service> Connection<S> {
             at += decoded.length;
         }
         BatchEnd::Full
+    }
+
+    /// Applies `rename-command` to a decoded batch. An invalid request keeps its name, from which its error is made.
+    #[inline(never)]
+    fn translate_batch(&mut self, batch: &mut [Request], names: &Renames) {
+        for request in batch {
+            let Request { at, mut decoded, .. } = *request;
+            let args = self.decoder.args(&self.input[at..], &decoded);
+            let Some(translated) = renames::translate(Some(names), args).transpose() else {
+                continue;
+            };
+            *request = Request::new(at, decoded, None, 0);
+            if let Ok(translated) = translated
+                && let Ok(found) = lookup(translated.args())
+            {
+                self.decoder.replace(&mut decoded, translated.args());
+                let route_key = self.worker.service.route_key(found, translated.args());
+                *request = Request::new(at, decoded, Some(found), route_key);
+            }
+        }
     }
 
     /// Executes a batch while there is room for replies. Returns whether all of it was executed.
@@ -257,6 +279,9 @@ impl<S: Service> Connection<S> {
             let authenticated = self.session.is_authenticated();
             let waits = Waits::of(&worker.server, &self.session);
             let end = self.decode_batch(&mut batch, progress.consumed);
+            if let Some(names) = renames::of(&self.session) {
+                self.translate_batch(&mut batch, names);
+            }
             let executed = self.execute_batch(&batch, &mut progress, waits.as_ref());
             if !executed || self.session.closing {
                 // Requests that were decoded but not executed will be decoded again later.

@@ -5,7 +5,7 @@
 
 use super::{Call, Outcome, Service};
 use crate::cluster::{Epoch, SLOTS};
-use crate::command::{Found, PurgeOptions, find, lookup};
+use crate::command::{Found, PurgeOptions, find, lookup, renames};
 use crate::resp::{Args, ArgsBuf, Error, Reply};
 use crate::server::colocation::Waits;
 use crate::server::metadata;
@@ -74,7 +74,8 @@ pub(super) fn execute<'a, S: Service>(
 
 /// Returns the row of a command that a purge consists of, if the client may use it.
 fn permitted(call: &Call<'_>, name: &str) -> Result<Found, Error> {
-    match find(name.as_bytes()) {
+    let is_hidden = renames::of(call.session).is_some_and(|names| names.hides(name.as_bytes()));
+    match find(name.as_bytes()).filter(|_| !is_hidden) {
         Some(found) if call.session.user.may_run(found.id) => Ok(found),
         Some(_) => Err(Error::from(format!(
             "NOPERM this user has no permissions to run the '{name}' command, which LARDER PURGE needs"
