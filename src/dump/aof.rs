@@ -2,9 +2,10 @@
 //!
 //! A file has commands in RESP, and annotations: lines that begin with `#`. An RDB file may precede them.
 
-use crate::resp::{Args, Decoder, Limits, split_inline};
+use crate::resp::{Args, ArgsBuf, Decoder, Limits, split_inline};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use bytes::{Buf, BytesMut};
+use std::fmt;
 use std::fs::Metadata;
 use std::io::{self, BufRead};
 use std::path::{Path, PathBuf};
@@ -55,7 +56,26 @@ pub(crate) fn has_commands(start: &[u8]) -> bool {
     matches!(start, [b'*', b'1'..=b'9', ..] | [b'#', b'T', b'S', b':', ..])
 }
 
-/// Passes each command of a file to `take`, with the position after it. `start` is the position of the input.
+/// The error for a file that ends within a command or transaction, as after a crash.
+#[derive(Debug)]
+pub(crate) struct Truncated {
+    /// Where that command or transaction begins.
+    pub(crate) position: u64,
+}
+
+impl fmt::Display for Truncated {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "it ends within the command or transaction at byte {}: copy it again, or if its server has crashed, cut \
+             that off with `redis-check-aof --fix`",
+            self.position
+        )
+    }
+}
+
+/// Passes each command of a file to `take`, with its position. `start` is the position of the input. The commands of a
+/// transaction are held back until its EXEC, so that a [`Truncated`] file gives no part of one.
 pub(crate) fn read_commands(
     mut input: impl BufRead,
     start: u64,
@@ -66,6 +86,9 @@ pub(crate) fn read_commands(
     let (mut decoder, mut unread) = (Decoder::default(), BytesMut::new());
     // `whole` is the end of the last command outside a transaction.
     let (mut position, mut whole, mut in_transaction) = (start, start, false);
+    let mut queued: Vec<(ArgsBuf, u64)> = Vec::new();
+    let mut take =
+        |args: Args<'_>, at: u64| take(args, at).with_context(|| format!("at byte {at}"));
     loop {
         let damaged =
             || anyhow!("it is damaged at byte {position}: see what `redis-check-aof` says");
@@ -83,8 +106,12 @@ pub(crate) fn read_commands(
                         damaged()
                     );
                     in_transaction = args.is(0, "MULTI") || in_transaction && !args.is(0, "EXEC");
-                    take(args, position + decoded.length as u64)
-                        .with_context(|| format!("at byte {position}"))?;
+                    if in_transaction {
+                        queued.push((args.to_owned(), position));
+                    } else {
+                        queued.drain(..).try_for_each(|(queued, at)| take(queued.args(), at))?;
+                        take(args, position)?;
+                    }
                     decoder.forget();
                     Some(decoded.length)
                 }
@@ -106,11 +133,7 @@ pub(crate) fn read_commands(
         unread.extend_from_slice(arrived);
         input.consume(count);
     }
-    ensure!(
-        unread.is_empty() && !in_transaction,
-        "it ends within the command or transaction at byte {whole}: copy it again, or if its server has crashed, cut \
-         that off with `redis-check-aof --fix`"
-    );
+    ensure!(unread.is_empty() && !in_transaction, Truncated { position: whole });
     Ok(())
 }
 

@@ -86,7 +86,7 @@ fn append_only_files_are_loaded_once_and_win_over_an_older_dump() {
 
 #[test]
 fn a_damaged_append_only_file_stops_the_start() {
-    let home = Home::new("appendonly yes");
+    let home = Home::new("appendonly yes\naof-load-truncated NO");
     home.write("appendonly.aof", "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n*3\r\n$3\r\nSE");
     has(&home.failure(&["node", FILE, "--port", "0"]), "redis-check-aof --fix");
     home.write("appendonly.aof", "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n");

@@ -6,10 +6,11 @@ use super::propagated::{self, number};
 use super::scratch::Scratch;
 use super::sink::{Node, Sink};
 use super::skipped::name_key;
-use crate::command::{Found, Group, flag};
+use crate::command::{Found, Group, flag, renames};
 use crate::config::read_text;
-use crate::dump::aof::{is_manifest, listed, read_commands};
+use crate::dump::aof::{Truncated, is_manifest, listed, read_commands};
 use crate::dump::rdb::{Key, Reader, Record};
+use crate::resp::renames::RENAMES;
 use crate::resp::{Args, ArgsBuf};
 use crate::snapshot::Take;
 use crate::store::{Access, DATABASES_MAX};
@@ -70,8 +71,9 @@ pub(super) fn load_listed(manifest: &Path, sink: &mut dyn Sink) -> Result<()> {
     // All are opened first, since a rewrite removes them.
     let inputs = files(manifest)?.iter().map(|path| open(path)).collect::<Result<Vec<_>>>()?;
     let mut state = State::new(inputs.iter().map(|input| input.bytes).sum());
-    for input in inputs {
-        state.read(input, sink)?;
+    let count = inputs.len();
+    for (input, number) in inputs.into_iter().zip(1..) {
+        state.read(input, number == count, sink)?;
     }
     state.send(sink)
 }
@@ -79,7 +81,7 @@ pub(super) fn load_listed(manifest: &Path, sink: &mut dyn Sink) -> Result<()> {
 /// Loads a file that has all writes.
 pub(super) fn load_single(input: Input, sink: &mut dyn Sink) -> Result<()> {
     let (mut state, name) = (State::new(input.bytes), input.name.clone());
-    state.read(input, sink)?;
+    state.read(input, true, sink)?;
     if state.is_bare_base {
         return refuse_part(&name);
     }
@@ -104,7 +106,7 @@ impl State {
         State { scratch, missing, done: 0, total, is_bare_base: false }
     }
 
-    fn read(&mut self, mut input: Input, sink: &mut dyn Sink) -> Result<()> {
+    fn read(&mut self, mut input: Input, is_last: bool, sink: &mut dyn Sink) -> Result<()> {
         let mut read = || {
             let (mut start, mut db) = (0, 0);
             if input.has_rdb() {
@@ -118,10 +120,25 @@ impl State {
             read_commands(&mut input.reader, start, |args, position| {
                 sink.show_read(self.done + position, self.total)?;
                 self.is_bare_base = false;
+                // Redis records a renamed command under its new name.
+                let translated = renames::translate(RENAMES.get(), args).ok().flatten();
+                let args = translated.as_ref().map_or(args, ArgsBuf::args);
                 if propagated::is_write(&mut db, args)? { self.apply(db, args) } else { Ok(()) }
             })
         };
-        read().with_context(|| format!("cannot read {}", input.name))?;
+        if let Err(error) = read() {
+            // A crash cuts off only the last file. In an earlier one, writes would be missing in the middle.
+            match error.downcast_ref::<Truncated>().filter(|_| is_last && sink.accepts_truncated())
+            {
+                Some(Truncated { position }) => tracing::warn!(
+                    file = input.name,
+                    position,
+                    "the last command or transaction is incomplete, and is left out (aof-load-truncated)"
+                ),
+                None => return Err(error.context(format!("cannot read {}", input.name))),
+            }
+            self.is_bare_base = false;
+        }
         self.done += input.bytes.unwrap_or(0);
         Ok(())
     }

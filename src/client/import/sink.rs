@@ -2,6 +2,7 @@
 
 use super::loader::Loader;
 use super::skipped::name_key;
+use crate::config_file::FILE;
 use crate::dump::rdb::Record;
 use crate::snapshot::Take;
 use anyhow::{Result, bail};
@@ -11,6 +12,11 @@ pub(super) trait Sink {
 
     /// Leaves out a key that Larder cannot hold, or fails.
     fn skip(&mut self, db: u64, key: &[u8], why: &str) -> Result<()>;
+
+    /// Returns whether the last append-only file may end within a command or transaction.
+    fn accepts_truncated(&self) -> bool {
+        false
+    }
 
     /// Shows how many bytes of the source are read.
     fn show_read(&mut self, done: u64, total: Option<u64>) -> Result<()>;
@@ -53,6 +59,10 @@ impl Sink for Node<'_> {
 
     fn skip(&mut self, db: u64, key: &[u8], why: &str) -> Result<()> {
         bail!("{} has what Larder cannot hold: {why}", name_key(db, key))
+    }
+
+    fn accepts_truncated(&self) -> bool {
+        FILE.get().is_none_or(|file| file.at_start.value("aof-load-truncated") != "no")
     }
 
     fn show_read(&mut self, done: u64, total: Option<u64>) -> Result<()> {
