@@ -43,6 +43,8 @@ pub(crate) struct Content {
     pub(crate) renames: Renames,
     /// Where Redis would keep its keys.
     pub(crate) dump: Option<RedisFiles>,
+    /// The file that SAVE writes, if this is a lone server whose snapshots are off.
+    pub(crate) manual_snapshot: Option<PathBuf>,
     /// `port 0`, and no `tls-port`.
     pub(crate) is_unix_only: bool,
     pub(crate) has_password_file: bool,
@@ -86,6 +88,11 @@ pub(crate) fn with_path() -> Option<(&'static File, &'static Path)> {
 /// Returns the hosts of `bind` after the first.
 pub(crate) fn further_hosts() -> impl Iterator<Item = &'static str> {
     FILE.get().map_or("", |file| file.at_start.value("bind")).split_whitespace().skip(1)
+}
+
+/// Returns [`Content::manual_snapshot`] of this process.
+pub(crate) fn manual_snapshot() -> Option<&'static Path> {
+    FILE.get()?.at_start.manual_snapshot.as_deref()
 }
 
 /// Returns whether the file turns TCP off.

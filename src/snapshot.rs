@@ -17,6 +17,7 @@ mod inspect;
 mod kept;
 mod load;
 mod log;
+mod manual;
 mod member;
 mod note;
 mod rdb;
@@ -66,6 +67,11 @@ pub(crate) fn open(server: &Arc<Server>, path: &Path) -> Result<()> {
         );
     }
     background::start(server.clone())
+}
+
+/// Prepares a node without a directory, which may still save on request: see [`manual`].
+pub(crate) fn open_without_directory(server: &Arc<Server>) -> Result<()> {
+    if crate::command::can_save(server) { background::start(server.clone()) } else { Ok(()) }
 }
 
 /// Keeps a final snapshot that must not be loaded for `larder import`. The node may serve afterwards.

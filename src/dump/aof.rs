@@ -143,6 +143,8 @@ pub(crate) enum RedisFiles {
     Dump(PathBuf),
     /// A manifest, or the single file of a server before Redis 7.
     Appended(PathBuf),
+    /// The snapshot that SAVE writes in place of a dump, at a server whose snapshots are off.
+    Manual(PathBuf),
 }
 
 impl RedisFiles {
@@ -150,12 +152,17 @@ impl RedisFiles {
     pub(crate) fn choose(dump: PathBuf, logs: [PathBuf; 2], is_in_use: bool) -> Self {
         let dump = RedisFiles::Dump(dump);
         let log = logs.into_iter().find(|path| path.is_file()).map(RedisFiles::Appended);
-        let modified = |files: &RedisFiles| files.size_and_time().ok().map(|(_, time)| time);
-        log.filter(|log| is_in_use || modified(log) > modified(&dump)).unwrap_or(dump)
+        log.filter(|log| is_in_use || log.is_newer_than(&dump)).unwrap_or(dump)
+    }
+
+    /// Compares the times of modification. Missing files count as the oldest.
+    pub(crate) fn is_newer_than(&self, other: &Self) -> bool {
+        let modified = |files: &Self| files.size_and_time().ok().map(|(_, time)| time);
+        modified(self) > modified(other)
     }
 
     pub(crate) fn path(&self) -> &Path {
-        let (RedisFiles::Dump(path) | RedisFiles::Appended(path)) = self;
+        let (RedisFiles::Dump(path) | RedisFiles::Appended(path) | RedisFiles::Manual(path)) = self;
         path
     }
 

@@ -50,7 +50,9 @@ fn check_layout(root: &Path, own: Option<&str>) -> Result<()> {
 /// Prepares a node whose workers have not started.
 pub(super) fn open(server: &Arc<Server>, member: &Member) -> Result<()> {
     let inner = member.subdirectory.as_ref();
-    let Some(path) = directory(&server.config) else { return Ok(()) };
+    let Some(path) = directory(&server.config) else {
+        return snapshot::open_without_directory(server);
+    };
     check_layout(&path, inner.map(|_| if server.member().is_some() { NODE_DIR } else { SLOTS }))?;
     match (server.member(), inner) {
         (Some(_), _) => snapshot::open(server, &inner.map_or(path.clone(), |it| path.join(it))),

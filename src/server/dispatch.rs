@@ -428,7 +428,7 @@ fn check_and_execute<'a, S: Service>(
             Err(error) => return call.refuse(error),
         }
     }
-    if found.row.has(flag::SAVES) && call.server.saves.directory().is_some() {
+    if found.row.has(flag::SAVES) && command::can_save(call.server) {
         saving::wait(call.server, (&call.session.client, call.replies), call.stats, found);
         return Outcome::UnderWay;
     }

@@ -2,8 +2,10 @@
 
 use super::directory::{self, LATEST, LOG};
 use super::kept::{self, Known};
+use super::manual;
 use super::save::{Content, NO_KEYS, save};
 use crate::config::Setting;
+use crate::config_file::manual_snapshot;
 use crate::durable::deferred;
 use crate::slot::SlotSet;
 use crate::state::{Saved, Server};
@@ -89,7 +91,7 @@ fn save_latest(server: &Server) -> Result<Saved> {
         !is_moving(server),
         "slots are moving; try again when `larder cluster status` shows none"
     );
-    ensure!(is_suspended(server) || has_keys(server), NO_KEYS);
+    ensure!(is_suspended(server) || manual_snapshot().is_some() || has_keys(server), NO_KEYS);
     let fences = server.member().and_then(|cluster| cluster.fences.as_ref());
     let first = fences.map(|fences| fences.current());
     let slots = first.as_ref().map_or_else(SlotSet::all, |fence| fence.slots().clone());
@@ -102,6 +104,10 @@ fn save_latest(server: &Server) -> Result<Saved> {
         }
         Ok(())
     };
+    if let Some(path) = manual_snapshot() {
+        ensure!(slots == SlotSet::all(), "this node is a standby, or is starting");
+        return manual::save(server, path, &check);
+    }
     server.saves.is_outdated.store(false, Relaxed);
     let content = if server.replication.has_tenures() {
         Content::Estate

@@ -96,7 +96,7 @@ pub(crate) fn load(
     if evicted > 0 {
         tracing::warn!(%file, evicted, "keys of the {kind} were evicted: {no_room}");
         let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
-        match kept::pin(directory::of(server)?, name) {
+        match directory::of(server).and_then(|directory| kept::pin(directory, name)) {
             Ok(kept) => kept
                 .iter()
                 .for_each(|it| tracing::warn!(file = %it.display(), "the whole {kind} is kept")),

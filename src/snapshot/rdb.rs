@@ -6,6 +6,7 @@
 //! The node of `larder server` runs meanwhile, and its log or a stop may save a part. So a mark says first that it is loading.
 
 use super::directory::{self, FINAL, LATEST};
+use super::manual;
 use super::save::{Content, save};
 use crate::command::Replay;
 use crate::command::scripting::library;
@@ -65,10 +66,18 @@ pub(crate) fn load_redis_files_once(
     files: &RedisFiles,
     read_appended: fn(&Path, Take<'_>) -> Result<()>,
 ) -> Result<()> {
-    let (directory, file) = (directory::of(server)?, files.path().display());
-    let (read, kind): (fn(&Path, Take<'_>) -> Result<()>, _) = match files {
-        RedisFiles::Dump(_) => (read_dump, "dump"),
-        RedisFiles::Appended(_) => (read_appended, "append-only file"),
+    let Some(directory) = server.saves.directory() else {
+        // No later snapshot takes the place of the file, so every start loads it. A SAVE meanwhile would lose keys.
+        server.saves.is_suspended.store(true, Relaxed);
+        manual::load(server, files.path())?;
+        server.saves.is_suspended.store(false, Relaxed);
+        return Ok(());
+    };
+    let file = files.path().display();
+    let kind = match files {
+        RedisFiles::Dump(_) => "dump",
+        RedisFiles::Appended(_) => "append-only file",
+        RedisFiles::Manual(_) => "file of SAVE",
     };
     let store = server.store.as_ref().context("a coordinator has no keys")?;
     let keyspace = || store.lock_none(0, server.now_us() / 1000);
@@ -99,12 +108,19 @@ pub(crate) fn load_redis_files_once(
             write_mark(directory, LOADING)?;
         }
         store.budget.configure(store.budget.limit(), Policy::NoEviction);
-        load(server, |take| read(files.path(), take), store.budget.limit()).map_err(|error| {
-            anyhow!(
-                "cannot load {file}: {error:#}. The file is kept: move it away to start without it; `larder import` \
-                 can skip what is unsupported"
-            )
-        })?;
+        let load_by = |read: fn(&Path, Take<'_>) -> Result<()>| {
+            load(server, |take| read(files.path(), take), store.budget.limit()).map_err(|error| {
+                anyhow!(
+                    "cannot load {file}: {error:#}. The file is kept: move it away to start without it; `larder import` \
+                     can skip what is unsupported"
+                )
+            })
+        };
+        match files {
+            RedisFiles::Dump(_) => load_by(read_dump),
+            RedisFiles::Appended(_) => load_by(read_appended),
+            RedisFiles::Manual(path) => manual::load(server, path),
+        }?;
         keep(server)?;
         server.config.apply_to(store);
         server.saves.note_load(keys(), server.change_count(&keyspace()));

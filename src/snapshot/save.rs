@@ -10,6 +10,7 @@ use crate::journal;
 use crate::slot::SlotSet;
 use crate::state::{Saved, Server};
 use anyhow::{Context, Result, ensure};
+use std::fs::File;
 use std::io::{BufWriter, Write};
 use std::sync::PoisonError;
 use std::sync::atomic::Ordering::Relaxed;
@@ -38,13 +39,7 @@ pub(super) fn save(
     let _writing = server.saves.writing.lock().unwrap_or_else(PoisonError::into_inner);
     let save = || {
         let draft = directory::draft(directory, name)?;
-        let out = BufWriter::with_capacity(BUFFER_BYTES, &draft.file);
-        let written = write(
-            server,
-            Writer::new(out, server.config.is_yes(Setting::Compression))?,
-            content,
-            check,
-        )?;
+        let written = write_file(server, &draft.file, content, check)?;
         if name == LATEST {
             kept::make_way(directory, &written.0.note)?;
         }
@@ -83,12 +78,14 @@ pub(super) fn check_whole(server: &Server) -> Result<()> {
     Ok(())
 }
 
-fn write(
+pub(super) fn write_file(
     server: &Server,
-    mut writer: Writer<impl Write>,
+    file: &File,
     content: Content<'_>,
     check: &dyn Fn() -> Result<()>,
 ) -> Result<(Summary, Saved)> {
+    let out = BufWriter::with_capacity(BUFFER_BYTES, file);
+    let mut writer = Writer::new(out, server.config.is_yes(Setting::Compression))?;
     let slots = if let Content::Slots(slots, _) = content { slots.clone() } else { SlotSet::all() };
     let store = server.store.as_ref().context("a coordinator has no keys")?;
     let now = || server.now_us() / 1000;

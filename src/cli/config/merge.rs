@@ -184,6 +184,7 @@ impl Merger<'_> {
         let named = self.get("dir").or(self.get("snapshot-dir"));
         let dir = named.map_or(base.to_owned(), |dir| base.join(dir));
         let dump: PathBuf = dir.join(self.get("dbfilename").unwrap_or("dump.rdb"));
+        let manual = RedisFiles::Manual(dump.with_added_extension("snapshot"));
         let has_log = self.get("appendonly").is_some_and(|it| it.eq_ignore_ascii_case("yes"));
         let name = self.get("appendfilename").unwrap_or("appendonly.aof");
         let parts = dir.join(self.get("appenddirname").unwrap_or("appendonlydir"));
@@ -196,13 +197,12 @@ impl Merger<'_> {
             Some(_) => true,
             None => self.has("dir"),
         };
-        let mut remarks = Vec::new();
         if wants_snapshots && self.get("snapshot-dir").is_none() {
             if self.get("save").is_none() {
                 self.file.content.values.insert("save".to_owned(), redis::SAVE.to_owned());
             }
             let dir = dir.display().to_string();
-            remarks.extend((!self.is_brief).then(|| {
+            self.file.content.remarks.extend((!self.is_brief).then(|| {
                 format!(
                     "Snapshots go to {dir}, also at a stop; `snapshot-dir \"\"` turns them off."
                 )
@@ -214,13 +214,20 @@ impl Merger<'_> {
             self.complete_server(&dir);
         }
         if (self.is_lone_node() || is_server && !self.has("join")) && self.has("snapshot-dir") {
-            self.file.content.dump = Some(dump);
-        } else if dump.path().is_file() && !snapshot::is_used(&dir) {
+            self.file.content.dump = Some(if manual.is_newer_than(&dump) { manual } else { dump });
+            return;
+        }
+        // One file cannot hold the keys of a server that others may join.
+        let is_member = ["join", "cluster-key-file", "data-dir"].iter().any(|name| self.has(name));
+        if is_server && !is_member && self.get("snapshot-dir").is_none() {
+            self.file.content.manual_snapshot = Some(manual.path().to_owned());
+            self.file.content.dump = manual.path().is_file().then_some(manual);
+        }
+        if dump.path().is_file() && !snapshot::is_used(&dir) {
             let path = dump.path().display();
             let by = if is_server && !self.has("join") { "`--dir .`" } else { "`larder import`" };
-            remarks.push(format!("{path} is not loaded: {by} does that."));
+            self.file.content.remarks.push(format!("{path} is not loaded: {by} does that."));
         }
-        self.file.content.remarks.extend(remarks);
     }
 
     /// Gives `larder server` the defaults that follow from its directory.

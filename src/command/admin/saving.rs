@@ -2,12 +2,20 @@
 
 use crate::command::row::Context;
 use crate::config::Setting;
+use crate::config_file::manual_snapshot;
 use crate::resp::{Args, Error, Reply};
+use crate::state::Server;
 
-const NO_DIRECTORY: Error =
-    Error::new("ERR this cache keeps nothing on disk: start its nodes with --snapshot-dir");
+const NO_DIRECTORY: Error = Error::new(
+    "ERR this cache keeps nothing on disk: start its servers or nodes with --snapshot-dir",
+);
 
-/// With a directory, the client waits in `server/saving.rs` instead.
+/// Returns whether a server is a node that has a place for a snapshot.
+pub(crate) fn can_save(server: &Server) -> bool {
+    server.saves.directory().is_some() || server.store.is_some() && manual_snapshot().is_some()
+}
+
+/// If the node can save, the client waits in `server/saving.rs` instead.
 pub(crate) fn save(_: &mut Context<'_, '_>, _: Args<'_>, _: &mut Reply<'_>) -> Result<(), Error> {
     Err(NO_DIRECTORY)
 }
@@ -21,8 +29,10 @@ pub(crate) fn bgsave(
     if args.len() > 1 && !may_wait {
         return Err(Error::SYNTAX);
     }
+    if !can_save(cx.server) {
+        return Err(NO_DIRECTORY);
+    }
     let saves = &cx.server.saves;
-    saves.directory().ok_or(NO_DIRECTORY)?;
     let is_in_progress = saves.status().is_in_progress();
     if is_in_progress && !may_wait {
         return Err(Error::new("ERR Background save already in progress"));

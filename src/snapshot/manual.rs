@@ -1,0 +1,35 @@
+//! SAVE and BGSAVE at a lone server whose snapshots are off, by `save ""` or for lack of `dir`.
+//!
+//! Such a server must leave the disk alone until a client asks, and several may share a working directory. So it has no
+//! directory of its own and takes no lock. Like Redis, it replaces a single file, and loads that file at every start.
+
+use super::inspect::inspect;
+use super::load;
+use super::save::{Content, write_file};
+use crate::durable::Draft;
+use crate::slot::SlotSet;
+use crate::state::{Saved, Server};
+use anyhow::{Context, Result, anyhow};
+use std::path::Path;
+
+/// Replaces the file. An error of `check` cancels the save.
+pub(super) fn save(server: &Server, path: &Path, check: &dyn Fn() -> Result<()>) -> Result<Saved> {
+    let save = || {
+        let temporary = path.with_added_extension(format!("{}.tmp", std::process::id()));
+        let draft = Draft::create(temporary, path.to_owned())?;
+        let written = write_file(server, &draft.file, Content::Slots(&SlotSet::all(), &[]), check)?;
+        draft.commit()?;
+        anyhow::Ok(written)
+    };
+    let (summary, saved) = save().with_context(|| format!("cannot save {}", path.display()))?;
+    tracing::info!(file = %path.display(), keys = summary.keys, bytes = saved.bytes, "snapshot saved");
+    Ok(saved)
+}
+
+/// Loads the file into an empty node.
+pub(super) fn load(server: &Server, path: &Path) -> Result<()> {
+    inspect(path)
+        .and_then(|file| load::logged(server, file))
+        .map(drop)
+        .map_err(|error| anyhow!("{error:#}. The file is kept: move it away to start without it"))
+}
