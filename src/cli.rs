@@ -10,6 +10,7 @@ mod help;
 mod import;
 mod line;
 mod options;
+mod redis_server;
 mod redis_url;
 mod target;
 mod tls;
@@ -21,7 +22,7 @@ pub use failure::{failed, refused};
 
 use crate::client::{self, cluster, leave, rebalance, stats, voters};
 use crate::config::Misuse;
-use crate::config_file::Location;
+use crate::config_file::{FILE, Location};
 use crate::logging::{self, print_line};
 use crate::membership::ClusterKey;
 use crate::process;
@@ -39,8 +40,9 @@ use std::time::Duration;
 /// They are invalid, or help was requested: see [`refused`].
 pub fn parse() -> clap::error::Result<ArgMatches> {
     let command = command();
-    let line = config::name_file(&command, std::env::args_os().collect());
-    let line = config::lift_directives(&command, line);
+    let line = redis_server::command_line();
+    redis_server::answer_version(&line)?;
+    let line = config::as_flags(&command, line);
     let line = line::disambiguate(&command, line)?;
     variables::parse(command, &line)
 }
@@ -65,6 +67,11 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode> {
         let flag = |name| options.flag(name).unwrap_or_default();
         logging::init(flag("log-level"), flag("log-format"))?;
         with_file = adopted?;
+        if FILE.get().is_some_and(|file| file.at_start.value("daemonize") == "yes")
+            && let Some(code) = process::daemon::begin().context("daemonize")?
+        {
+            return Ok(code);
+        }
     }
     for warning in variables::ignored(&command, matches) {
         logging::warn(&warning);

@@ -9,7 +9,7 @@ mod syntax;
 #[cfg(fuzzing)]
 pub use edit::fuzz;
 pub(crate) use logins::Logins;
-pub(crate) use read::{COMMAND_LINE, Directive, Location};
+pub(crate) use read::{COMMAND_LINE, Directive, Location, STDIN};
 pub(crate) use syntax::{canonical, line_of};
 
 use crate::acl;

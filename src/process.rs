@@ -11,6 +11,7 @@
 //! What the members share while they run is in `state/process.rs`.
 
 mod banner;
+pub(crate) mod daemon;
 mod directory;
 pub(crate) mod file;
 mod http;

@@ -63,7 +63,7 @@ fn machine() -> Command {
         server,
         "Examples:\n  larder server redis.conf --appendonly yes --save 60 1\n  larder server --bind 10.0.0.1 --join \
          10.0.0.1,10.0.0.2,10.0.0.3 --replicas 1 --dir data \\\n    --cluster-key-file key --requirepass-file password\n\nEvery \
-         directive of redis.conf is a flag, too.",
+         directive of redis.conf is a flag, too. With - as FILE, standard input is read.",
     )
 }
 

@@ -6,13 +6,13 @@ mod merge;
 mod redis;
 
 pub(super) use super::variables::DIRECTIVE;
-pub(super) use flags::{directive_flag, lift_directives};
+pub(super) use flags::directive_flag;
 
 use super::help::flag;
 use super::options::text;
 use crate::command::renames;
 use crate::config::{DEFAULT_HOST, DEFAULT_PORT, Misuse, find, port_of};
-use crate::config_file::{COMMAND_LINE, Directive, Location, line_of};
+use crate::config_file::{COMMAND_LINE, Directive, Location, STDIN, line_of};
 use crate::logging::print_line;
 use crate::process::Options;
 use crate::process::file::{self, Loaded};
@@ -31,7 +31,7 @@ pub(super) fn command() -> Command {
     let check = Command::new("check")
         .about("Check a configuration file, without starting a server")
         .after_help("Exit code:\n  0  the file is valid\n  1  it is not; the output says why\n  2  the command line is wrong")
-        .arg(Arg::new("file").value_name("FILE").required(true).help("File in the syntax of redis.conf"))
+        .arg(Arg::new("file").value_name("FILE").required(true).help("File in the syntax of redis.conf, or - for standard input"))
         .arg(
             flag("role", None, "server, node, coordinator or up\nDefault: node, unless a directive needs another role.")
                 .value_name("ROLE")
@@ -49,8 +49,27 @@ pub(super) fn command() -> Command {
         .subcommands([check, default])
 }
 
+/// Turns the arguments that a server takes as redis-server does into flags: a file, directives, and `-`.
+pub(super) fn as_flags(larder: &Command, mut line: Vec<OsString>) -> Vec<OsString> {
+    let is_server = line.get(1).is_some_and(|role| role == "server" || role == "node");
+    // In `--requirepass -`, the dash is a value.
+    let awaits_value =
+        |word: &str| word.starts_with("--") && !word.contains(['=', ' ']) && word != "--save";
+    let dash = (2..line.len()).find(|&at| {
+        is_server && line[at] == STDIN && !awaits_value(&line[at - 1].to_string_lossy())
+    });
+    if let Some(at) = dash {
+        line.remove(at);
+    }
+    let mut line = flags::lift_directives(larder, name_file(larder, line));
+    if dash.is_some() {
+        line.insert(2, format!("--{DIRECTIVE}={STDIN}").into());
+    }
+    line
+}
+
 /// Puts `--config` before the first argument of a server, if that is a file and no address.
-pub(super) fn name_file(larder: &Command, mut line: Vec<OsString>) -> Vec<OsString> {
+fn name_file(larder: &Command, mut line: Vec<OsString>) -> Vec<OsString> {
     let role = line.get(1).and_then(|name| larder.find_subcommand(name));
     let Some(role) = role.filter(|role| ROLES.contains(&role.get_name())) else { return line };
     let mut at = 2;
@@ -82,7 +101,7 @@ pub(super) fn load(
     let roles = ROLES.iter().filter_map(|name| larder.find_subcommand(name));
     let flags = roles.flat_map(Command::get_arguments).filter_map(Arg::get_long).collect();
     let mut meaning = directives::interpret(role, flags, directives)?;
-    if directives.is_empty() && location.path.is_some() {
+    if directives.is_empty() && location.has_file() {
         meaning.content.remarks.push("The file has no directives.".to_owned());
     }
     merge::merge(role, given, location, meaning)

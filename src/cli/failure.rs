@@ -26,7 +26,7 @@ pub fn failed(error: &anyhow::Error) -> ExitCode {
 pub fn refused(error: &clap::Error) -> ExitCode {
     let variable = std::env::var_os("LARDER_LOG_FORMAT");
     if error.use_stderr()
-        && is_json(std::env::args_os().skip(1), variable)
+        && is_json(super::redis_server::command_line().into_iter().skip(1), variable)
         && logging::init("error", "json").is_ok()
     {
         let text = error.render().to_string();

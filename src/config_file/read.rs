@@ -17,6 +17,9 @@ pub(super) const TOO_LARGE: &str =
 /// The place of a directive that is in no file.
 pub(crate) const COMMAND_LINE: &str = "the command line";
 
+/// Stands for standard input, as the path of the file or as a line of the command line.
+pub(crate) const STDIN: &str = "-";
+
 /// A line that says something.
 pub(crate) struct Directive {
     /// `FILE:NUMBER`.
@@ -51,6 +54,8 @@ impl Directive {
 /// Where the directives are, whatever `dir` does to the working directory.
 pub(crate) struct Location {
     pub(crate) path: Option<PathBuf>,
+    /// The text of standard input, which follows the file. It is kept for reloads.
+    input: Option<Vec<u8>>,
     /// Those of the command line, which come last.
     lines: Vec<String>,
     /// The working directory at the start.
@@ -58,15 +63,29 @@ pub(crate) struct Location {
 }
 
 impl Location {
-    pub(crate) fn of(path: Option<&str>, lines: Vec<String>) -> Result<Self> {
+    pub(crate) fn of(path: Option<&str>, mut lines: Vec<String>) -> Result<Self> {
         let base = std::env::current_dir().context("cannot find the working directory")?;
-        Ok(Location { path: path.map(|path| base.join(path).components().collect()), lines, base })
+        let has_input =
+            lines.extract_if(.., |line| line == STDIN).count() > 0 || path == Some(STDIN);
+        let input = has_input
+            .then(|| decode(std::io::stdin()))
+            .transpose()
+            .context("cannot read standard input")?;
+        let path =
+            path.filter(|&path| path != STDIN).map(|path| base.join(path).components().collect());
+        Ok(Location { path, input, lines, base })
+    }
+
+    /// Returns whether there is a file, on disk or on standard input.
+    pub(crate) fn has_file(&self) -> bool {
+        self.path.is_some() || self.input.is_some()
     }
 
     /// Returns the directives in their order, with includes resolved, and with absolute paths for `dir`.
     pub(crate) fn read(&self) -> Result<Vec<Directive>> {
         let mut reader = Reader { directory: self.base.clone(), ..Reader::default() };
         self.path.iter().try_for_each(|path| reader.read(path))?;
+        self.input.iter().try_for_each(|text| reader.add_text("standard input".as_ref(), text))?;
         reader.directory.clone_from(&self.base);
         for line in &self.lines {
             reader.add(line.as_bytes(), COMMAND_LINE).context(COMMAND_LINE)?;
@@ -85,18 +104,20 @@ impl Location {
 
 /// Returns the bytes of a file; those of UTF-16 as UTF-8.
 pub(super) fn text(path: &Path) -> Result<Vec<u8>> {
-    let read = || {
-        let mut bytes = Vec::new();
-        File::open(path)?.take(BYTES_MAX as u64 + 1).read_to_end(&mut bytes)?;
-        ensure!(bytes.len() <= BYTES_MAX, TOO_LARGE);
-        match bytes[..] {
-            [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => decode_text(bytes)
-                .map(String::into_bytes)
-                .context("it is not valid UTF-16: save it as UTF-8"),
-            _ => Ok(bytes),
-        }
-    };
+    let read = || decode(File::open(path)?);
     read().with_context(|| format!("cannot read {}", path.display()))
+}
+
+fn decode(input: impl Read) -> Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    input.take(BYTES_MAX as u64 + 1).read_to_end(&mut bytes)?;
+    ensure!(bytes.len() <= BYTES_MAX, TOO_LARGE);
+    match bytes[..] {
+        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => decode_text(bytes)
+            .map(String::into_bytes)
+            .context("it is not valid UTF-16: save it as UTF-8"),
+        _ => Ok(bytes),
+    }
 }
 
 #[derive(Default)]
@@ -112,14 +133,18 @@ struct Reader {
 
 impl Reader {
     fn read(&mut self, path: &Path) -> Result<()> {
-        let (name, text) = (path.display(), text(path)?);
+        self.add_text(path, &text(path)?)
+    }
+
+    fn add_text(&mut self, path: &Path, text: &[u8]) -> Result<()> {
+        let name = path.display();
         (self.files, self.bytes) = (self.files + 1, self.bytes + text.len());
         ensure!(!self.open.iter().any(|open| open == path), "{name} includes itself");
         ensure!(self.open.len() <= DEPTH_MAX, "includes may be nested {DEPTH_MAX} deep at most");
         ensure!(self.files <= FILES_MAX, "a configuration may have {FILES_MAX} files at most");
         ensure!(self.bytes <= BYTES_MAX, TOO_LARGE);
         self.open.push(path.to_owned());
-        for (at, line) in lines(&text).enumerate() {
+        for (at, line) in lines(text).enumerate() {
             let place = format!("{name}:{}", at + 1);
             self.add(line, &place).context(place)?;
         }

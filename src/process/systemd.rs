@@ -35,6 +35,7 @@ impl Systemd {
 
     /// Notes that the main server accepts clients.
     pub(super) fn started(&self, server: &Arc<Server>) {
+        super::daemon::detach();
         if let Some((sender, _)) = &self.0 {
             drop(sender.send(server.clone()));
         }

@@ -2,6 +2,7 @@
 
 use super::redis;
 use crate::acl;
+use crate::cli::redis_server;
 use crate::cli::values::{boolean, of_param};
 use crate::cli::variables::{DIRECTIVE, distance};
 use crate::command;
@@ -29,6 +30,8 @@ pub(super) struct Meaning {
     /// The last line of each directive.
     pub(super) places: BTreeMap<String, String>,
     pub(super) without_effect: BTreeSet<String>,
+    /// Whether `supervised` says that systemd waits for this very process.
+    is_supervised: bool,
 }
 
 /// Returns the directive that stands for an argument.
@@ -76,6 +79,9 @@ pub(super) fn interpret(
     let mistakes = directives.iter().filter_map(|directive| add(directive).err());
     let mistakes: Vec<_> = mistakes.take(MISTAKES_MAX).map(|error| format!("{error:#}")).collect();
     ensure!(mistakes.is_empty(), mistakes.join("\n"));
+    if meaning.is_supervised {
+        meaning.content.values.remove("daemonize");
+    }
     Ok(meaning)
 }
 
@@ -126,6 +132,10 @@ impl Meaning {
                 }
                 has.to_string()
             }
+            // Units and containers that run `larder` rely on the foreground, whatever their file says.
+            ("daemonize", Some(param), _) if redis_server::is_own_name() => {
+                of_parameter(param, directive)?
+            }
             (_, _, Some(arg)) if !param.is_some_and(Param::is_flag) => {
                 of_flag(arg, &directive.single()?)?
             }
@@ -137,6 +147,8 @@ impl Meaning {
                 );
                 // Systemd is notified whenever it listens.
                 if name == "supervised" {
+                    self.is_supervised = !value.eq_ignore_ascii_case("no")
+                        && std::env::var_os("NOTIFY_SOCKET").is_some();
                     return Ok(());
                 }
                 let is_idle = matches!(param.effect, Effect::None(_)) || name == "io-threads";

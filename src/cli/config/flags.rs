@@ -80,7 +80,7 @@ fn groups<'a>(role: &'a Command, words: &[OsString]) -> (Vec<Group<'a>>, Vec<OsS
 }
 
 /// Returns the command line with a hidden flag for each such directive.
-pub(in crate::cli) fn lift_directives(larder: &Command, line: Vec<OsString>) -> Vec<OsString> {
+pub(super) fn lift_directives(larder: &Command, line: Vec<OsString>) -> Vec<OsString> {
     let role = line.get(1).and_then(|name| larder.find_subcommand(name));
     let role = role.filter(|role| role.get_arguments().any(|arg| arg.get_id() == DIRECTIVE));
     let Some(role) = role.filter(|_| !line.iter().any(|word| word == "--")) else { return line };

@@ -32,7 +32,7 @@ pub(super) fn merge(
     file: Meaning,
 ) -> Result<Loaded> {
     let given = given.map(|given| explicit(role, given, &file, &location.base)).unwrap_or_default();
-    let is_brief = role.get_name() == "server" && location.path.is_none();
+    let is_brief = role.get_name() == "server" && !location.has_file();
     let mut merger = Merger { role, given, file, is_brief };
     merger.exclude()?;
     merger.check()?;
