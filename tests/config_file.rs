@@ -2,18 +2,24 @@
 
 mod changing;
 mod dumps;
+mod launchers;
 mod members;
 mod mistakes;
+mod redis_server;
+mod renaming;
 mod starting;
 
-use crate::util::{Conn, Server, Value, free_port, free_ports, larder, ok, wait_for};
+use crate::util::{Conn, Server, Value, free_port, free_ports, larder, larder_of, ok, wait_for};
 use std::fs;
+use std::os::unix::fs::symlink;
 use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
 const LIMIT: Duration = Duration::from_secs(60);
 const FILE: &str = "main.conf";
+/// The port of each `larder server`, on a host of its own.
+const PORT: u16 = 7379;
 
 /// The working directory of a server, with its file.
 struct Home(tempfile::TempDir);
@@ -52,6 +58,26 @@ impl Home {
         self.start(&["node", FILE, "--port", &free_port().to_string()])
     }
 
+    /// Returns the path of a link to Larder that is called redis-server.
+    fn link(&self) -> PathBuf {
+        let link = self.path("redis-server");
+        if !link.exists() {
+            symlink(env!("CARGO_BIN_EXE_larder"), &link).unwrap();
+        }
+        link
+    }
+
+    fn redis_server(&self, args: &[&str]) -> Command {
+        let mut command = larder_of(self.link().to_str().unwrap(), args);
+        command.current_dir(&self.0);
+        command
+    }
+
+    /// Starts `larder server` through the link.
+    fn server(&self, args: &[&str]) -> Server {
+        serve(self.redis_server(args))
+    }
+
     /// Returns the output of a command that must succeed.
     fn output(&self, args: &[&str]) -> String {
         let output = self.command(args).output().unwrap();
@@ -79,6 +105,21 @@ impl Home {
         });
         log()
     }
+}
+
+/// Returns a loopback address that no other test has.
+fn own_host() -> String {
+    let [high, low] = free_port().to_be_bytes();
+    format!("127.{high}.{low}.1")
+}
+
+/// Gives a `larder server` an address, and waits until it serves.
+fn serve(mut command: Command) -> Server {
+    let host = own_host();
+    let (mut server, lines) =
+        Server::launch(command.args(["--bind", &host, "--port", &PORT.to_string()]));
+    server.wait_ready(&lines, &format!("{host}:{PORT}"));
+    server
 }
 
 fn get(conn: &mut Conn, name: &str) -> String {
