@@ -4,7 +4,7 @@
 //! directory of its own and takes no lock. Like Redis, it replaces a single file, and loads that file at every start.
 
 use super::inspect::inspect;
-use super::load;
+use super::load::logged;
 use super::save::{Content, write_file};
 use crate::durable::Draft;
 use crate::slot::SlotSet;
@@ -29,7 +29,7 @@ pub(super) fn save(server: &Server, path: &Path, check: &dyn Fn() -> Result<()>)
 /// Loads the file into an empty node.
 pub(super) fn load(server: &Server, path: &Path) -> Result<()> {
     inspect(path)
-        .and_then(|file| load::logged(server, file))
+        .and_then(|file| logged(server, file))
         .map(drop)
         .map_err(|error| anyhow!("{error:#}. The file is kept: move it away to start without it"))
 }
