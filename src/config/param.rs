@@ -105,10 +105,6 @@ pub struct Param {
     pub help: &'static str,
 }
 
-/// Parameters with secret values, in addition to `requirepass`.
-const SECRETS: [&str; 4] =
-    ["masterauth", "masteruser", "tls-client-key-file-pass", "tls-key-file-pass"];
-
 impl Param {
     /// Returns the names by which CONFIG knows it.
     pub fn names(&self) -> impl Iterator<Item = &'static str> {
@@ -123,10 +119,5 @@ impl Param {
     /// Returns whether a cluster stores the value that is set through a coordinator.
     pub(crate) fn is_of_cluster(&self) -> bool {
         matches!(self.scope, Scope::Node | Scope::Shared)
-    }
-
-    /// Returns whether its value must not be logged.
-    pub fn is_secret(&self) -> bool {
-        matches!(self.kind, Kind::Secret) || SECRETS.contains(&self.name)
     }
 }

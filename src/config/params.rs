@@ -2,7 +2,7 @@
 
 use super::choices::{Atomicity, DebugAccess, NewChannels, NodeAuth, Recovery, SyncPolicy};
 use super::param::{Access, BULK_BYTES_MAX, Effect, Kind, Param, REQUEST_BYTES_MAX, Scope};
-use super::redis::WITHOUT_EFFECT;
+use super::redis::{NO_PASSPHRASE, REPLICAS, WITHOUT_EFFECT, kept, refused};
 use super::row::Trait::{self, NeedsDisk, OfMachine, OfMember, Secret, Uniform};
 use super::row::{Row, alias, common, config, encoding, fixed, no_flag, row, unchanged, with};
 use super::value::{backlog_size, hz, octal, percentiles, save_rules, shutdown_options, zone};
@@ -48,6 +48,11 @@ macro_rules! table {
 }
 
 impl Param {
+    /// Returns whether its value must not be logged.
+    pub fn is_secret(&self) -> bool {
+        matches!(self.kind, Kind::Secret) || self.has(Secret)
+    }
+
     pub(crate) fn has(&self, wanted: Trait) -> bool {
         ROWS.get(self.index).is_some_and(|row| row.traits.contains(&wanted))
     }
@@ -260,4 +265,8 @@ table! {
         "Choose the cipher suite by the server's order, not the client's"),
     TlsSessionCaching: row("TLS", ("tls-session-caching", "yes|no"), (Kind::Bool, "yes"), (Scope::Server, Access::RunTime),
         "Let clients resume recent sessions"),
+    Masterauth: with(&[Secret], no_flag(kept("masterauth", Kind::Text, "", REPLICAS))),
+    Masteruser: with(&[Secret], no_flag(kept("masteruser", Kind::Text, "", REPLICAS))),
+    TlsClientKeyFilePass: with(&[Secret], no_flag(refused("tls-client-key-file-pass", Kind::Text, "", NO_PASSPHRASE))),
+    TlsKeyFilePass: with(&[Secret], no_flag(refused("tls-key-file-pass", Kind::Text, "", NO_PASSPHRASE))),
 }

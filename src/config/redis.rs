@@ -21,13 +21,14 @@ const ENCODING: &str = "lists, sets and hashes have layouts of their own here";
 const EVICTION: &str = "eviction always makes room before a write";
 const LAZY: &str = "large values are always freed in the background";
 const LOG: &str = "the log goes to standard error, or to `logfile`";
-const REPLICAS: &str = "standbys do not use Redis's replication";
+pub(super) const REPLICAS: &str = "standbys do not use Redis's replication";
 const SYSTEM: &str = "left to the operating system";
 const TIMERS: &str = "timers drive expiry and maintenance";
 const SESSIONS: &str = "a server keeps up to 256 sessions, until it reloads its certificates";
 
 // Why a value is refused.
-const NO_PASSPHRASE: &str = "keys with a passphrase are not supported: remove it with openssl pkey";
+pub(super) const NO_PASSPHRASE: &str =
+    "keys with a passphrase are not supported: remove it with openssl pkey";
 
 const TRUNCATED: &str =
     "Whether a start loads append-only files of Redis whose last command is cut off";
@@ -41,7 +42,12 @@ const fn size(min: u64, max: u64) -> Kind {
 }
 
 /// Returns a parameter that CONFIG SET changes without any other effect.
-const fn kept(name: &'static str, kind: Kind, default: &'static str, why: &'static str) -> Param {
+pub(super) const fn kept(
+    name: &'static str,
+    kind: Kind,
+    default: &'static str,
+    why: &'static str,
+) -> Param {
     Param {
         index: 0,
         name,
@@ -71,7 +77,7 @@ const fn of_file(name: &'static str, default: &'static str, access: Access) -> P
 }
 
 /// Returns a parameter that only accepts its current value.
-const fn refused(
+pub(super) const fn refused(
     name: &'static str,
     kind: Kind,
     default: &'static str,
@@ -155,8 +161,6 @@ pub(super) const WITHOUT_EFFECT: &[Param] = &[
     alias("list-max-ziplist-size", encoding("list-max-listpack-size", number(-INT - 1, INT), "-2")),
     kept("locale-collate", Kind::Form(bytewise_locale), "", "texts are compared byte by byte"),
     of_file("logfile", "", Access::Fixed),
-    kept("masterauth", Kind::Text, "", REPLICAS),
-    kept("masteruser", Kind::Text, "", REPLICAS),
     kept("max-new-connections-per-cycle", number(1, 1000), "10", "connections are accepted as they come"),
     kept("max-new-tls-connections-per-cycle", number(1, 1000), "1", "handshakes have a thread of their own"),
     kept("maxmemory-eviction-tenacity", number(0, 100), "10", EVICTION),
@@ -201,9 +205,7 @@ pub(super) const WITHOUT_EFFECT: &[Param] = &[
     fixed("syslog-enabled", Kind::Bool, "no", LOG),
     fixed("syslog-facility", Kind::Text, "local0", LOG),
     fixed("syslog-ident", Kind::Text, "redis", LOG),
-    refused("tls-client-key-file-pass", Kind::Text, "", NO_PASSPHRASE),
     kept("tls-dh-params-file", Kind::Text, "", "keys are exchanged by elliptic curves only"),
-    refused("tls-key-file-pass", Kind::Text, "", NO_PASSPHRASE),
     kept("tls-replication", Kind::Bool, "no", REPLICAS),
     kept("tls-session-cache-size", number(0, INT), "20480", SESSIONS),
     kept("tls-session-cache-timeout", number(0, INT), "300", SESSIONS),
