@@ -37,7 +37,9 @@ fn works_without_keys(found: Found) -> bool {
     let row = found.row;
     matches!(found.full_name, "larder|stats" | "config|set" | "shutdown")
         || row.route == Route::Authority
-        || row.route == Route::Local && (row.has(flag::LOADING) || row.has(flag::ADMIN))
+        || row.route == Route::Local
+            && row.flags & (flag::LOADING | flag::OPERATES) != 0
+            && !row.has(flag::READS_ALL)
 }
 
 /// Returns whether a command only sets up a connection, or helps to find out what is wrong.
