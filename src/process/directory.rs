@@ -19,6 +19,7 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 
 const KEY_FILE: &str = "cluster.key";
+const LOGINS_FILE: &str = "logins.json";
 /// The room that a start needs for the slot table and the other small files of the members.
 const START_BYTES: u64 = 128 << 10;
 
@@ -108,11 +109,16 @@ fn prepare_alone(options: &Options, plan: &Plan, path: &str) -> Result<bool> {
     let standbys = table.streams().map(|(_, stream)| &stream.standby);
     let has_others = table.members.values().chain(standbys).any(|it| !ids.contains(&it.id));
     if has_others || data.is_in_group()? || table.epoch == 0 && !plan.join.is_empty() {
+        // The users are the cluster's from now on, even if the server is alone again one day.
+        Logins::default().write(&data.path().join(LOGINS_FILE))?;
         return Ok(false);
     }
     if table.epoch > 0 && plan.join.is_empty() {
-        let has_log = options.flag("appendonly").is_some_and(|it| it.eq_ignore_ascii_case("yes"))
-            || data.metadata()?.settings.get("appendonly").is_some_and(|it| it.value == "yes");
+        let stored = data.metadata()?.settings.remove("appendonly").map(|it| it.value);
+        let has_log = options
+            .flag("appendonly")
+            .or(stored.as_deref())
+            .is_some_and(|it| it.eq_ignore_ascii_case("yes"));
         let logs = u64::from(has_log) * u64::from(1 + options.replicas);
         deferred::begin_unless_room(path.as_ref(), START_BYTES + logs * snapshot::LOG_ROOM_BYTES);
     }
@@ -149,7 +155,7 @@ fn prefer_own_files(options: &Options, data: &DataDir, nodes: &[DataDir]) -> Res
         has_users: has("aclfile") || !content.users.is_empty(),
         has_password: has("requirepass") || has("requirepass-file"),
     };
-    let record = file.logins_record.get_or_init(|| data.path().join("logins.json"));
+    let record = file.logins_record.get_or_init(|| data.path().join(LOGINS_FILE));
     // A login that has been deleted from the files must not live on in the stored copy.
     let replaced = now.or(Logins::read(record)?);
     let forget = |metadata: &mut Metadata| {

@@ -34,9 +34,11 @@ fn apply(file: &File, saved: &mut Saved, loaded: &Loaded, main: &Server) -> Resu
     let overridden = &loaded.content.overridden;
     // In a cluster, what is stored wins over the file of one member.
     let is_alone = main.process.is_alone();
+    // Other users also replace a `default` that only ACL SETUSER has given a password.
+    let replaces_default = is_alone && new.users != saved.users && !main.config.has_password();
     ensure!(
         decides_login(&new)
-            || !decides_login(saved)
+            || !(decides_login(saved) || replaces_default)
             || !main.has_password()
             || overridden.contains("requirepass"),
         "the file no longer has a password: if that is meant, write `requirepass \"\"`, or restart"

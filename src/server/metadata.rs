@@ -6,6 +6,7 @@ use super::timers::sleep;
 use crate::cluster::metadata::Edit;
 use crate::cluster::{LEASE_MS, MARGIN_MS};
 use crate::command::{self, Found, NOT_UPGRADED, Route, flag};
+use crate::durable::deferred;
 use crate::resp::{Args, Error, Output, Reply};
 use crate::state::{IN_DOUBT, LOADING, Phase, Role, Server, Session};
 use crate::stats::WorkerStats;
@@ -123,6 +124,10 @@ pub(super) fn edit_of(
     }
     if server.metadata.level() == 0 {
         return Err(Error::new(NOT_UPGRADED));
+    }
+    if let Some(why) = deferred::reason() {
+        // A restart would bring back a login that was reported as revoked.
+        return Err(Error::from(format!("MISCONF This server {why}. No user was changed")));
     }
     Ok(Some(Edit::Users(command::acl_change(server, args)?)))
 }

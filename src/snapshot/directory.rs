@@ -66,8 +66,12 @@ pub(super) fn lock(directory: &Path) -> Result<File> {
         std::thread::sleep(Duration::from_millis(20));
     }
     // This also finds a directory that cannot be written now, and not at the stop.
-    for name in [FINAL, LATEST, LOG].into_iter().filter(|_| !deferred::is_active()) {
-        draft(directory, name).with_context(unusable)?;
+    for name in [FINAL, LATEST, LOG] {
+        if let Err(error) = draft(directory, name)
+            && !deferred::is_active()
+        {
+            return Err(error).with_context(unusable);
+        }
     }
     Ok(file)
 }

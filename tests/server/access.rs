@@ -120,6 +120,18 @@ fn sighup_changes_the_logins_of_every_socket() {
 }
 
 #[test]
+fn sighup_does_not_open_a_server_that_a_command_has_closed() {
+    let site = Site::new();
+    fs::write(site.path("redis.conf"), "timeout 0\n").unwrap();
+    let server = site.alone("--config redis.conf");
+    send(&mut server.conn(), &["ACL SETUSER default resetpass >one"]);
+    fs::write(site.path("redis.conf"), "user app on >secret +@all\n").unwrap();
+    server.signal("HUP");
+    wait_for("the refusal", LIMIT, || server.stderr().contains("stays as it was"));
+    assert_only(&server, "one", &[""]);
+}
+
+#[test]
 fn a_restart_takes_the_logins_of_flags_and_files() {
     let site = Site::new();
     let start = |text: &str| {

@@ -144,7 +144,7 @@ fn a_start_on_a_full_disk_serves_reads_and_loses_nothing() {
             let server = site.alone(&flags);
             let mut conn = server.conn();
             assert_stored(&mut conn, 1000);
-            for line in ["SET a 1", "DEL key:1", "FLUSHALL"] {
+            for line in ["SET a 1", "DEL key:1", "FLUSHALL", "ACL SETUSER default off"] {
                 assert!(conn.cmd(line).text().starts_with("MISCONF"), "{line}");
             }
             assert!(conn.cmd("SAVE").text().contains("No space left"));
@@ -157,6 +157,13 @@ fn a_start_on_a_full_disk_serves_reads_and_loses_nothing() {
         fs::remove_file(filler).unwrap();
         wait_for("writes are accepted", LIMIT, || server.conn().cmd("SET a 1") == ok());
         stop(server);
-        assert_eq!(site.alone(&flags).conn().cmd("DBSIZE").int(), 1001);
+        // What fills the disk may be the remains of the server's own save.
+        assert!(
+            fs::write(format!("{}/data/node-1/latest.snapshot.tmp", disk.path), vec![0; 40 << 20])
+                .is_err()
+        );
+        let server = site.alone(&flags);
+        assert_eq!(server.conn().cmd("DBSIZE").int(), 1001);
+        wait_for("writes are accepted", LIMIT, || server.conn().cmd("SET a 2") == ok());
     }
 }
