@@ -109,7 +109,7 @@ fn with_the_flag_only_the_page_is_guarded() {
         let node = Server::node(&[&ON[..], flags].concat());
         let addr = &addrs(&node)[0];
         let found = GUARDED.map(|path| browse(addr, path, "other.test", "").status);
-        assert_eq!(found, [status, status, 200, 200]);
+        assert_eq!(found, [status, status, 200, 200, 200]);
         assert!(get(addr, "/").body.contains("/healthz"));
     }
 }
