@@ -116,7 +116,7 @@ fn redis_memory_server() {
 const { RedisMemoryServer } = require('redis-memory-server');
 RedisMemoryServer.create().then(async (server) => {
   const socket = require('net').connect(await server.getPort(), await server.getHost());
-  socket.write('INCRBY n 42\r\nINFO server\r\nQUIT\r\n');
+  socket.write('INCRBY n 42\r\nINFO\r\nQUIT\r\n');
   for await (const replies of socket) process.stdout.write(replies);
   await server.stop();
 });

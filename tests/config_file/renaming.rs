@@ -40,7 +40,7 @@ fn check_names(server: &Server) {
     check_hidden(&mut conn);
     let mut node = Conn::tcp(&format!("{}:{}", server.host, PORT + 11_000));
     check_hidden(&mut node);
-    has(&node.cmd("about server").text(), "larder_version");
+    has(&node.cmd("about").text(), "larder_version");
     has(&conn.cmd("put k").text(), "wrong number of arguments for 'set'");
     has(&conn.cmd("LARDER PURGE *").text(), "rename-command");
     assert_eq!(conn.cmd("CONF SET maxmemory-policy noeviction"), ok());
