@@ -148,6 +148,23 @@ fn small_hashes_and_pages_are_compressed_too() {
 }
 
 #[test]
+fn flushall_frees_dictionaries_while_the_compressor_is_at_work() {
+    let node = Server::node(&["--maxmemory", "4mb"]);
+    let mut conn = node.conn();
+    for round in 0..6 {
+        let mut count = 0;
+        // Training begins as soon as there is a dictionary. Each round flushes at a later stage.
+        while field(&mut conn, "compression_dictionary_bytes") == 0 {
+            count += write(&mut conn, count..count + 200);
+            assert!(count < COMPRESSED_MIN);
+        }
+        write(&mut conn, count..count + 200 * round * round);
+        assert_eq!(conn.cmd("FLUSHALL"), ok());
+        assert_eq!(field(&mut conn, "compression_dictionary_bytes"), 0, "round {round}");
+    }
+}
+
+#[test]
 fn watches_tracking_and_events_do_not_notice() {
     let node = Server::node(&["--notify-keyspace-events", "KEA"]);
     let (mut conn, mut other) = (node.conn3(), node.conn());

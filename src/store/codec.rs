@@ -71,7 +71,7 @@ pub(super) struct Encoder {
 }
 
 impl Encoder {
-    fn new(content: &[u8], footprint: &Footprint) -> Option<Arc<Self>> {
+    pub(super) fn new(content: &[u8], footprint: &Footprint) -> Option<Arc<Self>> {
         let (tables, encoding) = (DDict::try_create(content)?, CDict::try_create(content, LEVEL)?);
         let _share = Share::new(footprint, tables.sizeof());
         Some(Arc::new(Encoder {
@@ -102,16 +102,13 @@ impl Encoder {
         Encoder::new(&content.take(bytes).collect::<Vec<u8>>(), footprint)
     }
 
-    /// Trains a dictionary of up to so many bytes, in about 0.1 s. Returns `None` if the samples are too few.
-    pub(super) fn trained(
-        samples: &[&[u8]],
-        bytes: usize,
-        footprint: &Footprint,
-    ) -> Option<Arc<Self>> {
+    /// Trains the content of a dictionary of up to so many bytes, in about 0.1 s. Returns `None` if the samples are too
+    /// few.
+    pub(super) fn train(samples: &[&[u8]], bytes: usize) -> Option<Vec<u8>> {
         let mut content = zstd::dict::from_samples(samples, bytes).ok()?;
         // Without an id (RFC 8878, section 5), frames do not name their dictionary.
         content.get_mut(4..8)?.fill(0);
-        Encoder::new(&content, footprint)
+        Some(content)
     }
 
     /// Returns the frame of a value, whether or not that is shorter.

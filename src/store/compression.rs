@@ -4,11 +4,15 @@
 //! dictionary at once. A thread trains better ones (`compressor.rs`), and works ahead of the writes. A write
 //! that needs room all the same compresses a few values itself (`keyspace/compress.rs`). Both take them from the passes of
 //! the shards (`shard/compress.rs`).
+//!
+//! Dictionaries consist of pieces of values, so a flush of all keys must free them before it returns. The flush locks all
+//! shards, but surveys, training and the thread also refer to dictionaries while they hold no shard. They do so only
+//! under [`Compression::pin`], for a few milliseconds at a time, and the flush waits for them.
 
 use super::budget::Budget;
 use super::codec::{Encoder, Footprint};
 use super::partition::ALL;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use std::ops::RangeInclusive;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicIsize, AtomicU32, AtomicU64, AtomicUsize};
@@ -108,6 +112,9 @@ pub(crate) struct Compression {
     edition: AtomicU64,
     /// Rises with each flush, so that no dictionary is installed whose samples were taken before.
     pub(super) flushes: AtomicU64,
+    /// Shared by [`Compression::pin`]. A flush sets `is_flushing`, and then takes it exclusively.
+    pins: RwLock<()>,
+    pub(super) is_flushing: AtomicBool,
     /// Locked for a survey, and for a training.
     pub(super) surveying: Mutex<()>,
     pub(super) training: Mutex<()>,
@@ -166,11 +173,23 @@ impl Compression {
 
     /// Returns the number of dictionaries for new values, and the memory of all.
     pub(crate) fn dictionaries(&self) -> (usize, usize) {
-        (self.families().encoders().count(), self.charged.load(Relaxed))
+        (self.families.lock().encoders().count(), self.charged.load(Relaxed))
     }
 
+    /// Makes flushes wait until the guard is dropped. Meanwhile, the caller must not pin again, and may wait for a shard
+    /// only with `Store::lock_unless_flushing`: a flush that waits holds all shards.
+    pub(super) fn pin(&self) -> RwLockReadGuard<'_, ()> {
+        self.pins.read()
+    }
+
+    /// Returns the families. The caller must hold a shard or a [pin](Self::pin) for as long as it keeps them.
     pub(super) fn families(&self) -> Arc<Families> {
         self.families.lock().clone()
+    }
+
+    /// Returns whether a family still uses a dictionary that is not trained.
+    pub(super) fn has_untrained(&self) -> bool {
+        self.families.lock().0.iter().any(|it| it.encoder.is_some() && it.trained.is_none())
     }
 
     pub(super) fn edition(&self) -> u64 {
@@ -203,18 +222,9 @@ impl Compression {
         (Arc::strong_count(&self.footprint) < ALIVE_MAX).then_some(&self.footprint)
     }
 
-    /// Changes the families, unless the store was flushed since it had this number of flushes. Retires the dictionaries
-    /// that no family has any more.
-    pub(super) fn change(
-        &self,
-        flushes: u64,
-        budget: &Budget,
-        change: impl FnOnce(&mut Vec<Family>),
-    ) {
+    /// Changes the families, and retires the dictionaries that no family has any more.
+    pub(super) fn change(&self, budget: &Budget, change: impl FnOnce(&mut Vec<Family>)) {
         let mut families = self.families.lock();
-        if self.flushes.load(Relaxed) != flushes {
-            return;
-        }
         let mut new = Families(families.0.clone());
         change(&mut new.0);
         let lacks = |all: &Families, one| !all.encoders().any(|other| Arc::ptr_eq(one, other));
@@ -228,17 +238,24 @@ impl Compression {
             self.edition.fetch_add(1, Relaxed);
             self.settled.store(0, Relaxed);
         }
+        drop(families);
         self.charge(budget);
     }
 
     /// Drops all families: the store has no keys any more.
     pub(super) fn flush(&self, budget: &Budget) {
-        self.change(self.flushes.fetch_add(1, Relaxed) + 1, budget, Vec::clear);
+        self.is_flushing.store(true, Relaxed);
+        let _unpinned = self.pins.write();
+        self.is_flushing.store(false, Relaxed);
+        self.flushes.fetch_add(1, Relaxed);
+        self.change(budget, Vec::clear);
         self.surveys.store(0, Relaxed);
     }
 
     /// Charges the budget for what the dictionaries take now.
     fn charge(&self, budget: &Budget) {
+        // Without a lock, a tick could charge a footprint that it had read before a flush.
+        let _families = self.families.lock();
         let now = self.footprint.load(Relaxed);
         let before = self.charged.swap(now, Relaxed);
         if now > before {

@@ -7,7 +7,8 @@ use super::codec::Encoder;
 use super::compression::{Family, Trained, Urgency};
 use super::shard::{Effort, Job};
 use super::sweep::BUCKETS_PER_STEP;
-use super::{Keyspace, SHARDS, Store};
+use super::{Keyspace, SHARDS, Shard, Store};
+use parking_lot::MutexGuard;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Weak};
 use std::thread::Builder;
@@ -19,6 +20,8 @@ const STEP_BYTES: usize = 32 << 10;
 const SENDER_PAUSE: Duration = Duration::from_millis(10);
 /// How often the thread looks for old dictionaries, and whether its store still exists.
 const LOOK_EVERY: Duration = Duration::from_secs(5);
+/// How often a thread that waits for a shard checks whether a flush is waiting for that thread.
+const FLUSH_CHECK_EVERY: Duration = Duration::from_millis(2);
 
 /// The thread.
 fn work(store: &Weak<Store>, clock: fn() -> u64) {
@@ -51,15 +54,27 @@ impl Store {
         self.compression.starter.get_or_init(|| Box::new(start));
     }
 
+    /// Locks a shard for a caller that has pinned the dictionaries. Returns `None` if a flush waits for the pin.
+    fn lock_unless_flushing(&self, index: usize) -> Option<MutexGuard<'_, Shard>> {
+        let shard = &self.shards[index];
+        let attempt = |time: Duration| match self.compression.is_flushing.load(Relaxed) {
+            true => Some(None),
+            false => shard.try_lock_for(time.min(FLUSH_CHECK_EVERY)).map(Some),
+        };
+        shard.try_lock().or_else(|| self.waits.wait(attempt))
+    }
+
     /// Compresses some values of each shard, which is unlocked meanwhile. Returns whether there may be more to do.
     fn compress_some(&self, urgency: Option<Urgency>, now: u64) -> bool {
-        let (compression, mut jobs, mut has_worked) = (&self.compression, Vec::new(), false);
+        let (compression, mut has_worked) = (&self.compression, false);
         for index in 0..SHARDS {
             let surveys = compression.surveys();
             if urgency.is_some_and(|urgency| self.lock(index).wants_survey(urgency)) {
                 has_worked |= self.lock_none(0, now).survey(surveys);
             }
             let mut shard = self.lock_current(index);
+            let pin = compression.pin();
+            let mut jobs = Vec::new();
             let has_work = shard.plan_pass(urgency, now);
             compression.note_settled(index, urgency.is_some() && !has_work);
             if has_work {
@@ -70,8 +85,10 @@ impl Store {
             drop(shard);
             if !jobs.is_empty() {
                 jobs.iter_mut().for_each(Job::run);
-                let mut shard = self.lock_current(index);
-                jobs.drain(..).for_each(|job| shard.finish(job, now, &self.budget));
+                let Some(shard) = self.lock_unless_flushing(index) else { return true };
+                let mut shard = self.follow(shard);
+                jobs.into_iter().for_each(|job| shard.finish(job, now, &self.budget));
+                drop(pin);
                 shard.report_saved(&self.budget);
                 self.unlock(shard);
             }
@@ -93,9 +110,8 @@ impl Store {
     /// Returns how long the sender of keys should pause, if memory is full and a better dictionary is on its way.
     pub(crate) fn pause_for_dictionary(&self) -> Option<Duration> {
         let margin = self.budget.limit() as usize / 16;
-        let is_untrained = |it: &Family| it.encoder.is_some() && it.trained.is_none();
         let awaits = self.budget.excess(margin) > 0
-            && self.compression.families().0.iter().any(is_untrained)
+            && self.compression.has_untrained()
             && self.compression.wake();
         awaits.then_some(SENDER_PAUSE)
     }
@@ -123,8 +139,7 @@ impl Keyspace<'_> {
             encoder: Some(encoder.clone()),
             trained: Some(Trained::new(now, 1.0)),
         };
-        compression
-            .change(compression.flushes.load(Relaxed), &store.budget, |it| *it = vec![family]);
+        compression.change(&store.budget, |it| *it = vec![family]);
         for index in 0..SHARDS {
             self.with_shard(index, |_, shard| {
                 for mut job in shard.all_jobs(&encoder) {

@@ -251,6 +251,25 @@ fn no_dictionary_outlasts_its_age_or_a_flush() {
 }
 
 #[test]
+fn a_flush_frees_the_dictionary_that_a_training_refers_to() {
+    let store = store(4 * MB, Policy::NoEviction);
+    fill(&store, user, false);
+    let families = Arc::downgrade(&store.compression.families());
+    std::thread::scope(|scope| {
+        let mut keyspace = store.lock_all(0, NOW);
+        let training = scope.spawn(|| store.train(NOW));
+        // The training takes the families, and then waits for the first shard.
+        while families.strong_count() == 1 {
+            assert!(!training.is_finished());
+            std::thread::yield_now();
+        }
+        assert!(keyspace.try_flush(None));
+        assert_eq!(store.compression.dictionaries(), (0, 0));
+    });
+    assert_eq!(store.compression.dictionaries(), (0, 0));
+}
+
+#[test]
 fn a_value_that_changes_while_it_is_compressed_keeps_the_change() {
     let store = store(0, Policy::NoEviction);
     set(&store, "key", &record(0, 1), NOW);

@@ -94,19 +94,36 @@ impl Store {
     pub(super) fn train(&self, now: u64) -> bool {
         let compression = &self.compression;
         let _training = compression.training.lock();
+        let pin = compression.pin();
         let (flushes, families) = (compression.flushes.load(Relaxed), compression.families());
         let family = families.0.iter().find(|family| family.needs_training(now));
         let Some((family, footprint)) = family.zip(compression.admit()) else { return false };
-        let (samples, is_small) = self.gather(&families, family);
+        let Some((samples, is_small)) = self.gather(&families, family) else { return true };
         let part = |is_measured: bool| {
             let all = samples.iter().enumerate();
             all.filter(move |(at, _)| (at % MEASURED_EVERY == 0) == is_measured).map(|it| &it.1[..])
         };
-        let train = || {
-            Encoder::trained(&Vec::from_iter(part(false)), DICTIONARY_BYTES, footprint)
+
+        // Training takes too long for a flush to wait, so no dictionary is held meanwhile.
+        let prefix = family.prefix.clone();
+        drop(families);
+        drop(pin);
+        let train = || Encoder::train(&Vec::from_iter(part(false)), DICTIONARY_BYTES);
+        let content = (!is_small).then(train).flatten();
+        let _pin = compression.pin();
+        if compression.flushes.load(Relaxed) != flushes {
+            return true;
+        }
+
+        let Some(family) = compression.families().find(prefix.as_deref()).cloned() else {
+            return true;
+        };
+        let create = || {
+            content
+                .and_then(|content| Encoder::new(&content, footprint))
                 .or_else(|| Encoder::untrained(part(false), DICTIONARY_BYTES, footprint))
         };
-        let new = (!is_small).then(train).flatten().map(|encoder| {
+        let new = (!is_small).then(create).flatten().map(|encoder| {
             let ratio = encoder.measure(part(true));
             let known = family.trained.filter(|it| !it.is_old(now)).zip(family.encoder.as_ref());
             let (encoder, trained) = match known.map(|(it, old)| (it, old.measure(part(true)))) {
@@ -119,7 +136,7 @@ impl Store {
             let encoder = encoder.filter(|_| trained.ratio >= RATIO_MIN);
             Family { prefix: family.prefix.clone(), encoder, trained: Some(trained) }
         });
-        compression.change(flushes, &self.budget, |families| {
+        compression.change(&self.budget, |families| {
             // A survey may have given its place to another one.
             if let Some(at) = families.iter().position(|it| it.prefix == family.prefix) {
                 families.splice(at..=at, new);
@@ -128,8 +145,9 @@ impl Store {
         true
     }
 
-    /// Returns random values of a family, and whether it has become too small for a dictionary.
-    fn gather(&self, families: &Families, family: &Family) -> (Vec<Vec<u8>>, bool) {
+    /// Returns random values of a family, and whether it has become too small for a dictionary. Returns `None` if a flush
+    /// waits for the caller's pin.
+    fn gather(&self, families: &Families, family: &Family) -> Option<(Vec<Vec<u8>>, bool)> {
         let separator = self.usage.separator();
         let is_wanted = |key: &[u8]| {
             families.of(separator.prefix_of(key)).is_some_and(|it| it.prefix == family.prefix)
@@ -138,7 +156,7 @@ impl Store {
         let mut has_seen_most = true;
         for round in 0..ROUNDS_MAX {
             for index in 0..SHARDS {
-                let shard = self.lock(index);
+                let shard = self.lock_unless_flushing(index)?;
                 // By then, nearly all entries have been drawn.
                 if round * ENTRIES_PER_ROUND > 3 * shard.index.len() {
                     continue;
@@ -157,11 +175,11 @@ impl Store {
                 }
             }
             if samples.len() >= SAMPLES_MAX || bytes >= SAMPLES_BYTES_MAX {
-                return (samples, false);
+                return Some((samples, false));
             }
         }
         let is_small = has_seen_most && (bytes as f64) < FAMILY_BYTES_MIN / 32.0;
         let is_small = is_small || samples.len() < SAMPLED_MIN;
-        (samples, is_small)
+        Some((samples, is_small))
     }
 }

@@ -161,7 +161,8 @@ impl Keyspace<'_> {
         if compression.surveys() != surveys {
             return true;
         }
-        let (flushes, mut survey) = (compression.flushes.load(Relaxed), Survey::default());
+        let _pin = compression.pin();
+        let mut survey = Survey::default();
         let mut missed = 0.0;
         for index in 0..SHARDS {
             let added = self.try_with_shard(index, |shard| survey.add(shard, 1.0 + missed));
@@ -172,7 +173,7 @@ impl Keyspace<'_> {
         }
         let (new, gone) = survey.decide(&compression.families(), compression);
         if !new.is_empty() {
-            compression.change(flushes, &store.budget, |families| {
+            compression.change(&store.budget, |families| {
                 families.retain(|old| {
                     let is_gone = old.prefix.as_ref().is_some_and(|it| gone.contains(it));
                     !is_gone && new.iter().all(|it| it.prefix != old.prefix)
