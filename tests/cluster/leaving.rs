@@ -7,6 +7,7 @@ mod signals;
 use super::group::wait_voters;
 use super::harness::{AGREE, Cluster, Home, cluster_command, cluster_status, is_settled, overview};
 use super::moving::LEAVE;
+use crate::util::busy::spin;
 use crate::util::{Server, Value, larder, wait_for};
 use std::io::Read;
 use std::process::Stdio;
@@ -224,8 +225,7 @@ fn leave_reports_that_the_node_was_restarted_meanwhile() {
 
 /// Keeps a server busy with short scripts until `is_over` is set.
 fn slow_down(server: &Server, is_over: &AtomicBool) {
-    let script = "local function now() local t = redis.call('TIME') return t[1] * 1e6 + t[2] end \
-                  local stop = now() + 50000 while now() < stop do end";
+    let script = spin(50);
     let mut conn = server.conn();
     let began = Instant::now();
     while !is_over.load(Relaxed) && began.elapsed() < AGREE {

@@ -2,6 +2,7 @@
 
 use super::scripts::{MISSING, eval, without_digest};
 use super::{Cx, Role, Value, array, bulk, cases, simple};
+use crate::util::busy::spin;
 use crate::util::{Conn, request, wait_for};
 use std::time::{Duration, Instant};
 
@@ -175,8 +176,8 @@ fn busy(cx: &mut Cx) {
 
 fn busy_after_writing(cx: &mut Cx) {
     cx.ok("CONFIG SET lua-time-limit 50");
-    let script = "redis.call('set',KEYS[1],1) local n=0 while n<2e8 do n=n+1 end return n";
-    let mut runs = begin(cx, script);
+    let script = format!("redis.call('set',KEYS[1],1) {} return 7", spin(3000));
+    let mut runs = begin(cx, &script);
     wait_for("others are told", Duration::from_secs(10), || is_busy(&cx.get("GET {t}b")));
     let got = cx.get("SCRIPT KILL");
     cx.check(
@@ -184,9 +185,8 @@ fn busy_after_writing(cx: &mut Cx) {
         "SCRIPT KILL",
         got,
     );
-    // On a busy machine, this takes many seconds.
-    let got = runs.try_read(Duration::from_secs(120));
-    cx.check(got == Some(Value::Int(200_000_000)), "a script that takes long", got);
+    let got = runs.read();
+    cx.check(got == Value::Int(7), "a script that takes long", got);
     cx.bulk("GET {t}a", "1");
     if (cx.role, cx.proto) != (Role::Node, 3) {
         return;

@@ -1,6 +1,7 @@
 //! Cases of EVAL and similar commands, and of SCRIPT: results, calls, and digests of scripts.
 
 use super::{Cx, NOT_INT, Role, Value, WRONG_TYPE, array, bulk, bulks, cases, simple};
+use crate::util::busy::spin;
 use crate::util::wait_for;
 use std::time::Duration;
 
@@ -414,9 +415,11 @@ fn who_waits_is_served(cx: &mut Cx) {
 }
 
 fn time_stands_still(cx: &mut Cx) {
-    let script = "redis.call('set',KEYS[1],'v','px',5) local t=redis.call('time') local n=0 \
-                  while n<2e7 do n=n+1 end return redis.call('get',KEYS[1])";
-    let got = eval(cx, script, &["{t}a"], &[]);
+    let script = format!(
+        "redis.call('set',KEYS[1],'v','px',5) {} return redis.call('get',KEYS[1])",
+        spin(20)
+    );
+    let got = eval(cx, &script, &["{t}a"], &[]);
     cx.check(got == bulk("v"), "a key that expires meanwhile", got);
     std::thread::sleep(Duration::from_millis(10));
     cx.nil("GET {t}a");

@@ -1,6 +1,6 @@
 //! Other clients while a script or a command takes long, and what scripts have written for blocked clients.
 
-use crate::util::busy::is_busy;
+use crate::util::busy::{is_busy, spin};
 use crate::util::{Conn, Server, Value, introduce, ok, request, wait_for};
 use std::time::{Duration, Instant};
 
@@ -38,12 +38,11 @@ fn connect(server: &Server) -> Vec<Conn> {
 /// Previously, the node aborted: it looked for an element in the keys of the script, which were not locked any more.
 #[test]
 fn keys_of_a_script_are_forgotten_when_nobody_waits() {
-    let server = Server::node(&["--workers", "2"]);
+    let server = Server::node(&["--workers", "2", "--busy-reply-threshold", "0"]);
     let mut conns = connect(&server);
     let mut waits = server.conn();
     // The client that waits at first gives up before the script ends, if they are on different workers.
-    let script =
-        "for i=1,20 do redis.call('del',KEYS[1]..i) end local n=0 while n<8e7 do n=n+1 end";
+    let script = format!("for i=1,20 do redis.call('del',KEYS[1]..i) end {}", spin(400));
     for conn in &mut conns {
         waits.send("BLPOP other 0.1");
         std::thread::sleep(Duration::from_millis(20));

@@ -1,10 +1,19 @@
-//! Keeps a server busy with an endless script.
+//! Keeps a server busy with a script.
 
 use super::{Conn, Value, request, wait_for};
 use std::time::Duration;
 
 pub fn is_busy(reply: &Value) -> bool {
     matches!(reply, Value::Error(text) if text.starts_with("BUSY "))
+}
+
+/// Returns Lua code that runs for so many milliseconds. A loop that counts would take many times longer on a slow or
+/// busy machine, and exceed `busy-reply-threshold` or the time for a reply.
+pub fn spin(ms: u64) -> String {
+    format!(
+        "local function now() local t = redis.call('TIME') return t[1] * 1e3 + t[2] / 1e3 end \
+         local stop = now() + {ms} while now() < stop do end"
+    )
 }
 
 /// Starts an endless script on a connection, and waits until other clients get the error.
