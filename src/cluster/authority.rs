@@ -488,7 +488,11 @@ impl<T: TableAuthority> Authority<T> {
         // Clients wait in each step, so members that finish copying at about the same time lose their slots together.
         let is_joint = self.copied_ms.is_none_or(|since| now_ms >= since + STEP_MS)
             || !self.moves.is_copying(table, is_copied);
-        let may_step = !is_new && is_joint && now_ms >= self.step_ms && awaited.is_empty();
+        // A step waits for the handovers of the last step. If it waited for suspended ones too, one absent member would
+        // keep all others from joining and leaving.
+        let suspended = table.suspended_slots(&self.down);
+        let is_handing_over = awaited.iter().any(|release| !suspended.has(release.slots.start));
+        let may_step = !is_new && is_joint && now_ms >= self.step_ms && !is_handing_over;
         let may_step = may_step && (leaving.is_empty() || !self.expects_node(now_ms));
         let situation = Situation {
             table,

@@ -5,6 +5,7 @@
 use super::annex::Gap;
 pub(crate) use super::annex::Tenure;
 use super::table::{ClusterId, ClusterTable, Epoch, NodeId, Slot};
+use crate::slot::SlotSet;
 use serde::{Deserialize, Serialize};
 use std::ops::Range;
 
@@ -172,7 +173,21 @@ impl ClusterTable {
         self.annex.as_ref().map_or(&[], |annex| &annex.givers)
     }
 
-    /// Records these for the table that follows `last`.
+    /// Returns the slots whose handover is suspended: their last owner is `down`, and has no standby that can take over.
+    /// Such a handover ends only when that owner returns or is given up, which may never happen.
+    pub(crate) fn suspended_slots(&self, down: &[NodeId]) -> SlotSet {
+        let mut slots = SlotSet::default();
+        for (run, number) in self.givers() {
+            let is_down = self.members.get(number).is_some_and(|giver| down.contains(&giver.id));
+            let stream = self.stream(*number).filter(|stream| stream.is_in_sync);
+            if is_down && stream.is_none_or(|stream| down.contains(&stream.standby.id)) {
+                slots.insert(run.clone());
+            }
+        }
+        slots
+    }
+
+    /// Records the [givers](Self::givers) for the table that follows `last`.
     pub(super) fn note_givers(&mut self, last: &ClusterTable) {
         let mut givers = Vec::new();
         for (run, _) in self.slots.iter().filter(|(_, slot)| slot.owner.is_none()) {

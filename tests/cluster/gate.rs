@@ -28,15 +28,37 @@ impl Gate {
     }
 
     pub fn open_with(address: &str, server: &str, cut: Option<Cut>) -> Gate {
-        Gate::start(address, server, cut, Duration::ZERO)
+        Gate::start(address, server, cut, |_| ())
     }
 
     /// Each connection takes at most a megabyte of requests a second.
     pub fn open_slow(address: &str, server: &str) -> Gate {
-        Gate::start(address, server, None, Duration::from_micros(1))
+        Gate::start(address, server, None, |requests| {
+            sleep(Duration::from_micros(requests.len() as u64))
+        })
     }
 
-    fn start(address: &str, server: &str, cut: Option<Cut>, per_byte: Duration) -> Gate {
+    /// Calls `action` before it forwards a request with this word.
+    pub fn open_watching(
+        address: &str,
+        server: &str,
+        word: &'static str,
+        action: impl Fn() + Send + Sync + 'static,
+    ) -> Gate {
+        Gate::start(address, server, None, move |requests| {
+            if contains(requests, word) {
+                action();
+            }
+        })
+    }
+
+    fn start(
+        address: &str,
+        server: &str,
+        cut: Option<Cut>,
+        inspect: impl Fn(&[u8]) + Send + Sync + 'static,
+    ) -> Gate {
+        let inspect = Arc::new(inspect);
         let (listener, server) = (TcpListener::bind(address).unwrap(), server.to_owned());
         let (streams, cut) = (Arc::new(Mutex::new(Some(Vec::new()))), Arc::new(Mutex::new(cut)));
         let (shared, accepting) = (streams.clone(), listener.try_clone().unwrap());
@@ -47,13 +69,18 @@ impl Gate {
                 let [client, other_client] = [0; 2].map(|_| near.try_clone().unwrap());
                 let [server, other_server] = [0; 2].map(|_| far.try_clone().unwrap());
                 let cut = cut.clone();
-                spawn(move || forward(client, server, &cut, per_byte));
+                let inspect = inspect.clone();
+                spawn(move || forward(client, server, &cut, &*inspect));
                 spawn(move || reply(other_server, other_client));
                 streams.extend([near, far]);
             }
         });
         Gate { listener, streams, thread: Some(thread) }
     }
+}
+
+fn contains(requests: &[u8], word: &str) -> bool {
+    requests.windows(word.len()).any(|window| window == word.as_bytes())
 }
 
 fn reply(mut server: TcpStream, mut client: TcpStream) {
@@ -65,16 +92,13 @@ fn forward(
     mut client: TcpStream,
     mut server: TcpStream,
     cut: &Mutex<Option<Cut>>,
-    per_byte: Duration,
+    inspect: impl Fn(&[u8]),
 ) {
     let mut buffer = vec![0; 64 << 10];
     while let Ok(length @ 1..) = client.read(&mut buffer) {
-        sleep(per_byte * length as u32);
         let requests = &buffer[..length];
-        let has_word = |cut: &mut Cut| {
-            requests.windows(cut.word.len()).any(|window| window == cut.word.as_bytes())
-        };
-        let cut = cut.lock().unwrap().take_if(has_word);
+        inspect(requests);
+        let cut = cut.lock().unwrap().take_if(|cut| contains(requests, cut.word));
         if cut.is_some() {
             client.shutdown(Shutdown::Both).ok();
         }

@@ -1,6 +1,7 @@
 //! `larder cluster stop`, and the start after it.
 
 mod signals;
+mod suspended;
 mod up;
 
 use super::group::wait_voters;

@@ -104,11 +104,15 @@ impl<T: TableAuthority> Authority<T> {
         {
             Some(Change::Saves(standby.logs()))
         } else {
-            // Handovers end first: they would have to be repeated.
-            let is_whole =
-                || self.decider.cluster_table().slots.iter().all(|(_, slot)| slot.owner.is_some());
+            // Handovers end first: they would have to be repeated. Suspended ones may never end.
+            let is_handing_over = || {
+                let table = self.decider.cluster_table();
+                let suspended = table.suspended_slots(&self.down);
+                let unowned = table.slots.iter().filter(|(_, slot)| slot.owner.is_none());
+                unowned.flat_map(|(run, _)| run).any(|slot| !suspended.has(slot))
+            };
             let stays = standby.is_some_and(|peer| !peer.heartbeat.leaving);
-            (owner.yields(stream) && stays && is_whole()).then_some(Change::Halt)
+            (owner.yields(stream) && stays && !is_handing_over()).then_some(Change::Halt)
         }
     }
 

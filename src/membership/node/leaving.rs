@@ -110,10 +110,13 @@ impl Driver {
         if gap >= LEASE_MS || self.lease.cluster_table().is_parked() {
             departure.note_pause(gap);
         }
-        let progress_ms = self.copier.progress_ms(now, self.lease.cluster_table());
-        // The slots of a transaction in doubt stay until its other party returns, or is given up.
-        let is_pinned =
-            now >= progress_ms + BRIEF_MS && !self.server.ledger.pinned(true).is_empty();
+        let suspended = self.lease.cluster_table().suspended_slots(&self.down);
+        let progress_ms = self.copier.progress_ms(now, self.lease.cluster_table(), &suspended);
+        // A transaction in doubt keeps its slots here, and a suspended handover keeps its next owner in the table, until
+        // the other node returns or is given up. A stopping node saves instead of waiting for that, if it can.
+        let is_suspended = !suspended.is_empty() && self.copier.is_waiting();
+        let is_pinned = now >= progress_ms + BRIEF_MS
+            && (is_suspended || !self.server.ledger.pinned(true).is_empty());
         // Nobody waits for this process to end, so it keeps its keys until another node can take them.
         let is_unhurried = patience_ms == u64::MAX && !(has_lease && self.copier.has_moves());
         departure.note_progress(if is_pinned || is_unhurried { now } else { progress_ms });

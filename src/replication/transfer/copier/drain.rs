@@ -36,14 +36,23 @@ impl Copier {
         self.drain.as_ref().is_some_and(|drain| drain.is_out_of_room)
     }
 
-    /// Returns when the drain last made progress.
-    pub(crate) fn progress_ms(&mut self, now_ms: u64, table: &ClusterTable) -> u64 {
+    /// Returns whether the next step of the drain is up to the authority: a copy is ready, or nothing is to be copied.
+    pub(crate) fn is_waiting(&self) -> bool {
+        !self.has_moves() || self.transfers.iter().any(|running| running.progress.borrow().is_ready)
+    }
+
+    /// Returns when the drain last made progress. The handovers of the `suspended` slots make none.
+    pub(crate) fn progress_ms(
+        &mut self,
+        now_ms: u64,
+        table: &ClusterTable,
+        suspended: &SlotSet,
+    ) -> u64 {
         self.note_steps(now_ms);
         // The authority takes no slots while those of another node are between two owners.
-        let is_waiting = self.destinations.values().all(|destination| destination.slots.is_empty())
-            || self.transfers.iter().any(|running| running.progress.borrow().is_ready);
         let has_next = |next: u16| table.members.contains_key(&next);
-        if is_waiting && table.slots.iter().any(|(_, slot)| slot.next.is_some_and(has_next)) {
+        let moving = table.slots.iter().filter(|(_, slot)| slot.next.is_some_and(has_next));
+        if self.is_waiting() && moving.flat_map(|(run, _)| run).any(|slot| !suspended.has(slot)) {
             self.progress_ms = now_ms;
         }
         self.progress_ms

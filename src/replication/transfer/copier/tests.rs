@@ -214,17 +214,18 @@ async fn a_copy_and_its_handover_may_take_minutes_while_they_make_steps() {
     copier.leave(0);
     let (_asked, progress) = run(&mut copier);
     let steps = copier.transfers[0].pulse.steps.clone();
-    assert_eq!(copier.progress_ms(5000, &table), 0);
+    let none = SlotSet::default();
+    assert_eq!(copier.progress_ms(5000, &table, &none), 0);
     steps.fetch_add(1, Relaxed);
-    assert_eq!(copier.progress_ms(60_000, &table), 60_000);
+    assert_eq!(copier.progress_ms(60_000, &table, &none), 60_000);
     progress.send_modify(|progress| (progress.is_complete, progress.is_ready) = (true, true));
     steps.fetch_add(1, Relaxed);
-    assert_eq!(copier.progress_ms(61_000, &table), 60_000, "it only follows changes");
+    assert_eq!(copier.progress_ms(61_000, &table, &none), 60_000, "it only follows changes");
     let gone = vec![(0..20, 7)];
     for now in (62_000..=122_000).step_by(5000) {
         steps.fetch_add(1, Relaxed);
         assert!(copier.hand_over(&gone, now));
-        assert_eq!(copier.progress_ms(now, &table), now);
+        assert_eq!(copier.progress_ms(now, &table, &none), now);
     }
     assert!(!copier.hand_over(&gone, 122_000 + HAND_OVER_MS));
 }
