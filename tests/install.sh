@@ -67,11 +67,16 @@ need_programs() {
     [ ${#missing[@]} = 0 ] || install_packages "${missing[@]}"
 }
 
-# need_venv FOLDER REQUIREMENTS: a Python environment with the versions that the file names.
-need_venv() {
+# has_venv FOLDER REQUIREMENTS: tells whether a Python environment has the versions that the file names.
+has_venv() {
     local have
     have=$("$1/bin/python" -m pip freeze --all 2>/dev/null || true)
-    grep -v '^#' "$2" | grep -Fxv -e "$have" >/dev/null || return 0
+    ! grep -v '^#' "$2" | grep -Fxv -e "$have" >/dev/null
+}
+
+# need_venv FOLDER REQUIREMENTS
+need_venv() {
+    ! has_venv "$1" "$2" || return 0
     need_programs python3
     # Debian's Python has its venv in a package of its own.
     python3 -c 'import ensurepip, venv' 2>/dev/null || install_packages python3-venv
@@ -82,14 +87,14 @@ need_venv() {
 
 need_compilers() {
     command -v cargo >/dev/null || fail "cargo is missing: install Rust 1.95 or newer (rustup.rs)"
-    need_programs cc:gcc make
+    need_programs cc:gcc make ps:procps
 }
 
-# The servers and clients that the integration tests start.
+# The servers and clients that the slow tests start, each as PROGRAM[:PACKAGE].
+test_programs=(redis-cli:redis-tools redis-benchmark:redis-tools redis-server prometheus promtool:prometheus
+    prometheus-redis-exporter faketime openssl curl ip:iproute2 python3 node:nodejs npm)
+
 need_test_tools() {
-    local programs=(redis-cli:redis-tools redis-benchmark:redis-tools redis-server nutcracker prometheus
-        promtool:prometheus prometheus-redis-exporter faketime openssl curl)
-    [ "$(uname)" != Linux ] || programs+=(ip:iproute2)
-    need_programs "${programs[@]}"
+    need_programs "${test_programs[@]}"
     need_venv target/venv tests/python/requirements.txt
 }
