@@ -9,18 +9,17 @@ const CALLERS = 12;
 
 const recipe = readFileSync(`${process.env.DOCS}/cache.md`, "utf8").split("```js\n")[1].split("```")[0];
 const cached = new Function(`return ${recipe}`)();
-const servers = [0, 1, 2, 3].map((number) => new Redis(port + number, host));
 
-async function blocked() {
+async function blocked(servers) {
   const infos = await Promise.all(servers.map((server) => server.info("clients")));
   return infos.reduce((sum, info) => sum + Number(/^blocked_clients:(\d+)/m.exec(info)[1]), 0);
 }
 
-async function check(redis, key) {
+async function check(redis, key, servers) {
   let calls = 0;
   const compute = async () => {
     if (++calls > 1) return "first";
-    while ((await blocked()) < CALLERS - 1) await setTimeout(10);
+    while ((await blocked(servers)) < CALLERS - 1) await setTimeout(10);
     throw new Error("down");
   };
   const call = () => cached(redis, key, compute).catch((error) => error.message);
@@ -42,8 +41,9 @@ async function check(redis, key) {
   assert.equal(await redis.get(key), null);
 }
 
-await check(servers[0], "page");
-const cluster = new Redis.Cluster([{ host, port: port + 1 }]);
-for (const key of "abc") await check(cluster, key);
-assert.equal(cluster.nodes("master").length, 3);
-[cluster, ...servers].forEach((client) => client.disconnect());
+const plain = new Redis(port, host);
+await check(plain, "page", [plain]);
+const cluster = new Redis.Cluster([{ host, port: Number(process.env.NODE_PORT) }]);
+await cluster.ping();
+for (const key of "abc") await check(cluster, key, cluster.nodes("master"));
+[cluster, plain].forEach((client) => client.disconnect());

@@ -58,9 +58,10 @@ foreach (range(1, 10) as $number) {
     $queue->push('Sum', [$number, 1]);
 }
 $queue->push('Sum', [0]);
-$queue->later(1, 'Sum', [50, 50]);
+// Laravel counts whole seconds, so a delay of 1 could end before the other jobs are done.
+$queue->later(3, 'Sum', [50, 50]);
 check($queue->size() === 12);
-for ($end = microtime(true) + 5; $queue->size() > 0 && microtime(true) < $end;) {
+for ($end = microtime(true) + 10; $queue->size() > 0 && microtime(true) < $end;) {
     $job = $queue->pop();
     $job && $job->fire();
 }

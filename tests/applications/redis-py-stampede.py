@@ -13,10 +13,9 @@ CALLERS = 12
 recipe = {}
 exec(Path(os.environ["DOCS"], "cache.md").read_text().split("```python\n")[1].split("```")[0], recipe)
 cached = recipe["cached"]
-servers = [redis.Redis(HOST, PORT + number, socket_timeout=30) for number in range(4)]
 
 
-def check(r, key):
+def check(r, key, servers):
     calls = []
 
     def compute():
@@ -52,8 +51,8 @@ def check(r, key):
 
 
 for protocol in (2, 3):
-    check(redis.Redis(HOST, PORT, protocol=protocol, socket_timeout=30), "page")
-cluster = redis.RedisCluster(HOST, PORT + 1, socket_timeout=30)
-assert len(cluster.get_primaries()) == 3
+    plain = redis.Redis(HOST, PORT, protocol=protocol, socket_timeout=30)
+    check(plain, "page", [plain])
+cluster = redis.RedisCluster(HOST, int(os.environ["NODE_PORT"]), socket_timeout=30)
 for name in "abc":
-    check(cluster, name)
+    check(cluster, name, [node.redis_connection for node in cluster.get_primaries()])

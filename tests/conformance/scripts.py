@@ -162,7 +162,7 @@ class Servers:
 def arguments():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--binary", type=Path, default=BINARY, help="the larder to test (default: %(default)s)")
-    parser.add_argument("--coordinator", dest="target", action="store_const", const="coordinator", default="node", help="test a coordinator with three nodes, not a node")
+    parser.add_argument("--coordinator", dest="target", action="store_const", const="coordinator", default="server", help="test a coordinator with three nodes, not a lone server")
     parser.add_argument("--seconds", type=float, default=60, help="how long (default: %(default)s)")
     parser.add_argument("--seed", type=int, help="the seed of the first batch; the next ones count up (default: random)")
     parser.add_argument("--record", action="store_true", help="write the replies of redis-server into scripts.lua")

@@ -1,10 +1,11 @@
-"""The servers that are compared here: Larder's node and coordinator, and redis-server."""
+"""The servers that are compared here: Larder in each of its forms, and redis-server."""
 
 import os
 import random
 import shutil
 import socket
 import subprocess
+import sys
 import time
 from pathlib import Path
 
@@ -12,6 +13,8 @@ HOST = "127.0.0.1"
 ROOT = Path(__file__).resolve().parent.parent.parent
 BINARY = ROOT / "target/debug/larder"
 READY_SECONDS, STOP_SECONDS = 60, 10
+# The distances of all ports of a `larder server` from its port for clients.
+PORT_OFFSETS = (0, 10000, 11000, 12000, 13000, 14000)
 
 
 class ServerError(Exception):
@@ -27,12 +30,14 @@ def program(name):
 
 
 def free_ports(count):
-    """Returns the first of `count` consecutive free ports, below the range for outgoing connections."""
+    """Returns the first of `count` consecutive free ports. A `larder server` on one of them finds its other ports free
+    too, and all are below the range for outgoing connections."""
     for _ in range(200):
-        base = random.SystemRandom().randrange(12000, 32000 - count)
+        base = random.SystemRandom().randrange(12000, 32000 - PORT_OFFSETS[-1] - count)
         try:
-            for port in range(base, base + count):
+            for port in (base + at + offset for at in range(count) for offset in PORT_OFFSETS):
                 with socket.socket() as probe:
+                    probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
                     probe.bind((HOST, port))
         except OSError:
             continue
@@ -46,22 +51,37 @@ def redis_command(port):
     return [program("redis-server"), *(word for name, value in options.items() for word in (f"--{name}", str(value)))]
 
 
+def default_command(binary, target, port):
+    """Returns the command that starts a target with Larder's default settings. The targets are a lone "server", a
+    "cluster" of three servers with standbys, a lone "node", and the "coordinator" of a cluster or that of a "fixed"
+    list. The last two have three nodes, on the next ports."""
+    server = [binary, "server", "--port", port]
+    commands = {
+        "server": server,
+        "cluster": [sys.executable, "-B", ROOT / "tests/conformance/three_servers.py", *server],
+        "node": [binary, "node", f"{HOST}:{port}"],
+        "coordinator": [binary, "up", "--port", port],
+        "fixed": [binary, "up", "--fixed", "--port", port],
+    }
+    return [str(word) for word in commands[target]]
+
+
 def larder_command(binary, target, port):
-    """Returns the command for a target: a "node", the "coordinator" of a cluster, or that of a "fixed" list. These have
-    three nodes, on the next ports. `binary` may also be a redis-server."""
+    """Returns the command that starts a target with the defaults of redis-server. `binary` may also be a redis-server."""
     if Path(binary).name == "redis-server":
         return redis_command(port)
-    role = ["node", f"{HOST}:{port}"]
+    flags = ["--enable-debug-command", "yes", "--maxmemory", "0", "--maxmemory-policy", "noeviction"]
     if target != "node":
         # On a busy machine, a node may be silent for a long time.
-        role = ["up", *(["--fixed"] if target == "fixed" else []), "--port", str(port), "--backend-timeout-ms", "20000"]
-    # These are the defaults of redis-server.
-    return [str(binary), *role, "--enable-debug-command", "yes", "--maxmemory", "0", "--maxmemory-policy", "noeviction"]
+        flags += ["--backend-timeout-ms", "20000"]
+    return default_command(binary, target, port) + flags
 
 
-def snapshot_flags(binary, folder):
-    """Returns the flags with which Larder can save, and yet starts empty every time."""
-    return [] if Path(binary).name == "redis-server" else ["--snapshot-dir", str(folder), "--shutdown-on-sigterm", "nosave"]
+def snapshot_flags(binary, target, folder):
+    """Returns the flags with which Larder can save, but does not when it stops."""
+    if Path(binary).name == "redis-server":
+        return []
+    return ["--dir" if target in ("server", "cluster") else "--snapshot-dir", str(folder), "--shutdown-on-sigterm", "nosave"]
 
 
 def environment():
