@@ -13,7 +13,7 @@ mod receiver;
 mod record;
 mod rounds;
 
-pub(crate) use reader::{Overflow, Reader};
+pub(crate) use reader::{Backlog, Overflow, Reader};
 pub(crate) use receiver::{Applied, Receiver, shifted};
 pub(crate) use record::{Damaged, Edit, Key, Metadata, Record, Records};
 pub(crate) use rounds::Rounds;

@@ -26,6 +26,7 @@ mod monitors;
 mod pause;
 mod process;
 pub(crate) mod replication;
+pub(crate) mod reports;
 mod saves;
 mod session;
 mod tracking;
@@ -72,7 +73,7 @@ use crate::cluster::ClusterHandle;
 use crate::config::{Config, Setting};
 use crate::resp::{Args, Error};
 use crate::script::Scripts;
-use crate::spec::{Entry, flag};
+use crate::spec::Entry;
 use crate::stats::{Event, Events, Sample, SlowLog, Stats, WallClock, WorkerStats, now_us};
 use crate::store::{Keyspace, Store};
 use std::net::SocketAddr;
@@ -369,24 +370,6 @@ impl Server {
     #[inline]
     pub(crate) fn may_be_slow(&self, ns: u64) -> bool {
         ns >= EXACT_BELOW_US * 1000 || self.wants_exact_times()
-    }
-
-    /// Records a slow command, if this server executes commands on keys.
-    pub(crate) fn note_slow(&self, ns: u64, command: u16, args: Args<'_>, client: &Client) {
-        if self.store.is_none() {
-            return;
-        }
-        let least = self.config.number_of(Setting::SlowlogLogSlowerThan) as i64;
-        let (us, spec) = (ns / 1000, || self.commands[usize::from(command)].spec);
-        if least >= 0 && us >= least as u64 {
-            let most = self.config.number_of(Setting::SlowlogMaxLen) as usize;
-            let name = (client.addr.as_str(), client.name());
-            self.slowlog.note(most, (us, now_us()), spec(), spec().unwrapped(args), name);
-        }
-        if self.is_event(ns) {
-            let fast = spec().has(flag::FAST);
-            self.note_event(if fast { Event::FastCommand } else { Event::Command }, ns);
-        }
     }
 
     /// Returns whether a duration is long enough for LATENCY.

@@ -55,6 +55,9 @@ pub struct WorkerStats {
     pub net_in: AtomicU64,
     /// Bytes written to clients.
     pub net_out: AtomicU64,
+    /// The number of reads from clients, and of writes to them.
+    pub(crate) reads: AtomicU64,
+    pub(crate) writes: AtomicU64,
     /// Times that the worker has slept before it polled for input: see `poll-interval-us`.
     pub delayed_polls: AtomicU64,
     commands: AtomicU64,
@@ -72,6 +75,8 @@ impl WorkerStats {
         WorkerStats {
             net_in: AtomicU64::new(0),
             net_out: AtomicU64::new(0),
+            reads: AtomicU64::new(0),
+            writes: AtomicU64::new(0),
             delayed_polls: AtomicU64::new(0),
             commands: AtomicU64::new(0),
             tracking: AtomicBool::new(true),
@@ -128,7 +133,14 @@ impl WorkerStats {
     }
 
     fn reset(&self) {
-        for counter in [&self.net_in, &self.net_out, &self.delayed_polls, &self.commands] {
+        for counter in [
+            &self.net_in,
+            &self.net_out,
+            &self.reads,
+            &self.writes,
+            &self.delayed_polls,
+            &self.commands,
+        ] {
             counter.store(0, Relaxed);
         }
         for stats in &self.by_command {
@@ -165,12 +177,16 @@ pub struct CommandTotals {
 pub struct Stats {
     /// All commands, by id.
     commands: &'static [Entry],
+    /// Two for each worker: the first half counts requests, and the second half the calls of scripts.
     workers: Vec<Arc<WorkerStats>>,
+    /// Nanoseconds spent in the periodic removal of expired keys.
+    pub(crate) expire_cycle_ns: AtomicU64,
     /// Number of accepted connections.
     pub connections: AtomicU64,
     /// Number of connections refused because there were too many.
     pub rejected_connections: AtomicU64,
-    samples: Mutex<VecDeque<[u64; 3]>>,
+    /// Samples of [`Stats::traffic`], each followed by the number of calls of scripts.
+    samples: Mutex<VecDeque<[u64; 4]>>,
     /// Latencies of sampled commands by the prefix of their first key, and those of all further prefixes.
     prefixes: Mutex<(ByPrefix<Snapshot>, Snapshot)>,
 }
@@ -181,7 +197,8 @@ impl Stats {
         let count = commands.len();
         Stats {
             commands,
-            workers: (0..workers).map(|_| Arc::new(WorkerStats::new(count))).collect(),
+            workers: (0..2 * workers).map(|_| Arc::new(WorkerStats::new(count))).collect(),
+            expire_cycle_ns: AtomicU64::new(0),
             connections: AtomicU64::new(0),
             rejected_connections: AtomicU64::new(0),
             samples: Mutex::default(),
@@ -192,6 +209,36 @@ impl Stats {
     /// Returns the counters of one worker.
     pub fn worker(&self, index: usize) -> &Arc<WorkerStats> {
         &self.workers[index]
+    }
+
+    /// Returns the counters for the commands that scripts call on a worker.
+    pub(crate) fn script_calls(&self, worker: usize) -> &WorkerStats {
+        &self.of_scripts()[worker]
+    }
+
+    fn of_scripts(&self) -> &[Arc<WorkerStats>] {
+        &self.workers[self.workers.len() / 2..]
+    }
+
+    /// Returns a view of the workers' counters and their rates that includes the calls of scripts at `nodes`. A
+    /// coordinator counts each request that it forwards, but does not see these calls.
+    pub(crate) fn with_script_calls<'a>(&self, nodes: impl Iterator<Item = &'a Stats>) -> Stats {
+        let mut workers = self.workers.clone();
+        let mut samples = self.samples.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        for node in nodes {
+            workers.extend_from_slice(node.of_scripts());
+            let of_node = node.samples.lock().unwrap_or_else(PoisonError::into_inner);
+            for ([commands, ..], [.., calls]) in samples.iter_mut().rev().zip(of_node.iter().rev())
+            {
+                *commands += calls;
+            }
+        }
+        Stats { workers, samples: Mutex::new(samples), ..Stats::new(0, self.commands) }
+    }
+
+    /// Returns the sum of a counter over all workers.
+    pub(crate) fn sum(&self, counter: fn(&WorkerStats) -> &AtomicU64) -> u64 {
+        self.workers.iter().map(|worker| counter(worker).load(Relaxed)).sum()
     }
 
     /// Sets whether the latency of each command is recorded (`latency-tracking`).
@@ -206,10 +253,7 @@ impl Stats {
 
     /// Returns the number of executed commands, and the bytes read and written.
     pub fn traffic(&self) -> [u64; 3] {
-        let sum = |counter: fn(&WorkerStats) -> &AtomicU64| {
-            self.workers.iter().map(|worker| counter(worker).load(Relaxed)).sum()
-        };
-        [sum(|w| &w.commands), sum(|w| &w.net_in), sum(|w| &w.net_out)]
+        [self.sum(|w| &w.commands), self.sum(|w| &w.net_in), self.sum(|w| &w.net_out)]
     }
 
     /// Returns the total time of scripts in nanoseconds, including waiting for others.
@@ -228,7 +272,9 @@ impl Stats {
         if samples.len() > SAMPLES {
             samples.pop_front();
         }
-        samples.push_back(self.traffic());
+        let [commands, net_in, net_out] = self.traffic();
+        let calls = self.of_scripts().iter().map(|worker| worker.commands.load(Relaxed)).sum();
+        samples.push_back([commands, net_in, net_out, calls]);
     }
 
     /// Returns commands, bytes read and bytes written per second, over the last samples.
@@ -318,6 +364,7 @@ impl Stats {
     /// Resets everything to zero (`CONFIG RESETSTAT`).
     pub fn reset(&self) {
         self.workers.iter().for_each(|worker| worker.reset());
+        self.expire_cycle_ns.store(0, Relaxed);
         self.connections.store(0, Relaxed);
         self.rejected_connections.store(0, Relaxed);
         self.samples.lock().unwrap_or_else(PoisonError::into_inner).clear();

@@ -7,6 +7,7 @@ mod lifecycle;
 mod machines;
 mod prometheus;
 mod recipe;
+mod reports;
 mod sentinel;
 mod soak;
 

@@ -31,6 +31,9 @@ use std::time::{Duration, Instant};
 
 /// Maximum time for a server to become ready.
 const START_LIMIT: Duration = Duration::from_secs(20);
+/// Long timeouts for nodes.
+const PATIENT: [(&str, &str); 2] =
+    [("LARDER_BACKEND_TIMEOUT_MS", "8000"), ("LARDER_CONNECT_TIMEOUT_MS", "4000")];
 
 /// A running server process, which is stopped when this is dropped.
 pub struct Server {
@@ -69,11 +72,24 @@ impl Server {
         Server::spawn_patient(&[&["up", "--port", "0"], args].concat())
     }
 
+    /// Starts a lone `larder server`. It gets its own loopback address, since the ports of its members may be those of
+    /// other tests.
+    pub fn lone(args: &[&str]) -> Server {
+        let [high, low] = free_port().to_be_bytes();
+        let host = format!("127.{high}.{low}.1");
+        let mut command =
+            larder(&["server", "--bind", &host, "--port", "7379", "--metrics", "no"]);
+        command.args(args).env("LARDER_ENABLE_DEBUG_COMMAND", "yes").envs(PATIENT);
+        let (mut server, lines) = Server::launch(&mut command);
+        server.wait_ready(&lines, &format!("{host}:7379"));
+        server
+    }
+
     /// Starts a server with long timeouts for nodes. On a busy machine, a healthy node may be silent for longer than
     /// the default.
     fn spawn_patient(args: &[&str]) -> Server {
         let mut command = larder(args);
-        command.env("LARDER_BACKEND_TIMEOUT_MS", "8000").env("LARDER_CONNECT_TIMEOUT_MS", "4000");
+        command.envs(PATIENT);
         Server::spawn_command(command)
     }
 

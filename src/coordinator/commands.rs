@@ -158,8 +158,7 @@ impl Coordinator {
             command: found.id,
             started: call.started,
         };
-        let is_quiet = call.session.is_quiet;
-        let envelope = Envelope { is_quiet, ..Envelope::single(call.session.db()) };
+        let envelope = Envelope::of(call.session);
         if class == Class::Slow && found.row.group == Group::Scripting {
             let link_to = (link, routes.is_larder(node));
             let request = scripts::prepare(call.server, link_to, (found, args), script);

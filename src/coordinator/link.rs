@@ -83,6 +83,8 @@ pub(super) struct Link {
     /// The CLIENT ID of its connection, once a transaction has asked for it.
     pub(super) client_id: Cell<Option<i64>>,
     class: Class,
+    /// Its node belongs to the same `larder server`, so requests carry the tags of their clients.
+    pub(super) is_own: bool,
     /// The part that its connections use.
     wire: Wire,
     worker: usize,
@@ -123,7 +125,11 @@ impl Link {
     ) -> Rc<Self> {
         let is_late = tracker.as_ref().is_some_and(|tracker| tracker.is_complete.get());
         let wire = Wire::new(control.server.clone(), stats, tracker);
+        let process = &control.server.process;
+        let is_own = process.is_server()
+            && process.nodes().iter().any(|node| node.member().map(|it| it.id) == control.id);
         Rc::new(Link {
+            is_own,
             control,
             proto,
             client_id: Cell::new(None),
@@ -265,7 +271,8 @@ impl Link {
             drop(queue);
             return self.refuse(target, since);
         }
-        queue.push(envelope, since, target, encode);
+        let client = if self.is_own { envelope.client } else { 0 };
+        queue.push(Envelope { client, ..envelope }, since, target, encode);
     }
 
     /// Refuses a request because the node does not read those before it.

@@ -19,6 +19,7 @@ use crate::config::{self, PARAMS, Param};
 use crate::inspect::info::SECTIONS_OF_NODES;
 use crate::report::Form;
 use crate::resp::{Args, ArgsBuf, Error, Output, encode};
+use crate::state::Session;
 use bytes::Bytes;
 use merge::{Join, ListedNode};
 
@@ -33,12 +34,20 @@ pub(super) struct Envelope {
     pub(super) preamble: usize,
     /// The client has CLIENT NO-TOUCH on: accesses do not count.
     pub(super) is_quiet: bool,
+    /// The id of the client, for the slow log; 0 for none.
+    pub(super) client: u64,
 }
 
 impl Envelope {
+    /// Creates the envelope of a single command of a client.
+    pub(super) fn of(session: &Session) -> Self {
+        let (is_quiet, client) = (session.is_quiet, session.client.id);
+        Envelope { is_quiet, client, ..Envelope::single(session.db()) }
+    }
+
     /// Creates the envelope of a single command for a database.
     pub(super) fn single(db: u8) -> Self {
-        Envelope { db, highest_db: db, preamble: 0, is_quiet: false }
+        Envelope { db, highest_db: db, preamble: 0, is_quiet: false, client: 0 }
     }
 }
 
@@ -72,9 +81,9 @@ impl Part {
     }
 
     /// Returns the envelope for a link.
-    pub(super) fn envelope(&self, is_quiet: bool) -> Envelope {
+    pub(super) fn envelope(&self, is_quiet: bool, client: u64) -> Envelope {
         let &Part { db, highest_db, preamble, .. } = self;
-        Envelope { db, highest_db, preamble, is_quiet }
+        Envelope { db, highest_db, preamble, is_quiet, client }
     }
 
     /// Creates a part with the whole request.
@@ -216,9 +225,10 @@ pub(super) fn split(
     Ok(Planned::Parts(parts.collect(), Join::Merge { merge, keys: total }))
 }
 
-/// Sends a request to every node.
+/// Sends a request to every node. `is_alone` says that this is a `larder server` with only one.
 pub(super) fn all_nodes(
     table: &SlotTable,
+    is_alone: bool,
     db: u8,
     args: Args<'_>,
     merge: Merge,
@@ -239,7 +249,7 @@ pub(super) fn all_nodes(
         Merge::Slowlog => {
             let named = |node: usize| (table.nodes()[node].clone(), table.node(node).number);
             let nodes = (0..nodes).map(named).collect();
-            Join::Slowlog { count: slowlog_wanted(args)?, nodes }
+            Join::Slowlog { count: slowlog_wanted(args)?, nodes, is_alone }
         }
         Merge::Texts => Join::Texts { nodes: table.nodes().to_vec() },
         merge => Join::Merge { merge, keys: 0 },

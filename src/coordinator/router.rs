@@ -54,13 +54,20 @@ pub(super) struct LinkChoice {
     pub(super) started: Timestamp,
     /// The client has CLIENT NO-TOUCH on.
     pub(super) is_quiet: bool,
+    /// The id of the client, for the slow log; 0 for none.
+    pub(super) client: u64,
 }
 
 impl LinkChoice {
+    /// Creates the choice for a short request of the coordinator itself.
+    pub(super) fn internal(proto: Proto, started: Timestamp) -> Self {
+        LinkChoice { proto, class: Class::Fast, started, is_quiet: false, client: 0 }
+    }
+
     /// Creates the choice for a caller's request.
     pub(super) fn of(caller: &Caller, class: Class) -> Self {
-        let is_quiet = caller.is_quiet;
-        LinkChoice { proto: caller.proto(), class, started: caller.started, is_quiet }
+        let Caller { started, is_quiet, client, .. } = *caller;
+        LinkChoice { proto: caller.proto(), class, started, is_quiet, client }
     }
 }
 
@@ -69,7 +76,7 @@ pub(crate) struct Router {
     pub(super) settings: Arc<Settings>,
     controls: Arc<Controls>,
     server: Arc<Server>,
-    worker: usize,
+    pub(super) worker: usize,
     routes: RefCell<Routes>,
     waiting: Waiting,
     /// Shared by all routers of the worker.
@@ -307,7 +314,7 @@ impl Router {
 
     /// Sends the parts of a plan to their nodes. The sink gets the result after the last reply.
     pub(super) fn scatter(&self, sink: Sink, choice: LinkChoice, parts: Vec<Part>) {
-        let LinkChoice { proto, class, started, is_quiet } = choice;
+        let LinkChoice { proto, class, started, is_quiet, client } = choice;
         let keys = parts.iter().map(|part| part.keys.clone()).collect();
         let bytes_max = self.server.config.number_of(Setting::GatherMax) as usize;
         let gather = Gather::new(sink, keys, bytes_max);
@@ -315,7 +322,7 @@ impl Router {
         for (index, mut part) in parts.into_iter().enumerate() {
             let link = routes.link(part.node, proto, class);
             let target = Target::Part { gather: gather.clone(), index };
-            let (envelope, moves_db) = (part.envelope(is_quiet), part.moves_db);
+            let (envelope, moves_db) = (part.envelope(is_quiet, client), part.moves_db);
             part.request.share();
             link.send(envelope, started, target, |out| out.append(&mut part.request));
             if moves_db {

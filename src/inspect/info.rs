@@ -2,8 +2,8 @@
 
 use crate::config::Setting;
 use crate::resp::REDIS_VERSION;
-use crate::state::{Client, Server, Topic};
-use crate::stats::process;
+use crate::state::{Client, Server, SyncPolicy, Topic};
+use crate::stats::{Stats, process};
 use crate::store::{Keyspace, Policy};
 use std::fmt::Write;
 use std::sync::atomic::Ordering::Relaxed;
@@ -44,15 +44,26 @@ pub fn wanted<'a>(names: impl Iterator<Item = &'a [u8]> + Clone) -> Vec<&'static
 
 /// Returns the sections of this server; a coordinator adds `# Nodes` when it has asked its nodes.
 pub fn render(server: &Server, keyspace: &Keyspace<'_>, sections: &[&str]) -> String {
+    render_with(server, server, keyspace, sections)
+}
+
+/// Does the same with the keys, memory and files of `node`. A script at a node of `larder server` thus sees the server
+/// that its client has connected to.
+pub(crate) fn render_with(
+    server: &Server,
+    node: &Server,
+    keyspace: &Keyspace<'_>,
+    sections: &[&str],
+) -> String {
     let mut out = String::new();
     for section in sections {
         let mut body = String::new();
         let known = match *section {
             "server" => server_section(server, &mut body),
             "clients" => clients_section(server, &mut body),
-            "memory" => memory_section(server, keyspace, &mut body),
-            "persistence" => persistence_section(server, keyspace, &mut body),
-            "stats" => stats_section(server, keyspace, &mut body),
+            "memory" => memory_section(node, keyspace, &mut body),
+            "persistence" => persistence_section(node, keyspace, &mut body),
+            "stats" => stats_section(server, node, keyspace, &mut body),
             "replication" => super::replication::section(server, &mut body),
             "cpu" => cpu_section(&mut body),
             "modules" => Ok(()),
@@ -100,7 +111,9 @@ fn server_section(server: &Server, out: &mut String) -> Written {
         std::env::consts::ARCH
     )?;
     writeln!(out, "arch_bits:{}\r\nmonotonic_clock:POSIX clock_gettime\r", usize::BITS)?;
-    writeln!(out, "multiplexing_api:epoll\r\nprocess_id:{}\r", std::process::id())?;
+    // Redis also reports this version if another compiler than GCC has built it.
+    writeln!(out, "multiplexing_api:epoll\r\natomicvar_api:rust-std\r\ngcc_version:0.0.0\r")?;
+    writeln!(out, "process_id:{}\r", std::process::id())?;
     writeln!(
         out,
         "process_supervised:no\r\nrun_id:{}\r\ntcp_port:{}\r",
@@ -161,6 +174,9 @@ fn clients_section(server: &Server, out: &mut String) -> Written {
     // The clients of a coordinator wait for keys of its nodes, which count them.
     if server.store.is_some() {
         writeln!(out, "total_blocking_keys:{}\r", server.waiters.keys_len())?;
+    } else if server.process.is_server() {
+        let keys: usize = server.own_primaries().iter().map(|node| node.waiters.keys_len()).sum();
+        writeln!(out, "total_blocking_keys:{keys}\r")?;
     }
     writeln!(out, "clients_in_timeout_table:0\r")
 }
@@ -219,8 +235,9 @@ fn memory_section(server: &Server, keyspace: &Keyspace<'_>, out: &mut String) ->
     writeln!(out, "allocator_rss_bytes:{}\r", resident.saturating_sub(active))?;
     writeln!(out, "rss_overhead_ratio:{:.2}\r", ratio(rss, resident))?;
     writeln!(out, "rss_overhead_bytes:{}\r", rss as i64 - resident as i64)?;
-    writeln!(out, "mem_fragmentation_ratio:{:.2}\r", ratio(rss, used))?;
-    writeln!(out, "mem_fragmentation_bytes:{}\r", rss as i64 - used as i64)?;
+    // As in Redis, this compares with all allocations of the process. `used_memory` has only those for keys.
+    writeln!(out, "mem_fragmentation_ratio:{:.2}\r", ratio(rss, allocated))?;
+    writeln!(out, "mem_fragmentation_bytes:{}\r", rss as i64 - allocated as i64)?;
     writeln!(out, "mem_not_counted_for_evict:0\r\nmem_replication_backlog:0\r")?;
     writeln!(out, "mem_total_replication_buffers:0\r\nmem_clients_slaves:0\r")?;
     writeln!(out, "mem_clients_normal:{clients}\r\nmem_cluster_links:0\r\nmem_aof_buffer:0\r")?;
@@ -349,17 +366,34 @@ fn log_fields(server: &Server, out: &mut String) -> Written {
             "aof_current_size:{}\r\naof_base_size:{}\r",
             status.bytes, status.base_bytes
         )?;
+        writeln!(out, "aof_pending_rewrite:{}\r", u8::from(is_scheduled))?;
+        writeln!(out, "aof_buffer_length:{}\r", status.backlog.bytes())?;
+        let awaits_sync = status.is_open
+            && SyncPolicy::of(&server.config) != SyncPolicy::Never
+            && !server.log.is_synced();
+        writeln!(out, "aof_pending_bio_fsync:{}\r", u8::from(awaits_sync))?;
         writeln!(out, "aof_delayed_fsync:{}\r", status.delays)?;
     }
     Ok(())
 }
 
-fn stats_section(server: &Server, keyspace: &Keyspace<'_>, out: &mut String) -> Written {
-    let ([commands, net_in, net_out], rates) = (server.stats.traffic(), server.stats.rates());
+/// Returns the counters of commands. Those of `larder server` include what scripts call at its nodes.
+fn command_counters(server: &Server) -> Stats {
+    server.stats.with_script_calls(server.own_primaries().iter().map(|node| &node.stats))
+}
+
+fn stats_section(
+    server: &Server,
+    node: &Server,
+    keyspace: &Keyspace<'_>,
+    out: &mut String,
+) -> Written {
+    let counters = command_counters(server);
+    let ([commands, net_in, net_out], rates) = (counters.traffic(), counters.rates());
     let shard = keyspace.stats();
     let errors: u64 = server.stats.errors().values().sum();
     let channels = |topic| server.channels.len(topic) as u64;
-    let tracked = server.store.as_ref().map_or([0, 0], |store| store.events.tracked());
+    let tracked = node.store.as_ref().map_or([0, 0], |store| store.events.tracked());
     let [requests, output] = server.clients.memory.closed();
     for (name, value) in [
         ("total_connections_received", server.stats.connections.load(Relaxed)),
@@ -380,6 +414,7 @@ fn stats_section(server: &Server, keyspace: &Keyspace<'_>, out: &mut String) -> 
         ("total_net_repl_output_bytes", 0),
         ("expired_keys", shard.expired),
         ("expired_subkeys", shard.expired_fields),
+        ("expire_cycle_cpu_milliseconds", node.stats.expire_cycle_ns.load(Relaxed) / 1_000_000),
         // The timing wheel leaves no expired keys, and keys are evicted before memory is allocated.
         ("expired_time_cap_reached_count", 0),
         ("total_eviction_exceeded_time", 0),
@@ -415,6 +450,13 @@ fn stats_section(server: &Server, keyspace: &Keyspace<'_>, out: &mut String) -> 
         ("tracking_total_prefixes", server.tracking.counts().1 as u64),
         ("unexpected_error_replies", 0),
         ("total_error_replies", errors),
+        ("total_reads_processed", counters.sum(|worker| &worker.reads)),
+        ("total_writes_processed", counters.sum(|worker| &worker.writes)),
+        // No I/O is handed to other threads, and no periodic task resizes the buffers of replies.
+        ("io_threaded_reads_processed", 0),
+        ("io_threaded_writes_processed", 0),
+        ("reply_buffer_shrinks", 0),
+        ("reply_buffer_expands", 0),
     ] {
         writeln!(out, "{name}:{value}\r")?;
     }
@@ -430,7 +472,7 @@ fn cpu_section(out: &mut String) -> Written {
 }
 
 fn commandstats_section(server: &Server, out: &mut String) -> Written {
-    for command in server.stats.commands() {
+    for command in command_counters(server).commands() {
         let usec = command.ns as f64 / 1000.0;
         let each = if command.calls == 0 { 0.0 } else { usec / command.calls as f64 };
         writeln!(
@@ -454,7 +496,7 @@ fn latencystats_section(server: &Server, out: &mut String) -> Written {
         return Ok(());
     }
     let percentiles = server.config.text_of(Setting::LatencyTrackingInfoPercentiles);
-    for command in server.stats.commands().iter().filter(|command| command.calls > 0) {
+    for command in command_counters(server).commands().iter().filter(|command| command.calls > 0) {
         let shown = percentiles.split(' ').filter_map(|percent| {
             let us = command.latency.percentile_us(percent.parse().ok()?);
             Some(format!("p{percent}={us:.3}"))

@@ -36,6 +36,17 @@ impl fmt::Display for Overflow {
 
 impl std::error::Error for Overflow {}
 
+/// Tells other threads how far a reader is behind.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Backlog(std::sync::Weak<Queue>);
+
+impl Backlog {
+    /// Returns the size of the changes that wait for the reader.
+    pub(crate) fn bytes(&self) -> usize {
+        self.0.upgrade().map_or(0, |queue| queue.0.lock().round.changed_bytes)
+    }
+}
+
 /// Reads the keys of some slots and their changes, in rounds. Whoever uses or drops it must hold no shard lock.
 pub(crate) struct Reader {
     feed: Feed,
@@ -88,6 +99,10 @@ impl Reader {
     /// Records a key of any slot, if it exists, but none of its changes.
     pub(crate) fn add_key(&self, db: u8, name: &[u8], now_ms: u64) {
         self.feed.report(db, name, now_ms);
+    }
+
+    pub(crate) fn backlog(&self) -> Backlog {
+        Backlog(Arc::downgrade(&self.queue))
     }
 
     /// Returns the number of keys that the walk has found.

@@ -270,6 +270,7 @@ fn step(
     output: &mut Output,
 ) -> Option<usize> {
     if args.is_empty() {
+        session.take_client_tag(&rest[..length]);
         return Some(length);
     }
     let translated = renames::translate(renames::of(session), args);

@@ -105,7 +105,9 @@ pub(super) async fn maintain_store(server: Arc<Server>) {
         }
         // Keys that are due but stay must not shorten the pause below.
         let active = server.active_expire.load(Relaxed) && !store.budget.is_paused(now);
+        let cycle = Instant::now();
         let more = server.timed(Event::ExpireCycle, || store.tick(now, active));
+        server.stats.expire_cycle_ns.fetch_add(cycle.elapsed().as_nanos() as u64, Relaxed);
         server.tracking.send_invalidations();
         server.waiters.delegated.sweep(&server.replication, now);
         store.fills.visit_vacant(|db, key| server.waiters.offer_fill(&store, now, db, key));

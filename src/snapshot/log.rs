@@ -226,6 +226,7 @@ impl<'scope, 'env> Keeper<'scope, 'env> {
         let sizes = (file.bytes(), file.base_bytes);
         let before = server.log.update(|status| {
             (status.bytes, status.base_bytes) = sizes;
+            status.backlog = file.journal.backlog();
             std::mem::replace(&mut status.failure, failure.clone())
         });
         match failure {

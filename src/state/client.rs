@@ -44,6 +44,8 @@ pub struct Client {
     pub(crate) waited_ms: AtomicU64,
     /// If they may be lost: the place of the reply after that.
     pub(crate) repeated_wait: AtomicU64,
+    /// On a link from the coordinator of this process: the id there of the client whose requests arrive; otherwise 0.
+    pub(super) acts_for: AtomicU64,
     waker: Mutex<Option<Waker>>,
     killed: AtomicBool,
     left: AtomicBool,
@@ -109,6 +111,7 @@ impl Client {
             created_ms: now,
             waited_ms: AtomicU64::new(now),
             repeated_wait: AtomicU64::new(u64::MAX),
+            acts_for: AtomicU64::new(0),
             waker: Mutex::default(),
             killed: AtomicBool::new(false),
             left: AtomicBool::new(false),

@@ -33,6 +33,8 @@ pub(crate) struct LogStatus {
     /// Its size, and that after the last rewrite.
     pub(crate) bytes: u64,
     pub(crate) base_bytes: u64,
+    /// The changes that are not written yet.
+    pub(crate) backlog: crate::journal::Backlog,
     pub(crate) is_rewrite_requested: bool,
     pub(crate) rewriting_since: Option<Instant>,
     pub(crate) rewrite_duration: Option<Duration>,

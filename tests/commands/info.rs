@@ -6,20 +6,6 @@ use crate::util::{Server, Value, request, wait_for};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// Fields of redis-server 7.0 that Larder does not have, with the reason.
-const MISSING: &[(&str, &str)] = &[
-    ("how redis-server was compiled", "atomicvar_api gcc_version"),
-    (
-        "a timing wheel knows what is due, there are no rounds to time",
-        "expire_cycle_cpu_milliseconds",
-    ),
-    (
-        "calls of the system are not counted",
-        "total_reads_processed total_writes_processed io_threaded_reads_processed \
-         io_threaded_writes_processed reply_buffer_shrinks reply_buffer_expands",
-    ),
-];
-
 type Fields = BTreeMap<String, String>;
 
 fn info(server: &Server, section: &str) -> Fields {
@@ -48,14 +34,12 @@ fn fields_of_redis_server() {
     use_it(&redis);
     let theirs = info(&redis, "everything");
     assert!(theirs.len() > 150, "{theirs:?}");
-    let missing = MISSING.iter().flat_map(|(_, names)| names.split_whitespace());
-    let expected: BTreeSet<&str> = missing.collect();
     on_both(|server| {
         use_it(server);
         let ours = info(server, "everything");
         let missing: BTreeSet<&str> =
             theirs.keys().filter(|name| !ours.contains_key(*name)).map(String::as_str).collect();
-        assert_eq!(missing, expected, "fields that are missing, and those that may be");
+        assert!(missing.is_empty(), "{missing:?}");
         // Values have the same format.
         for (name, value) in &theirs {
             let Some(own) = ours.get(name) else { continue };
@@ -118,7 +102,7 @@ fn memory_adds_up() {
             full["used_memory_dataset_perc"].trim_end_matches('%').parse::<f64>().unwrap();
         assert!((percent - 100.0 * dataset as f64 / (used - startup) as f64).abs() < 0.02);
         for (bytes, more, less) in [
-            ("mem_fragmentation_bytes", "used_memory_rss", "used_memory"),
+            ("mem_fragmentation_bytes", "used_memory_rss", "allocator_allocated"),
             ("rss_overhead_bytes", "used_memory_rss", "allocator_resident"),
             ("allocator_frag_bytes", "allocator_active", "allocator_allocated"),
             ("allocator_rss_bytes", "allocator_resident", "allocator_active"),

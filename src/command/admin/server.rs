@@ -78,12 +78,14 @@ pub(crate) fn info(
     }
     let is_restricted = !cx.session.user.permissions.read_all_keys();
     let is_of_nodes = sections.iter().any(|section| info::SECTIONS_OF_NODES.contains(section));
+    let is_for_client = cx.session.in_script && cx.session.is_internal();
+    let coordinator = cx.server.own_coordinator().filter(|_| is_for_client);
+    let server = coordinator.as_deref().unwrap_or(cx.server);
+    let text = info::render_with(server, cx.server, cx.keyspace, &sections);
     let text = match (is_restricted && is_of_nodes, cx.server.role) {
-        (false, _) => info::render(cx.server, cx.keyspace, &sections),
-        (true, Role::Node) => info::concealed(&info::render(cx.server, cx.keyspace, &sections)),
-        (true, Role::Coordinator) => {
-            info::TO_CONCEAL.to_owned() + &info::render(cx.server, cx.keyspace, &sections)
-        }
+        (false, _) => text,
+        (true, Role::Node) => info::concealed(&text),
+        (true, Role::Coordinator) => info::TO_CONCEAL.to_owned() + &text,
     };
     let gap = if own.is_some() && !text.is_empty() { "\r\n" } else { "" };
     reply.verbatim(&(text + gap + own.as_deref().unwrap_or_default()));
@@ -143,7 +145,7 @@ pub(crate) fn memory_stats(
     let ratios = [
         ("dataset.percentage", 100.0 * ratio(dataset, used.saturating_sub(startup))),
         ("peak.percentage", 100.0 * ratio(used, peak)),
-        ("fragmentation", ratio(rss, used)),
+        ("fragmentation", ratio(rss, allocated.max(used))),
     ];
     let fields = [
         ("peak.allocated", peak),

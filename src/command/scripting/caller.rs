@@ -10,7 +10,7 @@ use crate::config::Setting;
 use crate::resp::{Args, Error, Output, Proto, Reply};
 use crate::script::{Flags, Host};
 use crate::spec::{Spec, flag};
-use crate::state::{Atomicity, Trial};
+use crate::state::{Atomicity, Server, Trial};
 use crate::stats::{Timestamp, WorkerStats};
 use crate::store::PrefetchStage;
 use std::ops::RangeInclusive;
@@ -39,6 +39,8 @@ pub(crate) struct ScriptHost<'c, 'a, 's> {
     cx: &'c mut Context<'a, 's>,
     index: &'static Index,
     stats: Option<&'a WorkerStats>,
+    /// The coordinator of the same `larder server`, if it has monitors.
+    monitored: Option<Arc<Server>>,
     flags: Flags,
     read_only: bool,
     /// Whether the script has written. From then on, lack of memory does not stop it.
@@ -118,7 +120,8 @@ impl<'c, 'a, 's> ScriptHost<'c, 'a, 's> {
         (cx.session.in_script, cx.session.mixes_slots) = (true, mixes_slots);
         Ok(ScriptHost {
             defers_eviction: cx.keyspace.defer_eviction(),
-            stats: worker.map(|worker| &**cx.server.stats.worker(worker)),
+            stats: worker.map(|worker| cx.server.stats.script_calls(worker)),
+            monitored: cx.server.own_coordinator().filter(|it| !it.monitors.is_empty()),
             read_only,
             flags,
             has_written: false,
@@ -238,6 +241,9 @@ impl<'c, 'a, 's> ScriptHost<'c, 'a, 's> {
         self.is_due = end.ns_since(*self.checked.get_or_insert(start)) >= LINKS_MS * 1_000_000;
         cx.record(self.stats, (found, args), end.ns_since(start), result.is_err());
         cx.server.show_from("lua", cx.session.db(), found.row, args);
+        if let Some(coordinator) = &self.monitored {
+            coordinator.show_from("lua", cx.session.db(), found.row, args);
+        }
         result
     }
 

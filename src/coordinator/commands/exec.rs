@@ -91,8 +91,9 @@ impl Coordinator {
             Err(Stop::Wait) => return call.reject_request(Error::CLUSTER_DOWN),
             Err(Stop::Fail(error)) => return call.reject_request(error),
         };
-        let is_quiet = call.session.is_quiet;
-        let choice = LinkChoice { proto: call.session.proto(), class, started: since, is_quiet };
+        let (is_quiet, client) = (call.session.is_quiet, call.session.client.id);
+        let choice =
+            LinkChoice { proto: call.session.proto(), class, started: since, is_quiet, client };
         let lanes = watching::lanes(call.session);
         if lanes.is_some_and(|lanes| lanes.epoch != self.router.routes().table().epoch()) {
             // The watched keys may have changed under another table.
@@ -196,7 +197,13 @@ struct Here<'a, 'c> {
 impl Execute for Here<'_, '_> {
     fn execute(&mut self, number: usize, found: Found) -> Result<Bytes, Error> {
         let (_, args) = &self.queue.commands[number];
-        self.coordinator.run_here(self.call, found, args.args())
+        let start = Timestamp::now();
+        let reply = self.coordinator.run_here(self.call, found, args.args());
+        let (server, ns) = (self.call.server, Timestamp::now().ns_since(start));
+        if server.may_be_slow(ns) {
+            server.note_slow(ns, found.id, args.args(), &self.call.session.client);
+        }
+        reply
     }
 
     fn executed(&mut self, number: usize, found: Found, reply: &[u8]) {

@@ -14,7 +14,6 @@ use crate::command::learn_script;
 use crate::config::Setting;
 use crate::coordinator::Coordinator;
 use crate::coordinator::backend::handshake::{Member, connect_member, exchange};
-use crate::coordinator::link::class::Class;
 use crate::coordinator::plan::Part;
 use crate::coordinator::plan::gather::Sink;
 use crate::coordinator::router::scripts::Lookup;
@@ -123,7 +122,7 @@ impl Search {
             self.router.table_changed().await;
         }
         let (proto, started) = (Proto::Resp2, Timestamp::now());
-        let choice = LinkChoice { proto, class: Class::Fast, started, is_quiet: false };
+        let choice = LinkChoice::internal(proto, started);
         let mut asked = JoinSet::new();
         let count = self.router.routes().table().nodes().len();
         for node in 0..count {

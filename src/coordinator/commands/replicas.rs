@@ -4,7 +4,6 @@
 use crate::cluster::SLOTS;
 use crate::command::{Copies, Found, is_logging};
 use crate::coordinator::Coordinator;
-use crate::coordinator::link::class::Class;
 use crate::coordinator::plan::Planned;
 use crate::coordinator::router::LinkChoice;
 use crate::resp::raw::int;
@@ -44,7 +43,7 @@ impl Coordinator {
         let words = [&b"LARDER"[..], b"PROTECTED", epoch.as_bytes()].into_iter().chain(word);
         let request = ArgsBuf::build(&words.collect::<Vec<_>>());
         let (proto, started) = (Proto::Resp2, Timestamp::now());
-        let choice = LinkChoice { proto, class: Class::Fast, started, is_quiet: false };
+        let choice = LinkChoice::internal(proto, started);
         let (mut slots, mut answers) = (0, 0);
         for answer in self.ask_nodes(&self.router, choice, &request, |node| {
             word.is_some() || table.is_protected(node)

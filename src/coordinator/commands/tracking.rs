@@ -95,12 +95,7 @@ impl Coordinator {
     /// been missed until then.
     fn adapt_links_later(&self, call: &mut Call<'_>) {
         let Some((own, request)) = self.adapt_links(call) else { return };
-        let choice = LinkChoice {
-            proto: call.session.proto(),
-            class: Class::Fast,
-            started: call.started,
-            is_quiet: false,
-        };
+        let choice = LinkChoice::internal(call.session.proto(), call.started);
         let asked = self.ask_nodes(&own, choice, &request, |_| true);
         tokio::task::spawn_local(async move {
             for answer in asked {
@@ -120,8 +115,7 @@ impl Coordinator {
         let (request, mut asked) = (ArgsBuf::build(&[b"PING"]), Vec::new());
         // The client may have read keys before HELLO changed the version.
         for proto in [Proto::Resp2, Proto::Resp3] {
-            let choice =
-                LinkChoice { proto, class: Class::Fast, started: call.started, is_quiet: false };
+            let choice = LinkChoice::internal(proto, call.started);
             let is_used = |node| own.routes().link(node, proto, Class::Fast).is_connected();
             asked.extend(self.ask_nodes(&own, choice, &request, is_used));
         }

@@ -8,6 +8,7 @@
 use crate::cluster::Epoch;
 use crate::coordinator::plan::Envelope;
 use crate::resp::{ArgsBuf, Output};
+use crate::state::reports::put_client_tag;
 use crate::stats::Timestamp;
 use std::collections::VecDeque;
 use std::task::Waker;
@@ -58,6 +59,8 @@ pub(crate) struct Queue<T> {
     queued: u64,
     /// The database that is selected after the last request, if known.
     pub(crate) db: Option<u8>,
+    /// The client that the last tag has named (`state/reports.rs`).
+    client: u64,
     /// The node is busy with a script and may refuse any SELECT, so each request has its own.
     is_busy: bool,
     /// The epoch of the last announcement, sent or queued.
@@ -76,6 +79,7 @@ impl<T> Default for Queue<T> {
             in_flight: VecDeque::new(),
             queued: 0,
             db: None,
+            client: 0,
             is_busy: false,
             epoch: Epoch::default(),
             held_back: 0,
@@ -89,13 +93,17 @@ impl<T: Receiver> Queue<T> {
     /// Appends a request. Its actual reply goes to `target`.
     pub(crate) fn push(
         &mut self,
-        Envelope { db, highest_db, preamble, is_quiet }: Envelope,
+        Envelope { db, highest_db, preamble, is_quiet, client }: Envelope,
         since: Timestamp,
         target: T,
         encode: impl FnOnce(&mut Output),
     ) {
         let (unsent, first, begin) = (self.out.len(), self.in_flight.len(), self.queued);
         let in_flight = |expected| InFlight { expected, begin, end: begin, since, db, highest_db };
+        if self.client != client {
+            self.client = client;
+            put_client_tag(self.out.buffer(), client);
+        }
         if self.db != Some(db) {
             self.db = (!self.is_busy).then_some(db);
             select(db).args().encode_into(self.out.buffer());
@@ -287,6 +295,7 @@ impl<T: Receiver> Queue<T> {
     /// `all`, also the unsent ones. The rest is as if it had just been queued for a new connection.
     pub(crate) fn fail(&mut self, all: bool) -> (VecDeque<InFlight<T>>, VecDeque<InFlight<T>>) {
         let sent = self.sent();
+        self.client = 0;
         let unsent = self.in_flight.partition_point(|request| request.begin < sent);
         let unsent = self.in_flight.split_off(unsent);
         let failed = std::mem::replace(&mut self.in_flight, unsent);

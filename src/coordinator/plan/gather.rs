@@ -30,6 +30,8 @@ pub(crate) struct Caller {
     pub(crate) started: Timestamp,
     /// CLIENT NO-TOUCH is on.
     pub(crate) is_quiet: bool,
+    /// The id of the client.
+    pub(crate) client: u64,
     stats: Arc<WorkerStats>,
 }
 
@@ -43,6 +45,7 @@ impl Caller {
             command,
             started: call.started,
             is_quiet: call.session.is_quiet,
+            client: call.session.client.id,
             stats: call.stats.clone(),
         }
     }

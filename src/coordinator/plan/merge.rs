@@ -40,7 +40,7 @@ pub(crate) enum Join {
     /// A call of SCAN at the node with this index in a fixed list.
     Cursor { node: usize, is_last: bool },
     /// SLOWLOG GET: at most `count` entries, from nodes with these addresses and numbers.
-    Slowlog { count: usize, nodes: Vec<(String, u16)> },
+    Slowlog { count: usize, nodes: Vec<(String, u16)>, is_alone: bool },
     /// A subcommand of LATENCY.
     Latency(Latency),
     /// Concatenates the texts of these nodes.
@@ -153,7 +153,9 @@ pub(crate) fn merged(join: &Join, proto: Proto, keys: &[Vec<u32>], replies: &[No
         }
         Join::Merge { merge, .. } => rules::merge(*merge, &good, proto, &mut out),
         Join::Cursor { node, is_last } => rules::cursor(*node, *is_last, &good, &mut out),
-        Join::Slowlog { count, nodes } => rules::slowlog(*count, nodes, &good, &mut out),
+        Join::Slowlog { count, nodes, is_alone } => {
+            rules::slowlog(*count, nodes, *is_alone, &good, &mut out)
+        }
         Join::Latency(how) => latency::merge(how, &good, proto, &mut out),
         Join::Texts { nodes } => latency::texts(nodes, &good, proto, &mut out),
         Join::Own { own, .. } => {

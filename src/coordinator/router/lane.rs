@@ -16,6 +16,7 @@ use crate::coordinator::backend::control::Control;
 use crate::coordinator::backend::dial::no_room;
 use crate::coordinator::backend::handshake::{Opening, connect};
 use crate::coordinator::backend::lane_pool::{Batch, LanePool, channel};
+use crate::coordinator::link::class::Class;
 use crate::coordinator::link::withholding::{await_published, pass_on};
 use crate::coordinator::plan::gather::{Gather, Sink};
 use crate::resp::Socket;
@@ -23,6 +24,7 @@ use crate::resp::{ArgsBuf, Error, Proto};
 use crate::server::descriptors::{Purpose, shortage};
 use crate::server::failure::{Failure, NodeReply};
 use crate::server::{Server, sleep};
+use crate::state::reports::put_client_tag;
 use crate::state::{HANDED_BACK, LANE, Publications};
 use crate::stats::Timestamp;
 use anyhow::{Result, anyhow, bail};
@@ -52,6 +54,8 @@ pub(crate) struct Lane {
     /// The node's index in the table.
     pub(crate) node: usize,
     asked: mpsc::Sender<Batch>,
+    /// The node belongs to the same `larder server`.
+    is_own: bool,
     /// The protocol version of the last request.
     proto: Cell<Proto>,
 }
@@ -68,7 +72,8 @@ impl Lane {
             tokio::task::spawn_local(line.run());
             asked
         });
-        Lane { node, asked, proto: Cell::new(proto) }
+        let is_own = routes.link(node, proto, Class::Fast).is_own;
+        Lane { node, asked, is_own, proto: Cell::new(proto) }
     }
 
     /// Sends requests for a database, which get `count` replies. The result is the first error, or else the last reply.
@@ -79,7 +84,22 @@ impl Lane {
         requests: &[u8],
         count: usize,
     ) -> oneshot::Receiver<NodeReply> {
+        self.ask_for(0, proto, db, requests, count)
+    }
+
+    /// Does the same for the client with this id, whom the slow log then names.
+    pub(crate) fn ask_for(
+        &self,
+        client: u64,
+        proto: Proto,
+        db: u8,
+        requests: &[u8],
+        count: usize,
+    ) -> oneshot::Receiver<NodeReply> {
         let mut out = BytesMut::new();
+        if self.is_own {
+            put_client_tag(&mut out, client);
+        }
         let turns = self.proto.replace(proto) != proto;
         if turns {
             hello(proto).args().encode_into(&mut out);

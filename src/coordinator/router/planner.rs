@@ -49,6 +49,7 @@ impl Router {
                 Stop::Fail(Error::CLUSTER_DOWN)
             });
         }
+        let is_alone = || self.server.process.is_server() && table.nodes().len() == 1;
         let planned = match found.row.route {
             Route::Local
             | Route::Coordinators(_)
@@ -93,6 +94,10 @@ impl Router {
             {
                 return Ok(Planned::Local);
             }
+            // A lone server replies like one Redis, without the address of its node.
+            Route::AllNodes(Merge::Texts | Merge::LatencyLatest) if is_alone() => {
+                Planned::Parts(vec![Part::whole(0, db, args)], Join::Whole)
+            }
             Route::AllNodes(merge) if latency::has(merge) => {
                 latency::plan(table.nodes(), db, args, merge, self.server.now_us() / 1_000_000)
             }
@@ -104,7 +109,7 @@ impl Router {
                 }
                 Planned::Parts(parts, Join::Merge { merge: Merge::AnyOk, keys: 0 })
             }
-            Route::AllNodes(merge) => plan::all_nodes(table, db, args, merge)?,
+            Route::AllNodes(merge) => plan::all_nodes(table, is_alone(), db, args, merge)?,
             Route::Cursor => plan::cursor(table, node_of, db, args)?,
             Route::LocalAndNodes(merge) => {
                 // Otherwise, the change would be applied only partly.

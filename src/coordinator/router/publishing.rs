@@ -9,7 +9,6 @@
 
 use super::{LinkChoice, Router};
 use crate::cluster::slot_of;
-use crate::coordinator::link::class::Class;
 use crate::coordinator::plan::Part;
 use crate::coordinator::plan::gather::Sink;
 use crate::resp::{ArgsBuf, Proto};
@@ -70,6 +69,6 @@ pub(crate) async fn report_losses(router: Rc<Router>, server: Arc<Server>) {
 
 fn send(router: &Router, node: usize, words: &[&[u8]], sink: Sink) {
     let started = Timestamp::now();
-    let choice = LinkChoice { proto: Proto::Resp2, class: Class::Fast, started, is_quiet: false };
+    let choice = LinkChoice::internal(Proto::Resp2, started);
     router.scatter(sink, choice, vec![Part::whole(node, 0, ArgsBuf::build(words).args())]);
 }

@@ -11,6 +11,7 @@ use crate::server::dispatch::{
     BATCH_MAX, Call, Outcome, Service, dispatch, dispatch_in_doubt, log_in_if_open, refuse_unknown,
 };
 use crate::server::metadata;
+use crate::spec::Route;
 use crate::state::ReplyMode;
 use crate::stats::Timestamp;
 
@@ -147,6 +148,7 @@ impl<S: Service> Connection<S> {
             let args = self.decoder.args(&self.input[request.at..], &request.decoded);
             let end = request.at + request.decoded.length;
             if args.is_empty() {
+                self.session.take_client_tag(&self.input[request.at..end]);
                 if self.session.reply_mode == ReplyMode::SkipNext {
                     // In Redis an empty request counts as the one whose reply is skipped.
                     self.session.reply_mode = ReplyMode::On;
@@ -205,6 +207,16 @@ impl<S: Service> Connection<S> {
                         requests.nth(count - 1);
                         continue;
                     }
+                }
+                // A coordinator has done its own share of a command like INFO, and nodes do not log theirs.
+                (Outcome::Pending | Outcome::UnderWay, Some(found))
+                    if (is_exact || matches!(found.row.route, Route::LocalAndNodes(_)))
+                        && progress.untimed == 0
+                        && server.store.is_none() =>
+                {
+                    let began = std::mem::replace(&mut progress.end, Timestamp::now());
+                    let ns = progress.end.ns_since(began);
+                    server.note_slow(ns, found.id, args, &self.session.client);
                 }
                 _ if progress.untimed > 0 => {
                     self.read_clock(worker, batch, progress, false);

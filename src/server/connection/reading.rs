@@ -191,6 +191,7 @@ impl<S: Service> Connection<S> {
             match read {
                 Ok(read) => {
                     add(&self.stats.net_in, read as u64);
+                    add(&self.stats.reads, 1);
                     return Poll::Ready(Ok(read));
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
@@ -226,6 +227,7 @@ impl<S: Service> Connection<S> {
                 Err(error) => return Poll::Ready(Err(error)),
                 Ok(read) => {
                     add(&self.stats.net_in, read as u64);
+                    add(&self.stats.reads, 1);
                     return Poll::Ready(Ok(read));
                 }
             }

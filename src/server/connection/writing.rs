@@ -165,6 +165,7 @@ impl<S: Service> Connection<S> {
                 }
             }
             add(&self.stats.net_out, written as u64);
+            add(&self.stats.writes, 1);
             if replies.ready.len() > held {
                 if left == 0 {
                     let yielded = std::pin::pin!(tokio::task::yield_now()).poll(cx);

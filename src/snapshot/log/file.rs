@@ -44,7 +44,7 @@ impl std::fmt::Display for Outdated {
 pub(super) struct LogFile {
     file: File,
     writer: Writer<BufWriter<File>>,
-    journal: journal::Reader,
+    pub(super) journal: journal::Reader,
     block: Vec<u8>,
     /// The libraries as of the last round, and what that says about them.
     libraries: Option<(LibraryList, Vec<Notice>)>,

@@ -113,10 +113,11 @@ impl Coordinator {
         let with_text = scripts::prepare(call.server, (link, true), (found, args), script);
         let args = with_text.as_ref().map_or(args, ArgsBuf::args);
         let rules = carried(call.session, found).unwrap_or_default();
-        let envelope = Envelope { is_quiet: call.session.is_quiet, ..Envelope::single(db) };
+        let envelope = Envelope::of(call.session);
         let target = Target::Other(tried);
         link.send(envelope, call.started, target, |out| encode(out, follows, rules, args));
-        Outcome::Pending
+        // Otherwise, monitors would see the client's next request before the calls of this script.
+        if call.server.monitors.is_empty() { Outcome::Pending } else { Outcome::UnderWay }
     }
 }
 

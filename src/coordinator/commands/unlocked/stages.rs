@@ -144,9 +144,10 @@ impl Sender {
             && let Some(lane) = self.lane_to(part)
         {
             let count = part.preamble + 1;
+            let LinkChoice { proto, client, .. } = self.choice;
             gather(
                 self.sink(),
-                vec![lane.ask(self.choice.proto, part.db, part.request.as_bytes(), count)],
+                vec![lane.ask_for(client, proto, part.db, part.request.as_bytes(), count)],
             );
             return Some(numbers);
         }

@@ -9,7 +9,7 @@ use bytes::{Bytes, BytesMut};
 use std::collections::HashMap;
 
 /// Fields that are summed over the nodes.
-const SUMS: [&str; 26] = [
+const SUMS: &[&str] = &[
     "used_memory",
     "used_memory_peak",
     "used_memory_dataset",
@@ -21,6 +21,12 @@ const SUMS: [&str; 26] = [
     "current_save_keys_total",
     "rdb_last_load_keys_loaded",
     "current_save_keys_processed",
+    "aof_current_size",
+    "aof_base_size",
+    "aof_buffer_length",
+    "aof_pending_bio_fsync",
+    "aof_delayed_fsync",
+    "expire_cycle_cpu_milliseconds",
     "expired_keys",
     "expired_subkeys",
     "evicted_keys",
@@ -153,6 +159,7 @@ fn own_sections(own: &str, nodes: &[(&String, Fields)]) -> String {
             "rdb_bgsave_in_progress"
             | "aof_rewrite_in_progress"
             | "aof_rewrite_scheduled"
+            | "aof_pending_rewrite"
             | "aof_rewrites"
             | "aof_rewrites_consecutive_failures"
             | "aof_last_rewrite_time_sec"
@@ -171,8 +178,10 @@ fn own_sections(own: &str, nodes: &[(&String, Fields)]) -> String {
                 let of_nodes = nodes.iter().map(|(_, fields)| number(fields, name));
                 of_nodes.fold(own, u64::saturating_add).to_string()
             }
-            "mem_fragmentation_ratio" => format!("{:.2}", ratio("used_memory_rss", "used_memory")),
-            "mem_fragmentation_bytes" => difference("used_memory_rss", "used_memory"),
+            "mem_fragmentation_ratio" => {
+                format!("{:.2}", ratio("used_memory_rss", "allocator_allocated"))
+            }
+            "mem_fragmentation_bytes" => difference("used_memory_rss", "allocator_allocated"),
             "allocator_frag_bytes" => difference("allocator_active", "allocator_allocated"),
             "allocator_rss_bytes" => difference("allocator_resident", "allocator_active"),
             "rss_overhead_bytes" => difference("used_memory_rss", "allocator_resident"),

@@ -226,7 +226,7 @@ fn fields(replies: &[Bytes], proto: Proto, out: &mut BytesMut) -> Option<()> {
                 reply.double(100.0 * ratio(b"total.allocated", b"peak.allocated"));
             }
             (b"fragmentation", _) => {
-                reply.double(divide(rss, of(b"total.allocated")));
+                reply.double(divide(rss, of(b"allocator.allocated").max(of(b"total.allocated"))));
             }
             (_, sum) => reply.int((*sum)?),
         }
@@ -268,10 +268,11 @@ fn slowlog_limit(replies: &[Bytes]) -> Option<usize> {
 }
 
 /// SLOWLOG GET: the newest `count` entries of all nodes, with unique and stable ids. Client names are followed by the
-/// node. The second half of the replies are the limits.
+/// node. A server that `is_alone` keeps ids and names as they are. The second half of the replies are the limits.
 pub(super) fn slowlog(
     count: usize,
     nodes: &[(String, u16)],
+    is_alone: bool,
     replies: &[Bytes],
     out: &mut BytesMut,
 ) -> Option<()> {
@@ -295,12 +296,14 @@ pub(super) fn slowlog(
     header(out, b'*', entries.len() as i64);
     for (_, id, (node, number), time, us, args, addr, name) in entries {
         header(out, b'*', 6);
-        header(out, b':', id.checked_mul(NODES_MAX as i64)?.checked_add(i64::from(*number))?);
+        let unique = id.checked_mul(NODES_MAX as i64)?.checked_add(i64::from(*number))?;
+        header(out, b':', if is_alone { id } else { unique });
         header(out, b':', time);
         header(out, b':', us);
         out.extend_from_slice(args);
         out.extend_from_slice(addr);
-        put_bulk(out, &[name, b"@", node.as_bytes()].concat());
+        let with_node = [name, b"@", node.as_bytes()].concat();
+        put_bulk(out, if is_alone { name } else { &with_node });
     }
     Some(())
 }
@@ -461,7 +464,7 @@ mod tests {
             let second = node(&[entry(7, 30, ":30000005\r\n"), entry(6, 20, "")]);
             let replies = [first, second, limit(limits[0]), limit(limits[1])];
             let mut out = BytesMut::new();
-            slowlog(count, &nodes, &replies, &mut out).unwrap();
+            slowlog(count, &nodes, false, &replies, &mut out).unwrap();
             String::from_utf8(out.to_vec()).unwrap()
         };
         let all = run(usize::MAX, [10, 10]);

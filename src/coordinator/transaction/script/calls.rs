@@ -13,6 +13,7 @@ use crate::resp::{Args, ArgsBuf, Error, Output, Proto, Reply};
 use crate::script::Flags;
 use crate::server::{Client, Server, Session};
 use crate::state::User;
+use crate::stats::Timestamp;
 use crate::store::Keyspace;
 use bytes::Bytes;
 use std::sync::Arc;
@@ -94,6 +95,7 @@ impl<'a> Calls<'a> {
         self.mode.proto = proto;
         // Long replies would pile up.
         let when = if found.row.is_reply_short(args) { when } else { When::Now };
+        let start = Timestamp::now();
         let reply = match found.row.route {
             Route::LocalAndNodes(_) => self.execute_everywhere(txn, found, args).await?,
             _ => match command::submit(txn, (found, args), self.mode, when).await? {
@@ -102,6 +104,15 @@ impl<'a> Calls<'a> {
                 _ => self.execute_here(found, args),
             },
         };
+        if self.server.process.is_server() {
+            let (ns, failed) = (Timestamp::now().ns_since(start), reply.starts_with(b"-"));
+            self.server.stats.script_calls(txn.router.worker).executed(
+                found.id,
+                1,
+                ns,
+                failed.into(),
+            );
+        }
         if !self.server.monitors.is_empty() {
             let call = args.to_owned();
             self.unshown_bytes += call.memory();

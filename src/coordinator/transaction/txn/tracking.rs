@@ -55,7 +55,7 @@ impl Txn {
             return Ok(());
         };
         let (proto, started) = (link.proto, Timestamp::now());
-        let choice = LinkChoice { proto, class: Class::Fast, started, is_quiet: false };
+        let choice = LinkChoice::internal(proto, started);
         let (sender, receiver) = oneshot::channel();
         let part = Part::whole(node, 0, ArgsBuf::build(&[b"CLIENT", b"ID"]).args());
         own.scatter(Sink::Task(Some(sender)), choice, vec![part]);

@@ -1,0 +1,112 @@
+//! Makes the members of `larder server` report as one Redis.
+//!
+//! The coordinator knows the clients, but a node executes their commands and scripts. So a node shows the calls of scripts
+//! to the coordinator's monitors, and both members write to the node's slow log: each the commands that are its job.
+//!
+//! Many clients share a link. To let the slow log name the right one, a link to a node of the same process carries a
+//! *client tag* whenever the client changes: `*-ID\r\n`. In RESP, a negative length is an empty request, which gets no
+//! reply. That is much cheaper than a command, and cannot disturb the order of replies.
+
+use super::{Client, Server, Session};
+use crate::config::Setting;
+use crate::resp::{Args, parse_int};
+use crate::spec::{Entry, Route, flag};
+use crate::stats::{Event, now_us};
+use bytes::BytesMut;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+/// Appends the tag of the client with this id. The id 0 stands for the coordinator itself.
+pub(crate) fn put_client_tag(out: &mut BytesMut, id: u64) {
+    out.extend_from_slice(b"*");
+    out.extend_from_slice(itoa::Buffer::new().format(-(id as i64)).as_bytes());
+    out.extend_from_slice(b"\r\n");
+}
+
+impl Session {
+    /// Reads an empty request as a client tag, if a member of the cluster has sent it.
+    pub(crate) fn take_client_tag(&self, request: &[u8]) {
+        if self.is_internal() {
+            let id = request.trim_ascii_end().strip_prefix(b"*-").and_then(parse_int);
+            self.client.acts_for.store(id.unwrap_or(0) as u64, Relaxed);
+        }
+    }
+}
+
+impl Server {
+    /// Returns the coordinator of this process, if this is a node of `larder server`.
+    pub(crate) fn own_coordinator(&self) -> Option<Arc<Server>> {
+        (self.process.is_server() && self.store.is_some()).then(|| self.process.coordinator())?
+    }
+
+    /// Returns the nodes of this process that are no standbys, if this is the coordinator of `larder server`.
+    pub(crate) fn own_primaries(&self) -> Vec<Arc<Server>> {
+        let Some(cluster) = self.cluster_handle() else { return Vec::new() };
+        if !self.process.is_server() || self.store.is_some() {
+            return Vec::new();
+        }
+        let (routes, mut nodes) = (cluster.routes.borrow().clone(), self.process.nodes());
+        let is_routed = |id| (0..routes.nodes().len()).any(|at| routes.node(at).id == Some(id));
+        nodes.retain(|node| node.member().is_some_and(|member| is_routed(member.id)));
+        nodes
+    }
+
+    /// Records a command for SLOWLOG and LATENCY, if it took long enough.
+    pub(crate) fn note_slow(&self, ns: u64, command: u16, args: Args<'_>, client: &Client) {
+        let entry = &self.commands[usize::from(command)];
+        if self.store.is_none() {
+            // Another coordinator is only known as one after its login, whose commands have these flags.
+            let is_internal = client.connection_state.is_coordinator()
+                || entry.spec.has(flag::ADMIN | flag::NO_AUTH);
+            if !is_forwarded(entry.spec.route)
+                && !is_internal
+                && let Some(node) = self.own_primaries().first()
+            {
+                node.log_if_slow(ns, entry, args, client);
+            }
+            return;
+        }
+        if !self.process.is_server() {
+            self.log_if_slow(ns, entry, entry.spec.unwrapped(args), client);
+        } else if let Some(args) = request_of_client(entry, args) {
+            let id = client.acts_for.load(Relaxed);
+            let real = self.own_coordinator().and_then(|coordinator| coordinator.clients.find(id));
+            self.log_if_slow(ns, entry, args, real.as_deref().unwrap_or(client));
+        }
+        if self.is_event(ns) {
+            let is_fast = entry.spec.has(flag::FAST);
+            self.note_event(if is_fast { Event::FastCommand } else { Event::Command }, ns);
+        }
+    }
+
+    fn log_if_slow(&self, ns: u64, entry: &Entry, args: Args<'_>, client: &Client) {
+        let least = self.config.number_of(Setting::SlowlogLogSlowerThan) as i64;
+        let us = ns / 1000;
+        if least >= 0 && us >= least as u64 {
+            let most = self.config.number_of(Setting::SlowlogMaxLen) as usize;
+            self.slowlog.note(
+                most,
+                (us, now_us()),
+                entry.spec,
+                args,
+                (&client.addr, client.name()),
+            );
+        }
+    }
+}
+
+/// Returns whether a coordinator leaves the execution of such a command to nodes.
+fn is_forwarded(route: Route) -> bool {
+    use Route::{AllNodes, Channel, Combine, Cursor, OneSlot, Split};
+    matches!(route, OneSlot | Split(_) | Combine | AllNodes(_) | Cursor | Channel)
+}
+
+/// Returns the client's request within one that a node has executed. Returns `None` for what members send for their own
+/// purposes, such as heartbeats and SELECT, and for what the coordinator logs itself.
+fn request_of_client<'a>(entry: &Entry, args: Args<'a>) -> Option<Args<'a>> {
+    match entry.full_name.strip_prefix("larder|") {
+        None => is_forwarded(entry.spec.route).then_some(args),
+        Some("scan") => Some(args.inner(1)),
+        Some(_) => entry.spec.wraps_script().then(|| entry.spec.unwrapped(args)),
+    }
+}
