@@ -1,5 +1,5 @@
-//! Every command with its options and errors. Each case is written once and run four times: against a node and against
-//! a coordinator over three nodes, in RESP2 and in RESP3.
+//! Every command with its options and errors. Each case is written once and run against a lone `larder server`, a
+//! node, and a coordinator over three nodes, in RESP2 and in RESP3.
 //!
 //! With `LARDER_TEST_ORACLE=1` the same cases run against a redis-server 7.0 instead, to check that they expect the
 //! replies of Redis, except those that `tests/needs.txt` marks with `larder`.
@@ -76,6 +76,7 @@ use std::sync::OnceLock;
 /// The kind of server that a case runs against.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum Role {
+    Server,
     Node,
     Coordinator,
 }
@@ -105,16 +106,19 @@ impl Target {
     fn start(role: Role, args: &[&str]) -> Target {
         match role {
             _ if oracle() => Target::One(Server::redis(args)),
+            Role::Server => Target::One(Server::lone(args)),
             Role::Node => Target::One(Server::node(args)),
             Role::Coordinator => Target::Many(Cluster::start(args)),
         }
     }
 
     fn shared(role: Role) -> &'static Target {
+        static SERVER: OnceLock<Target> = OnceLock::new();
         static NODE: OnceLock<Target> = OnceLock::new();
         static COORDINATOR: OnceLock<Target> = OnceLock::new();
         match role {
             Role::Coordinator if !oracle() => &COORDINATOR,
+            Role::Server if !oracle() => &SERVER,
             _ => &NODE,
         }
         .get_or_init(|| Target::start(role, &[]))
@@ -155,9 +159,11 @@ fn run_shared(role: Role, name: &str, case: Case) {
 }
 
 /// Runs a case on servers of its own, because it affects all keys or settings. Each protocol gets new ones, since a
-/// server may notice late that the clients of the other run have left.
+/// server may notice late that the clients of the other run have left. These cases are the slow ones, so only
+/// `larder server`, which consists of the other two roles, runs them in both protocols.
 fn run_private(role: Role, name: &str, case: Case) {
-    for proto in [2, 3] {
+    let first = if role == Role::Server || oracle() { 2 } else { 3 };
+    for proto in first..=3 {
         run(Target::start(role, &[]).server(), role, proto, name, case);
     }
 }
@@ -345,11 +351,13 @@ const NOT_FLOAT: &str = "ERR value is not a valid float";
 const SYNTAX: &str = "ERR syntax error";
 const WRONG_TYPE: &str = "WRONGTYPE Operation against a key holding the wrong kind of value";
 
-/// Defines two tests for each case function: `node::NAME` and `coordinator::NAME`. Cases that apply to one role follow
-/// the others: `cases!(run_shared: a, b; node: c; coordinator: d)`.
+/// Defines three tests for each case function: `server::NAME`, `node::NAME` and `coordinator::NAME`. Cases that apply
+/// to fewer roles follow the others: `cases!(run_shared: a, b; lone: c; node: d; coordinator: e)`, where `lone` stands
+/// for the server and the node.
 macro_rules! cases {
-    ($run:ident: $($both:ident),* $(,)? $(; node: $($node:ident),+)? $(; coordinator: $($coordinator:ident),+)?) => {
-        crate::commands::cases!(@ $run node Node $($both)* $($($node)+)?);
+    ($run:ident: $($both:ident),* $(,)? $(; lone: $($lone:ident),+)? $(; node: $($node:ident),+)? $(; coordinator: $($coordinator:ident),+)?) => {
+        crate::commands::cases!(@ $run server Server $($both)* $($($lone)+)?);
+        crate::commands::cases!(@ $run node Node $($both)* $($($lone)+)? $($($node)+)?);
         crate::commands::cases!(@ $run coordinator Coordinator $($both)* $($($coordinator)+)?);
     };
     (@ $run:ident $module:ident $role:ident $($name:ident)*) => {

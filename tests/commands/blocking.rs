@@ -123,7 +123,7 @@ fn keep_their_turn(cx: &mut Cx) {
             conn.cmd(&format!("RPUSH {b} 2"));
             let got = waiting[0].try_read(Duration::from_secs(10));
             cx.check(got == Some(bulks(&[&b, "2"])), "BLPOP", got);
-        } else if cx.role == Role::Node {
+        } else if cx.role != Role::Coordinator {
             // A node serves its blocked client before the next request.
             let got = waiting[0].read();
             cx.check(got == bulks(&[&a, "1"]), "BLPOP", got);
@@ -147,7 +147,7 @@ fn served_apart(cx: &mut Cx) {
     let mut elsewhere = begin_in(cx, 3, "BLPOP {t}a 0");
     let mut lists: Vec<Conn> = (0..3).map(|_| begin(cx, "BRPOP {t}a 0")).collect();
     let mut elsewhere_too = begin_in(cx, 3, "BZPOPMAX {t}a 0");
-    if cx.role == Role::Node {
+    if cx.role != Role::Coordinator {
         cx.int("LPUSH {t}a 1 2", 2);
         cx.int("LPUSH {t}a 3", 1);
     }

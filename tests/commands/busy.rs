@@ -7,7 +7,7 @@ use crate::util::{Conn, request, wait_for};
 use std::time::{Duration, Instant};
 
 cases!(run_private: flushed, without_memory, nested_calls, empty_strings, busy, busy_after_writing;
-    node: too_much_memory, too_much_text; coordinator: others_slots);
+    lone: too_much_memory, too_much_text; coordinator: others_slots);
 
 fn flushed(cx: &mut Cx) {
     let digest = cx.conn.args(&[b"SCRIPT", b"LOAD", b"return 1"]).text();
@@ -188,7 +188,7 @@ fn busy_after_writing(cx: &mut Cx) {
     let got = runs.read();
     cx.check(got == Value::Int(7), "a script that takes long", got);
     cx.bulk("GET {t}a", "1");
-    if (cx.role, cx.proto) != (Role::Node, 3) {
+    if cx.role == Role::Coordinator || cx.proto != 3 {
         return;
     }
     let mut runs = begin(cx, "redis.call('set',KEYS[1],2) while true do end");

@@ -71,7 +71,7 @@ fn classes(cx: &mut Cx) {
         "KEq",
         &refusal,
     );
-    if cx.role == Role::Node {
+    if cx.role != Role::Coordinator {
         let started = cx.fresh(&["--notify-keyspace-events", "KEA"]);
         let got = started.server().conn().cmd("CONFIG GET notify-keyspace-events");
         cx.check(got.items()[1] == super::bulk("AKE"), "--notify-keyspace-events", got);
@@ -180,7 +180,7 @@ fn lists(cx: &mut Cx) {
         assert!(Instant::now() < deadline, "it does not wait");
     }
     std::thread::sleep(Duration::from_millis(50));
-    if cx.role == Role::Node {
+    if cx.role != Role::Coordinator {
         let want = ["new queue", "rpush queue", "lpop queue", "del queue"];
         tells(cx, &mut conn, "RPUSH {t}queue x", &want);
         waiting.read();

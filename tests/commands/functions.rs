@@ -3,7 +3,7 @@
 use super::scripts::without_digest;
 use super::{Cx, NOT_INT, Role, Value, array, bulk, cases, simple};
 
-cases!(run_private: called, loading, listed, dumped, read_only, busy, of_other_servers; node: without_memory);
+cases!(run_private: called, loading, listed, dumped, read_only, busy, of_other_servers; lone: without_memory);
 
 const LIBRARY: &str = "#!lua name=mylib\n\
     redis.register_function('put', function(keys, args) return redis.call('set', keys[1], args[1]) end)\n\
@@ -200,7 +200,7 @@ fn busy(cx: &mut Cx) {
 /// The commands with which a coordinator sends libraries to a node.
 fn of_other_servers(cx: &mut Cx) {
     cx.arity("larder|digest", &["LARDER DIGEST"]);
-    if cx.role == Role::Coordinator {
+    if cx.role != Role::Node {
         let wrong = "ERR this server is a coordinator, not a node";
         return cx.errors(wrong, &["LARDER DIGEST 0", "LARDER LIBRARIES"]);
     }

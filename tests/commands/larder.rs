@@ -243,7 +243,7 @@ fn links(cx: &mut Cx) {
             let no_lease = "TRYAGAIN this coordinator has no lease: LARDER ALIVE comes first";
             cx.error("LARDER LINK name link 1", no_lease);
         }
-        Role::Coordinator => {
+        Role::Server | Role::Coordinator => {
             let wrong = "ERR this server is a coordinator, not a node";
             cx.errors(wrong, &["LARDER ALIVE name 0 1000", "LARDER LINK name link 1"]);
         }
@@ -266,7 +266,9 @@ fn links(cx: &mut Cx) {
             let far = "ERR the coordinator speaks link protocol 3 to 4, this server 1: upgrade one step at a time";
             cx.error(&format!("LARDER CHALLENGE 3-4 coordinator node {nonce}"), far);
         }
-        Role::Coordinator => cx.error(&challenge, "ERR this server is a coordinator, not a node"),
+        Role::Server | Role::Coordinator => {
+            cx.error(&challenge, "ERR this server is a coordinator, not a node")
+        }
     }
     cx.arity("larder|challenge", &["LARDER CHALLENGE", "LARDER CHALLENGE 1"]);
     cx.arity("larder|prove", &["LARDER PROVE"]);

@@ -11,7 +11,7 @@ fn diagnosis(cx: &mut Cx) -> String {
     let right = matches!((&reply, cx.proto), (Value::Verbatim(..), 3) | (Value::Bulk(_), 2));
     cx.check(right, "MEMORY DOCTOR's type", &reply);
     let text = reply.text();
-    if cx.role == Role::Node {
+    if cx.role != Role::Coordinator {
         return text;
     }
     let nodes: Vec<&str> = text.split("# 127.0.0.1:").collect();

@@ -107,11 +107,11 @@ fn refusals(cx: &mut Cx) {
     let got = shown(cx, &mut monitor);
     // A coordinator also shows the command that it sends to its nodes, which refuse it.
     let right = match cx.role {
-        Role::Node => got == want,
+        Role::Server | Role::Node => got == want,
         Role::Coordinator => got.len() == 3 && got[1..] == want,
     };
     cx.check(right, "lines", &got);
-    if cx.role == Role::Node {
+    if cx.role != Role::Coordinator {
         let stats = cx.get("INFO commandstats").text();
         let set = stats.lines().find(|line| line.starts_with("cmdstat_set:")).unwrap_or_default();
         let right = set.contains("calls=1,") && set.contains("rejected_calls=1,failed_calls=0");

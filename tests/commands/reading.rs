@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::time::{Duration, Instant};
 
 cases!(run_shared: in_order, errors, deliveries, waiting, waiting_in_groups, waiting_consumers, ends_of_waiting,
-    nothing_is_lost; node: woken_by_several, woken_once);
+    nothing_is_lost; lone: woken_by_several, woken_once);
 
 const NAMES: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
 const ALL: &str = "STREAMS {p}a {p}b {p}c {p}d {p}e {p}f";
@@ -132,7 +132,7 @@ fn deliveries(cx: &mut Cx) {
     let none = "NOGROUP No such key '{p}b' or consumer group 'g' in XREADGROUP with GROUP option";
     cx.errors(none, &[line, "XREADGROUP GROUP g ann STREAMS {p}a {p}b 9 9"]);
     cx.ok("XGROUP CREATE {p}b g $ MKSTREAM");
-    if cx.role == Role::Node {
+    if cx.role != Role::Coordinator {
         cx.expect(line, delivered);
     }
     cx.nil_array(line);

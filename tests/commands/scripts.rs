@@ -6,7 +6,7 @@ use crate::util::wait_for;
 use std::time::Duration;
 
 cases!(run_shared: results, typed_results, errors, calls, replies_in_resp3, keys, digests, headers, read_only,
-    in_transactions, who_waits_is_served, time_stands_still, arguments, fresh_tables; node: monitored);
+    in_transactions, who_waits_is_served, time_stands_still, arguments, fresh_tables; lone: monitored);
 
 /// Runs a script with keys, which may contain `{t}`, and arguments.
 pub(super) fn eval(cx: &mut Cx, script: &str, keys: &[&str], args: &[&str]) -> Value {
@@ -323,7 +323,7 @@ fn sha1(cx: &mut Cx, text: &str) -> String {
 fn headers(cx: &mut Cx) {
     let error = |text: &str| Value::Error(text.to_owned());
     let no_cluster = match cx.role {
-        Role::Node => Value::Int(1),
+        Role::Server | Role::Node => Value::Int(1),
         Role::Coordinator => error("ERR Can not run script on cluster, 'no-cluster' flag is set."),
     };
     expect(

@@ -64,7 +64,7 @@ fn entries(cx: &mut Cx) {
         // node.
         let named = match cx.role {
             Role::Coordinator => name.text().starts_with("larder-coordinator@127.0.0.1:"),
-            Role::Node => name.text() == "tester",
+            Role::Server | Role::Node => name.text() == "tester",
         };
         cx.check(named, "the client's name", name);
     }
@@ -132,7 +132,7 @@ fn what_is_kept(cx: &mut Cx) {
     let auth = args("AUTH");
     // A coordinator executes AUTH itself, and its log only has the commands of its nodes.
     let right = match (cx.role, &auth) {
-        (Role::Node, Some(words)) => words[1..] == ["(redacted)", "(redacted)"],
+        (Role::Server | Role::Node, Some(words)) => words[1..] == ["(redacted)", "(redacted)"],
         (role, None) => role == Role::Coordinator,
         _ => false,
     };

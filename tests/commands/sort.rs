@@ -134,7 +134,7 @@ fn errors(cx: &mut Cx) {
 /// A coordinator only sorts by keys whose hash tag puts them in the slot of the list.
 fn keys_of_other_slots(cx: &mut Cx) {
     cx.int("RPUSH {t}l 1", 1);
-    if cx.role == Role::Node || oracle() {
+    if cx.role != Role::Coordinator || oracle() {
         cx.expect("SORT {t}l BY w_* GET # GET {p}*", array([bulk("1"), Value::Null]));
         return;
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 cases!(run_private: changes, blocked_reads, no_changes, reads, several_nodes, own_changes, beginnings, another_protocol,
     redirects, flushes, transactions, within_transactions, expiry_and_eviction, descriptions, refusals;
-    node: expiry_during_own_script, many_keys);
+    lone: expiry_during_own_script, many_keys);
 
 /// Returns a connection with tracking enabled.
 pub fn tracking(cx: &mut Cx, options: &str) -> Conn {
@@ -33,7 +33,7 @@ pub fn told(cx: &mut Cx, conn: &mut Conn, line: &str, keys: &[&str]) {
 /// Expects that a connection has no message: its next reply is that to PING. With a coordinator, those that
 /// another client redirects to it arrive independently of replies, so wait for them first.
 pub fn told_nothing(cx: &mut Cx, conn: &mut Conn, line: &str) {
-    if cx.role == Role::Coordinator {
+    if cx.role != Role::Node {
         std::thread::sleep(Duration::from_millis(30));
     }
     let got = conn.cmd("PING");
@@ -89,7 +89,7 @@ fn blocked_reads(cx: &mut Cx) {
     told_nothing(cx, &mut conn, "XREAD BLOCK that does not wait");
     cx.get("XADD {t}full 2-1 f 1");
     told(cx, &mut conn, "XADD", &["{t}full"]);
-    if cx.role == Role::Coordinator {
+    if cx.role != Role::Node {
         // An invalidation may overtake the reply of a read that waits, so the stream is invalidated, but no other key.
         conn.cmd(&cx.key("XREAD BLOCK 10 STREAMS {t}s 0"));
         return told(cx, &mut conn, "XREAD BLOCK", &["{t}s"]);
@@ -266,7 +266,7 @@ fn flushes(cx: &mut Cx) {
         let got = conn.read();
         cx.check(got == invalidation(Value::Null), flush, got);
     }
-    if cx.role == Role::Node && !oracle() {
+    if cx.role != Role::Coordinator && !oracle() {
         // With NOLOOP, changes by the client itself are also ignored after its own flush.
         let mut conn = tracking(cx, "NOLOOP");
         for line in ["MULTI", "FLUSHALL", "GET {t}a", "SET {t}a 1"] {
@@ -289,7 +289,7 @@ fn transactions(cx: &mut Cx) {
     for line in ["WATCH {t}b", "MULTI", "GET {t}a", "EXEC"] {
         conn.cmd(&cx.key(line));
     }
-    if cx.role == Role::Coordinator {
+    if cx.role != Role::Node {
         // A client that uses WATCH has its own links to the nodes, whose reads are not tracked. So all keys are
         // invalidated.
         let got = conn.read();
@@ -314,7 +314,7 @@ fn within_transactions(cx: &mut Cx) {
         let got = conn.cmd("EXEC");
         let is_read = matches!(&got, Value::Array(all) if all.last() == Some(&bulk("1")));
         cx.check(is_read, &on, got);
-        if told_of && cx.role == Role::Coordinator {
+        if told_of && cx.role != Role::Node {
             // The nodes have executed their part before tracking was enabled, so all keys are invalidated.
             let got = conn.read();
             cx.check(got == invalidation(Value::Null), &on, got);
@@ -337,7 +337,7 @@ fn within_transactions(cx: &mut Cx) {
     for line in ["MULTI", "CLIENT TRACKING ON BCAST PREFIX {t}", "EXEC"] {
         conn.cmd(&cx.key(line));
     }
-    if cx.role == Role::Coordinator {
+    if cx.role != Role::Node {
         let got = conn.read();
         cx.check(got == invalidation(Value::Null), "BCAST", got);
     }
