@@ -77,8 +77,7 @@ impl Server {
     pub fn lone(args: &[&str]) -> Server {
         let [high, low] = free_port().to_be_bytes();
         let host = format!("127.{high}.{low}.1");
-        let mut command =
-            larder(&["server", "--bind", &host, "--port", "7379", "--metrics", "no"]);
+        let mut command = larder(&["server", "--bind", &host, "--port", "7379", "--metrics", "no"]);
         command.args(args).env("LARDER_ENABLE_DEBUG_COMMAND", "yes").envs(PATIENT);
         let (mut server, lines) = Server::launch(&mut command);
         server.wait_ready(&lines, &format!("{host}:7379"));

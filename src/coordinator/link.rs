@@ -125,9 +125,7 @@ impl Link {
     ) -> Rc<Self> {
         let is_late = tracker.as_ref().is_some_and(|tracker| tracker.is_complete.get());
         let wire = Wire::new(control.server.clone(), stats, tracker);
-        let process = &control.server.process;
-        let is_own = process.is_server()
-            && process.nodes().iter().any(|node| node.member().map(|it| it.id) == control.id);
+        let is_own = control.is_own();
         Rc::new(Link {
             is_own,
             control,

@@ -369,7 +369,7 @@ fn log_fields(server: &Server, out: &mut String) -> Written {
         writeln!(out, "aof_pending_rewrite:{}\r", u8::from(is_scheduled))?;
         writeln!(out, "aof_buffer_length:{}\r", status.backlog.bytes())?;
         let awaits_sync = status.is_open
-            && SyncPolicy::of(&server.config) != SyncPolicy::Never
+            && SyncPolicy::Never != server.config.choice_of(Setting::Appendfsync)
             && !server.log.is_synced();
         writeln!(out, "aof_pending_bio_fsync:{}\r", u8::from(awaits_sync))?;
         writeln!(out, "aof_delayed_fsync:{}\r", status.delays)?;

@@ -11,7 +11,7 @@ use crate::cluster::SLOTS;
 use crate::inspect::replication::is_standby;
 use crate::report::{Pair, Standbys, Statistics, Transactions};
 use crate::server::{Role, Server};
-use libp2p::futures::future::join_all;
+use futures_util::future::join_all;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

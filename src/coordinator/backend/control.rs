@@ -145,6 +145,12 @@ impl Control {
         &self.server.run_id
     }
 
+    /// Returns whether the node belongs to the same `larder server`.
+    pub(crate) fn is_own(&self) -> bool {
+        let process = &self.server.process;
+        process.is_server() && self.id.is_some_and(|id| process.has_member(id))
+    }
+
     /// Returns the node at the other end.
     pub(crate) fn node(&self) -> Node<'_> {
         Node { addr: &self.addr, id: self.id }
@@ -413,8 +419,7 @@ impl Control {
             worker: self.worker.clone(),
         });
         *self.lag() = Lag::default();
-        let process = &self.server.process;
-        let is_own = process.is_server() && self.id.is_some_and(|id| process.has_member(id));
+        let is_own = self.is_own();
         while !self.is_abandoned() {
             let patience = if is_own { OWN_PATIENCE } else { self.patience() };
             let words = [heard.to_string(), patience.as_millis().to_string()];
