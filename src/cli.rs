@@ -20,12 +20,14 @@ mod variables;
 pub use commands::command;
 pub use failure::{failed, refused};
 
-use crate::client::{self, cluster, leave, rebalance, stats, voters};
+use crate::client::{self, stats};
 use crate::config::Misuse;
 use crate::config_file::{FILE, Location};
 use crate::logging::{self, print_line};
 use crate::membership::ClusterKey;
 use crate::process;
+use crate::tools;
+use crate::tools::cluster::{leave, rebalance, status, voters};
 use anyhow::{Context, Result, bail};
 use clap::ArgMatches;
 use options::text;
@@ -92,7 +94,7 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode> {
             Some(("keygen", matches)) => keygen(matches.get_one::<String>("file")),
             Some(("status", matches)) => {
                 let login = login_options(matches)?;
-                cluster::run(&login, matches.get_flag("json"))
+                status::run(&login, matches.get_flag("json"))
             }
             Some(("leave", matches)) => {
                 let login = login_options(matches)?;
@@ -100,7 +102,7 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode> {
                 leave::run(&login, &text(matches, "node"), wait, matches.get_flag("force"))
             }
             Some(("failover", matches)) => {
-                client::failover::failover(&login_options(matches)?, &text(matches, "node"))
+                tools::cluster::failover::failover(&login_options(matches)?, &text(matches, "node"))
             }
             Some(("rebalance", matches)) => {
                 let login = login_options(matches)?;
@@ -109,9 +111,11 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode> {
                 rebalance::run(&login, dry_run, force, nodes)
             }
             Some(("stop", matches)) => {
-                client::stop::stop(&login_options(matches)?, matches.get_flag("force"))
+                tools::cluster::stop::stop(&login_options(matches)?, matches.get_flag("force"))
             }
-            Some(("upgrade", matches)) => client::upgrade::upgrade(&login_options(matches)?),
+            Some(("upgrade", matches)) => {
+                tools::cluster::upgrade::upgrade(&login_options(matches)?)
+            }
             Some(("voters", matches)) => change_voters(matches),
             _ => bail!("no command"),
         },
@@ -153,7 +157,7 @@ fn purge(matches: &ArgMatches) -> Result<ExitCode> {
         )));
     }
     let options = target::database_options(matches)?;
-    client::purge::run(&options, pattern.as_encoded_bytes(), matches.get_flag("dry-run"))
+    tools::purge::run(&options, pattern.as_encoded_bytes(), matches.get_flag("dry-run"))
 }
 
 fn export(matches: &ArgMatches) -> Result<ExitCode> {
@@ -173,8 +177,8 @@ fn export(matches: &ArgMatches) -> Result<ExitCode> {
     }
     let [field_ttls, stream_format] = ["field-ttls", "stream-format"]
         .map(|name| matches.get_one::<String>(name).map(String::as_str));
-    let choices = client::export::Choices { field_ttls, stream_format };
-    client::export::run(&login_options(matches)?, file, &choices)
+    let choices = tools::export::Choices { field_ttls, stream_format };
+    tools::export::run(&login_options(matches)?, file, &choices)
 }
 
 /// Reports invalid usage in the format in which clap reports other errors.

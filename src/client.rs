@@ -1,37 +1,32 @@
 //! `larder client` (a single command, a script from standard input, or a prompt) and `larder stats`.
 
-pub(crate) mod backup;
-pub mod cluster;
+mod compat;
 mod complete;
-mod connection;
+pub(crate) mod connection;
 mod execute;
-pub(crate) mod export;
-pub(crate) mod failover;
 mod format;
 mod help;
-mod human;
-pub(crate) mod import;
-pub mod leave;
-mod losses;
-mod machines;
-mod members;
+pub(crate) mod human;
 mod options;
-mod outcome;
-mod overview;
-mod paint;
-mod progress;
+pub(crate) mod outcome;
+pub(crate) mod paint;
+pub(crate) mod progress;
 mod prompt;
-pub(crate) mod purge;
 mod quote;
-pub mod rebalance;
-mod reply;
-mod socket;
-mod standbys;
+pub(crate) mod reply;
+pub(crate) mod socket;
+pub(crate) mod standbys;
 mod state;
 pub mod stats;
-pub(crate) mod stop;
-mod table;
-pub(crate) mod upgrade;
+pub(crate) mod table;
+
+#[path = "deprecated/client/cluster.rs"]
+pub mod cluster;
+#[path = "deprecated/client/leave.rs"]
+pub mod leave;
+#[path = "deprecated/client/rebalance.rs"]
+pub mod rebalance;
+#[path = "deprecated/client/voters.rs"]
 pub mod voters;
 
 use std::io::{self, BufRead, IsTerminal, Write};
@@ -43,9 +38,9 @@ use crate::config::BOM;
 use connection::Connection;
 use execute::{execute, is_word, style};
 use format::Style;
-use outcome::exit_code;
+pub(crate) use outcome::exit_code;
 
-pub use crate::deprecated::client::*;
+pub use compat::*;
 pub(crate) use options::{ClientOptions, DEFAULT_ADDR};
 
 /// Separates the address from the command. ADDR is optional; if it is missing, clap stores the first word of the

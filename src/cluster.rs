@@ -123,7 +123,7 @@
 //! 4. *lineage*: a process that is admitted anew forgets its slots and their tickets, as another one may have served them in between.
 //! 5. *addressed*: keys are handed over only to a process that knows the table which has admitted their next owner.
 //!
-//! Below feature level 2, a cluster parks its slots instead (`cluster/parked.rs`).
+//! Below feature level 2, a cluster parks its slots instead (`cluster/compat/parked.rs`).
 //!
 //! # After a crash
 //!
@@ -158,6 +158,7 @@ mod authority;
 mod clock;
 pub(crate) mod colocation;
 pub(crate) mod commit;
+mod compat;
 mod copies;
 mod fence;
 mod fences;
@@ -173,7 +174,6 @@ mod message;
 pub(crate) mod metadata;
 mod outages;
 pub(crate) mod pairs;
-mod parked;
 mod placement;
 mod ports;
 mod proof;
@@ -194,7 +194,6 @@ mod versions;
 mod voters;
 mod warnings;
 
-pub use crate::deprecated::cluster::*;
 pub use crate::slot::{SLOTS, SlotSet, slot_of};
 pub(crate) use annex::Annex;
 pub use authority::{
@@ -205,6 +204,8 @@ pub use clock::now_ms;
 pub(crate) use clock::set_skips_pauses;
 #[cfg(test)]
 pub(crate) use clock::simulate_ms;
+pub(crate) use compat::parked::Claim;
+pub use compat::*;
 pub use copies::StringCopy;
 pub use fence::{Fence, Refusal};
 pub use fences::{Entered, Fences};
@@ -217,7 +218,6 @@ pub use imports::{Imports, Incomplete, Outdated};
 pub use lease::{Action as NodeAction, Identity, Lease, capacity};
 pub use leavers::Leavers;
 pub use message::{Copied, Grant, Heartbeat, Move, Role};
-pub(crate) use parked::Claim;
 pub use ports::{Port, Ports};
 pub use proof::{Asked, Challenge, Expected, Secret};
 pub use roster::Roster;

@@ -5,6 +5,7 @@ mod admin;
 mod arguments;
 mod clients;
 mod cluster;
+mod compat;
 mod connection;
 mod databases;
 mod dump;
@@ -36,7 +37,6 @@ mod types;
 mod users;
 mod walk;
 
-pub use crate::deprecated::command::*;
 pub(crate) use crate::glob::{Pattern as GlobPattern, matches as glob_matches};
 pub use crate::spec::{Apart, Group, KeyRange, Keys, Lock, Merge, Route, Touch, flag};
 pub(crate) use admin::config::{
@@ -50,6 +50,7 @@ pub(crate) use admin::slowlog::wanted as slowlog_wanted;
 #[cfg(test)]
 pub(crate) use admin::voters::voter_order;
 pub(crate) use cluster::slot_is_moving;
+pub use compat::*;
 pub(crate) use executor::Actor;
 pub(crate) use export::{Export, Exported, Framing};
 pub use index::Found;

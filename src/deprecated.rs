@@ -1,13 +1,15 @@
-//! Public names that have been replaced. Each module here is re-exported by the one that had its names; nothing else
-//! in Larder uses them. `docs/upgrade.md` lists those without an equivalent.
+//! Public methods that have been replaced. Nothing in Larder imports this module. Replaced types are in the `compat` of
+//! the module that had them, and `deprecated/` has public modules whose content has moved. `docs/upgrade.md` lists the
+//! names without an equivalent.
 
 #![allow(deprecated, missing_docs, reason = "each note names the item that is documented")]
 
 use crate::cluster::{
-    Authority, AuthorityAction, ClusterHandle, Epoch, Heartbeat, Imports, NodeId, Owner,
+    Authority, AuthorityAction, ClusterHandle, Epoch, Heartbeat, Imports, NodeId, Owner, Table,
 };
 use crate::config::{Config, OutputLimit};
 use crate::membership::DataDir;
+use crate::report::{Form, Report, Statistics, view};
 use crate::resp::Error;
 use crate::server::{Call, Client, LoopbackConnector, Outcome, Server};
 use crate::stats::WorkerStats;
@@ -19,72 +21,26 @@ use bytes::Bytes;
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 
-pub(crate) mod client;
-pub(crate) mod cluster;
-pub(crate) mod config;
-pub(crate) mod report;
-pub(crate) mod table;
+impl DataDir {
+    #[deprecated(note = "it does not show standbys")]
+    pub fn table(&self) -> anyhow::Result<Option<Table>> {
+        Ok(self.read_table()?.map(|table| table.to_public()))
+    }
 
-pub(crate) mod command {
-    #[deprecated(note = "use `command::LastCommand`")]
-    pub type Likely = crate::command::LastCommand;
-}
-
-pub(crate) mod membership {
-    #[deprecated(note = "`--drain-timeout` decides how long a node takes to leave")]
-    pub const LEAVE_MS: u64 = 15_000;
-}
-
-pub(crate) mod node {
-    #[deprecated(note = "use `<Node as Service>::Held`")]
-    pub type Held<'a> = <crate::node::Node as crate::server::Service>::Held<'a>;
-}
-
-pub(crate) mod server {
-    #[deprecated(note = "use `server::LoopbackConnector`")]
-    pub type Door = crate::server::LoopbackConnector;
-
-    #[deprecated(note = "addresses are checked where they are used")]
-    pub fn check_address(addr: &str) -> anyhow::Result<()> {
-        Ok(crate::config::check_address(addr, 1, "127.0.0.1:5000")?)
+    #[deprecated(note = "the authority does that by itself")]
+    pub fn write_table(&self, table: &Table) -> anyhow::Result<()> {
+        self.store_table(&table.to_private())
     }
 }
 
-pub(crate) mod stats {
-    #[deprecated(note = "use `stats::Timestamp`")]
-    pub type Moment = crate::stats::Timestamp;
-
-    #[deprecated(note = "use `inspect::doctor`")]
-    pub mod doctor {
-        pub use crate::inspect::doctor::{latency, memory};
+impl Report {
+    pub fn of(server: &Server, form: &Form) -> Self {
+        view(Statistics::of(server, form))
     }
 
-    #[deprecated(note = "use `inspect::info`")]
-    pub mod info {
-        pub use crate::inspect::info::{SECTIONS, allocator, human, overhead, render, wanted};
-        pub use crate::resp::REDIS_VERSION;
+    pub fn without_keys(server: &Server) -> Self {
+        view(Statistics::without_keys(server))
     }
-
-    #[deprecated(note = "use `report`")]
-    pub mod report {
-        pub use crate::report::{
-            Ages, BigKey, Cache, CommandReport, Curve, CurvePoint, Form, HotKey, Latency,
-            NodeReport, PrefixReport, Prefixes, Report, ReportingServer as Answering, SECTIONS,
-            Traffic,
-        };
-    }
-}
-
-pub(crate) mod state {
-    #[deprecated(note = "it has no use outside of Larder")]
-    pub struct Changes(());
-}
-
-pub(crate) mod store {
-    #[deprecated(note = "use `store::PrefetchStage`")]
-    pub type Ahead = crate::store::PrefetchStage;
-    #[deprecated(note = "use `store::KeySample`")]
-    pub type Census = crate::store::KeySample;
 }
 
 impl Owner {

@@ -108,7 +108,8 @@
 //!
 //! - [`cli`]: the command line, and the meaning of directives. The only module that uses clap.
 //! - `process`: plans, starts and stops the members of `server`, `up`, `node` or `coordinator`.
-//! - [`client`]: the interactive client, statistics in the terminal, and the importer.
+//! - `tools`: the commands for operators: import, export, backup, and `larder cluster`.
+//! - [`client`]: connections to a server, the interactive client, and statistics in the terminal.
 //! - [`metrics`]: what `--metrics` serves over HTTP: the live page, metrics for Prometheus, and the report as JSON.
 //! - [`membership`]: a thread that finds the other members and exchanges messages with them. The only module that uses
 //!   libp2p.
@@ -140,7 +141,8 @@
 //! - `glob`: the patterns of keys and channels.
 //! - `short`: compares and copies short byte strings.
 //!
-//! `deprecated` stands beside this order: it keeps public names that have been replaced.
+//! `deprecated` stands above this order, and keeps public names that have been replaced. What a module keeps only for
+//! earlier releases is in its `compat`.
 //!
 //! Handlers get the session and the state of their server. These know a command only by its [`spec::Spec`].
 //!
@@ -204,6 +206,7 @@ pub mod spec;
 pub mod state;
 pub mod stats;
 pub mod store;
+mod tools;
 
 #[cfg(fuzzing)]
 pub use acl::model::check_acl_rules;

@@ -24,6 +24,7 @@
 //! for [`LINKS_MS`]), so that no more requests for them arrive; publishes the new fence, after which none is in flight;
 //! informs the authority; and removes their keys. So moves cause no refused requests.
 
+mod compat;
 mod coordinator;
 mod departure;
 mod disk;
@@ -36,7 +37,6 @@ mod metadata;
 mod narration;
 mod network;
 mod node;
-mod parking;
 mod prefetch;
 mod service;
 mod settings;
@@ -46,7 +46,7 @@ mod steps;
 mod tasks;
 mod wire;
 
-pub use crate::deprecated::membership::*;
+pub use compat::*;
 pub use disk::DataDir;
 pub use key::ClusterKey;
 pub use node::LINKS_MS;
@@ -138,7 +138,7 @@ impl Member {
             .filter(|_| server.process.is_server())
             .or(remembered);
         cluster.into_iter().for_each(|cluster| _ = server.process.home.set(cluster));
-        let parking = parking::Parking::new(server.clone(), handle.clone())?;
+        let parking = compat::parking::Parking::new(server.clone(), handle.clone())?;
         let file = member_file::MemberFile::open(server.clone())?;
         let (started, wait) = sync_channel(1);
         let thread = std::thread::Builder::new().name("membership".to_owned()).spawn(move || {

@@ -3,6 +3,7 @@
 
 mod admission;
 mod blocking;
+mod compat;
 pub(crate) mod direct;
 mod following;
 pub(crate) mod inheritance;
@@ -19,13 +20,12 @@ mod transaction;
 mod walk;
 mod withheld;
 
-pub use crate::deprecated::node::*;
-
 use crate::command::{self, Found, Lock, stored_bytes};
 use crate::coordinator::Controls;
 use crate::resp::{Args, Error};
 use crate::server::Server;
 use crate::store::{self, Busy, Keyspace, LockSet, Store};
+pub use compat::*;
 use member::Member;
 use relay::Relay;
 use std::cell::{Cell, OnceCell};

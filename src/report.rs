@@ -3,6 +3,7 @@
 //! A node builds its `Statistics`; a coordinator requests those of its nodes, as JSON, and merges them into its
 //! own. So the data is in a form that can be added exactly: histograms, not percentiles.
 
+mod compat;
 mod compression;
 mod interval;
 mod merge;
@@ -10,7 +11,7 @@ mod render;
 mod standbys;
 mod transactions;
 
-pub use crate::deprecated::report::*;
+pub use compat::*;
 pub(crate) use compression::{PrefixSavings, Savings};
 pub(crate) use interval::Interval;
 pub(crate) use merge::NodeStatistics;

@@ -8,6 +8,7 @@ mod backlog;
 mod balance;
 mod coalesce;
 mod colocation;
+mod compat;
 mod connection;
 mod cores;
 pub(crate) mod descriptors;
@@ -30,7 +31,7 @@ mod timers;
 mod tls;
 mod upkeep;
 
-pub use crate::deprecated::server::*;
+pub use compat::*;
 pub use dispatch::{BATCH_MAX, Call, Outcome, Service};
 pub use handle::LoopbackConnector;
 pub use input::Usage;

@@ -14,7 +14,6 @@ mod sparkline;
 mod timestamp;
 mod transactions;
 
-pub use crate::deprecated::stats::*;
 pub use counter::add;
 pub use events::{Event, Events, Sample, Series};
 pub use histogram::{Histogram, Snapshot};
@@ -371,6 +370,20 @@ impl Stats {
         self.forget_prefixes();
     }
 }
+
+/// Kept for programs that use an earlier release.
+#[deprecated(note = "use `stats::Timestamp`")]
+pub type Moment = Timestamp;
+
+#[deprecated(note = "use `inspect::doctor`")]
+#[path = "deprecated/stats/doctor.rs"]
+pub mod doctor;
+#[deprecated(note = "use `inspect::info`")]
+#[path = "deprecated/stats/info.rs"]
+pub mod info;
+#[deprecated(note = "use `report`")]
+#[path = "deprecated/stats/report.rs"]
+pub mod report;
 
 #[cfg(test)]
 mod tests {

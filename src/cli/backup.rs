@@ -2,9 +2,9 @@
 
 use super::help::flag;
 use super::target;
-use crate::client::import::restore::{self, Request};
-use crate::client::{self, ClientOptions};
+use crate::client::ClientOptions;
 use crate::config::{Misuse, port_of};
+use crate::tools::import::restore::{self, Request};
 use anyhow::{Context, Result, bail};
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use std::os::unix::fs::FileTypeExt;
@@ -80,7 +80,7 @@ pub(super) fn backup(matches: &ArgMatches) -> Result<ExitCode> {
             "the file comes first, as in `larder backup cache.backup HOST:PORT`".to_owned()
         ));
     }
-    client::backup::run(&options(target::given_addr(matches), matches)?, file)
+    crate::tools::backup::run(&options(target::given_addr(matches), matches)?, file)
 }
 
 pub(super) fn restore(matches: &ArgMatches) -> Result<ExitCode> {

@@ -18,7 +18,7 @@ use crate::config::Misuse;
 use crate::net::StdStream;
 use crate::net::tls::Connector;
 
-pub(super) struct Connection {
+pub(crate) struct Connection {
     addr: String,
     tls: Option<Connector>,
     user: Option<String>,
@@ -31,7 +31,7 @@ pub(super) struct Connection {
 
 impl Connection {
     /// Connects and logs in.
-    pub(super) fn open(options: &ClientOptions) -> Result<Connection> {
+    pub(crate) fn open(options: &ClientOptions) -> Result<Connection> {
         // Other errors would show the address, and a URL may contain a password.
         if options.addr.contains("://") {
             let text =
@@ -53,28 +53,28 @@ impl Connection {
     }
 
     /// Returns the socket, for a caller that goes on by itself after the login.
-    pub(super) fn into_socket(self) -> Result<StdStream> {
+    pub(crate) fn into_socket(self) -> Result<StdStream> {
         self.socket.ok_or_else(|| anyhow!("not connected"))
     }
 
-    pub(super) fn addr(&self) -> &str {
+    pub(crate) fn addr(&self) -> &str {
         &self.addr
     }
 
-    pub(super) fn is_open(&self) -> bool {
+    pub(crate) fn is_open(&self) -> bool {
         self.socket.is_some()
     }
 
-    pub(super) fn db(&self) -> u32 {
+    pub(crate) fn db(&self) -> u32 {
         self.state.db
     }
 
-    pub(super) fn in_transaction(&self) -> bool {
+    pub(crate) fn in_transaction(&self) -> bool {
         self.state.in_transaction
     }
 
     /// Sends one request. Reconnects first if the server has closed the connection; no request is ever sent twice.
-    pub(super) fn send(&mut self, args: &[Vec<u8>]) -> Result<()> {
+    pub(crate) fn send(&mut self, args: &[Vec<u8>]) -> Result<()> {
         if !self.still_open() {
             let lost = self.state.bound_to_connection();
             self.connect()?;
@@ -86,14 +86,14 @@ impl Connection {
     }
 
     /// Sends one request and waits for its reply, up to the timeout.
-    pub(super) fn ask(&mut self, args: &[&str]) -> Result<Reply> {
+    pub(crate) fn ask(&mut self, args: &[&str]) -> Result<Reply> {
         let args: Vec<Vec<u8>> = args.iter().map(|arg| arg.as_bytes().to_vec()).collect();
         self.send(&args)?;
         self.receive_in_time()
     }
 
     /// Returns the next reply, without a timeout; `None` if the server has closed the connection.
-    pub(super) fn receive(&mut self) -> Result<Option<Reply>> {
+    pub(crate) fn receive(&mut self) -> Result<Option<Reply>> {
         let received = self.read_reply();
         if !matches!(received, Ok(Some(_))) {
             self.close();
@@ -102,17 +102,17 @@ impl Connection {
     }
 
     /// Returns whether this request gets a reply. Must be called once for each request sent.
-    pub(super) fn will_answer(&mut self, args: &[Vec<u8>]) -> bool {
+    pub(crate) fn will_answer(&mut self, args: &[Vec<u8>]) -> bool {
         self.state.will_answer(args)
     }
 
     /// Updates the connection's state after a request.
-    pub(super) fn note(&mut self, args: &[Vec<u8>], reply: &Reply) {
+    pub(crate) fn note(&mut self, args: &[Vec<u8>], reply: &Reply) {
         self.state.note(args, reply);
     }
 
     /// Returns what to do about an error reply, if there is advice and it has not been given before.
-    pub(super) fn advice(&mut self, reply: &Reply) -> Option<&'static str> {
+    pub(crate) fn advice(&mut self, reply: &Reply) -> Option<&'static str> {
         let Reply::Error(text) = reply else { return None };
         let advice = reply::advice(text).filter(|_| !self.is_advised);
         self.is_advised |= advice.is_some();
@@ -196,7 +196,7 @@ impl Connection {
     }
 
     /// Gives [`Connection::receive`] a timeout: this one, or the user's if that is longer.
-    pub(super) fn allow_silence(&mut self, least: Duration) -> Result<()> {
+    pub(crate) fn allow_silence(&mut self, least: Duration) -> Result<()> {
         self.timeout = self.timeout.max(least);
         self.set_timeout(Some(self.timeout))
     }
@@ -248,7 +248,7 @@ impl Connection {
     }
 
     /// Returns whether the connection is still open. Data that the server has sent by itself is kept.
-    pub(super) fn still_open(&mut self) -> bool {
+    pub(crate) fn still_open(&mut self) -> bool {
         let Some(socket) = &self.socket else {
             return false;
         };

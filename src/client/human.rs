@@ -1,7 +1,7 @@
 //! Human-readable numbers.
 
 /// Formats `1234567` as `1,234,567`.
-pub(super) fn thousands(number: u64) -> String {
+pub(crate) fn thousands(number: u64) -> String {
     let digits = number.to_string();
     let mut text = String::new();
     for (index, digit) in digits.chars().enumerate() {
@@ -14,12 +14,12 @@ pub(super) fn thousands(number: u64) -> String {
 }
 
 /// Formats a count: exactly up to `9,999,999`, then as `10.0M`.
-pub(super) fn long_count(number: u64) -> String {
+pub(crate) fn long_count(number: u64) -> String {
     if number < 10_000_000 { thousands(number) } else { count(number) }
 }
 
 /// Formats a count in at most six columns: exactly up to `99,999`, then as `123k`, `1.23M`.
-pub(super) fn count(number: u64) -> String {
+pub(crate) fn count(number: u64) -> String {
     if number < 100_000 {
         return thousands(number);
     }
@@ -37,7 +37,7 @@ pub(super) fn count(number: u64) -> String {
 }
 
 /// Formats a rate per second. Small ones have a decimal.
-pub(super) fn rate(each_second: f64) -> String {
+pub(crate) fn rate(each_second: f64) -> String {
     if each_second < 9.95 && each_second.fract() != 0.0 {
         return format!("{each_second:.1}");
     }
@@ -45,7 +45,7 @@ pub(super) fn rate(each_second: f64) -> String {
 }
 
 /// Formats a size with three digits and powers of 1024: `12.3MB`, `256MB`.
-pub(super) fn bytes(number: u64) -> String {
+pub(crate) fn bytes(number: u64) -> String {
     let mut value = number as f64;
     let mut units = ["B", "KB", "MB", "GB", "TB", "PB"].into_iter();
     let mut unit = units.next().unwrap_or_default();
@@ -60,12 +60,12 @@ pub(super) fn bytes(number: u64) -> String {
 }
 
 /// Formats a fraction such as `0.872`; `-` if the whole is 0.
-pub(super) fn ratio(part: u64, whole: u64) -> String {
+pub(crate) fn ratio(part: u64, whole: u64) -> String {
     if whole == 0 { "-".to_owned() } else { format!("{:.3}", part as f64 / whole as f64) }
 }
 
 /// Formats `0.0723` as `7.2%`.
-pub(super) fn percent(share: f64) -> String {
+pub(crate) fn percent(share: f64) -> String {
     let percent = share * 100.0;
     if percent > 0.0 && percent < 9.95 {
         format!("{percent:.1}%")
@@ -75,7 +75,7 @@ pub(super) fn percent(share: f64) -> String {
 }
 
 /// Formats microseconds as `9.9µs`, `120µs`, `1.2ms`, `2.5s`.
-pub(super) fn latency(micros: f64) -> String {
+pub(crate) fn latency(micros: f64) -> String {
     match micros {
         n if !n.is_finite() => "-".to_owned(),
         n if n < 9.95 => format!("{n:.1}µs"),
@@ -87,7 +87,7 @@ pub(super) fn latency(micros: f64) -> String {
 }
 
 /// Formats seconds in their largest unit.
-pub(super) fn age(seconds: u64) -> String {
+pub(crate) fn age(seconds: u64) -> String {
     match seconds {
         0..60 => format!("{seconds} s"),
         60..3600 => format!("{} min", seconds / 60),
@@ -97,7 +97,7 @@ pub(super) fn age(seconds: u64) -> String {
 }
 
 /// Formats seconds in their two largest units.
-pub(super) fn duration(seconds: u64) -> String {
+pub(crate) fn duration(seconds: u64) -> String {
     let (minutes, hours, days) = (seconds / 60, seconds / 3600, seconds / 86_400);
     match (days, hours, minutes) {
         (0, 0, 0) => format!("{seconds} s"),

@@ -7,7 +7,7 @@ use std::io::{self, Write};
 use std::process::ExitCode;
 
 /// Returns the exit code: 1 if the server has replied with an error.
-pub(super) fn exit_code(done: Result<bool>) -> Result<ExitCode> {
+pub(crate) fn exit_code(done: Result<bool>) -> Result<ExitCode> {
     match done {
         Ok(true) => Ok(ExitCode::SUCCESS),
         Ok(false) => Ok(ExitCode::FAILURE),
@@ -23,7 +23,7 @@ pub(super) fn exit_code(done: Result<bool>) -> Result<ExitCode> {
 
 /// Prints a remark to standard error, which may be closed: `eprintln` would panic then. It may contain text from the
 /// server.
-pub(super) fn remark(text: &str) {
+pub(crate) fn remark(text: &str) {
     writeln!(io::stderr(), "{}", paint::harmless(text)).ok();
 }
 

@@ -13,7 +13,7 @@ const EIGHTHS: [&str; 8] = ["", "▏", "▎", "▍", "▌", "▋", "▊", "▉"]
 
 /// The meaning of a piece of text, which determines its colour.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Style {
+pub(crate) enum Style {
     Plain,
     Strong,
     Faint,
@@ -36,14 +36,14 @@ impl Style {
 
 /// Capabilities of the terminal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Terminal {
-    pub(super) width: usize,
-    pub(super) colour: bool,
+pub(crate) struct Terminal {
+    pub(crate) width: usize,
+    pub(crate) colour: bool,
 }
 
 impl Terminal {
     /// Returns the capabilities of standard output.
-    pub(super) fn of_stdout() -> Terminal {
+    pub(crate) fn of_stdout() -> Terminal {
         let on_terminal = io::stdout().is_terminal();
         let width = if on_terminal { terminal_size().0 } else { COLUMNS };
         Terminal { width, colour: on_terminal && may_colour() }
@@ -51,17 +51,17 @@ impl Terminal {
 }
 
 /// Returns whether colours are enabled.
-pub(super) fn may_colour() -> bool {
+pub(crate) fn may_colour() -> bool {
     env::var_os("NO_COLOR").is_none_or(|value| value.is_empty()) && !is_dumb()
 }
 
 /// Returns whether the terminal supports only plain text.
-pub(super) fn is_dumb() -> bool {
+pub(crate) fn is_dumb() -> bool {
     env::var_os("TERM").is_some_and(|term| term == "dumb")
 }
 
 /// Returns the columns and rows, or the defaults if unknown.
-pub(super) fn terminal_size() -> (usize, usize) {
+pub(crate) fn terminal_size() -> (usize, usize) {
     match crossterm::terminal::size() {
         Ok((columns @ 1.., rows @ 1..)) => (columns.into(), rows.into()),
         _ => (COLUMNS, 24),
@@ -69,12 +69,12 @@ pub(super) fn terminal_size() -> (usize, usize) {
 }
 
 /// Returns a text with control characters replaced.
-pub(super) fn harmless(text: &str) -> String {
+pub(crate) fn harmless(text: &str) -> String {
     text.chars().map(|c| if is_unprintable(c) { '·' } else { c }).collect()
 }
 
 /// Returns multi-line text with control characters replaced, except line breaks and tabs.
-pub(super) fn harmless_lines(text: &[u8]) -> String {
+pub(crate) fn harmless_lines(text: &[u8]) -> String {
     let layout = |c| matches!(c, '\n' | '\t');
     // A carriage return alone would overwrite the line.
     let text = String::from_utf8_lossy(text).replace("\r\n", "\n");
@@ -83,40 +83,40 @@ pub(super) fn harmless_lines(text: &[u8]) -> String {
 
 /// A line of text in pieces.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Line {
+pub(crate) struct Line {
     pieces: Vec<(Style, String)>,
 }
 
 impl Line {
-    pub(super) fn of(style: Style, text: &str) -> Line {
+    pub(crate) fn of(style: Style, text: &str) -> Line {
         Line::default().add(style, text)
     }
 
     /// Appends a text. Control characters are replaced, as it may come from a server.
-    pub(super) fn add(mut self, style: Style, text: &str) -> Line {
+    pub(crate) fn add(mut self, style: Style, text: &str) -> Line {
         self.pieces.push((style, harmless(text)));
         self
     }
 
     /// Appends a bar of `width` columns that shows a fraction from 0 to 1.
-    pub(super) fn bar(self, part: f64, width: usize) -> Line {
+    pub(crate) fn bar(self, part: f64, width: usize) -> Line {
         let eighths = (part.clamp(0.0, 1.0) * (width * 8) as f64).round() as usize;
         let full = "█".repeat(eighths / 8) + EIGHTHS[eighths % 8];
         self.add(Style::Graph, &full).add(Style::Faint, &"░".repeat(width - eighths.div_ceil(8)))
     }
 
     /// Pads with spaces, so that the next piece begins in this column.
-    pub(super) fn to(self, column: usize) -> Line {
+    pub(crate) fn to(self, column: usize) -> Line {
         let missing = column.saturating_sub(self.width());
         self.add(Style::Plain, &" ".repeat(missing))
     }
 
-    pub(super) fn width(&self) -> usize {
+    pub(crate) fn width(&self) -> usize {
         self.pieces.iter().map(|(_, text)| text.width()).sum()
     }
 
     /// Truncates the line to `width` columns, with an ellipsis.
-    pub(super) fn fit(self, width: usize) -> Line {
+    pub(crate) fn fit(self, width: usize) -> Line {
         if self.width() <= width {
             return self;
         }
@@ -134,7 +134,7 @@ impl Line {
         short.add(Style::Plain, if width > 0 { "…" } else { "" })
     }
 
-    pub(super) fn paint(&self, colour: bool) -> String {
+    pub(crate) fn paint(&self, colour: bool) -> String {
         let mut out = String::new();
         for (style, text) in &self.pieces {
             match style.code() {
@@ -148,12 +148,12 @@ impl Line {
 }
 
 /// Returns the lines as text.
-pub(super) fn text(lines: Vec<Line>, terminal: Terminal) -> String {
+pub(crate) fn text(lines: Vec<Line>, terminal: Terminal) -> String {
     lines.into_iter().map(|line| line.fit(terminal.width).paint(terminal.colour) + "\n").collect()
 }
 
 /// Wraps text at word boundaries.
-pub(super) fn wrap(style: Style, text: &str, width: usize) -> Vec<Line> {
+pub(crate) fn wrap(style: Style, text: &str, width: usize) -> Vec<Line> {
     let mut lines = Vec::new();
     let mut current = String::new();
     for word in text.split(' ') {
@@ -170,14 +170,14 @@ pub(super) fn wrap(style: Style, text: &str, width: usize) -> Vec<Line> {
 }
 
 /// Returns a text with a capital letter at the start and a full stop at the end.
-pub(super) fn sentence(text: &str) -> String {
+pub(crate) fn sentence(text: &str) -> String {
     let mut letters = text.chars();
     let first = letters.next().map(|letter| letter.to_uppercase().to_string());
     format!("{}{}.", first.unwrap_or_default(), letters.as_str())
 }
 
 /// Shortens a text to `width` columns by omitting a part after the middle, as both ends of a name are informative.
-pub(super) fn shorten(text: &str, width: usize) -> String {
+pub(crate) fn shorten(text: &str, width: usize) -> String {
     if text.width() <= width || width == 0 {
         return text.to_owned();
     }

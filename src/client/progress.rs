@@ -8,7 +8,7 @@ use std::io::{self, IsTerminal, Write};
 const BAR_WIDTH: usize = 25;
 
 /// On a terminal, a bar that is redrawn in place; otherwise a line for each change.
-pub(super) struct Progress {
+pub(crate) struct Progress {
     /// What follows the percentage.
     text: &'static str,
     is_terminal: bool,
@@ -19,22 +19,22 @@ pub(super) struct Progress {
 }
 
 impl Progress {
-    pub(super) fn new(text: &'static str) -> Self {
+    pub(crate) fn new(text: &'static str) -> Self {
         let is_terminal = io::stdout().is_terminal() && !paint::is_dumb();
         Progress { text, is_terminal, is_aside: false, is_drawn: false }
     }
 
-    pub(super) fn aside(text: &'static str) -> Self {
+    pub(crate) fn aside(text: &'static str) -> Self {
         Progress { text, is_terminal: false, is_aside: true, is_drawn: false }
     }
 
     /// Shows a new percentage.
-    pub(super) fn show(&mut self, percent: u8) {
+    pub(crate) fn show(&mut self, percent: u8) {
         self.show_status(Some((percent.into(), 100)), self.text);
     }
 
     /// Shows a text, after what is done of a whole if that is known.
-    pub(super) fn show_status(&mut self, share: Option<(u64, u64)>, text: &str) {
+    pub(crate) fn show_status(&mut self, share: Option<(u64, u64)>, text: &str) {
         let percent = share.map(|(done, whole)| (done.saturating_mul(100) / whole.max(1)).min(100));
         let text = percent.map_or_else(|| text.to_owned(), |percent| format!("{percent} % {text}"));
         if !self.is_terminal {
@@ -48,7 +48,7 @@ impl Progress {
     }
 
     /// Prints another line in place of the bar.
-    pub(super) fn print(&mut self, line: &str) {
+    pub(crate) fn print(&mut self, line: &str) {
         self.erase();
         if self.is_aside { drop(writeln!(io::stderr(), "{line}")) } else { print_line(line) }
     }

@@ -16,7 +16,7 @@ const MAX_DEPTH: usize = 64;
 const TOO_SHORT: &str = "the server does not speak the Redis protocol: a reply ends too early";
 
 #[derive(Debug, Clone, PartialEq)]
-pub(super) enum Reply {
+pub(crate) enum Reply {
     Status(Bytes),
     Error(Bytes),
     Integer(i64),
@@ -34,12 +34,12 @@ pub(super) enum Reply {
 }
 
 impl Reply {
-    pub(super) fn is_error(&self) -> bool {
+    pub(crate) fn is_error(&self) -> bool {
         matches!(self, Reply::Error(_))
     }
 
     /// Returns the text of a string reply of any kind.
-    pub(super) fn text(&self) -> Option<&[u8]> {
+    pub(crate) fn text(&self) -> Option<&[u8]> {
         match self {
             Reply::Status(text)
             | Reply::Error(text)
@@ -53,14 +53,14 @@ impl Reply {
 }
 
 /// Returns what to do about an error, if the user can do something.
-pub(super) fn advice(error: &[u8]) -> Option<&'static str> {
+pub(crate) fn advice(error: &[u8]) -> Option<&'static str> {
     let advice =
         "Give the password with --password or in LARDER_PASSWORD, and any user name with --user.";
     error.starts_with(b"NOAUTH").then_some(advice)
 }
 
 /// Returns the text of an error, followed by advice if there is any.
-pub(super) fn with_advice(error: &str) -> String {
+pub(crate) fn with_advice(error: &str) -> String {
     match advice(error.as_bytes()) {
         Some(advice) => format!("{error} {advice}"),
         None => error.to_owned(),
@@ -69,7 +69,7 @@ pub(super) fn with_advice(error: &str) -> String {
 
 /// The bytes that a server has sent and that have not been taken as replies.
 #[derive(Debug)]
-pub(super) struct Received {
+pub(crate) struct Received {
     bytes: BytesMut,
     /// The length of the part of the first reply that has been scanned. Each byte is scanned once, as replies may be
     /// long and arrive in many pieces.
@@ -79,20 +79,20 @@ pub(super) struct Received {
 }
 
 impl Received {
-    pub(super) fn new() -> Received {
+    pub(crate) fn new() -> Received {
         Received { bytes: BytesMut::new(), scanned: 0, missing: 1 }
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.bytes.is_empty()
     }
 
-    pub(super) fn add(&mut self, bytes: &[u8]) {
+    pub(crate) fn add(&mut self, bytes: &[u8]) {
         self.bytes.extend_from_slice(bytes);
     }
 
     /// Removes the first reply, if it is complete.
-    pub(super) fn take(&mut self) -> Result<Option<Reply>> {
+    pub(crate) fn take(&mut self) -> Result<Option<Reply>> {
         if let Some(kind) = self.bytes.first()
             && !b"+-:$*_#,(=!~%>|".contains(kind)
         {

@@ -10,10 +10,10 @@ use crate::net::StdStream;
 use crate::net::tls::{CERTIFICATE_REQUIRED, Connector, NAMES, UNTRUSTED};
 use anyhow::{Result, anyhow, bail};
 
-pub(super) const START_HINT: &str = "; is larder running? start one with: larder server";
+pub(crate) const START_HINT: &str = "; is larder running? start one with: larder server";
 
 /// Connects to `HOST:PORT` (every address of the name is tried) or to the path of a socket.
-pub(super) fn connect(addr: &str, tls: Option<&Connector>, timeout: Duration) -> Result<StdStream> {
+pub(crate) fn connect(addr: &str, tls: Option<&Connector>, timeout: Duration) -> Result<StdStream> {
     if addr.starts_with(['/', '.']) {
         return match UnixStream::connect(addr) {
             Ok(stream) => Ok(StdStream::Unix(stream)),
@@ -70,7 +70,7 @@ fn no_connection(addr: &str, reason: &str, kind: io::ErrorKind) -> anyhow::Error
 }
 
 /// Returns the text of an I/O error, without the system's error number.
-pub(super) fn reason(error: &io::Error, timeout: Duration) -> String {
+pub(crate) fn reason(error: &io::Error, timeout: Duration) -> String {
     match error.kind() {
         io::ErrorKind::ConnectionRefused => "connection refused".to_owned(),
         io::ErrorKind::ConnectionReset | io::ErrorKind::BrokenPipe => {

@@ -23,7 +23,7 @@ fn summary(all: &Standbys, width: usize) -> Vec<Line> {
 }
 
 /// Returns the last part of a page, with a row for each owner and each spare standby.
-pub(super) fn lines(all: &Standbys, width: usize) -> Vec<Line> {
+pub(crate) fn lines(all: &Standbys, width: usize) -> Vec<Line> {
     let mut table = Table::new(&[
         ("owner", Kind::Name(14)),
         ("standby", Kind::Name(14)),

@@ -5,12 +5,12 @@ use super::ClientOptions;
 use super::reply::Reply;
 
 #[derive(Debug)]
-pub(super) struct State {
+pub(crate) struct State {
     /// The user, if one was given, and the password.
-    pub(super) login: Option<(Option<Vec<u8>>, Vec<u8>)>,
-    pub(super) db: u32,
-    pub(super) resp3: bool,
-    pub(super) in_transaction: bool,
+    pub(crate) login: Option<(Option<Vec<u8>>, Vec<u8>)>,
+    pub(crate) db: u32,
+    pub(crate) resp3: bool,
+    pub(crate) in_transaction: bool,
     /// Whether keys are watched for the next transaction.
     is_watching: bool,
     /// The requests queued by the transaction. Those that do not change the state are empty.
@@ -27,7 +27,7 @@ enum Muted {
 }
 
 impl State {
-    pub(super) fn new(options: &ClientOptions) -> State {
+    pub(crate) fn new(options: &ClientOptions) -> State {
         let user = options.user.as_ref().map(|user| user.as_bytes().to_vec());
         State {
             login: options.password.as_ref().map(|word| (user, word.as_bytes().to_vec())),
@@ -41,7 +41,7 @@ impl State {
     }
 
     /// Returns what a new connection cannot restore, if there is anything.
-    pub(super) fn bound_to_connection(&self) -> Option<&'static str> {
+    pub(crate) fn bound_to_connection(&self) -> Option<&'static str> {
         match (self.in_transaction, self.is_watching) {
             (true, _) => Some("the transaction"),
             // Without them, EXEC would overwrite what others have written.
@@ -51,7 +51,7 @@ impl State {
     }
 
     /// Resets the state that ends with a connection.
-    pub(super) fn disconnected(&mut self) {
+    pub(crate) fn disconnected(&mut self) {
         self.muted = Muted::No;
         self.end_transaction();
     }
@@ -63,7 +63,7 @@ impl State {
     }
 
     /// Returns whether this request gets a reply. Must be called once for each request sent.
-    pub(super) fn will_answer(&mut self, args: &[Vec<u8>]) -> bool {
+    pub(crate) fn will_answer(&mut self, args: &[Vec<u8>]) -> bool {
         if let [client, reply, mode] = args
             && client.eq_ignore_ascii_case(b"client")
             && reply.eq_ignore_ascii_case(b"reply")
@@ -93,7 +93,7 @@ impl State {
     }
 
     /// Updates the state after a successful request.
-    pub(super) fn note(&mut self, args: &[Vec<u8>], reply: &Reply) {
+    pub(crate) fn note(&mut self, args: &[Vec<u8>], reply: &Reply) {
         let Some((name, rest)) = args.split_first() else {
             return;
         };

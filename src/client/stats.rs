@@ -4,7 +4,7 @@ mod compression;
 mod fills;
 mod gauge;
 mod info;
-pub(super) mod json;
+pub(crate) mod json;
 mod live;
 mod screen;
 mod source;
@@ -13,7 +13,9 @@ mod transactions;
 mod view;
 mod watch;
 
-pub use crate::deprecated::client::stats::*;
+mod compat;
+
+pub use compat::*;
 
 use std::io::{self, Write};
 use std::process::ExitCode;
@@ -102,7 +104,7 @@ fn extras(answer: &source::Answer, terminal: Terminal) -> String {
 }
 
 /// Returns the overview, for the prompt.
-pub(super) fn show(connection: &mut Connection, out: &mut dyn Write) -> Result<()> {
+pub(crate) fn show(connection: &mut Connection, out: &mut dyn Write) -> Result<()> {
     let answer = source::ask(connection)?;
     let terminal = Terminal::of_stdout();
     out.write_all(

@@ -11,7 +11,7 @@ const NUMBER: usize = 6;
 
 /// The kind of a column.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(crate) enum Kind {
     /// Text that may be shortened, but not below this width while other columns can still be omitted.
     Name(usize),
     /// Right-aligned.
@@ -19,25 +19,25 @@ pub(super) enum Kind {
 }
 
 /// Rows of cells under titles.
-pub(super) struct Table {
+pub(crate) struct Table {
     columns: Vec<(&'static str, Kind)>,
     rows: Vec<(Style, Vec<String>)>,
 }
 
 impl Table {
     /// Returns a table with these columns, the most important ones first.
-    pub(super) fn new(columns: &[(&'static str, Kind)]) -> Table {
+    pub(crate) fn new(columns: &[(&'static str, Kind)]) -> Table {
         Table { columns: columns.to_vec(), rows: Vec::new() }
     }
 
-    pub(super) fn add<const N: usize>(&mut self, style: Style, cells: [String; N]) {
+    pub(crate) fn add<const N: usize>(&mut self, style: Style, cells: [String; N]) {
         debug_assert_eq!(N, self.columns.len());
         self.rows.push((style, cells.to_vec()));
     }
 
     /// Returns the table fitted to a width. Omits empty columns, shortens long names, and omits the last columns if
     /// necessary.
-    pub(super) fn lines(&self, width: usize) -> Vec<Line> {
+    pub(crate) fn lines(&self, width: usize) -> Vec<Line> {
         let filled = |at: &usize| self.rows.iter().any(|(_, cells)| !cells[*at].is_empty());
         let columns: Vec<usize> = (0..self.columns.len()).filter(filled).collect();
         let widths = self.widths(&columns, width);

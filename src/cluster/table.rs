@@ -99,7 +99,7 @@ pub(crate) struct ClusterTable {
     pub(crate) annex: Option<Box<Annex>>,
     /// For deprecated methods that lend a public table.
     #[serde(skip)]
-    pub(crate) lent: crate::deprecated::table::Lent,
+    pub(crate) lent: crate::cluster::compat::table::Lent,
 }
 
 impl Default for ClusterTable {

@@ -9,6 +9,7 @@ mod recovery;
 mod sealing;
 mod switchover;
 
+use super::compat::parking::Parking;
 use super::departure::Departure;
 use super::disk::DataDir;
 use super::duplicate::Duplicate;
@@ -17,7 +18,6 @@ use super::member_file::MemberFile;
 use super::metadata::replica::{Replica, Taken};
 use super::network::Network;
 use super::network::connections::{Connections, Event};
-use super::parking::Parking;
 use super::service::{
     LeaseTimeout, notify_clients, profile, publish_service, publish_versions, warn_of_default,
 };

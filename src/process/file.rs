@@ -1,7 +1,6 @@
 //! What a configuration file does besides giving flags.
 
 use super::options::{Options, Preset};
-use crate::client::import::read_appended;
 use crate::config::{Config, PARAMS, Param, SavedPassword, Setting, read_text};
 use crate::config_file::{Content, FILE, File, Location, Saved, Values, has_open_default};
 use crate::dump::aof::RedisFiles;
@@ -9,6 +8,7 @@ use crate::durable::create_directory;
 use crate::logging::{self, LEVELS};
 use crate::membership::ClusterKey;
 use crate::server::Server;
+use crate::tools::import::read_appended;
 use crate::{acl, command, snapshot};
 use anyhow::{Context, Error, Result, bail};
 use parking_lot::Mutex;

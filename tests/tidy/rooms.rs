@@ -7,9 +7,10 @@ use super::{report, root, sources};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The top-level modules. Each depends only on those after it. `src/lib.rs` lists the same order.
-const ROOMS: [&str; 32] = [
+const ROOMS: &[&str] = &[
     "cli",
     "process",
+    "tools",
     "client",
     "metrics",
     "membership",
@@ -240,11 +241,11 @@ fn upward(graph: &Graph, order: &[&str]) -> Vec<String> {
 #[test]
 fn modules_depend_on_what_is_below_them() {
     let all = dependencies();
-    let mut complaints = upward(&graph(&all, |name| name.first().cloned()), &ROOMS);
+    let mut complaints = upward(&graph(&all, |name| name.first().cloned()), ROOMS);
     complaints.extend(upward(&siblings(&all, &["coordinator".to_owned()]), &LAYERS));
     // Within a module, `coordinator` stands for `coordinator.rs`, and `coordinator::plan` for `coordinator/plan.rs` with
     // everything below it.
-    for room in ROOMS {
+    for &room in ROOMS {
         let short =
             |name: &Name| (name.first()? == room).then(|| name[..name.len().min(2)].join("::"));
         complaints.extend(circles(&graph(&all, short)));

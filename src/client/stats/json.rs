@@ -9,7 +9,7 @@ pub(super) fn flat(value: &Value) -> String {
 }
 
 /// Formats the value with indentation.
-pub(in super::super) fn pretty(value: &Value) -> String {
+pub(crate) fn pretty(value: &Value) -> String {
     let mut out = String::new();
     write(value, 0, &mut out);
     escape_json(&out)

@@ -138,7 +138,7 @@ impl FileAuthority {
 
 #[allow(private_interfaces, reason = "see the trait")]
 impl TableAuthority for FileAuthority {
-    crate::deprecated::table::authority_views!();
+    crate::cluster::compat::table::authority_views!();
 
     fn cluster_table(&self) -> &ClusterTable {
         &self.table

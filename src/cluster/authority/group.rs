@@ -88,7 +88,7 @@ impl GroupAuthority {
 
 #[allow(private_interfaces, reason = "see the trait")]
 impl TableAuthority for GroupAuthority {
-    crate::deprecated::table::authority_views!();
+    crate::cluster::compat::table::authority_views!();
 
     fn cluster_table(&self) -> &ClusterTable {
         &self.table
@@ -167,7 +167,7 @@ impl Decider {
 
 #[allow(private_interfaces, reason = "see the trait")]
 impl TableAuthority for Decider {
-    crate::deprecated::table::authority_views!();
+    crate::cluster::compat::table::authority_views!();
 
     fn cluster_table(&self) -> &ClusterTable {
         self.inner().cluster_table()

@@ -5,7 +5,6 @@ use crate::cluster::{
     GroupAuthority, Imports, Lease, Loss, Member, NodeId, Roster, Route, Slot, SlotRuns, SlotSet,
     SlotTable, Status, Update,
 };
-use crate::membership::DataDir;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -248,18 +247,6 @@ impl ClusterHandle {
     #[deprecated(note = "a member does that by itself")]
     pub fn adopt(&self, table: &Table, own: Option<String>) {
         self.take_table(&table.to_private(), own);
-    }
-}
-
-impl DataDir {
-    #[deprecated(note = "it does not show standbys")]
-    pub fn table(&self) -> anyhow::Result<Option<Table>> {
-        Ok(self.read_table()?.map(|table| table.to_public()))
-    }
-
-    #[deprecated(note = "the authority does that by itself")]
-    pub fn write_table(&self, table: &Table) -> anyhow::Result<()> {
-        self.store_table(&table.to_private())
     }
 }
 

@@ -8,7 +8,7 @@ use std::net::ToSocketAddrs;
 
 /// Returns the address under which the cluster knows the member at `name`. An id, or an address that leads to no member,
 /// stays as it is, for the server to judge.
-pub(super) fn announced(overview: &Description, name: &str) -> Result<String> {
+pub(crate) fn announced(overview: &Description, name: &str) -> Result<String> {
     let Some(port) = port_of(name) else { return Ok(name.to_owned()) };
     let mut known: BTreeSet<&str> = overview.nodes.iter().map(|(node, _)| &*node.address).collect();
     if let Some(status) = &overview.status {

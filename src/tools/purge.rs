@@ -1,12 +1,12 @@
 //! `larder purge`: runs `LARDER PURGE` step by step, so that it can show the progress, and Ctrl-C stops it.
 
-use super::ClientOptions;
-use super::connection::Connection;
-use super::human::thousands;
-use super::outcome::exit_code;
-use super::paint::harmless;
-use super::progress::Progress;
-use super::reply::{Reply, with_advice};
+use crate::client::ClientOptions;
+use crate::client::connection::Connection;
+use crate::client::human::thousands;
+use crate::client::outcome::exit_code;
+use crate::client::paint::harmless;
+use crate::client::progress::Progress;
+use crate::client::reply::{Reply, with_advice};
 use crate::inspect::keys::shown;
 use crate::logging::{print_line, warn};
 use anyhow::{Context, Result, bail, ensure};

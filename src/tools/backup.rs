@@ -1,11 +1,11 @@
 //! `larder backup`: saves the file that a server sends (`server/export/backup.rs`).
 
-use super::ClientOptions;
-use super::connection::Connection;
 use super::export::{SILENCE_MAX, draft, receive};
-use super::human::{bytes, thousands};
-use super::outcome::{exit_code, remark};
-use super::progress::Progress;
+use crate::client::ClientOptions;
+use crate::client::connection::Connection;
+use crate::client::human::{bytes, thousands};
+use crate::client::outcome::{exit_code, remark};
+use crate::client::progress::Progress;
 use crate::command::Exported;
 use anyhow::{Context, Result, anyhow, ensure};
 use std::fs::File;

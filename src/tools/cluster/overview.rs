@@ -1,8 +1,8 @@
 //! Queries and formats that the commands of `larder cluster` share.
 
-use super::connection::Connection;
-use super::paint::{self, Terminal};
-use super::reply;
+use crate::client::connection::Connection;
+use crate::client::paint::{self, Terminal};
+use crate::client::reply;
 use crate::cluster::{Description, NodeId};
 use crate::report::{NodeReport, Statistics};
 use anyhow::{Context, Result, bail};
@@ -12,13 +12,13 @@ use std::io::{self, IsTerminal};
 const WHOLE_WIDTH: usize = 200;
 
 /// Returns the queried server's view of its cluster.
-pub(super) fn description(connection: &mut Connection) -> Result<Description> {
+pub(crate) fn description(connection: &mut Connection) -> Result<Description> {
     let body = ask(connection, &["LARDER", "CLUSTER"])?;
     serde_json::from_str(&body).context("this version of larder does not understand its reply")
 }
 
 /// Sends a request that returns text.
-pub(super) fn ask(connection: &mut Connection, args: &[&str]) -> Result<String> {
+pub(crate) fn ask(connection: &mut Connection, args: &[&str]) -> Result<String> {
     let reply = connection.ask(args)?;
     let text = String::from_utf8_lossy(reply.text().unwrap_or_default()).into_owned();
     if reply.is_error() {
@@ -28,7 +28,7 @@ pub(super) fn ask(connection: &mut Connection, args: &[&str]) -> Result<String> 
 }
 
 /// Explains why a server has no status from the authority. `what` is what it does not know therefore.
-pub(super) fn no_status(overview: &Description, what: &str) -> String {
+pub(crate) fn no_status(overview: &Description, what: &str) -> String {
     let problem = paint::harmless(&overview.service.problem);
     match overview.is_coordinator {
         false => format!("a node does not know {what}: ask a coordinator"),
@@ -38,7 +38,7 @@ pub(super) fn no_status(overview: &Description, what: &str) -> String {
 }
 
 /// Returns the properties of standard output. For a file or pipe, lines are not limited to the width of a screen.
-pub(super) fn wide_terminal() -> Terminal {
+pub(crate) fn wide_terminal() -> Terminal {
     let mut terminal = Terminal::of_stdout();
     if !io::stdout().is_terminal() {
         terminal.width = WHOLE_WIDTH;
@@ -47,13 +47,13 @@ pub(super) fn wide_terminal() -> Terminal {
 }
 
 /// Returns the statistics of each node, or nothing.
-pub(super) fn node_reports(connection: &mut Connection) -> Vec<NodeReport> {
+pub(crate) fn node_reports(connection: &mut Connection) -> Vec<NodeReport> {
     let text = ask(connection, &["LARDER", "STATS", "JSON"]).ok();
     let report: Option<Statistics> = text.and_then(|text| serde_json::from_str(&text).ok());
     report.map(|report| report.nodes).unwrap_or_default()
 }
 
 /// Returns an id prefix, long enough for `larder cluster leave`.
-pub(super) fn short(id: NodeId) -> String {
+pub(crate) fn short(id: NodeId) -> String {
     id.to_string()[..8].to_owned()
 }

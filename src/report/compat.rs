@@ -1,11 +1,12 @@
 //! The sections that the statistics had when their type was public.
 
+#![allow(deprecated, missing_docs, reason = "each note names the item that is documented")]
+
 use crate::report::{
     Ages, BigKey, Cache, ClusterReport, CommandReport, Curve, Form, HotKey, Latency, NodeReport,
     NodeStatistics, Prefixes, ReportingServer, Statistics, Traffic, TypeReport,
 };
 use crate::resp::Reply;
-use crate::server::Server;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -42,7 +43,7 @@ pub struct NodeAnswer {
 /// Converts both ways between the two types, by the fields that they have in common.
 macro_rules! common_sections {
     ($($field:ident),*) => {
-        fn view(all: Statistics) -> Report {
+        pub(crate) fn view(all: Statistics) -> Report {
             Report { $($field: all.$field),* }
         }
 
@@ -58,14 +59,6 @@ common_sections!(
 );
 
 impl Report {
-    pub fn of(server: &Server, form: &Form) -> Self {
-        view(Statistics::of(server, form))
-    }
-
-    pub fn without_keys(server: &Server) -> Self {
-        view(Statistics::without_keys(server))
-    }
-
     pub fn of_cluster(own: Report, nodes: Vec<NodeAnswer>) -> Self {
         let node = |NodeAnswer { addr, up, down_s, problem, report }| NodeStatistics {
             addr,

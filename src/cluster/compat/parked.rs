@@ -6,8 +6,8 @@
 //! Rule *parked*: a node loads a snapshot only if a lease brings it the very table under which it was saved. Then
 //! nobody has served the slots since. That table is replaced before anybody does, so no copy of the file loads again.
 
-use super::table::{ClusterId, ClusterTable, Epoch, NodeId, Slot};
-use super::tenures::why_void;
+use crate::cluster::table::{ClusterId, ClusterTable, Epoch, NodeId, Slot};
+use crate::cluster::tenures::why_void;
 use crate::slot::SlotSet;
 use serde::{Deserialize, Serialize};
 
@@ -17,7 +17,7 @@ const PARKED: u16 = 1 << 15;
 
 impl Slot {
     /// Returns the number of the member for which it is parked.
-    pub(super) fn parked_for(self) -> Option<u16> {
+    pub(crate) fn parked_for(self) -> Option<u16> {
         self.next.filter(|_| self.owner.is_none())?.checked_sub(PARKED)
     }
 }
@@ -39,7 +39,7 @@ impl ClusterTable {
     }
 
     /// Returns the next table, which parks all slots for their owners.
-    pub(super) fn parked(&self, epoch: Epoch) -> ClusterTable {
+    pub(crate) fn parked(&self, epoch: Epoch) -> ClusterTable {
         let mut next = ClusterTable { epoch, ..self.clone() };
         for (run, slot) in self.slots.iter() {
             next.take(run, slot.owner.map(|number| number | PARKED));
@@ -50,7 +50,7 @@ impl ClusterTable {
     }
 
     /// Returns the next table, which gives the parked slots back.
-    pub(super) fn resumed(&self, epoch: Epoch) -> ClusterTable {
+    pub(crate) fn resumed(&self, epoch: Epoch) -> ClusterTable {
         let mut next = ClusterTable { epoch, ..self.clone() };
         for (run, slot) in self.slots.iter() {
             next.set_owner(run, slot.parked_for());

@@ -3,16 +3,14 @@
 //! The authority moves slots automatically. An operator only needs this command if moves fail because keys cannot be
 //! copied: it makes the nodes retry at once.
 
-pub use crate::deprecated::client::rebalance::*;
-
-use super::ClientOptions;
-use super::connection::Connection;
-use super::human;
 use super::losses::Losses;
 use super::overview::{ask, description, no_status, node_reports, short, wide_terminal};
-use super::paint::{self, Line, Style};
-use super::progress::Progress;
-use super::table::{Kind, Table};
+use crate::client::ClientOptions;
+use crate::client::connection::Connection;
+use crate::client::human;
+use crate::client::paint::{self, Line, Style};
+use crate::client::progress::Progress;
+use crate::client::table::{Kind, Table};
 use crate::cluster::{Description, Machine, MemberState, MemberStatus, NodeId, Role, Status};
 use crate::logging::print_line;
 use crate::report::NodeReport;
@@ -52,7 +50,7 @@ pub(crate) fn run(
     force: bool,
     nodes: Option<usize>,
 ) -> Result<ExitCode> {
-    super::exit_code(Connection::open(options).and_then(|mut connection| {
+    crate::client::exit_code(Connection::open(options).and_then(|mut connection| {
         if let Some(nodes) = nodes {
             wait_for_nodes(&mut connection, nodes)?;
         }
@@ -270,7 +268,7 @@ fn load(node: &MemberStatus, reports: &[NodeReport]) -> Option<(u64, u64)> {
 }
 
 /// Estimates the keys and bytes in all slots that have to move.
-pub(super) fn total_load(status: &Status, reports: &[NodeReport]) -> (u64, u64) {
+pub(crate) fn total_load(status: &Status, reports: &[NodeReport]) -> (u64, u64) {
     let loads = nodes_of(status).filter_map(|node| load(node, reports));
     loads.fold((0, 0), |(keys, bytes), load| (keys + load.0, bytes + load.1))
 }
@@ -334,18 +332,18 @@ fn lines(status: &Status, reports: &[NodeReport], width: usize) -> Vec<Line> {
 }
 
 /// Returns which nodes cannot copy keys, and why.
-pub(super) fn failures(status: &Status) -> impl Iterator<Item = String> {
+pub(crate) fn failures(status: &Status) -> impl Iterator<Item = String> {
     status.members.iter().filter_map(failure)
 }
 
 /// Returns why a node cannot copy keys, if it cannot.
-pub(super) fn failure(member: &MemberStatus) -> Option<String> {
+pub(crate) fn failure(member: &MemberStatus) -> Option<String> {
     let failure = member.copy_failure.as_ref()?;
     Some(paint::harmless(&format!("{} {failure}", member.address)))
 }
 
 /// Returns whether slots no longer move, if the last progress was this long ago.
-pub(super) fn is_stuck(silence: Duration, copied_percent: Option<u8>) -> bool {
+pub(crate) fn is_stuck(silence: Duration, copied_percent: Option<u8>) -> bool {
     silence >= if copied_percent.is_some() { COPYING } else { STUCK }
 }
 

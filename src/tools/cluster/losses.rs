@@ -1,21 +1,21 @@
 //! Keys that are lost while slots move, because the nodes have no memory for them.
 
-use super::human;
+use crate::client::human;
 use crate::logging::print_line;
 use crate::report::NodeReport;
 
 /// What nodes have lost since an earlier report.
 #[derive(Debug, Default, PartialEq)]
-pub(super) struct Losses {
+pub(crate) struct Losses {
     /// Keys of slots that moved, for which the next owners had no memory.
-    pub(super) keys: u64,
+    pub(crate) keys: u64,
     /// Keys that were evicted. Clients that write may also have caused this.
     evicted: u64,
 }
 
 impl Losses {
     /// Compares two reports. Nodes that did not reply to one of them are ignored, but not those that have joined since.
-    pub(super) fn since(before: &[NodeReport], after: &[NodeReport]) -> Self {
+    pub(crate) fn since(before: &[NodeReport], after: &[NodeReport]) -> Self {
         let mut losses = Losses::default();
         if before.is_empty() {
             // There was no report.
@@ -36,7 +36,7 @@ impl Losses {
         losses
     }
 
-    pub(super) fn print(&self) {
+    pub(crate) fn print(&self) {
         if self.keys > 0 {
             let keys = human::thousands(self.keys);
             print_line(&format!(

@@ -1,17 +1,15 @@
 //! `larder cluster status`.
 
-pub use crate::deprecated::client::cluster::*;
-
-use super::ClientOptions;
-use super::connection::Connection;
-use super::human;
 use super::overview::{ask, node_reports, short, wide_terminal};
-use super::paint::{self, Line, Style};
 use super::rebalance;
-use super::standbys;
-use super::stats::json;
-use super::table::{Kind, Table};
 use super::voters;
+use crate::client::ClientOptions;
+use crate::client::connection::Connection;
+use crate::client::human;
+use crate::client::paint::{self, Line, Style};
+use crate::client::standbys;
+use crate::client::stats::json;
+use crate::client::table::{Kind, Table};
 use crate::cluster::{Description, Member, MemberState, MemberStatus, Role, Status, Warning};
 use crate::report::{NodeReport, Standbys};
 use anyhow::{Context, Result};
@@ -61,7 +59,7 @@ pub(crate) fn run(options: &ClientOptions, as_json: bool) -> Result<ExitCode> {
         }
         Ok(true)
     });
-    let code = super::exit_code(done)?;
+    let code = crate::client::exit_code(done)?;
     Ok(if is_well { code } else { ExitCode::from(NOT_SERVING) })
 }
 

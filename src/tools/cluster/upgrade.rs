@@ -1,8 +1,8 @@
 //! `larder cluster upgrade`: raises the feature level of a cluster.
 
-use super::ClientOptions;
-use super::connection::Connection;
 use super::overview::{ask, description};
+use crate::client::ClientOptions;
+use crate::client::connection::Connection;
 use crate::cluster::Description;
 use crate::logging::print_line;
 use anyhow::{Context, Result, bail};
@@ -14,7 +14,7 @@ use std::process::ExitCode;
 ///
 /// The server cannot be reached, or not all members support the level.
 pub(crate) fn upgrade(options: &ClientOptions) -> Result<ExitCode> {
-    super::exit_code(Connection::open(options).and_then(|mut connection| {
+    crate::client::exit_code(Connection::open(options).and_then(|mut connection| {
         let had_atomicity = description(&mut connection).is_ok_and(|it| it.feature_level > 0);
         match ask(&mut connection, &["LARDER", "UPGRADE"]) {
             Err(error) if error.to_string().contains("unknown subcommand") => {

@@ -1,16 +1,14 @@
 //! `larder cluster leave`: makes a node hand its slots to others and stop, and waits for that.
 
-pub use crate::deprecated::client::leave::*;
-
-use super::ClientOptions;
-use super::connection::Connection;
-use super::human;
 use super::losses::Losses;
 use super::machines;
 use super::members::announced;
 use super::overview::{ask, description, node_reports};
-use super::progress::Progress;
 use super::rebalance::{failure, is_stuck};
+use crate::client::ClientOptions;
+use crate::client::connection::Connection;
+use crate::client::human;
+use crate::client::progress::Progress;
 use crate::cluster::{Description, MemberState, NodeId, Warning};
 use crate::logging::print_line;
 use crate::report::Standbys;
@@ -78,7 +76,7 @@ pub(crate) fn run(
     wait: bool,
     force: bool,
 ) -> Result<ExitCode> {
-    super::exit_code(Connection::open(options).and_then(|mut connection| {
+    crate::client::exit_code(Connection::open(options).and_then(|mut connection| {
         let before = description(&mut connection)?;
         let Some(machine) = machines::find(&before.machines, &announced(&before, node)?) else {
             return leave_node(options, node, wait, force);

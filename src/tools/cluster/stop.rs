@@ -1,8 +1,8 @@
 //! `larder cluster stop`: makes all nodes save their keys and all members stop, and waits for that.
 
-use super::connection::Connection;
 use super::overview::ask;
-use super::{ClientOptions, human, paint, progress};
+use crate::client::connection::Connection;
+use crate::client::{ClientOptions, human, paint, progress};
 use crate::cluster::stop::{Phase, Progress};
 use crate::logging::print_line;
 use anyhow::{Context, Result, bail};
@@ -21,7 +21,7 @@ const ENDING: Duration = Duration::from_secs(30);
 ///
 /// The server cannot be reached or refuses, or the stop is called off.
 pub(crate) fn stop(options: &ClientOptions, force: bool) -> Result<ExitCode> {
-    super::exit_code(Connection::open(options).and_then(|mut connection| {
+    crate::client::exit_code(Connection::open(options).and_then(|mut connection| {
         let mut request = vec!["LARDER", "STOP"];
         request.extend(force.then_some("FORCE"));
         match ask(&mut connection, &request) {

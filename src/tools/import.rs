@@ -28,8 +28,8 @@ mod wire;
 
 pub(crate) use aof::read_appended;
 
-use super::ClientOptions;
-use super::outcome::exit_code;
+use crate::client::ClientOptions;
+use crate::client::outcome::exit_code;
 use anyhow::{Result, anyhow};
 use loader::Loader;
 use std::path::PathBuf;

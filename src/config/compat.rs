@@ -1,5 +1,7 @@
 //! The parameters that there were when their type was public.
 
+#![allow(deprecated, missing_docs, reason = "each note names the item that is documented")]
+
 use crate::config::{Config, SETTINGS, Setting};
 
 #[deprecated(
@@ -101,7 +103,7 @@ impl Config {
 mod tests {
     #[test]
     fn each_id_is_the_index_of_its_setting() {
-        let (_, variants) = include_str!("config.rs").split_once("pub enum Id {").unwrap();
+        let (_, variants) = include_str!("compat.rs").split_once("pub enum Id {").unwrap();
         let ids = variants.split('}').next().unwrap().split_whitespace();
         let pairs: Vec<_> = ids.zip(super::SETTINGS).collect();
         assert_eq!(pairs.len(), super::Id::TrackingTableMaxKeys as usize + 1);

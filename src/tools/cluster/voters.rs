@@ -1,13 +1,11 @@
 //! `larder cluster voters`: shows and changes the coordinators that decide on the slot table.
 
-pub use crate::deprecated::client::voters::*;
-
-use super::ClientOptions;
-use super::connection::Connection;
 use super::members::announced;
 use super::overview::{ask, description, no_status, short, wide_terminal};
-use super::paint::{self, Line, Style};
-use super::table::{Kind, Table};
+use crate::client::ClientOptions;
+use crate::client::connection::Connection;
+use crate::client::paint::{self, Line, Style};
+use crate::client::table::{Kind, Table};
 use crate::cluster::{Description, GroupStatus, ORDER_MS, VoterStatus};
 use crate::logging::print_line;
 use anyhow::{Result, bail};
@@ -59,7 +57,7 @@ impl Action {
 ///
 /// The server cannot be reached, refuses the login or is no coordinator of a cluster.
 pub(crate) fn list(options: &ClientOptions) -> Result<ExitCode> {
-    super::exit_code(Connection::open(options).and_then(|mut connection| {
+    crate::client::exit_code(Connection::open(options).and_then(|mut connection| {
         let overview = description(&mut connection)?;
         let terminal = wide_terminal();
         let page = paint::text(lines(&overview, terminal.width)?, terminal);
@@ -74,7 +72,7 @@ pub(crate) fn list(options: &ClientOptions) -> Result<ExitCode> {
 ///
 /// The server cannot be reached, refuses, or the change is not made in time.
 pub(crate) fn order(options: &ClientOptions, action: Action, names: &str) -> Result<ExitCode> {
-    super::exit_code(Connection::open(options).and_then(|mut connection| {
+    crate::client::exit_code(Connection::open(options).and_then(|mut connection| {
         let before = description(&mut connection).ok();
         let names = names.split(',').map(str::trim).map(|name| match &before {
             Some(before) => announced(before, name),
@@ -122,7 +120,7 @@ fn done(group: &GroupStatus) -> String {
 }
 
 /// Summarizes the group in a line.
-pub(super) fn summary(group: &GroupStatus) -> String {
+pub(crate) fn summary(group: &GroupStatus) -> String {
     let leader = group.voters.iter().find(|voter| voter.is_leader);
     let count = group.voters.iter().filter(|voter| voter.is_voter).count();
     match leader {

@@ -1,10 +1,10 @@
 //! `larder cluster failover`: makes a node and its standby change roles, and waits for that.
 
-use super::ClientOptions;
-use super::connection::Connection;
 use super::members::announced;
 use super::overview::{ask, description};
-use super::paint::harmless;
+use crate::client::ClientOptions;
+use crate::client::connection::Connection;
+use crate::client::paint::harmless;
 use crate::cluster::NodeId;
 use crate::logging::print_line;
 use anyhow::{Result, anyhow, bail};
@@ -22,7 +22,7 @@ const WAIT_MAX: Duration = Duration::from_secs(60);
 ///
 /// The server cannot be reached or refuses, or the standby has not taken over.
 pub(crate) fn failover(options: &ClientOptions, node: &str) -> Result<ExitCode> {
-    super::exit_code(Connection::open(options).and_then(|mut connection| {
+    crate::client::exit_code(Connection::open(options).and_then(|mut connection| {
         let node = announced(&description(&mut connection)?, node)?;
         let standby = match ask(&mut connection, &["LARDER", "FAILOVER", &node]) {
             Err(error) if error.to_string().contains("unknown subcommand") => {

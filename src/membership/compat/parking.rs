@@ -1,9 +1,9 @@
 //! A node's final snapshot below feature level 2: saved when its slots are parked, loaded if they still are after a restart, and retired when
-//! they no longer are. `cluster/parked.rs` has the rule.
+//! they no longer are. `cluster/compat/parked.rs` has the rule.
 
-use super::member_file::{await_flushes, count_keys};
 use crate::cluster::stop::Readiness;
 use crate::cluster::{Claim, ClusterHandle, ClusterTable, SlotSet};
+use crate::membership::member_file::{await_flushes, count_keys};
 use crate::replication::transfer::Taken;
 use crate::server::Server;
 use crate::snapshot;
@@ -26,7 +26,7 @@ enum File {
 }
 
 /// A node's part in a warm restart.
-pub(super) struct Parking {
+pub(crate) struct Parking {
     server: Arc<Server>,
     cluster: Arc<ClusterHandle>,
     file: File,
@@ -44,7 +44,7 @@ impl Parking {
     ///
     /// # Errors
     /// There is one, but it is damaged, or not that of a member.
-    pub(super) fn new(server: Arc<Server>, cluster: Arc<ClusterHandle>) -> Result<Self> {
+    pub(crate) fn new(server: Arc<Server>, cluster: Arc<ClusterHandle>) -> Result<Self> {
         let (mut file, mut keys) = (File::None, 0);
         if let Some(directory) = server.saves.directory()
             && let Some(summary) = snapshot::inspect_final(directory)?
@@ -74,12 +74,12 @@ impl Parking {
     }
 
     /// While this holds, the node confirms no table and takes no step.
-    pub(super) fn is_loading(&self) -> bool {
+    pub(crate) fn is_loading(&self) -> bool {
         matches!(self.file, File::Loading(_))
     }
 
     /// Returns whether the process can end without losing a key.
-    pub(super) fn is_saved(&self, table: &ClusterTable) -> bool {
+    pub(crate) fn is_saved(&self, table: &ClusterTable) -> bool {
         match self.file {
             File::Found(_) if table.epoch == 0 => true,
             File::Found(claim) | File::Loading(claim) | File::Saved(claim) => {
@@ -90,24 +90,24 @@ impl Parking {
     }
 
     /// Returns whether parked keys are only in memory.
-    pub(super) fn has_unsaved(&self, table: &ClusterTable) -> bool {
+    pub(crate) fn has_unsaved(&self, table: &ClusterTable) -> bool {
         self.served.is_some_and(|claim| claim.epoch == table.epoch) && !self.is_saved(table)
     }
 
     /// Notes a table that takes slots from this node.
-    pub(super) fn note_taken(&mut self, table: &ClusterTable) {
+    pub(crate) fn note_taken(&mut self, table: &ClusterTable) {
         if let Some(claim) = Claim::of(table, self.cluster.id) {
             (self.served, self.is_due, self.failure) = (Some(claim), false, None);
         }
     }
 
     /// Returns whether slots were taken to be parked.
-    pub(super) fn is_for(&self, taken: &Taken) -> bool {
+    pub(crate) fn is_for(&self, taken: &Taken) -> bool {
         self.served.is_some_and(|claim| taken.iter().all(|&(_, epoch)| epoch == claim.epoch))
     }
 
     /// Keeps their keys, once no request for them is in flight. Returns the slots.
-    pub(super) fn keep(&mut self, taken: &Taken) -> SlotSet {
+    pub(crate) fn keep(&mut self, taken: &Taken) -> SlotSet {
         let mut slots = SlotSet::default();
         taken.iter().for_each(|(run, _)| slots.insert(run.clone()));
         self.served.iter().for_each(|claim| self.cluster.imports.keep(&slots, claim.epoch));
@@ -116,7 +116,7 @@ impl Parking {
     }
 
     /// Begins what the newest table calls for.
-    pub(super) fn advance(&mut self, table: &ClusterTable) {
+    pub(crate) fn advance(&mut self, table: &ClusterTable) {
         if table.epoch == 0 {
             return;
         }
@@ -155,7 +155,7 @@ impl Parking {
     }
 
     /// Waits until the work on the file has ended. Cancelling this call loses nothing.
-    pub(super) async fn changed(&mut self) {
+    pub(crate) async fn changed(&mut self) {
         let Some(task) = &mut self.task else { return std::future::pending().await };
         let done = task.await.unwrap_or_else(|panic| Err(panic.into()));
         self.task = None;
@@ -183,7 +183,7 @@ impl Parking {
     }
 
     /// Returns the answer to an authority that leads a stop.
-    pub(super) fn readiness(&self, table: &ClusterTable) -> Readiness {
+    pub(crate) fn readiness(&self, table: &ClusterTable) -> Readiness {
         let (valid, is_saved) = (Claim::of(table, self.cluster.id), self.is_saved(table));
         let failure = match &self.failure {
             Some((claim, error)) if Some(*claim) == valid => Some(error.clone()),

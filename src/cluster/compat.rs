@@ -1,6 +1,11 @@
-//! Views of a cluster.
+//! What only earlier releases need: the public views of a cluster, and the parked slots of feature level 1.
 
-pub use super::table::{Runs, Table, View};
+#![allow(deprecated, missing_docs, reason = "each note names the item that is documented")]
+
+pub(super) mod parked;
+pub(crate) mod table;
+
+pub use table::{Runs, Table, View};
 
 use crate::cluster::{
     ClusterHandle, ClusterId, Description, Epoch, Incompatible, Member, NodeId, Status, Versions,

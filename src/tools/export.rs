@@ -1,11 +1,11 @@
 //! `larder export`: saves the RDB file that a server sends.
 
-use super::ClientOptions;
-use super::connection::Connection;
-use super::human::{bytes, thousands};
-use super::outcome::{exit_code, remark};
-use super::progress::Progress;
-use super::reply::{Reply, with_advice};
+use crate::client::ClientOptions;
+use crate::client::connection::Connection;
+use crate::client::human::{bytes, thousands};
+use crate::client::outcome::{exit_code, remark};
+use crate::client::progress::Progress;
+use crate::client::reply::{Reply, with_advice};
 use crate::command::Exported;
 use crate::dump::StreamFormat;
 use crate::dump::rdb_writer::FieldTtls;
@@ -21,7 +21,7 @@ use std::time::{Duration, Instant};
 use tokio::signal::unix::{SignalKind, signal};
 
 /// How long the server may be silent: longer than it waits for a node, so that it can name that.
-pub(super) const SILENCE_MAX: Duration = Duration::from_secs(60);
+pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(60);
 const PROGRESS_PERIOD: Duration = Duration::from_millis(500);
 
 /// The flags about formats. Without one, the setting of the server applies.
@@ -55,7 +55,7 @@ fn export(options: &ClientOptions, path: &Path, choices: &Choices<'_>) -> Result
 }
 
 /// Writes the file that a server sends.
-pub(super) fn receive(
+pub(crate) fn receive(
     connection: &mut Connection,
     file: &mut File,
     mut progress: Progress,
@@ -124,7 +124,7 @@ fn report(summary: &Exported) {
 }
 
 /// Begins the file that is to replace `target`.
-pub(super) fn draft(target: &Path) -> Result<Draft> {
+pub(crate) fn draft(target: &Path) -> Result<Draft> {
     // A symbolic link stays one.
     let target = fs::canonicalize(target).or_else(|_| std::path::absolute(target))?;
     let old = fs::metadata(&target).ok();

@@ -1,14 +1,15 @@
 //! The machines in `larder cluster status`, and `larder cluster leave` for a whole `larder server`.
 
-use super::connection::Connection;
-use super::human::thousands;
 use super::losses::Losses;
 use super::overview::{ask, description, node_reports};
-use super::paint::{Line, Style, harmless};
-use super::progress::Progress;
 use super::rebalance::failure;
-use super::table::{Kind, Table};
-use super::{ClientOptions, voters};
+use super::voters;
+use crate::client::ClientOptions;
+use crate::client::connection::Connection;
+use crate::client::human::thousands;
+use crate::client::paint::{Line, Style, harmless};
+use crate::client::progress::Progress;
+use crate::client::table::{Kind, Table};
 use crate::cluster::{Description, Machine};
 use crate::logging::print_line;
 use anyhow::{Result, bail, ensure};
@@ -21,7 +22,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Returns a row for each machine.
-pub(super) fn lines(machines: &[Machine], width: usize) -> Vec<Line> {
+pub(crate) fn lines(machines: &[Machine], width: usize) -> Vec<Line> {
     let mut table = Table::new(&[
         ("machine", Kind::Name(14)),
         ("state", Kind::Name(8)),
@@ -43,7 +44,7 @@ pub(super) fn lines(machines: &[Machine], width: usize) -> Vec<Line> {
 }
 
 /// Returns the server that a user means, by the address of its coordinator or by its host.
-pub(super) fn find<'a>(machines: &'a [Machine], name: &str) -> Option<&'a Machine> {
+pub(crate) fn find<'a>(machines: &'a [Machine], name: &str) -> Option<&'a Machine> {
     let is_meant = |it: &&Machine| {
         it.address == name || it.address.rsplit_once(':').is_some_and(|(host, _)| host == name)
     };
@@ -54,7 +55,7 @@ pub(super) fn find<'a>(machines: &'a [Machine], name: &str) -> Option<&'a Machin
 }
 
 /// Removes a server. `leave_node` removes one of its nodes, and returns whether all keys are kept. So does this.
-pub(super) fn leave(
+pub(crate) fn leave(
     options: &ClientOptions,
     (machine, before): (&Machine, &Description),
     leave_node: impl Fn(&ClientOptions, &str) -> Result<bool>,

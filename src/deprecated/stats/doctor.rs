@@ -1,0 +1,3 @@
+//! The former path of `inspect::doctor`.
+
+pub use crate::inspect::doctor::{latency, memory};
