@@ -22,7 +22,7 @@ pub use failure::{failed, refused};
 
 use crate::client::{self, stats};
 use crate::config::Misuse;
-use crate::config_file::{FILE, Location};
+use crate::config::file::{FILE, Location};
 use crate::logging::{self, print_line};
 use crate::membership::ClusterKey;
 use crate::process;

@@ -15,7 +15,7 @@
 //! # How slots move
 //!
 //! Slots move with their keys. The authority tells owners which slots they will lose, and to whom. Each owner copies
-//! the keys while it still serves them (`replication/transfer.rs`), and reports in its heartbeats when only the latest
+//! the keys while it still serves them (`migration/transfer.rs`), and reports in its heartbeats when only the latest
 //! changes are missing. Only then does a new table take the slots. Once no request for them is in flight, the old owner
 //! sends these changes, with the epoch in which it lost the slots. The new owner keeps the keys if the table that
 //! assigns the slot names the same epoch (`after`); otherwise it drops them, and the slot starts empty. An owner that
@@ -40,7 +40,7 @@
 //!
 //! # The authority
 //!
-//! The authority is one coordinator with a file, or the leader of a Raft group of three (`membership/group.rs`). Both
+//! The authority is one coordinator with a file, or the leader of a Raft group of three (`membership/raft.rs`). Both
 //! run an [`Authority`] with a [`TableAuthority`]. A leader confirms its leadership before each grant. A new leader
 //! continues from the committed table and the heartbeats that it received as a follower (`authority/succession.rs`).
 //! `cluster/voters.rs` chooses the voters.
@@ -87,7 +87,7 @@
 //!
 //! # Why a takeover loses no write
 //!
-//! A table may give a member a standby, to which it sends a numbered stream of its changes (`cluster/pairs.rs`). The
+//! A table may give a member a standby, to which it sends a numbered stream of its changes (`cluster/failover/pairs.rs`). The
 //! authority prefers standbys on other hosts and in other zones (`authority/matching.rs`). A standby takes over by
 //! getting its owner's number in the table. The slots keep their `since`, and the stream carries the owner's held epochs
 //! and tickets, so the rules above apply to both processes as to one node. The simulator removes each of these, too:
@@ -115,7 +115,7 @@
 //! A node that stops with keys *seals*: it stops serving, and writes a final snapshot with all that a standby inherits.
 //! Loading that is a takeover, so the rules above apply. It needs no authority until the next start.
 //!
-//! 1. *tenure*: a table names the one process of a member that may get leases (`cluster/tenures.rs`). Another one is
+//! 1. *tenure*: a table names the one process of a member that may get leases (`cluster/failover/tenures.rs`). Another one is
 //!    admitted by a new table, which revokes the member's stream.
 //! 2. *seal*: a process that has sealed serves again only as a new incarnation.
 //! 3. *exact*: a snapshot is loaded only while the table names its process as the owner, or as the standby in sync. So
@@ -153,74 +153,55 @@
 //! (rule *pause*). The simulator pauses every member, and reports a failure if a node loses its slots without any other
 //! fault.
 
-mod annex;
 mod authority;
-mod clock;
-pub(crate) mod colocation;
 pub(crate) mod commit;
 mod compat;
-mod copies;
-mod fence;
-mod fences;
+pub(crate) mod failover;
 mod follower;
 mod handle;
-mod imports;
 mod lease;
-mod leavers;
 mod links;
-pub(crate) mod machines;
-mod member;
-mod message;
 pub(crate) mod metadata;
-mod outages;
-pub(crate) mod pairs;
-mod placement;
+pub(crate) mod migration;
 mod ports;
-mod proof;
-mod protection;
-mod roster;
+mod protocol;
 mod rules;
-mod runs;
-mod service;
 #[cfg(test)]
 mod simulation;
 mod slots;
-mod status;
+pub(crate) mod status;
 pub(crate) mod stop;
 mod table;
-pub(crate) mod tenures;
-mod transfers;
-mod versions;
 mod voters;
-mod warnings;
 
 pub use crate::slot::{SLOTS, SlotSet, slot_of};
-pub(crate) use annex::Annex;
 pub use authority::{
     Action as AuthorityAction, Authority, Conflict, Decider, Decision, FileAuthority,
     GroupAuthority, Peer, TableAuthority,
 };
-pub use clock::now_ms;
-pub(crate) use clock::set_skips_pauses;
-#[cfg(test)]
-pub(crate) use clock::simulate_ms;
 pub(crate) use compat::parked::Claim;
 pub use compat::*;
-pub use copies::StringCopy;
-pub use fence::{Fence, Refusal};
-pub use fences::{Entered, Fences};
 #[cfg(test)]
 use follower::Retry;
 pub use follower::{Follower, Route};
 pub(crate) use handle::Errand;
 pub use handle::{ClusterHandle, Contact, INTERNAL_USER, Order};
-pub use imports::{Imports, Incomplete, Outdated};
+pub use lease::clock::now_ms;
+pub(crate) use lease::clock::set_skips_pauses;
+#[cfg(test)]
+pub(crate) use lease::clock::simulate_ms;
+pub use lease::fence::{Fence, Refusal};
+pub use lease::fences::{Entered, Fences};
 pub use lease::{Action as NodeAction, Identity, Lease, capacity};
-pub use leavers::Leavers;
-pub use message::{Copied, Grant, Heartbeat, Move, Role};
+pub use migration::copies::StringCopy;
+pub use migration::imports::{Imports, Incomplete, Outdated};
+pub(crate) use migration::transfers::{LostKeys, Transfers};
 pub use ports::{Port, Ports};
-pub use proof::{Asked, Challenge, Expected, Secret};
-pub use roster::Roster;
+pub use protocol::message::{Copied, Grant, Heartbeat, Move, Role};
+pub use protocol::proof::{Asked, Challenge, Expected, Secret};
+pub use protocol::versions::{
+    Incompatible, LINK_PROTOCOL, MEMBER_PROTOCOL, NegotiatedVersions, Versions,
+};
 #[cfg(test)]
 pub(crate) use rules::take_out;
 pub use rules::{
@@ -228,19 +209,20 @@ pub use rules::{
     IDLE_TICK_MS, LEASE_MS, MARGIN_MS, PEERS_MAX, SILENT_MS, STALL_MS, STEP_MS, STEP_SLOTS,
     TICK_MS, holds,
 };
-pub(crate) use runs::SlotRuns;
-pub(crate) use service::JoinFailure;
-pub use service::{Change, Monitor, Service, Situation, Unreachable};
 pub use slots::{NODES_MAX, Owner, SlotTable};
+pub use status::leavers::Leavers;
+pub use status::roster::Roster;
+pub(crate) use status::service::JoinFailure;
+pub use status::service::{Change, Monitor, Service, Situation, Unreachable};
+pub(crate) use status::warnings::{Profile, Warning};
 pub(crate) use status::{ClusterView, Description, MERGE_ADVICE, Machine};
 pub use status::{MemberState, MemberStatus, Status};
 pub(crate) use table::ClusterTable;
+pub(crate) use table::annex::Annex;
+pub(crate) use table::runs::SlotRuns;
 pub use table::{ClusterId, Epoch, Loss, Member, NodeId, Slot, Update};
-pub(crate) use transfers::{LostKeys, Transfers};
-pub use versions::{Incompatible, LINK_PROTOCOL, MEMBER_PROTOCOL, NegotiatedVersions, Versions};
 pub(crate) use voters::outage;
 pub use voters::{
     Candidate, Change as VotersChange, GroupStatus, Mark, ORDER_MS, PendingOrders, RaftMember,
     VOTERS, VOTERS_MAX, Voter, VoterId, VoterOrder, VoterStatus, next_change,
 };
-pub(crate) use warnings::{Profile, Warning};

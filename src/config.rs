@@ -5,6 +5,7 @@ mod address;
 mod certificates;
 mod choices;
 mod compat;
+pub(crate) mod file;
 mod misuse;
 mod param;
 mod params;

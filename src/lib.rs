@@ -79,8 +79,8 @@
 //! 1. `Router::scope` (`coordinator/router/scope.rs`) finds that the keys of, say, a RENAME are on two nodes.
 //!    `Coordinator::transact` waits for the client's earlier replies, and starts `run_transaction`
 //!    (`coordinator/transaction.rs`) as a task.
-//! 2. `Txn::lock` (`coordinator/transaction/txn.rs`) asks each node for the slots, by a `Verb` (`state/ledger/verb.rs`) on
-//!    a link on which nothing waits. The node's `Ledger` (`state/ledger.rs`) grants them, or reports a conflict: then the
+//! 2. `Txn::lock` (`coordinator/transaction/txn.rs`) asks each node for the slots, by a `Verb` (`state/transactions/ledger/verb.rs`) on
+//!    a link on which nothing waits. The node's `Ledger` (`state/transactions/ledger.rs`) grants them, or reports a conflict: then the
 //!    attempt ends, and the next one waits for its locks in the order of the nodes.
 //! 3. `coordinator/transaction/across.rs` fetches the value, and sends a write to each node. These only keep the commands
 //!    (`node/participant.rs`); one whose reply is needed now runs on a draft of its keys.
@@ -93,7 +93,7 @@
 //! 2. The connection holds its replies back (`server/connection/holding.rs`).
 //! 3. The stream's thread (`replication/standby.rs`) reads the changes as records (`journal`), and sends them.
 //! 4. The standby applies them (`server/standby.rs`), and confirms how far it has got. That releases the replies
-//!    (`state/replication.rs`). If it stays silent, they wait until the authority has dropped it.
+//!    (`state/durability/replication.rs`). If it stays silent, they wait until the authority has dropped it.
 //!
 //! ## Copies
 //!
@@ -113,10 +113,11 @@
 //! - [`metrics`]: what `--metrics` serves over HTTP: the live page, metrics for Prometheus, and the report as JSON.
 //! - [`membership`]: a thread that finds the other members and exchanges messages with them. The only module that uses
 //!   libp2p.
-//! - `replication`: copies a node's keys to the next owners of its slots, and to its standby.
+//! - `migration`: copies a node's keys to the next owners of its slots.
+//! - `replication`: copies them to its standby.
 //! - [`node`], [`coordinator`]: the two roles, each a [`server::Service`].
 //! - [`server`]: listener, workers, connections, drain.
-//! - `snapshot`: a node's keys and functions in a file: a snapshot, or a log.
+//! - `persistence`: a node's keys and functions in a file: a snapshot, a log or a backup.
 //! - [`command`]: the table with one row per command ([`command::COMMANDS`]), and the handlers by family.
 //! - [`inspect`]: what a server reports about itself: INFO, its report, diagnoses.
 //! - [`state`]: state that the workers of a server share, and that of its connections: clients, sessions, leases.
@@ -125,8 +126,7 @@
 //! - `journal`: the keys of a store and their changes as a stream of records, for moves and snapshots.
 //! - [`report`]: statistics of a server or a cluster as data: aggregated, and written as RESP, JSON or text.
 //! - [`stats`]: counters, latency histograms, slow log, clocks.
-//! - `config_file`: reads and rewrites files in the syntax of redis.conf.
-//! - [`config`]: every parameter, defined once ([`config::PARAMS`]).
+//! - [`config`]: every parameter, defined once ([`config::PARAMS`]), and files in the syntax of redis.conf.
 //! - `acl`: the rules of users, and the check of a request against them.
 //! - [`spec`]: the properties of a command, without its handler.
 //! - `logging`: the log, and what is printed at start.
@@ -174,10 +174,6 @@ pub mod cluster;
 pub mod collections;
 pub mod command;
 pub mod config;
-#[cfg(not(fuzzing))]
-mod config_file;
-#[cfg(fuzzing)]
-pub mod config_file;
 pub mod coordinator;
 mod deprecated;
 pub mod dump;
@@ -188,8 +184,10 @@ mod journal;
 mod logging;
 pub mod membership;
 pub mod metrics;
+mod migration;
 mod net;
 pub mod node;
+mod persistence;
 mod process;
 mod replication;
 pub mod report;
@@ -198,10 +196,6 @@ pub mod script;
 pub mod server;
 mod short;
 pub mod slot;
-#[cfg(not(fuzzing))]
-mod snapshot;
-#[cfg(fuzzing)]
-pub mod snapshot;
 pub mod spec;
 pub mod state;
 pub mod stats;
@@ -210,3 +204,5 @@ mod tools;
 
 #[cfg(fuzzing)]
 pub use acl::model::check_acl_rules;
+#[cfg(fuzzing)]
+pub use {config::file::fuzz as fuzz_config, persistence::fuzz as fuzz_snapshot};

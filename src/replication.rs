@@ -1,7 +1,5 @@
-//! Sends a node's keys to other nodes: to their next owners when slots move or the rules of `colocate` change, and all of
-//! them to its standby. Each reads the journal. `membership` decides when.
+//! Sends a node's keys and their changes to its standby, by reading the journal. `membership` decides when.
 
-mod clocks;
-pub(crate) mod colocation;
+pub(crate) mod clocks;
+pub(crate) mod pace;
 pub(crate) mod standby;
-pub(crate) mod transfer;

@@ -1,42 +1,26 @@
 //! The state that the workers of a server share, and that of its connections: clients, sessions, logins, watched keys,
 //! and the leases of coordinators. No I/O.
 
-mod access;
-mod allowance;
-mod assignment;
-mod atomicity;
-mod attend;
+mod auth;
 mod blocking;
 mod channels;
-mod claims;
-mod client;
 mod clients;
 pub(crate) mod colocation;
 mod compat;
-mod denials;
+pub(crate) mod durability;
 pub(crate) mod fields;
 mod intake;
 mod leases;
-pub(crate) mod ledger;
 mod lifecycle;
-mod log;
-mod logins;
-mod memory;
 mod metadata;
-mod monitors;
-mod pause;
 mod process;
-pub(crate) mod replication;
 pub(crate) mod reports;
-mod saves;
-mod session;
-mod tracking;
-mod user;
+pub(crate) mod transactions;
 
 pub(crate) use crate::config::{Atomicity, SyncPolicy};
-pub(crate) use access::PROCESS_SECRET;
-pub(crate) use allowance::Allowance;
-pub(crate) use attend::Attend;
+pub(crate) use auth::access::PROCESS_SECRET;
+pub(crate) use auth::logins::Logins;
+pub use auth::user::User;
 pub use blocking::awaited::Awaited;
 pub use blocking::waiters::{Need, Notice, Position, Request, Waiter, Waiters};
 pub use blocking::{BlockingRequest, Layout};
@@ -44,31 +28,31 @@ pub(crate) use channels::outbox::{HANDED_BACK, Message, Publications, Receipt, U
 pub use channels::topic::{Publication, Subscription, Topic};
 pub(crate) use channels::topic::{is_like_events, is_of_each_node, is_of_events};
 pub use channels::{Channels, Subscriptions};
-pub use client::Client;
-pub use client::ticket::{Ended, Ticket};
 pub use clients::Clients;
 pub(crate) use clients::TOO_MANY_CLIENTS;
+pub(crate) use clients::allowance::Allowance;
+pub(crate) use clients::attend::Attend;
+pub use clients::client::Client;
+pub use clients::client::ticket::{Ended, Ticket};
+pub use clients::memory::ClientMemory;
+pub use clients::monitors::Monitors;
+pub use clients::pause::Pause;
+pub(crate) use clients::session::DENIED;
+pub(crate) use clients::session::order::Trial;
+pub use clients::session::queue::Queue;
+pub use clients::session::watching::Watching;
+pub use clients::session::{ReplyMode, Session};
+pub(crate) use clients::tracking::INVALIDATIONS;
+pub use clients::tracking::{Caching, CachingMode, Follower, Tracking};
 pub use compat::*;
+pub(crate) use durability::log::{Log, LogFailure, LogStatus};
+pub(crate) use durability::saves::{AtStop, SaveStatus, Saved};
 pub(crate) use intake::{Arriving, NO_INTAKE};
 pub use leases::{Coordinators, LeaseGate};
 pub(crate) use leases::{LANE, TRACKING_LINK};
 pub(crate) use lifecycle::{LOADING, Phase};
-pub(crate) use log::{Log, LogFailure, LogStatus};
-pub(crate) use logins::Logins;
-pub use memory::ClientMemory;
 pub(crate) use metadata::{IN_DOUBT, Submitted};
-pub use monitors::Monitors;
-pub use pause::Pause;
 pub(crate) use process::{NODE_CLIENTS_MIN, Process};
-pub(crate) use saves::{AtStop, SaveStatus, Saved};
-pub(crate) use session::DENIED;
-pub(crate) use session::order::Trial;
-pub use session::queue::Queue;
-pub use session::watching::Watching;
-pub use session::{ReplyMode, Session};
-pub(crate) use tracking::INVALIDATIONS;
-pub use tracking::{Caching, CachingMode, Follower, Tracking};
-pub use user::User;
 
 use crate::cluster::ClusterHandle;
 use crate::config::{Config, Setting};
@@ -128,9 +112,9 @@ pub struct Server {
     /// The connections.
     pub clients: Clients,
     /// The users that clients log in as.
-    pub(crate) users: user::Users,
+    pub(crate) users: auth::user::Users,
     /// ACL LOG.
-    pub(crate) denials: parking_lot::Mutex<denials::Denials>,
+    pub(crate) denials: parking_lot::Mutex<auth::denials::Denials>,
     /// The users, settings and feature level of its cluster.
     pub(crate) metadata: metadata::MetadataHandle,
     /// Failed logins of clients.
@@ -152,14 +136,14 @@ pub struct Server {
     /// Requests that wait for keys.
     pub waiters: Arc<Waiters>,
     /// Its parts of transactions across nodes.
-    pub(crate) ledger: ledger::Ledger,
+    pub(crate) ledger: transactions::ledger::Ledger,
     /// Those that it has coordinated.
     pub(crate) transactions: crate::stats::TransactionStats,
     /// The stream to its standby, or from its owner.
-    pub(crate) replication: replication::Replication,
-    pub(crate) notes: replication::Notes<Server>,
+    pub(crate) replication: durability::replication::Replication,
+    pub(crate) notes: durability::replication::Notes<Server>,
     /// Its snapshots.
-    pub(crate) saves: saves::Saves,
+    pub(crate) saves: durability::saves::Saves,
     pub(crate) log: Arc<Log>,
     /// The known scripts.
     pub scripts: Scripts,
@@ -239,14 +223,14 @@ impl Server {
             role,
             config,
             intake: intake::Intake::new(store.clone()),
-            ledger: ledger::Ledger::new(store.clone()),
-            replication: replication::Replication::new(store.clone(), mark_log),
-            notes: replication::Notes::new(),
+            ledger: transactions::ledger::Ledger::new(store.clone()),
+            replication: durability::replication::Replication::new(store.clone(), mark_log),
+            notes: durability::replication::Notes::new(),
             startup_bytes: store.as_ref().map_or(0, |store| store.budget.used() as u64),
             store,
             commands,
             clients: Clients::default(),
-            users: user::Users::new(commands),
+            users: auth::user::Users::new(commands),
             denials: Default::default(),
             transactions: Default::default(),
             metadata: metadata::MetadataHandle::default(),
@@ -258,7 +242,7 @@ impl Server {
             tracking: Arc::new(Tracking::new(events)),
             mirror: Default::default(),
             waiters: Arc::default(),
-            saves: saves::Saves::default(),
+            saves: durability::saves::Saves::default(),
             log,
             scripts: Scripts::default(),
             attendant: OnceLock::new(),
@@ -510,7 +494,7 @@ impl Server {
         let Some(cluster) = self.member().filter(|_| self.replication.is_sending()) else { return };
         cluster.imports.tell_tickets(is_new, |tickets| {
             let note = serde_json::to_vec(tickets).unwrap_or_default();
-            self.replication.note(replication::Kind::Tickets, &note);
+            self.replication.note(durability::replication::Kind::Tickets, &note);
         });
     }
 

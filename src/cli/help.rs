@@ -1,7 +1,7 @@
 //! The layout of `-h` and `--help`: the group of each parameter, and which ones the short screen shows.
 
 use super::variables;
-use crate::cluster::colocation;
+use crate::cluster::migration::colocation;
 use crate::config::{Param, ROWS, Row, Scope};
 use clap::{Arg, ArgAction};
 

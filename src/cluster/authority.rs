@@ -32,15 +32,15 @@ pub use file::{Conflict, Decision, FileAuthority, TableAuthority};
 pub use group::{Decider, GroupAuthority};
 pub use peer::Peer;
 
-use super::message::{Grant, Heartbeat, Role};
-use super::pairs::Report;
+use super::failover::pairs::Report;
+use super::migration::transfers::Transfers;
 use super::ports::Ports;
+use super::protocol::message::{Grant, Heartbeat, Role};
 use super::rules::{
     FORGET_MS, PEERS_MAX, REST_MS, RETRY_MAX_MS, RETRY_MIN_MS, RETURN_MS, Rules, SILENT_MS,
     STEP_MS, TICK_MS,
 };
 use super::table::{ClusterId, ClusterTable, Epoch, Member, NodeId};
-use super::transfers::Transfers;
 use crate::config::Recovery;
 use crate::slot::SlotSet;
 use moves::Moves;

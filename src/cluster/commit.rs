@@ -34,7 +34,7 @@ use super::table::{Epoch, NodeId};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The rules as switches, so that `state/ledger/simulation.rs` can show what each prevents. The ledger and the driver apply some of them.
+/// The rules as switches, so that `state/transactions/ledger/simulation.rs` can show what each prevents. The ledger and the driver apply some of them.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Rule {
     Seal,

@@ -3,10 +3,10 @@
 //! An outdated table costs a refused request and a retry, never a stale value, because nodes check for themselves
 //! whether they may serve a slot.
 
-#[cfg(test)]
-use super::fence::Refusal;
 use super::lease::Identity;
-use super::message::{Grant, Heartbeat, Role};
+#[cfg(test)]
+use super::lease::fence::Refusal;
+use super::protocol::message::{Grant, Heartbeat, Role};
 use super::rules::{HEARTBEAT_GAP_MS, HEARTBEAT_MS, LEASE_MS, PEERS_MAX, RETURN_MS, SILENT_MS};
 use super::table::{ClusterTable, Epoch, NodeId};
 use std::collections::{BTreeMap, BTreeSet};

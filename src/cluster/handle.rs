@@ -1,24 +1,24 @@
 //! The state that a server and its membership thread share.
 
-use super::clock::now_ms;
-use super::fences::Fences;
 use super::follower::Route;
-use super::imports::Imports;
-use super::leavers::Leavers;
+use super::lease::clock::now_ms;
+use super::lease::fences::Fences;
 use super::links::Links;
-use super::machines::{Card, Register};
-use super::outages::Outages;
+use super::migration::imports::Imports;
 use super::ports::{Port, Ports};
-use super::proof::Secret;
-use super::protection;
-use super::service::{Service, Unreachable};
+use super::protocol::proof::Secret;
+use super::protocol::versions::{MEMBER_PROTOCOL, NegotiatedVersions};
 use super::slots::SlotTable;
+use super::status::leavers::Leavers;
+use super::status::machines::{Card, Register};
+use super::status::outages::Outages;
+use super::status::protection;
+use super::status::service::{Service, Unreachable};
+use super::status::warnings::{Profile, Warning};
 use super::status::{ClusterView, Description, Machine, MemberState, MemberStatus, Status};
 use super::stop::{self, Phase};
 use super::table::{ClusterTable, Epoch, NodeId};
-use super::versions::{MEMBER_PROTOCOL, NegotiatedVersions};
 use super::voters::{VoterOrder, outage};
-use super::warnings::{Profile, Warning};
 use crate::report::{ClusterReport, Standbys};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};

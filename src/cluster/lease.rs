@@ -5,16 +5,19 @@
 //! ([`Action::Settle`], [`Lease::settled`]), it publishes another fence with all of its slots. Only then do its
 //! heartbeats name the new table, which tells the authority that the node has given up the slots that this table took.
 
+pub(super) mod clock;
+pub(super) mod fence;
+pub(super) mod fences;
 mod pairing;
 mod tenure;
 
-use super::fence::Fence;
-use super::message::{Copied, Grant, Heartbeat, Move, Role};
-use super::pairs::Report;
+use super::failover::pairs::Report;
+use super::protocol::message::{Copied, Grant, Heartbeat, Move, Role};
 use super::rules::{ENDING_MS, HEARTBEAT_GAP_MS, HEARTBEAT_MS, LEASE_MS, Rules};
-use super::runs::SlotRuns;
+use super::table::runs::SlotRuns;
 use super::table::{ClusterTable, Epoch, NodeId, Slot};
 use crate::slot::SLOTS;
+use fence::Fence;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -376,8 +379,8 @@ impl Lease {
 
 #[cfg(test)]
 mod tests {
-    use super::super::fence::Refusal;
     use super::super::table::Member;
+    use super::fence::Refusal;
     use super::*;
 
     const ME: NodeId = NodeId([1; 20]);

@@ -8,7 +8,7 @@
 //! Step 3 binds a member that is cut off only if it stops serving when its grant expires. It does so once the metadata
 //! is [leased](Stamp::is_leased), and before its first grant. So the edit that makes it leased has to be confirmed.
 
-use super::colocation::{self, Proposal};
+use super::migration::colocation::{self, Proposal};
 use crate::acl;
 use crate::report::AutomaticRule;
 use crate::slot::Rules;

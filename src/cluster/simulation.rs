@@ -26,7 +26,7 @@ mod stream;
 mod takeovers;
 mod world;
 
-use super::pairs::Report;
+use super::failover::pairs::Report;
 use super::{Epoch, Grant, Heartbeat};
 use serde::{Deserialize, Serialize};
 

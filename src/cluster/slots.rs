@@ -1,8 +1,8 @@
 //! The owners of hash slots, in the form in which coordinators route by them.
 
-use super::annex::{Annex, Stream};
 use super::follower::Route;
-use super::runs::SlotRuns;
+use super::table::annex::{Annex, Stream};
+use super::table::runs::SlotRuns;
 use super::table::{ClusterTable, Epoch, Member, NodeId, Slot};
 use crate::slot::SLOTS;
 use sha2::{Digest, Sha256};

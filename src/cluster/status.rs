@@ -1,14 +1,22 @@
 //! A member's view of its cluster, for users and programs.
 
-use super::message::Role;
+pub(super) mod leavers;
+pub(crate) mod machines;
+pub(super) mod outages;
+pub(super) mod protection;
+pub(super) mod roster;
+pub(super) mod service;
+pub(super) mod warnings;
+
 use super::ports;
+use super::protocol::message::Role;
+use super::protocol::versions::{Incompatible, Versions};
 use super::rules::SILENT_MS;
 use super::table::{ClusterId, ClusterTable, Epoch, Member, NodeId};
-use super::versions::{Incompatible, Versions};
 use super::voters::GroupStatus;
-use super::warnings::Warning;
 use crate::report::{ClusterReport, Standbys};
 use serde::{Deserialize, Serialize};
+use warnings::Warning;
 
 /// The state of a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

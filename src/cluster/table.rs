@@ -4,9 +4,14 @@
 //! epoch are the slots with a later one ([`ClusterTable::update_since`]), and an owner that finds an unknown epoch has lost
 //! the slot in between, even if it did not notice.
 
-use super::annex::Annex;
-pub use super::member::{Epoch, Member, NodeId};
-use super::runs::SlotRuns;
+pub(super) mod annex;
+pub(super) mod member;
+pub(super) mod placement;
+pub(super) mod runs;
+
+use annex::Annex;
+pub use member::{Epoch, Member, NodeId};
+use runs::SlotRuns;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;

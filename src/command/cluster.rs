@@ -5,7 +5,7 @@ mod describe;
 
 use super::sentinel::Discovery;
 use super::{Context, introspect};
-use crate::cluster::machines::Endpoint;
+use crate::cluster::status::machines::Endpoint;
 use crate::cluster::{Contact, SLOTS};
 use crate::config::Setting;
 use crate::inspect::replication::Pairing;

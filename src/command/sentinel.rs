@@ -1,12 +1,12 @@
 //! SENTINEL's discovery commands and events, by which clients find a coordinator that serves.
 //!
 //! Any coordinator could be the master, but clients compare what Sentinels say. So all name the one that the authority has
-//! chosen (`cluster/machines.rs`). One that is alone, or has a fixed list, names itself. One that does not serve names
+//! chosen (`cluster/status/machines.rs`). One that is alone, or has a fixed list, names itself. One that does not serve names
 //! none, and the client asks the next one.
 
 use super::Context;
-use crate::cluster::machines::{Endpoint, Masters};
 use crate::cluster::now_ms;
+use crate::cluster::status::machines::{Endpoint, Masters};
 use crate::config::{Setting, port_of};
 use crate::resp::{Args, Error, Reply};
 use crate::state::Phase;

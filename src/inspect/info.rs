@@ -126,7 +126,7 @@ fn server_section(server: &Server, out: &mut String) -> Written {
     // Redis's LRU clock: 24 bits of the time in seconds.
     let clock = (server.now_us() / 1_000_000) & 0x00ff_ffff;
     writeln!(out, "hz:{hz}\r\nconfigured_hz:{hz}\r\nlru_clock:{clock}\r")?;
-    let file = crate::config_file::with_path().map(|(_, path)| path.to_string_lossy());
+    let file = crate::config::file::with_path().map(|(_, path)| path.to_string_lossy());
     writeln!(
         out,
         "executable:{}\r\nconfig_file:{}\r",

@@ -3,7 +3,7 @@
 use crate::cluster::Member;
 use crate::config::Setting;
 use crate::state::Server;
-use crate::state::replication::{Phase, Status};
+use crate::state::durability::replication::{Phase, Status};
 use std::fmt::{Result, Write};
 
 /// Constant fields, as a stream is never resumed.

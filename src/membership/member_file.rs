@@ -2,13 +2,13 @@
 //! and all else that a standby inherits. One piece of work on it runs at a time.
 
 use crate::cluster::SlotSet;
-use crate::cluster::tenures::{Provenance, SERVED, Source};
+use crate::cluster::failover::tenures::{Provenance, SERVED, Source};
 use crate::config::Setting;
 use crate::durable::deferred;
 use crate::journal::{Damaged, frame};
+use crate::persistence::{self, Found};
 use crate::server::Server;
-use crate::snapshot::{self, Found};
-use crate::state::replication::Kind;
+use crate::state::durability::replication::Kind;
 use anyhow::{Context, Result};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
@@ -39,9 +39,9 @@ impl MemberFile {
     /// # Errors
     /// There is one, but it is damaged; or the log cannot be written.
     pub(super) fn open(server: Arc<Server>) -> Result<Self> {
-        let found = server.saves.directory().map(snapshot::find).transpose()?.flatten();
+        let found = server.saves.directory().map(persistence::find).transpose()?.flatten();
         if server.saves.directory().is_some() {
-            snapshot::begin_member(&server, found.is_some())?;
+            persistence::begin_member(&server, found.is_some())?;
         }
         server.member().iter().for_each(|cluster| cluster.stop.set_sealed(found.is_some()));
         let keys = found.as_ref().map_or(0, |found| found.file.summary.keys);
@@ -75,7 +75,7 @@ impl MemberFile {
             apply_notes(server, &note.frames)
                 .and_then(|()| estate.load(provenance, &note.frames, file.summary.unix_ms))
                 .with_context(|| format!("cannot load {}", file.path.display()))?;
-            snapshot::load_found(server, file)
+            persistence::load_found(server, file)
         });
     }
 
@@ -86,7 +86,7 @@ impl MemberFile {
             await_flushes(server);
             count_keys(server, &slots, &keys);
             server.replication.estate.freeze(provenance);
-            snapshot::save_estate(server, &runtime)
+            persistence::save_estate(server, &runtime)
         });
     }
 
@@ -96,7 +96,7 @@ impl MemberFile {
         if self.server.saves.directory().is_some() {
             self.begin(Work::Retire, |server| {
                 let server = server.clone();
-                deferred::run(move || snapshot::consume_final(&server))
+                deferred::run(move || persistence::consume_final(&server))
             });
         }
     }
@@ -109,7 +109,7 @@ impl MemberFile {
                 return Ok(());
             }
             let path = found.as_ref().map(|found| found.file.path.clone()).unwrap_or_default();
-            let kept = snapshot::set_all_aside(server, &path)?;
+            let kept = persistence::set_all_aside(server, &path)?;
             let Some((kept, Found { note, file })) = kept.zip(found) else { return Ok(()) };
             let (is_final, name) = (note.provenance.source == Source::Final, kept.display());
             if note.slots().is_empty() || why == SERVED && (note.provenance.is_copy || !is_final) {

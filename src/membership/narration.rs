@@ -1,7 +1,7 @@
 //! Logs changes of the cluster. The authority logs members that join and leave, and slots that have moved. Every
 //! coordinator logs nodes that are lost.
 
-use crate::cluster::tenures::Tenure;
+use crate::cluster::failover::tenures::Tenure;
 use crate::cluster::{ClusterTable, Epoch, Loss, Member, NodeId, Peer, Role, SLOTS, SlotSet};
 use std::collections::BTreeMap;
 

@@ -17,7 +17,7 @@ mod transport;
 
 use super::settings::{Kind, Settings};
 use super::wire::{Holding, Request, SentAnswer, SentRequest, is_credible, node_id};
-use crate::cluster::machines::Card;
+use crate::cluster::status::machines::Card;
 use crate::cluster::{self, ClusterId, NodeId, Profile};
 use crate::server::{Pending, PendingLimits};
 use address::{host_and_port, in_words, multiaddr, socket_addr};

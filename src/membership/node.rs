@@ -29,11 +29,11 @@ use crate::cluster::{
     SILENT_MS, SlotSet, Transfers, capacity, now_ms,
 };
 use crate::config::{LOG_NEEDS_LEVEL, Setting};
+use crate::migration::transfer::copier::Copier;
+use crate::migration::transfer::removal::remove_keys;
+use crate::migration::transfer::{self, among};
 use crate::net::reachable;
 use crate::node::inheritance;
-use crate::replication::transfer::copier::Copier;
-use crate::replication::transfer::removal::remove_keys;
-use crate::replication::transfer::{self, among};
 use crate::server::Server;
 use crate::slot::slot_of;
 use crate::store::Store;

@@ -1,7 +1,7 @@
 //! The steps in which a node executes the actions of its lease. They are executed in order, and some have to wait.
 
 use crate::cluster::{Epoch, Fence, Move};
-use crate::replication::transfer::Taken;
+use crate::migration::transfer::Taken;
 use std::collections::VecDeque;
 use std::sync::Arc;
 

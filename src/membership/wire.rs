@@ -1,12 +1,12 @@
 //! The messages between members: requests, each with an answer.
 //!
 //! A message is a map. One of its fields depends on the kind of message, and one names the sender's cluster. Most
-//! values are maps, too. So older releases can skip fields and kinds that newer ones add (`cluster/versions.rs`).
+//! values are maps, too. So older releases can skip fields and kinds that newer ones add (`cluster/protocol/versions.rs`).
 
-use crate::cluster::colocation::{Survey, Vote};
 use crate::cluster::commit::Inquiry;
-use crate::cluster::machines::{Card, Register};
 use crate::cluster::metadata::{Edit, EditId, Edited, Metadata, Stamp};
+use crate::cluster::migration::colocation::{Survey, Vote};
+use crate::cluster::status::machines::{Card, Register};
 use crate::cluster::stop::{self, Readiness};
 use crate::cluster::{
     ClusterId, Epoch, Grant, Heartbeat, NodeId, Profile, Status, VoterId, VoterOrder,

@@ -16,7 +16,7 @@ use crate::command::{
 use crate::resp::{Args, ArgsBuf, Error, Output, Proto, Reply, is_nothing};
 use crate::server::{Call, Client, Outcome, Replies, Server, Session, sleep};
 use crate::state::colocation;
-use crate::state::ledger::SlotAccess;
+use crate::state::transactions::ledger::SlotAccess;
 use crate::state::{Awaited, BlockingRequest, Ended, Need, Position, Request, Waiter};
 use crate::stats::{Timestamp, WorkerStats};
 use crate::store::{Keyspace, Store};

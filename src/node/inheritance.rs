@@ -7,8 +7,8 @@ use crate::command::scripting::notes::{note_libraries, note_script};
 use crate::journal::Damaged;
 use crate::script::{Script, digest};
 use crate::server::Server;
+use crate::state::durability::replication::{Kind, Noted};
 use crate::state::fields::split;
-use crate::state::replication::{Kind, Noted};
 use std::sync::{Arc, Weak};
 
 /// Makes them a part of the server's streams.

@@ -4,7 +4,7 @@ use crate::cluster::slot_of;
 use crate::command::{Found, flag};
 use crate::resp::{Args, Error};
 use crate::server::{Call, Outcome, Server};
-use crate::state::ledger::{SlotAccess, Slots};
+use crate::state::transactions::ledger::{SlotAccess, Slots};
 use std::sync::Arc;
 
 /// Returns the slots that a request must find unlocked. One that lists or counts keys sees what is committed.

@@ -1,6 +1,6 @@
 //! A node's branch of a transaction across nodes: `LARDER TXN id verb ...`, on a link that a coordinator's worker shares
 //! among its transactions. No request on it waits, and a refused one aborts a branch that is not prepared.
-//! `state/ledger/verb.rs` defines the verbs.
+//! `state/transactions/ledger/verb.rs` defines the verbs.
 //!
 //! Before the commit, commands change only drafts. So nothing is ever undone, and the journal, walks, subscribers and
 //! blocked clients need not know of transactions.
@@ -18,8 +18,8 @@ use crate::command::{NO_PARTS, flag, lookup};
 use crate::resp::{Args, Error, Output, Proto, Reply};
 use crate::server::{Call, Outcome, Server, Session, sleep};
 use crate::state::colocation;
-use crate::state::ledger::verb::{ClientMode, Locking, Verb, number};
-use crate::state::ledger::{ABORTED, Claim, Slots, Step};
+use crate::state::transactions::ledger::verb::{ClientMode, Locking, Verb, number};
+use crate::state::transactions::ledger::{ABORTED, Claim, Slots, Step};
 use crate::store::{Policy, Store};
 use draft::Drafter;
 use std::sync::Arc;

@@ -10,7 +10,7 @@ use crate::resp::{Args, Error, Reply};
 use crate::server::{Call, Outcome, Queue, Server};
 use crate::spec::{Group, Spec};
 use crate::state::Watching;
-use crate::state::ledger::Slots;
+use crate::state::transactions::ledger::Slots;
 use crate::stats::{Event, Timestamp, WorkerStats};
 use crate::store::{self, Keyspace, Store};
 use smallvec::SmallVec;

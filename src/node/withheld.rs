@@ -5,7 +5,7 @@ use crate::resp::Output;
 use crate::server::Replies;
 use crate::server::failure::Failure;
 use crate::state::Server;
-use crate::state::replication::{Keeper, Outflow, Verdict};
+use crate::state::durability::replication::{Keeper, Outflow, Verdict};
 use std::cell::RefCell;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;

@@ -8,11 +8,11 @@ use super::memory;
 use super::options::{Options, Preset};
 use super::plan::{NODE_DIR, Plan, STANDBY_DIR};
 use crate::cluster::metadata::Metadata;
+use crate::config::file::{FILE, Logins};
 use crate::config::{Misuse, find, format_size};
-use crate::config_file::{FILE, Logins};
 use crate::durable::{Draft, create_directory, deferred};
 use crate::membership::{ClusterKey, DataDir};
-use crate::snapshot;
+use crate::persistence;
 use anyhow::{Context, Result, bail};
 use std::fs;
 use std::io::Write;
@@ -120,7 +120,10 @@ fn prepare_alone(options: &Options, plan: &Plan, path: &str) -> Result<bool> {
             .or(stored.as_deref())
             .is_some_and(|it| it.eq_ignore_ascii_case("yes"));
         let logs = u64::from(has_log) * u64::from(1 + options.replicas);
-        deferred::begin_unless_room(path.as_ref(), START_BYTES + logs * snapshot::LOG_ROOM_BYTES);
+        deferred::begin_unless_room(
+            path.as_ref(),
+            START_BYTES + logs * persistence::LOG_ROOM_BYTES,
+        );
     }
     prefer_own_files(options, &data, &nodes)?;
 
@@ -129,12 +132,12 @@ fn prepare_alone(options: &Options, plan: &Plan, path: &str) -> Result<bool> {
         .iter()
         .flat_map(|it| names.iter().map(move |name| Path::new(it).join(name)));
     let files =
-        directories.flat_map(|it| [snapshot::files(&it, false), snapshot::files(&it, true)]);
+        directories.flat_map(|it| [persistence::files(&it, false), persistence::files(&it, true)]);
     let files: Vec<PathBuf> = files.flatten().collect();
     // With nothing to lose, it joins like a new machine. Otherwise two such machines would stay two clusters.
     if !plan.join.is_empty()
         && data.metadata()?.users.is_none()
-        && files.iter().all(|it| snapshot::is_blank(it))
+        && files.iter().all(|it| persistence::is_blank(it))
     {
         files.iter().try_for_each(fs::remove_file).context("cannot remove an empty snapshot")?;
         nodes.iter().chain([&data]).try_for_each(DataDir::forget_cluster)?;
@@ -182,7 +185,8 @@ fn check_room(options: &Options, directory: &str) -> Result<()> {
         return Ok(());
     }
     let limit = memory::default_for_keys(options).0;
-    if let Some(found) = snapshot::find(&node)?.filter(|it| it.file.summary.used_memory > limit) {
+    if let Some(found) = persistence::find(&node)?.filter(|it| it.file.summary.used_memory > limit)
+    {
         bail!(Misuse(format!(
             "the keys take {}, but beside a standby the default --maxmemory is {}: give that flag",
             format_size(found.file.summary.used_memory),
@@ -218,9 +222,9 @@ fn last_saved(directory: &str, prefix: &str, mut last: u16) -> Result<u16> {
         let name = entry.file_name();
         let number = name.to_str().and_then(|name| name.strip_prefix(prefix)?.parse().ok());
         if let Some(number) = number.filter(|&number| number > last)
-            && match snapshot::find(&entry.path())? {
+            && match persistence::find(&entry.path())? {
                 Some(found) => found.is_in_use() && !found.note.provenance.is_copy,
-                None => snapshot::inspect_final(&entry.path())?.is_some(),
+                None => persistence::inspect_final(&entry.path())?.is_some(),
             }
         {
             last = number;

@@ -1,15 +1,15 @@
 //! What a configuration file does besides giving flags.
 
 use super::options::{Options, Preset};
+use crate::config::file::{Content, FILE, File, Location, Saved, Values, has_open_default};
 use crate::config::{Config, PARAMS, Param, SavedPassword, Setting, read_text};
-use crate::config_file::{Content, FILE, File, Location, Saved, Values, has_open_default};
 use crate::dump::aof::RedisFiles;
 use crate::durable::create_directory;
 use crate::logging::{self, LEVELS};
 use crate::membership::ClusterKey;
 use crate::server::Server;
 use crate::tools::import::read_appended;
-use crate::{acl, command, snapshot};
+use crate::{acl, command, persistence};
 use anyhow::{Context, Error, Result, bail};
 use parking_lot::Mutex;
 use std::path::Path;
@@ -186,7 +186,7 @@ pub(super) fn dump() -> Option<&'static RedisFiles> {
 
 /// Loads those files into a lone node, or that of a server on its own, if it is due.
 pub(super) fn load_dump(server: &Server) -> Result<()> {
-    dump().map_or(Ok(()), |files| snapshot::load_redis_files_once(server, files, read_appended))
+    dump().map_or(Ok(()), |files| persistence::load_redis_files_once(server, files, read_appended))
 }
 
 /// The `pidfile`, which is removed when this is dropped.

@@ -2,10 +2,10 @@
 //! of one host do not collide.
 
 use super::options::Options;
+use crate::config::file::further_hosts;
 use crate::config::{
     Config, Misuse, Setting, check_address, join_address, port_of, split_addresses,
 };
-use crate::config_file::further_hosts;
 use crate::net::in_process;
 use crate::server::resolve;
 use anyhow::{Context, Result, bail};

@@ -4,7 +4,7 @@ use super::directory::{Stored, open_data};
 use super::layout::CONTROL_PORT_OFFSET;
 use super::options::{Options, Preset};
 use super::plan::{self, Announced, Control, Plan};
-use crate::cluster::machines::Card;
+use crate::cluster::status::machines::Card;
 use crate::cluster::{ClusterHandle, Order, Secret};
 use crate::config::{Misuse, Setting, port_of};
 use crate::logging::detail;

@@ -63,9 +63,9 @@ impl Options {
 
     /// Returns how errors refer to the place where the address was given.
     pub(super) fn address_flag(&self) -> &'static str {
-        match crate::config_file::with_path() {
+        match crate::config::file::with_path() {
             Some((file, _)) if !file.at_start.overridden.contains("port") => {
-                crate::config_file::ADDRESS
+                crate::config::file::ADDRESS
             }
             _ if self.addr.is_some() => "ADDR, the first argument",
             _ => "--port or --bind",

@@ -8,8 +8,8 @@ use crate::config::Setting;
 use crate::durable::deferred;
 use crate::logging::{self, say};
 use crate::net::StdStream;
+use crate::persistence;
 use crate::server::{Running, Server};
-use crate::snapshot;
 use std::future::pending;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -106,7 +106,7 @@ async fn loaded(coordinator: &Running, cluster: &ClusterHandle) {
     }
     functions_known(server).await;
     let files = nodes[0].saves.directory().zip(file::dump());
-    if files.is_some_and(|(directory, files)| snapshot::is_due(directory, files)) {
+    if files.is_some_and(|(directory, files)| persistence::is_due(directory, files)) {
         tracing::warn!(
             "the files of Redis are not loaded, as other machines have joined: `larder import` does that"
         );

@@ -4,9 +4,9 @@
 use super::plan::{Member, NODE_DIR, STANDBY_DIR};
 use crate::cluster::SlotTable;
 use crate::config::{Config, Misuse, Setting};
+use crate::persistence;
 use crate::server::{Running, Server};
 use crate::slot::SlotSet;
-use crate::snapshot;
 use crate::state::AtStop;
 use anyhow::{Result, bail};
 use std::path::{Path, PathBuf};
@@ -37,7 +37,7 @@ fn check_layout(root: &Path, own: Option<&str>) -> Result<()> {
         }
     }
     for (path, prefix, command) in places {
-        if prefix != own && snapshot::has_any(&path)? {
+        if prefix != own && persistence::has_any(&path)? {
             bail!(
                 "{} was saved by `larder {command}`: start that, or use another directory and `larder import` the files",
                 path.display()
@@ -51,21 +51,21 @@ fn check_layout(root: &Path, own: Option<&str>) -> Result<()> {
 pub(super) fn open(server: &Arc<Server>, member: &Member) -> Result<()> {
     let inner = member.subdirectory.as_ref();
     let Some(path) = directory(&server.config) else {
-        return snapshot::open_without_directory(server);
+        return persistence::open_without_directory(server);
     };
     check_layout(&path, inner.map(|_| if server.member().is_some() { NODE_DIR } else { SLOTS }))?;
     match (server.member(), inner) {
-        (Some(_), _) => snapshot::open(server, &inner.map_or(path.clone(), |it| path.join(it))),
+        (Some(_), _) => persistence::open(server, &inner.map_or(path.clone(), |it| path.join(it))),
         (None, Some(_)) => {
             // Until `restore_fixed`.
             server.begin_pause(u64::MAX, true, 0);
             Ok(())
         }
         (None, None) => {
-            snapshot::open(server, &path)?;
-            let log = snapshot::load_alone(server)?;
+            persistence::open(server, &path)?;
+            let log = persistence::load_alone(server)?;
             super::file::load_dump(server)?;
-            snapshot::serve_alone(server, log)
+            persistence::serve_alone(server, log)
         }
     }
 }
@@ -82,7 +82,7 @@ pub(super) fn restore_fixed(nodes: &[Running], addrs: &[String]) -> Result<()> {
     for entry in root.read_dir().into_iter().flatten().flatten() {
         let (path, name) = (entry.path(), entry.file_name());
         let is_other = name.to_string_lossy().starts_with(SLOTS) && !paths.contains(&path);
-        if is_other && snapshot::has_any(&path)? {
+        if is_other && persistence::has_any(&path)? {
             bail!(
                 "{} was saved with another number of --nodes: start with that number, or use another --snapshot-dir \
                  and `larder import` the files",
@@ -92,11 +92,11 @@ pub(super) fn restore_fixed(nodes: &[Running], addrs: &[String]) -> Result<()> {
     }
     let mut logs = Vec::new();
     for (node, path) in nodes.iter().zip(&paths) {
-        snapshot::open(&node.server, path)?;
-        logs.push(snapshot::load_alone(&node.server)?);
+        persistence::open(&node.server, path)?;
+        logs.push(persistence::load_alone(&node.server)?);
     }
     for (node, log) in nodes.iter().zip(logs) {
-        snapshot::serve_alone(&node.server, log)?;
+        persistence::serve_alone(&node.server, log)?;
         node.server.end_pause();
     }
     Ok(())
@@ -119,10 +119,10 @@ pub(super) fn stop(running: Running, process: AtStop) -> bool {
     server.stop();
     running.join();
     let saves = server.saves.directory().is_some() && server.saves.at_stop() != AtStop::NoSave;
-    let saves = !snapshot::finish_log(&server) && saves;
+    let saves = !persistence::finish_log(&server) && saves;
     let save = || match server.member() {
-        Some(_) => snapshot::save_stranded(&server),
-        None => snapshot::save_final(&server, SlotSet::all(), &[]).map(drop),
+        Some(_) => persistence::save_stranded(&server),
+        None => persistence::save_final(&server, SlotSet::all(), &[]).map(drop),
     };
     if saves && let Err(error) = save() {
         tracing::error!("{error:#}; there is no final snapshot");

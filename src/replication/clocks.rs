@@ -12,7 +12,7 @@ const SHIFT_MIN_MS: i64 = 1000;
 const TIME_SAMPLES: usize = 5;
 
 /// Returns what must be added to deadlines, in milliseconds.
-pub(super) async fn measure_shift(socket: &mut Socket<impl BorrowMut<Stream>>) -> Result<i64> {
+pub(crate) async fn measure_shift(socket: &mut Socket<impl BorrowMut<Stream>>) -> Result<i64> {
     let now = || (now_us() / 1000) as i64;
     // The offset is within these bounds, however long a reply was delayed.
     let (mut least, mut most) = (i64::MIN, i64::MAX);

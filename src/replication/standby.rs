@@ -10,12 +10,12 @@ mod line;
 
 pub(crate) use backlog::Retained;
 
-use super::transfer::pace::Pace;
+use super::pace::Pace;
 use crate::cluster::{Member, now_ms};
 use crate::journal::{Reader, frame};
 use crate::slot::SlotSet;
 use crate::state::Server;
-use crate::state::replication::{Keeper, Kind, Outflow, Phase, Verdict};
+use crate::state::durability::replication::{Keeper, Kind, Outflow, Phase, Verdict};
 use crate::stats::now_us;
 use crate::store::{Hold, Store};
 use anyhow::{Context, Result, bail};

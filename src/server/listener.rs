@@ -1,7 +1,7 @@
 //! Listening sockets.
 
+use crate::config::file::{self, further_hosts};
 use crate::config::{Config, Setting, check_address, join_address, port_of};
-use crate::config_file::{self, further_hosts};
 use anyhow::{Context, Result, anyhow, bail};
 use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
 use std::net::{SocketAddr, TcpListener, TcpStream, ToSocketAddrs};
@@ -55,8 +55,8 @@ impl Listeners {
         if tls_port != 0 && port_of(addr) == Some(tls_port) {
             bail!("--tls-port {tls_port} is the plain port too: choose another, or give --port 0");
         }
-        let has_plain = (tls_port == 0 || port_of(addr) != Some(0))
-            && !(for_clients && config_file::is_unix_only());
+        let has_plain =
+            (tls_port == 0 || port_of(addr) != Some(0)) && !(for_clients && file::is_unix_only());
         let tcp = has_plain.then(|| bind_tcp(addr, backlog, by)).transpose()?;
         let host = addr.rsplit_once(':').map_or(addr, |(host, _)| host);
         let bind_tls = || bind_tcp(&format!("{host}:{tls_port}"), backlog, TLS_PORT);
@@ -102,7 +102,7 @@ fn on_all_hosts(first: Option<TcpListener>, backlog: i32) -> Result<Vec<TcpListe
     let Some(first) = first else { return Ok(Vec::new()) };
     let (port, mut all) = (first.local_addr()?.port(), vec![first]);
     for host in further_hosts() {
-        all.push(bind_tcp(&join_address(host, port)?, backlog, config_file::ADDRESS)?);
+        all.push(bind_tcp(&join_address(host, port)?, backlog, file::ADDRESS)?);
     }
     Ok(all)
 }
@@ -149,7 +149,7 @@ pub(crate) fn bind_tcp(addr: &str, backlog: i32, by: &str) -> Result<TcpListener
         std::io::ErrorKind::AddrNotAvailable => "this machine does not have that address",
         _ => "choose another address",
     };
-    let free = if [TLS_PORT, config_file::ADDRESS].contains(&by) || by.contains("sentinel") {
+    let free = if [TLS_PORT, file::ADDRESS].contains(&by) || by.contains("sentinel") {
         ""
     } else {
         " (port 0 picks a free one)"

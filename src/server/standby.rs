@@ -10,7 +10,7 @@ use crate::journal::{self, Damaged, frame, shifted};
 use crate::logging::is_exiting;
 use crate::net::{StdStream, Stream};
 use crate::resp::{Args, Error, parse_int};
-use crate::state::replication::{Copied, Kind, Noted, Phase, Position};
+use crate::state::durability::replication::{Copied, Kind, Noted, Phase, Position};
 use crate::state::{Server, Session};
 use crate::stats::{now_us, progress};
 use crate::store::Store;

@@ -1,9 +1,20 @@
 //! The registry of connections.
 
-use super::claims::Claims;
-use super::client::Client;
-use super::memory::{ClientMemory, Share};
+pub(super) mod allowance;
+pub(super) mod assignment;
+pub(super) mod attend;
+pub(super) mod claims;
+pub(super) mod client;
+pub(super) mod memory;
+pub(super) mod monitors;
+pub(super) mod pause;
+pub(super) mod session;
+pub(super) mod tracking;
+
 use crate::resp::Error;
+use claims::Claims;
+use client::Client;
+use memory::{ClientMemory, Share};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -22,7 +33,7 @@ pub struct Clients {
     claims: Claims,
     /// Each running export holds a reference.
     pub(crate) exports: Arc<()>,
-    pub(crate) in_transactions: super::allowance::Held,
+    pub(crate) in_transactions: allowance::Held,
 }
 
 impl Clients {
@@ -140,8 +151,8 @@ impl Clients {
 
 #[cfg(test)]
 mod tests {
-    use super::super::memory::STEP as MEMORY_STEP;
     use super::super::{Role, Server, Session};
+    use super::memory::STEP as MEMORY_STEP;
     use super::*;
     use crate::config::Config;
     use crate::resp::Output;

@@ -1,5 +1,5 @@
-//! What requests see of a change of `colocate`, which `cluster/colocation.rs` describes. The servers of a process share
-//! their rules, and so this state. `replication/colocation.rs` sets it.
+//! What requests see of a change of `colocate`, which `cluster/migration/colocation.rs` describes. The servers of a process share
+//! their rules, and so this state. `migration/colocation.rs` sets it.
 
 use crate::cluster::now_ms;
 use crate::slot::{RuleChange, Rules};

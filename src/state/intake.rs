@@ -3,7 +3,7 @@
 //! The importer is the only writer. Nothing is evicted, and keys expire by the time that it names: that of its source,
 //! whose next command may still remove a TTL. It has a lease, so the node returns to normal if it dies or freezes.
 
-use super::pause::Pause;
+use super::clients::pause::Pause;
 use crate::config::Config;
 use crate::dump::Assembly;
 use crate::resp::Error;

@@ -133,7 +133,7 @@ impl LeaseGate {
     }
 }
 
-impl super::client::ticket::Lease for LeaseGate {
+impl super::clients::client::ticket::Lease for LeaseGate {
     fn lasts(&self) -> bool {
         self.is_valid()
     }

@@ -1,7 +1,7 @@
 //! The phase of a process, from which requests, INFO, `/healthz`, Sentinel and systemd all derive their answers.
 
+use super::durability::saves::AtStop;
 use super::process::Process;
-use super::saves::AtStop;
 use super::{Role, Server};
 use crate::cluster::{ClusterHandle, MemberState, NodeId, stop};
 use crate::durable::deferred;

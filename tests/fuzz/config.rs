@@ -2,4 +2,4 @@
 
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|input: (&str, &[u8])| larder::config_file::fuzz(input.1, input.0));
+libfuzzer_sys::fuzz_target!(|input: (&str, &[u8])| larder::fuzz_config(input.1, input.0));

@@ -2,4 +2,4 @@
 
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|bytes: &[u8]| larder::snapshot::fuzz(bytes));
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| larder::fuzz_snapshot(bytes));

@@ -14,11 +14,12 @@ const ROOMS: &[&str] = &[
     "client",
     "metrics",
     "membership",
+    "migration",
     "replication",
     "node",
     "coordinator",
     "server",
-    "snapshot",
+    "persistence",
     "command",
     "inspect",
     "state",
@@ -26,7 +27,6 @@ const ROOMS: &[&str] = &[
     "journal",
     "report",
     "stats",
-    "config_file",
     "config",
     "acl",
     "spec",
@@ -48,6 +48,10 @@ const LAYERS: [&str; 6] = ["commands", "transaction", "router", "link", "plan", 
 
 /// Folders whose files implement one type together, and so may need each other.
 const ONE_TYPE: [&str; 3] = ["collections::stream", "collections::zset", "server::connection"];
+
+/// Folders that only group files by feature. Their files count as children of the module above.
+const FEATURES: [&str; 4] =
+    ["state::auth", "state::clients", "state::durability", "state::transactions"];
 
 /// The path of a module from the root.
 type Name = Vec<String>;
@@ -155,12 +159,17 @@ fn dependencies() -> BTreeSet<(Name, Name)> {
             let is_used = path.last().is_some_and(|last| module.words.contains(last));
             let is_handed_on = *kind == Kind::Export && !is_used && target.starts_with(name);
             if target != *name && !target.is_empty() && !is_handed_on {
-                found.insert((name.clone(), target));
+                found.insert((ungrouped(name), ungrouped(&target)));
             }
         }
     }
     assert!(found.len() > 300, "only {} dependencies were found", found.len());
     found
+}
+
+fn ungrouped(name: &Name) -> Name {
+    let is_grouped = name.len() > 2 && FEATURES.contains(&name[..2].join("::").as_str());
+    if is_grouped { [&name[..1], &name[2..]].concat() } else { name.clone() }
 }
 
 type Graph = BTreeMap<String, BTreeSet<String>>;
@@ -240,8 +249,10 @@ fn upward(graph: &Graph, order: &[&str]) -> Vec<String> {
 
 #[test]
 fn modules_depend_on_what_is_below_them() {
-    let all = dependencies();
+    let mut all = dependencies();
     let mut complaints = upward(&graph(&all, |name| name.first().cloned()), ROOMS);
+    // A replaced type and its successor convert into each other.
+    all.retain(|(from, _)| !from.contains(&"compat".to_owned()));
     complaints.extend(upward(&siblings(&all, &["coordinator".to_owned()]), &LAYERS));
     // Within a module, `coordinator` stands for `coordinator.rs`, and `coordinator::plan` for `coordinator/plan.rs` with
     // everything below it.
@@ -259,6 +270,15 @@ fn modules_depend_on_what_is_below_them() {
         }
     }
     report(&complaints);
+}
+
+#[test]
+fn nothing_imports_deprecated() {
+    let imports = |module: &Module| {
+        module.mentions.iter().any(|it| it.path.first().is_some_and(|it| it == "deprecated"))
+    };
+    let found = modules().into_iter().filter(|(_, module)| imports(module));
+    report(&found.map(|(name, _)| name.join("::")).collect::<Vec<_>>());
 }
 
 #[test]

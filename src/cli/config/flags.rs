@@ -3,8 +3,8 @@
 
 use super::directives::{is_of_redis, name_of};
 use crate::cli::variables::{self, DIRECTIVE};
+use crate::config::file::canonical;
 use crate::config::port_of;
-use crate::config_file::canonical;
 use crate::resp::quote;
 use clap::{Arg, ArgAction, Command};
 use std::ffi::OsString;

@@ -4,11 +4,11 @@ use super::directives::{Meaning, name_of};
 use super::redis;
 use crate::cli::options::{has_address_flags, of_process};
 use crate::cli::variables::DIRECTIVE;
+use crate::config::file::{COMMAND_LINE, Location};
 use crate::config::find;
-use crate::config_file::{COMMAND_LINE, Location};
 use crate::dump::aof::RedisFiles;
+use crate::persistence;
 use crate::process::{Options, file::Loaded};
-use crate::snapshot;
 use anyhow::{Result, bail};
 use clap::builder::Resettable;
 use clap::parser::ValueSource;
@@ -193,7 +193,7 @@ impl Merger<'_> {
         let wants_snapshots = match self.get("save").map(str::trim) {
             _ if has_log => true,
             // Redis loads what is there even without rules.
-            Some("") => self.has("dir") && (dump.path().is_file() || snapshot::is_used(&dir)),
+            Some("") => self.has("dir") && (dump.path().is_file() || persistence::is_used(&dir)),
             Some(_) => true,
             None => self.has("dir"),
         };
@@ -223,7 +223,7 @@ impl Merger<'_> {
             self.file.content.manual_snapshot = Some(manual.path().to_owned());
             self.file.content.dump = manual.path().is_file().then_some(manual);
         }
-        if dump.path().is_file() && !snapshot::is_used(&dir) {
+        if dump.path().is_file() && !persistence::is_used(&dir) {
             let path = dump.path().display();
             let by = if is_server && !self.has("join") { "`--dir .`" } else { "`larder import`" };
             self.file.content.remarks.push(format!("{path} is not loaded: {by} does that."));

@@ -1,9 +1,9 @@
 //! Determines which process of a member the table names: a restarted one is admitted empty, or with its snapshot.
 
 use super::super::table::{ClusterTable, NodeId};
-use super::super::tenures::Tenure;
 use super::patience::Fate;
 use super::{Authority, Peer, TableAuthority};
+use crate::cluster::failover::tenures::Tenure;
 
 impl<T: TableAuthority> Authority<T> {
     /// Sets the cluster's feature level.

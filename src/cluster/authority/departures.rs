@@ -1,11 +1,11 @@
 //! Determines which nodes hand over their slots because they want to leave, and when they may go.
 
-use super::super::message::Role;
-use super::super::pairs::Stream;
 use super::super::rules::{DEBOUNCE_MAX_MS, LAST_NODE_MS};
 use super::super::table::{ClusterTable, Loss, Member, NodeId};
 use super::patience::Fate;
 use super::{Authority, Peer, TableAuthority};
+use crate::cluster::failover::pairs::Stream;
+use crate::cluster::protocol::message::Role;
 
 impl<T: TableAuthority> Authority<T> {
     /// Returns the nodes that want to leave, and whose slots can go to others. If no member stays, this has to wait

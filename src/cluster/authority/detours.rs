@@ -1,11 +1,11 @@
 //! Exceptions from the plan by shares, so that a node that leaves keeps its progress and finds room for its keys. The
 //! shares are restored by later moves.
 
-use super::super::message::Move;
 use super::super::table::{ClusterTable, NodeId};
-use super::super::transfers::slots_of;
 use super::Peer;
 use super::moves::Moves;
+use crate::cluster::migration::transfers::slots_of;
+use crate::cluster::protocol::message::Move;
 use crate::slot::SlotSet;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

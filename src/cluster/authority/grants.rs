@@ -1,9 +1,9 @@
 //! Answers heartbeats with leases, after a confirmation of the leadership.
 
-use super::super::message::Grant;
 use super::super::rules::{GroupRule, LEASE_MS, MARGIN_MS, holds};
 use super::super::table::NodeId;
 use super::{Action, Authority, Peer, Release, TableAuthority};
+use crate::cluster::protocol::message::Grant;
 use std::mem::take;
 
 impl<T: TableAuthority> Authority<T> {

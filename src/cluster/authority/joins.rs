@@ -1,12 +1,12 @@
 //! Determines which nodes enter the table, and when.
 
 use super::super::NODES_MAX;
-use super::super::message::{Heartbeat, Role};
-use super::super::placement::quotas;
 use super::super::ports::{Port, Ports};
 use super::super::rules::{DEBOUNCE_MAX_MS, DEBOUNCE_MS};
 use super::super::table::{ClusterTable, Member, NodeId};
 use super::{Authority, Peer, TableAuthority};
+use crate::cluster::protocol::message::{Heartbeat, Role};
+use crate::cluster::table::placement::quotas;
 use std::collections::{BTreeMap, BTreeSet};
 
 impl<T: TableAuthority> Authority<T> {

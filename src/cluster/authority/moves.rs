@@ -1,12 +1,12 @@
 //! The planned next owners of slots. The current owners learn them in advance, and copy the keys.
 
 use super::super::SLOTS;
-use super::super::message::{Copied, Move};
-use super::super::placement::{Shares, give, quotas, take};
 use super::super::rules::COPY_STALL_MS;
-use super::super::runs::SlotRuns;
 use super::super::table::{ClusterTable, NodeId};
 use super::Peer;
+use crate::cluster::protocol::message::{Copied, Move};
+use crate::cluster::table::placement::{Shares, give, quotas, take};
+use crate::cluster::table::runs::SlotRuns;
 use crate::slot::SlotSet;
 use std::ops::Range;
 

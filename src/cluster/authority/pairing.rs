@@ -1,11 +1,11 @@
 //! Determines which nodes are standbys, and when their streams begin.
 
-use super::super::message::Heartbeat;
-use super::super::pairs::{Report, Stream};
 use super::super::rules::{DEBOUNCE_MAX_MS, HEARTBEAT_MS, RETURN_MS};
 use super::super::table::{ClusterTable, Epoch, Member, NodeId};
 use super::matching::{Market, Site};
 use super::{Authority, Peer, TableAuthority};
+use crate::cluster::failover::pairs::{Report, Stream};
+use crate::cluster::protocol::message::Heartbeat;
 
 /// The longest pause before a standby is filled again. It doubles with each stream that fails before it is in sync.
 const REFILL_MAX_MS: u64 = 16_000;

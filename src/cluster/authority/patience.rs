@@ -1,10 +1,10 @@
 //! What has become of the processes that a table names, and how long their slots wait for them.
 
-use super::super::pairs::Stream;
 use super::super::rules::{LEASE_MS, PROBE_AFTER_MS, SILENT_MS};
 use super::super::table::{Member, NodeId};
 use super::peer::Absence;
 use super::{Action, Authority, Peer, TableAuthority};
+use crate::cluster::failover::pairs::Stream;
 use crate::config::Recovery;
 
 /// A longer wait has no limit.

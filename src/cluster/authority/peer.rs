@@ -1,10 +1,10 @@
 //! The authority's knowledge of a process that sends heartbeats.
 
-use super::super::message::{Heartbeat, Role};
-use super::super::pairs::{Report, Stream};
 use super::super::rules::{HEARTBEAT_MS, SILENT_MS};
 use super::super::table::{Member, NodeId};
-use super::super::transfers::Transfers;
+use crate::cluster::failover::pairs::{Report, Stream};
+use crate::cluster::migration::transfers::Transfers;
+use crate::cluster::protocol::message::{Heartbeat, Role};
 
 /// A process that sends heartbeats.
 #[derive(Clone, Debug)]

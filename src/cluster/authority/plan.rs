@@ -1,9 +1,9 @@
 //! Calculates the next table: a pure function of the current one and the state of its members.
 
 use super::super::SLOTS;
-use super::super::placement::{give, take};
 use super::super::table::{ClusterTable, Epoch, Member, NodeId, Slot};
 use super::moves::{Moves, shares_wanted};
+use crate::cluster::table::placement::{give, take};
 use std::ops::Range;
 
 /// Slots that were taken from a live member. They get no new owner until that member has given them up.

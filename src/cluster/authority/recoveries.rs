@@ -1,11 +1,11 @@
 //! What becomes of a member's slots when no exact copy of its keys is left: the newest other one is used, if `recovery`
 //! allows that.
 
-use super::super::annex::Gap;
 use super::super::table::{Member, NodeId};
-use super::super::tenures::Provenance;
 use super::patience::Fate;
 use super::{Authority, Peer, TableAuthority};
+use crate::cluster::failover::tenures::Provenance;
+use crate::cluster::table::annex::Gap;
 use crate::config::Recovery;
 
 /// A copy that a running node has.

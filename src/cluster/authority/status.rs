@@ -1,9 +1,9 @@
 //! The status of the cluster that operators see.
 
-use super::super::message::Role;
 use super::super::status::{MemberState, MemberStatus, Status};
 use super::super::table::NodeId;
 use super::{Authority, Peer, TableAuthority};
+use crate::cluster::protocol::message::Role;
 
 impl<T: TableAuthority> Authority<T> {
     /// Returns all members that it knows, and the changes under way. `own` is the member that this authority is part

@@ -1,10 +1,10 @@
 //! Leads the stop of the whole cluster. No member ends before all nodes have saved, so a failure loses nothing.
 
-use super::super::message::Role;
 use super::super::rules::STALL_MS;
 use super::super::stop::{Order, Phase, Progress, Readiness};
 use super::super::table::{Member, NodeId};
 use super::{Authority, Peer, TableAuthority};
+use crate::cluster::protocol::message::Role;
 use std::collections::BTreeMap;
 
 /// A member that sends this many heartbeats, and no answer for this long, does not know the question.

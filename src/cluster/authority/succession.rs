@@ -7,9 +7,9 @@
 //!
 //! Slots that were about to move still do, to the same members, because these have some or all of their keys.
 
-use super::super::message::Heartbeat;
 use super::super::rules::{GroupRule, holds};
 use super::{Action, Authority, Peer, Release, TableAuthority};
+use crate::cluster::protocol::message::Heartbeat;
 
 impl<T: TableAuthority> Authority<T> {
     /// Creates the authority of a newly elected leader. `heard` are the heartbeats that it received as a follower, and

@@ -1,12 +1,12 @@
 //! Determines what becomes of streams: they get in sync, are revoked, or end with a takeover.
 
-use super::super::pairs::Stream;
 use super::super::rules::{HEARTBEAT_MS, LAST_NODE_MS, STEP_MS};
 use super::super::table::{ClusterTable, Member, NodeId};
 use super::pairing::new_stream;
 use super::patience::Fate;
 use super::plan::free;
 use super::{Authority, Peer, Release, TableAuthority};
+use crate::cluster::failover::pairs::Stream;
 
 /// The next change of a stream.
 #[derive(Clone, Copy, PartialEq)]

@@ -1,12 +1,12 @@
 //! The authority's answers to single messages. `cluster/simulation.rs` tests the interplay.
 
 use super::super::NODES_MAX;
-use super::super::message::{Copied, Grant, Heartbeat, Role};
 use super::super::ports::{Port, Ports};
 use super::super::rules::{DEBOUNCE_MAX_MS, DEBOUNCE_MS, LEASE_MS, MARGIN_MS, STEP_SLOTS};
 use super::super::status::MemberStatus;
 use super::super::table::{ClusterTable, Member, NodeId};
 use super::*;
+use crate::cluster::protocol::message::{Copied, Grant, Heartbeat, Role};
 use std::ops::Range;
 
 mod departures;

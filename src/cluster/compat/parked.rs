@@ -6,8 +6,8 @@
 //! Rule *parked*: a node loads a snapshot only if a lease brings it the very table under which it was saved. Then
 //! nobody has served the slots since. That table is replaced before anybody does, so no copy of the file loads again.
 
+use crate::cluster::failover::tenures::why_void;
 use crate::cluster::table::{ClusterId, ClusterTable, Epoch, NodeId, Slot};
-use crate::cluster::tenures::why_void;
 use crate::slot::SlotSet;
 use serde::{Deserialize, Serialize};
 

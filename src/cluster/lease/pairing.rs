@@ -1,9 +1,9 @@
 //! A node's part in a pair, as the owner or as the standby.
 
-use super::super::pairs::{Duty, Heritage, Report, Stream};
-use super::super::runs::SlotRuns;
 use super::super::table::{ClusterTable, Epoch, Member};
 use super::{Action, Lease};
+use crate::cluster::failover::pairs::{Duty, Heritage, Report, Stream};
+use crate::cluster::table::runs::SlotRuns;
 use crate::slot::SlotSet;
 use std::ops::Range;
 

@@ -1,12 +1,12 @@
 //! The beginning and the end of a node's process: with a file, or without.
 
-use super::super::fence::Fence;
-use super::super::message::Grant;
-use super::super::pairs::{Duty, Report};
-use super::super::runs::SlotRuns;
 use super::super::table::{ClusterTable, Epoch, NodeId};
-use super::super::tenures::{Provenance, Source};
+use super::fence::Fence;
 use super::{Action, Identity, Lease};
+use crate::cluster::failover::pairs::{Duty, Report};
+use crate::cluster::failover::tenures::{Provenance, Source};
+use crate::cluster::protocol::message::Grant;
+use crate::cluster::table::runs::SlotRuns;
 use std::sync::Arc;
 
 const INCARNATIONS_MAX: usize = 64;

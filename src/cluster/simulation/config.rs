@@ -1,7 +1,7 @@
 //! The parameters of a simulated world.
 
 use super::super::rules::Rules;
-use super::super::tenures::Source;
+use crate::cluster::failover::tenures::Source;
 use crate::config::Recovery;
 use std::ops::Range;
 

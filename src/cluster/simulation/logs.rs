@@ -1,13 +1,13 @@
 //! Nodes that keep logs, and histories with power cuts.
 
-use super::super::pairs::Duty;
-use super::super::tenures::{Provenance, Source};
 use super::config::Logs;
 use super::fault::Fault;
 use super::history::{Op, Outcome};
 use super::safety::from_environment;
 use super::stops::Snapshot;
 use super::world::{Config, World};
+use crate::cluster::failover::pairs::Duty;
+use crate::cluster::failover::tenures::{Provenance, Source};
 use crate::config::Recovery;
 
 const SECOND: u64 = 1_000_000;

@@ -8,7 +8,7 @@ use super::stops::Snapshot;
 use super::stream::{Output, Replication};
 use super::world::{Event, Packet, World};
 use crate::cluster::Fence;
-use crate::cluster::tenures::Provenance;
+use crate::cluster::failover::tenures::Provenance;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;

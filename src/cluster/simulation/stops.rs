@@ -1,13 +1,13 @@
 //! Nodes that stop with a final snapshot and return with it, and histories in which any members pause, are cut off or stop.
 
-use super::super::pairs::{Duty, Heritage};
-use super::super::tenures::Provenance;
 use super::fault::Fault;
 use super::history::{Op, Outcome};
 use super::node::Copies;
 use super::safety::from_environment;
 use super::stream::Replication;
 use super::world::{Config, Event, World};
+use crate::cluster::failover::pairs::{Duty, Heritage};
+use crate::cluster::failover::tenures::Provenance;
 use std::collections::BTreeMap;
 
 const SECOND: u64 = 1_000_000;

@@ -1,9 +1,9 @@
 //! A node's driver in a world with standbys: its stream, held output, and handovers that are confirmed.
 
-use super::super::pairs::{Duty, Heritage};
 use super::super::{Epoch, SlotSet};
 use super::node::{Copies, Reply, Request, Taken};
 use super::world::{Event, Packet, World};
+use crate::cluster::failover::pairs::{Duty, Heritage};
 use std::collections::{BTreeMap, VecDeque};
 
 /// How long an owner waits for its standby, for that to be filled, and for a next owner.

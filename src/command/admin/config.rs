@@ -2,11 +2,11 @@
 
 use crate::command::row::Context;
 use crate::command::users::{replace, require_password};
+use crate::config::file::{FILE, with_path};
 use crate::config::{
     Access, Config, Effect, Kind, LOG_NEEDS_LEVEL, PARAMS, Param, Scope, Setting, Trait,
     asks_for_log, find_named,
 };
-use crate::config_file::{FILE, with_path};
 use crate::glob::Pattern;
 use crate::logging;
 use crate::resp::{Args, Error, Reply};

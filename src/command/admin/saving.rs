@@ -2,7 +2,7 @@
 
 use crate::command::row::Context;
 use crate::config::Setting;
-use crate::config_file::manual_snapshot;
+use crate::config::file::manual_snapshot;
 use crate::resp::{Args, Error, Reply};
 use crate::state::Server;
 

@@ -1,6 +1,6 @@
 //! Describes the cluster in the formats of Redis Cluster: CLUSTER INFO, NODES, SLOTS and SHARDS.
 
-use crate::cluster::machines::Endpoint;
+use crate::cluster::status::machines::Endpoint;
 use crate::cluster::{
     ClusterHandle, ClusterTable, ClusterView, Epoch, Member, NodeId, SLOTS, now_ms,
 };

@@ -8,7 +8,7 @@ use crate::command::row::{Command, Context};
 use crate::glob::matches;
 use crate::resp::{Args, Error};
 use crate::spec::{Route, flag};
-use crate::state::ledger::{SlotAccess, Slots};
+use crate::state::transactions::ledger::{SlotAccess, Slots};
 use crate::state::{Publication, Trial};
 use crate::store::UndoLog;
 use crate::store::tentative::{Message, Tentative};

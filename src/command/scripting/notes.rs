@@ -2,8 +2,8 @@
 
 use crate::script::Script;
 use crate::state::Server;
+use crate::state::durability::replication::Kind;
 use crate::state::fields::join;
-use crate::state::replication::Kind;
 
 pub(crate) fn note_script(server: &Server, script: &Script, is_loaded: bool) {
     if server.replication.is_sending() {

@@ -1,5 +1,5 @@
 //! How a coordinator logs in to a node. It never sends the cluster's key, and avoids sending a password: both ends
-//! prove that they know the secret (`cluster/proof.rs`).
+//! prove that they know the secret (`cluster/protocol/proof.rs`).
 //!
 //! Nodes in a fixed list may be redis-servers, which only support `AUTH` with a password. So a node that does not know
 //! the challenge is sent the password, unless `--node-auth proof` requires all nodes to prove themselves, or the node

@@ -8,7 +8,7 @@ use crate::coordinator::backend::side::Side;
 use crate::resp::{Proto, Socket};
 use crate::server::descriptors::Purpose;
 use crate::server::sleep;
-use crate::state::ledger::verb::Verb;
+use crate::state::transactions::ledger::verb::Verb;
 use anyhow::{Context, Result};
 use bytes::Bytes;
 use std::cell::Cell;

@@ -7,7 +7,7 @@ use crate::config::Setting;
 use crate::resp::raw::{first_line, text};
 use crate::resp::{Args, parse_int, put_bulk};
 use crate::server::failure::Failure;
-use crate::state::ledger::verb::{ClientMode, Verb};
+use crate::state::transactions::ledger::verb::{ClientMode, Verb};
 use bytes::Bytes;
 use std::cell::Cell;
 use std::rc::Rc;

@@ -1,4 +1,4 @@
-//! A worker's part in a change of `colocate`, which `cluster/colocation.rs` describes.
+//! A worker's part in a change of `colocate`, which `cluster/migration/colocation.rs` describes.
 
 use super::Router;
 use crate::coordinator::link::deliver::{Recipient, Target};

@@ -11,7 +11,7 @@ use crate::coordinator::transaction::txn::{Halt, Mode, Txn, When, slots_of};
 use crate::resp::{EXEC, Error, MULTI};
 use crate::server::failure::{Failure, NodeReply};
 use crate::server::{Call, Client, Queue};
-use crate::state::ledger::Slots;
+use crate::state::transactions::ledger::Slots;
 use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::Arc;

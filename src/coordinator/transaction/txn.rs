@@ -19,8 +19,8 @@ use crate::resp::{Args, Error, Proto};
 use crate::server::failure::Failure;
 use crate::server::sleep;
 use crate::slot::Rules;
-use crate::state::ledger::verb::{ClientMode, Locking, Verb};
-use crate::state::ledger::{ABORTED, CONFLICT, Slots};
+use crate::state::transactions::ledger::verb::{ClientMode, Locking, Verb};
+use crate::state::transactions::ledger::{ABORTED, CONFLICT, Slots};
 use crate::state::{Allowance, colocation};
 use crate::stats::CommonPrefix;
 use bytes::Bytes;
@@ -77,7 +77,7 @@ impl From<Stop> for Halt {
 pub(crate) struct Mode<'a> {
     pub(crate) db: u8,
     pub(crate) proto: Proto,
-    /// See [`Step::events`](crate::state::ledger::Step::events).
+    /// See [`Step::events`](crate::state::transactions::ledger::Step::events).
     pub(crate) events: &'a str,
 }
 

@@ -4,9 +4,9 @@
 use crate::cluster::stop::Readiness;
 use crate::cluster::{Claim, ClusterHandle, ClusterTable, SlotSet};
 use crate::membership::member_file::{await_flushes, count_keys};
-use crate::replication::transfer::Taken;
+use crate::migration::transfer::Taken;
+use crate::persistence;
 use crate::server::Server;
-use crate::snapshot;
 use anyhow::{Context, Result};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
@@ -47,8 +47,8 @@ impl Parking {
     pub(crate) fn new(server: Arc<Server>, cluster: Arc<ClusterHandle>) -> Result<Self> {
         let (mut file, mut keys) = (File::None, 0);
         if let Some(directory) = server.saves.directory()
-            && let Some(summary) = snapshot::inspect_final(directory)?
-            && snapshot::Note::read(&summary.note).is_none()
+            && let Some(summary) = persistence::inspect_final(directory)?
+            && persistence::Note::read(&summary.note).is_none()
         {
             let claim = serde_json::from_slice(&summary.note).ok().with_context(|| {
                 format!(
@@ -125,11 +125,16 @@ impl Parking {
         match (self.file, Claim::of(table, id)) {
             (File::Found(claim), Some(valid)) if claim == valid => {
                 self.cluster.imports.keep(&table.parked_slots(id), claim.epoch);
-                self.begin(File::Loading(claim), |server| Ok(snapshot::load_final(server)?.keys));
+                self.begin(
+                    File::Loading(claim),
+                    |server| Ok(persistence::load_final(server)?.keys),
+                );
             }
             (File::Found(claim), _) => {
                 warn_of_void(self.keys.load(SeqCst), claim.why_void(table, id));
-                self.begin(File::Retiring, |server| snapshot::set_final_aside(server).map(|()| 0));
+                self.begin(File::Retiring, |server| {
+                    persistence::set_final_aside(server).map(|()| 0)
+                });
             }
             (File::Saved(claim), valid) if Some(claim) != valid => self.retire(),
             (File::None, Some(claim)) if self.is_due && self.served == Some(claim) => {
@@ -146,7 +151,7 @@ impl Parking {
     }
 
     fn retire(&mut self) {
-        self.begin(File::Retiring, |server| snapshot::consume_final(server).map(|()| 0));
+        self.begin(File::Retiring, |server| persistence::consume_final(server).map(|()| 0));
     }
 
     fn begin(&mut self, file: File, work: impl FnOnce(&Server) -> Result<u64> + Send + 'static) {
@@ -208,7 +213,7 @@ impl Parking {
 /// Writes the file. `keys` gets their number before, and after.
 fn save(server: &Server, slots: SlotSet, note: &[u8], keys: &AtomicU64) -> Result<()> {
     count_keys(server, &slots, keys);
-    keys.store(snapshot::save_final(server, slots, note)?.keys, SeqCst);
+    keys.store(persistence::save_final(server, slots, note)?.keys, SeqCst);
     Ok(())
 }
 

@@ -1,7 +1,6 @@
 //! The part of a coordinator that decides on the slot table: stores the decisions of [`Authority`] and notifies the
 //! members.
 
-use super::super::group::{Group, Leader};
 use super::super::narration::Narrator;
 use super::super::settings::Settings;
 use super::super::tasks::{JoinHandle, spawn_blocking};
@@ -16,6 +15,7 @@ use crate::cluster::{
 };
 use crate::config::{Config, Setting};
 use crate::membership::network::connections::{Channel, Connections};
+use crate::membership::raft::{Group, Leader};
 use std::collections::BTreeMap;
 
 /// Why the authority of a second cluster refuses to decide.

@@ -2,10 +2,10 @@
 //! holds on all members.
 
 use super::Driver;
-use crate::cluster::colocation::Stage;
-use crate::cluster::colocation::planner::{Plan, Planner, Reason, Setback, Situation};
-use crate::cluster::machines::Register;
 use crate::cluster::metadata::{Edit, EditId, Edited, LEVEL, Metadata};
+use crate::cluster::migration::colocation::Stage;
+use crate::cluster::migration::colocation::planner::{Plan, Planner, Reason, Setback, Situation};
+use crate::cluster::status::machines::Register;
 use crate::cluster::{Grant, Heartbeat, NodeId, TICK_MS, now_ms};
 use crate::config::Setting;
 use crate::membership::metadata::ballot::{Ballot, Refusal, Step};

@@ -1,9 +1,9 @@
 //! A planned change of the leader: it renews the leases, becomes silent, and asks another voter to start an election.
 
-use super::super::group::Group;
 use super::Driver;
 use crate::cluster::{NodeId, RaftMember, TICK_MS, VoterId, now_ms};
 use crate::membership::network::connections::Connections;
+use crate::membership::raft::Group;
 
 /// Time for a leader to renew all leases before it gives up. A heartbeat may wait up to two ticks until the next
 /// confirmation of the leadership begins.

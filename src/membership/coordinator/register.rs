@@ -2,7 +2,7 @@
 
 use super::super::wire::Request;
 use super::Driver;
-use crate::cluster::machines::{Endpoint, Register};
+use crate::cluster::status::machines::{Endpoint, Register};
 use crate::cluster::{HEARTBEAT_MS, Role};
 use crate::command::announce_masters;
 use crate::config::Setting;

@@ -1,6 +1,6 @@
 //! The members whose heartbeats a coordinator receives. It needs them when it becomes the leader.
 
-use crate::cluster::pairs::Report;
+use crate::cluster::failover::pairs::Report;
 use crate::cluster::{
     Candidate, ClusterTable, FORGET_MS, Heartbeat, NodeId, PEERS_MAX, RaftMember, Role, SILENT_MS,
     STALL_MS, Status, VoterId,

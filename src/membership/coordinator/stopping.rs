@@ -1,12 +1,12 @@
 //! A voter that is shut down stays until the others can decide without it, also if several are shut down together. Any
 //! coordinator stays a moment for nodes that are shut down with it.
 
-use super::super::group::Group;
 use super::super::tasks::sleep;
 use super::Driver;
 use super::promotion::RENEW_MS;
 use crate::cluster::{Candidate, RaftMember, VoterId, now_ms};
 use crate::membership::network::connections::Connections;
+use crate::membership::raft::Group;
 use std::time::Duration;
 
 /// A stopping voter waits at least this long after it has told the others. So of two that stop together, at least one

@@ -1,7 +1,6 @@
 //! The part of a coordinator that belongs to the Raft group: founds the group, takes over after an election, and
 //! replaces voters.
 
-use super::super::group::{Event, Group, Leader, VoterAddress};
 use super::super::metadata::roll::EXPIRED_MS;
 use super::super::narration::Narrator;
 use super::super::wire::{Answer, Frame, Origin, Request};
@@ -14,6 +13,7 @@ use crate::cluster::{
     VotersChange, next_change, now_ms, outage,
 };
 use crate::membership::network::connections::{Channel, Connections};
+use crate::membership::raft::{Event, Group, Leader, VoterAddress};
 
 /// Interval between checks of the voters.
 const CHECK_INTERVAL_MS: u64 = IDLE_TICK_MS;

@@ -1,10 +1,10 @@
-//! The authority's part in a change of `colocate`, which `cluster/colocation.rs` describes.
+//! The authority's part in a change of `colocate`, which `cluster/migration/colocation.rs` describes.
 
 use super::roll::Roll;
 use crate::cluster::ClusterTable;
-use crate::cluster::colocation::planner::{SMALL, is_small};
-use crate::cluster::colocation::{HALT_MS, Proposal, SEARCH_MS, Stage, Survey, Vote};
 use crate::cluster::metadata::Metadata;
+use crate::cluster::migration::colocation::planner::{SMALL, is_small};
+use crate::cluster::migration::colocation::{HALT_MS, Proposal, SEARCH_MS, Stage, Survey, Vote};
 use crate::config::format_size;
 use crate::slot::Rules;
 use crate::store::Bulk;

@@ -1,17 +1,17 @@
 //! A member's side: applies the metadata that grants bring, keeps a copy, and sends the edits of its clients.
 
 use crate::acl::{Change, DEFAULT, parse_line};
-use crate::cluster::colocation::{Survey, Vote};
 use crate::cluster::metadata::{Edit, EditId, Edited, LEVEL, Metadata, Stamp, StoredSetting};
+use crate::cluster::migration::colocation::{Survey, Vote};
 use crate::cluster::{ClusterTable, Grant, LEASE_MS, now_ms};
 use crate::command::{adopt_setting, is_own_parameter};
+use crate::config::file::has_open_default;
 use crate::config::{PARAMS, Param, Setting};
-use crate::config_file::has_open_default;
 use crate::membership::disk::DataDir;
 use crate::membership::settings::{Kind, Settings};
 use crate::membership::tasks::spawn_blocking;
 use crate::membership::wire::{Holding, Offer};
-use crate::replication::colocation;
+use crate::migration::colocation;
 use crate::server::{Role, Server};
 use crate::state::Submitted;
 use anyhow::{Context, Result, anyhow};

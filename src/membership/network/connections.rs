@@ -1,6 +1,6 @@
 //! The interface between a member and its network.
 
-use crate::cluster::machines::Card;
+use crate::cluster::status::machines::Card;
 use crate::cluster::{ClusterId, JoinFailure, NegotiatedVersions, NodeId, Profile};
 use crate::membership::wire::{Answer, Holding, Request, SentAnswer};
 use libp2p::request_response::ResponseChannel;

@@ -5,7 +5,7 @@ use super::super::wire::{Answer, Holding, Request, SentAnswer, SentRequest};
 use super::affiliation::Affiliation;
 use super::connections::{Channel, Connections, Event, Occupant};
 use super::{Contact, EVICTIONS_EVERY, Network};
-use crate::cluster::machines::Card;
+use crate::cluster::status::machines::Card;
 use crate::cluster::{ClusterId, JoinFailure, NegotiatedVersions, NodeId, Profile};
 use libp2p::futures::StreamExt;
 use std::collections::BTreeMap;

@@ -9,7 +9,7 @@
 //! ```
 //!
 //! Future releases keep this format. `versions` are the lowest and the highest version of the member protocol that an
-//! end supports. After both have proved the key, they need a common one (`cluster/versions.rs`). `more` is a length,
+//! end supports. After both have proved the key, they need a common one (`cluster/protocol/versions.rs`). `more` is a length,
 //! and words separated by spaces. Older releases skip those that they do not know. So far, they name the cluster
 //! (`membership/network/affiliation.rs`), which must not be another one.
 //!

@@ -1,11 +1,11 @@
 //! What a standby must know besides the keys, to tell which of them are valid: the owner's held epochs, and the tickets
 //! of slots that were handed to it.
 
-use crate::cluster::pairs::Heritage;
+use crate::cluster::failover::pairs::Heritage;
 use crate::cluster::{Epoch, SlotRuns};
 use crate::journal::Damaged;
 use crate::server::Server;
-use crate::state::replication::{Kind, Noted};
+use crate::state::durability::replication::{Kind, Noted};
 use parking_lot::Mutex;
 use std::sync::Arc;
 

@@ -1,12 +1,13 @@
-//! A node's part in the rules of `colocate`, which `cluster/colocation.rs` describes: it copies keys, votes, and measures
+//! A node's part in the rules of `colocate`, which `cluster/migration/colocation.rs` describes: it copies keys, votes, and measures
 //! what automatic rules have gathered.
 
 use super::Driver;
-use crate::cluster::colocation::planner::{GROWTH, SMALL};
-use crate::cluster::colocation::{Proposal, Stage, Vote};
+use crate::cluster::migration::colocation::planner::{GROWTH, SMALL};
+use crate::cluster::migration::colocation::{Proposal, Stage, Vote};
 use crate::cluster::{NodeAction, SlotSet, now_ms};
 use crate::membership::wire::Holding;
-use crate::replication::colocation::{Outcome, copy::copy, outcome, vote};
+use crate::migration::colocation::copy::copy;
+use crate::migration::colocation::{Outcome, outcome, vote};
 use crate::slot::Rules;
 use crate::state::colocation::hold;
 use crate::store::{Bulk, Policy};

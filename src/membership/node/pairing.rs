@@ -2,13 +2,13 @@
 
 use super::bequest::Bequest;
 use super::{Driver, ended};
-use crate::cluster::pairs::Duty;
+use crate::cluster::failover::pairs::Duty;
 use crate::cluster::{NodeAction, NodeId, SLOTS, SlotSet, now_ms};
 use crate::membership::steps::Step;
 use crate::node::inheritance;
 use crate::replication::standby::{Report, Retained, Reversal, Sender};
 use crate::server::{STANDBY_HAS_CLOSED, Server};
-use crate::state::replication::{Kind, Remains};
+use crate::state::durability::replication::{Kind, Remains};
 use crate::stats::now_us;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use tokio::sync::mpsc::{Receiver, channel};

@@ -3,12 +3,12 @@
 
 use super::Driver;
 use crate::cluster::commit::{Inquiry, Stage};
-use crate::cluster::pairs::Duty;
+use crate::cluster::failover::pairs::Duty;
 use crate::cluster::{ClusterTable, Epoch, Fence, NodeAction, now_ms};
 use crate::membership::network::connections::Connections;
 use crate::membership::steps::Step;
 use crate::membership::wire::Request;
-use crate::replication::transfer::Taken;
+use crate::migration::transfer::Taken;
 use std::sync::Arc;
 use tokio::task::JoinSet;
 

@@ -3,14 +3,14 @@
 
 use super::Driver;
 use super::recovery::DELAY_MAX_MS;
-use crate::cluster::tenures::Provenance;
+use crate::cluster::failover::tenures::Provenance;
 use crate::cluster::{Fence, NodeAction, SILENT_MS, SlotSet, now_ms};
 use crate::config::Setting;
 use crate::membership::disk::incarnation_now;
 use crate::membership::member_file::Work;
 use crate::membership::network::connections::Connections;
 use crate::membership::steps::Step;
-use crate::replication::transfer::copier::Copier;
+use crate::migration::transfer::copier::Copier;
 use crate::state::AtStop;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};

@@ -4,7 +4,7 @@ use super::executor::{self, Process};
 use super::keys::Keys;
 use super::standbys::Streams;
 use crate::cluster::{ClusterId, ClusterTable, Epoch, Fence, Grant, NodeId};
-use crate::membership::group::{self, Stored};
+use crate::membership::raft::{self, Stored};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -170,10 +170,10 @@ impl Audit {
         if self.lost_us.is_some_and(|at| executor::now_us() < at + LOST_US) {
             return;
         }
-        let Some(leaders) = self.dirs.get(leader).and_then(|dir| group::stored(dir)) else {
+        let Some(leaders) = self.dirs.get(leader).and_then(|dir| raft::stored(dir)) else {
             return;
         };
-        let all: Vec<Stored> = self.dirs.values().filter_map(|dir| group::stored(dir)).collect();
+        let all: Vec<Stored> = self.dirs.values().filter_map(|dir| raft::stored(dir)).collect();
         let have = |id: &u64| all.iter().any(|one| one.id == *id && one.has(epoch));
         let few = |voters: &&std::collections::BTreeSet<u64>| {
             2 * voters.iter().filter(|id| have(id)).count() <= voters.len()

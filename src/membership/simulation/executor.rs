@@ -2,7 +2,7 @@
 //! passes while a task runs. A process can freeze, end, or compete with others for a busy processor.
 
 use crate::cluster::simulate_ms;
-use crate::membership::group::{Paused, exchange_pause};
+use crate::membership::raft::{Paused, exchange_pause};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;

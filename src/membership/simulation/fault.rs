@@ -3,7 +3,7 @@
 use super::executor;
 use super::world::{COORDINATORS, World};
 use crate::cluster::{Order, VoterOrder};
-use crate::membership::group::{self, Stored};
+use crate::membership::raft::{self, Stored};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
@@ -94,7 +94,7 @@ impl World {
         let host = executor::random(0..COORDINATORS as u64) as usize;
         self.at(executor::random(executor::now_us()..quiet_us), move |world| {
             let path = world.path(host);
-            let stored = group::stored(&path);
+            let stored = raft::stored(&path);
             if stored.as_ref().is_some_and(Stored::is_indispensable) {
                 // The group would be lost with it.
                 return;
@@ -121,7 +121,7 @@ impl World {
         self.at(now + executor::random(1_500_000..2_000_000), move |world| {
             world.kill(host);
             let path = world.path(host);
-            let (now, before) = (group::stored(&path), group::stored(&aside(path.clone())));
+            let (now, before) = (raft::stored(&path), raft::stored(&aside(path.clone())));
             if let (Some(now), Some(before)) = (now, before)
                 && before.mark.is_behind(&now.mark)
             {

@@ -1,8 +1,8 @@
 //! The network between simulated members: connections that are opened, cut off and closed, and messages with latency.
 
 use super::executor::{self, Process};
-use crate::cluster::machines::Card;
-use crate::cluster::pairs::Report;
+use crate::cluster::failover::pairs::Report;
+use crate::cluster::status::machines::Card;
 use crate::cluster::{ClusterId, JoinFailure, NegotiatedVersions, NodeId, Profile};
 use crate::membership::network::connections::{Channel, Connections, Event, Occupant};
 use crate::membership::settings::Kind;

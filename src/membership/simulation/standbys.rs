@@ -3,7 +3,7 @@
 use super::executor::{self, Process};
 use super::keys::Node;
 use super::world::World;
-use crate::cluster::pairs::{Duty, Heritage};
+use crate::cluster::failover::pairs::{Duty, Heritage};
 use crate::cluster::{Lease, NodeAction, now_ms};
 use std::collections::BTreeMap;
 

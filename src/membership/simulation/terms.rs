@@ -4,7 +4,7 @@
 use super::executor;
 use crate::cluster::{ClusterTable, GroupRule, NodeId, now_ms, take_out};
 use crate::membership::DataDir;
-use crate::membership::group::{Event, Group, Leader, VoterAddress};
+use crate::membership::raft::{Event, Group, Leader, VoterAddress};
 use std::cell::RefCell;
 use std::future::Future;
 use std::path::Path;

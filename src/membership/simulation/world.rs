@@ -9,9 +9,9 @@ use crate::cluster::{
 };
 use crate::config::Config as Parameters;
 use crate::membership::coordinator::Driver;
-use crate::membership::group::{self, Group, VoterAddress};
 use crate::membership::metadata::replica::Replica;
 use crate::membership::network::connections::{Connections, Event};
+use crate::membership::raft::{self, Group, VoterAddress};
 use crate::membership::settings::{Kind, Settings};
 use crate::membership::tasks::sleep;
 use crate::membership::wire::{Answer, Request};
@@ -149,7 +149,7 @@ impl World {
     /// Returns whether all slots are served and three voters decide.
     pub(super) fn is_formed(&self) -> bool {
         let has_leader = self.audit.borrow().is_served() && !self.net.borrow().led_us.is_empty();
-        let stored = has_leader.then(|| group::stored(&self.path(self.leader()))).flatten();
+        let stored = has_leader.then(|| raft::stored(&self.path(self.leader()))).flatten();
         stored.is_some_and(|log| log.voters.len() == 1 && log.voters[0].len() == COORDINATORS)
     }
 

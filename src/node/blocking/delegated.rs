@@ -10,7 +10,7 @@ use crate::command::{NO_PARTS, flag, lookup};
 use crate::node::Node;
 use crate::resp::{Args, Error, Reply};
 use crate::server::Call;
-use crate::state::ledger::verb::ClientMode;
+use crate::state::transactions::ledger::verb::ClientMode;
 use crate::state::{Request, Ticket};
 use crate::store::Busy;
 use bytes::Bytes;

@@ -6,7 +6,7 @@ use crate::node::{blocking, transaction};
 use crate::resp::{Args, Error, Output, Reply};
 use crate::server::{Server, Session};
 use crate::state::Tracking;
-use crate::state::ledger::{Due, Step, Work};
+use crate::state::transactions::ledger::{Due, Step, Work};
 use crate::stats::{Event, Timestamp, WorkerStats};
 use crate::store::{Classes, FillLease, FillStats, Keyspace, Store};
 

@@ -4,7 +4,7 @@
 use super::apply::request;
 use crate::command::{Found, flag, lookup, parcel_of};
 use crate::resp::ArgsBuf;
-use crate::state::ledger::{Step, Work};
+use crate::state::transactions::ledger::{Step, Work};
 use crate::store::{Store, Stored};
 use std::collections::{BTreeMap, BTreeSet};
 

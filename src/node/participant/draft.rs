@@ -10,7 +10,7 @@ use crate::resp::raw::{elements, text};
 use crate::resp::{Args, ArgsBuf, Error, Output, Reply, parse_int};
 use crate::server::{Call, Server};
 use crate::state::Topic;
-use crate::state::ledger::{Layer, Step, Work};
+use crate::state::transactions::ledger::{Layer, Step, Work};
 use crate::store::{Access, DATABASES_MAX, FillLease, Keyspace, Store, Stored};
 use std::collections::BTreeSet;
 

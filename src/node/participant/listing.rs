@@ -5,7 +5,7 @@ use crate::command::{Context, Found, GlobPattern, lookup, scan_cursor};
 use crate::resp::raw::{elements, int, text};
 use crate::resp::{Args, ArgsBuf, Output, Reply};
 use crate::slot::{SLOTS, slot_of};
-use crate::state::ledger::{Layer, Step};
+use crate::state::transactions::ledger::{Layer, Step};
 use crate::store::SlotCursor;
 use std::ops::Range;
 

@@ -5,7 +5,7 @@ use super::line::Line;
 use crate::config::Setting;
 use crate::journal::{Reader, frame};
 use crate::state::Server;
-use crate::state::replication::Position;
+use crate::state::durability::replication::Position;
 use anyhow::Result;
 use std::time::Duration;
 use tokio::sync::oneshot;

@@ -7,7 +7,7 @@ use super::Connection;
 use super::batch::Request;
 use crate::command::{Found, Lock, Route, flag};
 use crate::server::dispatch::Service;
-use crate::state::replication::{Keeper, Outflow, Verdict};
+use crate::state::durability::replication::{Keeper, Outflow, Verdict};
 use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::io;

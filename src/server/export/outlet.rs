@@ -1,7 +1,7 @@
 //! The blocking socket of an export. No wait outlasts CLIENT KILL or the server.
 
 use crate::net::StdStream;
-use crate::state::replication::{Keeper, Verdict};
+use crate::state::durability::replication::{Keeper, Verdict};
 use crate::state::{Client, Server};
 use anyhow::{Context, Result, ensure};
 use std::io::{self, ErrorKind, Read, Write};

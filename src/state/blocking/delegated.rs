@@ -2,8 +2,8 @@
 //! is kept until its coordinator confirms it, so that a broken connection loses no element. Nor does a takeover: a
 //! standby has the outcomes of those that write.
 
+use crate::state::durability::replication::{Kind, Replication};
 use crate::state::fields::{join, number, split};
-use crate::state::replication::{Kind, Replication};
 use crate::state::{Client, Ticket};
 use bytes::Bytes;
 use parking_lot::Mutex;

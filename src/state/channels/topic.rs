@@ -1,7 +1,7 @@
 //! What clients can subscribe to.
 
 use crate::resp::{Args, Proto};
-use crate::state::tracking::INVALIDATIONS;
+use crate::state::clients::tracking::INVALIDATIONS;
 
 /// The kind of a subscription.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]

@@ -4,13 +4,13 @@
 use super::loader::Loader;
 use super::snapshot::{newest_rules, read};
 use crate::client::outcome::remark;
-use crate::cluster::tenures::Source;
+use crate::cluster::failover::tenures::Source;
 use crate::command::lookup;
 use crate::journal::frame;
+use crate::persistence::{self, Inspected, Note};
 use crate::slot::{SLOTS, SlotSet};
-use crate::snapshot::{self, Inspected, Note};
-use crate::state::ledger::{Undecided, undecided};
-use crate::state::replication::Kind;
+use crate::state::durability::replication::Kind;
+use crate::state::transactions::ledger::{Undecided, undecided};
 use anyhow::{Context, Result, bail, ensure};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -34,7 +34,7 @@ fn directories(path: &Path) -> Result<Vec<PathBuf>> {
 
 pub(super) fn has_set_aside(paths: &[PathBuf]) -> bool {
     let mut all = paths.iter().flat_map(|path| directories(path).unwrap_or_default());
-    all.any(|directory| !snapshot::files(&directory, true).is_empty())
+    all.any(|directory| !persistence::files(&directory, true).is_empty())
 }
 
 /// Returns the files among some paths, and in directories. Of those of a node outside a cluster, it returns the one that
@@ -42,7 +42,7 @@ pub(super) fn has_set_aside(paths: &[PathBuf]) -> bool {
 fn files(paths: &[PathBuf], are_set_aside: bool) -> Result<Vec<Copy>> {
     let mut copies = Vec::new();
     let inspect = |path: &Path| {
-        let file = snapshot::inspect(path)?;
+        let file = persistence::inspect(path)?;
         anyhow::Ok(Copy { note: Note::read(&file.summary.note), file, slots: SlotSet::default() })
     };
     for path in paths {
@@ -52,7 +52,7 @@ fn files(paths: &[PathBuf], are_set_aside: bool) -> Result<Vec<Copy>> {
         }
         let before = copies.len();
         for directory in directories(path)? {
-            for (at, path) in snapshot::files(&directory, are_set_aside).iter().enumerate() {
+            for (at, path) in persistence::files(&directory, are_set_aside).iter().enumerate() {
                 copies.extend(Some(inspect(path)?).filter(|copy| at == 0 || copy.note.is_some()));
             }
         }

@@ -14,10 +14,10 @@ use crate::client::progress::Progress;
 use crate::command::lookup;
 use crate::journal::Records;
 use crate::logging::print_line;
+use crate::persistence::backup::{BackupReader, Header, Item, is_backup};
+use crate::persistence::{self, Inspected, Summary, is_snapshot};
 use crate::resp::ArgsBuf;
 use crate::slot::SLOTS;
-use crate::snapshot::backup::{BackupReader, Header, Item, is_backup};
-use crate::snapshot::{self, Inspected, Summary, is_snapshot};
 use crate::stats::now_us;
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use std::os::unix::ffi::OsStringExt;
@@ -173,7 +173,7 @@ fn list(copies: &[Copy]) {
 
 fn check_files(copies: Vec<Copy>, missing: usize) -> Result<()> {
     for copy in copies.iter().filter(|copy| !copy.slots.is_empty()) {
-        snapshot::verify(&copy.file)?;
+        persistence::verify(&copy.file)?;
     }
     ensure!(
         missing == 0,

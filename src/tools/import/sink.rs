@@ -2,9 +2,9 @@
 
 use super::loader::Loader;
 use super::skipped::name_key;
-use crate::config_file::FILE;
+use crate::config::file::FILE;
 use crate::dump::rdb::Record;
-use crate::snapshot::Take;
+use crate::persistence::Take;
 use anyhow::{Result, bail};
 
 pub(super) trait Sink {

@@ -3,13 +3,13 @@
 
 use super::loader::Loader;
 use super::scratch::Scratch;
+use crate::persistence::{self, Inspected, Note};
 use crate::slot::{Rules, SlotSet};
-use crate::snapshot::{self, Inspected, Note};
 use anyhow::{Error, Result};
 use std::path::Path;
 
 pub(super) fn load(path: &Path, loader: &mut Loader) -> Result<()> {
-    let file = snapshot::inspect(path)?;
+    let file = persistence::inspect(path)?;
     // The file of a member may also have outdated keys of other slots.
     let note = Note::read(&file.summary.note);
     let slots = note.as_ref().map_or_else(SlotSet::all, Note::slots);
@@ -29,7 +29,7 @@ pub(super) fn read(file: Inspected, loader: &mut Loader) -> Result<Scratch> {
     if loader.target.is_changed() {
         loader.target.settle()?;
     }
-    snapshot::load(&scratch.server, file, &mut |done, total| {
+    persistence::load(&scratch.server, file, &mut |done, total| {
         if loader.is_report_due() {
             loader.progress.show_status(Some((done, total)), "read");
             // A failure shows at the next request.

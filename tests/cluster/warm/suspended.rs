@@ -5,7 +5,7 @@ use crate::cluster::gate::Gate;
 use crate::cluster::harness::shares;
 use crate::cluster::standbys::{in_sync, logs};
 use crate::util::{Value, free_addr, ok, wait_for};
-use std::sync::mpsc::channel;
+use std::sync::mpsc::sync_channel;
 use std::sync::{Arc, Mutex};
 
 /// Indexes in `cluster.nodes`.
@@ -21,11 +21,11 @@ fn suspend_handover() -> (Cluster, Gate) {
     let announced = free_addr();
     add_with(&mut cluster, &["--cluster-announce", &announced]);
     let address = cluster.nodes[RECEIVER].server.addr.clone();
-    let (arrive, arrivals) = channel();
+    let (arrive, arrivals) = sync_channel(1);
     let barrier = Arc::new(Mutex::new(()));
     let shared = barrier.clone();
     let gate = Gate::open_watching(&announced, &address, "IMPORTED", move || {
-        arrive.send(()).ok();
+        arrive.try_send(()).ok();
         drop(shared.lock());
     });
     cluster.wait_settled(2);

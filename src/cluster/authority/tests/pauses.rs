@@ -1,8 +1,8 @@
 //! Pauses of the authority, and a disk that fails.
 
-use super::super::super::message::Copied;
 use super::super::super::rules::{RETRY_MAX_MS, RETRY_MIN_MS, RETURN_MS};
 use super::*;
+use crate::cluster::protocol::message::Copied;
 
 /// When an authority that was frozen at [`BEGIN`] continues.
 const THAWED: u64 = BEGIN + 9000;

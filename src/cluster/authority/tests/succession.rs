@@ -1,8 +1,8 @@
 //! The first decisions of a newly elected leader.
 
-use super::super::super::message::{Copied, Move};
 use super::super::super::table::Member;
 use super::*;
+use crate::cluster::protocol::message::{Copied, Move};
 
 /// A table of members 1 and 2, each with half of the slots.
 fn table() -> ClusterTable {

@@ -9,7 +9,7 @@ use crate::coordinator::transaction::txn::{Halt, Txn, When};
 use crate::resp::raw::{is_busy, text};
 use crate::resp::{Args, Error, is_nothing};
 use crate::server::sleep;
-use crate::state::ledger::verb::Verb;
+use crate::state::transactions::ledger::verb::Verb;
 use bytes::Bytes;
 
 impl Waiting {

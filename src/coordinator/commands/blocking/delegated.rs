@@ -10,7 +10,7 @@ use crate::coordinator::transaction::txn::{Txn, When};
 use crate::resp::raw::{elements, encode_error, first_line, text};
 use crate::resp::{Args, ArgsBuf};
 use crate::server::sleep;
-use crate::state::ledger::verb::ClientMode;
+use crate::state::transactions::ledger::verb::ClientMode;
 use crate::stats::Timestamp;
 use bytes::Bytes;
 use std::rc::Rc;

@@ -6,7 +6,7 @@ use crate::collections::Kind;
 use crate::command::{Found, sort_lookup};
 use crate::coordinator::transaction::txn::Halt;
 use crate::resp::{Args, ArgsBuf};
-use crate::state::ledger::Slots;
+use crate::state::transactions::ledger::Slots;
 use bytes::Bytes;
 
 /// Options with their arguments.

@@ -13,7 +13,7 @@ use crate::coordinator::router::LinkChoice;
 use crate::resp::raw::int;
 use crate::resp::{Args, ArgsBuf, Error};
 use crate::server::failure::Failure;
-use crate::state::ledger::verb::Verb;
+use crate::state::transactions::ledger::verb::Verb;
 use crate::stats::Timestamp;
 use std::rc::Rc;
 use tokio::sync::oneshot;

@@ -1,0 +1,273 @@
+//! Owners and their standbys, as tables and heartbeats describe them. The rules are in [`super`].
+
+use super::tenures::Provenance;
+use crate::cluster::table::annex::{Annex, KeptRole, Pair};
+pub(crate) use crate::cluster::table::annex::{Stream, Takeover};
+use crate::cluster::table::runs::SlotRuns;
+use crate::cluster::table::{ClusterTable, Epoch, Member, NodeId, Slot};
+use crate::slot::SlotSet;
+use serde::{Deserialize, Serialize};
+use std::ops::Range;
+
+/// How many takeovers of a member's number a table remembers.
+const TAKEOVERS_MAX: usize = 16;
+/// How many roles it remembers of nodes that are neither members nor their standbys.
+const ABSENT_ROLES_MAX: usize = 256;
+
+/// What a node says about pairs and its final snapshot with each heartbeat. Streams are named by their numbers.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Report {
+    /// It was started with `--standby`.
+    pub(crate) is_standby: bool,
+    /// Empty if it has none.
+    pub(crate) zone: String,
+    /// The address of the coordinator of its `larder server`, if that has two nodes.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub(crate) machine: String,
+    pub(crate) caught_up: Option<u64>,
+    pub(crate) stalled: Option<u64>,
+    /// It asks for a switchover.
+    pub(crate) yields: Option<u64>,
+    /// Slots that it could not hand over, with the epoch in which it lost them. It has their keys.
+    pub(crate) kept: Vec<(Range<u16>, Epoch)>,
+    /// The owner whose keys it has as a standby, even if it was dropped.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) follows: Option<NodeId>,
+    /// It writes a final snapshot if it has to stop with keys.
+    pub(crate) saves: bool,
+    /// It keeps a log.
+    pub(crate) logs: bool,
+    /// It was told to stop.
+    pub(crate) is_ending: bool,
+    /// It has stopped serving for good.
+    pub(crate) is_sealed: bool,
+    /// The file that it has begun with, until it is admitted or gives that up.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) provenance: Option<Provenance>,
+    pub(crate) is_loaded: bool,
+    /// What it has as a standby that is not in sync.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) copy: Option<Provenance>,
+}
+
+impl Report {
+    /// Returns whether a final snapshot is to be expected if the process ends now.
+    pub(crate) fn leaves_file(&self) -> bool {
+        self.saves && (self.is_ending || self.is_sealed || self.provenance.is_some())
+    }
+}
+
+/// What a node has to do about streams and its final snapshot.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum Duty {
+    /// Load the file, and call [`crate::cluster::Lease::loaded`].
+    Load,
+    /// It is not used, for this reason. Remove what was loaded of it, and call [`crate::cluster::Lease::renounce`].
+    Discard(&'static str),
+    /// It is neither a member nor a member's standby. Output that it still holds must be discarded.
+    Idle,
+    /// It is a member without a standby, and holds no output.
+    Serve,
+    /// Fill the standby, once, and then hold output for it.
+    Send { stream: u64, to: Member },
+    /// Discard held output, and apply this stream.
+    Receive { stream: u64, from: Member },
+    /// Close the stream, unless the keys are from a file, and call [`crate::cluster::Lease::promote`].
+    Promote { stream: u64 },
+}
+
+/// The state of an owner's lease that its standby needs. The stream carries it, in order with the keys.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Heritage {
+    pub(crate) held: SlotRuns<Epoch>,
+    pub(crate) kept: Vec<(Range<u16>, Epoch)>,
+}
+
+impl Default for Heritage {
+    fn default() -> Self {
+        Heritage { held: SlotRuns::new(0), kept: Vec::new() }
+    }
+}
+
+impl Heritage {
+    /// Returns the slots, each with the epoch since which the owner had had it; 0 for others.
+    pub(crate) fn held(&self) -> &SlotRuns<Epoch> {
+        &self.held
+    }
+
+    /// Returns the slots whose keys may be valid.
+    pub(crate) fn slots(&self) -> SlotSet {
+        let mut slots = SlotSet::default();
+        self.held.iter().filter(|&(_, epoch)| epoch > 0).for_each(|(run, _)| slots.insert(run));
+        slots
+    }
+}
+
+impl Pair {
+    /// Records that nobody serves the slots before the owner has confirmed the table of this epoch.
+    fn interrupt(&mut self, epoch: Epoch) {
+        self.after = std::mem::replace(&mut self.since, epoch);
+    }
+}
+
+impl Annex {
+    pub(crate) fn stream(&self, number: u16) -> Option<&Stream> {
+        self.pairs.get(&number)?.stream.as_ref()
+    }
+}
+
+impl ClusterTable {
+    fn pair(&self, number: u16) -> Option<&Pair> {
+        self.annex.as_ref()?.pairs.get(&number)
+    }
+
+    /// Returns whether any member has or had a standby.
+    pub(crate) fn has_pairs(&self) -> bool {
+        self.pairs().next().is_some()
+    }
+
+    pub(crate) fn pairs(&self) -> impl Iterator<Item = (u16, &Member, &Pair)> {
+        let pairs = self.annex.iter().flat_map(|annex| &annex.pairs);
+        pairs.filter_map(|(number, pair)| Some((*number, self.members.get(number)?, pair)))
+    }
+
+    pub(crate) fn pair_of(&self, owner: NodeId) -> Option<&Pair> {
+        self.pairs().find(|(_, member, _)| member.id == owner).map(|(_, _, pair)| pair)
+    }
+
+    /// Returns the stream of the member with this number.
+    pub(crate) fn stream(&self, number: u16) -> Option<&Stream> {
+        self.annex.as_ref()?.stream(number)
+    }
+
+    /// Returns all streams, with their owners.
+    pub(crate) fn streams(&self) -> impl Iterator<Item = (&Member, &Stream)> {
+        self.pairs().filter_map(|(_, owner, pair)| Some((owner, pair.stream.as_ref()?)))
+    }
+
+    pub(crate) fn stream_from(&self, owner: NodeId) -> Option<&Stream> {
+        self.pair_of(owner)?.stream.as_ref()
+    }
+
+    pub(crate) fn stream_to(&self, standby: NodeId) -> Option<(&Member, &Stream)> {
+        self.streams().find(|(_, stream)| stream.standby.id == standby)
+    }
+
+    /// Returns whether a member has a standby in sync.
+    pub(crate) fn is_protected(&self, owner: NodeId) -> bool {
+        self.stream_from(owner).is_some_and(|stream| stream.is_in_sync)
+    }
+
+    /// Returns whether a node is a standby, with an owner or without. `has_flag`: it was started with `--standby`.
+    pub(crate) fn is_standby(&self, id: NodeId, address: &str, has_flag: bool) -> bool {
+        let is_meant = self.annex.as_ref().map_or(has_flag, |annex| {
+            let by_id = annex.roles.iter().find(|role| role.id == id);
+            let role = by_id.or_else(|| annex.roles.iter().find(|role| role.address == address));
+            // An owner may be back, with another id, before its standby has taken over.
+            let is_in_pair = |(owner, stream): (&Member, &Stream)| {
+                stream.standby.id == id || stream.is_in_sync && owner.address == address
+            };
+            role.map_or(has_flag, |role| role.is_standby) || self.streams().any(is_in_pair)
+        });
+        is_meant && self.number(id).is_none()
+    }
+
+    /// Returns the latest takeovers of a member's number, in order.
+    pub(crate) fn takeovers(&self, number: u16) -> &[Takeover] {
+        self.pair(number).map_or(&[], |pair| &pair.takeovers)
+    }
+
+    /// Returns the member that has the state which a node had under the table of `epoch`. It may be that node.
+    pub(crate) fn successor(&self, id: NodeId, epoch: Epoch) -> Option<&Member> {
+        let heirs = self.pairs().filter_map(|(_, member, pair)| {
+            let takeover = pair.takeovers.iter().find(|it| it.from == id && it.epoch > epoch)?;
+            Some((takeover.epoch, member))
+        });
+        heirs.min_by_key(|&(epoch, _)| epoch).map(|(_, member)| member).or_else(|| self.member(id))
+    }
+
+    /// Returns a slot as clients experience it: a takeover is a move, and during a switchover there is no owner.
+    pub(crate) fn served(&self, slot: Slot) -> Slot {
+        let Some(pair) = slot.owner.and_then(|number| self.pair(number)) else { return slot };
+        let is_switching = pair.stream.as_ref().is_some_and(|stream| stream.is_switching);
+        let owner = slot.owner.filter(|_| !is_switching);
+        if pair.since <= slot.since {
+            return Slot { owner, ..slot };
+        }
+        Slot { owner, since: pair.since, after: pair.after.max(slot.since), next: None }
+    }
+
+    pub(crate) fn annex_mut(&mut self) -> &mut Annex {
+        self.annex.get_or_insert_default()
+    }
+
+    /// Begins, changes or revokes a member's stream, in this table's epoch.
+    pub(crate) fn set_stream(&mut self, number: u16, stream: Option<Stream>) {
+        let epoch = self.epoch;
+        let pair = self.annex_mut().pairs.entry(number).or_default();
+        let is_switching = |it: &Option<Stream>| it.as_ref().is_some_and(|it| it.is_switching);
+        if is_switching(&pair.stream) != is_switching(&stream) {
+            pair.interrupt(epoch);
+        }
+        pair.stream = stream;
+    }
+
+    /// Forgets what members offered when they took over, if their shares have changed since an earlier table.
+    pub(crate) fn forget_offers(&mut self, before: &ClusterTable) {
+        let is_changed = |id, capacity| before.member(id).is_some_and(|it| it.capacity != capacity);
+        let changed = self.members.iter().filter(|(_, it)| is_changed(it.id, it.capacity));
+        let changed =
+            changed.filter(|(_, it)| self.pair_of(it.id).is_some_and(|it| it.offered.is_some()));
+        for number in changed.map(|(&number, _)| number).collect::<Vec<_>>() {
+            self.annex_mut().pairs.entry(number).or_default().offered = None;
+        }
+    }
+
+    /// Gives a member's number, and thereby its slots, to a standby that has all of a stream; of none, if that is 0.
+    pub(crate) fn promote(&mut self, number: u16, standby: Member, stream: u64, is_planned: bool) {
+        let (epoch, offered) = (self.epoch, Some(standby.capacity));
+        let Some(owner) = self.members.get_mut(&number) else { return };
+        let from = owner.id;
+        *owner = Member { capacity: owner.capacity, ..standby };
+        let pair = self.annex_mut().pairs.entry(number).or_default();
+        pair.interrupt(epoch);
+        (pair.stream, pair.offered) = (None, offered);
+        pair.takeovers.push(Takeover { from, epoch, stream, is_planned });
+        if pair.takeovers.len() > TAKEOVERS_MAX {
+            pair.takeovers.remove(0);
+        }
+    }
+
+    /// Remembers whether a node is a standby. With `None`, its flag decides.
+    pub(crate) fn keep_role(&mut self, Member { id, address, .. }: &Member, role: Option<bool>) {
+        let mut roles = std::mem::take(&mut self.annex_mut().roles);
+        roles.retain(|role| role.id != *id && role.address != *address);
+        roles.extend(role.map(|is_standby| KeptRole {
+            id: *id,
+            address: address.clone(),
+            is_standby,
+        }));
+        let is_absent = |role: &KeptRole| {
+            let standbys = self.streams().map(|(_, stream)| &stream.standby);
+            !self
+                .members
+                .values()
+                .chain(standbys)
+                .any(|it| it.id == role.id || it.address == role.address)
+        };
+        let surplus =
+            roles.iter().filter(|role| is_absent(role)).count().saturating_sub(ABSENT_ROLES_MAX);
+        roles.extract_if(.., |role| is_absent(role)).take(surplus).for_each(drop);
+        self.annex_mut().roles = roles;
+    }
+
+    /// Removes a member, and releases its standby.
+    pub(crate) fn dismiss(&mut self, number: u16) {
+        self.members.remove(&number);
+        if let Some(annex) = &mut self.annex {
+            annex.pairs.remove(&number);
+            annex.tenures.remove(&number);
+        }
+    }
+}

@@ -1,0 +1,63 @@
+//! When owners were out of reach, for WAIT. A client's connection outlasts an owner that has lost its writes, and the
+//! standby of the next owner must not count as having them.
+
+use super::ClusterView;
+use crate::cluster::table::{ClusterTable, Epoch, NodeId};
+use crate::stats::now_us;
+use parking_lot::Mutex;
+use std::collections::VecDeque;
+
+const KEPT_MAX: usize = 256;
+
+struct Outage {
+    unix_ms: u64,
+    owner: NodeId,
+    epoch: Epoch,
+    /// The owner's stream at that time.
+    stream: Option<u64>,
+}
+
+impl Outage {
+    /// A stream is of one process, so the keys survive if it goes on or has ended in a takeover.
+    fn is_harmless(&self, table: &ClusterTable) -> bool {
+        let heir = table.successor(self.owner, self.epoch).and_then(|heir| table.number(heir.id));
+        heir.zip(self.stream).is_some_and(|(heir, number)| {
+            table.stream(heir).is_some_and(|stream| stream.number == number)
+                || table.takeovers(heir).iter().any(|takeover| takeover.stream == number)
+        })
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct Outages(Mutex<VecDeque<Outage>>);
+
+impl Outages {
+    /// Records that contact with a node of this table has just ended.
+    pub(crate) fn note(&self, table: &ClusterTable, owner: NodeId) {
+        if !table.has_slots(owner) {
+            return;
+        }
+        let (mut all, stream) = (self.0.lock(), table.stream_from(owner).map(|it| it.number));
+        all.push_back(Outage { unix_ms: now_us() / 1000, owner, epoch: table.epoch, stream });
+        if all.len() > KEPT_MAX {
+            all.pop_front();
+            // It stands for the forgotten ones.
+            all[0].stream = None;
+        }
+    }
+
+    /// Records the nodes that are newly down or gone.
+    pub(crate) fn compare(&self, before: &ClusterView, now: &ClusterView) {
+        for (number, node) in &before.table.members {
+            let is_gone = now.table.members.get(number).is_none_or(|other| other.id != node.id);
+            if (is_gone || now.down.contains(&node.id)) && !before.down.contains(&node.id) {
+                self.note(&before.table, node.id);
+            }
+        }
+    }
+
+    /// Returns whether an owner may have lost its keys since that time.
+    pub(crate) fn may_have_lost(&self, table: &ClusterTable, since_unix_ms: u64) -> bool {
+        self.0.lock().iter().any(|one| one.unix_ms >= since_unix_ms && !one.is_harmless(table))
+    }
+}

@@ -1,0 +1,165 @@
+//! What an operator should put right although requests may be served. Status, health page and metrics show the same
+//! warnings, and none of them changes an exit code or an HTTP status.
+
+use crate::cluster::failover::pairs::Report;
+use crate::cluster::migration::transfers::Transfers;
+use crate::report::Standbys;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// Maximum number of addresses in a list within a sentence.
+const LISTED_MAX: usize = 3;
+/// From this difference between clocks on, deadlines are shifted when keys move.
+const SKEW_MS: u64 = 1000;
+
+/// The settings of a node that must suit those of other members, and its transfers. It sends them with its heartbeats.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Profile {
+    /// Its `maxmemory-policy`.
+    pub(crate) policy: String,
+    pub(crate) has_password: bool,
+    /// Without a password, it serves only clients on its own machine.
+    pub(crate) is_protected: bool,
+    /// Its wall clock, in milliseconds since 1970.
+    #[serde(default)]
+    pub(crate) clock_ms: Option<u64>,
+    /// How far that is ahead of the receiver's, which fills this in.
+    #[serde(skip)]
+    pub(crate) ahead_ms: Option<i64>,
+    #[serde(default)]
+    pub(crate) transfers: Transfers,
+    #[serde(default)]
+    pub(crate) pairing: Report,
+    #[serde(default)]
+    pub(crate) databases: Option<u64>,
+}
+
+/// A warning.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Warning {
+    /// One of [`Warning::KINDS`], unless it is from a later release.
+    pub(crate) kind: String,
+    /// What is wrong, and what to do.
+    pub(crate) text: String,
+}
+
+impl Warning {
+    pub(crate) const VOTER_DOWN: &str = "voter_down";
+    pub(crate) const WRONG_JOIN: &str = "wrong_join";
+    const MIXED_POLICIES: &str = "mixed_policies";
+    const MIXED_DATABASES: &str = "mixed_databases";
+    const OPEN_NODE: &str = "open_node";
+    const CLOCK_SKEW: &str = "clock_skew";
+    pub(crate) const FEATURE_LEVEL: &str = "feature_level";
+    const NO_STANDBY: &str = "no_standby";
+    const SAME_ZONE: &str = "same_zone";
+    pub(crate) const SLOTS_WAIT: &str = "slots_wait";
+    pub(crate) const KINDS: [&str; 10] = [
+        Self::VOTER_DOWN,
+        Self::WRONG_JOIN,
+        Self::MIXED_POLICIES,
+        Self::OPEN_NODE,
+        Self::CLOCK_SKEW,
+        Self::FEATURE_LEVEL,
+        Self::NO_STANDBY,
+        Self::SAME_ZONE,
+        Self::SLOTS_WAIT,
+        Self::MIXED_DATABASES,
+    ];
+
+    pub(crate) fn new(kind: &str, text: String) -> Self {
+        Warning { kind: kind.to_owned(), text }
+    }
+
+    /// Warns if nodes, given by address and policy, differ.
+    pub(crate) fn of_policies<'a>(nodes: impl Iterator<Item = (&'a str, &'a str)>) -> Option<Self> {
+        let mut policies: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+        nodes.for_each(|(address, policy)| policies.entry(policy).or_default().push(address));
+        if policies.len() < 2 {
+            return None;
+        }
+        let each = policies.into_iter().map(|(policy, at)| format!("{policy} at {}", list(at)));
+        let text = format!(
+            "nodes have different eviction policies ({}), so it depends on its slot whether a key is evicted: give all \
+             the same --maxmemory-policy",
+            each.collect::<Vec<_>>().join("; ")
+        );
+        Some(Warning::new(Self::MIXED_POLICIES, text))
+    }
+
+    /// Warns if nodes, given by their numbers of databases and their addresses, differ.
+    pub(crate) fn of_databases<'a>(
+        nodes: impl Iterator<Item = (u64, &'a str)> + Clone,
+    ) -> Option<Self> {
+        let ((least, at), (most, _)) = (nodes.clone().min()?, nodes.max()?);
+        let text = format!(
+            "the node at {at} has {least} databases and others have {most}, so it refuses requests for the rest: start all \
+             with the same --databases"
+        );
+        (least < most).then(|| Warning::new(Self::MIXED_DATABASES, text))
+    }
+
+    /// Warns if the wall clocks of members, given by their offsets in milliseconds and their addresses, differ.
+    pub(crate) fn of_clocks<'a>(
+        members: impl Iterator<Item = (i64, &'a str)> + Clone,
+    ) -> Option<Self> {
+        let ((least, behind), (most, ahead)) = (members.clone().min()?, members.max()?);
+        let seconds = Some(most.abs_diff(least)).filter(|&ms| ms >= SKEW_MS)? as f64 / 1000.0;
+        let text = format!(
+            "the clock at {ahead} is {seconds:.0} s ahead of that at {behind}, so expiry times are not exact: synchronise \
+             the clocks, for example by NTP"
+        );
+        Some(Warning::new(Self::CLOCK_SKEW, text))
+    }
+
+    /// Warns of owners without a standby in sync.
+    pub(crate) fn of_unprotected(all: &Standbys) -> Option<Self> {
+        let slots = Some(all.unprotected_slots).filter(|&slots| slots > 0)?;
+        let alone = all.pairs.iter().filter(|pair| pair.slots > 0 && !pair.is_in_sync());
+        let advice = if alone.clone().all(|pair| pair.state == "filling") {
+            "wait until the keys are copied, or see the owner's log"
+        } else if all.spare.is_empty() {
+            "start the node that is down, or another one with --standby; give each `larder server` --replicas 1, and remove one \
+             that is gone for good by `larder cluster leave`"
+        } else {
+            "if that lasts, check that the feature level is at least 1, and that the spare standby has over half the \
+             maxmemory of the owner, and a port that the owner can reach"
+        };
+        let owners = list(alone.map(|pair| pair.owner.as_str()).collect());
+        let text = format!("the {slots} slots at {owners} have no standby in sync: {advice}");
+        Some(Warning::new(Self::NO_STANDBY, text))
+    }
+
+    /// Warns of owners whose standby is in their own zone.
+    pub(crate) fn of_zones(owners: Vec<&str>) -> Option<Self> {
+        let owners = list(Some(owners).filter(|owners| !owners.is_empty())?);
+        let text = format!(
+            "owner and standby share a host or zone at {owners}, so one failure can take both: start a standby elsewhere"
+        );
+        Some(Warning::new(Self::SAME_ZONE, text))
+    }
+
+    /// Warns of nodes without a password behind a coordinator that has one. `is_protected` is as in [`Profile`].
+    pub(crate) fn of_open_nodes(addresses: Vec<&str>, is_protected: bool) -> Option<Self> {
+        let (nodes, have) = match addresses.len() {
+            0 => return None,
+            1 => ("node", "has"),
+            _ => ("nodes", "have"),
+        };
+        let who = if is_protected { "on a node's machine" } else { "who can connect" };
+        let text = format!(
+            "this coordinator has a password, but the {nodes} at {} {have} none, so anybody {who} can read and delete \
+             keys: give each node --requirepass-file",
+            list(addresses)
+        );
+        Some(Warning::new(Self::OPEN_NODE, text))
+    }
+}
+
+fn list(mut addresses: Vec<&str>) -> String {
+    addresses.sort_unstable();
+    match addresses.len().saturating_sub(LISTED_MAX) {
+        0 => addresses.join(", "),
+        more => format!("{} and {more} more", addresses[..LISTED_MAX].join(", ")),
+    }
+}

@@ -1,0 +1,283 @@
+//! The state machine: the last committed table and metadata, and their snapshots.
+
+use super::types::{Entry, LogId, Membership, Meta, StorageError, Tables};
+use crate::cluster::metadata::Metadata;
+use crate::cluster::{ClusterId, ClusterTable, GroupRule, holds};
+use crate::membership::{disk, tasks};
+use anyhow::Result;
+use openraft::storage::RaftStateMachine;
+use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder, Snapshot, StorageIOError};
+use serde::{Deserialize, Serialize};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use tokio::sync::watch;
+
+/// The state after the entry `last`.
+#[derive(Clone, Default)]
+struct State {
+    last: Option<LogId>,
+    membership: Membership,
+    metadata: Arc<Metadata>,
+    table: ClusterTable,
+}
+
+impl State {
+    /// Applies an entry. Returns false if it is a table that does not follow the last one.
+    fn apply(&mut self, entry: Entry) -> bool {
+        self.last = Some(entry.log_id);
+        match entry.payload {
+            EntryPayload::Blank => true,
+            EntryPayload::Membership(membership) => {
+                self.membership = Membership::new(Some(entry.log_id), membership);
+                true
+            }
+            EntryPayload::Normal(proposal) => {
+                let is_leaders =
+                    proposal.leader == entry.log_id.leader_id || !holds(GroupRule::Term);
+                let patched = proposal
+                    .patch
+                    .filter(|_| is_leaders)
+                    .and_then(|patch| self.metadata.patched(*patch));
+                let is_patched = patched.is_some();
+                if let Some(metadata) = patched {
+                    self.metadata = Arc::new(metadata);
+                }
+                let fits = is_leaders && proposal.expected == self.table.epoch;
+                match self.table.updated(&proposal.update) {
+                    Ok(table) if fits && table.epoch > self.table.epoch => {
+                        self.table = table;
+                        true
+                    }
+                    _ => is_patched,
+                }
+            }
+        }
+    }
+}
+
+/// A snapshot, as stored on disk.
+#[derive(Clone, Serialize, Deserialize)]
+struct Stored {
+    meta: Meta,
+    table: ClusterTable,
+    #[serde(default)]
+    metadata: Metadata,
+}
+
+/// The snapshot file and its content. Clones share it.
+#[derive(Clone, Default)]
+pub(super) struct Snapshots {
+    path: PathBuf,
+    stored: Arc<Mutex<Option<Stored>>>,
+    /// Held while the file is written.
+    writing: Arc<tokio::sync::Mutex<()>>,
+}
+
+impl Snapshots {
+    /// Returns snapshots up to this entry, for tests of the log.
+    #[cfg(test)]
+    pub(super) fn up_to(last: LogId) -> Self {
+        let meta = Meta { last_log_id: Some(last), ..Meta::default() };
+        let stored =
+            Some(Stored { meta, table: ClusterTable::default(), metadata: Metadata::default() });
+        Snapshots { stored: Arc::new(Mutex::new(stored)), ..Snapshots::default() }
+    }
+
+    fn stored(&self) -> MutexGuard<'_, Option<Stored>> {
+        self.stored.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the last entry that the snapshot on disk includes.
+    pub(super) fn last(&self) -> Option<LogId> {
+        self.stored().as_ref()?.meta.last_log_id
+    }
+
+    /// Stores a snapshot, unless there is a later one.
+    async fn keep(&self, new: Stored) -> std::io::Result<()> {
+        let _turn = self.writing.lock().await;
+        if self.last() > new.meta.last_log_id {
+            return Ok(());
+        }
+        let (path, bytes) = (self.path.clone(), disk::format::encode(&new)?);
+        let write = move || disk::replace(&path, &bytes).map_err(std::io::Error::other);
+        tasks::blocking(write).await?;
+        *self.stored() = Some(new);
+        Ok(())
+    }
+}
+
+/// A voter's state machine.
+pub(super) struct Machine {
+    state: State,
+    snapshots: Snapshots,
+    /// Publishes the last committed table.
+    table: watch::Sender<Arc<ClusterTable>>,
+    metadata: watch::Sender<Arc<Metadata>>,
+}
+
+impl Machine {
+    /// Loads the last snapshot, if there is one.
+    ///
+    /// # Errors
+    /// It cannot be read.
+    pub(super) fn open(path: &Path) -> Result<Self> {
+        let help = "remove its directory, and this coordinator becomes a new voter";
+        let stored: Option<Stored> = disk::format::read(path, help)?;
+        let state = stored.as_ref().map_or_else(State::default, |stored| State {
+            last: stored.meta.last_log_id,
+            membership: stored.meta.last_membership.clone(),
+            table: stored.table.clone(),
+            metadata: Arc::new(stored.metadata.clone()),
+        });
+        let table = watch::Sender::new(Arc::new(state.table.clone()));
+        let stored = Arc::new(Mutex::new(stored));
+        let snapshots = Snapshots { path: path.to_owned(), stored, ..Snapshots::default() };
+        let metadata = watch::Sender::new(state.metadata.clone());
+        Ok(Machine { state, snapshots, table, metadata })
+    }
+
+    /// Returns its snapshots.
+    pub(super) fn snapshots(&self) -> Snapshots {
+        self.snapshots.clone()
+    }
+
+    /// Subscribes to the last committed table.
+    pub(super) fn tables(&self) -> watch::Receiver<Arc<ClusterTable>> {
+        self.table.subscribe()
+    }
+
+    /// Subscribes to the last committed metadata.
+    pub(super) fn metadata(&self) -> watch::Receiver<Arc<Metadata>> {
+        self.metadata.subscribe()
+    }
+
+    /// Returns the membership in the last snapshot.
+    pub(super) fn membership(&self) -> &Membership {
+        &self.state.membership
+    }
+
+    /// Returns the cluster of the table that results from these entries.
+    pub(super) fn cluster_after(&self, entries: Vec<Entry>) -> Option<ClusterId> {
+        let mut state = self.state.clone();
+        for entry in entries {
+            state.apply(entry);
+        }
+        state.table.cluster
+    }
+
+    fn publish(&self) {
+        self.metadata.send_replace(self.state.metadata.clone());
+        self.table.send_replace(Arc::new(self.state.table.clone()));
+    }
+}
+
+impl RaftStateMachine<Tables> for Machine {
+    type SnapshotBuilder = Builder;
+
+    async fn applied_state(&mut self) -> Result<(Option<LogId>, Membership), StorageError> {
+        Ok((self.state.last, self.state.membership.clone()))
+    }
+
+    async fn apply<I>(&mut self, entries: I) -> Result<Vec<bool>, StorageError>
+    where
+        I: IntoIterator<Item = Entry> + OptionalSend,
+        I::IntoIter: OptionalSend,
+    {
+        let done = entries.into_iter().map(|entry| self.state.apply(entry)).collect();
+        self.publish();
+        Ok(done)
+    }
+
+    async fn get_snapshot_builder(&mut self) -> Builder {
+        Builder { state: self.state.clone(), snapshots: self.snapshots() }
+    }
+
+    async fn begin_receiving_snapshot(
+        &mut self,
+    ) -> Result<Box<(ClusterTable, Metadata)>, StorageError> {
+        Ok(Box::default())
+    }
+
+    async fn install_snapshot(
+        &mut self,
+        meta: &Meta,
+        content: Box<(ClusterTable, Metadata)>,
+    ) -> Result<(), StorageError> {
+        let (table, metadata) = *content;
+        let stored =
+            Stored { meta: meta.clone(), table: table.clone(), metadata: metadata.clone() };
+        let kept = self.snapshots.keep(stored).await;
+        kept.map_err(|error| StorageIOError::write_snapshot(Some(meta.signature()), &error))?;
+        let (last, membership) = (meta.last_log_id, meta.last_membership.clone());
+        self.state = State { last, membership, table, metadata: Arc::new(metadata) };
+        self.publish();
+        Ok(())
+    }
+
+    async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot<Tables>>, StorageError> {
+        Ok(self.snapshots.stored().as_ref().map(|stored| Snapshot {
+            meta: stored.meta.clone(),
+            snapshot: Box::new((stored.table.clone(), stored.metadata.clone())),
+        }))
+    }
+}
+
+/// Builds a snapshot of the state at the time of the request.
+pub(super) struct Builder {
+    state: State,
+    snapshots: Snapshots,
+}
+
+impl RaftSnapshotBuilder<Tables> for Builder {
+    async fn build_snapshot(&mut self) -> Result<Snapshot<Tables>, StorageError> {
+        let State { last, membership, table, metadata } = self.state.clone();
+        let metadata = Arc::unwrap_or_clone(metadata);
+        let snapshot_id = last.map_or_else(String::new, |last| last.to_string());
+        let meta = Meta { last_log_id: last, last_membership: membership, snapshot_id };
+        let kept = self
+            .snapshots
+            .keep(Stored { meta: meta.clone(), table: table.clone(), metadata: metadata.clone() })
+            .await;
+        kept.map_err(|error| StorageIOError::write_snapshot(Some(meta.signature()), &error))?;
+        Ok(Snapshot { meta, snapshot: Box::new((table, metadata)) })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::membership::raft::types::Proposal;
+    use openraft::CommittedLeaderId;
+
+    fn proposal(index: u64, proposer: u64, last: &ClusterTable, epoch: u64) -> Entry {
+        let next = ClusterTable { epoch, ..last.clone() };
+        let (leader, of) = (CommittedLeaderId::new(proposer, 1), CommittedLeaderId::new(2, 1));
+        let update = next.update_since(last.epoch);
+        let proposal = Proposal { leader, expected: last.epoch, update, patch: None };
+        Entry { log_id: LogId::new(of, index), payload: EntryPayload::Normal(proposal) }
+    }
+
+    #[tokio::test(flavor = "current_thread")]
+    async fn a_table_follows_the_last_one_of_the_same_leader() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("snapshot");
+        let mut machine = Machine::open(&path).unwrap();
+        let none = ClusterTable::default();
+        let first = ClusterTable { epoch: 5, ..none.clone() };
+        let entries = [
+            proposal(0, 1, &none, 4),
+            proposal(1, 2, &none, 5),
+            proposal(2, 2, &none, 6),
+            proposal(3, 2, &first, 9),
+        ];
+        assert_eq!(machine.apply(entries).await.unwrap(), [false, true, false, true]);
+        assert_eq!(machine.tables().borrow().epoch, 9);
+        machine.get_snapshot_builder().await.build_snapshot().await.unwrap();
+        let mut again = Machine::open(&path).unwrap();
+        assert_eq!(again.tables().borrow().epoch, 9);
+        let last = again.applied_state().await.unwrap().0.unwrap();
+        assert_eq!(last.index, 3);
+        let (table, _) = *again.get_current_snapshot().await.unwrap().unwrap().snapshot;
+        assert_eq!(table.epoch, 9);
+    }
+}

@@ -1,0 +1,5 @@
+//! Sends keys to their next owners when slots move, or when the rules of `colocate` change. Both read the journal.
+//! `membership` decides when.
+
+pub(crate) mod colocation;
+pub(crate) mod transfer;

@@ -1,0 +1,87 @@
+//! Copies the keys whose slots other rules would change to their next owners. These take them as in a move of this node's
+//! slots that never completes: they hide them, and would remove them.
+
+use crate::cluster::migration::colocation::{HALT_MS, Vote};
+use crate::cluster::{ClusterTable, Member, SlotSet};
+use crate::journal::Reader;
+use crate::migration::transfer::target::{REPLY_MAX, Target, now_ms};
+use crate::slot::RuleChange;
+use crate::state::Server;
+use crate::store::{Names, databases};
+use anyhow::{Context, Result, ensure};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::time::Duration;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+/// Number of keys that are read at a time.
+const KEYS_PER_ROUND: usize = 256;
+
+/// Copies those of some keys that this node owns. Returns when neither a takeover nor a power cut can lose a copy.
+pub(crate) async fn copy(
+    server: Arc<Server>,
+    names: Names,
+    change: &RuleChange,
+    table: &ClusterTable,
+) -> Result<Vote> {
+    let own = server.member().context("it is no member")?.id;
+    let (mut slots, mut by_owner) = (SlotSet::default(), BTreeMap::<u16, Names>::new());
+    for (name, databases) in names {
+        let [from, to] = [&change.old, &change.new].map(|rules| rules.slot_of(&name));
+        let next = table.slots.get(to).owner.context("a slot has no owner")?;
+        if table.owner(from).is_some_and(|it| it.id == own)
+            && table.slots.get(from).owner != Some(next)
+        {
+            slots.insert(from..from + 1);
+            by_owner.entry(next).or_default().push((name, databases));
+        }
+    }
+    let mut sending = JoinSet::new();
+    for (number, names) in by_owner {
+        let to = table.members.get(&number).context("a slot has no owner")?.clone();
+        let (server, slots) = (server.clone(), slots.clone());
+        sending.spawn(async move {
+            send(&server, &to, &slots, names).await.with_context(|| format!("node {}", to.address))
+        });
+    }
+    // A copy must not outlast the rest of the request that has written it.
+    let settled = timeout(REPLY_MAX, server.settled()).await;
+    ensure!(settled == Ok([true; 2]), "its standby or its log has failed");
+    while let Some(fits) = sending.join_next().await {
+        if !fits?? {
+            return Ok(Vote::TooLarge);
+        }
+    }
+    Ok(Vote::Agreed)
+}
+
+/// Sends keys of some slots to a node. Returns whether it has room for all.
+async fn send(server: &Server, to: &Member, slots: &SlotSet, names: Names) -> Result<bool> {
+    let store = server.store.clone().context("it has no keys")?;
+    let counters = (&Arc::default(), &Arc::new(AtomicBool::new(true)));
+    let connecting = Target::connect(server, (to.id, &to.address), REPLY_MAX, counters);
+    let connecting = timeout(Duration::from_millis(HALT_MS), connecting);
+    let mut target = connecting.await.context("it does not answer")??;
+    ensure!(target.begin(server, slots).await?, "its release cannot receive copies");
+    target.negotiate(&store).await?;
+    let (mut journal, mut block) = (Reader::new(store, SlotSet::default()), Vec::new());
+    for round in names.chunks(KEYS_PER_ROUND) {
+        let now = now_ms();
+        for (name, set) in round {
+            databases(*set).for_each(|db| journal.add_key(db, name, now));
+        }
+        while journal.read(&mut block)? {
+            target.put_records(&block);
+            block.clear();
+            target.send_if_full().await?;
+        }
+        if target.has_refused() {
+            return Ok(false);
+        }
+    }
+    let reply = target.ask(&["LARDER", "COPIED"], REPLY_MAX).await?;
+    ensure!(reply == ":0", "it replied {reply}");
+    Ok(!target.has_refused())
+}

@@ -1,0 +1,389 @@
+//! The log of `appendonly yes`: a snapshot that stays open, and gets the changes in whole rounds. A rewrite is a second
+//! journal reader with a file of its own, which takes the place of the first when it has caught up.
+//!
+//! One thread writes and syncs. Another one makes output wait when the disk holds that up, and a third rewrites.
+
+mod file;
+
+pub(crate) use file::LOG_ROOM_BYTES;
+
+use super::directory::{self, LATEST, LOG};
+use super::format::Rounds;
+use super::kept;
+use crate::config::Setting;
+use crate::durable::{Draft, deferred};
+use crate::state::durability::replication::Outflow;
+use crate::state::{LogFailure, Server, SyncPolicy};
+use anyhow::{Context, Result, anyhow, ensure};
+use file::{LogFile, Outdated};
+use std::sync::Arc;
+use std::sync::atomic::Ordering::SeqCst;
+use std::sync::mpsc::{SyncSender, sync_channel};
+use std::thread::{Builder, Scope, ScopedJoinHandle};
+use std::time::{Duration, Instant};
+use tokio::runtime::Runtime;
+
+/// Interval at which changes that nobody waits for are written; and the same after a second without any.
+const TICK: Duration = Duration::from_millis(10);
+const IDLE_TICK: Duration = Duration::from_millis(50);
+const SECOND: Duration = Duration::from_secs(1);
+/// Interval at which the lag of the disk is checked.
+const WATCH: Duration = Duration::from_millis(100);
+/// The pause after a rewrite has failed doubles up to this.
+const RETRY_MAX: Duration = Duration::from_secs(16);
+
+pub(super) fn is_wanted(server: &Server) -> bool {
+    server.config.number_of(Setting::Appendonly) != 0
+}
+
+/// Starts the thread, for a node that does not serve yet. If it is to have a log, that has all keys when this returns.
+/// `loaded` is that of an earlier process, if the node has exactly its keys.
+/// A lone server on a full disk does this only when there is room.
+pub(super) fn start(server: &Arc<Server>, loaded: Option<Rounds>) -> Result<()> {
+    let evicted =
+        |server: &Server| server.store.as_ref().map(|it| it.lock_none(0, 0).stats().evicted);
+    let (server, evicted_before) = (server.clone(), evicted(server));
+    deferred::run(move || {
+        if server.log.thread.lock().is_some() {
+            return Ok(());
+        }
+        // The old log would bring back a key that was evicted meanwhile, even after a client has deleted it.
+        let is_current = !is_wanted(&server) || evicted(&server) == evicted_before;
+        start_thread(&server, loaded.clone().filter(|_| is_current)).inspect_err(|_| {
+            finish_log(&server);
+            server.log.is_ending.store(false, SeqCst);
+        })
+    })
+}
+
+fn start_thread(server: &Arc<Server>, mut loaded: Option<Rounds>) -> Result<()> {
+    let is_wanted = is_wanted(server);
+    server.reconsider_log();
+    if let Some(rounds) = loaded.take_if(|_| !is_wanted) {
+        file::close(server, rounds).context("cannot make the log a snapshot")?;
+    }
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
+    let (own, (opened, wait)) = (server.clone(), sync_channel(1));
+    let run = move || run(&own, &runtime, is_wanted.then_some(Start { loaded, opened }));
+    *server.log.thread.lock() = Some(Builder::new().name("log".to_owned()).spawn(run)?);
+    if is_wanted { wait.recv()? } else { Ok(()) }
+}
+
+/// Ends the log of a node that has stopped serving. Returns whether it has all keys.
+pub(crate) fn finish_log(server: &Server) -> bool {
+    server.log.is_ending.store(true, SeqCst);
+    server.log.changed.notify_one();
+    let thread = server.log.thread.lock().take();
+    thread.is_some_and(|thread| thread.join().unwrap_or(false))
+}
+
+/// The log with which a node starts.
+struct Start {
+    loaded: Option<Rounds>,
+    opened: SyncSender<Result<()>>,
+}
+
+fn run(server: &Server, runtime: &Runtime, mut start: Option<Start>) -> bool {
+    let mut is_whole = false;
+    while start.is_some() || !server.log.is_ending.load(SeqCst) {
+        if start.is_none() && !is_wanted(server) {
+            runtime.block_on(server.log.changed.notified());
+            continue;
+        }
+        let outflow = server.log.begin();
+        is_whole = std::thread::scope(|scope| {
+            let watch = || {
+                while !outflow.is_over() {
+                    server.regulate_log();
+                    std::thread::park_timeout(WATCH);
+                }
+            };
+            let watcher = scope.spawn(watch);
+            let now = Instant::now();
+            let (file, rewrite, synced_at, retry_at) = (None, None, now, now);
+            let mut keeper = Keeper {
+                server,
+                outflow: &outflow,
+                file,
+                unnamed: None,
+                rewrite,
+                synced_at,
+                retry_at,
+            };
+            let is_open = start.take().is_none_or(|Start { loaded, opened }| {
+                let result = keeper.open(loaded).with_context(|| failed(server));
+                server.log.is_ending.fetch_or(result.is_err(), SeqCst);
+                let is_open = result.is_ok();
+                opened.send(result).is_ok() && is_open
+            });
+            let is_whole = is_open && keeper.run(runtime, scope);
+            server.log.end(&server.replication);
+            watcher.thread().unpark();
+            is_whole
+        });
+    }
+    is_whole
+}
+
+fn failed(server: &Server) -> String {
+    let directory = server.saves.directory().unwrap_or(".".as_ref());
+    format!("cannot write {}", directory.join(LOG).display())
+}
+
+/// Keeps a log from when it is turned on until it is turned off, or the node ends.
+struct Keeper<'scope, 'env> {
+    server: &'env Server,
+    outflow: &'env Outflow,
+    /// `None` before the first rewrite, and after a failure.
+    file: Option<LogFile>,
+    /// Set until that has a state which could be loaded.
+    unnamed: Option<Draft>,
+    rewrite: Option<ScopedJoinHandle<'scope, Result<(LogFile, Draft)>>>,
+    /// When the last sync began, and when a rewrite may be tried again.
+    synced_at: Instant,
+    retry_at: Instant,
+}
+
+impl<'scope, 'env> Keeper<'scope, 'env> {
+    fn open(&mut self, loaded: Option<Rounds>) -> Result<()> {
+        let (server, outflow) = (self.server, self.outflow);
+        if let Some(rounds) = loaded {
+            self.file = Some(LogFile::resume(server, outflow, rounds)?);
+        } else {
+            let check = || {
+                crate::stats::progress::note("writing the log");
+                Ok(())
+            };
+            let (mut file, draft) = LogFile::draft(server, &check)?;
+            file.complete(server, outflow)?;
+            (self.file, self.unnamed) = (Some(file), Some(draft));
+        }
+        self.write(true)?;
+        self.note_newest();
+        server.regulate_log();
+        Ok(())
+    }
+
+    /// Returns whether the log has all keys at the end of the node.
+    fn run(mut self, runtime: &Runtime, scope: &'scope Scope<'scope, 'env>) -> bool {
+        let server = self.server;
+        loop {
+            let is_idle = self.file.as_ref().is_some_and(|it| it.round.1.elapsed() >= SECOND);
+            let is_awaited = runtime.block_on(async {
+                tokio::select! {
+                    biased;
+                    () = self.outflow.wanted.notified() => true,
+                    () = server.log.changed.notified() => false,
+                    () = tokio::time::sleep(if is_idle { IDLE_TICK } else { TICK }) => false,
+                }
+            });
+            let is_ending = server.log.is_ending.load(SeqCst);
+            // A log that is turned off becomes the latest snapshot, so no other one may be under way.
+            let alone =
+                (!is_wanted(server)).then(|| server.saves.writing.try_lock().ok()).flatten();
+            let is_last = is_ending || alone.is_some();
+            if let Err(error) = self.write(is_awaited || is_last) {
+                self.give_up(&error);
+            }
+            if is_last {
+                return self.end(is_ending);
+            }
+            self.check_rewrite(scope);
+        }
+    }
+
+    /// Writes what has changed, and syncs if that is due, or somebody waits for it.
+    fn write(&mut self, is_awaited: bool) -> Result<()> {
+        let (server, Some(file)) = (self.server, &mut self.file) else { return Ok(()) };
+        if file.is_behind(self.outflow) {
+            file.append(server, self.outflow)?;
+        } else if !is_awaited {
+            file.attest()?;
+        }
+        let is_due = match server.config.choice_of(Setting::Appendfsync) {
+            _ if server.log.is_strict() || self.unnamed.is_some() => true,
+            SyncPolicy::Always => true,
+            SyncPolicy::EverySecond => self.synced_at.elapsed() >= SECOND,
+            SyncPolicy::Never => false,
+        };
+        if !file.is_synced() && (is_due || is_awaited) {
+            self.synced_at = Instant::now();
+            file.sync()?;
+        }
+        if let Some(draft) = self.unnamed.take_if(|_| file.is_marked()) {
+            if server.member().is_some() {
+                // It is removed in a moment, if the new one supersedes it.
+                kept::link(directory::of(server)?, LOG)?;
+            }
+            draft.commit()?;
+            server.log.is_left_over.store(false, SeqCst);
+            *server.saves.newest.lock() = file.note().map(|note| note.provenance);
+        }
+        if file.is_synced() {
+            server.log.note_synced(file.round, file.is_strict);
+        }
+        let failure = file.reserve().err().map(|error| LogFailure::Full(error.to_string()));
+        let sizes = (file.bytes(), file.base_bytes);
+        let before = server.log.update(|status| {
+            (status.bytes, status.base_bytes) = sizes;
+            status.backlog = file.journal.backlog();
+            std::mem::replace(&mut status.failure, failure.clone())
+        });
+        match failure {
+            Some(LogFailure::Full(why)) if before.is_none() => {
+                tracing::error!(
+                    "{}: {why}; writes are refused until there is room",
+                    failed(server)
+                );
+            }
+            None if before.is_some() => tracing::info!("the log works again: writes are accepted"),
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Has the files removed that the log supersedes.
+    fn note_newest(&self) {
+        let note = self.file.as_ref().and_then(LogFile::note);
+        *self.server.saves.newest.lock() = note.map(|note| note.provenance);
+    }
+
+    /// Handles an error of the file. If it is outdated, output waits for the next one as it would for this.
+    fn give_up(&mut self, error: &anyhow::Error) {
+        if !error.is::<Outdated>() {
+            return self.fail(error);
+        }
+        // The new file needs the name of this one's draft.
+        drop(self.rewrite.take().map(ScopedJoinHandle::join));
+        drop(self.file.take().map(LogFile::finish));
+        (self.unnamed, self.retry_at) = (None, Instant::now());
+        self.outflow.rounds.mark();
+    }
+
+    /// Gives the file up. It keeps its whole rounds until a rewrite replaces it.
+    fn fail(&mut self, error: &anyhow::Error) {
+        let why = format!("{error:#}");
+        tracing::error!("{}: {why}; writes are refused until it is rewritten", failed(self.server));
+        self.server.log.update(|status| status.failure = Some(LogFailure::Broken(why)));
+        // Changes are no longer noticed, so all output that has to wait for the log must.
+        self.outflow.rounds.close();
+        self.outflow.rounds.mark();
+        self.server.regulate_log();
+        (self.file, self.unnamed, self.retry_at) = (None, None, Instant::now() + SECOND);
+    }
+
+    fn is_rewrite_due(&self) -> bool {
+        let config = &self.server.config;
+        let has_grown = |file: &LogFile| {
+            let (percent, bytes) =
+                (config.number_of(Setting::AutoAofRewritePercentage), file.bytes());
+            let growth = u128::from(bytes - file.base_bytes) * 100;
+            percent > 0
+                && bytes >= config.number_of(Setting::AutoAofRewriteMinSize)
+                && growth >= u128::from(file.base_bytes) * u128::from(percent)
+                && file.has_grown()
+        };
+        // Without valid keys, a member has nothing that could replace its file.
+        let has_keys = || {
+            self.server.member().is_none()
+                || self.server.replication.estate.view().provenance.is_some()
+        };
+        let is_due = self.server.log.update(|status| status.is_rewrite_requested)
+            || Instant::now() >= self.retry_at && self.file.as_ref().is_none_or(has_grown);
+        is_due && self.unnamed.is_none() && (self.file.is_none() || has_keys())
+    }
+
+    /// Begins or ends a rewrite.
+    fn check_rewrite(&mut self, scope: &'scope Scope<'scope, 'env>) {
+        let (server, outflow) = (self.server, self.outflow);
+        if self.rewrite.is_none() && self.is_rewrite_due() {
+            server.log.update(|status| {
+                (status.is_rewrite_requested, status.rewriting_since) =
+                    (false, Some(Instant::now()));
+            });
+            let check = move || {
+                ensure!(!outflow.is_over(), "the log has ended");
+                Ok(())
+            };
+            let thread = Builder::new().name("rewrite".to_owned());
+            match thread.spawn_scoped(scope, move || LogFile::draft(server, &check)) {
+                Ok(thread) => self.rewrite = Some(thread),
+                Err(error) => self.end_rewrite(Err(error.into())),
+            }
+        }
+        if let Some(thread) = self.rewrite.take_if(|thread| thread.is_finished()) {
+            let drafted = thread.join().unwrap_or_else(|_| Err(anyhow!("its thread has failed")));
+            let result = drafted.and_then(|(file, draft)| self.replace(file, draft));
+            self.end_rewrite(result);
+        }
+    }
+
+    fn replace(&mut self, mut file: LogFile, draft: Draft) -> Result<()> {
+        file.complete(self.server, self.outflow)?;
+        if self.file.is_none() {
+            (self.file, self.unnamed) = (Some(file), Some(draft));
+        } else if !file.is_marked() {
+            return Err(anyhow!(Outdated));
+        } else if let Err(error) = draft.commit() {
+            // Either file may have the name now.
+            let error = error.into();
+            if self.server.log.status().is_open {
+                self.fail(&error);
+            }
+            return Err(error);
+        } else {
+            tracing::info!(bytes = file.bytes(), "log rewritten");
+            self.file = Some(file);
+        }
+        let written = self.write(true);
+        self.server.regulate_log();
+        written.inspect_err(|error| self.give_up(error))
+    }
+
+    fn end_rewrite(&mut self, result: Result<()>) {
+        if result.as_ref().is_err_and(|error| error.is::<Outdated>()) {
+            return self.server.log.update(|status| status.rewriting_since = None);
+        }
+        let failures = self.server.log.update(|status| {
+            status.rewrite_duration = status.rewriting_since.take().map(|since| since.elapsed());
+            status.rewrites += u64::from(result.is_ok());
+            status.failed_rewrites = if result.is_ok() { 0 } else { status.failed_rewrites + 1 };
+            status.failed_rewrites
+        });
+        if let Err(error) = result {
+            let pause = RETRY_MAX.min(SECOND * (1 << (failures - 1).min(8)));
+            tracing::error!(again_in_s = pause.as_secs(), "cannot rewrite the log: {error:#}");
+            self.retry_at = Instant::now() + pause;
+        }
+    }
+
+    /// Leaves the log to the next process, or else makes it the latest snapshot. Returns whether that process finds all keys.
+    fn end(self, is_ending: bool) -> bool {
+        let server = self.server;
+        server.log.update(|status| {
+            (status.is_rewrite_requested, status.rewriting_since) = (false, None);
+            status.failed_rewrites = 0;
+        });
+        let end = || match self.file.filter(|_| self.unnamed.is_none()) {
+            Some(file) if is_ending => anyhow::Ok(file.finish().map(|()| true)?),
+            None if is_ending => Ok(false),
+            file => {
+                // Until the next snapshot, nothing is newer than what is left of it.
+                server.log.is_left_over.store(true, SeqCst);
+                file.context("the log was turned off while it was incomplete")?.close(server)?;
+                server.log.is_left_over.store(false, SeqCst);
+                tracing::info!("the log is off: it has become {LATEST}");
+                Ok(false)
+            }
+        };
+        end().unwrap_or_else(|error| {
+            if is_ending {
+                tracing::error!("{}: {error:#}", failed(server));
+            } else if directory::of(server).is_ok_and(|directory| directory.join(LOG).exists()) {
+                tracing::warn!("{error:#}: it stays until a snapshot is saved");
+                server.saves.request(None);
+            }
+            false
+        })
+    }
+}

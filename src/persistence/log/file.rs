@@ -1,0 +1,297 @@
+//! The file of a log, and the journal reader that feeds it.
+//!
+//! While a member has no valid keys, its rounds get no marks. So the file keeps the last valid state.
+
+use crate::cluster::failover::tenures::Source;
+use crate::config::Setting;
+use crate::durable::Draft;
+use crate::journal;
+use crate::persistence::directory::{self, LATEST, LOG};
+use crate::persistence::format::{Mark, Rounds, Summary, Writer};
+use crate::persistence::kept;
+use crate::persistence::note::{self, Note};
+use crate::persistence::save::{BUFFER_BYTES, check_whole, drain};
+use crate::script::{LibraryList, Notice};
+use crate::slot::SlotSet;
+use crate::state::Server;
+use crate::state::durability::replication::{Frames, Outflow};
+use crate::store::Store;
+use anyhow::{Context, Result, ensure};
+use rustix::fs::{FallocateFlags, fallocate};
+use rustix::io::Errno;
+use std::fs::File;
+use std::io::{self, BufWriter};
+use std::sync::Arc;
+use std::time::Instant;
+
+/// So much room on the disk is kept for the writes that are under way when it turns out to be full.
+const RESERVE_BYTES: u64 = 8 << 20;
+/// The room that a log takes ahead of its end.
+pub(crate) const LOG_ROOM_BYTES: u64 = 2 * RESERVE_BYTES;
+/// A rewrite syncs after this many bytes, as the syncs of the old file may have to wait for its pages.
+const STEP_BYTES: u64 = 16 << 20;
+
+/// The store has begun anew, and needs another file.
+#[derive(Debug)]
+pub(super) struct Outdated;
+
+impl std::fmt::Display for Outdated {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("the node has other keys now")
+    }
+}
+
+pub(super) struct LogFile {
+    file: File,
+    writer: Writer<BufWriter<File>>,
+    pub(super) journal: journal::Reader,
+    block: Vec<u8>,
+    /// The libraries as of the last round, and what that says about them.
+    libraries: Option<(LibraryList, Vec<Notice>)>,
+    /// The last mark, where it ends, and the note as of then.
+    mark: Mark,
+    marked_bytes: u64,
+    pieces: Frames,
+    /// That note says that all replies wait for the log.
+    pub(super) is_strict: bool,
+    /// That of the estate, whose keys it has.
+    generation: u64,
+    /// The last round, and when it ended.
+    pub(super) round: (u64, Instant),
+    /// Where the first round ends, and the last one.
+    pub(super) base_bytes: u64,
+    rounds_bytes: u64,
+    synced_bytes: u64,
+    reserved_bytes: u64,
+}
+
+fn store(server: &Server) -> Result<&Arc<Store>> {
+    server.store.as_ref().context("a coordinator has no keys")
+}
+
+/// Opens the log of an earlier process, without what follows its whole rounds.
+fn reopen(server: &Server, rounds: &Rounds) -> Result<(File, Writer<BufWriter<File>>)> {
+    let file = File::options().append(true).open(directory::of(server)?.join(LOG))?;
+    file.set_len(rounds.bytes)?;
+    // Clients will read what may only be in the page cache, and no old frame may stay behind the new ones.
+    file.sync_all()?;
+    let out = BufWriter::with_capacity(BUFFER_BYTES, file.try_clone()?);
+    Ok((file, Writer::behind(out, rounds.bytes)))
+}
+
+/// Makes a log the latest snapshot.
+pub(super) fn close(server: &Server, rounds: Rounds) -> Result<()> {
+    let (directory, (file, writer)) = (directory::of(server)?, reopen(server, &rounds)?);
+    let note = note::of_closed_log(rounds.pieces);
+    let slots = Note::read(&note).map_or_else(SlotSet::all, |note| note.slots());
+    let keys = store(server)?.lock_none(0, 0).keys_of(&slots);
+    kept::make_way(directory, &note)?;
+    let Mark { unix_ms, used_memory, maxmemory, .. } = rounds.last;
+    writer.end(&Summary { unix_ms, keys, used_memory, maxmemory, note })?;
+    file.sync_all()?;
+    directory::rename(directory, LOG, LATEST).map(drop)
+}
+
+impl LogFile {
+    fn new(server: &Server, file: File, writer: Writer<BufWriter<File>>, log: u64) -> Result<Self> {
+        Ok(LogFile {
+            journal: journal::Reader::new(store(server)?.clone(), SlotSet::all()),
+            block: Vec::new(),
+            libraries: None,
+            mark: Mark { log, ..Mark::default() },
+            marked_bytes: 0,
+            pieces: Frames::new(),
+            is_strict: false,
+            generation: server.replication.estate.view().generation,
+            round: (0, Instant::now()),
+            base_bytes: 0,
+            rounds_bytes: 0,
+            synced_bytes: 0,
+            reserved_bytes: 0,
+            file,
+            writer,
+        })
+    }
+
+    /// Continues the log that the node has loaded.
+    pub(super) fn resume(server: &Server, outflow: &Outflow, rounds: Rounds) -> Result<Self> {
+        let (file, writer) = reopen(server, &rounds)?;
+        let mut log = LogFile::new(server, file, writer, rounds.last.log)?;
+        log.journal.refill(0);
+        log.journal.mark_changes(outflow.rounds.clone());
+        changes(server, &mut log.libraries);
+        (log.base_bytes, log.synced_bytes) = (rounds.base_bytes, rounds.bytes);
+        (log.mark, log.marked_bytes, log.pieces) = (rounds.last, rounds.bytes, rounds.pieces);
+        log.append(server, outflow).map(|()| log)
+    }
+
+    /// Writes all keys to a new file, while they change. An error of `check` cancels that.
+    pub(super) fn draft(server: &Server, check: &dyn Fn() -> Result<()>) -> Result<(Self, Draft)> {
+        let draft = directory::draft(directory::of(server)?, LOG)?;
+        let writer =
+            Writer::of_log(BufWriter::with_capacity(BUFFER_BYTES, draft.file.try_clone()?))?;
+        let mut log = LogFile::new(server, draft.file.try_clone()?, writer, fastrand::u64(..))?;
+        let generation = log.generation;
+        let check = &|| {
+            ensure!(server.replication.estate.view().generation == generation, Outdated);
+            check()
+        };
+        let mut is_filling = true;
+        while is_filling {
+            is_filling = log.journal.fill(server.now_us() / 1000);
+            drain(&mut log.journal, &mut log.block, &mut log.writer, check)?;
+            if !is_filling || log.bytes() >= log.synced_bytes + STEP_BYTES {
+                log.sync()?;
+            }
+        }
+        // Little is left for the moment in which it takes the place of the old file.
+        drain(&mut log.journal, &mut log.block, &mut log.writer, check)?;
+        Ok((log, draft))
+    }
+
+    /// Ends the first round of a draft. From then on it is synced as far as the old file is, and further.
+    pub(super) fn complete(&mut self, server: &Server, outflow: &Outflow) -> Result<()> {
+        self.journal.mark_changes(outflow.rounds.clone());
+        self.append(server, outflow)?;
+        Ok(self.sync()?)
+    }
+
+    /// Returns whether it has a state that could be loaded.
+    pub(super) fn is_marked(&self) -> bool {
+        self.marked_bytes > 0
+    }
+
+    pub(super) fn note(&self) -> Option<Note> {
+        Note::read(&note::join(&self.pieces))
+    }
+
+    pub(super) fn bytes(&self) -> u64 {
+        self.writer.offset()
+    }
+
+    /// Returns whether it has more rounds than its first.
+    pub(super) fn has_grown(&self) -> bool {
+        self.rounds_bytes > self.base_bytes
+    }
+
+    /// Returns whether it lacks changes.
+    pub(super) fn is_behind(&self, outflow: &Outflow) -> bool {
+        outflow.rounds.changed() > self.round.0
+    }
+
+    pub(super) fn is_synced(&self) -> bool {
+        self.synced_bytes >= self.rounds_bytes
+    }
+
+    /// Writes the changes so far as a round. After an error, the file cannot be continued.
+    pub(super) fn append(&mut self, server: &Server, outflow: &Outflow) -> Result<()> {
+        let (journal, libraries) = (&mut self.journal, &mut self.libraries);
+        // A standby's rounds end where those of its owner do.
+        let copied = server.replication.copied.blocking_lock();
+        let is_strict = server.member().is_some()
+            && server.log.promise(server.config.choice_of(Setting::Appendfsync));
+        let (round, notices, view) = journal.cut(|| {
+            check_whole(server)?;
+            let round = (outflow.rounds.close(), Instant::now());
+            anyhow::Ok((round, changes(server, libraries), server.replication.estate.view()))
+        })?;
+        drop(copied);
+        ensure!(view.generation == self.generation, Outdated);
+        drain(journal, &mut self.block, &mut self.writer, &|| Ok(()))?;
+        notices.iter().try_for_each(|notice| self.writer.library(notice))?;
+        let source = if is_strict { Source::SyncedLog } else { Source::Log };
+        let Some(pieces) = note::pieces(server, &view, source) else {
+            self.round = round;
+            if self.bytes() >= self.synced_bytes + STEP_BYTES {
+                self.sync()?;
+            }
+            return Ok(());
+        };
+        for (subject, piece) in pieces.iter().filter(|&(at, it)| self.pieces.get(at) != Some(it)) {
+            self.writer.piece(*subject, piece)?;
+        }
+        for subject in self.pieces.keys().filter(|subject| !pieces.contains_key(subject)) {
+            self.writer.piece(*subject, &[])?;
+        }
+        let budget = &store(server)?.budget;
+        (self.mark.used_memory, self.mark.maxmemory) = (budget.used() as u64, budget.limit());
+        (self.mark.unix_ms, self.mark.synced) = (server.now_us() / 1000, self.synced_bytes);
+        self.writer.mark(self.mark)?;
+        if !self.is_marked() {
+            self.base_bytes = self.bytes();
+        }
+        (self.round, self.rounds_bytes, self.marked_bytes) = (round, self.bytes(), self.bytes());
+        (self.pieces, self.is_strict) = (pieces, is_strict);
+        Ok(())
+    }
+
+    /// After an error, nobody knows what the disk has.
+    pub(super) fn sync(&mut self) -> io::Result<()> {
+        self.writer.flush()?;
+        self.file.sync_data().inspect_err(|_| {
+            // The next process would take what is only in the page cache for durable.
+            drop(self.file.set_len(self.synced_bytes));
+        })?;
+        self.synced_bytes = self.bytes();
+        Ok(())
+    }
+
+    /// Records that the last round is synced, so that damage to it is not taken for the work of a power cut.
+    pub(super) fn attest(&mut self) -> io::Result<()> {
+        let is_last = self.marked_bytes == self.bytes();
+        if is_last && self.is_synced() && self.mark.synced < self.rounds_bytes {
+            self.mark.synced = self.synced_bytes;
+            self.writer.mark(self.mark)?;
+            self.marked_bytes = self.bytes();
+        }
+        Ok(())
+    }
+
+    /// Fails if the disk has no room for the reserve.
+    pub(super) fn reserve(&mut self) -> io::Result<()> {
+        if self.reserved_bytes < self.bytes() + RESERVE_BYTES {
+            match fallocate(&self.file, FallocateFlags::KEEP_SIZE, self.bytes(), LOG_ROOM_BYTES) {
+                Ok(()) | Err(Errno::OPNOTSUPP) => {}
+                Err(error) => return Err(error.into()),
+            }
+            self.reserved_bytes = self.bytes() + LOG_ROOM_BYTES;
+        }
+        Ok(())
+    }
+
+    /// Ends it for the next process.
+    pub(super) fn finish(mut self) -> io::Result<()> {
+        self.attest()?;
+        self.writer.flush()?;
+        // This frees the reserve.
+        self.file.set_len(self.marked_bytes)?;
+        self.file.sync_data()
+    }
+
+    /// Makes it the latest snapshot.
+    pub(super) fn close(self, server: &Server) -> Result<()> {
+        let LogFile { writer, mark: last, pieces, base_bytes, marked_bytes: bytes, .. } = self;
+        drop(writer);
+        close(server, Rounds { last, pieces, base_bytes, bytes })
+    }
+}
+
+/// Returns what has become of libraries since they were `known`.
+fn changes(server: &Server, known: &mut Option<(LibraryList, Vec<Notice>)>) -> Vec<Notice> {
+    let libraries = &server.scripts.libraries;
+    let all = libraries.all();
+    if known.as_ref().is_some_and(|(list, _)| Arc::ptr_eq(list, &all)) {
+        return Vec::new();
+    }
+    let mut notices = libraries.notices();
+    let (_, before) = known.replace((all, notices.clone())).unwrap_or_default();
+    // A library may have given way to another one with a function of the same name.
+    let gone = before
+        .iter()
+        .filter(|old| old.code.is_some() && notices.iter().all(|it| it.name != old.name));
+    let gone: Vec<_> =
+        gone.map(|old| Notice { name: old.name.clone(), code: None, ..*old }).collect();
+    notices.retain(|it| !before.iter().any(|old| (&old.name, old.stamp) == (&it.name, it.stamp)));
+    notices.extend(gone);
+    notices
+}

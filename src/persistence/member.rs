@@ -1,0 +1,117 @@
+//! The files of a member whose table has tenures: which of them it offers to the cluster, and what becomes of the others.
+
+use super::directory::{self, FINAL, LATEST, LOG};
+use super::inspect::{Inspected, inspect};
+use super::note::Note;
+use super::save::Content;
+use super::{consume_final, has_final, kept, load, log, write_final};
+use crate::cluster::failover::tenures::Source;
+use crate::state::Server;
+use anyhow::Result;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+/// A file of a member.
+#[derive(Clone)]
+pub(crate) struct Found {
+    pub(crate) file: Inspected,
+    pub(crate) note: Note,
+}
+
+impl Found {
+    /// Returns whether it is a final snapshot, or the log of a member that has not left.
+    pub(crate) fn is_in_use(&self) -> bool {
+        self.file.path.ends_with(FINAL)
+            || self.file.path.ends_with(LOG) && !self.note.slots().is_empty()
+    }
+
+    fn of(file: Inspected) -> Option<Self> {
+        Some(Found { note: Note::read(&file.summary.note)?, file })
+    }
+}
+
+/// Returns the newest such file in a directory. One that was set aside counts only if there is no other.
+///
+/// # Errors
+/// The final snapshot or the log is damaged.
+pub(crate) fn find(directory: &Path) -> Result<Option<Found>> {
+    let mut files = Vec::new();
+    for name in [FINAL, LOG] {
+        if directory::has(directory, name)? {
+            files.push(inspect(&directory.join(name))?);
+        }
+    }
+    if has_final(directory)? && Note::read(&files[0].summary.note).is_none() {
+        // Its slots are parked.
+        return Ok(None);
+    }
+    files.extend(inspect(&directory.join(LATEST)).ok());
+    let newest = files.into_iter().filter_map(Found::of).max_by_key(|Found { file, note }| {
+        let it = &note.provenance;
+        // A later snapshot has nothing that an exact file lacks. A log also names the processes that have loaded it.
+        let is_exact = matches!(it.source, Source::Final | Source::SyncedLog);
+        (it.basis, is_exact, it.position, it.source == Source::Final, file.rounds.is_some())
+    });
+    let mut kept = kept::list(directory).into_iter();
+    Ok(newest.or_else(|| kept.find_map(|(path, _)| Found::of(inspect(&path).ok()?))))
+}
+
+/// Prepares a member. With a file, it saves nothing until that is loaded or set aside.
+pub(crate) fn begin_member(server: &Arc<Server>, has_file: bool) -> Result<()> {
+    server.replication.keep_notes();
+    if has_file {
+        server.saves.is_suspended.store(true, Relaxed);
+        return Ok(());
+    }
+    if let Some(file) = kept::set_aside(directory::of(server)?, LOG)? {
+        tracing::warn!(
+            file = %file.display(),
+            "the log is not that of a member of a cluster: `larder import FILE ADDR --merge` restores its keys"
+        );
+    }
+    log::start(server, None)
+}
+
+/// Loads the keys of a file, after its notes. If the node is to have a log, that has them afterwards.
+pub(crate) fn load_found(server: &Arc<Server>, file: Inspected) -> Result<()> {
+    let directory = directory::of(server)?;
+    let is_log = file.path == directory.join(LOG);
+    let rounds = load::logged(server, file)?.rounds.filter(|_| is_log);
+    // A log that was loaded in part is kept already, and stays the newest file until another log replaces it.
+    if rounds.is_none() && !(is_log && log::is_wanted(server)) {
+        kept::set_aside(directory, LOG)?;
+    }
+    log::start(server, rounds)
+}
+
+/// Keeps all files for `larder restore`, as the node goes on without their keys. Returns the new path of one.
+pub(crate) fn set_all_aside(server: &Arc<Server>, one: &Path) -> Result<Option<PathBuf>> {
+    let (directory, mut path) = (directory::of(server)?, Some(one.to_owned()));
+    // A log that runs does so itself.
+    let is_started = server.log.thread.lock().is_some();
+    super::replace_latest(directory)?;
+    for name in
+        [LATEST, LOG].into_iter().filter(|&name| name != LOG || server.log.outflow().is_none())
+    {
+        let kept = kept::set_aside(directory, name)?;
+        if one == directory.join(name) || name == LATEST && one == directory.join(FINAL) {
+            path = kept;
+        }
+    }
+    consume_final(server)?;
+    if !is_started {
+        log::start(server, None)?;
+    }
+    Ok(path)
+}
+
+/// Makes the state of a member that has sealed durable: in its log if that works, and otherwise as its final snapshot.
+pub(crate) fn save_estate(server: &Server, runtime: &tokio::runtime::Handle) -> Result<()> {
+    server.saves.is_suspended.store(true, Relaxed);
+    if server.log.promised().is_some() && runtime.block_on(server.log.sync()) {
+        tracing::info!("the log has all keys");
+        return Ok(());
+    }
+    write_final(server, Content::Estate).map(drop)
+}

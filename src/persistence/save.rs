@@ -1,0 +1,125 @@
+//! Writes a snapshot.
+
+use super::directory::{self, LATEST};
+use super::format::{Summary, Writer};
+use super::kept;
+use super::note::{self, Note};
+use crate::cluster::failover::tenures::Source;
+use crate::config::Setting;
+use crate::journal;
+use crate::slot::SlotSet;
+use crate::state::{Saved, Server};
+use anyhow::{Context, Result, ensure};
+use std::fs::File;
+use std::io::{BufWriter, Write};
+use std::sync::PoisonError;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Instant;
+
+pub(super) const BUFFER_BYTES: usize = 256 << 10;
+pub(super) const NO_KEYS: &str = "the node is neither an owner nor a filled standby";
+
+/// What a snapshot has.
+#[derive(Clone, Copy)]
+pub(super) enum Content<'a> {
+    /// The keys of some slots, with a note.
+    Slots(&'a SlotSet, &'a [u8]),
+    /// All that a member has, with its estate as the note.
+    Estate,
+}
+
+/// Saves it under a name in the node's directory. An error of `check` cancels that.
+pub(super) fn save(
+    server: &Server,
+    name: &str,
+    content: Content<'_>,
+    check: &dyn Fn() -> Result<()>,
+) -> Result<(Summary, Saved)> {
+    let (directory, began) = (directory::of(server)?, Instant::now());
+    let _writing = server.saves.writing.lock().unwrap_or_else(PoisonError::into_inner);
+    let save = || {
+        let draft = directory::draft(directory, name)?;
+        let written = write_file(server, &draft.file, content, check)?;
+        if name == LATEST {
+            kept::make_way(directory, &written.0.note)?;
+        }
+        draft.commit()?;
+        *server.saves.newest.lock() = Note::read(&written.0.note).map(|note| note.provenance);
+        anyhow::Ok(written)
+    };
+    let path = directory.join(name);
+    let (summary, saved) = save().with_context(|| format!("cannot save {}", path.display()))?;
+    let ms = began.elapsed().as_millis() as u64;
+    tracing::info!(file = %path.display(), keys = summary.keys, bytes = saved.bytes, ms, "snapshot saved");
+    Ok((summary, saved))
+}
+
+/// Writes a round of a reader.
+pub(super) fn drain(
+    reader: &mut journal::Reader,
+    block: &mut Vec<u8>,
+    writer: &mut Writer<impl Write>,
+    check: &dyn Fn() -> Result<()>,
+) -> Result<()> {
+    loop {
+        check()?;
+        block.clear();
+        if !reader.read(block)? {
+            return Ok(());
+        }
+        writer.records(block)?;
+    }
+}
+
+/// Fails if the store has a part of a script's writes.
+pub(super) fn check_whole(server: &Server) -> Result<()> {
+    let is_torn = server.saves.is_torn.load(Relaxed);
+    ensure!(!is_torn, "the stop has interrupted a script that had written");
+    Ok(())
+}
+
+pub(super) fn write_file(
+    server: &Server,
+    file: &File,
+    content: Content<'_>,
+    check: &dyn Fn() -> Result<()>,
+) -> Result<(Summary, Saved)> {
+    let out = BufWriter::with_capacity(BUFFER_BYTES, file);
+    let mut writer = Writer::new(out, server.config.is_yes(Setting::Compression))?;
+    let slots = if let Content::Slots(slots, _) = content { slots.clone() } else { SlotSet::all() };
+    let store = server.store.as_ref().context("a coordinator has no keys")?;
+    let now = || server.now_us() / 1000;
+    let check = || {
+        crate::stats::progress::note("saving a snapshot");
+        check()
+    };
+    let mut block = Vec::new();
+    let mut drain = |reader: &mut journal::Reader| drain(reader, &mut block, &mut writer, &check);
+    let mut reader = journal::Reader::new(store.clone(), slots.clone());
+    while reader.fill(now()) {
+        server.saves.set_visited(reader.visited());
+        drain(&mut reader)?;
+    }
+    drain(&mut reader)?;
+    // Counted before the end, so that no change passes as saved that is not.
+    let changes = server.change_count(&store.lock_none(0, now()));
+    let copied = server.replication.copied.blocking_lock();
+    let view = reader.end_with(|| server.replication.estate.view());
+    drop(copied);
+    let note = match content {
+        Content::Slots(_, note) => note.to_vec(),
+        Content::Estate => {
+            note::join(&note::pieces(server, &view, Source::Snapshot).context(NO_KEYS)?)
+        }
+    };
+    let slots = Note::read(&note).map_or(slots, |note| note.slots());
+    check_whole(server)?;
+    let (unix_ms, libraries) = (now(), server.scripts.libraries.notices());
+    let (used_memory, maxmemory) = (store.budget.used() as u64, store.budget.limit());
+    let keys = store.lock_none(0, unix_ms).keys_of(&slots);
+    drain(&mut reader)?;
+    libraries.iter().try_for_each(|notice| writer.library(notice))?;
+    let summary = Summary { unix_ms, keys, used_memory, maxmemory, note };
+    let bytes = writer.end(&summary)?;
+    Ok((summary, Saved { unix_s: unix_ms / 1000, bytes, changes }))
+}

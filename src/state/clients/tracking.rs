@@ -1,0 +1,319 @@
+//! Notifies clients of changed keys (CLIENT TRACKING). The store records which client has read which key
+//! (`store/tracked.rs`).
+
+use super::client::{BROADCAST, BROKEN, Client, TRACKS};
+use crate::resp::{Output, Proto, Reply};
+use crate::spec::{Group, Spec, flag};
+use crate::store::{Events, Interest};
+use std::any::Any;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
+use std::sync::atomic::{AtomicBool, AtomicUsize};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+/// The channel on which RESP2 clients receive the notifications that are redirected to them.
+pub(crate) const INVALIDATIONS: &[u8] = b"__redis__:invalidate";
+
+/// A client that is notified of changes.
+pub struct Follower {
+    pub(crate) client: Arc<Client>,
+    /// The client that gets the notifications instead (`REDIRECT`).
+    pub(crate) redirect: Option<Arc<Client>>,
+    /// It is not notified of its own changes (`NOLOOP`).
+    pub(crate) skips_own: bool,
+    /// In broadcasting mode (`BCAST`): the prefixes of the keys that it is notified of, even if it has not read them.
+    pub(crate) prefixes: Option<BTreeSet<Vec<u8>>>,
+    /// It accepts push messages even in RESP2, being a coordinator's link.
+    pub(crate) takes_pushes: bool,
+    /// The client that it redirects to has disconnected.
+    pub(crate) is_broken: AtomicBool,
+}
+
+impl Follower {
+    /// Updates the tracking flags for CLIENT LIST.
+    pub(crate) fn note(&self) {
+        let flag = |holds, flag| if holds { flag } else { 0 };
+        let broken = flag(self.is_broken.load(Relaxed), BROKEN);
+        let flags = TRACKS | flag(self.prefixes.is_some(), BROADCAST) | broken;
+        self.client.note_tracking(flags, self.redirect.as_ref().map_or(0, |other| other.id));
+    }
+
+    /// Notifies the client that keys have changed; `None` means any key.
+    pub(crate) fn invalidate(&self, keys: Option<&[&[u8]]>) {
+        let user = self.prefixes.as_ref().and_then(|_| self.client.user());
+        let Some((keys, user)) = keys.zip(user.filter(|user| user.limits.is_some())) else {
+            return self.send(keys);
+        };
+        // A broadcast must not tell the names of other users' keys.
+        let own: Vec<_> =
+            keys.iter().copied().filter(|key| user.permissions.have_key(key)).collect();
+        if !own.is_empty() {
+            self.send(Some(&own));
+        }
+    }
+
+    fn send(&self, keys: Option<&[&[u8]]>) {
+        let mut output = Output::default();
+        let target = match &self.redirect {
+            Some(other) if other.has_left() => {
+                self.is_broken.store(true, Relaxed);
+                self.note();
+                if self.client.proto() == Proto::Resp3 {
+                    let mut message = Reply::new(&mut output, Proto::Resp3);
+                    message.push(2);
+                    message.bulk(b"tracking-redir-broken");
+                    message.int(other.id as i64);
+                    self.client.push(&output.take(), b"");
+                }
+                return;
+            }
+            Some(other) => other,
+            None => &self.client,
+        };
+        let is_pushed = self.takes_pushes || target.proto() == Proto::Resp3;
+        let proto = if is_pushed { Proto::Resp3 } else { Proto::Resp2 };
+        let mut message = Reply::new(&mut output, proto);
+        if is_pushed {
+            message.push(2);
+            message.bulk(b"invalidate");
+        } else if self.redirect.is_some() && target.is_subscriber() {
+            message.push(3);
+            message.bulk(b"message");
+            message.bulk(INVALIDATIONS);
+        } else {
+            // RESP2 has no push messages.
+            return;
+        }
+        match keys {
+            Some(keys) => {
+                message.array(keys.len());
+                keys.iter().for_each(|key| message.bulk(key));
+            }
+            None => message.null(),
+        }
+        target.push(&output.take(), b"");
+    }
+}
+
+/// Selects the reads that are tracked.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum CachingMode {
+    /// All.
+    All,
+    /// Those of the command after CLIENT CACHING YES.
+    OptIn,
+    /// All except those of the command after CLIENT CACHING NO.
+    OptOut,
+}
+
+/// The state of a session with CLIENT TRACKING.
+pub struct Caching {
+    /// Notifies its client.
+    pub(crate) follower: Arc<Follower>,
+    pub(crate) mode: CachingMode,
+    /// CLIENT CACHING applies to the next request, or to the open transaction.
+    pub(crate) is_given: bool,
+    /// On a coordinator: ends the client's own links when dropped.
+    pub(crate) links: Option<Box<dyn Any + Send>>,
+}
+
+/// Memory of a prefix in addition to its bytes.
+const PREFIX_MEMORY: usize = 100;
+
+impl Caching {
+    /// Returns the memory of the prefixes, in bytes.
+    pub(crate) fn memory(&self) -> usize {
+        let prefixes = self.follower.prefixes.iter().flatten();
+        prefixes.map(|prefix| prefix.len() + PREFIX_MEMORY).sum()
+    }
+
+    /// Ends the effect of CLIENT CACHING after a request. CLIENT commands do not end it, but requests that fail do.
+    /// `name` is the full name of the command, empty if there is none.
+    pub(crate) fn end_command(&mut self, name: &str) {
+        self.is_given &= name.starts_with("client|");
+    }
+
+    /// Returns the client's number in the store if the keys that a command reads are tracked.
+    pub(crate) fn reader(&self, spec: &Spec) -> Option<u32> {
+        let reads = spec.has(flag::READONLY) && spec.group != Group::Scripting;
+        (reads && self.remembers()).then(|| Tracking::number(self.follower.client.id))
+    }
+
+    /// Returns whether the client's current reads are tracked.
+    pub(crate) fn remembers(&self) -> bool {
+        self.follower.prefixes.is_none()
+            && match self.mode {
+                CachingMode::All => true,
+                CachingMode::OptIn => self.is_given,
+                CachingMode::OptOut => !self.is_given,
+            }
+    }
+}
+
+/// Changes that clients in broadcasting mode have not been notified of yet.
+#[derive(Default)]
+struct Changes {
+    /// Any key may have changed: all clients are notified.
+    all: bool,
+    /// The changed keys, each with the last client that changed it, or 0.
+    keys: BTreeMap<Vec<u8>, u64>,
+}
+
+/// The clients, by their number in the store.
+#[derive(Default)]
+struct Followers {
+    all: HashMap<u32, Arc<Follower>>,
+    /// Those in broadcasting mode.
+    broadcasts: HashMap<u32, Arc<Follower>>,
+}
+
+/// The clients of a server with CLIENT TRACKING.
+pub struct Tracking {
+    /// The store's events, which must know whether there are any such clients.
+    events: Option<Arc<Events>>,
+    followers: Mutex<Followers>,
+    /// The number of clients in broadcasting mode.
+    broadcasts: AtomicUsize,
+    changes: Mutex<Changes>,
+    has_changes: AtomicBool,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Tracking {
+    /// Creates the state of a server without such clients. A coordinator has no store.
+    pub(crate) fn new(events: Option<Arc<Events>>) -> Self {
+        let (followers, changes) = (Mutex::default(), Mutex::default());
+        let (broadcasts, has_changes) = (AtomicUsize::new(0), AtomicBool::new(false));
+        Tracking { events, followers, broadcasts, changes, has_changes }
+    }
+
+    /// Returns the number of a client in the store. After four billion connections, numbers are reused; then a client
+    /// may be notified of a key that it has not read.
+    pub(crate) fn number(client: u64) -> u32 {
+        (client as u32).clamp(1, u32::MAX - 1)
+    }
+
+    /// Adds a client, or replaces its options.
+    pub(crate) fn set(&self, follower: Arc<Follower>) {
+        let mut followers = lock(&self.followers);
+        let number = Tracking::number(follower.client.id);
+        if follower.prefixes.is_some() {
+            followers.broadcasts.insert(number, follower.clone());
+        } else {
+            followers.broadcasts.remove(&number);
+        }
+        followers.all.insert(number, follower);
+        self.count(&followers);
+    }
+
+    /// Removes a client.
+    pub(crate) fn remove(&self, client: u64) {
+        let mut followers = lock(&self.followers);
+        let number = Tracking::number(client);
+        followers.all.remove(&number);
+        followers.broadcasts.remove(&number);
+        self.count(&followers);
+        drop(followers);
+        if let Some(events) = &self.events {
+            events.note_gone();
+        }
+    }
+
+    /// Returns whether a client is notified of changes of keys that it has read.
+    pub(crate) fn tracks(&self, reader: u32) -> bool {
+        lock(&self.followers).all.get(&reader).is_some_and(|one| one.prefixes.is_none())
+    }
+
+    fn count(&self, followers: &Followers) {
+        self.broadcasts.store(followers.broadcasts.len(), Relaxed);
+        if let Some(events) = &self.events {
+            events.want(Interest::Reads, !followers.all.is_empty());
+            events.want(Interest::Prefixes, !followers.broadcasts.is_empty());
+        }
+    }
+
+    /// Returns the number of clients, and the number of distinct prefixes.
+    pub fn counts(&self) -> (usize, usize) {
+        let followers = lock(&self.followers);
+        let prefixes: BTreeSet<_> = followers
+            .broadcasts
+            .values()
+            .filter_map(|one| one.prefixes.as_ref())
+            .flatten()
+            .collect();
+        (followers.all.len(), prefixes.len())
+    }
+
+    /// Notifies a client of a change of a key that it has read. Returns whether to notify it of the next one as well.
+    pub(crate) fn invalidate(&self, reader: u32, key: &[u8], writer: u64) -> bool {
+        let follower = lock(&self.followers).all.get(&reader).cloned();
+        let Some(follower) = follower.filter(|follower| follower.prefixes.is_none()) else {
+            return false;
+        };
+        let is_own = follower.skips_own && follower.client.id == writer;
+        if !is_own {
+            follower.invalidate(Some(&[key]));
+        }
+        is_own
+    }
+
+    /// Notifies a client that any key may have changed.
+    pub(crate) fn invalidate_all(&self, reader: u32) {
+        if let Some(follower) = lock(&self.followers).all.get(&reader) {
+            follower.invalidate(None);
+        }
+    }
+
+    /// Records a changed key for clients in broadcasting mode. They are notified after the command.
+    pub(crate) fn note_change(&self, key: &[u8], writer: u64) {
+        if self.broadcasts.load(Relaxed) > 0 {
+            lock(&self.changes).keys.insert(key.to_vec(), writer);
+            self.has_changes.store(true, Relaxed);
+        }
+    }
+
+    /// Records that any key may have changed.
+    pub(crate) fn note_flush(&self) {
+        lock(&self.changes).all = true;
+        self.has_changes.store(true, Relaxed);
+    }
+
+    /// Sends notifications of the recorded changes.
+    #[inline]
+    pub(crate) fn send_invalidations(&self) {
+        if self.has_changes.load(Acquire) {
+            self.send_recorded();
+        }
+    }
+
+    #[cold]
+    fn send_recorded(&self) {
+        // These may include changes of other workers, which must not reply until the notifications are pushed.
+        let mut changes = lock(&self.changes);
+        let Changes { all, keys } = std::mem::take(&mut *changes);
+        let followers: Vec<_> = {
+            let followers = lock(&self.followers);
+            let affected = if all { &followers.all } else { &followers.broadcasts };
+            affected.values().cloned().collect()
+        };
+        for follower in followers {
+            if all {
+                follower.invalidate(None);
+            }
+            for prefix in follower.prefixes.iter().flatten() {
+                let its =
+                    keys.range(prefix.clone()..).take_while(|(key, _)| key.starts_with(prefix));
+                let affected =
+                    its.filter(|(_, writer)| !follower.skips_own || **writer != follower.client.id);
+                let keys: Vec<&[u8]> = affected.map(|(key, _)| key.as_slice()).collect();
+                if !keys.is_empty() {
+                    follower.invalidate(Some(&keys));
+                }
+            }
+        }
+        self.has_changes.store(false, Release);
+    }
+}

@@ -1,0 +1,5 @@
+//! The copies of a node's keys that replies may wait for: its standby, its log and its snapshots.
+
+pub(super) mod log;
+pub(crate) mod replication;
+pub(super) mod saves;

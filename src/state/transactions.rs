@@ -1,0 +1,4 @@
+//! Transactions across nodes, as a member sees them.
+
+pub(super) mod atomicity;
+pub(crate) mod ledger;

@@ -1,0 +1,33 @@
+//! What is atomic across nodes.
+
+use crate::config::{Atomicity, Param, Setting};
+use crate::state::Server;
+
+impl Atomicity {
+    pub(crate) fn name(self) -> &'static str {
+        Self::NAMES[self as usize]
+    }
+}
+
+impl Server {
+    /// Returns the value of a parameter for CONFIG GET.
+    pub(crate) fn value_in_force(&self, param: &Param) -> String {
+        if Setting::Atomicity.is(param) {
+            self.atomicity().name().to_owned()
+        } else if Setting::ColocateAuto.is(param) && self.cluster_handle().is_none() {
+            "no".to_owned()
+        } else {
+            self.config.get(param)
+        }
+    }
+
+    /// Returns the level in force. Outside a cluster, and until its feature level is raised, nodes have no locks.
+    #[inline]
+    pub(crate) fn atomicity(&self) -> Atomicity {
+        if self.metadata.level() == 0 {
+            Atomicity::Node
+        } else {
+            self.config.choice_of(Setting::Atomicity)
+        }
+    }
+}

@@ -1,0 +1,263 @@
+//! The prepared branches in the stream to a standby, which goes on with them if it takes over. The notes:
+//!
+//! ```text
+//! runs run*                                     the owner answers for these
+//! part id commit epoch slots time steps keys    `keys` are the originals, by database and name
+//! commit id commit                              before each answer to another party
+//! applied id commit                             in one round with its writes
+//! end id
+//! ```
+
+use super::locks::Slots;
+use super::work::{Step, Work};
+use super::{Branch, Ledger, State};
+use crate::cluster::commit::Commit;
+use crate::cluster::now_ms;
+use crate::journal::shifted;
+use crate::resp::{Args, ArgsBuf, Proto};
+use crate::state::clients::client::Client;
+use crate::state::fields::{join, number, split};
+use crate::store::DATABASES_MAX;
+use std::time::Duration;
+
+/// The most runs that a node answers for. A table remembers fewer takeovers.
+const RUNS_MAX: usize = 64;
+
+/// Returns the id of a request's command, which differs between releases.
+type Lookup = fn(Args<'_>) -> Option<u16>;
+
+/// Puts a note into the stream. It is encoded only if there is one.
+pub(super) type Notes = Box<dyn Fn(&dyn Fn() -> Vec<u8>) + Send>;
+
+/// What has happened to a branch.
+#[derive(Clone, Copy)]
+pub(super) enum News {
+    Prepared,
+    Changed,
+    Ended,
+}
+
+fn encode_step(step: &Step) -> Option<Vec<u8>> {
+    let (mode, (_, args)) = ([step.db, step.is_quiet.into()], step.request.as_ref()?);
+    let mut fields = vec![&mode[..], step.events.as_bytes()];
+    for word in args.args().from(0) {
+        fields.push(word);
+    }
+    Some(join(fields))
+}
+
+fn database(db: u8) -> Option<u8> {
+    (usize::from(db) < DATABASES_MAX).then_some(db)
+}
+
+fn decode_step(bytes: &[u8], lookup: Lookup) -> Option<Step> {
+    let fields = split(bytes)?;
+    let [&[db, is_quiet], events, _, ..] = fields[..] else { return None };
+    let args = ArgsBuf::build(&fields[2..]);
+    Some(Step {
+        request: Some((lookup(args.args())?, args)),
+        db: database(db)?,
+        proto: Proto::Resp2,
+        is_quiet: is_quiet != 0,
+        events: String::from_utf8_lossy(events).into_owned(),
+        writer: 0,
+        writes_before: 0,
+        is_queued: false,
+        reply: None,
+    })
+}
+
+fn encode_part(id: &[u8], commit: &[u8], branch: &Branch) -> Vec<u8> {
+    let none = Work::default();
+    let work = branch.work.as_deref().unwrap_or(&none);
+    let [epoch, time] = [branch.epoch, work.now.unwrap_or(0)].map(u64::to_le_bytes);
+    let steps = join(work.steps.iter().filter_map(encode_step));
+    let keys = work.originals.keys().chain(&work.missing);
+    let keys = join(keys.map(|(db, name)| [&[*db][..], &name[..]].concat()));
+    join([
+        &b"part"[..],
+        id,
+        commit,
+        &epoch[..],
+        &branch.slots.encode()[..],
+        &time[..],
+        &steps[..],
+        &keys[..],
+    ])
+}
+
+fn decode_part(fields: &[&[u8]], shift_ms: i64, lookup: Lookup) -> Option<Branch> {
+    let &[commit, epoch, slots, time, steps, keys] = fields else { return None };
+    let key = |key: &[u8]| Some((database(*key.first()?)?, key[1..].to_vec()));
+    let work = Work {
+        steps: split(steps)?
+            .into_iter()
+            .map(|step| decode_step(step, lookup))
+            .collect::<Option<_>>()?,
+        missing: split(keys)?.into_iter().map(key).collect::<Option<_>>()?,
+        now: Some(number(time)?).filter(|&time| time != 0).map(|time| shifted(time, shift_ms)),
+        ..Work::default()
+    };
+    Some(Branch {
+        client: Client::inner(0),
+        epoch: number(epoch)?,
+        slots: Slots::decode(slots),
+        locked_ms: None,
+        sealed_ms: None,
+        commit: Some(Commit::decode(commit)?),
+        work: Some(Box::new(work)),
+        is_applied: false,
+    })
+}
+
+/// A branch in the notes of a file.
+pub(crate) struct Undecided {
+    pub(crate) id: u64,
+    pub(crate) is_committed: bool,
+    /// The time of its commands, and those that are not applied, with their databases.
+    pub(crate) now: Option<u64>,
+    pub(crate) steps: Vec<(u8, ArgsBuf)>,
+}
+
+/// Returns the branches in these notes, or `None` if one is invalid.
+pub(crate) fn undecided<'a>(
+    notes: impl Iterator<Item = &'a [u8]>,
+    lookup: Lookup,
+) -> Option<Vec<Undecided>> {
+    let ledger = Ledger::new(None);
+    for note in notes {
+        ledger.apply_note(note, 0, lookup)?;
+    }
+    let describe = |(id, branch): (u64, Branch)| {
+        let work = branch.work.unwrap_or_default();
+        let steps =
+            work.steps.into_iter().filter_map(|step| Some((step.db, step.request?.1))).collect();
+        Undecided {
+            id,
+            is_committed: branch.commit.is_some_and(|it| it.is_committed()),
+            now: work.now,
+            steps,
+        }
+    };
+    Some(ledger.state.into_inner().inherited.into_iter().map(describe).collect())
+}
+
+impl State {
+    /// Tells the standby of a branch that other parties may count on.
+    pub(super) fn note(&self, id: u64, news: News) {
+        let Some(notes) = &self.notes else { return };
+        let Some(branch) = self.branches.get(&id) else { return };
+        let Some(commit) = branch.commit.as_ref().filter(|commit| commit.has_others()) else {
+            return;
+        };
+        let id = &id.to_le_bytes()[..];
+        notes(&|| match news {
+            News::Prepared => encode_part(id, &commit.encode(), branch),
+            News::Changed if branch.is_applied => join([&b"applied"[..], id, &commit.encode()[..]]),
+            News::Changed => join([&b"commit"[..], id, &commit.encode()[..]]),
+            News::Ended => join([&b"end"[..], id]),
+        });
+    }
+}
+
+impl Ledger {
+    /// Tells a new standby of all branches, and of later ones. No shard may be locked.
+    pub(crate) fn note_all(&self, notes: Notes) {
+        let is_lent = |branch: &Branch| branch.is_applying() && branch.work.is_none();
+        let mut state = self.state.lock();
+        let runs = join(state.runs.iter().map(|run| run.to_le_bytes()));
+        notes(&|| join([&b"runs"[..], &runs[..]]));
+        state.notes = Some(notes);
+        for &id in state.branches.keys() {
+            state.note(id, News::Prepared);
+            state.note(id, News::Changed);
+        }
+        let lent = state.select(is_lent);
+        drop(state);
+        // The standby has no steps of these, so it needs their writes before it counts as in sync.
+        while lent.iter().any(|id| self.state.lock().branches.get(id).is_some_and(is_lent)) {
+            std::thread::sleep(Duration::from_millis(1));
+        }
+    }
+
+    /// Applies a note at a standby. Returns `None` if it is invalid. No shard may be locked.
+    pub(crate) fn apply_note(&self, note: &[u8], shift_ms: i64, lookup: Lookup) -> Option<()> {
+        match split(note)?[..] {
+            [b"runs", runs] => {
+                self.state.lock().inherited_runs =
+                    split(runs)?.into_iter().map(number).collect::<Option<_>>()?;
+            }
+            [b"part", id, ref fields @ ..] => {
+                let (id, mut branch) = (number(id)?, decode_part(fields, shift_ms, lookup)?);
+                self.keep_originals(id, &mut branch);
+                self.state.lock().inherited.insert(id, branch);
+            }
+            [verb @ (b"commit" | b"applied"), id, commit] => {
+                let (id, commit) = (number(id)?, Commit::decode(commit)?);
+                // Its whole state may still be to come.
+                if let Some(branch) = self.state.lock().inherited.get_mut(&id) {
+                    (branch.commit, branch.is_applied) = (Some(commit), verb == b"applied");
+                    if branch.is_applied {
+                        branch.work = None;
+                        self.hold_expiry(id, None);
+                    }
+                }
+            }
+            [b"end", id] => {
+                self.state.lock().inherited.remove(&number(id)?);
+                self.hold_expiry(number(id)?, None);
+            }
+            _ => return None,
+        }
+        Some(())
+    }
+
+    /// Protects the keys that a branch has read from expiry and eviction, as far as they are here.
+    fn keep_originals(&self, id: u64, branch: &mut Branch) {
+        let (Some(store), Some(work)) = (&self.store, &mut branch.work) else { return };
+        let Some(now) = work.now else { return };
+        self.hold_expiry(id, work.now);
+        for (db, name) in std::mem::take(&mut work.missing) {
+            let original = store.lock_keys(db, now, std::iter::once(&name[..])).freeze(&name);
+            match original {
+                Some(original) => _ = work.originals.insert((db, name), original),
+                None => _ = work.missing.insert((db, name)),
+            }
+        }
+    }
+
+    /// Makes the owner's branches those of this node, and locks their slots.
+    pub(crate) fn take_over(&self) {
+        let mut branches = std::mem::take(&mut self.state.lock().inherited);
+        branches.iter_mut().for_each(|(&id, branch)| self.keep_originals(id, branch));
+        self.change(|state| {
+            state.runs.extend(state.inherited_runs.drain(..).take(RUNS_MAX - 1));
+            let now = Some(now_ms());
+            for (id, branch) in branches {
+                if !branch.is_applied {
+                    state.locks.holders.add(id, &branch.slots);
+                }
+                state.branches.insert(id, Branch { locked_ms: now, sealed_ms: now, ..branch });
+            }
+        });
+        self.begun.notify_one();
+    }
+
+    /// Forgets what an owner has noted.
+    pub(crate) fn forget_notes(&self) {
+        let mut state = self.state.lock();
+        state.inherited_runs.clear();
+        state.inherited.drain().for_each(|(id, _)| self.hold_expiry(id, None));
+    }
+
+    /// Forgets all branches, as in a restart. The standby is not told: they may be its own now.
+    pub(crate) fn abdicate(&self) {
+        self.change(|state| {
+            (state.notes, state.runs) = (None, vec![fastrand::u64(..)]);
+            state.links.drain().for_each(|(_, link)| link.client.kill());
+            for id in state.select(|_| true) {
+                state.end(id);
+            }
+        });
+    }
+}
