@@ -17,7 +17,7 @@ mod slow;
 use crate::cluster::{Description, Status, Warning};
 use crate::config::Setting;
 use crate::coordinator::Settings;
-use crate::inspect::replication::Pairing;
+use crate::inspect::replication::{Pairing, is_standby};
 use crate::net::Stream;
 use crate::net::tls::TlsStream;
 use crate::report::{Form, NodeReport, Statistics};
@@ -29,7 +29,8 @@ use crate::server::{
 };
 use anyhow::{Context, Result, anyhow, bail};
 use bytes::{Bytes, BytesMut};
-use families::{Format, Scrape};
+use families::{Figures, Format, Scrape};
+use futures_util::future::join_all;
 use guard::{Guard, Refusal};
 use http_body_util::Full;
 use hyper::body::Incoming;
@@ -40,6 +41,7 @@ use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use live::{Live, Sample};
 use redis_protocol::resp2::{decode::decode, types::OwnedFrame};
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::future::poll_fn;
 use std::net::{SocketAddr, TcpListener};
@@ -70,6 +72,9 @@ const REPORT_MAX: Duration = Duration::from_secs(3);
 /// Time that a coordinator may take for its answer in addition to the timeout of its nodes, and the maximum in total.
 const ANSWER: Duration = Duration::from_secs(1);
 const ANSWER_MAX: Duration = Duration::from_secs(6);
+
+/// The sections of a coordinator's report that the metrics need. For none of them do nodes have to count their keys.
+const EXPORTED: [&str; 6] = ["server", "cluster", "traffic", "commands", "errors", "nodes"];
 
 const INDEX: &str = "Larder: metrics of this server
 
@@ -294,6 +299,51 @@ impl Source {
             "/dashboard.json" => json(DASHBOARD),
             _ => text(StatusCode::NOT_FOUND, "there is no such page; / lists them\n"),
         }
+    }
+
+    /// Returns the content of `/metrics`.
+    async fn scrape_member(&self) -> Scrape {
+        Scrape { own: self.figures(&self.server).await, nodes: BTreeMap::new() }
+    }
+
+    /// Returns the content of [`scrape::SERVER`].
+    async fn scrape_server(&self) -> Scrape {
+        let process = &self.server.process;
+        let nodes = if process.is_server() { process.nodes() } else { Vec::new() };
+        let nodes = nodes.iter().map(|node| async move {
+            let address = node.cluster_handle()?.address.clone();
+            Some((address, self.figures_without_copies(node).await))
+        });
+        // During a long script, the timeouts of the members would otherwise add up to more than that of the scrape.
+        let (mut own, nodes) =
+            tokio::join!(self.figures_without_copies(&self.server), join_all(nodes));
+        if own.standbys.is_none() && own.table.is_some() {
+            own.standbys = Some(scrape::no_standbys(&self.server));
+        }
+        Scrape { own, nodes: nodes.into_iter().flatten().collect() }
+    }
+
+    async fn figures_without_copies(&self, member: &Arc<Server>) -> Figures {
+        match member.store.as_ref().filter(|_| is_standby(member)) {
+            Some(store) => Figures {
+                standby_bytes: Some(store.budget.used() as u64),
+                ..scrape::figures(member, None, self.warnings(member, &[]))
+            },
+            None => self.figures(member).await,
+        }
+    }
+
+    async fn figures(&self, member: &Arc<Server>) -> Figures {
+        let report = match member.role {
+            Role::Node => self.node_report(member).await,
+            Role::Coordinator => self.report(&EXPORTED).await,
+        };
+        // If the data of the keys or of the nodes is unavailable, that of the member itself is still useful.
+        let report =
+            report.inspect_err(|error| tracing::warn!("the metrics are incomplete: {error:#}"));
+        let nodes = report.as_ref().map_or(&[][..], |report| &report.nodes[..]);
+        let warnings = self.warnings(member, nodes);
+        scrape::figures(member, report.ok(), warnings)
     }
 
     /// Returns the health page. A coordinator needs at least one node that is up. A flaw or a warning is no reason to

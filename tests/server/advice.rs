@@ -1,18 +1,18 @@
 //! Messages recommend what a user of `larder server` can do.
 
 use super::{LIMIT, Site, Starting};
-use crate::util::wait_for;
 
 #[test]
 fn a_server_that_waits_to_found_a_cluster_names_its_own_flags() {
     let site = Site::new();
-    let Starting(server, ..) = site.machine(1, "");
-    wait_for("it says what it waits for", LIMIT, || server.stderr().contains("the same --join"));
-    let help = site.run("server -h").out;
-    let said = server.stderr() + &site.run(&format!("cluster status {}", site.addr(1))).out;
+    let Starting(_server, lines, _) = site.machine(1, "");
+    let mut lines = std::iter::from_fn(|| lines.recv_timeout(LIMIT).ok());
+    let said = lines.find(|line| line.starts_with("Not serving yet")).unwrap();
+    assert!(said.contains("the same --join") && !said.contains("--data-dir"), "{said}");
+    let help = site.run("server --help").out;
     let words = said.split(|letter: char| !letter.is_ascii_lowercase() && letter != '-');
     for flag in words.filter(|word| word.starts_with("--")) {
-        assert!(help.contains(flag), "{flag} in {said}");
+        assert!(help.contains(&format!("  {flag} ")), "{flag} in {said}");
     }
 }
 
