@@ -452,15 +452,23 @@ impl Server {
     /// Starts a pause of all clients, or extends it. Keys do not expire meanwhile.
     pub(crate) fn begin_pause(&self, until: u64, is_whole: bool, now: u64) {
         self.pause.begin(until, is_whole, now);
-        self.intake.pause_store(&self.pause);
+        self.pause_stores();
     }
 
     /// Ends a pause of all clients, so that their requests are executed.
     pub(crate) fn end_pause(&self) {
         if self.pause.is_known() {
             self.pause.end();
-            self.intake.pause_store(&self.pause);
+            self.pause_stores();
             self.clients.wake_all();
+        }
+    }
+
+    /// Keeps keys from expiring during a pause, unless the clients of other servers go on using them.
+    fn pause_stores(&self) {
+        self.intake.pause_store(&self.pause);
+        if self.process.is_alone() || !self.pause.is_known() {
+            self.own_primaries().iter().for_each(|node| node.intake.pause_store(&self.pause));
         }
     }
 

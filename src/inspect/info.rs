@@ -391,7 +391,7 @@ fn stats_section(
     let counters = command_counters(server);
     let ([commands, net_in, net_out], rates) = (counters.traffic(), counters.rates());
     let shard = keyspace.stats();
-    let errors: u64 = server.stats.errors().values().sum();
+    let errors: u64 = counters.errors().values().sum();
     let channels = |topic| server.channels.len(topic) as u64;
     let tracked = node.store.as_ref().map_or([0, 0], |store| store.events.tracked());
     let [requests, output] = server.clients.memory.closed();
@@ -485,7 +485,7 @@ fn commandstats_section(server: &Server, out: &mut String) -> Written {
 }
 
 fn errorstats_section(server: &Server, out: &mut String) -> Written {
-    for (code, count) in server.stats.errors() {
+    for (code, count) in command_counters(server).errors() {
         writeln!(out, "errorstat_{code}:count={count}\r")?;
     }
     Ok(())

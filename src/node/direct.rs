@@ -12,7 +12,7 @@ use crate::server::{BATCH_MAX, Call, Outcome, Queue, Service, Usage, for_keeping
 use crate::slot::{SLOTS, slot_of};
 use crate::state::{Atomicity, Client, Server, Session};
 use crate::stats::{Timestamp, WorkerStats};
-use crate::store::{Keyspace, Store, slot_in};
+use crate::store::{Keyspace, Policy, Store, slot_in};
 use smallvec::SmallVec;
 use std::cell::{Cell, OnceCell, RefCell};
 use std::rc::Rc;
@@ -390,6 +390,15 @@ impl Service for Direct {
         found: Found,
         args: Args<'_>,
     ) -> Result<(), Error> {
+        let is_over_limit = |node: &DirectNode| {
+            node.store.budget.policy() == Policy::NoEviction && node.store.budget.excess(0) > 0
+        };
+        if found.row.has(flag::DENYOOM)
+            && self.server.process.is_alone()
+            && self.direct_nodes.of(0).is_some_and(is_over_limit)
+        {
+            return Err(Error::OOM);
+        }
         self.coordinator.admit(&mut (), call, found, args)
     }
 

@@ -138,3 +138,18 @@ fn three_servers_together_report_everything_once() {
     wait_for("the logs grow", LIMIT, || number(&mut conn, "aof_current_size") > before + 5000.0);
     assert!(number(&mut conn, "aof_base_size") > 0.0);
 }
+
+#[test]
+fn refusals_within_scripts_and_transactions_are_reported_as_in_redis() {
+    let server = Server::lone(&["--maxmemory-policy", "noeviction"]);
+    let mut conn = server.conn();
+    let lines = ["SET text x", "ACL SETUSER default resetpass nopass -decr"];
+    assert_eq!(lines.map(|line| conn.cmd(line)), [ok(), ok()]);
+    conn.cmd("EVAL \"redis.pcall('lpop',KEYS[1]) redis.pcall('decr',KEYS[1])\" 1 text");
+    assert_eq!(fields(&conn.cmd("INFO errorstats"))["errorstat_WRONGTYPE"], "count=1");
+    assert_eq!(conn.cmd("ACL LOG").items()[0].field("context").unwrap().text(), "lua");
+
+    assert_eq!(["CONFIG SET maxmemory 1", "MULTI"].map(|line| conn.cmd(line)), [ok(), ok()]);
+    assert!(conn.cmd("SET a 1").text().starts_with("OOM"));
+    assert!(conn.cmd("EXEC").text().starts_with("EXECABORT"));
+}

@@ -141,6 +141,12 @@ impl Server {
             (self.now_us() / 1000, self.config.number_of(Setting::AcllogMaxLen) as usize);
         let refusal = Refusal { reason, context, object: cut(object), user: cut(user) };
         let client = cut(client.describe(now, self.commands).as_bytes());
-        self.denials.lock().note(refusal, client, now, most);
+        // A node refuses the calls of scripts, but the clients of a server read ACL LOG at its coordinator.
+        self.own_coordinator()
+            .as_deref()
+            .unwrap_or(self)
+            .denials
+            .lock()
+            .note(refusal, client, now, most);
     }
 }
