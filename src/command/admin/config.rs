@@ -17,6 +17,8 @@ use std::sync::atomic::Ordering::Relaxed;
 pub(crate) fn is_own(server: &Server, param: &Param) -> bool {
     match server.role {
         Role::Node => param.scope != Scope::Coordinator,
+        // The coordinator of `larder server` times its own commands for the slow log.
+        Role::Coordinator if Setting::SlowlogLogSlowerThan.is(param) => server.process.is_server(),
         // Tools expect a value for these, even if no node is up.
         Role::Coordinator => param.scope != Scope::Node || param.has(Trait::NeedsDisk),
     }
