@@ -62,9 +62,6 @@ impl Waiting {
         if delegation.is_in_doubt() && self.found.row.has(flag::WRITE) && self.router.has_pairs() {
             outcome = Box::pin(self.ask_successor(member, link, delegation)).await.outcome().await;
         }
-        // The time for which the client was blocked does not count as latency.
-        self.tried = Timestamp::now();
-        self.caller.started = self.tried;
         match outcome {
             Ok(Some(reply)) => Some(Box::pin(self.deliver(reply)).await),
             Err(failure) if self.found.row.has(flag::WRITE) => Some(failure.encode()),
