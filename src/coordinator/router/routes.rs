@@ -1,6 +1,6 @@
 //! The slot table that a worker uses, and the links to the nodes of the table.
 
-use crate::cluster::{NodeId, Owner, SlotTable};
+use crate::cluster::{NodeId, Owner, SLOTS, SlotTable};
 use crate::coordinator::backend::control::Control;
 use crate::coordinator::backend::lane_pool::LanePool;
 use crate::coordinator::link::Link;
@@ -61,6 +61,14 @@ impl Links {
 /// Identifies the links to a node. A node that returns with another address gets new ones.
 fn key(table: &SlotTable, index: usize) -> (Option<NodeId>, &str) {
     (table.node(index).id, &table.nodes()[index])
+}
+
+/// Returns whether the same node has all slots in two tables, with no other table between them.
+fn stays_on_one_node(old: &SlotTable, new: &SlotTable) -> bool {
+    let has_all = |table: &SlotTable| {
+        (0..SLOTS as u16).all(|slot| matches!(table.owner(slot), Owner::Node(0)))
+    };
+    new.epoch() <= old.epoch() + 1 && has_all(old) && has_all(new) && key(old, 0) == key(new, 0)
 }
 
 impl Routes {
@@ -143,7 +151,10 @@ impl Routes {
         }
         links.values().for_each(Links::retire);
         // No node will report changes of keys that have moved.
-        if let Some(tracker) = tracker.filter(|_| !old.nodes().is_empty()) {
+        if let Some(tracker) = tracker
+            && !old.nodes().is_empty()
+            && !stays_on_one_node(&old, &self.table)
+        {
             tracker.invalidate_all();
         }
     }
