@@ -422,7 +422,7 @@ fn no_touch(cx: &mut Cx) {
     cx.ok("WATCH {t}a {t}b {t}a");
     let line = cx.get("CLIENT INFO").text();
     cx.check(line.contains(" watch=2 "), "WATCH", line);
-    if cx.role != Role::Coordinator {
+    if cx.role == Role::Node {
         cx.ok("SET {t}a 1");
         let line = cx.get("CLIENT INFO").text();
         cx.check(line.contains(" flags=d "), "a watched key has changed", line);

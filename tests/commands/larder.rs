@@ -3,13 +3,16 @@
 use super::{Cx, Role, Value, bulk, cases};
 use crate::util::introduce;
 
-cases!(run_private: stats, stats_settings, epoch, links, imports, parts_of_transactions, parcels, of_members, copies_of_keys; node: keys_that_are_awaited);
+cases!(run_private: stats, stats_settings, epoch, links, imports, parts_of_transactions, parcels, copies_of_keys;
+    node: keys_that_are_awaited, of_members; coordinator: of_members);
 
 fn stats(cx: &mut Cx) {
     cx.ok("SET user:1 value");
     let all = cx.get("LARDER STATS");
     let names: Vec<String> = all.pairs().iter().map(|(name, _)| name.text()).collect();
     let want = "server traffic cache commands latency errors prefixes types ages curve hot-keys big-keys nodes leases compression";
+    let of_member = want.replace("server", "server cluster").replace("nodes", "nodes transactions");
+    let want = if cx.role == Role::Server { of_member.as_str() } else { want };
     cx.check(names.join(" ") == want, "LARDER STATS", names);
     let role = if cx.role == Role::Node { "node" } else { "coordinator" };
     let server = all.field("server").and_then(|server| server.field("role"));

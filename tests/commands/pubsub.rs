@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 cases!(run_private: messages, pipelines, muted_and_queued_pipelines, own_messages, patterns, shard_channels,
     several_channels, listings, only_subscribers, transactions, blocked_clients, clients_that_leave, slow_subscribers,
-    errors; lone: own_messages_follow_their_replies);
+    errors; node: own_messages_follow_their_replies);
 
 /// Expects the next message of a subscriber.
 fn told(cx: &mut Cx, conn: &mut Conn, what: &str, rest: &[Value]) {

@@ -172,7 +172,7 @@ fn memory_units(cx: &mut Cx) {
 /// A value that the system does not support must not prevent connections.
 fn system_limits(cx: &mut Cx) {
     cx.ok("CONFIG SET tcp-keepalive 86400");
-    let mut other = Conn::tcp(&format!("127.0.0.1:{}", cx.server.port));
+    let mut other = Conn::tcp(&cx.server.addr);
     cx.check(other.cmd("PING").text() == "PONG", "a client with long keep-alive times", "");
     let text = "ERR CONFIG SET failed (possibly related to argument 'maxclients') - The operating system is not able to handle \
         the specified number of clients, try with";
