@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::time::{Duration, Instant};
 
 cases!(run_shared: in_order, errors, deliveries, waiting, waiting_in_groups, waiting_consumers, ends_of_waiting,
-    nothing_is_lost; lone: woken_by_several; node: woken_once);
+    nothing_is_lost; lone: woken_by_several, woken_once);
 
 const NAMES: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
 const ALL: &str = "STREAMS {p}a {p}b {p}c {p}d {p}e {p}f";
