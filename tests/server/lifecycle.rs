@@ -144,6 +144,7 @@ fn a_start_on_a_full_disk_serves_reads_and_loses_nothing() {
             let server = site.alone(&flags);
             let mut conn = server.conn();
             assert_stored(&mut conn, 1000);
+            assert!(conn.cmd("INFO persistence").text().contains("rdb_last_bgsave_status:err"));
             for line in ["SET a 1", "DEL key:1", "FLUSHALL", "ACL SETUSER default off"] {
                 assert!(conn.cmd(line).text().starts_with("MISCONF"), "{line}");
             }

@@ -1,6 +1,7 @@
 //! What commands and the thread that writes snapshots share: requests to save, progress and results.
 
 use crate::cluster::failover::tenures::Provenance;
+use crate::durable::deferred;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -108,7 +109,9 @@ impl Saves {
     }
 
     pub(crate) fn status(&self) -> SaveStatus {
-        self.state().status
+        let status = self.state().status;
+        // No save is attempted after a start on a full disk, and monitoring would otherwise see nothing wrong.
+        SaveStatus { has_failed: status.has_failed || deferred::is_active(), ..status }
     }
 
     /// Asks for a save that begins after this call. Requests that arrive during a save share the next one.
