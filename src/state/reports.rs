@@ -55,9 +55,10 @@ impl Server {
     pub(crate) fn note_slow(&self, ns: u64, command: u16, args: Args<'_>, client: &Client) {
         let entry = &self.commands[usize::from(command)];
         if self.store.is_none() {
-            // Another coordinator is only known as one after its login, whose commands have these flags.
-            let is_internal = client.connection_state.is_coordinator()
-                || entry.spec.has(flag::ADMIN | flag::NO_AUTH);
+            // Another coordinator is only known as one after its login, which consists of such commands.
+            let is_login = entry.spec.has(flag::NO_AUTH)
+                || entry.spec.has(flag::ADMIN) && entry.full_name.starts_with("larder|");
+            let is_internal = is_login || client.connection_state.is_coordinator();
             if !is_forwarded(entry.spec.route)
                 && !is_internal
                 && let Some(node) = self.own_primaries().first()

@@ -51,6 +51,12 @@ fn the_slow_log_has_each_command_of_a_client_once() {
     for (id, entry) in (0..).zip(&log).skip(1) {
         assert!(entry[0].int() == id && entry[4] == entry[5], "{entry:?}");
     }
+    for line in ["CONFIG SET requirepass secret", "ACL SETUSER app >secret"] {
+        assert_eq!(conn.cmd(line), ok());
+        let latest = slow_log(&mut conn).pop().unwrap();
+        let words: Vec<_> = latest[3].items().iter().map(Value::text).collect();
+        assert!(line.starts_with(&words[0]) && !words.concat().contains("secret"), "{words:?}");
+    }
 }
 
 #[test]
