@@ -2,6 +2,7 @@
 
 use super::plan::Plan;
 use super::sentinel;
+use crate::config::file::manual_snapshot;
 use crate::config::{Setting, format_size};
 use crate::logging::{detail, say};
 use crate::server::Server;
@@ -38,6 +39,12 @@ pub(super) fn introduce_server(plan: &Plan, coordinator: &Server) {
     say(&format!("Memory for keys: {limit}, {policy}{standby}"));
     let (directory, rules) =
         (config.text_of(Setting::SnapshotDir), node.config.text_of(Setting::Save));
+    if let Some(file) = manual_snapshot().filter(|file| file.exists()) {
+        return say(&format!(
+            "On disk, in {}: the last SAVE, which every start loads",
+            file.display()
+        ));
+    }
     say(&match directory.as_str() {
         "" => "On disk: no keys, so a stop loses them. --dir keeps them".to_owned(),
         _ if node.config.number_of(Setting::Appendonly) != 0 => {

@@ -102,6 +102,7 @@ fn without_snapshots_a_restart_loads_what_save_has_written() {
         stop(server);
 
         let server = home.server(&[FILE]);
+        has(&server.stdout.join("\n"), &format!("{file}: the last SAVE"));
         let mut conn = server.conn();
         assert_eq!(
             ["INCR n", "FCALL f 0", "PERSIST n"].map(|line| conn.cmd(line).int()),
