@@ -12,7 +12,7 @@ mod sentinel;
 mod soak;
 
 use crate::tools::{Output, run_within};
-use crate::util::{Conn, Server, Value, free_port, larder, ok, wait_for};
+use crate::util::{Conn, Server, Value, free_port, larder_of, ok, wait_for};
 use serde_json::Value as Json;
 use std::fs;
 use std::path::PathBuf;
@@ -28,6 +28,8 @@ const SENTINEL_PORT: u16 = 7479;
 struct Site {
     directory: tempfile::TempDir,
     network: String,
+    /// The build that commands run.
+    program: String,
 }
 
 /// A server that may not serve yet.
@@ -43,8 +45,11 @@ impl Starting {
 impl Site {
     fn new() -> Site {
         let [high, low] = free_port().to_be_bytes();
-        let site =
-            Site { directory: tempfile::tempdir().unwrap(), network: format!("127.{high}.{low}") };
+        let site = Site {
+            directory: tempfile::tempdir().unwrap(),
+            network: format!("127.{high}.{low}"),
+            program: env!("CARGO_BIN_EXE_larder").to_owned(),
+        };
         site.run("cluster keygen key").ok();
         site
     }
@@ -65,7 +70,7 @@ impl Site {
     fn command(&self, line: &str) -> Command {
         let line = line.replace('@', &format!("{}.", self.network));
         let words: Vec<_> = line.split_whitespace().map(|word| word.trim_matches('"')).collect();
-        let mut command = larder(&words);
+        let mut command = larder_of(&self.program, &words);
         command.current_dir(self.path(""));
         command
     }

@@ -133,6 +133,34 @@ fn machines_come_and_go_with_one_command() {
     writers.check(&fifth);
 }
 
+#[test]
+#[ignore = "needs the latest release: .ci/long upgrade"]
+fn the_latest_release_is_replaced_under_writes() {
+    const FLAGS: &str = "--appendonly yes";
+    let mut site = Site::new();
+    let latest = std::env::var("LARDER_TEST_LATEST").expect("the path of that release");
+    let this = std::mem::replace(&mut site.program, latest);
+    let mut servers = site.three(FLAGS);
+    for line in ["ACL SETUSER app on >secret +@all", "CONFIG SET slowlog-max-len 7"] {
+        assert_eq!(servers[0].conn().cmd(line), ok());
+    }
+    store(&mut servers[0].conn(), 1000);
+    let writers = Writers::start(&site);
+    site.program = this;
+    for at in 0..3 {
+        assert!(servers[at].terminate().success(), "{}", servers[at].stderr());
+        servers[at] = site.machine(at + 1, FLAGS).ready();
+        site.wait_even(&[1, 2, 3]);
+        writers.wait_progress();
+        for mut conn in servers.iter().map(Server::conn) {
+            assert_stored(&mut conn, 1000);
+            assert_eq!(setting(&mut conn, "slowlog-max-len"), "7");
+            assert_eq!(conn.cmd("AUTH app secret"), ok());
+        }
+    }
+    writers.check(&servers[0]);
+}
+
 /// The steps of docs/upgrade.md.
 #[test]
 fn rebalance_waits_until_the_next_machine_may_stop() {
