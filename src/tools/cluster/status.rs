@@ -19,7 +19,7 @@ use std::process::ExitCode;
 /// Minimum and maximum width of the bar that shows how many keys have been copied.
 const BAR: (usize, usize) = (8, 24);
 
-/// The exit code of [`status`] if the server does not serve all requests, has no contact with the authority, or too few
+/// The exit code of the command if the server does not serve all requests, has no contact with the authority, or too few
 /// voters are up to decide.
 const NOT_SERVING: u8 = 3;
 
