@@ -30,9 +30,6 @@ const SESSIONS: &str = "a server keeps up to 256 sessions, until it reloads its 
 pub(super) const NO_PASSPHRASE: &str =
     "keys with a passphrase are not supported: remove it with openssl pkey";
 
-const TRUNCATED: &str =
-    "Whether a start loads append-only files of Redis whose last command is cut off";
-
 const fn number(min: i64, max: i64) -> Kind {
     Kind::Number { min, max }
 }
@@ -112,7 +109,7 @@ pub(super) const WITHOUT_EFFECT: &[Param] = &[
     kept("activerehashing", Kind::Bool, "yes", "the index grows a bucket at a time"),
     fixed("always-show-logo", Kind::Bool, "no", LOG),
     kept("aof-disable-auto-gc", Kind::Bool, "no", AOF),
-    Param { kind: Kind::Bool, help: TRUNCATED, ..of_file("aof-load-truncated", "yes", Access::Config) },
+    Param { kind: Kind::Bool, ..of_file("aof-load-truncated", "yes", Access::Config) },
     alias("aof_rewrite_cpulist", fixed("aof-rewrite-cpulist", Kind::Text, "", AOF)),
     kept("aof-rewrite-incremental-fsync", Kind::Bool, "yes", AOF),
     kept("aof-timestamp-enabled", Kind::Bool, "no", AOF),
