@@ -56,8 +56,8 @@ impl Server {
         let entry = &self.commands[usize::from(command)];
         if self.store.is_none() {
             // Another coordinator is only known as one after its login, which consists of such commands.
-            let is_login = entry.spec.has(flag::NO_AUTH)
-                || entry.spec.has(flag::ADMIN) && entry.full_name.starts_with("larder|");
+            let is_login = entry.spec.has(flag::NO_AUTH | flag::ADMIN)
+                && entry.full_name.starts_with("larder|");
             let is_internal = is_login || client.connection_state.is_coordinator();
             if !is_forwarded(entry.spec.route)
                 && !is_internal
