@@ -231,10 +231,7 @@ fn the_first_lines_say_what_runs() {
     let command = format!("redis-cli -h 127.0.0.2 -p {}", up.port);
     assert!(up.stdout.join("\n").contains(&command), "{:?}", up.stdout);
     let one_gb = Server::node(&["--maxmemory", "1gb"]);
-    assert_eq!(
-        cli(&one_gb, &["--csv", "config", "get", "maxmemory"]).trim(),
-        "\"maxmemory\",\"1073741824\""
-    );
+    assert_eq!(one_gb.conn().cmd("CONFIG GET maxmemory").items()[1].text(), "1073741824");
 }
 
 #[test]

@@ -305,8 +305,8 @@ fn later() -> Statistics {
     report.commands[0].calls += 20_000;
     report.commands[0].latency.sum_us += 3e6;
     (0..20_000).for_each(|_| report.commands[0].latency.histogram.record(150_000));
-    report.prefixes.list[1].hits += 9;
-    report.prefixes.list[1].misses += 1;
+    report.prefixes.list[1].hits += 900;
+    report.prefixes.list[1].misses += 100;
     report
 }
 
@@ -344,7 +344,7 @@ total           2/3 up      0.750   403MB    667k  10,000   1.0µs       50";
     );
     let prefixes = text(live.page(Some(By::Prefix), 80), 80);
     assert!(
-        prefixes.contains("\nuser            200k   120MB     30%      0.900       1       0"),
+        prefixes.contains("\nuser            200k   120MB     30%      0.900     100       0"),
         "{prefixes}"
     );
 }
