@@ -7,13 +7,6 @@ use crate::util::{Server, free_addr};
 use std::collections::BTreeSet;
 use std::process::Command;
 
-/// Metric families that exist for redis-server but not for Larder, with the reason.
-const MISSING: &[(&str, &str)] = &[(
-    "calls of the system are not counted",
-    "total_reads_processed total_writes_processed io_threaded_reads_processed \
-         io_threaded_writes_processed",
-)];
-
 /// Returns the metrics that it exports for a server, and its log.
 fn exported(server: &Server) -> (Page, String) {
     let addr = free_addr();
@@ -65,8 +58,6 @@ fn shows_what_it_shows_for_redis_server() {
     use_it(&redis);
     let (theirs, their_log) = exported(&redis);
     assert!(families(&theirs).len() > 100, "{}", theirs.body);
-    let missing = MISSING.iter().flat_map(|(_, names)| names.split_whitespace());
-    let expected: BTreeSet<&str> = missing.collect();
     on_both(|server| {
         use_it(server);
         let (ours, log) = exported(server);
@@ -76,7 +67,7 @@ fn shows_what_it_shows_for_redis_server() {
         assert_eq!(server.conn().cmd("CONFIG GET maxmemory").items()[1].text(), "104857600");
         let (all, own) = (families(&theirs), families(&ours));
         let missing: BTreeSet<&str> = all.difference(&own).copied().collect();
-        assert_eq!(missing, expected, "families that are missing, and those that may be");
+        assert!(missing.is_empty(), "families that are missing: {missing:?}");
         for (name, value) in [
             ("redis_keyspace_hits_total", 1.0),
             ("redis_keyspace_misses_total", 1.0),
